@@ -1,5 +1,8 @@
 //! The entry point of the crate: routes inputs to the current role and moves between roles.
 
+mod extensions;
+mod status;
+
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -7,20 +10,18 @@ use tracing::{debug, info};
 use zooid_proto::ErrorCode;
 use zooid_proto::members::Membership;
 use zooid_proto::vote::PeerState;
-use zooid_proto::zxid::make;
 
 use crate::boot::RecoveredPeerState;
 use crate::core::{NextRole, PeerContext};
 use crate::election::{Candidacy, ElectionEvent, Elections, Vote};
-use crate::handler::LearnerHandler;
 use crate::handlers::LearnerMaster;
 use crate::io::{ConnId, Effect, Input, Port, Role, Sid};
 use crate::java::JavaQuirk;
-use crate::leader::{self, Leader, Successor};
+use crate::leader::{self, Leader};
 use crate::learner::Learner;
 use crate::quorum::QuorumVerifier;
 use crate::reconfig::{self, ReconfigRequest};
-use crate::status::{LeaderMeasurement, LearnerStatus, Status, ZabState};
+use crate::status::LeaderMeasurement;
 use crate::store::Store;
 
 /// The maximum number of quorum connections that wait for this server to learn its role. This
@@ -136,40 +137,6 @@ impl Peer {
         }
         self.dispatch(input);
         self.run_transitions();
-    }
-
-    /// Makes this server, whenever it leads, tell its learners that the state machine understands
-    /// Zooid's extensions ([`EXTENDED_PROTOCOL_VERSION`](zooid_proto::quorum::EXTENDED_PROTOCOL_VERSION)).
-    /// Call it before the first input.
-    pub fn announce_extensions(&mut self) {
-        self.core.announces_extensions = true;
-    }
-
-    /// Whether this server is a learner whose master has announced the extensions. The answer
-    /// changes only with the role.
-    pub fn leader_has_extensions(&self) -> bool {
-        matches!(&self.state, State::Learning(learner) if learner.leader_has_extensions())
-    }
-
-    /// Steps down and endorses the winner among the other voters, which may be Java servers.
-    /// Returns `false`, and changes nothing, unless this server leads and the others form a quorum.
-    pub fn yield_leadership(&mut self, now: u64) -> bool {
-        self.core.now = self.core.now.max(now);
-        let State::Leading(leader) = &mut self.state else {
-            return false;
-        };
-        let has_begun = leader.transfer(Successor::Elected, &mut self.core);
-        self.run_transitions();
-        has_begun
-    }
-
-    /// Asks the leader to transfer leadership to this server. Returns `false` unless this server is
-    /// an up-to-date follower of a leader that has announced the extensions. The leader may refuse.
-    pub fn request_leadership(&mut self) -> bool {
-        match &self.state {
-            State::Learning(learner) => learner.request_leadership(&mut self.core),
-            _ => false,
-        }
     }
 
     /// Returns the next effect. The driver must call this until it returns `None`.
@@ -738,86 +705,6 @@ impl Peer {
     /// Whether an election connection to `sid` is up, regardless of which side opened it.
     pub fn is_connected(&self, sid: Sid) -> bool {
         self.core.elections.is_connected(sid)
-    }
-
-    fn learner_status<'h>(
-        &self,
-        handlers: impl Iterator<Item = (ConnId, &'h LearnerHandler)>,
-    ) -> Vec<LearnerStatus> {
-        handlers
-            .filter(|(_, handler)| handler.is_identified())
-            .map(|(conn, handler)| LearnerStatus {
-                conn,
-                sid: handler.sid,
-                observer: handler.observer,
-                voting: self.core.committed.is_voter(handler.sid),
-                synced: handler.is_synced(),
-                lag: handler.unacked.len() as u64,
-                acked_zxid: handler.acked,
-                heard_ms: handler.last_received,
-                received: handler.received,
-                requests: handler.requests,
-            })
-            .collect()
-    }
-
-    /// The last durable zxid in the log. For an observer without a log, the end of its history.
-    pub fn logged(&self) -> i64 {
-        self.core.store.logged()
-    }
-
-    /// The peer's current status, for operators.
-    pub fn status(&self) -> Status {
-        let store = &self.core.store;
-        let mut status = Status {
-            sid: self.core.params.sid,
-            role: self.role,
-            progress: ZabState::Election,
-            leader: None,
-            accepted_epoch: store.accepted_epoch(),
-            current_epoch: store.current_epoch(),
-            last_zxid: store.applied(),
-            last_proposed: store.end(),
-            outstanding: 0,
-            pending_syncs: 0,
-            election_ms: self.election_ms,
-            quorum_size: self.core.committed.voters().len() as u64,
-            config_version: self.core.committed.version(),
-            master: None,
-            diffs_sent: self.core.diffs_sent,
-            snapshots_sent: self.core.snapshots_sent,
-            learners: Vec::new(),
-        };
-        match &self.state {
-            State::Leading(leader) => {
-                status.leader = Some(status.sid);
-                status.progress = match leader.phase() {
-                    leader::Phase::Discovery | leader::Phase::PersistingEpoch => {
-                        ZabState::Discovery
-                    }
-                    leader::Phase::AwaitingAckEpoch | leader::Phase::Synchronizing => {
-                        ZabState::Synchronization
-                    }
-                    leader::Phase::Broadcast => ZabState::Broadcast,
-                };
-                if leader.phase() == leader::Phase::Broadcast {
-                    status.last_zxid = status.last_zxid.max(make(leader.epoch(), 0));
-                    status.last_proposed = leader.last_proposed();
-                }
-                status.outstanding = leader.outstanding() as u64;
-                status.pending_syncs = leader.pending_syncs() as u64;
-                status.learners = self.learner_status(leader.learners());
-            }
-            State::Learning(learner) => {
-                status.leader = Some(learner.leader());
-                status.master = Some(learner.master());
-                status.pending_syncs = learner.pending_syncs();
-                status.learners = self.learner_status(learner.observers());
-                status.progress = learner.progress();
-            }
-            State::Draining(_) | State::Looking | State::Stopped => {}
-        }
-        status
     }
 }
 

@@ -1,0 +1,40 @@
+//! The peer's interface to the extensions that only Zooid members have.
+
+use super::{Peer, State};
+use crate::leader::Successor;
+
+impl Peer {
+    /// Makes this server, whenever it leads, tell its learners that the state machine understands
+    /// Zooid's extensions ([`EXTENDED_PROTOCOL_VERSION`](zooid_proto::quorum::EXTENDED_PROTOCOL_VERSION)).
+    /// Call it before the first input.
+    pub fn announce_extensions(&mut self) {
+        self.core.announces_extensions = true;
+    }
+
+    /// Whether this server is a learner whose master has announced the extensions. The answer
+    /// changes only with the role.
+    pub fn leader_has_extensions(&self) -> bool {
+        matches!(&self.state, State::Learning(learner) if learner.leader_has_extensions())
+    }
+
+    /// Steps down and endorses the winner among the other voters, which may be Java servers.
+    /// Returns `false`, and changes nothing, unless this server leads and the others form a quorum.
+    pub fn yield_leadership(&mut self, now: u64) -> bool {
+        self.core.now = self.core.now.max(now);
+        let State::Leading(leader) = &mut self.state else {
+            return false;
+        };
+        let has_begun = leader.transfer(Successor::Elected, &mut self.core);
+        self.run_transitions();
+        has_begun
+    }
+
+    /// Asks the leader to transfer leadership to this server. Returns `false` unless this server is
+    /// an up-to-date follower of a leader that has announced the extensions. The leader may refuse.
+    pub fn request_leadership(&mut self) -> bool {
+        match &self.state {
+            State::Learning(learner) => learner.request_leadership(&mut self.core),
+            _ => false,
+        }
+    }
+}
