@@ -53,6 +53,19 @@ impl Member {
     pub fn new(shared: Arc<ServerState>, boot: RecoveredPeerState, now: ClockReading) -> Member {
         let config = boot.config.clone();
         let mut peer = Peer::new(boot, now.mono_ms as u64);
+        peer.enable_fast_failover();
+        Member::with_peer(shared, peer, config, now)
+    }
+
+    /// Like [`Member::new`], for a member that detects failures and treats its clients during an
+    /// election as Java does.
+    pub fn without_fast_failover(
+        shared: Arc<ServerState>,
+        boot: RecoveredPeerState,
+        now: ClockReading,
+    ) -> Member {
+        let config = boot.config.clone();
+        let mut peer = Peer::new(boot, now.mono_ms as u64);
         peer.announce_extensions();
         Member::with_peer(shared, peer, config, now)
     }

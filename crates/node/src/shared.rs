@@ -63,6 +63,8 @@ pub struct ServerState {
     pub availability_zone: OnceLock<String>,
     /// Whether the leader of the last term as a learner understood Keeper's write extensions.
     leader_has_extensions: AtomicBool,
+    /// See [`ServerState::enable_linearizable_reads`].
+    linearizable_reads: AtomicBool,
     /// Incremented when the tree is replaced, so that incremental readers can detect it.
     generation: AtomicU64,
     /// Held for reading while a snapshot gets its final name. Replacing the tree waits for it, so
@@ -98,6 +100,7 @@ impl ServerState {
             auditor: OnceLock::new(),
             availability_zone: OnceLock::new(),
             leader_has_extensions: AtomicBool::new(false),
+            linearizable_reads: AtomicBool::new(false),
             settings,
             tree: RwLock::new(tree),
             watches: Mutex::new(Watches::new()),
@@ -129,6 +132,17 @@ impl ServerState {
             && (self.rejection_logged_ms)
                 .compare_exchange(logged_ms, now.mono_ms, Ordering::Relaxed, Ordering::Relaxed)
                 .is_ok()
+    }
+
+    /// Makes every read on an ensemble member wait for a `sync` that began after the read arrived.
+    /// Call it before the first client connects.
+    pub fn enable_linearizable_reads(&self) {
+        self.linearizable_reads.store(true, Ordering::Relaxed);
+    }
+
+    /// Whether [`ServerState::enable_linearizable_reads`] was called.
+    pub fn has_linearizable_reads(&self) -> bool {
+        self.linearizable_reads.load(Ordering::Relaxed)
     }
 
     /// Allocates a connection ID.

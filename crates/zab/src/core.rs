@@ -67,6 +67,8 @@ pub(crate) struct PeerContext {
     pub(crate) yield_deadline: Option<u64>,
     /// Whether this server tells its learners that it understands Zooid's extensions.
     pub(crate) announces_extensions: bool,
+    /// See [`Peer::enable_fast_failover`](crate::Peer::enable_fast_failover).
+    pub(crate) fast_failover: bool,
     /// The highest epoch for which this server has stepped down. Its next epoch will be higher.
     pub(crate) yielded_epoch: i64,
     /// An observer's position among its masters, which persists across roles.
@@ -106,6 +108,7 @@ impl PeerContext {
             hand_over_deadline: None,
             yield_deadline: None,
             announces_extensions: false,
+            fast_failover: false,
             yielded_epoch: 0,
             masters: MasterRotation::default(),
             model: ImplementationModel::default(),

@@ -3,12 +3,34 @@
 use super::{Peer, State};
 use crate::leader::Successor;
 
+/// How long a server looks for a leader before it counts as isolated.
+const ISOLATION_TIMEOUT_MS: u64 = 1_000;
+
 impl Peer {
     /// Makes this server, whenever it leads, tell its learners that the state machine understands
     /// Zooid's extensions ([`EXTENDED_PROTOCOL_VERSION`](zooid_proto::quorum::EXTENDED_PROTOCOL_VERSION)).
     /// Call it before the first input.
     pub fn announce_extensions(&mut self) {
         self.core.announces_extensions = true;
+    }
+
+    /// Enables the protocol extensions that hide a change of leader from clients. It implies
+    /// [`Peer::announce_extensions`]. Call it before the first input.
+    pub fn enable_fast_failover(&mut self) {
+        self.announce_extensions();
+        self.core.fast_failover = true;
+    }
+
+    /// Whether [`Peer::enable_fast_failover`] was called.
+    pub fn has_fast_failover(&self) -> bool {
+        self.core.fast_failover
+    }
+
+    /// Whether this server has no leader and no prospect of one, so that its clients are better off
+    /// on another member.
+    pub fn is_isolated(&self) -> bool {
+        matches!(self.state, State::Looking | State::Draining(_))
+            && self.core.now >= self.looking_since + ISOLATION_TIMEOUT_MS
     }
 
     /// Whether this server is a learner whose master has announced the extensions. The answer
