@@ -30,6 +30,13 @@ pub const PROTOCOL_VERSION: i32 = 0x10000;
 /// version, and Zooid's accept any later one.
 pub const EXTENDED_PROTOCOL_VERSION: i32 = 0x10001;
 
+/// The version in the LEADERINFO of a master whose leader also supports fast failover: it confirms
+/// `sync` with a quorum, logs session moves, and answers [`kind::RENEW_SESSIONS`].
+pub const FAST_FAILOVER_PROTOCOL_VERSION: i32 = 0x10002;
+
+/// The cxid of the error transaction that records a session's move to another connection.
+pub const SESSION_MOVE_CXID: i32 = i32::MIN + 1;
+
 /// Packet types, with the values of the constants in Java's `Leader`.
 pub mod kind {
     /// A learner forwards a request.
@@ -74,6 +81,10 @@ pub mod kind {
     pub const REQUEST_LEADERSHIP: i32 = 1000;
     /// Zooid only: the leader steps down for the server whose ID is in the zxid field.
     pub const DESIGNATE_LEADER: i32 = 1001;
+    /// Zooid only: a learner asks to extend the sessions in the body, which is that of a PING reply.
+    pub const RENEW_SESSIONS: i32 = 1002;
+    /// Zooid only: the oldest RENEW_SESSIONS is confirmed, except for the sessions in the body.
+    pub const SESSIONS_RENEWED: i32 = 1003;
 
     /// Returns the name that Java logs for a packet type, or `UNKNOWN`.
     pub fn name(kind: i32) -> &'static str {

@@ -62,6 +62,8 @@ pub(crate) struct LearnerHandler {
     pub(crate) early_ack: Option<i64>,
     /// The highest acknowledged zxid.
     pub(crate) acked: i64,
+    /// The last confirmation round that the learner has answered.
+    pub(crate) answered_round: i64,
     /// The start time and the report of the synchronisation in progress.
     pub(crate) sync: Option<(u64, SyncReport)>,
     /// The number of packets received since the learner was identified.
@@ -83,6 +85,7 @@ impl LearnerHandler {
             unacked: VecDeque::new(),
             early_ack: None,
             acked: 0,
+            answered_round: 0,
             sync: None,
             received: 0,
             requests: 0,

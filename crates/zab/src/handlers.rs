@@ -5,8 +5,9 @@ use std::collections::BTreeMap;
 
 use tracing::{debug, info};
 use zooid_proto::quorum::{
-    EXTENDED_PROTOCOL_VERSION, ForwardedRequest, LeaderPacket, LearnerInfo, LearnerPacket,
-    PROTOCOL_VERSION, PacketDecoder, Touch, kind::REQUEST_LEADERSHIP,
+    EXTENDED_PROTOCOL_VERSION, FAST_FAILOVER_PROTOCOL_VERSION, ForwardedRequest, LeaderPacket,
+    LearnerInfo, LearnerPacket, PROTOCOL_VERSION, PacketDecoder, Touch,
+    kind::{RENEW_SESSIONS, REQUEST_LEADERSHIP},
 };
 use zooid_proto::zxid::make;
 
@@ -16,6 +17,7 @@ use crate::history::SyncPlan;
 use crate::io::{ConnId, Sid};
 use crate::java::JavaQuirk;
 use crate::mutations::{PeerSafeguard, without};
+use crate::renewal;
 use crate::status::LeaderMeasurement;
 
 /// The maximum number of learner connections. Real ensembles have far fewer, and each unidentified
@@ -121,17 +123,18 @@ impl LearnerHandlers {
         }
     }
 
-    /// Sends LEADERINFO to all learners that are waiting for the epoch. `has_extensions` is what
-    /// the leader has announced.
+    /// Sends LEADERINFO to all learners that are waiting for the epoch. The flags say what the
+    /// leader supports.
     pub(crate) fn send_leader_info(
         &mut self,
         epoch: i64,
-        has_extensions: bool,
+        (has_extensions, has_fast_failover): (bool, bool),
         core: &mut PeerContext,
     ) {
-        let protocol_version = match has_extensions {
-            true => EXTENDED_PROTOCOL_VERSION,
-            false => PROTOCOL_VERSION,
+        let protocol_version = match (has_extensions, has_fast_failover) {
+            (_, true) => FAST_FAILOVER_PROTOCOL_VERSION,
+            (true, false) => EXTENDED_PROTOCOL_VERSION,
+            (false, false) => PROTOCOL_VERSION,
         };
         for (&conn, handler) in &mut self.by_conn {
             if handler.stage == Stage::AwaitingEpoch {
@@ -271,6 +274,12 @@ pub(crate) trait LearnerMaster {
     /// Handles session activity reported in a PING reply.
     fn on_touch(&mut self, touch: Touch, core: &mut PeerContext);
 
+    /// Handles the zxid that a PING reply echoes. Only a leader acts on it.
+    fn on_ping_reply(&mut self, _conn: ConnId, _zxid: i64, _core: &mut PeerContext) {}
+
+    /// Handles RENEW_SESSIONS.
+    fn on_renewal(&mut self, conn: ConnId, sessions: Vec<Touch>, core: &mut PeerContext);
+
     /// Handles REVALIDATE for a reconnecting client.
     fn on_revalidate(&mut self, conn: ConnId, touch: Touch, core: &mut PeerContext);
 
@@ -357,6 +366,13 @@ pub(crate) trait LearnerMaster {
                 handler.deadline_tick = handler.deadline_tick.max(deadline);
                 handler.received += 1;
             }
+            if packet.kind == RENEW_SESSIONS && handler.stage == Stage::UpToDate {
+                match renewal::decode(&packet) {
+                    Ok(sessions) => self.on_renewal(conn, sessions, core),
+                    Err(error) => return self.reject(conn, error, core),
+                }
+                continue;
+            }
             match LearnerPacket::read(packet) {
                 Ok(packet) => self.on_packet(conn, packet, core),
                 Err(error) => return self.reject(conn, error, core),
@@ -390,10 +406,11 @@ pub(crate) trait LearnerMaster {
             (Stage::Syncing | Stage::Synced | Stage::UpToDate, LearnerPacket::Ack { zxid }) => {
                 self.on_ack(conn, zxid, core);
             }
-            (Stage::UpToDate, LearnerPacket::Ping { touched, .. }) => {
+            (Stage::UpToDate, LearnerPacket::Ping { zxid, touched }) => {
                 for touch in touched {
                     self.on_touch(touch, core);
                 }
+                self.on_ping_reply(conn, zxid, core);
             }
             (Stage::UpToDate, LearnerPacket::Revalidate(touch)) => {
                 self.on_revalidate(conn, touch, core)

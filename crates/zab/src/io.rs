@@ -19,6 +19,9 @@ pub type Sid = i64;
 pub struct ConnId(pub u64);
 
 impl ConnId {
+    /// Stands for the leader itself where a request names a learner's connection.
+    pub const LOCAL: ConnId = ConnId(0);
+
     const ACCEPTED: u64 = 1 << 63;
 
     /// The ID of the `n`th connection that the driver accepted.
@@ -160,7 +163,7 @@ pub enum Input<'a> {
     /// Leader only: every request that preceded a learner's `sync` has been proposed. See
     /// [`Effect::Request`].
     LearnerSync {
-        /// The learner's connection.
+        /// The learner's connection, or [`ConnId::LOCAL`] for a `sync` of the leader's own client.
         conn: ConnId,
     },
     /// Leader only: the reply to [`Effect::Revalidate`].
@@ -345,7 +348,7 @@ pub enum Effect {
         /// The session timeout.
         timeout_ms: i32,
     },
-    /// Learner only: the oldest pending `sync` has completed.
+    /// The oldest pending `sync` of this server has completed.
     Synced,
     /// Learner only: the reply to [`Input::AskRevalidation`].
     RevalidationDone {

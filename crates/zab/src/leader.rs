@@ -1,5 +1,6 @@
 //! The leader's side of discovery, synchronisation and broadcast.
 
+mod confirmations;
 mod step_down;
 mod transfer;
 
@@ -20,10 +21,12 @@ use crate::handlers::{LearnerHandlers, LearnerMaster, MAX_EPOCH};
 use crate::io::{ConnId, Effect, Proposal, Role, Sid};
 use crate::java::JavaQuirk;
 use crate::mutations::{PeerSafeguard, without};
+use crate::notice::Notice;
 use crate::quorum::{QuorumTracker, QuorumVerifier};
 use crate::reconfig;
 use crate::status::LeaderMeasurement;
 use crate::store::{Durable, PendingWrite};
+use confirmations::Confirmations;
 
 /// The leader's position in the protocol. Phases only advance, in this order.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -77,8 +80,7 @@ pub(crate) struct Leader {
     /// The last proposal for which the leader has counted its own acknowledgement.
     own_acked: i64,
     outstanding: VecDeque<OutstandingProposal>,
-    /// Pending `sync` requests in order of arrival, each with the zxid whose commit releases it.
-    syncs: VecDeque<(i64, ConnId)>,
+    confirmations: Confirmations,
     /// Set once the leader drains its proposals, after [`Input::Stop`](crate::Input::Stop) or to
     /// step down. Holds the deadline for the followers to catch up, and the next role.
     stopping: Option<(u64, NextRole)>,
@@ -121,7 +123,7 @@ impl Leader {
             last_proposed: position,
             own_acked: position,
             outstanding: VecDeque::new(),
-            syncs: VecDeque::new(),
+            confirmations: Confirmations::default(),
             stopping: None,
             successor: None,
             voters_ahead: BTreeMap::new(),
@@ -169,8 +171,9 @@ impl Leader {
     /// server could crash and choose the same epoch a second time.
     fn send_leader_info(&mut self, core: &mut PeerContext) {
         if let Some(accepted) = self.accepted {
+            let supports = (core.announces_extensions, core.fast_failover);
             self.handlers
-                .send_leader_info(accepted.get(), core.announces_extensions, core);
+                .send_leader_info(accepted.get(), supports, core);
         }
     }
 
@@ -324,6 +327,9 @@ impl Leader {
     fn send_up_to_date(&mut self, conn: ConnId, core: &mut PeerContext) {
         assert_eq!(self.phase, Phase::Broadcast, "UPTODATE needs a quorum");
         self.handlers.send_up_to_date(conn, core);
+        let sid = self.handlers.handler_mut(conn).sid;
+        core.out.notify(Notice::LearnerJoined { conn, sid });
+        self.repeat_round_for(conn, core);
     }
 
     /// Logs a transaction and sends it to the followers.
@@ -426,6 +432,8 @@ impl Leader {
                 .expect("the queue is not empty");
             self.commit(head, core);
         }
+        // A committed reconfiguration can shrink the quorum of the round in flight.
+        self.advance_rounds(core);
         self.try_stop(core);
     }
 
@@ -444,6 +452,7 @@ impl Leader {
             Phase::Broadcast,
             "COMMIT needs an established epoch"
         );
+        self.answer_before_commit(zxid, core);
         let designated = head.config.as_ref().map(|config| {
             let acked = head.tracker.sets().last().map(|set| set.1.clone());
             self.designated_leader(config, acked.unwrap_or_default(), core)
@@ -479,10 +488,7 @@ impl Leader {
         }
         // SYNC goes out after the COMMIT on the same connection, so the learner applies the
         // transaction first.
-        while self.syncs.front().is_some_and(|sync| sync.0 <= zxid) {
-            let (_, conn) = self.syncs.pop_front().expect("the queue is not empty");
-            self.answer_sync(conn, core);
-        }
+        self.answer_confirmed(core);
         // Activation comes after the broadcast: it may end the role, which closes the connections.
         if let (Some(designated), Some(config)) = (designated, head.config)
             && let Some(next) = core.activate(&config, Some((designated, zxid)))
@@ -532,38 +538,6 @@ impl Leader {
             candidates = kept;
         }
         candidates.first().copied().unwrap_or(own)
-    }
-
-    /// Answers a learner's `sync` as soon as all proposals that precede it are committed.
-    pub(crate) fn learner_sync(&mut self, conn: ConnId, core: &mut PeerContext) {
-        if self.outstanding.is_empty() {
-            self.answer_sync(conn, core);
-        } else {
-            // Only proposals made so far delay the reply, so continuous writes cannot starve it.
-            self.syncs.push_back((self.last_proposed, conn));
-        }
-    }
-
-    fn answer_sync(&mut self, conn: ConnId, core: &mut PeerContext) {
-        if self.handlers.is_up_to_date(conn) {
-            core.send_to_learner(conn, &LeaderPacket::Sync);
-        }
-    }
-
-    pub(crate) fn revalidated(
-        &mut self,
-        conn: ConnId,
-        session: i64,
-        valid: bool,
-        core: &mut PeerContext,
-    ) {
-        if self.handlers.is_up_to_date(conn) {
-            let packet = LeaderPacket::Revalidated {
-                session_id: session,
-                valid,
-            };
-            core.send_to_learner(conn, &packet);
-        }
     }
 
     /// Whether this server and the connected voters form a quorum.
@@ -681,7 +655,7 @@ impl Leader {
     }
 
     pub(crate) fn pending_syncs(&self) -> usize {
-        self.syncs.len()
+        self.confirmations.pending_syncs()
     }
 
     pub(crate) fn outstanding(&self) -> usize {
@@ -830,6 +804,14 @@ impl LearnerMaster for Leader {
         });
     }
 
+    fn on_ping_reply(&mut self, conn: ConnId, zxid: i64, core: &mut PeerContext) {
+        self.count_round_reply(conn, zxid, core);
+    }
+
+    fn on_renewal(&mut self, conn: ConnId, sessions: Vec<Touch>, core: &mut PeerContext) {
+        core.out.notify(Notice::RenewalRequested { conn, sessions });
+    }
+
     fn on_revalidate(&mut self, conn: ConnId, touch: Touch, core: &mut PeerContext) {
         core.out.push(Effect::Revalidate {
             conn,
@@ -852,7 +834,7 @@ impl LearnerMaster for Leader {
     fn on_learner_lost(&mut self, conn: ConnId, replaced: bool, core: &mut PeerContext) {
         // The learner's ACKs stay counted: the proposals remain in its log until it is synchronised
         // again.
-        self.syncs.retain(|sync| sync.1 != conn);
+        self.confirmations.forget(conn);
         let unreplaced = !replaced && self.phase != Phase::Broadcast;
         if unreplaced
             && !self.has_connected_quorum(core)

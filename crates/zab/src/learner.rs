@@ -15,7 +15,8 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 
 use tracing::{debug, info};
-use zooid_proto::quorum::{LeaderPacket, PacketDecoder, kind::DESIGNATE_LEADER};
+use zooid_proto::quorum::kind::{DESIGNATE_LEADER, SESSIONS_RENEWED};
+use zooid_proto::quorum::{LeaderPacket, PacketDecoder};
 
 use crate::core::{NextRole, PeerContext};
 use crate::election::Vote;
@@ -96,6 +97,8 @@ pub(crate) struct Learner {
     epoch: i64,
     /// Whether LEADERINFO announced Zooid's extensions.
     leader_has_extensions: bool,
+    /// Whether both the leader and this server have fast failover.
+    has_fast_failover: bool,
     state: State,
     upstream: Upstream,
     /// The last zxid of the snapshot received from the leader, or `i64::MIN` if there was none.
@@ -117,6 +120,7 @@ impl Learner {
             observer,
             epoch: core.store.current_epoch(),
             leader_has_extensions: false,
+            has_fast_failover: false,
             state: State::AwaitingLeaderInfo,
             upstream: Upstream::new(vote.leader, observer, core),
             snapshot_zxid: i64::MIN,
@@ -207,6 +211,10 @@ impl Learner {
             };
             if packet.kind == DESIGNATE_LEADER {
                 self.on_designation(packet.zxid, core);
+                continue;
+            }
+            if packet.kind == SESSIONS_RENEWED {
+                self.on_renewal_reply(&packet, core);
                 continue;
             }
             let packet = match LeaderPacket::read(packet) {
@@ -370,6 +378,10 @@ impl Learner {
 
     pub(crate) fn leader_has_extensions(&self) -> bool {
         self.leader_has_extensions
+    }
+
+    pub(crate) fn has_fast_failover(&self) -> bool {
+        self.has_fast_failover
     }
 
     pub(crate) fn is_observing(&self) -> bool {

@@ -25,10 +25,12 @@ mod learner;
 mod master_rotation;
 #[cfg_attr(not(feature = "mutations"), doc(hidden))]
 pub mod mutations;
+mod notice;
 mod outbox;
 mod peer;
 mod quorum;
 mod reconfig;
+mod renewal;
 mod snapshot_receiver;
 pub mod status;
 mod store;
@@ -41,6 +43,7 @@ pub use compat::*;
 pub use io::{
     ConnId, DiskOp, DiskOpId, Effect, Input, LearnerRequest, Port, Proposal, Role, Sid, SyncReport,
 };
+pub use notice::{Notice, PeerOutput};
 pub use peer::Peer;
 pub use quorum::is_quorum;
 pub use reconfig::ReconfigRequest;

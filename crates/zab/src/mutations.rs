@@ -62,6 +62,28 @@ pub enum PeerSafeguard {
     InstallWritesState,
     /// The reads of a resumed session wait for the writes of its earlier connections (`node::core`).
     ResumeBarrier,
+    /// A leader answers a `sync` or a revalidation only after a quorum has confirmed its role.
+    SyncNeedsQuorum,
+    /// A leader confirms a session renewal only after a quorum has confirmed its role.
+    RenewalNeedsQuorum,
+    /// A connection sends a reply only while its session's lease is valid (`node::conn`).
+    RepliesNeedLease,
+    /// A connection whose lease is not renewed is closed before its session can expire
+    /// (`node::core`).
+    LeaseTimeoutCloses,
+    /// A leader does not count time without contact to a quorum against sessions (`node::core`).
+    ExpiryNeedsContact,
+    /// A member that holds clients applies nothing until a leader is established (`node::member`).
+    HeldTreeStaysCommitted,
+    /// A member closes the connection of a session that has moved (`node::core`).
+    MoveClosesConnection,
+    /// Held writes are matched with the new leader's history before they are sent again
+    /// (`node::core`).
+    HeldWritesMatched,
+    /// A member that rejoins the same epoch waits for its earlier requests (`node::member`).
+    RejoinBarrier,
+    /// A member that may have missed an epoch disconnects its clients (`node::member`).
+    MissedEpochDisconnects,
 }
 
 #[cfg(feature = "mutations")]

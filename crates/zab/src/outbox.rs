@@ -5,6 +5,7 @@ use std::collections::VecDeque;
 use zooid_proto::random::SplitMix64;
 
 use crate::io::{ConnId, DiskOp, DiskOpId, Effect, Port, Sid};
+use crate::notice::{Notice, PeerOutput};
 
 /// A send effect of this size takes no further bytes.
 const MAX_COALESCED_BYTES: usize = 64 << 10;
@@ -13,7 +14,7 @@ const MAX_COALESCED_BYTES: usize = 64 << 10;
 /// a run is reproducible from its seed.
 #[derive(Debug)]
 pub(crate) struct Outbox {
-    effects: VecDeque<Effect>,
+    effects: VecDeque<PeerOutput>,
     next_conn: u64,
     next_token: DiskOpId,
     random: SplitMix64,
@@ -29,12 +30,25 @@ impl Outbox {
         }
     }
 
-    pub(crate) fn pop(&mut self) -> Option<Effect> {
+    pub(crate) fn pop_output(&mut self) -> Option<PeerOutput> {
         self.effects.pop_front()
     }
 
+    /// Returns the next effect, and discards the notices before it.
+    pub(crate) fn pop(&mut self) -> Option<Effect> {
+        loop {
+            if let PeerOutput::Effect(effect) = self.pop_output()? {
+                return Some(effect);
+            }
+        }
+    }
+
     pub(crate) fn push(&mut self, effect: Effect) {
-        self.effects.push_back(effect);
+        self.effects.push_back(PeerOutput::Effect(effect));
+    }
+
+    pub(crate) fn notify(&mut self, notice: Notice) {
+        self.effects.push_back(PeerOutput::Notice(notice));
     }
 
     pub(crate) fn dial(
@@ -63,10 +77,10 @@ impl Outbox {
     /// Sends bytes, appending them to the last effect if that is a send on the same connection.
     pub(crate) fn send_coalesced(&mut self, conn: ConnId, bytes: Cow<'_, [u8]>) {
         match self.effects.back_mut() {
-            Some(Effect::Send {
+            Some(PeerOutput::Effect(Effect::Send {
                 conn: last,
                 bytes: before,
-            }) if *last == conn && before.len() < MAX_COALESCED_BYTES => {
+            })) if *last == conn && before.len() < MAX_COALESCED_BYTES => {
                 before.extend_from_slice(&bytes)
             }
             _ => self.send(conn, bytes.into_owned()),

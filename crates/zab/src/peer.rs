@@ -1,6 +1,7 @@
 //! The entry point of the crate: routes inputs to the current role and moves between roles.
 
 mod extensions;
+mod sessions;
 mod status;
 
 use std::collections::BTreeMap;
@@ -139,7 +140,8 @@ impl Peer {
         self.run_transitions();
     }
 
-    /// Returns the next effect. The driver must call this until it returns `None`.
+    /// Returns the next effect. The driver must call this, or [`Peer::poll_output`], until it
+    /// returns `None`.
     pub fn poll_effect(&mut self) -> Option<Effect> {
         let effect = self.core.out.pop()?;
         if let Effect::Role(role) = &effect {

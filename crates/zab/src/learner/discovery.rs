@@ -1,7 +1,8 @@
 //! Discovery: the learner identifies itself, accepts the leader's epoch and reports its position.
 
 use zooid_proto::quorum::{
-    EXTENDED_PROTOCOL_VERSION, LearnerInfo, LearnerPacket, PROTOCOL_VERSION,
+    EXTENDED_PROTOCOL_VERSION, FAST_FAILOVER_PROTOCOL_VERSION, LearnerInfo, LearnerPacket,
+    PROTOCOL_VERSION,
 };
 
 use super::{Learner, State};
@@ -34,6 +35,8 @@ impl Learner {
         }
         self.epoch = epoch;
         self.leader_has_extensions = protocol_version >= EXTENDED_PROTOCOL_VERSION;
+        self.has_fast_failover =
+            core.fast_failover && protocol_version >= FAST_FAILOVER_PROTOCOL_VERSION;
         let accepted = core.store.accepted_epoch();
         // This server has promised to reject older epochs. The quorum of a newer leader may depend
         // on that promise.

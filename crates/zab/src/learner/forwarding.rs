@@ -2,12 +2,15 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
-use zooid_proto::quorum::{ForwardedRequest, LeaderPacket, LearnerPacket, Touch};
+use zooid_proto::quorum::kind::{RENEW_SESSIONS, SESSIONS_RENEWED};
+use zooid_proto::quorum::{ForwardedRequest, LeaderPacket, LearnerPacket, QuorumPacket, Touch};
 use zooid_proto::records::Id;
 
 use super::{Learner, State};
-use crate::core::PeerContext;
+use crate::core::{NextRole, PeerContext};
 use crate::io::{ConnId, Effect, LearnerRequest};
+use crate::notice::Notice;
+use crate::renewal;
 
 /// The source of a forwarded request, which is where its reply goes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -29,6 +32,8 @@ pub(super) struct ForwardingState {
     syncs: VecDeque<RequestOrigin>,
     /// Unanswered REVALIDATE requests, oldest first.
     revalidations: VecDeque<(Touch, RequestOrigin)>,
+    /// Unanswered RENEW_SESSIONS requests, oldest first.
+    renewals: VecDeque<RequestOrigin>,
 }
 
 impl Learner {
@@ -135,6 +140,47 @@ impl Learner {
                 session: session_id,
                 valid,
             }),
+        }
+    }
+
+    /// Asks the leader to extend the sessions of local clients.
+    pub(crate) fn renew_sessions(&mut self, sessions: &[Touch], core: &mut PeerContext) {
+        self.send_renewal(sessions, RequestOrigin::Local, core);
+    }
+
+    pub(super) fn send_renewal(
+        &mut self,
+        sessions: &[Touch],
+        origin: RequestOrigin,
+        core: &mut PeerContext,
+    ) {
+        if let State::Broadcast(forwarding) = &mut self.state
+            && self.has_fast_failover
+        {
+            forwarding.renewals.push_back(origin);
+            let bytes = renewal::encode(RENEW_SESSIONS, sessions);
+            self.upstream.send_bytes(bytes, core);
+        }
+    }
+
+    pub(super) fn on_renewal_reply(&mut self, packet: &QuorumPacket<'_>, core: &mut PeerContext) {
+        let State::Broadcast(forwarding) = &mut self.state else {
+            return;
+        };
+        let rejected = match renewal::decode(packet) {
+            Ok(rejected) => rejected,
+            Err(error) => {
+                let why = format!("the leader sent an invalid packet: {error}");
+                return core.leave(NextRole::Look, why);
+            }
+        };
+        match forwarding.renewals.pop_front() {
+            Some(RequestOrigin::Local) => core.out.notify(Notice::Renewed { rejected }),
+            Some(RequestOrigin::Observer(conn)) if self.observers.is_up_to_date(conn) => {
+                let bytes = renewal::encode(SESSIONS_RENEWED, &rejected);
+                core.out.send_coalesced(conn, bytes.into());
+            }
+            Some(RequestOrigin::Observer(_)) | None => {}
         }
     }
 

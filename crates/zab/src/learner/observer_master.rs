@@ -61,8 +61,8 @@ impl Learner {
 
     /// Sends LEADERINFO to the waiting observers. This server must be up to date.
     pub(super) fn admit_observers(&mut self, core: &mut PeerContext) {
-        self.observers
-            .send_leader_info(self.epoch, self.leader_has_extensions, core);
+        let supports = (self.leader_has_extensions, self.has_fast_failover);
+        self.observers.send_leader_info(self.epoch, supports, core);
     }
 
     pub(super) fn tick_observers(&mut self, core: &mut PeerContext) {
@@ -153,6 +153,10 @@ impl LearnerMaster for Learner {
 
     fn on_touch(&mut self, touch: Touch, _: &mut PeerContext) {
         self.touch(touch.session_id, touch.timeout_ms);
+    }
+
+    fn on_renewal(&mut self, conn: ConnId, sessions: Vec<Touch>, core: &mut PeerContext) {
+        self.send_renewal(&sessions, RequestOrigin::Observer(conn), core);
     }
 
     fn on_revalidate(&mut self, conn: ConnId, touch: Touch, core: &mut PeerContext) {

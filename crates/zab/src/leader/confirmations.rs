@@ -1,0 +1,239 @@
+//! Delays the answers that only a current leader may give, until a quorum has confirmed its role.
+//!
+//! A round is a PING to the voters, numbered by its negated zxid field, which Java also echoes. A
+//! voter that replies has not yet accepted a later epoch. So if a quorum replies to a round that
+//! began after a request arrived, no later leader was established before that request. The commit
+//! of a proposal made after the request proves the same.
+
+use std::collections::VecDeque;
+
+use zooid_proto::quorum::{LeaderPacket, Touch, kind::SESSIONS_RENEWED};
+
+use super::{Leader, Phase};
+use crate::core::PeerContext;
+use crate::handler::{LearnerHandler, Stage};
+use crate::io::{ConnId, Effect};
+use crate::mutations::{PeerSafeguard, without};
+use crate::notice::Notice;
+use crate::renewal;
+
+/// The rounds of one leader, and the answers that wait for them. One round is in flight at a time,
+/// so all requests that arrive during it share the next.
+#[derive(Debug, Default)]
+pub(super) struct Confirmations {
+    started: i64,
+    confirmed: i64,
+    /// Answers that also wait for earlier proposals, in order of arrival.
+    ordered: VecDeque<OrderedAnswer>,
+    /// Renewals do not wait for proposals, so that a slow disk does not stop reads.
+    renewals: VecDeque<PendingRenewal>,
+}
+
+#[derive(Debug)]
+struct OrderedAnswer {
+    conn: ConnId,
+    round: i64,
+    /// The last proposal before the request. Later ones cannot starve the answer.
+    after_zxid: i64,
+    /// SYNC or REVALIDATE.
+    packet: LeaderPacket<'static>,
+}
+
+#[derive(Debug)]
+struct PendingRenewal {
+    conn: ConnId,
+    round: i64,
+    rejected: Vec<Touch>,
+}
+
+impl Confirmations {
+    pub(super) fn pending_syncs(&self) -> usize {
+        let is_sync = |answer: &&OrderedAnswer| matches!(answer.packet, LeaderPacket::Sync);
+        self.ordered.iter().filter(is_sync).count()
+    }
+
+    /// Discards the answers for a learner that has disconnected.
+    pub(super) fn forget(&mut self, conn: ConnId) {
+        self.ordered.retain(|answer| answer.conn != conn);
+        self.renewals.retain(|renewal| renewal.conn != conn);
+    }
+
+    /// The round that a request which arrives now must wait for.
+    fn required_round(&self, safeguard: PeerSafeguard, core: &PeerContext) -> i64 {
+        match core.fast_failover && !without(safeguard) {
+            true => self.started + 1,
+            false => 0,
+        }
+    }
+
+    fn needs_another_round(&self) -> bool {
+        let ordered = self.ordered.back().map(|answer| answer.round);
+        let renewal = self.renewals.back().map(|renewal| renewal.round);
+        ordered.max(renewal) > Some(self.started)
+    }
+}
+
+impl Leader {
+    /// Answers a `sync` once all proposals that precede it are committed.
+    pub(crate) fn learner_sync(&mut self, conn: ConnId, core: &mut PeerContext) {
+        self.answer_in_order(conn, LeaderPacket::Sync, core);
+    }
+
+    /// Answers a REVALIDATE. With fast failover, the answer directly follows the commit of the last
+    /// proposal so far, which records the session's move or its end.
+    pub(crate) fn revalidated(
+        &mut self,
+        conn: ConnId,
+        session_id: i64,
+        valid: bool,
+        core: &mut PeerContext,
+    ) {
+        let packet = LeaderPacket::Revalidated { session_id, valid };
+        match core.fast_failover {
+            true => self.answer_in_order(conn, packet, core),
+            false => self.send_answer(conn, &packet, core),
+        }
+    }
+
+    /// Answers a renewal, whose sessions the state machine has just extended.
+    pub(crate) fn confirm_renewal(
+        &mut self,
+        conn: ConnId,
+        rejected: Vec<Touch>,
+        core: &mut PeerContext,
+    ) {
+        if self.phase != Phase::Broadcast {
+            return;
+        }
+        let round = (self.confirmations).required_round(PeerSafeguard::RenewalNeedsQuorum, core);
+        self.confirmations.renewals.push_back(PendingRenewal {
+            conn,
+            round,
+            rejected,
+        });
+        self.advance_rounds(core);
+    }
+
+    fn answer_in_order(
+        &mut self,
+        conn: ConnId,
+        packet: LeaderPacket<'static>,
+        core: &mut PeerContext,
+    ) {
+        // A leader that steps down discards new proposals, and this answer may depend on one.
+        if self.phase != Phase::Broadcast || self.stopping.is_some() {
+            return;
+        }
+        let round = (self.confirmations).required_round(PeerSafeguard::SyncNeedsQuorum, core);
+        self.confirmations.ordered.push_back(OrderedAnswer {
+            conn,
+            round,
+            after_zxid: self.last_proposed,
+            packet,
+        });
+        self.advance_rounds(core);
+    }
+
+    /// Counts a PING reply. A periodic PING has a zxid, which matches no round.
+    pub(super) fn count_round_reply(&mut self, conn: ConnId, zxid: i64, core: &mut PeerContext) {
+        let round = self.confirmations.started;
+        if zxid == -round {
+            self.handlers.handler_mut(conn).answered_round = round;
+            self.advance_rounds(core);
+        }
+    }
+
+    /// Includes a learner that has just become up to date in the round in flight.
+    pub(super) fn repeat_round_for(&mut self, conn: ConnId, core: &mut PeerContext) {
+        let round = self.confirmations.started;
+        if self.confirmations.confirmed < round {
+            core.send_to_learner(conn, &LeaderPacket::Ping { zxid: -round });
+        }
+    }
+
+    /// Sends the answers that are due, and starts a round for the others.
+    pub(super) fn advance_rounds(&mut self, core: &mut PeerContext) {
+        while core.next_role.is_none() {
+            let round = self.confirmations.started;
+            let has_answered = |learner: &LearnerHandler| learner.answered_round == round;
+            if self.confirmations.confirmed < round && self.is_quorum_with(has_answered, core) {
+                self.confirmations.confirmed = round;
+            }
+            self.answer_confirmed(core);
+            if self.confirmations.confirmed < round || !self.confirmations.needs_another_round() {
+                return;
+            }
+            self.confirmations.started += 1;
+            // Observers are included only if a pending reconfiguration gives them a vote.
+            let voters = self.handlers.select(|learner| {
+                learner.stage == Stage::UpToDate
+                    && (!learner.observer || core.last_seen().is_voter(learner.sid))
+            });
+            let ping = LeaderPacket::Ping { zxid: -(round + 1) };
+            core.send_to_learners(voters.into_iter(), &ping);
+        }
+    }
+
+    /// Sends the answers to all requests that preceded the proposal `zxid`, which has a quorum.
+    /// Learners match replies by position, so these must go out before its COMMIT.
+    pub(super) fn answer_before_commit(&mut self, zxid: i64, core: &mut PeerContext) {
+        self.answer_while(|answer| answer.after_zxid < zxid, core);
+    }
+
+    /// Sends the answers whose round is confirmed and whose preceding proposals are committed.
+    pub(super) fn answer_confirmed(&mut self, core: &mut PeerContext) {
+        let confirmed = self.confirmations.confirmed;
+        let uncommitted = self.outstanding.front().map_or(i64::MAX, |head| head.zxid);
+        let is_due =
+            |answer: &OrderedAnswer| answer.round <= confirmed && answer.after_zxid < uncommitted;
+        self.answer_while(is_due, core);
+        while (self.confirmations.renewals.front()).is_some_and(|it| it.round <= confirmed)
+            && let Some(PendingRenewal { conn, rejected, .. }) =
+                self.confirmations.renewals.pop_front()
+        {
+            if conn == ConnId::LOCAL {
+                core.out.notify(Notice::Renewed { rejected });
+            } else if self.handlers.is_up_to_date(conn) {
+                let bytes = renewal::encode(SESSIONS_RENEWED, &rejected);
+                core.out.send_coalesced(conn, bytes.into());
+            }
+        }
+    }
+
+    fn answer_while(&mut self, is_due: impl Fn(&OrderedAnswer) -> bool, core: &mut PeerContext) {
+        while self.confirmations.ordered.front().is_some_and(&is_due)
+            && let Some(answer) = self.confirmations.ordered.pop_front()
+        {
+            self.send_answer(answer.conn, &answer.packet, core);
+        }
+    }
+
+    fn send_answer(&self, conn: ConnId, packet: &LeaderPacket<'_>, core: &mut PeerContext) {
+        if conn == ConnId::LOCAL {
+            core.out.push(Effect::Synced);
+        } else if self.handlers.is_up_to_date(conn) {
+            core.send_to_learner(conn, packet);
+        }
+    }
+
+    /// The latest time since which a quorum has been heard, if one is connected.
+    pub(crate) fn quorum_contact_ms(&self, core: &PeerContext) -> Option<u64> {
+        let times = self.handlers.values().map(|learner| learner.last_received);
+        let is_quorum_since =
+            |since: &u64| self.is_quorum_with(|learner| learner.last_received >= *since, core);
+        times.chain([core.now]).filter(is_quorum_since).max()
+    }
+
+    /// Whether this server and the matching up-to-date learners are a quorum in both
+    /// configurations.
+    fn is_quorum_with(&self, counts: impl Fn(&LearnerHandler) -> bool, core: &PeerContext) -> bool {
+        let mut tracker = core.tracker();
+        tracker.add(core.params.sid);
+        for learner in self.handlers.values() {
+            if learner.stage == Stage::UpToDate && counts(learner) {
+                tracker.add(learner.sid);
+            }
+        }
+        tracker.is_decided(self.oracle_grantee(core))
+    }
+}

@@ -1,0 +1,28 @@
+//! Encodes the two packets of a session renewal, whose bodies are lists of sessions.
+
+use zooid_proto::quorum::{QuorumPacket, Touch};
+use zooid_proto::{Jute, Reader, Writer};
+
+pub(crate) fn encode(kind: i32, sessions: &[Touch]) -> Vec<u8> {
+    let mut body = Vec::new();
+    for session in sessions {
+        session.write(&mut Writer::for_network(&mut body));
+    }
+    let packet = QuorumPacket {
+        kind,
+        data: Some(body.into()),
+        ..QuorumPacket::default()
+    };
+    let mut bytes = Vec::new();
+    packet.write(&mut Writer::for_network(&mut bytes));
+    bytes
+}
+
+pub(crate) fn decode(packet: &QuorumPacket<'_>) -> Result<Vec<Touch>, String> {
+    let body = packet.data.as_deref().unwrap_or_default();
+    let sessions = body.chunks(Touch::MIN_BYTES);
+    sessions
+        .map(|session| Touch::read(&mut Reader::new(session)))
+        .collect::<Result<_, _>>()
+        .map_err(|error| format!("malformed session renewal: {error}"))
+}
