@@ -2,6 +2,7 @@
 //! ordering. It consumes and produces bytes, answers reads itself, and submits writes to the core.
 
 mod auth;
+mod confirmation;
 mod dialect;
 mod frame;
 mod handshake;
@@ -10,6 +11,7 @@ mod sampled;
 mod slow_reads;
 mod verification;
 
+pub(crate) use confirmation::InternalRequest;
 pub(crate) use sampled::first_path;
 use slow_reads::ReadBatch;
 pub use verification::{AuthRequest, AuthResult};
@@ -19,7 +21,7 @@ use crate::account::ExceededLimit;
 pub use crate::compat::conn::*;
 use crate::hottest::Sampler;
 use crate::keeper::Dialect;
-use crate::link::{CloseMode, ConnHandle, NO_OPERATION, bump};
+use crate::link::{CloseMode, ConnHandle, NO_OPERATION, READ_BARRIER, bump};
 use crate::operations::TrafficAccumulator;
 use crate::reply;
 use crate::sessions::Session;
@@ -222,6 +224,8 @@ pub struct Conn {
     /// Whether the next request was deferred before. Handling it again does not show that the
     /// client is alive, so it does not touch the session.
     is_deferred: bool,
+    /// The bytes at the start of the input that had arrived when the last read barrier began.
+    linearized_bytes: usize,
 }
 
 enum State {
@@ -247,6 +251,13 @@ struct ReceiveContext<'t> {
     is_touched: bool,
     /// The offset of the current frame in the input.
     consumed: usize,
+    /// The length of the input.
+    input_bytes: usize,
+    /// Whether the session's lease allows replies. It is read once: a reply must not overtake
+    /// events that were withheld a moment earlier.
+    has_lease: bool,
+    /// Whether a read must wait for a read barrier.
+    needs_read_barrier: bool,
 }
 
 /// The result of handling one frame.
@@ -290,6 +301,7 @@ impl Conn {
             defer_large_replies: false,
             has_deferred_reply: false,
             is_deferred: false,
+            linearized_bytes: 0,
         }
     }
 
@@ -318,7 +330,8 @@ impl Conn {
     }
 
     /// Appends a ping reply, so that a client whose request is blocked does not disconnect from a
-    /// silent server. This does not extend the session; see [`Conn::touch`].
+    /// silent server. This does not extend the session; see [`Conn::touch`]. Like any reply, it
+    /// requires [`Conn::has_lease`].
     pub fn append_keepalive(&self, out: &mut Vec<u8>) {
         if let State::Open(_) = &self.state {
             let zxid = self.link.counters.last_zxid.load(Ordering::Relaxed);
@@ -377,6 +390,9 @@ impl Conn {
             tree: None,
             is_touched: self.is_deferred,
             consumed: 0,
+            input_bytes: input.len(),
+            has_lease: self.has_lease(now),
+            needs_read_barrier: shared.has_linearizable_reads(),
         };
         let judged = self.auth_result.take();
         let ended = judged.and_then(|judged| self.reply_to_auth(*judged, &mut batch));
@@ -427,6 +443,7 @@ impl Conn {
             ..
         } = batch;
         drop(tree);
+        self.linearized_bytes = self.linearized_bytes.saturating_sub(consumed);
         if frames > 0 {
             bump(&self.link.counters.received, frames);
             shared.stats.received(self.link.id, frames, consumed as u64);
@@ -453,7 +470,7 @@ impl Conn {
     /// Collects the mailbox. It is usually empty, which is checked without a lock.
     #[inline]
     fn collect(&mut self, batch: &mut ReceiveContext<'_>) -> Option<DriverAction> {
-        if self.link.has_pending_output() {
+        if self.link.has_pending_output() && !self.withholds_mailbox(batch) {
             self.empty_mailbox(batch)
         } else {
             None
@@ -475,7 +492,7 @@ impl Conn {
         } else {
             out.extend_from_slice(&mailbox.frames);
         }
-        let (mut answers, mut bytes) = (0, 0);
+        let (mut answers, mut barriers, mut bytes) = (0, 0, 0);
         // Replies in one batch mostly have the same latency, so equal values are recorded together.
         let (mut latency_ms, mut alike) = (0, 0);
         let (link, stats) = (&self.link, &self.shared.stats);
@@ -483,6 +500,10 @@ impl Conn {
             for answered in part {
                 answers += 1;
                 bytes += u64::from(answered.bytes);
+                if answered.op == READ_BARRIER {
+                    barriers += 1;
+                    continue;
+                }
                 if answered.op == NO_OPERATION {
                     bump(&link.counters.sent, 1);
                     continue;
@@ -501,7 +522,7 @@ impl Conn {
         }
         stats.record_update_latency(link.id, latency_ms, alike);
         self.count_answered(answers, bytes);
-        let sent = answers as u64 + mailbox.events;
+        let sent = answers as u64 - barriers + mailbox.events;
         bump(&self.link.counters.sent, mailbox.events);
         self.event_bytes += mailbox.event_bytes;
         self.link

@@ -3,8 +3,10 @@
 
 mod apply;
 mod counters;
+mod hold;
 mod leader;
 mod learner;
+mod leases;
 mod listings;
 mod local_sessions;
 mod replies;
@@ -20,7 +22,7 @@ pub use crate::append::LogAppend;
 use crate::audit;
 #[doc(hidden)]
 pub use crate::compat::core::*;
-use crate::conn::{CoreRequest, WriteRequest};
+use crate::conn::{CoreRequest, InternalRequest, WriteRequest};
 use crate::hottest::Sampler;
 use crate::link::{CloseMode, ConnHandle};
 use crate::operations::TrafficAccumulator;
@@ -54,6 +56,14 @@ pub struct ServerCore {
     /// On a leader, the pending syncs of learners: the number of `appends` that precede each, and
     /// the learner.
     learner_syncs: Vec<(usize, u64)>,
+    /// On a leader, how many of the queued [`QueuedOperationKind::Confirm`] a quorum has confirmed.
+    confirmations: usize,
+    /// On a leader with fast failover, the time since which it has heard a quorum, monotonic ms.
+    quorum_contact_ms: i64,
+    /// The requests that arrived since an election began. It is `Some` until the outcome of the
+    /// earlier ones is known.
+    held: Option<Vec<CoreRequest>>,
+    leases: leases::LeaseRenewals,
     prep: PrepProcessor,
     expiry: SessionExpiryQueue,
     /// Transactions and replies in flight. They complete strictly in this order, which keeps each
@@ -92,6 +102,10 @@ impl ServerCore {
             shared,
             leader_requests: learner::LeaderRequests::default(),
             learner_syncs: Vec::new(),
+            confirmations: 0,
+            quorum_contact_ms: now.mono_ms,
+            held: None,
+            leases: leases::LeaseRenewals::default(),
             prep,
             expiry: SessionExpiryQueue::default(),
             queue: VecDeque::new(),
@@ -129,6 +143,12 @@ impl ServerCore {
     ) {
         let service = self.shared.service();
         match submit {
+            CoreRequest::Write(request)
+                if request.internal() == Some(InternalRequest::RenewLease) =>
+            {
+                self.request_renewal(request.session, now);
+            }
+            submit if self.held.is_some() => self.hold(submit),
             submit if service == ServingMode::Nothing => self.drop_submit(submit),
             // A local session is created without involving the leader.
             CoreRequest::Open {
@@ -237,6 +257,7 @@ impl ServerCore {
         self.queue.front().is_some_and(|item| match &item.work {
             QueuedOperationKind::Apply(append, _) => append.zxid <= self.durable_zxid,
             QueuedOperationKind::Answer(_) => true,
+            QueuedOperationKind::Confirm(_) => self.confirmations > 0,
         })
     }
 
@@ -245,7 +266,9 @@ impl ServerCore {
     pub fn tick(&mut self, now: ClockReading) {
         self.warn_of_high_counters(now);
         self.listing_warnings.tick(&self.shared.tree, now);
+        self.close_unconfirmed(now);
         match self.shared.service() {
+            ServingMode::Leader if !self.hears_quorum(now) => return,
             ServingMode::Alone | ServingMode::Leader => {}
             ServingMode::Learner | ServingMode::ReadOnly => return self.expire_local(now),
             // Sessions do not expire during an election. The next leader decides which survive.
@@ -300,9 +323,12 @@ impl ServerCore {
         let tick = i64::from(self.shared.settings.tick_time_ms.max(1));
         let boundary = (now.mono_ms / tick + 1) * tick;
         // Only the server that makes transactions sweeps.
-        let sweeps = self.shared.service().prepares_transactions();
+        let sweeps = self.shared.service().prepares_transactions() && self.hears_quorum(now);
         let next_sweep_ms = self.next_sweep_ms.filter(|_| sweeps);
-        next_sweep_ms.map_or(boundary, |sweep| sweep.clamp(now.mono_ms, boundary))
+        let due = next_sweep_ms
+            .into_iter()
+            .chain(self.leases.next_timeout_ms());
+        (due.min()).map_or(boundary, |due| due.clamp(now.mono_ms, boundary))
     }
 
     /// Requests and internal transactions that are not applied yet.
@@ -352,6 +378,9 @@ impl ServerCore {
         if closes && request.session.is_local() {
             return self.answer_in_order(UnloggedReply::CloseLocal(request), large_bytes);
         }
+        if request.is_sync() {
+            return self.sync_on_leader(request, large_bytes);
+        }
         let wait_ms = self.shared.settings.throttled_op_wait_ms;
         let made = if let Some(code) = unaudited {
             Err(code)
@@ -362,7 +391,10 @@ impl ServerCore {
         } else {
             self.prepare_write(&request, peer, now)
         };
-        request.shorten();
+        // With fast failover, the request may have to be sent to the next leader.
+        if !self.has_fast_failover() {
+            request.shorten();
+        }
         match made {
             Ok(append) => {
                 request.session.proposed(append.zxid);
@@ -489,9 +521,20 @@ impl ServerCore {
     /// Drops a request without a reply. Closing the connection reports the loss to the client.
     fn drop_request(&mut self, link: Arc<ConnHandle>) {
         self.shared.outstanding.fetch_sub(1, Ordering::Relaxed);
-        // A later write of the connection must not take effect without this one.
+        self.disconnect(link);
+    }
+
+    /// Closes a connection at once, and drops the writes that it has already submitted. None of them
+    /// may take effect without an earlier one.
+    fn disconnect(&mut self, link: Arc<ConnHandle>) {
         link.fence();
         self.close(link, CloseMode::Now);
+    }
+
+    /// Whether the current term has fast failover, or the clients of such a term are held.
+    #[inline]
+    pub(crate) fn has_fast_failover(&self) -> bool {
+        self.shared.sessions.has_leases()
     }
 }
 
@@ -500,8 +543,10 @@ enum UnloggedReply {
     Refusal(PendingReply, ErrorCode),
     /// The reply to closing a local session.
     CloseLocal(PendingReply),
-    /// The answer to `sync` on a learner, with the body of the request.
-    Sync(PendingReply, Vec<u8>),
+    /// The answer to `sync`, or the end of a read barrier.
+    Sync(PendingReply),
+    /// The answer to a handshake whose session has ended.
+    SessionEnded(PendingHandshake),
     /// The point from which a resumed session may read.
     Barrier(ReconnectBarrier),
 }

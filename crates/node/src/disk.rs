@@ -9,6 +9,7 @@ use crate::append::LogAppend;
 #[doc(hidden)]
 pub use crate::compat::disk::*;
 use crate::lineage;
+use crate::link::CloseMode;
 use crate::log::Log;
 use crate::recover::Recovery;
 use crate::shared::ServerState;
@@ -17,6 +18,7 @@ use crate::transfer::IncomingSnapshot;
 use std::collections::VecDeque;
 use std::path::Path;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use zooid_proto::zxid;
 use zooid_store::error::IoContext;
 use zooid_store::layout::ZxidFile;
@@ -243,6 +245,12 @@ impl Disk {
                 }
                 remove_all(&*self.files, &self.dirs)?;
                 self.log.restart_after(0)?;
+                // Clients that are held during an election must not read the empty tree.
+                for link in self.shared.links.read().values() {
+                    if link.counters.session.load(Ordering::Relaxed) != 0 {
+                        link.close(CloseMode::Now);
+                    }
+                }
                 self.shared.replace_tree(self.empty());
                 return Ok(false);
             }
@@ -253,6 +261,9 @@ impl Disk {
             self.preserve_files(plan.truncated_file())?;
         }
         plan.execute(&*self.files, &self.dirs)?;
+        if self.shared.truncation_keeps_tree.load(Ordering::Relaxed) {
+            return Ok(true);
+        }
         // Transactions cannot be undone in memory, so the tree is rebuilt from the remaining files,
         // exactly as a restart would rebuild it.
         let mut recovery = Recovery::new(&self.shared.settings, |_| {});

@@ -47,8 +47,26 @@ pub struct EnsembleStats {
     pub inflight_snaps: Summary,
     /// Leader: the number of concurrent DIFF synchronizations.
     pub inflight_diffs: Summary,
+    /// What elections and session leases have meant for this server's clients.
+    pub failover: FailoverStats,
     /// Leader: per-learner metrics, by server ID.
     learners: Mutex<BTreeMap<i64, LearnerAckStats>>,
+}
+
+/// Counters of fast failover.
+#[derive(Debug, Default)]
+#[non_exhaustive]
+pub struct FailoverStats {
+    /// Client connections that stayed open across an election.
+    pub connections_kept: AtomicU64,
+    /// Client connections that were held during an election, and then closed.
+    pub connections_released: AtomicU64,
+    /// Requests that were in flight at an election, and were sent to the next leader.
+    pub requests_resubmitted: AtomicU64,
+    /// Lease renewals that a client had to wait for.
+    pub lease_waits: AtomicU64,
+    /// Connections that were closed because their session's lease could not be renewed.
+    pub lease_timeouts: AtomicU64,
 }
 
 /// The maximum number of learners with metrics. Any peer can connect as a learner.
@@ -115,6 +133,11 @@ impl EnsembleStats {
             &self.learner_proposals,
             &self.learner_commits,
             &self.revalidations,
+            &self.failover.connections_kept,
+            &self.failover.connections_released,
+            &self.failover.requests_resubmitted,
+            &self.failover.lease_waits,
+            &self.failover.lease_timeouts,
         ] {
             counter.store(0, Ordering::Relaxed);
         }

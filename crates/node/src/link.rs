@@ -1,5 +1,6 @@
 //! The state that a connection shares with the core: its mailbox, identities and counters.
 
+pub(crate) mod lease;
 pub(crate) mod session;
 
 pub use crate::account::GUARANTEED_UNSENT_BYTES;
@@ -140,6 +141,9 @@ pub const SESSION_OPENED: i32 = -10;
 
 /// The opcode that counters show before the first request.
 pub const NO_OPERATION: i32 = i32::MIN;
+
+/// The opcode of a completed read barrier, which has no reply.
+pub(crate) const READ_BARRIER: i32 = i32::MIN + 1;
 
 /// How a connection ends.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -436,6 +440,11 @@ impl ConnHandle {
     /// Whether the mailbox has content.
     pub fn has_pending_output(&self) -> bool {
         self.pending.load(Ordering::Acquire)
+    }
+
+    /// Inspects the mailbox without emptying it.
+    pub(crate) fn peek<T>(&self, inspect: impl FnOnce(&Mailbox) -> T) -> T {
+        inspect(&self.mailbox.lock())
     }
 
     /// Empties the mailbox.

@@ -6,6 +6,7 @@
 //! to the state at the time it is returned. Effects that concern only the peer and the state
 //! machine are handled internally.
 
+mod failover;
 mod metrics;
 
 use crate::conn::CoreRequest;
@@ -13,13 +14,14 @@ use crate::core::{LeaderOutput, LeaderRequest, LogAppend, ServerCore};
 use crate::link::ConnHandle;
 use crate::shared::ServerState;
 use crate::time::ClockReading;
+use failover::FailoverState;
 use metrics::MemberTimers;
 use std::collections::VecDeque;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use zooid_proto::OpCode;
 use zooid_zab::{
-    ConnId, DiskOp, DiskOpId, Effect, Input, Peer, Proposal, RecoveredPeerState, Role,
+    ConnId, DiskOp, DiskOpId, Effect, Input, Peer, PeerOutput, Proposal, RecoveredPeerState, Role,
 };
 
 /// One member of an ensemble.
@@ -42,6 +44,7 @@ pub struct Member {
     /// Whether the member is in read-only mode.
     read_only: bool,
     stopping: bool,
+    failover: FailoverState,
     measure: MemberTimers,
 }
 
@@ -81,6 +84,7 @@ impl Member {
         // A new core serves as a standalone server. A member must not serve before it has a leader.
         core.stop_serving();
         let member = Member {
+            failover: FailoverState::new(peer.status().last_zxid),
             peer,
             shared,
             core,
@@ -136,6 +140,9 @@ impl Member {
                 .rebuilding
                 .is_some_and(|rebuilding| rebuilding <= token)
         {
+            if matches!(input, Input::CannotTruncate { .. }) {
+                self.discard_history();
+            }
             self.rebuilding = None;
             // The new tree may hold an outdated configuration. The held transactions are queued
             // before the peer sees this input, so later commits cannot overtake them.
@@ -147,7 +154,10 @@ impl Member {
         if let Input::Persisted { token } = input {
             self.measure.persisted(&self.shared, token, now);
         }
-        self.stopping |= matches!(input, Input::Stop);
+        if matches!(input, Input::Stop) {
+            self.stopping = true;
+            return self.begin_drain(now);
+        }
         self.peer.handle(input, now.mono_ms as u64);
     }
 
@@ -167,24 +177,37 @@ impl Member {
     pub fn tick(&mut self, now: ClockReading) {
         if self.read_only_at().is_some_and(|at| now.mono_ms >= at) {
             tracing::info!("no leader found: serving read-only clients");
+            self.release_clients("the server enters read-only mode", now);
             self.read_only = true;
             self.core.serve_read_only(now);
         }
+        let now_ms = now.mono_ms as u64;
+        let nodes = self.shared.tree.read().len() as u64;
+        self.peer.handle(Input::StateSize { nodes }, now_ms);
+        if let Some(contact_ms) = self.peer.quorum_contact_ms() {
+            self.core.record_quorum_contact(contact_ms as i64, now);
+        }
         self.core.tick(now);
         if now.mono_ms - self.reported_ms >= self.report_interval_ms() {
-            self.reported_ms = now.mono_ms;
-            for (session, timeout_ms) in self.shared.sessions.take_active() {
-                let touch = Input::Touch {
-                    session,
-                    timeout_ms,
-                };
-                self.peer.handle(touch, now.mono_ms as u64);
-            }
+            self.report_activity(now);
         }
-        let nodes = self.shared.tree.read().len() as u64;
-        let now_ms = now.mono_ms as u64;
-        self.peer.handle(Input::StateSize { nodes }, now_ms);
         self.peer.handle(Input::Tick, now_ms);
+        self.tick_hold(now);
+    }
+
+    /// Tells the leader which sessions have been active.
+    fn report_activity(&mut self, now: ClockReading) {
+        self.reported_ms = now.mono_ms;
+        if self.core.has_fast_failover() {
+            return self.core.renew_active(now);
+        }
+        for session in self.shared.sessions.take_active() {
+            let touch = Input::Touch {
+                session: session.id,
+                timeout_ms: session.timeout_ms(),
+            };
+            self.peer.handle(touch, now.mono_ms as u64);
+        }
     }
 
     /// The earliest time at which [`Member::tick`] has work, monotonic ms.
@@ -197,6 +220,7 @@ impl Member {
             .min(peer)
             .min(report)
             .min(read_only)
+            .min(self.failover.next_tick_ms())
     }
 
     /// When the member will enter read-only mode, if it can (`QuorumPeer.run` in Java).
@@ -223,8 +247,15 @@ impl Member {
             }
             self.flush_to_peer(now);
             let mut idle = true;
-            while let Some(effect) = self.peer.poll_effect() {
+            while let Some(output) = self.peer.poll_output() {
                 idle = false;
+                let effect = match output {
+                    PeerOutput::Effect(effect) => effect,
+                    PeerOutput::Notice(notice) => {
+                        self.on_notice(notice, now);
+                        continue;
+                    }
+                };
                 if let Some(effect) = self.execute(effect, now) {
                     // Sends can be batched. Any other effect must reach the driver before later
                     // transactions change the state that it refers to.
@@ -238,7 +269,7 @@ impl Member {
             self.core.advance_all();
             // Handling an effect can produce new proposals, and proposing them can produce new
             // effects. The loop ends only after a pass in which neither side had output.
-            if idle && !self.core.has_peer_output() {
+            if idle && !self.core.has_peer_output() && !self.end_drain(now) {
                 self.shared.feed.logged(self.peer.logged());
                 for sample in self.peer.take_samples() {
                     self.shared.ensemble.record(sample);
@@ -284,6 +315,10 @@ impl Member {
                     session,
                     timeout_ms,
                 },
+                LeaderRequest::Renew(sessions) => {
+                    self.peer.renew_sessions(sessions);
+                    continue;
+                }
             };
             self.peer.handle(input, now_ms);
         }
@@ -293,15 +328,7 @@ impl Member {
     /// see it.
     fn execute(&mut self, effect: Effect, now: ClockReading) -> Option<Effect> {
         match effect {
-            Effect::Apply(proposal) => {
-                // The disk owns the tree until the replacement completes. A transaction applied now
-                // would be lost with the old tree.
-                if self.rebuilding.is_some() {
-                    self.deferred_commits.push_back(proposal);
-                } else {
-                    self.commit(proposal, now);
-                }
-            }
+            Effect::Apply(proposal) => self.apply_or_defer(proposal, now),
             Effect::Request { conn, request } => {
                 if request.op == OpCode::Reconfig.code() {
                     // As in `submit`: the peer must know of any reconfig that is already prepared.
@@ -317,6 +344,8 @@ impl Member {
                 let asked = &self.shared.ensemble.revalidations;
                 asked.fetch_add(1, Ordering::Relaxed);
                 let valid = self.core.revalidate(conn.0, session, timeout_ms, now);
+                // The answer must follow the transaction that moves or ends the session.
+                self.flush_to_peer(now);
                 let answer = Input::Revalidated {
                     conn,
                     session,
@@ -332,6 +361,10 @@ impl Member {
                 // A sync promises that every commit received before it is visible to the next read.
                 self.core.advance_all();
                 self.core.synced();
+                // While requests are held, the only sync in flight is the barrier that ends the hold.
+                if self.core.is_holding() {
+                    self.resubmit_held(now);
+                }
             }
             Effect::RevalidationDone { session, valid } => {
                 // Apply earlier commits first: one of them may close this session.
@@ -348,8 +381,8 @@ impl Member {
                 // result.
                 self.core.advance_all();
                 // A reconfig transaction has already written the node, with the same stat on every
-                // member.
-                if !self.has_config() {
+                // member. If it is deferred, the end of the hold writes the node.
+                if !self.has_config() && !self.failover.has_unconfirmed() {
                     self.write_config(now);
                 }
                 return Some(effect);
@@ -359,6 +392,7 @@ impl Member {
                     let (shared, role) = (&self.shared, self.role);
                     self.measure.logged(shared, role, token, proposal, now);
                 }
+                self.prepare_hold_for(op, now);
                 if matches!(op, DiskOp::Truncate { .. } | DiskOp::InstallSnapshot { .. }) {
                     // Drain the core's queue now: nothing may be applied while the disk replaces
                     // the tree.
@@ -372,7 +406,15 @@ impl Member {
             }
             Effect::SendSnapshot { .. } => {
                 // The snapshot must contain every transaction that the peer considers committed.
+                if self.failover.has_unconfirmed() {
+                    self.release_clients("another member needs a snapshot", now);
+                }
                 self.core.advance_all();
+                return Some(effect);
+            }
+            Effect::SnapshotBegin => {
+                // A snapshot shows neither the outcome of requests nor the events that were missed.
+                self.release_clients("the leader sends a snapshot", now);
                 return Some(effect);
             }
             _ => return Some(effect),
@@ -380,7 +422,19 @@ impl Member {
         None
     }
 
+    /// Applies a transaction as soon as the tree is available.
+    fn apply(&mut self, proposal: Proposal, now: ClockReading) {
+        // The disk owns the tree until the replacement completes. A transaction applied now would be
+        // lost with the old tree.
+        if self.rebuilding.is_some() {
+            self.deferred_commits.push_back(proposal);
+        } else {
+            self.commit(proposal, now);
+        }
+    }
+
     fn commit(&mut self, proposal: Proposal, now: ClockReading) {
+        self.failover.applied_zxid = proposal.zxid;
         let (shared, role) = (&self.shared, self.role);
         self.measure.committed(shared, role, &proposal, now);
         self.core.committed(LogAppend {
@@ -403,14 +457,20 @@ impl Member {
             self.read_only = false;
             self.core.stop_serving();
         }
+        if !was_serving && serves(role) {
+            // Before the role changes, so that these transactions count as synchronisation.
+            self.apply_unconfirmed(role, now);
+        }
         self.role = role;
         match (was_serving, serves(role)) {
-            (true, false) => self.core.stop_serving(),
+            (true, false) => self.hold_or_disconnect(now),
             (false, true) => {
                 // A term starts from a fully applied tree: its sessions and the feed position are
                 // read from it.
                 self.core.advance_all();
                 self.write_config(now);
+                let has_fast_failover = self.peer.leader_has_fast_failover();
+                self.shared.sessions.set_has_leases(has_fast_failover);
                 match role {
                     Role::Leading { epoch, .. } => self.core.lead(epoch, now),
                     _ => {
@@ -421,6 +481,7 @@ impl Member {
                         self.core.learn(now);
                     }
                 }
+                self.resume_clients(now);
             }
             // A member never changes from one serving role directly to another.
             _ => {}

@@ -1,7 +1,10 @@
 //! Tracks client sessions: IDs, passwords and expiry (`SessionTrackerImpl` in Java).
 
+mod failover;
+
 #[doc(hidden)]
 pub use crate::compat::sessions::*;
+use crate::link::lease::Lease;
 use crate::link::session::SessionAttachment;
 pub use crate::link::session::{Session, SessionOwner};
 use crate::link::{CloseMode, ConnHandle};
@@ -21,8 +24,10 @@ pub struct Sessions {
     table: RwLock<SessionTable>,
     /// Sessions created or attached since [`SessionExpiryQueue`] last ran, which may need an earlier bucket.
     fresh: Mutex<Vec<Arc<Session>>>,
-    /// Whether session activity is reported to a remote leader.
+    /// Whether session activity is reported, to a remote leader or for lease renewals.
     reporting: AtomicBool,
+    /// Whether replies need a valid [`Lease`].
+    has_leases: AtomicBool,
     /// Sessions that were active since the last report.
     active: Mutex<Vec<Arc<Session>>>,
     /// The number of local sessions.
@@ -60,6 +65,7 @@ impl Sessions {
             }),
             fresh: Mutex::default(),
             reporting: AtomicBool::new(false),
+            has_leases: AtomicBool::new(false),
             active: Mutex::default(),
             locals: AtomicUsize::new(0),
         }
@@ -126,16 +132,38 @@ impl Sessions {
         reporting: bool,
         now: ClockReading,
     ) {
+        self.begin_term_with(&[], stored, reporting, now);
+    }
+
+    /// Like [`Sessions::begin_term`], but the sessions in `kept` remain too, with their connections.
+    pub(crate) fn begin_term_with(
+        &self,
+        kept: &[Arc<Session>],
+        stored: impl Iterator<Item = (i64, i32)>,
+        reporting: bool,
+        now: ClockReading,
+    ) {
         self.reporting.store(reporting, Ordering::Relaxed);
-        self.active.lock().clear();
+        self.take_active();
         self.fresh.lock().clear();
         let mut table = self.table.write();
         // A connection may still hold a local session from the previous term. The core rejects its
         // writes, because that session is no longer in the table.
         table.sessions.clear();
-        self.locals.store(0, Ordering::Relaxed);
+        let locals = kept.iter().filter(|session| session.is_local());
+        self.locals.store(locals.count(), Ordering::Relaxed);
+        for session in kept {
+            session.state.lock().owner = SessionOwner::Nobody;
+            session.bucket_ms.store(i64::MAX, Ordering::Relaxed);
+            session.proposed(0);
+            self.extend(session, session.timeout_ms(), now);
+            table.sessions.insert(session.id, session.clone());
+            self.fresh.lock().push(session.clone());
+        }
         for (id, timeout_ms) in stored {
-            self.insert(&mut table, id, timeout_ms, NewSessionParams::default(), now);
+            if !table.sessions.contains_key(&id) {
+                self.insert(&mut table, id, timeout_ms, NewSessionParams::default(), now);
+            }
         }
     }
 
@@ -168,6 +196,7 @@ impl Sessions {
         let was_local = session.local.swap(false, Ordering::Relaxed);
         if was_local {
             self.locals.fetch_sub(1, Ordering::Relaxed);
+            session.lease.grant(now.mono_ms, session.timeout_ms());
             self.touch(session, session.timeout_ms(), now);
         }
         was_local
@@ -200,7 +229,7 @@ impl Sessions {
             if session.is_closing() {
                 return false;
             }
-            self.touch(&session, timeout_ms, now);
+            self.extend(&session, timeout_ms, now);
             state.owner = SessionOwner::Learner(learner);
             std::mem::take(&mut state.link)
         };
@@ -215,16 +244,15 @@ impl Sessions {
         true
     }
 
-    /// Takes the sessions that were active since the last call, with their timeouts in ms.
-    pub(crate) fn take_active(&self) -> Vec<(i64, i32)> {
+    /// Takes the sessions that were active since the last call.
+    pub(crate) fn take_active(&self) -> Vec<Arc<Session>> {
         let active = std::mem::take(&mut *self.active.lock());
-        let reported = active.into_iter().map(|session| {
+        for session in &active {
             // Activity between the take and this store is covered by the current report. Later
             // activity queues the session for the next one.
             session.active.store(false, Ordering::Relaxed);
-            (session.id, session.timeout_ms())
-        });
-        reported.collect()
+        }
+        active
     }
 
     fn insert(
@@ -251,7 +279,15 @@ impl Sessions {
             state: Mutex::new(SessionAttachment { owner, link }),
             local: AtomicBool::new(local),
             active: AtomicBool::new(false),
+            lease: Lease::default(),
         });
+        if local {
+            session.lease.grant_forever();
+        } else if is_here {
+            // The client gets its first frame after the commit that creates the session, which
+            // confirms this lease.
+            session.lease.grant(now.mono_ms, timeout_ms);
+        }
         // Only this server's own clients count as active. Reporting other sessions to the leader
         // would extend ones that are silent, or that have a shorter timeout elsewhere.
         if is_here {
@@ -342,10 +378,10 @@ impl Sessions {
         Ok(())
     }
 
-    /// Extends a session's expiry by its full timeout.
+    /// Extends a session's expiry by its full timeout, because its client is active on this server.
     pub fn touch(&self, session: &Arc<Session>, timeout_ms: i32, now: ClockReading) {
-        let expires = self.expiry(timeout_ms, now);
-        session.expires_at_ms.store(expires, Ordering::Relaxed);
+        self.extend(session, timeout_ms, now);
+        session.lease.record_activity(now.mono_ms);
         // The plain load keeps the common, already reported case free of locked instructions.
         if self.reporting.load(Ordering::Relaxed)
             && !session.is_local()
@@ -354,6 +390,12 @@ impl Sessions {
         {
             self.active.lock().push(session.clone());
         }
+    }
+
+    /// Extends a session's expiry by its full timeout, without reporting it as active.
+    pub(crate) fn extend(&self, session: &Session, timeout_ms: i32, now: ClockReading) {
+        let expires = self.expiry(timeout_ms, now);
+        session.expires_at_ms.store(expires, Ordering::Relaxed);
     }
 
     /// The expiry time of a session touched now, rounded up to the next tick, monotonic ms.
@@ -476,7 +518,7 @@ impl SessionExpiryQueue {
                 // The client may be silent only because it is waiting for this server.
                 if session.waiting.load(Ordering::Relaxed) > 0 {
                     drop(state);
-                    sessions.touch(&session, session.timeout_ms(), now);
+                    sessions.extend(&session, session.timeout_ms(), now);
                     let expires = session.expires_at_ms();
                     self.put(session, expires);
                     continue;
@@ -624,9 +666,13 @@ mod tests {
         assert!(sessions.take_active().is_empty());
         let attached = sessions.attach_valid(8, 400, &link(1), at(100), &mut vec![]);
         assert!(attached.is_ok());
-        assert_eq!(sessions.take_active(), [(8, 400)]);
+        let reported = || {
+            let active = sessions.take_active().into_iter();
+            Vec::from_iter(active.map(|session| (session.id, session.timeout_ms())))
+        };
+        assert_eq!(reported(), [(8, 400)]);
         let own = sessions.create(4000, &link(2), at(100));
-        assert_eq!(sessions.take_active(), [(own.id, 4000)]);
+        assert_eq!(reported(), [(own.id, 4000)]);
     }
 
     #[test]

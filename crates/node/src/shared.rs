@@ -65,6 +65,8 @@ pub struct ServerState {
     leader_has_extensions: AtomicBool,
     /// See [`ServerState::enable_linearizable_reads`].
     linearizable_reads: AtomicBool,
+    /// Whether the truncation in flight removes only transactions that the tree does not contain.
+    pub(crate) truncation_keeps_tree: AtomicBool,
     /// Incremented when the tree is replaced, so that incremental readers can detect it.
     generation: AtomicU64,
     /// Held for reading while a snapshot gets its final name. Replacing the tree waits for it, so
@@ -101,6 +103,7 @@ impl ServerState {
             availability_zone: OnceLock::new(),
             leader_has_extensions: AtomicBool::new(false),
             linearizable_reads: AtomicBool::new(false),
+            truncation_keeps_tree: AtomicBool::new(false),
             settings,
             tree: RwLock::new(tree),
             watches: Mutex::new(Watches::new()),
@@ -205,7 +208,9 @@ impl ServerState {
         match self.service() {
             ServingMode::Alone | ServingMode::Leader => true,
             ServingMode::Learner => self.leader_has_extensions.load(Ordering::Relaxed),
-            ServingMode::ReadOnly | ServingMode::Nothing => false,
+            // Clients are held only between two leaders that have the extensions.
+            ServingMode::Nothing => self.sessions.has_leases(),
+            ServingMode::ReadOnly => false,
         }
     }
 

@@ -31,7 +31,8 @@ impl Conn {
             };
             return (standard, None);
         }
-        // All connections close when a term ends, so this is what the client was offered.
+        // A connection outlasts a term only if the next leader has the extensions too, so this is
+        // what the client was offered.
         let writes = self.shared.has_write_extensions();
         match (standard, code) {
             (Some(OpCode::Multi), _) if writes => (standard, multi::from_multi(body)),

@@ -13,6 +13,7 @@ use crate::link::CompletedRequest;
 use crate::read::ReadContext;
 use crate::reply;
 use crate::service::ServingMode;
+use crate::shared::ServerState;
 use std::cell::Cell;
 use std::sync::atomic::Ordering;
 use zooid_proto::client::{RequestHeader, xid};
@@ -34,6 +35,9 @@ impl Conn {
         // unimplemented.
         let op = OpCode::from_i32(header.op).filter(|op| *op != OpCode::DeleteContainer);
         match op {
+            Some(OpCode::Auth | OpCode::Sasl) if !batch.has_lease => {
+                return self.await_lease(batch);
+            }
             Some(OpCode::Auth) => return self.auth(header.xid, from, batch),
             Some(OpCode::Sasl) => return self.sasl(header.xid, from, batch),
             _ => {}
@@ -68,7 +72,7 @@ impl Conn {
         }
         let service = batch.shared.service();
         match op {
-            Some(op) if is_for_core(op, service) => {
+            Some(op) if is_for_core(op, service, batch.shared) => {
                 self.write(op, header.xid, body, large_bytes, batch)
             }
             _ => self.read(&header, op, body, service, batch),
@@ -109,6 +113,10 @@ impl Conn {
         if !batch.is_touched {
             batch.is_touched = true;
             shared.sessions.touch(session, self.timeout_ms, batch.now);
+        }
+        if !batch.has_lease {
+            // The renewal runs in parallel with the write, whose reply will need it.
+            self.request_lease(session, batch);
         }
         let operations = &shared.stats.operations;
         (self.run).add(
@@ -162,6 +170,12 @@ impl Conn {
             true => self.read_started_us(batch),
             false => 0,
         };
+        if batch.needs_read_barrier && op != Some(OpCode::Ping) {
+            self.begin_read_barrier(service, batch);
+        }
+        if !batch.has_lease {
+            return self.await_lease(batch);
+        }
         // The reply must follow those of the session's earlier writes. The core fills the mailbox
         // before it unlocks the tree, so check the mailbox again after taking the lock.
         if batch.tree.is_none() {
@@ -313,15 +327,15 @@ impl Conn {
     }
 }
 
-/// Whether a request is answered by the core and not from the tree. On a learner this includes
-/// `sync`, which only the leader can answer.
+/// Whether a request is answered by the core and not from the tree. This includes `sync` on a
+/// learner, which asks the leader, and on a leader with fast failover, which asks a quorum.
 #[inline]
-fn is_for_core(op: OpCode, service: ServingMode) -> bool {
+fn is_for_core(op: OpCode, service: ServingMode, shared: &ServerState) -> bool {
     match op {
         OpCode::CloseSession => true,
         OpCode::Check => false,
         _ if service == ServingMode::ReadOnly => false,
-        OpCode::Sync => !service.prepares_transactions(),
+        OpCode::Sync => !service.prepares_transactions() || shared.sessions.has_leases(),
         _ => op.class() == OpClass::Write,
     }
 }

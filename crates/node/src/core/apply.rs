@@ -13,6 +13,7 @@ use crate::stats::EventCounters;
 use parking_lot::MutexGuard;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use zooid_proto::quorum::SESSION_MOVE_CXID;
 use zooid_proto::records::perms;
 use zooid_proto::txn::{LogEntry, Txn};
 use zooid_tree::{AclId, Change, ChangeKind, ChangeListener, Tree, TriggeredEvent, Watches};
@@ -27,6 +28,9 @@ pub(super) struct QueuedOperation {
 pub(super) enum QueuedOperationKind {
     Apply(LogAppend, ReplyTarget),
     Answer(UnloggedReply),
+    /// On a leader, an answer that waits for a quorum to confirm its role. The commit of a later
+    /// transaction is such a confirmation, so it never delays one.
+    Confirm(UnloggedReply),
 }
 
 impl ServerCore {
@@ -37,6 +41,10 @@ impl ServerCore {
         match item.work {
             QueuedOperationKind::Apply(append, reply) => self.apply(tree, &append, reply),
             QueuedOperationKind::Answer(answer) => self.answer(tree.last_processed_zxid(), answer),
+            QueuedOperationKind::Confirm(answer) => {
+                self.confirmations -= 1;
+                self.answer(tree.last_processed_zxid(), answer);
+            }
         }
     }
 
@@ -85,6 +93,9 @@ impl ServerCore {
             Txn::CreateSession { timeout_ms } if service == ServingMode::Learner => {
                 self.learn_session(session, timeout_ms);
             }
+            Txn::Error { .. } if entry.header.cxid == SESSION_MOVE_CXID => {
+                self.session_moved(session);
+            }
             Txn::CloseSession { .. } => {
                 let session = self.shared.sessions.remove(session);
                 if let Some(link) = session.and_then(|session| session.link()) {
@@ -103,7 +114,7 @@ impl ServerCore {
     fn audits_end(&self, entry: &LogEntry<'_>) -> bool {
         self.shared.auditor.get().is_some()
             && matches!(entry.txn, Txn::CloseSession { .. })
-            && self.shared.service() != ServingMode::Nothing
+            && (self.shared.service() != ServingMode::Nothing || self.held.is_some())
     }
 
     fn audit_ephemeral_deletes(&self, session: i64, paths: Vec<Box<str>>) {

@@ -1,14 +1,20 @@
 //! The leader's side of the core: starts a term and handles the requests that learners forward.
 
-use super::replies::ReplyTarget;
-use super::{LogAppend, ServerCore};
+use super::apply::{QueuedOperation, QueuedOperationKind};
+use super::replies::{PendingReply, ReplyTarget};
+use super::{LogAppend, ServerCore, UnloggedReply};
 use crate::prep::{PrepProcessor, Requester};
 use crate::service::ServingMode;
 use crate::sessions::SessionOwner;
 use crate::time::ClockReading;
 use zooid_proto::txn::kind;
 use zooid_proto::{ErrorCode, OpClass, OpCode, Reader, zxid};
-use zooid_zab::{LearnerRequest, Peer};
+use zooid_zab::mutations::{PeerSafeguard, without};
+use zooid_zab::{ConnId, LearnerRequest, Peer};
+
+/// A gap in a leader's contact with its quorum counts as an outage if it exceeds both this and one
+/// tick, ms. The leader pings twice per tick.
+const MIN_OUTAGE_MS: i64 = 250;
 
 /// An output of the leader's core. The order of outputs is significant.
 pub(crate) enum LeaderOutput {
@@ -31,6 +37,7 @@ impl ServerCore {
         // Pending changes from an earlier term are discarded. Whatever survived is in the tree.
         self.prep = PrepProcessor::new(&self.shared.tree.read());
         self.durable_zxid = first;
+        self.quorum_contact_ms = now.mono_ms;
         // Publish the role last: connections start submitting as soon as they see it.
         self.shared.set_service(ServingMode::Leader);
     }
@@ -68,7 +75,7 @@ impl ServerCore {
         now: ClockReading,
     ) {
         // The term has ended. The request needs no answer, because a learner that loses its leader
-        // disconnects its clients.
+        // sends it again or disconnects its client.
         if self.shared.service() != ServingMode::Leader {
             return;
         }
@@ -177,14 +184,62 @@ impl ServerCore {
         now: ClockReading,
     ) -> bool {
         let (sessions, woken) = (&self.shared.sessions, &mut self.woken);
-        self.shared.service() == ServingMode::Leader
-            && sessions.revalidate(session, timeout_ms, learner, now, woken)
+        let is_valid = self.shared.service() == ServingMode::Leader
+            && sessions.revalidate(session, timeout_ms, learner, now, woken);
+        if is_valid && self.has_fast_failover() {
+            self.log_move(session, ReplyTarget::NoClient, now);
+        }
+        is_valid
+    }
+
+    /// Handles a `sync` or a read barrier of the leader's own client.
+    pub(super) fn sync_on_leader(&mut self, request: PendingReply, large_bytes: i64) {
+        if request.is_malformed_sync() {
+            let refusal = UnloggedReply::Refusal(request, ErrorCode::MarshallingError);
+            return self.answer_in_order(refusal, large_bytes);
+        }
+        self.confirm(UnloggedReply::Sync(request), large_bytes);
+    }
+
+    /// Enqueues an answer that follows all earlier transactions and needs a quorum's confirmation.
+    pub(super) fn confirm(&mut self, answer: UnloggedReply, large_bytes: i64) {
+        self.learner_syncs
+            .push((self.appends.len(), ConnId::LOCAL.0));
+        self.queue.push_back(QueuedOperation {
+            work: QueuedOperationKind::Confirm(answer),
+            large_bytes,
+        });
+    }
+
+    /// Records the time since which this leader has heard a quorum. Clients could not reach it during
+    /// an outage, whether it was paused or partitioned, so their sessions get that time back.
+    pub(crate) fn record_quorum_contact(&mut self, contact_ms: i64, now: ClockReading) {
+        let gap_ms = contact_ms - self.quorum_contact_ms;
+        if self.is_outage(gap_ms) {
+            tracing::info!(
+                outage_ms = gap_ms,
+                "session expiry is postponed: the leader had no contact with a quorum"
+            );
+            self.shared.sessions.postpone_expiry(gap_ms, now);
+        }
+        self.quorum_contact_ms += gap_ms.max(0);
+    }
+
+    /// Whether this leader has heard a quorum recently enough to expire sessions.
+    pub(super) fn hears_quorum(&self, now: ClockReading) -> bool {
+        !self.is_outage(now.mono_ms - self.quorum_contact_ms)
+    }
+
+    fn is_outage(&self, gap_ms: i64) -> bool {
+        self.has_fast_failover()
+            && gap_ms > MIN_OUTAGE_MS.max(self.shared.settings.tick_time_ms.into())
+            && !without(PeerSafeguard::ExpiryNeedsContact)
     }
 
     /// Extends a session for which a learner reported client activity.
     pub(crate) fn touched(&self, session: i64, timeout_ms: i32, now: ClockReading) {
         if let Some(session) = self.shared.sessions.get(session) {
-            self.shared.sessions.touch(&session, timeout_ms, now);
+            self.shared.sessions.extend(&session, timeout_ms, now);
         }
     }
 }

@@ -20,11 +20,13 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use zooid_proto::client::SyncRequest;
 use zooid_proto::ops::Request;
+use zooid_proto::quorum::Touch;
 use zooid_proto::txn::{TxnHeader, kind};
 use zooid_proto::{ErrorCode, Jute, OpCode, Reader, Writer};
 use zooid_zab::LearnerRequest;
+use zooid_zab::mutations::{PeerSafeguard, without};
 
-/// The cxid of the `sync` that a learner sends for a resumed session. No transaction may have it.
+/// The cxid of a `sync` that a learner sends on its own behalf. No transaction may have it.
 ///
 /// A Java follower that serves observers matches commits to forwarded requests by session and cxid
 /// alone. With cxid 0 it would take the session's creation or expiry for the answer to this `sync`,
@@ -34,14 +36,14 @@ const BARRIER_CXID: i32 = i32::MIN;
 /// Requests to send to the leader, and the clients that wait for the answers.
 #[derive(Default)]
 pub(super) struct LeaderRequests {
-    requests: Vec<LeaderRequest>,
+    pub requests: Vec<LeaderRequest>,
     /// The requests in flight for each session, in reply order.
-    waiting: HashMap<i64, VecDeque<WaitingRequest>, foldhash::fast::FixedState>,
+    pub waiting: HashMap<i64, VecDeque<WaitingRequest>, foldhash::fast::FixedState>,
     /// The sessions of the syncs in flight, oldest first. The leader's answer names no session, so
     /// answers are matched by order.
     syncs: VecDeque<i64>,
     /// Reconnecting clients whose sessions the leader has yet to revalidate.
-    revalidations: HashMap<i64, VecDeque<Revalidation>, foldhash::fast::FixedState>,
+    pub revalidations: HashMap<i64, VecDeque<Revalidation>, foldhash::fast::FixedState>,
 }
 
 impl LeaderRequests {
@@ -50,12 +52,31 @@ impl LeaderRequests {
     }
 }
 
-struct WaitingRequest {
-    work: WaitReason,
-    large_bytes: i64,
+pub(super) struct WaitingRequest {
+    pub work: WaitReason,
+    pub large_bytes: i64,
 }
 
-enum WaitReason {
+impl WaitingRequest {
+    /// Whether the transaction with `header` is this request's. The creation and the expiry of a
+    /// session have cxid 0, which a client may also use.
+    #[inline]
+    pub(super) fn is_answered_by(&self, header: &TxnHeader) -> bool {
+        let WaitReason::Transaction(cxid, reply) = &self.work else {
+            return false;
+        };
+        *cxid == header.cxid
+            && match (reply, header.kind) {
+                (ReplyTarget::Write { request, .. }, kind::CLOSE_SESSION) => {
+                    request.op == OpCode::CloseSession
+                }
+                (ReplyTarget::Write { .. }, kind::CREATE_SESSION) => false,
+                _ => true,
+            }
+    }
+}
+
+pub(super) enum WaitReason {
     /// The transaction with the xid of the request.
     Transaction(i32, ReplyTarget),
     /// The leader's answer to a sync.
@@ -64,9 +85,11 @@ enum WaitReason {
     EarlierReplies(UnloggedReply),
 }
 
-struct Revalidation {
-    handshake: PendingHandshake,
+pub(super) struct Revalidation {
+    pub handshake: PendingHandshake,
     timeout_ms: i32,
+    /// When the leader was asked, monotonic ms.
+    asked_ms: i64,
 }
 
 /// A request from a learner to its leader.
@@ -76,6 +99,8 @@ pub(crate) enum LeaderRequest {
     Forward(LearnerRequest),
     /// Asks whether a session is still alive.
     Revalidate { session: i64, timeout_ms: i32 },
+    /// Asks to extend sessions. A leader also sends this to itself.
+    Renew(Vec<Touch>),
 }
 
 impl ServerCore {
@@ -107,14 +132,19 @@ impl ServerCore {
         // The tree is the authority on which sessions exist. Each one gets a full timeout again,
         // because its client could not send heartbeats during the election.
         let stored = tree.sessions().iter().map(|(id, ms)| (*id, *ms));
-        let reporting = service == ServingMode::Learner;
-        self.shared.sessions.begin_term(stored, reporting, now);
+        let reporting = service == ServingMode::Learner || self.has_fast_failover();
+        let sessions = &self.shared.sessions;
+        let kept = match self.held {
+            Some(_) => sessions.connected(),
+            None => Vec::new(),
+        };
+        sessions.begin_term_with(&kept, stored, reporting, now);
+        drop(tree);
+        self.restart_renewals(kept, now);
     }
 
-    /// Ends the term: disconnects all clients and discards their pending requests. A transaction
-    /// that was already proposed may still commit in the next term.
-    pub(crate) fn stop_serving(&mut self) {
-        // Apply what is already committed, so that only uncommitted work is discarded below.
+    /// Applies what is committed, so that only uncommitted work remains, and stops accepting more.
+    pub(super) fn end_term(&mut self) {
         self.advance_all();
         let applied = self.shared.tree.read().last_processed_zxid();
         match self.shared.service() {
@@ -124,6 +154,18 @@ impl ServerCore {
             ServingMode::ReadOnly | ServingMode::Nothing => {}
         }
         self.shared.set_service(ServingMode::Nothing);
+        self.leader_requests.requests.clear();
+        self.leader_requests.syncs.clear();
+        self.appends.clear();
+        self.learner_syncs.clear();
+        self.confirmations = 0;
+        self.measured = 0;
+    }
+
+    /// Ends the term: disconnects all clients and discards their pending requests. A transaction
+    /// that was already proposed may still commit in the next term.
+    pub(crate) fn stop_serving(&mut self) {
+        self.end_term();
         for link in self.shared.links.read().values() {
             // Writes that this connection has already queued must not execute in the next term.
             link.fence();
@@ -158,9 +200,12 @@ impl ServerCore {
         }
         let outstanding = &self.shared.outstanding;
         outstanding.fetch_sub(unanswered, Ordering::Relaxed);
-        self.appends.clear();
-        self.learner_syncs.clear();
-        self.measured = 0;
+        for submit in self.held.take().unwrap_or_default() {
+            self.drop_submit(submit);
+        }
+        // Only now that every connection is closing may replies go out without a lease.
+        self.shared.sessions.set_has_leases(false);
+        self.leases = Default::default();
     }
 
     /// Takes the requests for the leader that were produced since the last call.
@@ -185,9 +230,15 @@ impl ServerCore {
         let header = TxnHeader::read(&mut Reader::new(&append.payload))
             .expect("the header of a transaction was read when it came");
         let session = header.client_id;
+        let is_held = self.held.is_some();
+        if is_held {
+            self.reconcile(&header);
+        }
         // The leader preserves each session's order, so only the session's oldest request can
         // match.
-        let is_it = |first: &WaitingRequest| matches!(first.work, WaitReason::Transaction(cxid, _) if cxid == header.cxid);
+        let is_it = |first: &WaitingRequest| {
+            first.is_answered_by(&header) && !(is_held && without(PeerSafeguard::HeldWritesMatched))
+        };
         let waiting = self.leader_requests.waiting.get_mut(&session);
         let asked = waiting.and_then(|all| pop_if(all, is_it));
         let (reply, large_bytes) = match asked {
@@ -209,6 +260,10 @@ impl ServerCore {
 
     /// Completes the oldest sync in flight.
     pub(crate) fn synced(&mut self) {
+        if self.shared.service() == ServingMode::Leader {
+            self.confirmations += 1;
+            return;
+        }
         let Some(session) = self.leader_requests.syncs.pop_front() else {
             return;
         };
@@ -254,6 +309,7 @@ impl ServerCore {
         let Some(Revalidation {
             handshake,
             timeout_ms,
+            asked_ms,
         }) = first
         else {
             return;
@@ -263,7 +319,14 @@ impl ServerCore {
         let attached = valid
             .then(|| sessions.attach_valid(session, timeout_ms, &handshake.link, now, woken))
             .and_then(Result::ok);
-        self.resume(handshake, attached);
+        if !self.has_fast_failover() {
+            return self.resume(handshake, attached);
+        }
+        // The move is applied, and with it all of the session's earlier writes.
+        if let Some(session) = &attached {
+            self.grant_lease(session, timeout_ms, asked_ms);
+        }
+        self.answer_handshake(handshake, attached);
     }
 
     /// Queues a barrier after all that a session has in flight.
@@ -276,20 +339,25 @@ impl ServerCore {
         }
         // The leader, Java's too, answers a sync after committing all that it had proposed. It has
         // just made this member the session's owner, so it refuses what other members forward later.
+        self.forward_barrier(session.id);
+        self.wait(session.id, WaitReason::Sync(barrier), 0);
+    }
+
+    /// Sends a `sync` that no client has asked for.
+    pub(super) fn forward_barrier(&mut self, session: i64) {
         let mut body = Vec::new();
         let path = Some("/".into());
         SyncRequest { path }.write(&mut Writer::for_network(&mut body));
         self.leader_requests
             .requests
             .push(LeaderRequest::Forward(LearnerRequest {
-                session: session.id,
+                session,
                 cxid: BARRIER_CXID,
                 op: OpCode::Sync.code(),
                 body,
                 identities: Arc::default(),
             }));
-        self.leader_requests.syncs.push_back(session.id);
-        self.wait(session.id, WaitReason::Sync(barrier), 0);
+        self.leader_requests.syncs.push_back(session);
     }
 
     /// Registers a session that was opened anywhere in the ensemble.
@@ -344,6 +412,7 @@ impl ServerCore {
                 let revalidation = Revalidation {
                     handshake,
                     timeout_ms,
+                    asked_ms: now.mono_ms,
                 };
                 let all = self
                     .leader_requests
@@ -378,8 +447,18 @@ impl ServerCore {
         }
         let mut request = PendingReply::new(request, now.mono_ms, is_audited);
         let (op, xid) = (request.op, request.xid);
-        let body = request.take_body();
         let session = request.session.clone();
+        if request.internal().is_some() {
+            self.forward_barrier(session.id);
+            let barrier = WaitReason::Sync(UnloggedReply::Sync(request));
+            return self.wait(session.id, barrier, large_bytes);
+        }
+        // With fast failover, the request may have to be sent to the next leader. The reply to a
+        // sync repeats its path.
+        let body = match self.has_fast_failover() || op == OpCode::Sync {
+            true => request.body.clone(),
+            false => request.take_body(),
+        };
         if session.is_local() && op == OpCode::CloseSession {
             let answer = UnloggedReply::CloseLocal(request);
             self.wait(session.id, WaitReason::EarlierReplies(answer), large_bytes);
@@ -388,7 +467,7 @@ impl ServerCore {
         // A Java leader creates no transaction for a malformed request, so the client would wait
         // forever.
         let is_readable = match op {
-            OpCode::Sync => SyncRequest::read(&mut Reader::of_request(&body)).is_ok(),
+            OpCode::Sync => !request.is_malformed_sync(),
             // A leader with the extensions also answers a malformed one.
             _ if Form::of(op, &body).is_some() => self.shared.has_write_extensions(),
             _ => Request::decode(op, &body).is_ok(),
@@ -409,7 +488,7 @@ impl ServerCore {
         let identities = request.ids.clone();
         let awaited = if op == OpCode::Sync {
             self.leader_requests.syncs.push_back(session.id);
-            WaitReason::Sync(UnloggedReply::Sync(request, body.clone()))
+            WaitReason::Sync(UnloggedReply::Sync(request))
         } else {
             let reply = ReplyTarget::Write {
                 request,
@@ -429,7 +508,7 @@ impl ServerCore {
         self.wait(session.id, awaited, large_bytes);
     }
 
-    fn wait(&mut self, session: i64, work: WaitReason, large_bytes: i64) {
+    pub(super) fn wait(&mut self, session: i64, work: WaitReason, large_bytes: i64) {
         let all = self.leader_requests.waiting.entry(session).or_default();
         all.push_back(WaitingRequest { work, large_bytes });
     }

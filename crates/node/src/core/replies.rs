@@ -3,10 +3,10 @@
 use super::resume::PendingHandshake;
 use super::{LogAppend, ServerCore};
 use crate::audit::{self, requests::MAX_RETAINED_BYTES};
-use crate::conn::WriteRequest;
+use crate::conn::{InternalRequest, WriteRequest};
 use crate::core::UnloggedReply;
 use crate::keeper::multi::{self as keeper_multi, Form};
-use crate::link::{CloseMode, CompletedRequest, ConnHandle};
+use crate::link::{CloseMode, CompletedRequest, ConnHandle, READ_BARRIER};
 use crate::reply;
 use crate::service::ServingMode;
 use crate::sessions::Session;
@@ -25,7 +25,8 @@ const FAILED_OPCODE: i32 = 0;
 
 /// A request that has no reply yet.
 pub(super) struct PendingReply {
-    /// The original request. A large body is trimmed as soon as it is no longer needed.
+    /// The original request. Without fast failover, a large body is trimmed once it is prepared or
+    /// forwarded.
     pub request: Box<WriteRequest>,
     /// When the core received the request, monotonic ms.
     pub dequeued_ms: i64,
@@ -55,6 +56,17 @@ impl PendingReply {
             dequeued_ms,
             is_audited,
         }
+    }
+
+    /// Whether this is a `sync` or a read barrier.
+    #[inline]
+    pub(super) fn is_sync(&self) -> bool {
+        self.op == OpCode::Sync || self.internal() == Some(InternalRequest::ReadBarrier)
+    }
+
+    /// Whether this is a `sync` whose body cannot be parsed.
+    pub(super) fn is_malformed_sync(&self) -> bool {
+        self.op == OpCode::Sync && SyncRequest::read(&mut Reader::of_request(&self.body)).is_err()
     }
 
     /// Trims a large body to the part that logging needs.
@@ -121,6 +133,7 @@ impl ServerCore {
                     // reply.
                     request.session.end_write();
                     self.shared.outstanding.fetch_sub(1, Ordering::Relaxed);
+                    request.link.fence();
                     return self.close(request.request.link, CloseMode::Flush);
                 }
                 let op = request.op;
@@ -177,8 +190,13 @@ impl ServerCore {
                 });
             }
             UnloggedReply::Barrier(barrier) => self.release_barrier(barrier, zxid),
-            UnloggedReply::Sync(request, body) => {
+            UnloggedReply::SessionEnded(handshake) => self.reject_handshake(handshake, zxid),
+            UnloggedReply::Sync(request) if request.op != OpCode::Sync => {
+                self.end_read_barrier(request, zxid);
+            }
+            UnloggedReply::Sync(mut request) => {
                 let op = OpCode::Sync.code();
+                let body = std::mem::take(&mut request.request.body);
                 self.post(request, op, zxid, None, |out, xid| {
                     // The reply echoes the path of the request.
                     reply::reply_with_error(out, xid, zxid, ErrorCode::Ok, |to| {
@@ -189,6 +207,23 @@ impl ServerCore {
                 });
             }
         }
+    }
+
+    /// Unblocks the reads that wait for a barrier.
+    fn end_read_barrier(&mut self, request: PendingReply, zxid: i64) {
+        request.session.end_write();
+        let wake = request.link.post(|mailbox| {
+            mailbox.answered.push(CompletedRequest {
+                op: READ_BARRIER,
+                xid: request.xid,
+                zxid,
+                received_ms: request.received_ms,
+                bytes: 0,
+                is_measured: false,
+            });
+        });
+        self.shared.outstanding.fetch_sub(1, Ordering::Relaxed);
+        self.woken.extend(wake.then_some(request.request.link));
     }
 
     /// Posts a reply to the client's mailbox. `write` encodes it, given the request's xid.

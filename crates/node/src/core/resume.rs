@@ -7,15 +7,22 @@
 //! 1. **Fencing.** Once a session is resumed, writes from its earlier connections are dropped.
 //! 2. **Barrier.** The new connection gets its session immediately, but its handshake counts as an
 //!    unanswered write, and so blocks reads, until the session's earlier writes are applied here.
+//!
+//! With fast failover, the leader also logs the move as an error transaction, because the previous
+//! member may keep its connection across an election and must never send its writes again. That
+//! transaction follows all earlier writes, so the handshake waits for it instead of for a barrier.
 
-use super::ServerCore;
-use super::UnloggedReply;
+use super::replies::ReplyTarget;
+use super::{ServerCore, UnloggedReply};
 use crate::link::{CloseMode, CompletedRequest, ConnHandle, Mailbox, NO_OPERATION, SESSION_OPENED};
+use crate::prep::Requester;
 use crate::service::ServingMode;
 use crate::sessions::Session;
 use crate::time::ClockReading;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use zooid_proto::ErrorCode;
+use zooid_proto::quorum::SESSION_MOVE_CXID;
 use zooid_zab::mutations::{PeerSafeguard, without};
 
 /// A handshake that the core has not completed.
@@ -50,7 +57,7 @@ impl PendingHandshake {
 /// Holds the reads of a resumed session until it reaches the head of the core's queue.
 pub(super) struct ReconnectBarrier {
     handshake: PendingHandshake,
-    session: Arc<Session>,
+    pub session: Arc<Session>,
 }
 
 impl ServerCore {
@@ -65,7 +72,47 @@ impl ServerCore {
     ) {
         let (sessions, woken) = (&self.shared.sessions, &mut self.woken);
         let attached = sessions.attach_known(id, timeout_ms, &handshake.link, now, woken);
-        self.resume(handshake, attached.ok());
+        let needs_quorum = self.has_fast_failover() && self.shared.service() == ServingMode::Leader;
+        match attached.ok() {
+            Some(session) if needs_quorum && !session.is_local() => {
+                self.grant_lease(&session, timeout_ms, now.mono_ms);
+                self.log_move(id, ReplyTarget::Open { handshake, session }, now);
+            }
+            // A deposed leader does not know the newest sessions, and its expiries never commit.
+            None if needs_quorum => self.confirm(UnloggedReply::SessionEnded(handshake), 0),
+            session => self.resume(handshake, session),
+        }
+    }
+
+    /// On a leader, proposes the transaction that records a session's move.
+    pub(super) fn log_move(&mut self, session: i64, reply: ReplyTarget, now: ClockReading) {
+        let requester = Requester {
+            xid: SESSION_MOVE_CXID,
+            ..Requester::internal(Some(session))
+        };
+        let tree = self.shared.tree.read();
+        let append = (self.prep).refuse(&tree, &requester, ErrorCode::SessionMoved, now);
+        drop(tree);
+        self.enqueue(append, reply, 0);
+    }
+
+    /// Closes the previous connection of a session whose move is applied. The new connection is
+    /// attached only afterwards, except on the leader, which has closed the previous one already.
+    pub(super) fn session_moved(&mut self, session: i64) {
+        if self.has_fast_failover()
+            && self.shared.service() != ServingMode::Leader
+            && !without(PeerSafeguard::MoveClosesConnection)
+        {
+            self.disconnect_session(session);
+        }
+    }
+
+    /// Disconnects the client of a session, if it is connected to this server.
+    pub(super) fn disconnect_session(&mut self, session: i64) {
+        let session = self.shared.sessions.get(session);
+        if let Some(link) = session.and_then(|session| session.link()) {
+            self.disconnect(link);
+        }
     }
 
     /// Answers the handshake of a reconnecting client. `session` is `None` if it has ended.
@@ -116,12 +163,17 @@ impl ServerCore {
         session: Option<Arc<Session>>,
     ) {
         let zxid = self.shared.tree.read().last_processed_zxid();
+        match session {
+            Some(_) => self.complete(handshake, zxid, |mailbox| mailbox.established = session),
+            None => self.reject_handshake(handshake, zxid),
+        }
+    }
+
+    /// Tells a reconnecting client that its session has ended.
+    pub(super) fn reject_handshake(&mut self, handshake: PendingHandshake, zxid: i64) {
         self.complete(handshake, zxid, |mailbox| {
-            mailbox.refused = session.is_none();
-            if session.is_none() {
-                mailbox.close.get_or_insert(CloseMode::Flush);
-            }
-            mailbox.established = session;
+            mailbox.refused = true;
+            mailbox.close.get_or_insert(CloseMode::Flush);
         });
     }
 

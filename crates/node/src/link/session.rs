@@ -1,6 +1,7 @@
 //! The state of one session, shared by its connection and the session table.
 
 use crate::link::ConnHandle;
+use crate::link::lease::Lease;
 use parking_lot::Mutex;
 use std::sync::atomic::{AtomicBool, AtomicI32, AtomicI64, AtomicU32, Ordering};
 use std::sync::{Arc, Weak};
@@ -28,6 +29,7 @@ pub struct Session {
     pub(crate) local: AtomicBool,
     /// Whether the session is already in the next activity report to the leader.
     pub(crate) active: AtomicBool,
+    pub(crate) lease: Lease,
 }
 
 #[derive(Default)]

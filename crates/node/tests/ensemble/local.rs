@@ -151,8 +151,8 @@ fn a_member_expires_its_silent_local_sessions() {
 }
 
 #[test]
-fn a_term_ends_local_sessions_and_keeps_global_ones() {
-    let mut world = World::new(&settings());
+fn without_fast_failover_a_term_ends_local_sessions_and_keeps_global_ones() {
+    let mut world = World::without_fast_failover(&settings());
     let leader = world.leader().unwrap();
     let stays = (leader + 1) % 3;
     let (_, local) = world.client(stays, NEW);

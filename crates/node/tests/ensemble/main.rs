@@ -1,9 +1,11 @@
 //! Tests of a three-member ensemble on one thread, with ordered in-memory streams, disks that
 //! complete immediately, and a manual clock.
 
+mod failover;
 mod feed;
 mod keeper;
 mod leader;
+mod leases;
 mod local;
 mod measures;
 mod random;

@@ -149,7 +149,7 @@ fn a_read_takes_as_long_as_it_waits_for_a_write_before_it() {
 
 #[test]
 fn writes_that_get_no_answer_are_measured_no_longer() {
-    let mut world = World::new(&settings());
+    let mut world = World::without_fast_failover(&settings());
     let leader = world.leader().unwrap();
     let at = (leader + 1) % 3;
     let looks = Arc::new(AtomicUsize::new(0));

@@ -1,4 +1,5 @@
 //! A resumed session reads its own earlier writes, whichever members it wrote through and reconnects to.
+//! These members have no fast failover, and so use the barrier; `failover` tests the logged move.
 
 use crate::world::{Hello, NEW, World, create, settings};
 use crate::writes::every_kind_of_write;
@@ -32,7 +33,11 @@ fn global_sessions() -> Settings {
 fn reads_wait(settings: &Settings, first: usize, second: usize, reads: &[Request<'_>]) {
     for write in every_kind_of_write() {
         let case = format!("{write:?} through {first}, then {reads:?} at {second}");
-        let mut world = World::with_roles(settings, ["observer", "participant", "participant"]);
+        let mut world = World::mixed(
+            settings,
+            ["observer", "participant", "participant"],
+            [false; 3],
+        );
         assert_eq!(world.leader(), Some(2));
         let (old, session) = world.client(first, NEW);
         world.ask(old, &[create("/old", PERSISTENT)]);
@@ -66,7 +71,7 @@ fn so_do_the_reads_of_a_local_session() {
 #[test]
 fn a_reply_is_not_taken_from_an_earlier_write_with_the_same_xid() {
     // kazoo numbers the requests of each connection from 1.
-    let mut world = World::new(&global_sessions());
+    let mut world = World::without_fast_failover(&global_sessions());
     let (old, session) = world.client(0, NEW);
     world.stall_disks();
     assert_eq!(world.ask(old, &[create("/x", PERSISTENT)]), []);
@@ -81,7 +86,7 @@ fn a_reply_is_not_taken_from_an_earlier_write_with_the_same_xid() {
 
 #[test]
 fn a_lost_leader_releases_held_connections() {
-    let mut world = World::new(&global_sessions());
+    let mut world = World::without_fast_failover(&global_sessions());
     let (old, session) = world.client(0, NEW);
     world.stall_disks();
     world.ask(old, &[create("/x", PERSISTENT)]);
@@ -96,9 +101,10 @@ fn a_lost_leader_releases_held_connections() {
 #[test]
 fn the_barrier_cannot_be_mistaken_for_a_transaction_of_its_session() {
     // A Java observer master matches commits to forwarded requests by session and cxid alone.
-    let mut world = World::with_roles(
+    let mut world = World::mixed(
         &global_sessions(),
         ["observer", "participant", "participant"],
+        [false; 3],
     );
     let (_, session) = world.client(2, NEW);
     world.recording = Some(Vec::new());

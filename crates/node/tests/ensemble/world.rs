@@ -1,5 +1,7 @@
 //! The test harness: three members, the network between them, and their clients.
 
+mod faults;
+
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -14,7 +16,9 @@ use zooid_node::{
     ClockReading, CloseReason, Conn, ConnHandle, ConnWaker, CoreRequest, DriverAction, ServerState,
     Settings,
 };
-use zooid_proto::client::{ConnectRequest, ConnectResponse, CreateRequest, ReplyHeader, xid};
+use zooid_proto::client::{
+    ConnectRequest, ConnectResponse, CreateRequest, ReplyHeader, WatcherEvent, xid,
+};
 use zooid_proto::ops::Request;
 use zooid_proto::records::{Acl, Id};
 use zooid_proto::{ErrorCode, Jute, Reader, Writer};
@@ -47,6 +51,10 @@ pub(crate) struct World {
     accepted: u64,
     /// Members that are partitioned from all others.
     cut: BTreeSet<MemberIndex>,
+    /// Members whose packets, in both directions, are lost without a trace.
+    silent: BTreeSet<MemberIndex>,
+    /// If set, how many more packets are delivered. The others stay queued.
+    deliveries_left: Option<usize>,
     /// The operations that wait while all disks are stalled.
     stalled: Option<Vec<(MemberIndex, DiskOpId, DiskOp)>>,
     clients: Vec<Client>,
@@ -84,6 +92,8 @@ struct Client {
     /// The xid of the next expected reply.
     answered_xid: i32,
     answered_zxid: i64,
+    /// The paths of the watch events among the replies taken so far.
+    events: Vec<String>,
     ended: Option<CloseReason>,
 }
 
@@ -127,12 +137,22 @@ impl World {
 
     /// The same with these roles in the `server.N` lines.
     pub(crate) fn with_roles(settings: &Settings, roles: [&str; 3]) -> World {
+        World::mixed(settings, roles, [true; 3])
+    }
+
+    /// Like [`World::new`], with Java's behaviour during elections.
+    pub(crate) fn without_fast_failover(settings: &Settings) -> World {
+        World::mixed(settings, ["participant"; 3], [false; 3])
+    }
+
+    /// Three members, of which only some members have fast failover.
+    pub(crate) fn mixed(settings: &Settings, roles: [&str; 3], is_fast: [bool; 3]) -> World {
         let now = ClockReading {
             mono_ms: 1_000_000,
             wall_ms: 1_800_000_000_000,
         };
         let members = (0..3)
-            .map(|at| Running::new(at, settings, roles, now))
+            .map(|at| Running::new(at, settings, roles, is_fast[at], now))
             .collect();
         let mut world = World {
             members,
@@ -141,6 +161,8 @@ impl World {
             ends: BTreeMap::new(),
             accepted: 0,
             cut: BTreeSet::new(),
+            silent: BTreeSet::new(),
+            deliveries_left: None,
             stalled: None,
             clients: Vec::new(),
             recording: None,
@@ -272,6 +294,12 @@ impl World {
         at: MemberIndex,
         hello: Hello,
     ) -> Option<(ClientId, ConnectResponse)> {
+        let client = self.begin_handshake(at, hello);
+        Some((client, self.handshake(client)?))
+    }
+
+    /// A client sends its handshake.
+    pub(crate) fn begin_handshake(&mut self, at: MemberIndex, hello: Hello) -> ClientId {
         let shared = self.members[at].shared.clone();
         let woken = Arc::new(AtomicBool::new(false));
         let wake = Box::new(Flag(woken.clone()));
@@ -293,6 +321,7 @@ impl World {
             next_xid: 1,
             answered_xid: 1,
             answered_zxid: 0,
+            events: Vec::new(),
             ended: None,
         });
         let client = self.clients.len() - 1;
@@ -311,9 +340,14 @@ impl World {
         let mut body = Vec::new();
         request.write(&mut Writer::for_network(&mut body));
         self.bytes(client, &[body]);
+        client
+    }
+
+    /// Takes the response to a client's handshake, if it has arrived.
+    pub(crate) fn handshake(&mut self, client: ClientId) -> Option<ConnectResponse> {
         let answer = self.frames(client).pop()?;
         let answer = ConnectResponse::read(&mut Reader::new(&answer));
-        Some((client, answer.expect("an answer to a handshake")))
+        Some(answer.expect("an answer to a handshake"))
     }
 
     /// Connects a client and asserts that it gets a session.
@@ -389,7 +423,12 @@ impl World {
         let client = &mut self.clients[client];
         let mut replies = Vec::new();
         for frame in frames {
-            let header = ReplyHeader::read(&mut Reader::new(&frame)).expect("a header");
+            let from = &mut Reader::new(&frame);
+            let header = ReplyHeader::read(from).expect("a header");
+            if header.xid == xid::NOTIFICATION {
+                let event = WatcherEvent::read(from).expect("an event");
+                client.events.push(event.path.unwrap_or_default().into());
+            }
             if matches!(header.xid, xid::NOTIFICATION | xid::PING) {
                 continue;
             }
@@ -401,6 +440,11 @@ impl World {
             replies.push((header.zxid, code));
         }
         replies
+    }
+
+    /// Takes the paths of the events that [`World::replies`] has skipped.
+    pub(crate) fn events(&mut self, client: ClientId) -> Vec<String> {
+        std::mem::take(&mut self.clients[client].events)
     }
 
     /// Whether the server ended a connection.
@@ -465,7 +509,7 @@ impl World {
             for at in 0..self.members.len() {
                 self.carry_out(at);
             }
-            if let Some((at, event)) = self.queue.pop_front() {
+            if let Some((at, event)) = self.next_delivery() {
                 let now = self.now;
                 let member = &mut self.members[at].member;
                 match &event {
@@ -511,7 +555,10 @@ impl World {
                     if let Some(recording) = &mut self.recording {
                         recording.extend_from_slice(&bytes);
                     }
-                    if let Some((to, conn)) = self.ends.get(&(at, conn)) {
+                    if let Some((to, conn)) = self.ends.get(&(at, conn))
+                        && !self.silent.contains(&at)
+                        && !self.silent.contains(to)
+                    {
                         self.queue.push_back((*to, Event::Bytes(*conn, bytes)));
                     }
                 }
@@ -539,7 +586,7 @@ impl World {
                     self.members[at].incoming.clear();
                 }
                 Effect::SnapshotBytes(bytes) => self.members[at].incoming.extend(bytes),
-                Effect::Role(_) | Effect::Config(_) => {}
+                Effect::Role(_) | Effect::Config(_) | Effect::Stopped => {}
                 other => panic!("{other:?} is not for histories this short"),
             }
         }
@@ -549,7 +596,13 @@ impl World {
 }
 
 impl Running {
-    fn new(at: MemberIndex, settings: &Settings, roles: [&str; 3], now: ClockReading) -> Running {
+    fn new(
+        at: MemberIndex,
+        settings: &Settings,
+        roles: [&str; 3],
+        is_fast: bool,
+        now: ClockReading,
+    ) -> Running {
         let settings = Settings {
             server_id: at as u8 + 1,
             ..settings.clone()
@@ -607,7 +660,10 @@ impl Running {
             last_zxid_section: true,
         };
         Running {
-            member: Member::new(shared.clone(), boot, now),
+            member: match is_fast {
+                true => Member::new(shared.clone(), boot, now),
+                false => Member::without_fast_failover(shared.clone(), boot, now),
+            },
             disk: Disk::new(all, dirs(), shared.clone(), log, format),
             shared,
             files,

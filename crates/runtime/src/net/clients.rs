@@ -287,7 +287,9 @@ async fn drive(
             if share.has_new_input(unread) {
                 conn.touch(now);
             }
-            conn.append_keepalive(&mut output);
+            if conn.has_lease(now) {
+                conn.append_keepalive(&mut output);
+            }
         }
         let (is_brief, turn) = share.begin();
         conn.set_defer_large_replies(is_brief);

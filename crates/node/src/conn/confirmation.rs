@@ -1,0 +1,129 @@
+//! Makes a connection's replies wait for confirmation from the ensemble: the renewal of the
+//! session's lease, or the barrier of a linearizable read.
+
+use super::{Conn, CoreRequest, FrameResult, ReceiveContext, State, WriteRequest};
+use crate::service::ServingMode;
+use crate::sessions::Session;
+use crate::time::ClockReading;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use zooid_proto::OpCode;
+use zooid_zab::mutations::{PeerSafeguard, without};
+
+/// A request that a connection submits on its own behalf.
+///
+/// It travels as a [`WriteRequest`] with the opcode `check`, which never reaches the core from a
+/// client, and its kind in the xid.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum InternalRequest {
+    /// Renew the session's lease, then wake the connection. It is not counted as outstanding.
+    RenewLease,
+    /// A `sync` without a reply.
+    ReadBarrier,
+}
+
+impl WriteRequest {
+    #[inline]
+    pub(crate) fn internal(&self) -> Option<InternalRequest> {
+        if self.op != OpCode::Check {
+            return None;
+        }
+        let kinds = [InternalRequest::RenewLease, InternalRequest::ReadBarrier];
+        kinds.into_iter().find(|kind| *kind as i32 == self.xid)
+    }
+}
+
+impl Conn {
+    /// Whether the client may be sent a reply at `now`. Any frame makes it trust its session for
+    /// two thirds of the timeout, so in an ensemble the session must be known to outlast that.
+    #[inline]
+    pub fn has_lease(&self, now: ClockReading) -> bool {
+        match &self.state {
+            State::Open(session) => self.is_leased(session, now),
+            State::Handshake | State::Opening | State::Leaving => true,
+        }
+    }
+
+    #[inline]
+    fn is_leased(&self, session: &Session, now: ClockReading) -> bool {
+        !self.shared.sessions.has_leases()
+            || session.lease.is_valid(now.mono_ms)
+            || without(PeerSafeguard::RepliesNeedLease)
+    }
+
+    /// Whether the mailbox must wait for a renewal, which is then requested.
+    #[inline]
+    pub(super) fn withholds_mailbox(&self, batch: &mut ReceiveContext<'_>) -> bool {
+        let session = match &self.state {
+            State::Open(_) if batch.has_lease => return false,
+            // An event needs no renewal while the client is idle. Otherwise events alone would keep
+            // the session of a dead client alive.
+            State::Open(session) if self.unanswered == 0 && session.lease.covers_activity() => None,
+            State::Open(session) => Some(session.clone()),
+            State::Opening => (self.link.peek(|mailbox| mailbox.established.clone()))
+                .filter(|session| !self.is_leased(session, batch.now)),
+            State::Handshake | State::Leaving => None,
+        };
+        // The close that follows the last frames ends the client's trust.
+        let session = session.filter(|_| self.link.peek(|mailbox| mailbox.close.is_none()));
+        session
+            .inspect(|session| self.request_lease(session, batch))
+            .is_some()
+    }
+
+    /// Blocks the current request until the lease is renewed.
+    #[cold]
+    pub(super) fn await_lease(&self, batch: &mut ReceiveContext<'_>) -> FrameResult {
+        if let State::Open(session) = &self.state {
+            (batch.shared.sessions).touch(session, self.timeout_ms, batch.now);
+            self.request_lease(session, batch);
+        }
+        FrameResult::Blocked
+    }
+
+    #[cold]
+    pub(super) fn request_lease(&self, session: &Arc<Session>, batch: &mut ReceiveContext<'_>) {
+        if session.lease.request() {
+            self.submit_internal(InternalRequest::RenewLease, session, batch);
+        }
+    }
+
+    /// Submits a barrier for the current read, unless one began after the read had arrived. The read
+    /// then waits for it like for a write, and all requests in the input share it.
+    #[cold]
+    pub(super) fn begin_read_barrier(
+        &mut self,
+        service: ServingMode,
+        batch: &mut ReceiveContext<'_>,
+    ) {
+        // A client of a read-only server has asked for reads without a quorum.
+        let is_member = !matches!(service, ServingMode::Alone | ServingMode::ReadOnly);
+        if let State::Open(session) = &self.state
+            && is_member
+            && batch.consumed >= self.linearized_bytes
+        {
+            self.submit_internal(InternalRequest::ReadBarrier, session, batch);
+            self.linearized_bytes = batch.input_bytes;
+            self.count_submitted(0);
+            batch.shared.outstanding.fetch_add(1, Ordering::Relaxed);
+        }
+    }
+
+    fn submit_internal(
+        &self,
+        kind: InternalRequest,
+        session: &Arc<Session>,
+        batch: &mut ReceiveContext<'_>,
+    ) {
+        batch.submit.push(CoreRequest::Write(Box::new(WriteRequest {
+            link: self.link.clone(),
+            session: session.clone(),
+            op: OpCode::Check,
+            xid: kind as i32,
+            body: Vec::new(),
+            ids: self.ids.clone(),
+            received_ms: batch.now.mono_ms,
+            is_measured: false,
+        })));
+    }
+}

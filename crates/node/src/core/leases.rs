@@ -1,0 +1,212 @@
+//! Renews the [leases](crate::link::lease) of this server's clients, and disconnects those whose
+//! lease cannot be renewed.
+
+use super::ServerCore;
+use super::learner::LeaderRequest;
+use crate::service::ServingMode;
+use crate::sessions::{Session, SessionOwner};
+use crate::time::ClockReading;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use zooid_proto::quorum::Touch;
+use zooid_zab::ConnId;
+use zooid_zab::mutations::{PeerSafeguard, without};
+
+/// The maximum number of sessions in one renewal, which keeps it below the smallest packet limit.
+const MAX_SESSIONS_PER_RENEWAL: usize = 50_000;
+
+/// The client activity that the leader has yet to confirm. One renewal is in flight at a time, and
+/// all sessions that need one meanwhile share the next.
+#[derive(Default)]
+pub(super) struct LeaseRenewals {
+    unconfirmed: BTreeMap<i64, UnconfirmedActivity>,
+    /// The sessions for the next renewal. Other unconfirmed ones wait for the periodic report.
+    due: BTreeSet<i64>,
+    /// When the renewal in flight was sent, monotonic ms, and its sessions.
+    in_flight: Option<(i64, Vec<Touch>)>,
+    next_timeout_ms: Option<i64>,
+}
+
+struct UnconfirmedActivity {
+    session: Arc<Session>,
+    since_ms: i64,
+    /// Whether all of the activity precedes the renewal in flight.
+    is_reported: bool,
+}
+
+impl LeaseRenewals {
+    /// When [`ServerCore::close_unconfirmed`] is next due, monotonic ms.
+    pub(super) fn next_timeout_ms(&self) -> Option<i64> {
+        self.next_timeout_ms
+    }
+
+    /// Forgets the renewal in flight, whose leader is gone.
+    pub(super) fn abandon_in_flight(&mut self) {
+        self.in_flight = None;
+    }
+
+    fn record(&mut self, session: Arc<Session>, now: ClockReading) {
+        let activity = self.unconfirmed.entry(session.id);
+        let activity = activity.or_insert_with(|| UnconfirmedActivity {
+            session: session.clone(),
+            since_ms: now.mono_ms,
+            is_reported: false,
+        });
+        activity.is_reported = false;
+    }
+}
+
+impl ServerCore {
+    /// Renews the lease of a connection that waits for it.
+    pub(super) fn request_renewal(&mut self, session: Arc<Session>, now: ClockReading) {
+        // The request may be left over from an earlier term.
+        if !self.has_fast_failover() || !self.shared.sessions.holds(&session) {
+            return;
+        }
+        let waits = &self.shared.ensemble.failover.lease_waits;
+        waits.fetch_add(1, Ordering::Relaxed);
+        self.leases.due.insert(session.id);
+        self.leases.record(session, now);
+        self.send_renewal(now);
+    }
+
+    /// Renews the leases of all sessions that have been active, so that a busy client never waits.
+    pub(crate) fn renew_active(&mut self, now: ClockReading) {
+        for session in self.shared.sessions.take_active() {
+            if self.shared.sessions.holds(&session) {
+                self.leases.record(session, now);
+            }
+        }
+        self.leases.due = self.leases.unconfirmed.keys().copied().collect();
+        self.send_renewal(now);
+    }
+
+    /// Starts a term with the sessions that were `kept` from the previous one. All of them are
+    /// reported, because the leader knows only the timeout with which a session was created.
+    pub(super) fn restart_renewals(&mut self, kept: Vec<Arc<Session>>, now: ClockReading) {
+        let mut before = std::mem::take(&mut self.leases).unconfirmed;
+        for session in kept.into_iter().filter(|session| !session.is_local()) {
+            (self.leases.unconfirmed).extend(before.remove_entry(&session.id));
+            self.leases.record(session, now);
+        }
+    }
+
+    fn send_renewal(&mut self, now: ClockReading) {
+        let leases = &mut self.leases;
+        if leases.in_flight.is_some() || self.shared.service() == ServingMode::Nothing {
+            return;
+        }
+        let mut sessions = Vec::new();
+        while sessions.len() < MAX_SESSIONS_PER_RENEWAL
+            && let Some(session_id) = leases.due.pop_first()
+        {
+            if let Some(activity) = leases.unconfirmed.get_mut(&session_id) {
+                activity.is_reported = true;
+                sessions.push(Touch {
+                    session_id,
+                    timeout_ms: activity.session.timeout_ms(),
+                });
+            }
+        }
+        if !sessions.is_empty() {
+            leases.in_flight = Some((now.mono_ms, sessions.clone()));
+            (self.leader_requests.requests).push(LeaderRequest::Renew(sessions));
+        }
+    }
+
+    /// On a leader, extends sessions for the member on `conn`. Returns those that are ending.
+    pub(crate) fn extend_sessions(
+        &self,
+        conn: ConnId,
+        mut sessions: Vec<Touch>,
+        now: ClockReading,
+    ) -> Vec<Touch> {
+        let from = match conn {
+            ConnId::LOCAL => SessionOwner::Here,
+            learner => SessionOwner::Learner(learner.0),
+        };
+        if self.shared.service() == ServingMode::Leader {
+            let table = &self.shared.sessions;
+            sessions.retain(|it| !table.renew(it.session_id, it.timeout_ms, from, now));
+        }
+        sessions
+    }
+
+    /// Grants the leases of the renewal in flight, except for the `rejected` sessions.
+    pub(crate) fn renewed(&mut self, rejected: &[Touch], now: ClockReading) {
+        let Some((sent_ms, sessions)) = self.leases.in_flight.take() else {
+            return;
+        };
+        let rejected: BTreeSet<i64> = rejected.iter().map(|it| it.session_id).collect();
+        for Touch {
+            session_id,
+            timeout_ms,
+        } in sessions
+        {
+            let Some(mut activity) = self.leases.unconfirmed.remove(&session_id) else {
+                continue;
+            };
+            let session = activity.session.clone();
+            let is_renewed = !rejected.contains(&session_id) && !session.is_local();
+            if is_renewed {
+                // A reconnect may have granted a newer lease in the meantime.
+                if sent_ms >= session.lease.confirmed_ms() {
+                    self.grant_lease(&session, timeout_ms, sent_ms);
+                }
+                if session.lease.take_request() {
+                    self.woken.extend(session.link());
+                }
+                activity.since_ms = sent_ms;
+            }
+            // A connection that waits for a write does not read its client's pings.
+            let is_waiting = session.waiting.load(Ordering::Relaxed) > 0;
+            let is_settled = is_renewed && activity.is_reported && !is_waiting;
+            if !is_settled && !session.is_local() && self.shared.sessions.holds(&session) {
+                self.leases.unconfirmed.insert(session_id, activity);
+            }
+        }
+        self.send_renewal(now);
+    }
+
+    /// Grants a lease from `confirmed_ms`. The leader has extended the session by `timeout_ms`, but a
+    /// new leader would use the timeout in the tree, so the shorter one counts.
+    pub(super) fn grant_lease(&self, session: &Session, timeout_ms: i32, confirmed_ms: i64) {
+        let stored_ms = self.shared.tree.read().sessions().get(&session.id).copied();
+        let timeout_ms = timeout_ms.min(stored_ms.unwrap_or(timeout_ms));
+        session.lease.grant(confirmed_ms, timeout_ms);
+    }
+
+    /// Disconnects the clients whose sessions may soon expire. Some clients trust an open connection
+    /// for as long as they keep sending.
+    pub(super) fn close_unconfirmed(&mut self, now: ClockReading) {
+        if without(PeerSafeguard::LeaseTimeoutCloses) {
+            return;
+        }
+        let (mut next_ms, mut overdue) = (i64::MAX, Vec::new());
+        self.leases.unconfirmed.retain(|_, activity| {
+            if activity.session.is_local() {
+                return false;
+            }
+            let due_ms = activity.session.lease.disconnect_ms(activity.since_ms);
+            if due_ms <= now.mono_ms {
+                overdue.extend(activity.session.link());
+            } else {
+                next_ms = next_ms.min(due_ms);
+            }
+            due_ms > now.mono_ms
+        });
+        self.leases.next_timeout_ms = (next_ms < i64::MAX).then_some(next_ms);
+        overdue.retain(|link| !link.is_fenced());
+        if overdue.is_empty() {
+            return;
+        }
+        tracing::warn!(
+            connections = overdue.len(),
+            "connections closed: no quorum has confirmed their sessions in time"
+        );
+        let timeouts = &self.shared.ensemble.failover.lease_timeouts;
+        timeouts.fetch_add(overdue.len() as u64, Ordering::Relaxed);
+        overdue.into_iter().for_each(|link| self.disconnect(link));
+    }
+}

@@ -1,0 +1,297 @@
+//! Decides whether a member keeps its clients across an election, and keeps its tree at the last
+//! commit meanwhile.
+//!
+//! Outside a term, the peer applies the end of its log and a leader's DIFF before either is known to
+//! be committed. Connected clients must not see those transactions, so they are deferred until a
+//! leader is established, or until the clients are released.
+
+use super::Member;
+use crate::sessions::SessionOwner;
+use crate::time::ClockReading;
+use std::collections::BTreeMap;
+use std::sync::atomic::Ordering;
+use zooid_zab::mutations::{PeerSafeguard, without};
+use zooid_zab::{ConnId, DiskOp, Input, Notice, Proposal, Role, Sid};
+
+/// How often a member that holds clients checks whether it is isolated, ms.
+const HOLD_CHECK_INTERVAL_MS: i64 = 50;
+
+/// The longest hold, ms. It bounds the age of reads in local sessions, which have no lease.
+const HOLD_TIMEOUT_MS: i64 = 10_000;
+
+/// The size limit of the deferred transactions, in bytes.
+const MAX_UNCONFIRMED_BYTES: usize = 64 << 20;
+
+/// How long a stopping learner waits for the replies to its forwarded requests, ms.
+const DRAIN_TIMEOUT_MS: i64 = 1_000;
+
+/// The maximum number of learners whose connections a leader remembers. Any peer can claim an ID.
+const MAX_KNOWN_LEARNERS: usize = 1024;
+
+pub(super) struct FailoverState {
+    /// The last transaction that was passed to the core. The tree's own zxid may be the start of an
+    /// epoch instead.
+    pub applied_zxid: i64,
+    /// The last term in which this member served.
+    term: Term,
+    hold: Option<Hold>,
+    /// Whether the hold must end with a barrier, because the leader is the same as before.
+    needs_barrier: bool,
+    /// On a leader, the latest connection of each learner.
+    learners: BTreeMap<Sid, ConnId>,
+    /// When a stopping learner stops waiting for replies, monotonic ms.
+    drain_deadline_ms: Option<i64>,
+}
+
+#[derive(Default, Clone, Copy)]
+struct Term {
+    epoch: i64,
+    uses_observer_master: bool,
+}
+
+/// An election during which clients stay connected.
+struct Hold {
+    since_ms: i64,
+    checked_ms: i64,
+    /// Transactions that the peer has applied, but that a leader may still truncate.
+    unconfirmed: Vec<Proposal>,
+    unconfirmed_bytes: usize,
+}
+
+impl FailoverState {
+    pub(super) fn new(applied_zxid: i64) -> FailoverState {
+        FailoverState {
+            applied_zxid,
+            term: Term::default(),
+            hold: None,
+            needs_barrier: false,
+            learners: BTreeMap::new(),
+            drain_deadline_ms: None,
+        }
+    }
+
+    /// Whether the tree is behind the position that the peer has applied.
+    pub(super) fn has_unconfirmed(&self) -> bool {
+        (self.hold.as_ref()).is_some_and(|hold| !hold.unconfirmed.is_empty())
+    }
+
+    pub(super) fn next_tick_ms(&self) -> i64 {
+        let check = (self.hold.as_ref()).map(|hold| hold.checked_ms + HOLD_CHECK_INTERVAL_MS);
+        check.or(self.drain_deadline_ms).unwrap_or(i64::MAX)
+    }
+}
+
+impl Member {
+    /// Whether a truncation is in flight that leaves the tree as it is, because the tree contains none
+    /// of the transactions to remove.
+    pub fn keeps_tree(&self) -> bool {
+        self.rebuilding.is_some() && self.shared.truncation_keeps_tree.load(Ordering::Relaxed)
+    }
+
+    /// Ends a term. A leader without fast failover logs no session moves, so after its term the
+    /// requests in flight cannot be sent again.
+    pub(super) fn hold_or_disconnect(&mut self, now: ClockReading) {
+        self.failover.learners.clear();
+        if !self.core.has_fast_failover() || self.stopping {
+            return self.core.stop_serving();
+        }
+        self.core.begin_hold();
+        self.failover.hold = Some(Hold {
+            since_ms: now.mono_ms,
+            checked_ms: now.mono_ms,
+            unconfirmed: Vec::new(),
+            unconfirmed_bytes: 0,
+        });
+    }
+
+    #[inline]
+    pub(super) fn apply_or_defer(&mut self, proposal: Proposal, now: ClockReading) {
+        let hold = self.failover.hold.as_mut();
+        let Some(hold) = hold.filter(|_| !without(PeerSafeguard::HeldTreeStaysCommitted)) else {
+            return self.apply(proposal, now);
+        };
+        hold.unconfirmed_bytes += proposal.bytes.len();
+        hold.unconfirmed.push(proposal);
+        if hold.unconfirmed_bytes > MAX_UNCONFIRMED_BYTES {
+            self.release_clients("this server is too far behind the leader", now);
+        }
+    }
+
+    /// Releases the clients, unless the disk operation can run without changing the tree.
+    #[inline]
+    pub(super) fn prepare_hold_for(&mut self, op: &DiskOp, now: ClockReading) {
+        match *op {
+            DiskOp::Truncate { zxid } | DiskOp::InstallSnapshot { zxid } => {
+                let is_deferred =
+                    matches!(op, DiskOp::Truncate { .. }) && zxid >= self.failover.applied_zxid;
+                match self.failover.hold.as_mut().filter(|_| is_deferred) {
+                    Some(hold) => hold.unconfirmed.retain(|proposal| proposal.zxid <= zxid),
+                    None => {
+                        self.release_clients("the leader replaces this server's state", now);
+                        self.failover.applied_zxid = zxid;
+                    }
+                }
+                // The disk reads this when it executes the operation, which the driver passes on later.
+                let keeps_tree = &self.shared.truncation_keeps_tree;
+                keeps_tree.store(self.failover.hold.is_some(), Ordering::Relaxed);
+            }
+            DiskOp::Keep { .. } if self.failover.has_unconfirmed() => {
+                self.release_clients("this server must write its state before it votes", now);
+            }
+            _ => {}
+        }
+    }
+
+    /// Handles a truncation that has discarded all data.
+    pub(super) fn discard_history(&mut self) {
+        self.failover.applied_zxid = 0;
+        self.deferred_commits.clear();
+        if self.failover.hold.take().is_some() {
+            self.disconnect_held("this server's data was discarded");
+        }
+    }
+
+    pub(super) fn tick_hold(&mut self, now: ClockReading) {
+        let Some(hold) = &mut self.failover.hold else {
+            return;
+        };
+        hold.checked_ms = now.mono_ms;
+        if now.mono_ms >= hold.since_ms + HOLD_TIMEOUT_MS {
+            self.release_clients("the election takes too long", now);
+        } else if self.peer.is_isolated() {
+            self.release_clients("this server cannot reach a leader or a quorum", now);
+        }
+    }
+
+    /// Disconnects the held clients, if any, and applies the deferred transactions.
+    pub(super) fn release_clients(&mut self, reason: &str, now: ClockReading) {
+        let Some(hold) = self.failover.hold.take() else {
+            return;
+        };
+        self.disconnect_held(reason);
+        for proposal in hold.unconfirmed {
+            self.apply(proposal, now);
+        }
+        self.core.advance_all();
+        if self.rebuilding.is_none() && !self.has_config() {
+            self.write_config(now);
+        }
+    }
+
+    fn disconnect_held(&mut self, reason: &str) {
+        let connections = self.shared.sessions.connected().len() as u64;
+        if connections > 0 {
+            tracing::info!(
+                connections,
+                reason,
+                "disconnecting clients during an election"
+            );
+            let released = &self.shared.ensemble.failover.connections_released;
+            released.fetch_add(connections, Ordering::Relaxed);
+        }
+        self.core.stop_serving();
+    }
+
+    /// Applies the deferred transactions, which the established leader of `role` has committed. The
+    /// clients stay if those transactions show all that has happened to their sessions.
+    pub(super) fn apply_unconfirmed(&mut self, role: Role, now: ClockReading) {
+        let (Role::Leading { epoch, .. }
+        | Role::Following { epoch, .. }
+        | Role::Observing { epoch, .. }) = role
+        else {
+            return;
+        };
+        let uses_observer_master = self.peer.uses_observer_master();
+        let term = Term {
+            epoch,
+            uses_observer_master,
+        };
+        let before = std::mem::replace(&mut self.failover.term, term);
+        let is_same_epoch = epoch == before.epoch;
+        if !self.peer.leader_has_fast_failover() {
+            self.release_clients("the new leader does not have fast failover", now);
+        } else if matches!(role, Role::Leading { .. }) && !self.shared.settings.leader_serves {
+            self.release_clients("this server leads, and leaderServes is off", now);
+        } else if epoch > before.epoch + 1 && !without(PeerSafeguard::MissedEpochDisconnects) {
+            // The leader of an epoch in between may have moved sessions without logging it.
+            self.release_clients("this server may have missed an epoch", now);
+        } else if is_same_epoch && (uses_observer_master || before.uses_observer_master) {
+            // The previous master may still pass on requests, and the leader sees it as their owner.
+            self.release_clients("this observer has lost its master", now);
+        }
+        self.failover.needs_barrier = is_same_epoch && !without(PeerSafeguard::RejoinBarrier);
+        let hold = self.failover.hold.take();
+        for proposal in hold.into_iter().flat_map(|hold| hold.unconfirmed) {
+            self.apply(proposal, now);
+        }
+    }
+
+    /// Continues with the held clients, if any, in the term that has just begun.
+    pub(super) fn resume_clients(&mut self, now: ClockReading) {
+        if !self.core.is_holding() {
+            return;
+        }
+        match self.failover.needs_barrier {
+            true => self.core.request_hold_barrier(),
+            false => self.resubmit_held(now),
+        }
+        self.report_activity(now);
+    }
+
+    pub(super) fn resubmit_held(&mut self, now: ClockReading) {
+        for request in self.core.end_hold() {
+            self.submit(request, now);
+        }
+    }
+
+    pub(super) fn on_notice(&mut self, notice: Notice, now: ClockReading) {
+        match notice {
+            Notice::LearnerJoined { conn, sid } if self.core.has_fast_failover() => {
+                let learners = &mut self.failover.learners;
+                if (learners.len() < MAX_KNOWN_LEARNERS || learners.contains_key(&sid))
+                    && let Some(previous) = learners.insert(sid, conn)
+                {
+                    // The learner may have kept its clients, which do not resume their sessions.
+                    let [from, to] = [previous, conn].map(|conn| SessionOwner::Learner(conn.0));
+                    self.shared.sessions.transfer(from, to);
+                }
+            }
+            Notice::RenewalRequested { conn, sessions } => {
+                let rejected = self.core.extend_sessions(conn, sessions, now);
+                self.peer.confirm_renewal(conn, rejected);
+            }
+            Notice::Renewed { rejected } => self.core.renewed(&rejected, now),
+            _ => {}
+        }
+    }
+
+    /// Starts a shutdown, after which the driver submits no more requests. Those already submitted are
+    /// answered first.
+    pub(super) fn begin_drain(&mut self, now: ClockReading) {
+        self.release_clients("the server is shutting down", now);
+        // A leader waits for its own proposals when it steps down.
+        self.flush_to_peer(now);
+        let timeout_ms = match self.peer.has_fast_failover() {
+            true => DRAIN_TIMEOUT_MS,
+            false => 0,
+        };
+        let deadline_ms = &mut self.failover.drain_deadline_ms;
+        deadline_ms.get_or_insert(now.mono_ms + timeout_ms);
+        self.end_drain(now);
+    }
+
+    /// Stops the peer if a shutdown has nothing more to wait for. Returns whether it did.
+    #[inline]
+    pub(super) fn end_drain(&mut self, now: ClockReading) -> bool {
+        let is_drained = |at: &mut i64| now.mono_ms >= *at || !self.core.has_forwarded_requests();
+        let has_ended = self
+            .failover
+            .drain_deadline_ms
+            .take_if(is_drained)
+            .is_some();
+        if has_ended {
+            self.peer.handle(Input::Stop, now.mono_ms as u64);
+        }
+        has_ended
+    }
+}

@@ -1,0 +1,131 @@
+//! A member confirms with a quorum what it lets a client believe: that its view is current, and that
+//! its session is alive.
+
+use crate::failover::{codes, exists, global_sessions, sync};
+use crate::world::{Hello, NEW, World, create};
+use zooid_proto::ErrorCode::{NoNode, Ok};
+use zooid_proto::client::create_mode::{EPHEMERAL, PERSISTENT};
+
+const SHORT: Hello = Hello {
+    timeout_ms: 2_000,
+    ..NEW
+};
+
+#[test]
+fn a_leader_without_a_quorum_answers_no_sync_and_expires_no_handshake() {
+    let mut world = World::new(&global_sessions());
+    let (client, _) = world.client(2, NEW);
+    assert_eq!(codes(&mut world, client, &[sync()]), [Ok]);
+    let unknown = Hello { session: 7, ..NEW };
+    let (_, response) = world.connect(2, unknown).expect("a response");
+    assert_eq!(response.session_id, 0);
+    world.silence(2);
+    assert_eq!(codes(&mut world, client, &[sync()]), []);
+    assert!(world.connect(2, unknown).is_none());
+}
+
+#[test]
+fn a_lock_holder_is_disconnected_before_its_lock_is_free() {
+    for at in [0, 2] {
+        let mut world = World::new(&global_sessions());
+        let (holder, _) = world.client(at, SHORT);
+        assert_eq!(
+            codes(&mut world, holder, &[create("/lock", EPHEMERAL)]),
+            [Ok]
+        );
+        world.silence(at);
+        let cut_ms = world.now.mono_ms;
+        while !world.is_closed(holder) {
+            let replies = world.ask(holder, &[exists("/lock", false)]);
+            let elapsed_ms = world.now.mono_ms - cut_ms;
+            assert_eq!(
+                replies.len(),
+                usize::from(elapsed_ms < 500),
+                "after {elapsed_ms} ms"
+            );
+            assert!(
+                elapsed_ms <= 1_340,
+                "still connected after 2/3 of the timeout"
+            );
+            world.pass(10);
+        }
+        assert!(world.shared(1).tree.read().get("/lock").is_some());
+    }
+}
+
+#[test]
+fn a_client_that_was_silent_for_most_of_its_timeout_is_served() {
+    for at in [0, 2] {
+        let mut world = World::new(&global_sessions());
+        let (client, _) = world.client(at, SHORT);
+        for _ in 0..3 {
+            world.pass(1_900);
+            assert_eq!(codes(&mut world, client, &[exists("/", false)]), [Ok]);
+        }
+    }
+}
+
+#[test]
+fn reads_continue_while_all_disks_are_stalled() {
+    let mut world = World::new(&global_sessions());
+    let (writer, _) = world.client(0, NEW);
+    let (reader, _) = world.client(0, SHORT);
+    world.stall_disks();
+    assert_eq!(world.ask(writer, &[create("/a", PERSISTENT), sync()]), []);
+    for _ in 0..30 {
+        world.pass(100);
+        assert_eq!(codes(&mut world, reader, &[exists("/a", false)]), [NoNode]);
+    }
+}
+
+#[test]
+fn events_do_not_keep_the_session_of_a_silent_client_alive() {
+    let mut world = World::new(&global_sessions());
+    let (writer, _) = world.client(1, NEW);
+    let (silent, _) = world.client(0, SHORT);
+    let paths: Vec<String> = (0..40).map(|n| format!("/{n}")).collect();
+    let watches: Vec<_> = paths.iter().map(|path| exists(path, true)).collect();
+    world.ask(silent, &watches);
+    for path in &paths {
+        world.pass(100);
+        world.ask(writer, &[create(path, PERSISTENT)]);
+    }
+    assert!(world.is_closed(silent));
+    world.replies(silent);
+    assert!(
+        world.events(silent).len() >= 20,
+        "one event per 100 ms of its timeout"
+    );
+}
+
+#[test]
+fn a_pause_of_the_leader_does_not_count_against_sessions() {
+    let mut world = World::new(&global_sessions());
+    let (holder, _) = world.client(0, SHORT);
+    world.ask(holder, &[create("/lock", EPHEMERAL)]);
+    world.pass(300);
+    world.pause_all(4_000);
+    world.pass(1_000);
+    assert!(world.shared(1).tree.read().get("/lock").is_some());
+    world.pass(4_000);
+    assert!(world.shared(1).tree.read().get("/lock").is_none());
+}
+
+#[test]
+fn a_linearizable_read_waits_for_a_quorum_and_for_earlier_writes() {
+    for at in [0, 2] {
+        let mut world = World::new(&global_sessions());
+        world.shared(at).enable_linearizable_reads();
+        let (writer, _) = world.client(1, NEW);
+        let (reader, _) = world.client(at, NEW);
+        let reads = [exists("/a", false), exists("/a", false)];
+        assert_eq!(codes(&mut world, reader, &reads), [NoNode; 2]);
+        world.stall_disks();
+        assert_eq!(world.ask(writer, &[create("/a", PERSISTENT)]), []);
+        assert_eq!(codes(&mut world, reader, &reads), []);
+        world.resume_disks();
+        assert_eq!(codes(&mut world, reader, &[]), [Ok; 2]);
+        world.silence(at);
+        assert_eq!(codes(&mut world, reader, &reads), []);
+    }
+}
