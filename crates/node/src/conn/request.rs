@@ -80,7 +80,7 @@ impl Conn {
     }
 
     /// The bytes that a request counts against the large-request limit; 0 if it is not large.
-    fn large_bytes(&self, length: usize) -> i64 {
+    pub(super) fn large_bytes(&self, length: usize) -> i64 {
         let threshold = self.shared.settings.large_request_threshold;
         let length = length as i64;
         if threshold >= 0 && length > threshold {

@@ -153,9 +153,8 @@ impl ServerCore {
                 // A reconnect may have granted a newer lease in the meantime.
                 if sent_ms >= session.lease.confirmed_ms() {
                     self.grant_lease(&session, timeout_ms, sent_ms);
-                }
-                if session.lease.take_request() {
-                    self.woken.extend(session.link());
+                } else {
+                    self.wake_if_waiting(&session);
                 }
                 activity.since_ms = sent_ms;
             }
@@ -171,10 +170,17 @@ impl ServerCore {
 
     /// Grants a lease from `confirmed_ms`. The leader has extended the session by `timeout_ms`, but a
     /// new leader would use the timeout in the tree, so the shorter one counts.
-    pub(super) fn grant_lease(&self, session: &Session, timeout_ms: i32, confirmed_ms: i64) {
+    pub(super) fn grant_lease(&mut self, session: &Session, timeout_ms: i32, confirmed_ms: i64) {
         let stored_ms = self.shared.tree.read().sessions().get(&session.id).copied();
         let timeout_ms = timeout_ms.min(stored_ms.unwrap_or(timeout_ms));
         session.lease.grant(confirmed_ms, timeout_ms);
+        self.wake_if_waiting(session);
+    }
+
+    fn wake_if_waiting(&mut self, session: &Session) {
+        if session.lease.take_request() {
+            self.woken.extend(session.link());
+        }
     }
 
     /// Disconnects the clients whose sessions may soon expire. Some clients trust an open connection

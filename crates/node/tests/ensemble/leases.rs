@@ -3,6 +3,8 @@
 
 use crate::failover::{codes, exists, global_sessions, sync};
 use crate::world::{Hello, NEW, World, create};
+use std::sync::atomic::Ordering;
+use zooid_node::Settings;
 use zooid_proto::ErrorCode::{NoNode, Ok};
 use zooid_proto::client::create_mode::{EPHEMERAL, PERSISTENT};
 
@@ -114,7 +116,10 @@ fn a_pause_of_the_leader_does_not_count_against_sessions() {
 #[test]
 fn a_linearizable_read_waits_for_a_quorum_and_for_earlier_writes() {
     for at in [0, 2] {
-        let mut world = World::new(&global_sessions());
+        let mut world = World::new(&Settings {
+            large_request_threshold: 0,
+            ..global_sessions()
+        });
         world.shared(at).enable_linearizable_reads();
         let (writer, _) = world.client(1, NEW);
         let (reader, _) = world.client(at, NEW);
@@ -125,6 +130,8 @@ fn a_linearizable_read_waits_for_a_quorum_and_for_earlier_writes() {
         assert_eq!(codes(&mut world, reader, &reads), []);
         world.resume_disks();
         assert_eq!(codes(&mut world, reader, &[]), [Ok; 2]);
+        let large_bytes = &world.shared(at).large_request_bytes;
+        assert_eq!(large_bytes.load(Ordering::Relaxed), 0);
         world.silence(at);
         assert_eq!(codes(&mut world, reader, &reads), []);
     }
