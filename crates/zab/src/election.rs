@@ -7,6 +7,7 @@ use std::sync::Arc;
 use zooid_proto::vote::{Notification, PeerState};
 
 use crate::boot::PeerSettings;
+use crate::cause::ElectionCause;
 use crate::connection_manager::{ConnectionManager, ElectionConnEvent};
 use crate::io::{ConnId, Sid};
 #[cfg(feature = "mutations")]
@@ -24,6 +25,8 @@ pub(crate) struct Elections {
     links: ConnectionManager,
     fle: FastLeaderElection,
     proposed_config: Option<Arc<QuorumVerifier>>,
+    /// The cause of the pending role change, if it has one.
+    pub(crate) pending_cause: Option<ElectionCause>,
 }
 
 impl Elections {
@@ -40,6 +43,7 @@ impl Elections {
             links,
             fle: FastLeaderElection::new(params, committed, proposed_config.clone()),
             proposed_config,
+            pending_cause: None,
         }
     }
 

@@ -14,6 +14,7 @@ use zooid_proto::quorum::{ForwardedRequest, LeaderPacket, Touch};
 use zooid_proto::vote::PeerState;
 use zooid_proto::zxid::{counter, epoch, make};
 
+use crate::cause::ElectionCause;
 use crate::core::{NextRole, PeerContext};
 use crate::election::Vote;
 use crate::handler::{LearnerHandler, Stage, to_forwarded, without_ack_of};
@@ -301,7 +302,11 @@ impl Leader {
             let acked = self.newleader_acks.sets().last().map(|set| set.1.clone());
             let designated = self.designated_leader(&seen, acked.unwrap_or_default(), core);
             if let Some(next) = core.activate(&seen, Some((designated, make(e, 0)))) {
-                core.leave(next, "a reconfiguration designated another leader");
+                core.leave_for(
+                    ElectionCause::Reconfiguration,
+                    next,
+                    "a reconfiguration designated another leader",
+                );
                 return;
             }
         }
@@ -496,7 +501,8 @@ impl Leader {
         {
             // Leaving the role stops `try_commit`. Later proposals are for the new leader to
             // commit.
-            core.leave(
+            core.leave_for(
+                ElectionCause::Reconfiguration,
                 next,
                 format!("a reconfiguration designated server {designated} as the leader"),
             );
@@ -591,7 +597,11 @@ impl Leader {
         // A partitioned leader cannot commit, but it would keep serving stale reads.
         let quorum_lost = self.handlers.is_full_tick() && !self.has_synced_quorums(core);
         if quorum_lost && !without(PeerSafeguard::LonelyLeaderStops) {
-            core.leave(NextRole::Look, "lost contact with a quorum of followers");
+            core.leave_for(
+                ElectionCause::QuorumLost,
+                NextRole::Look,
+                "lost contact with a quorum of followers",
+            );
             return;
         }
         self.handlers.ping(self.last_proposed, core);

@@ -18,6 +18,7 @@ use tracing::{debug, info};
 use zooid_proto::quorum::kind::{DESIGNATE_LEADER, SESSIONS_RENEWED};
 use zooid_proto::quorum::{LeaderPacket, PacketDecoder};
 
+use crate::cause::ElectionCause;
 use crate::core::{NextRole, PeerContext};
 use crate::election::Vote;
 use crate::handlers::{LearnerHandlers, LearnerMaster};
@@ -331,7 +332,8 @@ impl Learner {
                     && !self.state.is_blocked_on_disk()
                     && !without(PeerSafeguard::SilentLeaderLeft) =>
             {
-                core.leave(
+                core.leave_for(
+                    ElectionCause::LeaderUnresponsive,
                     NextRole::Look,
                     format!(
                         "timed out waiting for a packet from server {}",

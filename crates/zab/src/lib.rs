@@ -6,6 +6,7 @@
 //! configuration in a reconfiguration.
 
 pub mod boot;
+mod cause;
 mod compat;
 mod connection_manager;
 mod core;
@@ -31,13 +32,16 @@ mod peer;
 mod quorum;
 mod reconfig;
 mod renewal;
+mod role_exit;
 mod snapshot_receiver;
 pub mod status;
 mod store;
 mod sync;
+mod transfer_error;
 mod vote;
 
 pub use boot::{LogSyncPolicy, PeerSettings, RecoveredPeerState};
+pub use cause::ElectionCause;
 #[doc(hidden)]
 pub use compat::*;
 pub use io::{
@@ -48,3 +52,4 @@ pub use peer::Peer;
 pub use quorum::is_quorum;
 pub use reconfig::ReconfigRequest;
 pub use status::{LeaderMeasurement, LearnerStatus, Status, ZabState};
+pub use transfer_error::TransferError;

@@ -13,6 +13,7 @@ use zooid_proto::members::Membership;
 use zooid_proto::vote::PeerState;
 
 use crate::boot::RecoveredPeerState;
+use crate::cause::ElectionCause;
 use crate::core::{NextRole, PeerContext};
 use crate::election::{Candidacy, ElectionEvent, Elections, Vote};
 use crate::handlers::LearnerMaster;
@@ -77,6 +78,7 @@ pub struct Peer {
     parked: BTreeMap<ConnId, ParkedConnection>,
     looking_since: u64,
     election_ms: Option<u64>,
+    election_cause: ElectionCause,
     /// The number of consecutive roles that ended without serving.
     failures: u32,
     /// The earliest time for the next election.
@@ -105,6 +107,7 @@ impl Peer {
             parked: BTreeMap::new(),
             looking_since: now,
             election_ms: None,
+            election_cause: ElectionCause::Startup,
             failures: 0,
             not_before: now,
         };
@@ -233,7 +236,11 @@ impl Peer {
             {
                 leader.stop(core)
             }
-            (Input::Stop, _) => core.leave(NextRole::Stop, "the server is shutting down"),
+            (Input::Stop, _) => core.leave_for(
+                ElectionCause::Shutdown,
+                NextRole::Stop,
+                "the server is shutting down",
+            ),
             (Input::Propose(proposal), State::Leading(leader)) => leader.propose(proposal, core),
             (Input::LearnerSync { conn }, State::Leading(leader)) => {
                 leader.learner_sync(conn, core);
@@ -412,6 +419,7 @@ impl Peer {
     }
 
     fn leave(&mut self, next: NextRole) {
+        let cause = self.core.elections.pending_cause.take();
         let next = match &self.state {
             // A stopping leader can lose its followers before they have caught up. It then has no
             // successor to hand over to, and must not stand for election again.
@@ -446,6 +454,7 @@ impl Peer {
             // The first failure incurs no backoff, since another leader may be available at once.
             if served {
                 self.failures = 0;
+                self.election_cause = cause.unwrap_or(ElectionCause::Other);
             }
             self.not_before = match self.failures {
                 0 => self.core.now,

@@ -109,6 +109,11 @@ impl QuorumVerifier {
         }
     }
 
+    /// Whether `sid` is a voter whose vote has weight.
+    pub(crate) fn may_lead(&self, sid: Sid) -> bool {
+        self.is_voter(sid) && self.weight(sid) != 0
+    }
+
     /// Whether the voters among `sids` form a quorum.
     pub(crate) fn contains_quorum(&self, sids: &BTreeSet<Sid>) -> bool {
         let acked = sids.intersection(&self.voters);

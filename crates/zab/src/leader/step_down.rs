@@ -3,6 +3,7 @@
 use tracing::info;
 
 use super::{Leader, Phase};
+use crate::cause::ElectionCause;
 use crate::core::{NextRole, PeerContext};
 use crate::handler::Stage;
 use crate::io::ConnId;
@@ -106,12 +107,15 @@ impl Leader {
             NextRole::Stop if self.has_quorum_without_self(core) => {
                 core.hand_over_deadline = Some(core.now + HAND_OVER_TIMEOUT_MS);
                 core.elections.begin_hand_over();
-                core.leave(
+                core.leave_for(
+                    ElectionCause::Shutdown,
                     NextRole::Look,
                     "this server is shutting down and hands over leadership",
                 );
             }
-            NextRole::Stop => core.leave(next, "the server is shutting down"),
+            NextRole::Stop => {
+                core.leave_for(ElectionCause::Shutdown, next, "the server is shutting down")
+            }
             _ => match self.successor {
                 Some(successor) => self.finish_transfer(successor, core),
                 None => core.leave(next, "a new epoch is needed so that all members can follow"),

@@ -9,10 +9,12 @@ use zooid_proto::{Jute, Writer};
 
 use super::step_down::HAND_OVER_TIMEOUT_MS;
 use super::{Leader, Phase};
+use crate::cause::ElectionCause;
 use crate::core::{NextRole, PeerContext};
 use crate::election::Vote;
 use crate::handler::Stage;
 use crate::io::{ConnId, Sid};
+use crate::transfer_error::TransferError;
 
 /// Who leads after a transfer.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -24,6 +26,28 @@ pub(crate) enum Successor {
 }
 
 impl Leader {
+    /// See [`Peer::transfer_leadership`](crate::Peer::transfer_leadership).
+    pub(crate) fn transfer_to(
+        &mut self,
+        to: Option<Sid>,
+        core: &mut PeerContext,
+    ) -> Result<Option<Sid>, TransferError> {
+        if to == Some(core.params.sid) {
+            return Err(TransferError::AlreadyLeader(core.params.sid));
+        }
+        if self.stopping.is_some() || core.proposed_config.is_some() {
+            return Err(TransferError::InProgress);
+        }
+        if let Some(sid) = to {
+            // The leader cannot tell whether a follower understands DESIGNATE_LEADER.
+            return Err(TransferError::Unsupported(sid));
+        }
+        match self.transfer(Successor::Elected, core) {
+            true => Ok(None),
+            false => Err(TransferError::NoQuorum),
+        }
+    }
+
     /// Stops proposing, so that the followers can catch up. Returns `false`, and changes nothing,
     /// if there is no possible successor or the leader is already stepping down.
     pub(crate) fn transfer(&mut self, successor: Successor, core: &mut PeerContext) -> bool {
@@ -65,20 +89,28 @@ impl Leader {
                 core.out.send_coalesced(conn, bytes.as_slice().into());
             }
             let vote = Vote::designated(leader, core.store.end());
-            return core.leave(NextRole::Follow(vote), "it has asked to lead");
+            return core.leave_for(
+                ElectionCause::Transfer,
+                NextRole::Follow(vote),
+                "it has asked to lead",
+            );
         }
         if self.has_quorum_without_self(core) {
             core.yield_deadline = Some(core.now + HAND_OVER_TIMEOUT_MS);
             core.elections.begin_hand_over();
         }
-        core.leave(NextRole::Look, "this server yields leadership");
+        core.leave_for(
+            ElectionCause::Transfer,
+            NextRole::Look,
+            "this server yields leadership",
+        );
     }
 
     /// Returns the ID of the follower on `conn` if it is up to date and may lead.
     fn candidate(&self, conn: ConnId, core: &PeerContext) -> Option<Sid> {
         let handler = self.handlers.get(conn)?;
         let sid = handler.sid;
-        let may_lead = core.committed.is_voter(sid) && core.committed.weight(sid) != 0;
+        let may_lead = core.committed.may_lead(sid);
         // A pending reconfiguration designates a leader itself.
         let is_ready =
             handler.stage == Stage::UpToDate && !handler.observer && core.proposed_config.is_none();

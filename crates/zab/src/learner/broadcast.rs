@@ -7,6 +7,7 @@ use zooid_proto::quorum::LearnerPacket;
 use zooid_proto::zxid::follows;
 
 use super::{Learner, State};
+use crate::cause::ElectionCause;
 use crate::core::{NextRole, PeerContext};
 use crate::io::{Proposal, Sid};
 use crate::java::JavaQuirk;
@@ -148,7 +149,8 @@ impl Learner {
             Ok(config) => {
                 let config = Arc::new(config);
                 if let Some(next) = core.activate(&config, Some((designated, zxid))) {
-                    core.leave(
+                    core.leave_for(
+                        ElectionCause::Reconfiguration,
                         next,
                         format!("a reconfiguration designated server {designated} as the leader"),
                     );

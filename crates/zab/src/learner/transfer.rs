@@ -4,6 +4,7 @@ use zooid_proto::quorum::{QuorumPacket, kind};
 use zooid_proto::{Jute, Writer};
 
 use super::Learner;
+use crate::cause::ElectionCause;
 use crate::core::{NextRole, PeerContext};
 use crate::election::Vote;
 use crate::io::Sid;
@@ -35,6 +36,10 @@ impl Learner {
             true => NextRole::Lead(vote),
             false => NextRole::Follow(vote),
         };
-        core.leave(next, "the leader has transferred leadership to it");
+        core.leave_for(
+            ElectionCause::Transfer,
+            next,
+            "the leader has transferred leadership to it",
+        );
     }
 }

@@ -2,6 +2,7 @@
 
 use zooid_proto::quorum::{LearnerPacket, PacketDecoder};
 
+use crate::cause::ElectionCause;
 use crate::core::{NextRole, PeerContext};
 use crate::io::{ConnId, Port, Sid};
 use crate::java::JavaQuirk;
@@ -144,7 +145,8 @@ impl Upstream {
         if retry && core.now < self.connect_deadline {
             self.connect(delay_ms, core);
         } else {
-            core.leave(
+            core.leave_for(
+                ElectionCause::LeaderDisconnected,
                 NextRole::Look,
                 format!("lost the connection to server {}", self.master),
             );

@@ -1,7 +1,10 @@
 //! The peer's interface to the extensions that only Zooid members have.
 
 use super::{Peer, State};
+use crate::cause::ElectionCause;
+use crate::io::Sid;
 use crate::leader::Successor;
+use crate::transfer_error::TransferError;
 
 /// How long a server looks for a leader before it counts as isolated.
 const ISOLATION_TIMEOUT_MS: u64 = 1_000;
@@ -49,6 +52,52 @@ impl Peer {
         let has_begun = leader.transfer(Successor::Elected, &mut self.core);
         self.run_transitions();
         has_begun
+    }
+
+    /// Why this server last left a serving role.
+    pub fn election_cause(&self) -> ElectionCause {
+        self.election_cause
+    }
+
+    /// Starts a leadership transfer to `to` or, without it, to the most up-to-date follower. Returns
+    /// the successor, or `None` if the other voters elect one because too few of them understand a
+    /// named successor. The transfer is complete when the role changes.
+    ///
+    /// A follower accepts only its own ID, and passes the request to its leader, which may refuse.
+    ///
+    /// # Errors
+    /// Returns the reason if the transfer cannot start. Nothing has changed then.
+    pub fn transfer_leadership(
+        &mut self,
+        to: Option<Sid>,
+        now: u64,
+    ) -> Result<Option<Sid>, TransferError> {
+        self.core.now = self.core.now.max(now);
+        let core = &mut self.core;
+        let own = core.params.sid;
+        if let Some(sid) = to.filter(|&sid| !core.committed.may_lead(sid)) {
+            return Err(TransferError::NotVoter(sid));
+        }
+        let successor = match &mut self.state {
+            State::Leading(leader) if leader.is_established() => leader.transfer_to(to, core),
+            State::Learning(learner) if learner.is_up_to_date() => {
+                let leader = learner.leader();
+                if to == Some(leader) {
+                    Err(TransferError::AlreadyLeader(leader))
+                } else if to != Some(own) {
+                    Err(TransferError::NotLeader { leader })
+                } else if core.hand_over_deadline.is_some() || core.proposed_config.is_some() {
+                    Err(TransferError::InProgress)
+                } else if learner.request_leadership(core) {
+                    Ok(to)
+                } else {
+                    Err(TransferError::Unsupported(own))
+                }
+            }
+            _ => Err(TransferError::NoLeader),
+        };
+        self.run_transitions();
+        successor
     }
 
     /// Asks the leader to transfer leadership to this server. Returns `false` unless this server is
