@@ -2,11 +2,14 @@
 
 use super::apply::{QueuedOperation, QueuedOperationKind};
 use super::replies::{PendingReply, ReplyTarget};
+use super::resume::PendingHandshake;
 use super::{LogAppend, ServerCore, UnloggedReply};
 use crate::prep::{PrepProcessor, Requester};
 use crate::service::ServingMode;
-use crate::sessions::SessionOwner;
+use crate::sessions::{Session, SessionOwner};
 use crate::time::ClockReading;
+use std::sync::Arc;
+use zooid_proto::quorum::SESSION_MOVE_CXID;
 use zooid_proto::txn::kind;
 use zooid_proto::{ErrorCode, OpClass, OpCode, Reader, zxid};
 use zooid_zab::mutations::{PeerSafeguard, without};
@@ -190,6 +193,29 @@ impl ServerCore {
             self.log_move(session, ReplyTarget::NoClient, now);
         }
         is_valid
+    }
+
+    /// Answers the handshake of a session that has moved to the leader, once the move is committed.
+    pub(super) fn resume_on_leader(
+        &mut self,
+        handshake: PendingHandshake,
+        session: Arc<Session>,
+        now: ClockReading,
+    ) {
+        self.grant_lease(&session, session.timeout_ms(), now.mono_ms);
+        self.log_move(session.id, ReplyTarget::Open { handshake, session }, now);
+    }
+
+    /// Proposes the transaction that records a session's move.
+    fn log_move(&mut self, session: i64, reply: ReplyTarget, now: ClockReading) {
+        let requester = Requester {
+            xid: SESSION_MOVE_CXID,
+            ..Requester::internal(Some(session))
+        };
+        let tree = self.shared.tree.read();
+        let append = (self.prep).refuse(&tree, &requester, ErrorCode::SessionMoved, now);
+        drop(tree);
+        self.enqueue(append, reply, 0);
     }
 
     /// Handles a `sync` or a read barrier of the leader's own client.

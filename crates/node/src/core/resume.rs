@@ -12,17 +12,13 @@
 //! member may keep its connection across an election and must never send its writes again. That
 //! transaction follows all earlier writes, so the handshake waits for it instead of for a barrier.
 
-use super::replies::ReplyTarget;
 use super::{ServerCore, UnloggedReply};
 use crate::link::{CloseMode, CompletedRequest, ConnHandle, Mailbox, NO_OPERATION, SESSION_OPENED};
-use crate::prep::Requester;
 use crate::service::ServingMode;
 use crate::sessions::Session;
 use crate::time::ClockReading;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use zooid_proto::ErrorCode;
-use zooid_proto::quorum::SESSION_MOVE_CXID;
 use zooid_zab::mutations::{PeerSafeguard, without};
 
 /// A handshake that the core has not completed.
@@ -75,25 +71,12 @@ impl ServerCore {
         let needs_quorum = self.has_fast_failover() && self.shared.service() == ServingMode::Leader;
         match attached.ok() {
             Some(session) if needs_quorum && !session.is_local() => {
-                self.grant_lease(&session, timeout_ms, now.mono_ms);
-                self.log_move(id, ReplyTarget::Open { handshake, session }, now);
+                self.resume_on_leader(handshake, session, now);
             }
             // A deposed leader does not know the newest sessions, and its expiries never commit.
             None if needs_quorum => self.confirm(UnloggedReply::SessionEnded(handshake), 0),
             session => self.resume(handshake, session),
         }
-    }
-
-    /// On a leader, proposes the transaction that records a session's move.
-    pub(super) fn log_move(&mut self, session: i64, reply: ReplyTarget, now: ClockReading) {
-        let requester = Requester {
-            xid: SESSION_MOVE_CXID,
-            ..Requester::internal(Some(session))
-        };
-        let tree = self.shared.tree.read();
-        let append = (self.prep).refuse(&tree, &requester, ErrorCode::SessionMoved, now);
-        drop(tree);
-        self.enqueue(append, reply, 0);
     }
 
     /// Closes the previous connection of a session whose move is applied. The new connection is
