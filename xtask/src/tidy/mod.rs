@@ -2,6 +2,7 @@
 
 mod arrows;
 mod cycles;
+mod shared_build;
 mod text;
 
 use anyhow::Result;
@@ -37,6 +38,7 @@ pub(crate) fn check() -> Result<Report> {
         text::machine_paths(&files),
         text::links(&files),
         text::named_paths(&files),
+        shared_build::feature_differences()?,
         suites()?,
         fuzz::differences()?,
     ];
