@@ -33,12 +33,17 @@ class Reviewed:
         self._met.update(found)
         return bool(found)
 
+    def _required(self) -> list[Difference]:
+        """The differences that every run must show. Values may be equal by accident, so only missing keys count."""
+        return [each for each in self._all if each.sort in ("java", "tested")]
+
     def unmet(self) -> list[Difference]:
-        """Keys that were said to be missing, and are not. Values may be equal by accident."""
-        return [each for each in self._all if each.sort in ("java", "tested") and each not in self._met]
+        """Keys that were said to be missing, and are not."""
+        return [each for each in self._required() if each not in self._met]
 
     def require_all_met(self) -> None:
         """A difference that no longer exists must not stay in the list."""
+        require(self._required(), "no listed difference is of the sort `java` or `tested`, so this check examines nothing")
         unmet = self.unmet()
         require(not unmet, lambda: "not seen any more, so delete it: " + "; ".join(each.where for each in unmet))
 

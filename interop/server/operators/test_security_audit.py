@@ -18,7 +18,7 @@ from .ensembles import AUDIT, ROLES, Kinds, audit_file, role_of, standalone
 
 pytestmark = pytest.mark.java
 
-REVIEWED = Reviewed()
+NO_DIFFERENCES = Reviewed()
 
 RIGHTS = [(31, "world", "anyone"), (1, "digest", "eve:hash"), (3, "auth", "")]
 
@@ -72,7 +72,7 @@ def asked(top: str) -> Requests:
 @pytest.mark.parametrize("role", ROLES)
 def test_audit_lines(kinds: Kinds, role: str) -> None:
     java, tested = kinds.pair(role)
-    note(f"{compare(lines_of(java), lines_of(tested), REVIEWED)} equal values")
+    note(f"{compare(lines_of(java), lines_of(tested), NO_DIFFERENCES)} equal values")
 
 
 def lines_of(server: Server) -> str:
@@ -133,7 +133,7 @@ def tells_end(server: Server, path: str) -> None:
 
 def test_start_and_stop_are_audited(folder: str) -> None:
     """What one server says that starts and stops, and one that finds its port taken."""
-    compare(starts(folder + "/java", "j"), starts(folder + "/tested", KIND), REVIEWED)
+    compare(starts(folder + "/java", "j"), starts(folder + "/tested", KIND), NO_DIFFERENCES)
 
 
 def starts(folder: str, kind: str) -> list[list[str]]:
@@ -148,7 +148,7 @@ def starts(folder: str, kind: str) -> list[list[str]]:
 
 def test_sasl_and_x509_users_are_named(folder: str) -> None:
     """Who has logged in by SASL or shown a certificate, alone and with another identity."""
-    equal = compare(users(folder + "/java", "j"), users(folder + "/tested", KIND), REVIEWED)
+    equal = compare(users(folder + "/java", "j"), users(folder + "/tested", KIND), NO_DIFFERENCES)
     note(f"{equal} equal values")
 
 
@@ -199,5 +199,23 @@ def test_full_audit_disk(folder: str, choice: str) -> None:
 
 
 @zooid_only
-def test_known_audit_differences_still_exist() -> None:
-    REVIEWED.require_all_met()
+def test_known_audit_differences_still_exist(kinds: Kinds) -> None:
+    """Java writes password hashes and control characters as they are. The comparisons mask or avoid both."""
+    def user_and_acl(server: Server) -> tuple[str, str]:
+        client = server.client()
+        client.auth("digest", "a\x1bb:secret")
+        client.create("/audit-differences")
+        client.call(wire.SET_ACL, wire.set_acl("/audit-differences", RIGHTS[:2]))
+        client.close()
+
+        def line() -> re.Match[str] | None:
+            with open(audit_file(server)) as file:
+                return re.search(rf"session=0x{client.id:x}\tuser=([^\t]*)\t.*\tacl=([^\t]*)\t", file.read())
+        found = eventually(line, lambda: f"{server!r} audits setAcl: {lines(server)[-3:]}")
+        assert found
+        return found[1], found[2]
+
+    (java_user, java_acl), (user, acl) = map(user_and_acl, kinds.pair("standalone"))
+    require("a\x1bb" in java_user and "digest:eve:hash:" in java_acl, f"Java audits {java_user!r} and {java_acl!r}")
+    require("\x1b" not in user and re.search(r"a\\\S+b", user), f"Zooid audits the user {user!r}")
+    same(acl, java_acl.replace(":hash:", ":x:"), "the ACL that Zooid audits")
