@@ -528,6 +528,7 @@ pub(crate) const PARTS: &[Part] = &[
         "simulated ensembles with fault injection, with and without protocol safety checks",
     ),
     Part {
+        kind: Kind::Suite { downloads: true },
         tools: &["ps", "lsof"],
         ..computed(
             "macos",

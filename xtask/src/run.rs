@@ -192,6 +192,10 @@ fn interop(part: &Part, options: &[&str]) -> Command {
         .env("PATH", tools::path())
         .env("ZOOID", tested())
         .env("INTEROP_OUT", target().join("interop"));
+    if std::env::var_os("MAVEN_OPTS").is_none() {
+        // Maven only downloads libraries, so optimising compilation would cost more than it saves.
+        command.env("MAVEN_OPTS", "-XX:TieredStopAtLevel=1 -XX:+UseSerialGC");
+    }
     command
 }
 

@@ -68,20 +68,6 @@ pub(crate) fn test(arguments: &[&str]) -> Result<bool> {
     let logs = run::logs();
     fs::create_dir_all(&logs).with_context(|| format!("cannot create {}", logs.display()))?;
     let start = Instant::now();
-    let mut downloads = Some(download_ahead(&wish));
-    let mut ready = |part: &Part| {
-        if (part.downloads() || part.tools.iter().any(|tool| tools::asks_debian(tool)))
-            && let Some(downloads) = downloads.take()
-        {
-            // Concurrent installs of one suite would conflict, as would concurrent uses of apt.
-            if !downloads.is_finished() {
-                println!("       waiting for downloads");
-            }
-            downloads
-                .join()
-                .expect("the thread of the downloads does not panic");
-        }
-    };
     let mut stages: [Vec<&Part>; 4] = Default::default();
     for &part in &wish.parts {
         stages[stage(part) as usize].push(part);
@@ -94,20 +80,29 @@ pub(crate) fn test(arguments: &[&str]) -> Result<bool> {
         println!("       {}: {}", prepared.part.name, prepared.part.about);
         examine(prepared, &wish)
     };
-    // Downloads proceed while the first parts run.
+    // Concurrent uses of apt would conflict, as would concurrent installs of one suite. So the first parts get their
+    // tools before the downloads start, and the later parts are prepared after the downloads end.
     let first = first.into_iter().map(prepare).collect();
+    let crates: Vec<Prepared> = crates.into_iter().map(prepare).collect();
+    let mut downloads = Some(download_ahead([&suites[..], &spare[..]].concat()));
     let mut outcomes = lanes::run(wish.lanes, first, is_alone, run);
     let built = !outcomes.iter().any(|o| o.name == "build" && o.failed());
     let mut install = |part: &'static Part| {
+        if let Some(downloads) = downloads.take() {
+            if !downloads.is_finished() {
+                println!("       waiting for downloads");
+            }
+            downloads
+                .join()
+                .expect("the thread of the downloads does not panic");
+        }
         if !built && part.needs_server() {
             return Prepared::failed(part, "there is no server to test");
         }
         println!("       {}: install", part.name);
-        ready(part);
         prepare(part)
     };
     let in_turn = |parts: Vec<Prepared>| lanes::run(1, parts, is_alone, run);
-    let crates: Vec<Prepared> = crates.into_iter().map(prepare).collect();
     std::thread::scope(|scope| {
         // With one lane, everything runs sequentially.
         let mut begin = |parts| match wish.lanes {
@@ -212,17 +207,13 @@ impl Outcome {
     }
 }
 
-/// Runs network-bound installs while the first parts use the CPU. Each part repeats its install and reports any
-/// failure.
-fn download_ahead(wish: &Wish) -> JoinHandle<()> {
-    let parts: Vec<&'static Part> = wish
-        .parts
-        .iter()
-        .copied()
-        .filter(|part| part.downloads())
-        .collect();
+/// Installs the tools of these parts and runs their network-bound installs, while the first parts use the CPU. Each part
+/// repeats both steps and reports any failure.
+fn download_ahead(parts: Vec<&'static Part>) -> JoinHandle<()> {
     std::thread::spawn(move || {
-        for part in parts {
+        let needed = parts.iter().flat_map(|part| part.tools);
+        tools::provide_all(&needed.copied().collect());
+        for part in parts.into_iter().filter(|part| part.downloads()) {
             if part.tools.iter().all(|tool| tools::is_there(tool)) {
                 run::download(part);
             }

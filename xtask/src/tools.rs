@@ -1,7 +1,9 @@
 //! Finds or installs the external programs that tests need.
 
+use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::process::{Command, Stdio};
+use std::sync::{Mutex, PoisonError};
 
 use crate::target;
 
@@ -215,10 +217,10 @@ const TOOLS: &[Tool] = &[
 
 /// Installs a tool if it is missing. The error names the tool and, if known, how to install it.
 pub(crate) fn provide(name: &str) -> Result<(), String> {
-    let tool = find(name);
-    if succeeds(tool.check) {
+    if is_there(name) {
         return Ok(());
     }
+    let tool = find(name);
     let conda = CONDA.iter().find(|(tool, _)| *tool == name);
     let (install, may_install) = match (&tool.source, conda) {
         (_, Some((_, package))) if !is_root() => (
@@ -228,14 +230,7 @@ pub(crate) fn provide(name: &str) -> Result<(), String> {
             ),
             is_there("micromamba"),
         ),
-        (Source::Debian(package), _) => (
-            format!(
-                "apt-get -qq update && \
-                 DEBIAN_FRONTEND=noninteractive apt-get -y -qq install --no-install-recommends {package}"
-            ),
-            // Never escalate privileges: other users install the package themselves.
-            is_root() && succeeds(&["apt-get", "--version"]),
-        ),
+        (Source::Debian(package), _) => (apt_install(package), may_use_apt()),
         (Source::Rustup, _) => (format!("rustup component add {name}"), true),
         // Prefer conda-forge's binary. Otherwise build without optimisation or debug information,
         // which takes a third of the time; the tool itself runs for only a second.
@@ -261,7 +256,7 @@ pub(crate) fn provide(name: &str) -> Result<(), String> {
     };
     if may_install {
         println!("       installing {name}");
-        if succeeds(&["sh", "-c", &install]) && succeeds(tool.check) {
+        if succeeds(&["sh", "-c", &install]) && is_there(name) {
             return Ok(());
         }
         return Err(format!(
@@ -276,15 +271,57 @@ pub(crate) fn provide(name: &str) -> Result<(), String> {
     }
 }
 
-/// True if the tool is installed.
-pub(crate) fn is_there(name: &str) -> bool {
-    succeeds(find(name).check)
+/// Installs the tools that are missing, and all their Debian packages with one run of apt. It ignores failures, which a
+/// later call of [`provide`] reports.
+pub(crate) fn provide_all(names: &BTreeSet<&str>) {
+    let missing: Vec<&str> = (names.iter().copied())
+        .filter(|name| !is_there(name))
+        .collect();
+    let packages = debian_packages(&missing);
+    if !packages.is_empty() && may_use_apt() {
+        println!("       installing {packages}");
+        succeeds(&["sh", "-c", &apt_install(&packages)]);
+    }
+    for name in missing {
+        let _ = provide(name);
+    }
 }
 
-/// True if the tool is missing and would be installed from a Debian package.
-pub(crate) fn asks_debian(name: &str) -> bool {
+/// True if the tool is installed.
+pub(crate) fn is_there(name: &str) -> bool {
+    // Dozens of parts ask for the same tools, and some checks start a JVM.
+    static FOUND: Mutex<BTreeSet<&str>> = Mutex::new(BTreeSet::new());
+    let found = || FOUND.lock().unwrap_or_else(PoisonError::into_inner);
     let tool = find(name);
-    matches!(tool.source, Source::Debian(_)) && !succeeds(tool.check)
+    if found().contains(tool.name) {
+        return true;
+    }
+    let is_there = succeeds(tool.check);
+    if is_there {
+        found().insert(tool.name);
+    }
+    is_there
+}
+
+/// Lists the Debian packages of these tools, separated by spaces.
+fn debian_packages(names: &[&str]) -> String {
+    let packages = names.iter().filter_map(|name| match find(name).source {
+        Source::Debian(package) => Some(package),
+        _ => None,
+    });
+    packages.collect::<Vec<_>>().join(" ")
+}
+
+fn apt_install(packages: &str) -> String {
+    format!(
+        "apt-get -qq update && \
+         DEBIAN_FRONTEND=noninteractive apt-get -y -qq install --no-install-recommends {packages}"
+    )
+}
+
+/// Privileges are never escalated: users other than root install Debian packages themselves.
+fn may_use_apt() -> bool {
+    is_root() && is_there("apt-get")
 }
 
 fn find(name: &str) -> &'static Tool {
@@ -327,4 +364,16 @@ fn succeeds(command: &[&str]) -> bool {
         .stderr(Stdio::null())
         .status()
         .is_ok_and(|status| status.success())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_debian_tools_are_passed_to_apt() {
+        let names = ["ruff", "nft", "unshare", "openssl"];
+        assert_eq!(debian_packages(&names), "nftables libssl-dev pkg-config");
+        assert_eq!(debian_packages(&["clippy"]), "");
+    }
 }
