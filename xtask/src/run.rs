@@ -1,5 +1,7 @@
 //! Runs one test part: installs its tools, runs its process and evaluates its log.
 
+mod sample;
+
 use std::ffi::OsStr;
 use std::fs::{self, File};
 use std::path::PathBuf;
@@ -28,6 +30,15 @@ pub(crate) enum State {
     Passed,
     Failed(String),
     Skipped(String),
+}
+
+/// How the suites run.
+#[derive(Clone, Copy)]
+pub(crate) struct SuiteOptions {
+    /// The kind of server that they run on.
+    pub(crate) server: &'static str,
+    /// Limits the longest suites to their sample.
+    pub(crate) is_sampled: bool,
 }
 
 /// Buffers the output of a part until it finishes, so that parallel parts do not interleave.
@@ -73,7 +84,11 @@ pub(crate) fn prepare(part: &Part, said: &mut Said) -> Result<State> {
 ///
 /// # Errors
 /// When it failed before it could be counted.
-pub(crate) fn attempt(part: &Part, server: &str, said: &mut Said) -> Result<(Tally, State)> {
+pub(crate) fn attempt(
+    part: &Part,
+    options: SuiteOptions,
+    said: &mut Said,
+) -> Result<(Tally, State)> {
     match &part.kind {
         Kind::Tidy => {
             let report = tidy::check()?;
@@ -101,7 +116,7 @@ pub(crate) fn attempt(part: &Part, server: &str, said: &mut Said) -> Result<(Tal
             finish(part, part.name, command, summary::of_warnings, said)
         }
         Kind::Install => install(part, said),
-        Kind::Suite { .. } => suite(part, server, said),
+        Kind::Suite { .. } => suite(part, options, said),
     }
 }
 
@@ -127,10 +142,19 @@ fn install(part: &Part, said: &mut Said) -> Result<(Tally, State)> {
     })
 }
 
-fn suite(part: &Part, server: &str, said: &mut Said) -> Result<(Tally, State)> {
+fn suite(part: &Part, options: SuiteOptions, said: &mut Said) -> Result<(Tally, State)> {
     let mark = format!("{}.{}", part.name, std::process::id());
     let mut command = interop(part, &[]);
-    command.env("SERVER", server).env(MARK, &mark);
+    command.env("SERVER", options.server).env(MARK, &mark);
+    for (variable, value) in sample::variables(part.name) {
+        if options.is_sampled && std::env::var_os(variable).is_none() {
+            said.line(&format!(
+                "       {}: sampled with {variable}={value}",
+                part.name
+            ));
+            command.env(variable, value);
+        }
+    }
     command.env("INTEROP_INSTALLED", part.name.replace('-', "_"));
     let outcome = finish(part, part.name, command, summary::of_suite, said);
     for process in job::end_marked(MARK, &mark) {

@@ -9,7 +9,7 @@ use anyhow::{Context, Result, bail};
 
 use crate::lanes;
 use crate::parts::{Kind, PARTS, Part, Place, QUICK};
-use crate::run::{self, Said, State};
+use crate::run::{self, Said, State, SuiteOptions};
 use crate::summary::Tally;
 use crate::tools;
 
@@ -17,8 +17,7 @@ use crate::tools;
 pub(crate) struct Wish {
     parts: Vec<&'static Part>,
     list: bool,
-    /// The kind of server that the suites run on.
-    pub(crate) server: &'static str,
+    suites: SuiteOptions,
     /// Treats a skipped check as a failure.
     ci: bool,
     /// The number of suites that run in parallel.
@@ -154,22 +153,28 @@ impl Wish {
         let mut wish = Wish {
             parts: Vec::new(),
             list: false,
-            server: "zooid",
+            suites: SuiteOptions {
+                server: "zooid",
+                is_sampled: false,
+            },
             ci: std::env::var("CI").is_ok_and(|value| value == "true"),
             lanes: LANES,
         };
         let mut names = Vec::new();
+        let mut is_sampled = None;
         let mut words = arguments.iter();
         while let Some(&word) = words.next() {
             match word {
                 "--list" => wish.list = true,
+                "--full" => is_sampled = Some(false),
+                "--sample" => is_sampled = Some(true),
                 "--lanes" => {
                     let count = words.next().and_then(|count| count.parse().ok());
                     wish.lanes = count.context("--lanes needs a number")?;
                 }
                 "--against" => match words.next() {
-                    Some(&"java") => wish.server = "java",
-                    Some(&"zooid") => wish.server = "zooid",
+                    Some(&"java") => wish.suites.server = "java",
+                    Some(&"zooid") => wish.suites.server = "zooid",
                     _ => bail!("--against needs a kind of server: java or zooid"),
                 },
                 name if name == QUICK.name => names.push(name),
@@ -180,6 +185,9 @@ impl Wish {
                 }
             }
         }
+        // The samples name layouts that a run against Java does not have.
+        wish.suites.is_sampled =
+            is_sampled.unwrap_or(names.is_empty() && wish.suites.server == "zooid");
         let named = |part: &Part| names.is_empty() || names.contains(&part.name);
         // A suite must not test a stale binary.
         let server = std::env::var_os("ZOOID").is_none()
@@ -255,7 +263,7 @@ fn examine(prepared: Prepared, wish: &Wish) -> Outcome {
     } = prepared;
     let start = Instant::now();
     let (mut tally, mut state) = match state {
-        State::Passed => run::attempt(part, wish.server, &mut said)
+        State::Passed => run::attempt(part, wish.suites, &mut said)
             .unwrap_or_else(|error| (Tally::default(), State::Failed(format!("{error:#}")))),
         state => (Tally::default(), state),
     };
@@ -424,6 +432,15 @@ mod tests {
     fn quick_runs_only_by_name_and_builds_no_server() {
         assert_eq!(names(&["quick"]), ["quick"]);
         assert!(!names(&[]).contains(&"quick"));
+    }
+
+    #[test]
+    fn only_a_run_of_all_parts_is_sampled_by_default() {
+        let is_sampled = |arguments: &[&str]| Wish::read(arguments).unwrap().suites.is_sampled;
+        assert!(is_sampled(&[]) && is_sampled(&["simulation", "--sample"]));
+        for arguments in [&["simulation"][..], &["--full"], &["--against", "java"]] {
+            assert!(!is_sampled(arguments), "{arguments:?}");
+        }
     }
 
     #[test]
