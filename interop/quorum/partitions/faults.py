@@ -5,7 +5,7 @@ import functools
 import signal
 import time
 
-from harness.expect import eventually, require
+from harness.expect import eventually, note, require
 from harness.server import AGAINST_JAVA
 
 from . import history
@@ -70,6 +70,24 @@ class Scene:
         while time.monotonic() < end:
             self.crowd.check()
             time.sleep(0.02)
+
+
+def inject(scene, fault):
+    """Runs a fault, and waits until the clients of all members write again."""
+    require(scene.is_recovered, "the ensemble did not recover from an earlier fault")
+    scene.is_recovered = False
+    scene.crowd.next_round()
+    scene.go_on(*scene.members, count=5)
+    try:
+        fault(scene)
+    finally:
+        hit = scene.network.heal()
+    require(hit != 0, "the fault did not hit a single packet")
+    start = time.monotonic()
+    scene.leader()
+    scene.go_on(*scene.members, count=5)
+    scene.is_recovered = True
+    note("%s: %srecovered in %.1f s" % (fault.__name__, "%d packets hit, " % hit if hit else "", time.monotonic() - start))
 
 
 def leader_isolated(scene):

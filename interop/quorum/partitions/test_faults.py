@@ -3,7 +3,6 @@
 import contextlib
 import os
 import random
-import time
 
 import pytest
 
@@ -40,24 +39,6 @@ def pytest_generate_tests(metafunc):
         metafunc.parametrize("fault", metafunc.cls.FAULTS)
 
 
-def inject(scene, fault):
-    """Runs a fault, and waits until the clients of all members write again."""
-    require(scene.is_recovered, "the ensemble did not recover from an earlier fault")
-    scene.is_recovered = False
-    scene.crowd.next_round()
-    scene.go_on(*scene.members, count=5)
-    try:
-        faults.FAULTS[fault](scene)
-    finally:
-        hit = scene.network.heal()
-    require(hit != 0, "the fault did not hit a single packet")
-    start = time.monotonic()
-    scene.leader()
-    scene.go_on(*scene.members, count=5)
-    scene.is_recovered = True
-    note("%s: %srecovered in %.1f s" % (fault, "%d packets hit, " % hit if hit else "", time.monotonic() - start))
-
-
 class Scenario:
     """The tests of one ensemble. The first check of the history stops the load, so the faults come first."""
 
@@ -89,7 +70,7 @@ class Scenario:
         return resource("scene", lambda folder: self.running(folder, request.getfixturevalue("seed")))
 
     def test_fault(self, scene, fault):
-        inject(scene, fault)
+        faults.inject(scene, faults.FAULTS[fault])
 
     def test_sessions_survive(self, scene):
         scene.crowd.end()
@@ -150,6 +131,6 @@ def test_random_faults(scenario, folder, seed, rounds):
     for done in range(0, rounds, FAULTS_PER_ENSEMBLE):
         with scenario.running(os.path.join(folder, str(done)), f"{seed} {done}") as scene:
             for _ in range(min(FAULTS_PER_ENSEMBLE, rounds - done)):
-                inject(scene, scene.dice.choice(scenario.FAULTS))
+                faults.inject(scene, faults.FAULTS[scene.dice.choice(scenario.FAULTS)])
             for check in checks:
                 check(scenario, scene)
