@@ -11,7 +11,7 @@ from .server import Server, Settings
 
 TICK_MS = 500
 SYNC_LIMIT = 24
-"""In ticks. It is high so that a machine that stalls for seconds causes no election."""
+"""In ticks. It is high so that Java members hold no election when the machine stalls for seconds."""
 
 SETTINGS: Settings = {
     "tickTime": TICK_MS,

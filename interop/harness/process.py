@@ -20,6 +20,14 @@ def kill_all() -> None:
     LAUNCHED.clear()
 
 
+def pause_together(*processes: Process) -> None:
+    """Pauses processes so quickly after each other that none sees another one fall silent."""
+    for process in processes:
+        process.child.send_signal(signal.SIGSTOP)
+    for process in processes:
+        process.pause()
+
+
 class Process:
     """A program that runs in its own directory and may be restarted."""
 

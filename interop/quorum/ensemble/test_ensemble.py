@@ -16,6 +16,7 @@ from harness import wire
 from harness.ensemble import SYNC_LIMIT, TICK_MS, sync_kinds
 from harness.expect import Failure, eventually, note, require, same
 from harness.plugin import on
+from harness.process import pause_together
 from harness.server import ZOOID
 
 from .checks import Writer, fill, is_logged, no_session, refused, same_trees, serves, sync, tree
@@ -287,9 +288,10 @@ def tail_of(ensemble, path):
     leader = ensemble.leader()
     followers = ensemble.followers()
     client = leader.client()
-    for member in followers:
-        member.pause()
+    # The leader steps down soon after its followers fall silent, so the request must be waiting for it by then.
+    pause_together(leader, *followers)
     client.send(wire.CREATE, wire.create(path, b"nobody acknowledged it"))
+    leader.resume()
     eventually(lambda: is_logged(leader, path.encode()), "the transaction in the log of the leader", SYNC_LIMIT * TICK_MS / 1000)
     leader.kill()
     # With what waits for them in their sockets.
@@ -530,8 +532,7 @@ def test_leader_and_follower_killed_in_both_orders(ensemble):
 
 @on("zzz")
 def test_paused_leader(ensemble):
-    """The others go on without it; what it had under way is not acknowledged twice or lost; it comes back as one of
-    them."""
+    """The others continue without it, and it rejoins them. Its client's write fails, or the new leader commits it."""
     leader = ensemble.leader()
     others = ensemble.followers()
     client = leader.client()
@@ -550,13 +551,17 @@ def test_paused_leader(ensemble):
         leader.resume()
     same(ensemble.wait_ready(), other, "the leader")
     try:
-        code = client.receive().code
-        require(code != 0, "the old leader acknowledged a write")
+        reply = client.receive()
     except wire.Gone:
-        pass
+        reply = None
     client.drop()
     there.sync()
-    same(there.read("/still")[0], b"2", "what the quorum wrote")
+    data, stat = there.read("/still")
+    if reply and reply.code == 0:
+        require(not leader.is_java, "the old leader acknowledged a write")
+        same((data, stat["version"], stat["mzxid"]), (b"late", 2, reply.zxid), "the node after the forwarded write")
+    else:
+        same((data, stat["version"]), (b"2", 1), "what the quorum wrote")
     there.close()
     same_trees(ensemble)
 

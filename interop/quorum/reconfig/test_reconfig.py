@@ -13,6 +13,7 @@ from kazoo.exceptions import KazooException
 from harness import wire
 from harness.expect import DEADLINE_S, Failure, eventually, free_ports, require, same
 from harness.plugin import on
+from harness.process import pause_together
 from quorum.ensemble.checks import is_logged
 
 from .members import COMMENT, CONFIG, RECONFIG, config_files, connect, dynamic_ensemble, read_config, reconfig, start_joiner
@@ -365,9 +366,10 @@ def recover_proposal(ensemble, other_kind):
     followers = ensemble.followers()
     leaving = followers[0]
     session = connect(leader)
-    for member in followers:
-        member.pause()
+    # The leader steps down soon after its followers fall silent, so the request must be waiting for it by then.
+    pause_together(leader, *followers)
     session.send(RECONFIG, wire.buffer(None) + wire.buffer(str(leaving.sid)) + wire.buffer(None) + b"\xff" * 8)
+    leader.resume()
     proposal = eventually(lambda: config_files(leader).get(".dynamic.next"), "%r keeps the proposal" % leader)
     # The file is written first. Only the transaction makes this member win the next election.
     eventually(lambda: is_logged(leader, b"version=%x" % version_of(proposal)), "%r logs the proposal" % leader)

@@ -171,9 +171,28 @@ def test_dump_lists_local_and_global_sessions(ensemble):
         expect_counts(ensemble.running(), {}, 0)
 
 
-@with_upgrading
+@on("zzz", against_java=None, settings=UPGRADING, properties=READ_ONLY)
+def test_local_sessions_survive_an_election(ensemble):
+    leader = ensemble.leader()
+    local = {member: member.client() for member in ensemble.followers()}
+    leader.kill()
+    ensemble.wait_ready()
+    for member, client in local.items():
+        client.set("/", b"")
+        expect_counts([member], {member: 1}, 0)
+    for client in local.values():
+        client.create("/upgraded-later-", flags=wire.EPHEMERAL_SEQUENTIAL)
+    expect_counts(ensemble.running(), {}, len(local))
+    for client in local.values():
+        client.close()
+    ensemble.start(leader)
+    ensemble.wait_ready()
+    level(ensemble)
+
+
+@on("jzz", "zjj", "zjj+z", "jzz+j", against_java="jjj jjj+j", settings=UPGRADING, properties=READ_ONLY)
 def test_election_ends_local_sessions(ensemble):
-    """Global sessions outlive a leader, local ones do not, on whatever server."""
+    """A member closes its connections if it or its leader is Java. Only global sessions can then be resumed."""
     leader = ensemble.leader()
     stays = others(ensemble, leader)[0]
     here, upgraded = stays.client(), stays.client()
