@@ -17,7 +17,8 @@ const LAST_LINES: usize = 40;
 const PATIENCE: Duration = Duration::from_secs(20);
 
 /// Lines of members. Nobody loses its leader because the machine stands still for seconds.
-const MEMBERS: [&str; 2] = ["initLimit=150", "syncLimit=100"];
+/// With `fastFailover`, resuming a session consumes a zxid, which it does not in Apache ZooKeeper.
+const MEMBERS: [&str; 3] = ["initLimit=150", "syncLimit=100", "fastFailover=false"];
 
 /// Whose server it is.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
