@@ -32,10 +32,10 @@ Op = collections.namedtuple("Op", "key kind client member invoked returned outco
 class Connection(wire.Client):
     """A session of `wire` on the address of a member; it tells the last zxid that was seen, as real clients do."""
 
-    def __init__(self, address, session, zxid):
+    def __init__(self, address, session, zxid, timeout_s):
         self._lock, self._xid = threading.Lock(), wire.first_xid(session)
         try:
-            self.socket = socket.create_connection(address, timeout=PATIENCE_S)
+            self.socket = socket.create_connection(address, timeout=timeout_s)
             self.socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
             self._from = self.socket.makefile("rb")
             hello = struct.pack(">iqiq", 0, zxid, SESSION_MS, session[0]) + wire.buffer(session[1]) + b"\0"
@@ -45,6 +45,12 @@ class Connection(wire.Client):
             raise wire.Gone(str(error)) from error
         _, self.timeout_ms, self.id = struct.unpack_from(">iiq", frame)
         self.password = frame[20:36]
+
+    def receive(self):
+        """Skips the pings with which a server keeps the connection alive while a request waits."""
+        while (reply := super().receive()).xid == wire.PINGED:
+            pass
+        return reply
 
 
 class Keys:
@@ -60,9 +66,9 @@ class Keys:
 class Client:
     """One thread, one session. Pinned to a member, or at another with each connection."""
 
-    def __init__(self, number, ensemble, home, keys, seed):
+    def __init__(self, number, ensemble, home, keys, seed, timeout_s):
         self.number, self.ensemble, self.home, self.keys = number, ensemble, home, keys
-        self.random = random.Random(seed)
+        self.random, self.timeout_s = random.Random(seed), timeout_s
         self.folder = "/own/%d" % number
         self.session, self.zxid = (0, bytes(16)), 0
         self.connection = self.member = None
@@ -72,7 +78,8 @@ class Client:
         self.versions = {}
         self.values = 0
         self.acknowledged = 0
-        self.sessions_lost = self.losses = 0
+        # `losses` also counts failed attempts to connect.
+        self.sessions_lost = self.losses = self.disconnects = 0
         self.wrong = None
         self.stopping = threading.Event()
         self.thread = threading.Thread(target=self._run, daemon=True)
@@ -86,6 +93,7 @@ class Client:
                     self._operation()
                     self.stopping.wait(PACE_S)
                 except wire.Gone:
+                    self.disconnects += self.connection is not None
                     self._drop()
                     self.losses += 1
                     self.stopping.wait(0.1)
@@ -102,7 +110,7 @@ class Client:
 
     def _connect(self):
         self.member = self.home or self.random.choice(self.ensemble.members)
-        connection = Connection(self.member.address, self.session, self.zxid)
+        connection = Connection(self.member.address, self.session, self.zxid, self.timeout_s)
         if connection.id == 0:
             self.sessions_lost += 1
             self.session = (0, bytes(16))
@@ -202,11 +210,11 @@ class Client:
 class Crowd:
     """Two clients at each member and two that move."""
 
-    def __init__(self, ensemble, seed):
+    def __init__(self, ensemble, seed, timeout_s=PATIENCE_S):
         self.keys = Keys()
         dice = random.Random(seed)
         homes = [member for member in ensemble.members for _ in range(2)] + [None, None]
-        self.clients = [Client(number + 1, ensemble, home, self.keys, dice.random())
+        self.clients = [Client(number + 1, ensemble, home, self.keys, dice.random(), timeout_s)
                         for number, home in enumerate(homes)]
         first = ensemble.members[0].client()
         for path in ["/keys", "/own"] + [client.folder for client in self.clients]:

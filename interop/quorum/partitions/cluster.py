@@ -11,7 +11,7 @@ from dataclasses import dataclass
 from harness.ensemble import Ensemble
 from harness.expect import require
 from harness.network import BRIDGE_ADDRESS, Network, address, command
-from harness.server import KIND, Server
+from harness.server import Server, Settings
 
 from .links import entrance
 
@@ -111,10 +111,12 @@ class Cluster:
 
 
 @contextlib.contextmanager
-def create_cluster(count: int, folder: str, slow_links: bool) -> Iterator[Cluster]:
-    """The members are not started."""
+def create_cluster(
+    kinds: str, folder: str, settings: Settings = SETTINGS, *, slow_links: bool = False, tmpfs: bool = True
+) -> Iterator[Cluster]:
+    """The members are not started. Without `tmpfs`, their data is on the disk that holds `folder`."""
     with contextlib.ExitStack() as stack:
-        network = Network(count)
+        network = Network(len(kinds))
         stack.callback(network.remove)
         links = SlowLinks(network) if slow_links else None
         if links:
@@ -122,12 +124,15 @@ def create_cluster(count: int, folder: str, slow_links: bool) -> Iterator[Cluste
 
         def setup(member: Server) -> None:
             member.host, member.prefix = address(member.sid), network.hosts[member.sid].prefix
+            member.peer_host = member.host
+            if not tmpfs:
+                return
             command("mount", "-t", "tmpfs", "-o", "size=" + DISK_SIZE, "member", member.data)
             # A killed process may hold its mounts for a moment.
             stack.callback(command, "umount", "-l", member.data)
             with open(os.path.join(member.data, "myid"), "w") as file:
                 file.write(f"{member.sid}\n")
 
-        ensemble = Ensemble(KIND * count, folder, SETTINGS, setup=setup, ports=PORTS)
+        ensemble = Ensemble(kinds, folder, settings, setup=setup, ports=PORTS)
         stack.callback(ensemble.end)
         yield Cluster(ensemble, network, links)

@@ -7,9 +7,9 @@ import random
 import pytest
 
 from harness import network
-from harness.expect import Failure, note, require
+from harness.expect import note, require
 from harness.plugin import SharedResource, java_mark
-from harness.server import KIND
+from harness.server import AGAINST_JAVA, KIND
 
 from . import faults, history
 from .clients import Crowd
@@ -49,7 +49,7 @@ class Scenario:
     @contextlib.contextmanager
     def running(self, folder, seed):
         dice = random.Random(f"{seed} {self.NAME}")
-        with create_cluster(self.MEMBERS, folder, slow_links=self.NAME == "slow") as cluster:
+        with create_cluster(KIND * self.MEMBERS, folder, slow_links=self.NAME == "slow") as cluster:
             if cluster.links:
                 cluster.links.delay(faults.SLOW_MS, faults.SLOW_MS // 2)
             for member in cluster.ensemble.members:
@@ -97,18 +97,11 @@ class Scenario:
     def test_reads_on_a_member_are_monotonic(self, scene):
         history.members_never_go_back(scene.final_history)
 
-    def test_writes_are_linearizable(self, scene):
-        file = os.path.join(scene.ensemble.folder, "writes.tsv")
-        history.write(scene.final_history, file, reads=False)
-        note(history.linearizable(file))
-        # ZooKeeper does not promise linearizable reads after `sync`: a paused or isolated leader answers it before it
-        # learns of its successor. So this result is only logged.
+    def test_history_is_linearizable(self, scene):
         file = os.path.join(scene.ensemble.folder, "history.tsv")
-        history.write(scene.final_history, file, reads=True)
-        try:
-            note("with reads after sync: " + history.linearizable(file))
-        except Failure as error:
-            note("with reads after sync: " + " ".join(str(error).split())[:200])
+        # A deposed leader of Apache ZooKeeper answers `sync` before it learns of its successor, so only its writes count.
+        history.write(scene.final_history, file, reads=not AGAINST_JAVA)
+        note(history.linearizable(file))
 
 
 class TestThreeMembers(Scenario):
