@@ -102,6 +102,8 @@ def run_child(items: list[pytest.Item], mark: pytest.Mark) -> Iterator[pytest.Te
         on_host(config)
     reader, writer = os.pipe()
     environment |= {REPORT_FD: str(writer), PARENT_FOLDER: session_folder(config)}
+    # A suite's default options, such as `-n`, are for the parent.
+    environment.pop("PYTEST_ADDOPTS", None)
     environment["INTEROP_INSTALLED"] = items[0].path.parent.name
     with subprocess.Popen(command, cwd=config.rootpath, env=environment, pass_fds=[writer]) as child, open(reader) as pipe:
         os.close(writer)
