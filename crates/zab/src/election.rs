@@ -166,10 +166,10 @@ impl Elections {
 
     /// Polls the other voters until a quorum without this server follows the new leader.
     /// [`ElectionEvent::HandOverDone`] reports that.
-    pub(crate) fn confirm_hand_over(&mut self, now: u64, out: &mut Outbox) {
+    pub(crate) fn confirm_hand_over(&mut self, now: u64, out: &mut Outbox) -> Vec<ElectionEvent> {
         let mut step = ElectionOutput::default();
         self.fle.confirm_hand_over(now, &mut step);
-        self.flush(step, now, out);
+        self.flush(step, now, out)
     }
 
     /// Sends no more votes until [`Elections::start`] or [`Elections::publish`].

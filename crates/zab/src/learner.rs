@@ -311,16 +311,17 @@ impl Learner {
         Some(self.upstream.last_received()? + core.ticks(limit))
     }
 
-    pub(crate) fn next_timeout(&self, core: &PeerContext) -> u64 {
+    pub(crate) fn next_timeout(&self, core: &PeerContext) -> Option<u64> {
         let due = match self.read_deadline(core) {
+            // `tick` ignores the deadline, so once it has passed the driver would spin.
+            Some(_) if self.state.is_blocked_on_disk() => return None,
             Some(deadline) => deadline + 1,
             None => self.upstream.next_connect_timeout(),
         };
-        if self.is_observer_master(core) {
-            due.min(self.observers.next_half_tick())
-        } else {
-            due
-        }
+        Some(match self.is_observer_master(core) {
+            true => due.min(self.observers.next_half_tick()),
+            false => due,
+        })
     }
 
     pub(crate) fn tick(&mut self, core: &mut PeerContext) {

@@ -166,7 +166,7 @@ impl Peer {
         }
         let role = match &self.state {
             State::Leading(leader) => Some(leader.next_timeout()),
-            State::Learning(learner) => Some(learner.next_timeout(&self.core)),
+            State::Learning(learner) => learner.next_timeout(&self.core),
             // While a disk operation is in flight, its completion resumes the transition. A timer
             // that has already expired would make the driver spin.
             State::Draining(_) if self.core.store.may_vote() => Some(self.not_before),

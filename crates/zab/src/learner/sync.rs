@@ -321,7 +321,8 @@ impl Learner {
             }
         );
         if !serves {
-            return core.elections.confirm_hand_over(core.now, &mut core.out);
+            let events = core.elections.confirm_hand_over(core.now, &mut core.out);
+            return core.events.extend(events);
         }
         self.admit_observers(core);
         self.java_up_to_date(core);
