@@ -257,6 +257,39 @@ impl ConnectionManager {
             .is_some_and(|remote| remote.link.is_some())
     }
 
+    pub(crate) fn is_member(&self, sid: Sid) -> bool {
+        self.addresses.contains_key(&sid)
+    }
+
+    /// Closes the connection to `sid`, and opens another at once if one is needed.
+    pub(crate) fn replace_link(&mut self, sid: Sid, now: u64, out: &mut Outbox) {
+        if let Some((conn, _)) = self
+            .remotes
+            .get_mut(&sid)
+            .and_then(|remote| remote.link.take())
+        {
+            self.conns.remove(&conn);
+            out.close(conn);
+            self.events.push(ElectionConnEvent::Down(sid));
+            self.restart_dial(sid, now, out);
+            self.remove_idle_non_member(sid);
+        }
+    }
+
+    /// Dials `sid` without waiting for the backoff, or for an attempt whose packets were lost.
+    pub(crate) fn restart_dial(&mut self, sid: Sid, now: u64, out: &mut Outbox) {
+        let Some(remote) = self.remotes.get_mut(&sid) else {
+            return;
+        };
+        let is_old = |&mut (_, since): &mut (ConnId, u64)| now >= since + NEW_LINK_GRACE_MS;
+        if let Some((stuck, _)) = remote.dialing.take_if(is_old) {
+            self.conns.remove(&stuck);
+            out.close(stuck);
+        }
+        (remote.backoff, remote.dial_at) = (0, now);
+        self.dial(sid, now, out);
+    }
+
     pub(crate) fn owns(&self, conn: ConnId) -> bool {
         self.conns.contains_key(&conn)
     }

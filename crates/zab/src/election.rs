@@ -1,6 +1,8 @@
 //! Runs the election state machine ([`crate::vote`]) over the election connections
 //! ([`crate::links`]).
 
+mod heartbeats;
+
 use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
 
@@ -9,6 +11,7 @@ use zooid_proto::vote::{Notification, PeerState};
 use crate::boot::PeerSettings;
 use crate::cause::ElectionCause;
 use crate::connection_manager::{ConnectionManager, ElectionConnEvent};
+use crate::detector::{FailureDetector, is_announcement, is_heartbeat};
 use crate::io::{ConnId, Sid};
 #[cfg(feature = "mutations")]
 use crate::java::ImplementationModel;
@@ -25,6 +28,9 @@ pub(crate) struct Elections {
     links: ConnectionManager,
     fle: FastLeaderElection,
     proposed_config: Option<Arc<QuorumVerifier>>,
+    pub(crate) detector: FailureDetector,
+    /// Whether this server announces and sends heartbeats.
+    sends_heartbeats: bool,
     /// The cause of the pending role change, if it has one.
     pub(crate) pending_cause: Option<ElectionCause>,
 }
@@ -43,6 +49,8 @@ impl Elections {
             links,
             fle: FastLeaderElection::new(params, committed, proposed_config.clone()),
             proposed_config,
+            detector: FailureDetector::new(params),
+            sends_heartbeats: false,
             pending_cause: None,
         }
     }
@@ -213,6 +221,7 @@ impl Elections {
         self.proposed_config = seen.clone();
         let restart = self.fle.reconfigure(committed, seen);
         if restart {
+            self.detector.request_update();
             self.links.reset(out);
         }
         self.update_connections(now, out);
@@ -220,14 +229,15 @@ impl Elections {
     }
 
     /// Maintains the connections that votes need. Voters always stay connected to each other. A
-    /// non-voter connects to the voters only while it is looking.
+    /// non-voter connects to all voters while it is looking, and otherwise only to those that send
+    /// heartbeats.
     fn update_connections(&mut self, now: u64, out: &mut Outbox) {
         let looking = self.fle.is_looking();
-        let wanted = if looking || self.fle.is_voter() {
-            self.fle.electorate().clone()
-        } else {
-            BTreeSet::new()
-        };
+        let wants_all = looking || self.fle.is_voter();
+        let voters = self.fle.electorate().iter().copied();
+        let wanted: BTreeSet<Sid> = voters
+            .filter(|&sid| wants_all || self.detector.sends_heartbeats(sid))
+            .collect();
         self.links.maintain(wanted, looking, now, out);
     }
 
@@ -235,10 +245,17 @@ impl Elections {
         let mut all = Vec::new();
         // Handling an event can close a link, which queues another event.
         let mut events = VecDeque::from(self.links.take_events());
+        let detects = self.detector.is_enabled();
+        if detects {
+            self.detector.timing.advance(now);
+        }
         while let Some(event) = events.pop_front() {
             let mut step = ElectionOutput::default();
             match event {
                 ElectionConnEvent::Up(sid) => {
+                    if detects {
+                        self.detector.link_up(sid);
+                    }
                     let queued = self.links.take_queued(sid);
                     let first = self.fle.link_up(sid).or(queued);
                     // Always send something if possible. A Java server that allows SASL without
@@ -249,9 +266,22 @@ impl Elections {
                     }
                 }
                 ElectionConnEvent::Awaited(sid) => self.fle.link_awaited(sid),
-                ElectionConnEvent::Down(sid) => self.fle.link_down(sid, now, &mut step),
+                ElectionConnEvent::Down(sid) => {
+                    self.detector.request_update();
+                    self.fle.link_down(sid, now, &mut step);
+                }
+                ElectionConnEvent::Frame { sid, body, .. }
+                    if self.sends_heartbeats && is_heartbeat(&body) =>
+                {
+                    self.on_heartbeat(sid, &body, now, out);
+                }
                 ElectionConnEvent::Frame { sid, first, body } => match Notification::read(&body) {
-                    Ok(n) => self.fle.on_notification(sid, &n, first, now, &mut step),
+                    Ok(n) => {
+                        if detects {
+                            self.note_notification(sid, is_announcement(&body), now, out);
+                        }
+                        self.fle.on_notification(sid, &n, first, now, &mut step);
+                    }
                     Err(error) => {
                         let why = format!("malformed election notification: {error}");
                         self.links.reject_link(sid, &why, now, out);
@@ -272,7 +302,8 @@ impl Elections {
             self.links.clear_queued();
             self.update_connections(now, out);
         }
-        for (sid, frame) in step.sends {
+        for (sid, mut frame) in step.sends {
+            self.announce_in(sid, &mut frame);
             self.links.send(sid, frame, now, out);
         }
         step.events

@@ -16,7 +16,7 @@ use crate::handler::{LearnerHandler, Stage};
 use crate::history::SyncPlan;
 use crate::io::{ConnId, Sid};
 use crate::java::JavaQuirk;
-use crate::mutations::{PeerSafeguard, without};
+use crate::mutations::{DetectorSafeguard, PeerSafeguard, without};
 use crate::renewal;
 use crate::status::LeaderMeasurement;
 
@@ -499,7 +499,7 @@ pub(crate) trait LearnerMaster {
         match duplicate {
             // Either two servers share an ID, or one has reconnected before its old connection was
             // seen to close. The old connection keeps the ID while it is active.
-            Some((_, last_heard)) if core.now < last_heard + core.params.tick_ms => {
+            Some((_, last_heard)) if is_active(sid, last_heard, core) => {
                 handler.stage = Stage::Duplicate { accepted };
             }
             Some((other, _)) => {
@@ -571,7 +571,8 @@ pub(crate) trait LearnerMaster {
             // learner that is waiting for the epoch.
             let lag = handler.unacked.front().map(|sent| sent.1);
             let lags = handler.stage == Stage::UpToDate
-                && lag.is_some_and(|since| core.now > since + core.ticks(sync));
+                && lag.is_some_and(|since| core.now > since + core.ticks(sync))
+                && !may_lag(handler, core);
             if lags {
                 expired.push((
                     conn,
@@ -600,7 +601,7 @@ pub(crate) trait LearnerMaster {
         for (conn, sid, accepted) in duplicates {
             // Look up the older connection each time: an earlier iteration may have replaced it.
             match self.handlers().duplicate_of(conn, sid) {
-                Some((old, last_heard)) if core.now >= last_heard + core.params.tick_ms => {
+                Some((old, last_heard)) if !is_active(sid, last_heard, core) => {
                     // Removing the old connection promotes the duplicate.
                     self.reject(old, reconnect_reason(sid), core);
                 }
@@ -609,6 +610,25 @@ pub(crate) trait LearnerMaster {
             }
         }
     }
+}
+
+/// Whether a connection whose last packet arrived at `last_heard` may still be in use.
+fn is_active(sid: Sid, last_heard: u64, core: &PeerContext) -> bool {
+    let was_cut = core.elections.detector.was_suspected_after(sid, last_heard)
+        && DetectorSafeguard::ReplaceSilentLink.applies();
+    core.now < last_heard + core.params.tick_ms && !was_cut
+}
+
+/// Whether a follower keeps its connection, and so its clients, although its disk is stalled. The
+/// others must commit without it, and its backlog must be bounded.
+fn may_lag(handler: &LearnerHandler, core: &PeerContext) -> bool {
+    let report = core.elections.detector.report(handler.sid);
+    report.is_some_and(|report| report.disk_ms > 0 && !report.backlog_full)
+        && handler
+            .unacked
+            .front()
+            .is_some_and(|sent| sent.0 <= core.store.applied())
+        && DetectorSafeguard::StalledFollowerKept.applies()
 }
 
 /// The message for closing the older of two connections with the same server ID.

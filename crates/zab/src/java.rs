@@ -37,6 +37,8 @@ pub(crate) enum JavaQuirk {
     WaitsForInitLimit,
     /// A leader keeps its epoch although a voter that accepted a later one cannot join.
     KeepsEpochDespiteVoterAhead,
+    /// Failures are detected only by `syncLimit` and by connections that close.
+    NoHeartbeats,
     /// A leader stops without handing over.
     StopsWithoutHandOver,
     /// A learner whose position is the start of an epoch after the last commit gets a snapshot.

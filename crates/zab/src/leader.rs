@@ -2,9 +2,8 @@
 
 mod confirmations;
 mod step_down;
+mod supervision;
 mod transfer;
-
-pub(crate) use transfer::Successor;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -28,6 +27,7 @@ use crate::reconfig;
 use crate::status::LeaderMeasurement;
 use crate::store::{Durable, PendingWrite};
 use confirmations::Confirmations;
+use transfer::Successor;
 
 /// The leader's position in the protocol. Phases only advance, in this order.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -86,7 +86,7 @@ pub(crate) struct Leader {
     /// step down. Holds the deadline for the followers to catch up, and the next role.
     stopping: Option<(u64, NextRole)>,
     /// Set if the leader steps down to transfer leadership.
-    successor: Option<Successor>,
+    successor: Option<(Successor, ElectionCause)>,
     /// Voters that have accepted a later epoch, with the times of the first and the latest attempt
     /// in their current series of connections.
     voters_ahead: BTreeMap<Sid, (u64, u64)>,
@@ -838,7 +838,7 @@ impl LearnerMaster for Leader {
     }
 
     fn on_leadership_request(&mut self, conn: ConnId, core: &mut PeerContext) {
-        self.transfer(Successor::Follower(conn), core);
+        self.transfer(Successor::Follower(conn), ElectionCause::Transfer, core);
     }
 
     fn on_learner_lost(&mut self, conn: ConnId, replaced: bool, core: &mut PeerContext) {

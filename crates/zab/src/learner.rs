@@ -400,6 +400,11 @@ impl Learner {
         self.upstream.master()
     }
 
+    /// When the master last sent bytes, or `None` while connecting.
+    pub(crate) fn last_received(&self) -> Option<u64> {
+        self.upstream.last_received()
+    }
+
     fn role(&self, serving: bool) -> Role {
         let (leader, epoch) = (self.vote.leader, self.epoch);
         if self.observer {

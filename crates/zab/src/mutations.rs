@@ -2,8 +2,12 @@
 //! absence. Without the feature `mutations` none can be disabled, and every query is a compile-time
 //! constant.
 
+mod detector;
+
 #[cfg(feature = "mutations")]
 use std::cell::Cell;
+
+pub use detector::DetectorSafeguard;
 
 /// A safeguard that a mutation test can disable.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -1,6 +1,7 @@
 //! The entry point of the crate: routes inputs to the current role and moves between roles.
 
 mod extensions;
+mod monitor;
 mod sessions;
 mod status;
 
@@ -25,6 +26,7 @@ use crate::quorum::QuorumVerifier;
 use crate::reconfig::{self, ReconfigRequest};
 use crate::status::LeaderMeasurement;
 use crate::store::Store;
+use monitor::Monitor;
 
 /// The maximum number of quorum connections that wait for this server to learn its role. This
 /// exceeds the number of learners in any realistic ensemble.
@@ -39,6 +41,10 @@ const MAX_PARKED_BYTES: usize = 4 << 10;
 /// and its learners retry for half a second. A longer timeout would delay a learner whose candidate
 /// lost.
 const PARK_TIMEOUT_MS: u64 = 1000;
+
+/// How long a follower parks a connection. Its leader may have named it as the successor in a packet
+/// that is still in flight.
+const FOLLOWER_PARK_TIMEOUT_MS: u64 = 100;
 
 /// The base delay before another election after a role that never served. It doubles with each
 /// failure, up to one tick. Without it, a server that has accepted a later epoch than the leader's
@@ -79,6 +85,7 @@ pub struct Peer {
     looking_since: u64,
     election_ms: Option<u64>,
     election_cause: ElectionCause,
+    monitor: Monitor,
     /// The number of consecutive roles that ended without serving.
     failures: u32,
     /// The earliest time for the next election.
@@ -108,6 +115,7 @@ impl Peer {
             looking_since: now,
             election_ms: None,
             election_cause: ElectionCause::Startup,
+            monitor: Monitor::default(),
             failures: 0,
             not_before: now,
         };
@@ -124,6 +132,7 @@ impl Peer {
     pub fn imitate(&mut self, java: crate::java::JavaRelease) {
         self.core.model.java = Some(java);
         self.core.elections.imitate(self.core.model);
+        self.configure_detection();
     }
 
     /// Makes this leader's epochs end at `counter` instead of 2^32 - 1, for simulations.
@@ -176,7 +185,9 @@ impl Peer {
         let parked = parked.map(|since| since + self.park_timeout_ms());
         let elections = self.core.elections.next_timeout();
         let hand_over = self.core.hand_over_deadline.or(self.core.yield_deadline);
-        let timeouts = [role, parked, elections, hand_over];
+        let detector = self.core.elections.detector.timing.next_timeout();
+        let detector = detector.filter(|_| self.is_monitored());
+        let timeouts = [role, parked, elections, hand_over, detector];
         timeouts.into_iter().flatten().min()
     }
 
@@ -208,6 +219,7 @@ impl Peer {
                 // Record the completion in every state: the role that requested the write may have
                 // ended, and the next one waits for it.
                 core.store.persisted(token);
+                self.monitor.on_persisted(core);
                 match state {
                     State::Leading(leader) => leader.persisted(core),
                     State::Learning(learner) => learner.persisted(core),
@@ -275,14 +287,23 @@ impl Peer {
 
     fn accepted(&mut self, conn: ConnId, port: Port) {
         let core = &mut self.core;
+        let may_lead_soon = match &self.state {
+            State::Looking | State::Draining(_) => true,
+            State::Learning(learner) => {
+                learner.is_up_to_date()
+                    && !learner.is_observing()
+                    && core.elections.detector.sends_heartbeats(learner.leader())
+            }
+            State::Leading(_) | State::Stopped => false,
+        };
         match (port, &mut self.state) {
             (Port::Election, State::Draining(NextRole::Stop)) => core.out.close(conn),
             (Port::Election, _) => core.elections.accepted(conn, core.now, &mut core.out),
             (Port::Quorum, State::Leading(leader)) => leader.accept(conn, core),
             // A learner may decide the election before its leader does. Parking the connection
             // spares it a retry.
-            (Port::Quorum, State::Looking | State::Draining(_))
-                if !core.model.has(JavaQuirk::QuorumPortOnlyWhileLeading) =>
+            (Port::Quorum, _)
+                if may_lead_soon && !core.model.has(JavaQuirk::QuorumPortOnlyWhileLeading) =>
             {
                 if self.parked.len() >= MAX_PARKED {
                     // A learner identifies itself at once, so silent connections are evicted first.
@@ -310,11 +331,7 @@ impl Peer {
             (Port::Quorum, State::Learning(learner))
                 if !core.model.has(JavaQuirk::QuorumPortOnlyWhileLeading) =>
             {
-                let why = format!(
-                    "this server is not the leader, it follows {}",
-                    learner.leader()
-                );
-                core.reject(conn, None, why);
+                core.reject(conn, None, not_leader_reason(learner));
             }
             (Port::Quorum | Port::ObserverMaster, _) => core.out.close(conn),
         }
@@ -379,7 +396,10 @@ impl Peer {
             .collect();
         for conn in expired {
             self.parked.remove(&conn);
-            let why = "timed out waiting for a leader to be elected";
+            let why = match &self.state {
+                State::Learning(learner) => not_leader_reason(learner),
+                _ => "timed out waiting for a leader to be elected".to_owned(),
+            };
             self.core.reject(conn, None, why);
         }
     }
@@ -394,7 +414,10 @@ impl Peer {
     }
 
     fn park_timeout_ms(&self) -> u64 {
-        let timeout_ms = PARK_TIMEOUT_MS.max(self.core.params.tick_ms);
+        let timeout_ms = match self.state {
+            State::Learning(_) => FOLLOWER_PARK_TIMEOUT_MS,
+            _ => PARK_TIMEOUT_MS.max(self.core.params.tick_ms),
+        };
         self.core.ticks(self.core.params.init_limit).min(timeout_ms)
     }
 
@@ -412,6 +435,8 @@ impl Peer {
                 self.drained(next);
             } else if let Some(event) = self.core.events.pop_front() {
                 self.on_election_event(event);
+            } else if self.is_monitor_due() {
+                self.run_monitor();
             } else {
                 return;
             }
@@ -445,6 +470,7 @@ impl Peer {
             State::Looking | State::Draining(_) => {}
         }
         self.log_transition(next);
+        self.monitor.on_role_change(&mut self.core);
         let served = match &self.state {
             State::Leading(leader) => Some(leader.phase() == leader::Phase::Broadcast),
             State::Learning(learner) => Some(learner.is_up_to_date()),
@@ -626,6 +652,7 @@ impl Peer {
 
     fn become_role(&mut self, state: PeerState, vote: Vote, publish: bool) {
         let core = &mut self.core;
+        self.monitor.on_role_change(core);
         if publish {
             core.elections.publish(state, vote, core.now, &mut core.out);
             info!(
@@ -717,6 +744,13 @@ impl Peer {
     pub fn is_connected(&self, sid: Sid) -> bool {
         self.core.elections.is_connected(sid)
     }
+}
+
+fn not_leader_reason(learner: &Learner) -> String {
+    format!(
+        "this server is not the leader, it follows {}",
+        learner.leader()
+    )
 }
 
 /// Validates the recovered epochs and parses the committed and the proposed configuration.

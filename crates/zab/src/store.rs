@@ -11,6 +11,9 @@ use crate::io::{DiskOp, DiskOpId, Proposal};
 use crate::mutations::{PeerSafeguard, without};
 use crate::outbox::Outbox;
 
+/// The approximate memory of a pending append without its transaction.
+const PENDING_APPEND_OVERHEAD_BYTES: u64 = 128;
+
 /// A value whose disk write has been requested.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct PendingWrite<T> {
@@ -71,6 +74,8 @@ pub(crate) struct Store {
     /// Set on an observer without a log whose state and epoch exist only in memory.
     ahead_of_disk: bool,
     pending: VecDeque<(DiskOpId, StateUpdate)>,
+    /// The memory that all appends so far have held while they were pending, in bytes.
+    appended_bytes: u64,
     issued: DiskOpId,
     done: DiskOpId,
 }
@@ -93,6 +98,7 @@ impl Store {
             data_lost: boot.may_have_lost_data,
             ahead_of_disk: false,
             pending: VecDeque::new(),
+            appended_bytes: 0,
             issued: 0,
             done: 0,
         }
@@ -157,6 +163,14 @@ impl Store {
         self.done >= self.issued
     }
 
+    /// The newest disk operation, with the total size of the appends up to it.
+    pub(crate) fn last_write(&self) -> PendingWrite<u64> {
+        PendingWrite {
+            token: self.issued,
+            value: self.appended_bytes,
+        }
+    }
+
     /// Whether the server may vote. A late write from the previous role would invalidate the vote.
     pub(crate) fn may_vote(&self) -> bool {
         self.is_idle() || without(PeerSafeguard::QuietBeforeVote)
@@ -215,6 +229,7 @@ impl Store {
             "the log continues from its last entry (D7)"
         );
         self.history.push(proposal.clone());
+        self.appended_bytes += proposal.bytes.len() as u64 + PENDING_APPEND_OVERHEAD_BYTES;
         self.write(
             DiskOp::Append(proposal),
             StateUpdate::Logged(zxid),

@@ -14,6 +14,7 @@ mod context;
 mod elected;
 mod hand_over;
 mod looking;
+mod reachability;
 #[cfg(test)]
 mod tests;
 mod voting_config;
@@ -31,6 +32,7 @@ pub(crate) use ballot::Vote;
 use context::Context;
 use elected::ElectedState;
 use looking::{Decision, LookingState};
+pub(crate) use reachability::Reachability;
 use voting_config::VotingConfig;
 
 /// The durable state with which a server enters an election.
@@ -295,6 +297,30 @@ impl FastLeaderElection {
     /// Records that `sid` is reachable although its connection is not up yet.
     pub(crate) fn link_awaited(&mut self, sid: Sid) {
         self.cx.down.remove(&sid);
+    }
+
+    /// Replaces the failure detector's view, and reconsiders a running election.
+    pub(crate) fn set_reachability(
+        &mut self,
+        view: Reachability,
+        now: u64,
+        step: &mut ElectionOutput,
+    ) {
+        if view == self.cx.reachability {
+            return;
+        }
+        self.cx.reachability = view;
+        if self.cx.handing_over {
+            self.end_hand_over_if_isolated(step);
+        }
+        self.advance(step, |campaign, cx, step| {
+            campaign.on_reachability(cx, now, step)
+        });
+    }
+
+    /// Whether `sids` form a quorum in both configurations.
+    pub(crate) fn is_quorum(&self, sids: &BTreeSet<Sid>) -> bool {
+        self.cx.electorate.is_quorum(sids)
     }
 
     /// See [`Elections::oracle`](crate::election::Elections::oracle).

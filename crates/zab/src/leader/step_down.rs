@@ -2,7 +2,7 @@
 
 use tracing::info;
 
-use super::{Leader, Phase};
+use super::{Leader, Phase, Successor};
 use crate::cause::ElectionCause;
 use crate::core::{NextRole, PeerContext};
 use crate::handler::Stage;
@@ -26,6 +26,11 @@ impl Leader {
     /// if they form a quorum without it.
     pub(crate) fn stop(&mut self, core: &mut PeerContext) {
         let until = self.stopping.map(|stopping| stopping.0);
+        if self.successor.is_none()
+            && let Some(conn) = self.choose_successor(ElectionCause::Shutdown, |_| true, core)
+        {
+            self.successor = Some((Successor::Follower(conn), ElectionCause::Shutdown));
+        }
         self.stopping = Some((until.unwrap_or(core.now + core.ticks(1)), NextRole::Stop));
         self.try_stop(core);
     }
@@ -94,8 +99,11 @@ impl Leader {
         let Some((until, next)) = self.stopping else {
             return;
         };
-        let all_acked = self.handlers.values().all(|handler| {
+        // A named successor with the whole history needs no other follower to catch up.
+        let named = self.named_successor(core);
+        let all_acked = self.handlers.iter().all(|(conn, handler)| {
             handler.stage != Stage::UpToDate
+                || named.is_some_and(|named| named != conn)
                 || !core.committed.is_voter(handler.sid)
                 || handler.unacked.is_empty()
         });
@@ -107,9 +115,10 @@ impl Leader {
             NextRole::Stop if self.has_quorum_without_self(core) => {
                 core.hand_over_deadline = Some(core.now + HAND_OVER_TIMEOUT_MS);
                 core.elections.begin_hand_over();
+                let vote = named.and_then(|conn| self.designate(conn, core));
                 core.leave_for(
                     ElectionCause::Shutdown,
-                    NextRole::Look,
+                    vote.map_or(NextRole::Look, NextRole::Follow),
                     "this server is shutting down and hands over leadership",
                 );
             }
@@ -117,7 +126,7 @@ impl Leader {
                 core.leave_for(ElectionCause::Shutdown, next, "the server is shutting down")
             }
             _ => match self.successor {
-                Some(successor) => self.finish_transfer(successor, core),
+                Some((successor, cause)) => self.finish_transfer(successor, cause, core),
                 None => core.leave(next, "a new epoch is needed so that all members can follow"),
             },
         }
@@ -132,7 +141,9 @@ impl Leader {
     pub(super) fn has_quorum_without_self(&self, core: &PeerContext) -> bool {
         let mut tracker = core.tracker();
         for handler in self.handlers.values() {
-            if handler.stage == Stage::UpToDate && self.handlers.is_responsive(handler) {
+            let is_alive = self.handlers.is_responsive(handler)
+                && !core.elections.detector.is_suspected(handler.sid);
+            if handler.stage == Stage::UpToDate && is_alive {
                 tracker.add(handler.sid);
             }
         }

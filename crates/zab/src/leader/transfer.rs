@@ -1,6 +1,6 @@
-//! Transfers leadership on an operator's request, while this server keeps running.
+//! Transfers leadership while this server keeps running.
 //!
-//! Neither method affects safety: like an election result, the choice of a successor is a hint that
+//! No method affects safety: like an election result, the choice of a successor is a hint that
 //! discovery validates.
 
 use tracing::{info, warn};
@@ -11,6 +11,7 @@ use super::step_down::HAND_OVER_TIMEOUT_MS;
 use super::{Leader, Phase};
 use crate::cause::ElectionCause;
 use crate::core::{NextRole, PeerContext};
+use crate::detector::Report;
 use crate::election::Vote;
 use crate::handler::Stage;
 use crate::io::{ConnId, Sid};
@@ -18,10 +19,10 @@ use crate::transfer_error::TransferError;
 
 /// Who leads after a transfer.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Successor {
+pub(super) enum Successor {
     /// The winner of an election among the other voters, which may be a Java server.
     Elected,
-    /// The follower on this connection, which has asked to lead.
+    /// The follower on this connection, which has asked to lead or sends heartbeats.
     Follower(ConnId),
 }
 
@@ -32,25 +33,122 @@ impl Leader {
         to: Option<Sid>,
         core: &mut PeerContext,
     ) -> Result<Option<Sid>, TransferError> {
+        let conn = self.plan_transfer(to, core)?;
+        let sid = conn.and_then(|conn| self.candidate(conn, core));
+        self.transfer(
+            conn.map_or(Successor::Elected, Successor::Follower),
+            ElectionCause::Transfer,
+            core,
+        );
+        Ok(sid)
+    }
+
+    /// Returns the connection of the successor, or `None` if the other voters must elect one.
+    pub(crate) fn plan_transfer(
+        &self,
+        to: Option<Sid>,
+        core: &PeerContext,
+    ) -> Result<Option<ConnId>, TransferError> {
         if to == Some(core.params.sid) {
             return Err(TransferError::AlreadyLeader(core.params.sid));
         }
         if self.stopping.is_some() || core.proposed_config.is_some() {
             return Err(TransferError::InProgress);
         }
-        if let Some(sid) = to {
-            // The leader cannot tell whether a follower understands DESIGNATE_LEADER.
+        let Some(sid) = to else {
+            return match self.choose_successor(ElectionCause::Transfer, |_| true, core) {
+                None if !self.has_quorum_without_self(core) => Err(TransferError::NoQuorum),
+                conn => Ok(conn),
+            };
+        };
+        let detector = &core.elections.detector;
+        let conn = self
+            .handlers
+            .select(|it| it.stage == Stage::UpToDate && it.sid == sid)
+            .pop();
+        let conn = conn.ok_or(TransferError::NotReady(sid))?;
+        if !detector.sends_heartbeats(sid) {
             return Err(TransferError::Unsupported(sid));
         }
-        match self.transfer(Successor::Elected, core) {
-            true => Ok(None),
-            false => Err(TransferError::NoQuorum),
+        if self.healthy_report(conn, core).is_none() {
+            return Err(TransferError::NotReady(sid));
         }
+        // Java followers ignore the name. If they were a quorum, they would elect another leader.
+        let own = core.params.sid;
+        if !core
+            .elections
+            .is_quorum(|it| it == own || detector.report(it).is_some())
+        {
+            return Err(TransferError::Unsupported(sid));
+        }
+        Ok(Some(conn))
+    }
+
+    /// See [`Peer::yield_leadership`](crate::Peer::yield_leadership).
+    pub(crate) fn yield_leadership(&mut self, core: &mut PeerContext) -> bool {
+        self.hand_over(ElectionCause::Transfer, |_| true, core)
+            .is_some()
+            || self.transfer(Successor::Elected, ElectionCause::Transfer, core)
+    }
+
+    /// Starts a transfer to the best follower whose report is `suitable`, and returns its ID.
+    pub(crate) fn hand_over(
+        &mut self,
+        cause: ElectionCause,
+        suitable: impl Fn(&Report) -> bool,
+        core: &mut PeerContext,
+    ) -> Option<Sid> {
+        let conn = self.choose_successor(cause, suitable, core)?;
+        let sid = self.handlers.get(conn)?.sid;
+        self.transfer(Successor::Follower(conn), cause, core)
+            .then_some(sid)
+    }
+
+    /// Returns the best connected, then the most up-to-date, of the `suitable` followers. There is
+    /// none unless the voters that understand a named successor form a quorum.
+    pub(super) fn choose_successor(
+        &self,
+        cause: ElectionCause,
+        suitable: impl Fn(&Report) -> bool,
+        core: &PeerContext,
+    ) -> Option<ConnId> {
+        let elections = &core.elections;
+        // This server counts only in a partial partition, where it cannot hear all of that quorum.
+        let own = (cause == ElectionCause::PartialPartition).then_some(core.params.sid);
+        let is_able = |sid| Some(sid) == own || elections.detector.report(sid).is_some();
+        if self.stopping.is_some() || !elections.is_quorum(is_able) {
+            return None;
+        }
+        let ranked = self.handlers.iter().filter_map(|(conn, handler)| {
+            let report = self.healthy_report(conn, core).filter(|it| suitable(it))?;
+            let lag = std::cmp::Reverse(handler.unacked.len());
+            Some(((report.reach, lag, handler.sid), conn))
+        });
+        ranked.max().map(|(_, conn)| conn)
+    }
+
+    /// The report of the follower on `conn`, if it is a candidate and reaches a quorum.
+    fn healthy_report<'c>(&self, conn: ConnId, core: &'c PeerContext) -> Option<&'c Report> {
+        let report = core.elections.detector.report(self.candidate(conn, core)?);
+        report.filter(|report| report.standing.reaches_quorum)
+    }
+
+    /// The connection of the chosen successor, if that sends heartbeats.
+    pub(super) fn named_successor(&self, core: &PeerContext) -> Option<ConnId> {
+        let Some((Successor::Follower(conn), _)) = self.successor else {
+            return None;
+        };
+        self.healthy_report(conn, core).map(|_| conn)
     }
 
     /// Stops proposing, so that the followers can catch up. Returns `false`, and changes nothing,
     /// if there is no possible successor or the leader is already stepping down.
-    pub(crate) fn transfer(&mut self, successor: Successor, core: &mut PeerContext) -> bool {
+    pub(super) fn transfer(
+        &mut self,
+        successor: Successor,
+        cause: ElectionCause,
+        core: &mut PeerContext,
+    ) -> bool {
         let is_possible = match successor {
             Successor::Elected => self.has_quorum_without_self(core),
             Successor::Follower(conn) => self.candidate(conn, core).is_some(),
@@ -61,59 +159,68 @@ impl Leader {
             return false;
         }
         info!(sid, "transferring leadership");
-        self.successor = Some(successor);
+        self.successor = Some((successor, cause));
         self.stopping = Some((core.now + core.ticks(1), NextRole::Look));
         self.try_stop(core);
         true
     }
 
     /// Ends the role, once the followers have caught up or have run out of time.
-    pub(super) fn finish_transfer(&mut self, successor: Successor, core: &mut PeerContext) {
+    pub(super) fn finish_transfer(
+        &mut self,
+        successor: Successor,
+        cause: ElectionCause,
+        core: &mut PeerContext,
+    ) {
         if core.next_role.is_some() {
             return;
         }
-        let designated = match successor {
-            Successor::Follower(conn) => self.candidate(conn, core),
-            Successor::Elected => None,
-        };
-        if let Some(leader) = designated {
-            // A follower that does not know this packet finds the new leader by an election.
-            let packet = QuorumPacket {
-                kind: kind::DESIGNATE_LEADER,
-                zxid: leader,
-                ..QuorumPacket::default()
-            };
-            let mut bytes = Vec::new();
-            packet.write(&mut Writer::for_network(&mut bytes));
-            for conn in self.handlers.select(|it| it.stage == Stage::UpToDate) {
-                core.out.send_coalesced(conn, bytes.as_slice().into());
-            }
-            let vote = Vote::designated(leader, core.store.end());
+        if let Successor::Follower(conn) = successor
+            && let Some(vote) = self.designate(conn, core)
+        {
             return core.leave_for(
-                ElectionCause::Transfer,
+                cause,
                 NextRole::Follow(vote),
-                "it has asked to lead",
+                "this server has named it as its successor",
             );
         }
         if self.has_quorum_without_self(core) {
             core.yield_deadline = Some(core.now + HAND_OVER_TIMEOUT_MS);
             core.elections.begin_hand_over();
         }
-        core.leave_for(
-            ElectionCause::Transfer,
-            NextRole::Look,
-            "this server yields leadership",
-        );
+        core.leave_for(cause, NextRole::Look, "this server yields leadership");
+    }
+
+    /// Names the follower on `conn` to all learners, if it can still lead, and returns its vote.
+    pub(super) fn designate(&self, conn: ConnId, core: &mut PeerContext) -> Option<Vote> {
+        let leader = self
+            .candidate(conn, core)
+            .filter(|_| core.next_role.is_none())?;
+        // A successor that has not caught up in time would reject the followers that have.
+        if core.fast_failover && !self.handlers.get(conn)?.unacked.is_empty() {
+            return None;
+        }
+        // A follower that does not know this packet finds the new leader by an election.
+        let packet = QuorumPacket {
+            kind: kind::DESIGNATE_LEADER,
+            zxid: leader,
+            ..QuorumPacket::default()
+        };
+        let mut bytes = Vec::new();
+        packet.write(&mut Writer::for_network(&mut bytes));
+        for conn in self.handlers.select(|it| it.stage == Stage::UpToDate) {
+            core.out.send_coalesced(conn, bytes.as_slice().into());
+        }
+        Some(Vote::designated(leader, core.store.end()))
     }
 
     /// Returns the ID of the follower on `conn` if it is up to date and may lead.
     fn candidate(&self, conn: ConnId, core: &PeerContext) -> Option<Sid> {
         let handler = self.handlers.get(conn)?;
         let sid = handler.sid;
-        let may_lead = core.committed.may_lead(sid);
         // A pending reconfiguration designates a leader itself.
         let is_ready =
             handler.stage == Stage::UpToDate && !handler.observer && core.proposed_config.is_none();
-        (may_lead && is_ready).then_some(sid)
+        (core.committed.may_lead(sid) && is_ready).then_some(sid)
     }
 }

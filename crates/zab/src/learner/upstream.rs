@@ -159,6 +159,10 @@ impl Upstream {
             self.leader_down_since = None;
             return false;
         }
+        // Only Java closes an election connection while it is running.
+        if core.elections.detector.sends_heartbeats(self.leader) {
+            return true;
+        }
         let since = *self.leader_down_since.get_or_insert(core.now);
         core.now.saturating_sub(since) >= core.params.leader_down_ms
     }

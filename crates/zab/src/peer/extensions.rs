@@ -3,11 +3,8 @@
 use super::{Peer, State};
 use crate::cause::ElectionCause;
 use crate::io::Sid;
-use crate::leader::Successor;
+use crate::java::JavaQuirk;
 use crate::transfer_error::TransferError;
-
-/// How long a server looks for a leader before it counts as isolated.
-const ISOLATION_TIMEOUT_MS: u64 = 1_000;
 
 impl Peer {
     /// Makes this server, whenever it leads, tell its learners that the state machine understands
@@ -22,6 +19,13 @@ impl Peer {
     pub fn enable_fast_failover(&mut self) {
         self.announce_extensions();
         self.core.fast_failover = true;
+        self.configure_detection();
+    }
+
+    pub(super) fn configure_detection(&mut self) {
+        let core = &mut self.core;
+        let is_enabled = core.fast_failover && !core.model.has(JavaQuirk::NoHeartbeats);
+        core.elections.set_detection(is_enabled, core.params.oracle);
     }
 
     /// Whether [`Peer::enable_fast_failover`] was called.
@@ -30,10 +34,11 @@ impl Peer {
     }
 
     /// Whether this server has no leader and no prospect of one, so that its clients are better off
-    /// on another member.
+    /// on another member. That is the case once it has been out of contact with both a leader and a
+    /// quorum, or has not served while others did, for two suspicion timeouts (normally 1 s). It
+    /// ends when the server serves again, and requires [`Peer::enable_fast_failover`].
     pub fn is_isolated(&self) -> bool {
-        matches!(self.state, State::Looking | State::Draining(_))
-            && self.core.now >= self.looking_since + ISOLATION_TIMEOUT_MS
+        self.monitor.is_isolated
     }
 
     /// Whether this server is a learner whose master has announced the extensions. The answer
@@ -42,14 +47,15 @@ impl Peer {
         matches!(&self.state, State::Learning(learner) if learner.leader_has_extensions())
     }
 
-    /// Steps down and endorses the winner among the other voters, which may be Java servers.
+    /// Steps down for the most up-to-date follower or, if the followers lack fast failover, for the
+    /// winner of their election.
     /// Returns `false`, and changes nothing, unless this server leads and the others form a quorum.
     pub fn yield_leadership(&mut self, now: u64) -> bool {
         self.core.now = self.core.now.max(now);
         let State::Leading(leader) = &mut self.state else {
             return false;
         };
-        let has_begun = leader.transfer(Successor::Elected, &mut self.core);
+        let has_begun = leader.yield_leadership(&mut self.core);
         self.run_transitions();
         has_begun
     }
@@ -73,13 +79,29 @@ impl Peer {
         now: u64,
     ) -> Result<Option<Sid>, TransferError> {
         self.core.now = self.core.now.max(now);
-        let core = &mut self.core;
-        let own = core.params.sid;
+        self.check_transfer(to)?;
+        let State::Leading(leader) = &mut self.state else {
+            self.request_leadership();
+            return Ok(to);
+        };
+        let successor = leader.transfer_to(to, &mut self.core);
+        self.run_transitions();
+        successor
+    }
+
+    /// Checks whether [`Peer::transfer_leadership`] would start a transfer now.
+    ///
+    /// # Errors
+    /// Returns the reason if it would not.
+    pub fn check_transfer(&self, to: Option<Sid>) -> Result<(), TransferError> {
+        let (core, own) = (&self.core, self.core.params.sid);
         if let Some(sid) = to.filter(|&sid| !core.committed.may_lead(sid)) {
             return Err(TransferError::NotVoter(sid));
         }
-        let successor = match &mut self.state {
-            State::Leading(leader) if leader.is_established() => leader.transfer_to(to, core),
+        match &self.state {
+            State::Leading(leader) if leader.is_established() => {
+                leader.plan_transfer(to, core).map(drop)
+            }
             State::Learning(learner) if learner.is_up_to_date() => {
                 let leader = learner.leader();
                 if to == Some(leader) {
@@ -88,16 +110,14 @@ impl Peer {
                     Err(TransferError::NotLeader { leader })
                 } else if core.hand_over_deadline.is_some() || core.proposed_config.is_some() {
                     Err(TransferError::InProgress)
-                } else if learner.request_leadership(core) {
-                    Ok(to)
-                } else {
+                } else if !learner.leader_has_extensions() {
                     Err(TransferError::Unsupported(own))
+                } else {
+                    Ok(())
                 }
             }
             _ => Err(TransferError::NoLeader),
-        };
-        self.run_transitions();
-        successor
+        }
     }
 
     /// Asks the leader to transfer leadership to this server. Returns `false` unless this server is

@@ -4,10 +4,11 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use zooid_proto::vote::PeerState;
 
-use super::{Ballot, ElectionOutput, Vote, VotingConfig};
+use super::{Ballot, ElectionOutput, Reachability, Vote, VotingConfig};
 use crate::boot::PeerSettings;
 use crate::io::Sid;
 use crate::java::ImplementationModel;
+use crate::mutations::DetectorSafeguard;
 
 /// The minimum time between two replies to one non-voter. Without it, two servers that each
 /// consider the other a non-voter would reply to each other forever.
@@ -49,6 +50,7 @@ pub(super) struct Context {
     pub(super) round: Round,
     /// Servers whose connection broke or was refused.
     pub(super) down: BTreeSet<Sid>,
+    pub(super) reachability: Reachability,
     /// Set when this server, as leader, starts to shut down or yields leadership.
     pub(super) handing_over: bool,
     /// Servers that asked for this server's vote, and when they last did.
@@ -81,6 +83,7 @@ impl Context {
                 received: BTreeMap::new(),
             },
             down: BTreeSet::new(),
+            reachability: Reachability::default(),
             handing_over: false,
             vote_requesters: BTreeMap::new(),
         }
@@ -103,7 +106,29 @@ impl Context {
         self.round.number = 0;
         self.round.received.clear();
         self.down.clear();
+        self.reachability = Reachability::default();
         self.vote_requesters.clear();
+    }
+
+    /// Whether no vote is expected from `sid`.
+    pub(super) fn is_unreachable(&self, sid: Sid) -> bool {
+        self.down.contains(&sid)
+            || self.reachability.unreachable.contains(&sid)
+                && DetectorSafeguard::SkipSuspectedVoters.applies()
+    }
+
+    /// Whether this server gives up the vote `than` for `new`.
+    pub(super) fn prefers(&self, new: &Vote, than: &Vote) -> bool {
+        if !self.reachability.may_stand(new.leader) {
+            return false;
+        }
+        if self.reachability.may_stand(than.leader) {
+            return self.electorate.is_better(new, than);
+        }
+        // Any candidate will do that has this server's history. Another would reject its ACKEPOCH.
+        let own = &self.round.initial;
+        self.electorate.committed().weight(new.leader) != 0
+            && (new.epoch, new.zxid) >= (own.epoch, own.zxid)
     }
 
     pub(super) fn mark_down(&mut self, sid: Sid) {

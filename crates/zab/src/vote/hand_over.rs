@@ -48,7 +48,7 @@ pub(super) fn probe_frame(cx: &Context) -> Vec<u8> {
 /// Whether the reachable voters form a quorum without this server.
 pub(super) fn others_form_quorum(cx: &Context) -> bool {
     let voters = cx.electorate.voters().iter().copied();
-    let others = voters.filter(|sid| *sid != cx.sid && !cx.down.contains(sid));
+    let others = voters.filter(|sid| *sid != cx.sid && !cx.is_unreachable(*sid));
     cx.electorate.is_quorum(&others.collect())
 }
 
@@ -70,7 +70,7 @@ pub(super) fn expects_better_than(best: &Vote, cx: &Context) -> bool {
     cx.electorate.voters().iter().any(|&sid| {
         sid > best.leader
             && sid != cx.sid
-            && !cx.down.contains(&sid)
+            && !cx.is_unreachable(sid)
             && !cx.round.received.contains_key(&sid)
     })
 }

@@ -121,12 +121,12 @@ impl LookingState {
             cx.round.number = vote.round;
             cx.round.received.clear();
             cx.round.initial.round = vote.round;
-            let best = match cx.electorate.is_better(&vote, &cx.round.initial) {
+            let best = match cx.prefers(&vote, &cx.round.initial) {
                 true => vote,
                 false => cx.round.initial,
             };
             self.propose(best, cx, now, step);
-        } else if cx.electorate.is_better(&vote, &cx.round.proposal) {
+        } else if cx.prefers(&vote, &cx.round.proposal) {
             self.propose(vote, cx, now, step);
         } else if self.missed_proposal.remove(&from) {
             // Java leaves this voter waiting for the next retransmission.
@@ -179,6 +179,56 @@ impl LookingState {
             let why = "it is already leading, and this server completes its quorum";
             return Some(Decision::new(vote, BTreeSet::from([from]), why));
         }
+        let own = &cx.round.initial;
+        let has_own_history = (vote.epoch, vote.zxid) >= (own.epoch, own.zxid);
+        let may_join = |(sid, is_established)| sid == from && (is_established || has_own_history);
+        if from_leader && cx.reachability.unverifiable_leaders().any(may_join) {
+            let why = "it is already leading, and reaches a quorum";
+            return Some(Decision::new(vote, BTreeSet::from([from]), why));
+        }
+        self.try_decide(cx, now)
+    }
+
+    /// Reconsiders the proposal after the failure detector's view has changed.
+    pub(super) fn on_reachability(
+        &mut self,
+        cx: &mut Context,
+        now: u64,
+        step: &mut ElectionOutput,
+    ) -> Option<Decision> {
+        if cx.handing_over {
+            return self.try_endorse(cx, now);
+        }
+        let proposal = cx.round.proposal;
+        if proposal.leader != cx.sid && !cx.reachability.may_stand(proposal.leader) {
+            // Only a new round makes the other voters drop a vote.
+            cx.round.number = cx.round.number.wrapping_add(1);
+            cx.round.received.clear();
+            cx.round.initial.round = cx.round.number;
+            self.propose(cx.round.initial, cx, now, step);
+        } else if cx.is_voter() && cx.round.initial.zxid != -1 {
+            // A vote that was passed over may count now.
+            let looking = cx
+                .round
+                .received
+                .values()
+                .filter(|ballot| ballot.state == PeerState::Looking);
+            let votes = looking.map(|ballot| ballot.vote).chain([cx.round.initial]);
+            let best = votes.fold(
+                proposal,
+                |best, vote| if cx.prefers(&vote, &best) { vote } else { best },
+            );
+            if best != proposal {
+                self.propose(best, cx, now, step);
+            }
+        }
+        // Voters report their role only in reply to a notification, and after a long partition the
+        // next retransmission could be a minute away.
+        self.interval_ms = cx.settings.min_notification_ms;
+        self.resend_at = self.resend_at.min(now.saturating_add(self.interval_ms));
+        for &sid in cx.reachability.leaders.keys() {
+            send_proposal_to(sid, cx, step);
+        }
         self.try_decide(cx, now)
     }
 
@@ -227,7 +277,7 @@ impl LookingState {
         }
         let is_final = |sid: &Sid| {
             let ballot = cx.round.received.get(sid);
-            cx.down.contains(sid)
+            cx.is_unreachable(*sid)
                 || ballot.is_some_and(|ballot| ballot.fresh && ballot.agrees(&own))
         };
         if cx.electorate.voters().iter().all(is_final) {

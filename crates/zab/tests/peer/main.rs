@@ -1,11 +1,17 @@
 //! Tests of peers in ensembles, and against the packets that Java sends and expects.
 
+mod detection;
+#[cfg(feature = "mutations")]
+mod detector_mutations;
 mod ensemble;
 mod following;
+mod hand_over;
 mod harness;
 mod leading;
 mod members;
+mod network;
 mod observing;
+mod partitions;
 mod recorded;
 mod settings;
 mod storm;

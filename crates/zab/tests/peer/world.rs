@@ -27,6 +27,8 @@ pub(crate) struct Disk {
 
 pub(crate) struct Server {
     pub(crate) peer: Option<Peer>,
+    /// Configures each new peer.
+    pub(crate) prepare: fn(&mut Peer),
     pub(crate) params: PeerSettings,
     pub(crate) disk: Disk,
     /// The transactions that the state machine has applied.
@@ -50,7 +52,13 @@ pub(crate) struct Server {
     pub(crate) sent_log: u64,
 }
 
-enum Event {
+/// One end's view of a connection attempt that found its server.
+pub(crate) struct Dial {
+    pub(crate) remote: (Sid, ConnId),
+    pub(crate) deadline: u64,
+}
+
+pub(crate) enum Event {
     Accepted(ConnId, Port),
     Dialed(ConnId),
     Bytes(ConnId, Vec<u8>),
@@ -58,7 +66,7 @@ enum Event {
 }
 
 impl Event {
-    fn conn(&self) -> ConnId {
+    pub(crate) fn conn(&self) -> ConnId {
         match self {
             Event::Accepted(conn, _)
             | Event::Dialed(conn)
@@ -73,7 +81,10 @@ pub(crate) use zooid_proto::random::SplitMix64 as Rng;
 pub(crate) struct World {
     pub(crate) servers: BTreeMap<Sid, Server>,
     pub(crate) now: u64,
-    queue: VecDeque<(Sid, Event)>,
+    pub(crate) queue: VecDeque<(Sid, Event)>,
+    pub(crate) dials: BTreeMap<(Sid, ConnId), Dial>,
+    /// The number of bytes sent on the election port, by sender and receiver.
+    pub(crate) election_bytes: BTreeMap<(Sid, Sid), usize>,
     ends: BTreeMap<(Sid, ConnId), (Sid, ConnId)>,
     accepted: u64,
     /// Partitioned pairs of servers.
@@ -143,6 +154,8 @@ impl World {
             servers: BTreeMap::new(),
             now: 1000,
             queue: VecDeque::new(),
+            dials: BTreeMap::new(),
+            election_bytes: BTreeMap::new(),
             ends: BTreeMap::new(),
             accepted: 0,
             cut: BTreeSet::new(),
@@ -173,7 +186,7 @@ impl World {
             .cloned()
             .collect();
         server.role = Role::Looking;
-        server.peer = Some(Peer::new(boot, self.now));
+        (server.prepare)(server.peer.insert(Peer::new(boot, self.now)));
         self.effects(sid);
     }
 
@@ -513,7 +526,7 @@ impl World {
         self.release(sid, usize::MAX);
     }
 
-    fn effects(&mut self, sid: Sid) {
+    pub(crate) fn effects(&mut self, sid: Sid) {
         loop {
             let server = self.servers.get_mut(&sid).unwrap();
             let Some(peer) = &mut server.peer else {
@@ -534,7 +547,7 @@ impl World {
                 sid: to,
                 port,
                 addresses,
-                ..
+                timeout_ms,
             } => {
                 let there = !addresses.is_empty()
                     && self.servers.get(&to).is_some_and(|to| to.peer.is_some())
@@ -544,6 +557,10 @@ impl World {
                     let other = ConnId::accepted(self.accepted);
                     self.ends.insert((sid, conn), (to, other));
                     self.ends.insert((to, other), (sid, conn));
+                    let deadline = self.now + timeout_ms;
+                    for (end, remote) in [((sid, conn), (to, other)), ((to, other), (sid, conn))] {
+                        self.dials.insert(end, Dial { remote, deadline });
+                    }
                     self.port.insert((sid, conn), port);
                     self.port.insert((to, other), port);
                     self.queue.push_back((to, Event::Accepted(other, port)));
@@ -653,6 +670,8 @@ impl World {
         if let Some(&(to, other)) = self.ends.get(&(sid, conn)) {
             if self.port[&(sid, conn)] == Port::Quorum {
                 self.wire.push((sid, to, bytes.clone()));
+            } else if self.port[&(sid, conn)] == Port::Election {
+                *self.election_bytes.entry((sid, to)).or_default() += bytes.len();
             }
             self.queue.push_back((to, Event::Bytes(other, bytes)));
         }
@@ -679,6 +698,7 @@ impl Server {
     fn new(params: PeerSettings, disk: Disk) -> Server {
         Server {
             peer: None,
+            prepare: |_| {},
             params,
             disk,
             state: Vec::new(),

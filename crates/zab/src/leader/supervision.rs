@@ -1,0 +1,44 @@
+//! What a leader concludes about its learners from the failure detector.
+
+use zooid_proto::quorum::LeaderPacket;
+
+use super::Leader;
+use crate::core::PeerContext;
+use crate::handler::Stage;
+use crate::io::Sid;
+
+impl Leader {
+    /// Whether this server and the followers that it can count on form a quorum. Only `syncLimit`
+    /// applies to a voter that sends no heartbeats.
+    pub(crate) fn has_live_quorum(&self, core: &PeerContext) -> bool {
+        let detector = &core.elections.detector;
+        let is_connected = |sid: Sid| {
+            self.handlers
+                .values()
+                .any(|it| it.is_identified() && it.sid == sid)
+        };
+        core.elections.is_quorum(|sid| {
+            // `connect_deadline` limits the wait for the followers of a new leader.
+            let may_follow = !self.is_established() || is_connected(sid);
+            sid == core.params.sid
+                || detector.lacks_heartbeats(sid)
+                || may_follow && !detector.is_suspected(sid)
+        })
+    }
+
+    /// Pings the learners whose heartbeats are late. The quorum connection then carries evidence in
+    /// both directions, so that a fault of the election connection alone raises no suspicion.
+    pub(crate) fn probe_late_learners(&self, core: &mut PeerContext) {
+        let detector = &core.elections.detector;
+        let late = self
+            .handlers
+            .select(|it| it.stage == Stage::UpToDate && detector.is_late(it.sid));
+        let zxid = self.last_proposed;
+        core.send_to_learners(late.into_iter(), &LeaderPacket::Ping { zxid });
+    }
+
+    /// Whether a learner is being sent its missing history.
+    pub(crate) fn is_synchronizing_learner(&self) -> bool {
+        self.handlers.values().any(|it| it.stage == Stage::Syncing)
+    }
+}

@@ -1,0 +1,387 @@
+//! Acts on the failure detector's evidence: pre-vote, check-quorum, hand-over and isolation.
+
+use tracing::{info, warn};
+
+use super::{Peer, State};
+use crate::cause::ElectionCause;
+use crate::core::{NextRole, PeerContext};
+use crate::detector::{DiskMonitor, Report, Standing};
+use crate::io::Sid;
+use crate::leader::Leader;
+use crate::learner::Learner;
+use crate::mutations::{DetectorSafeguard, PeerSafeguard, without};
+
+/// A member is isolated after this many suspicion timeouts.
+const ISOLATION_TIMEOUTS: u64 = 2;
+
+/// A suspicion was false if contact returns within this many timeouts after the role has ended.
+const FALSE_SUSPICION_TIMEOUTS: u64 = 4;
+
+/// A leader hands over to a better connected follower after this many timeouts. When a partition
+/// heals, the connections do not all return at once, and that must not cause a hand-over.
+const CHAIN_TIMEOUTS: u64 = 8;
+
+/// The minimum time between two hand-overs of this member for a partial partition.
+const CHAIN_HAND_OVER_INTERVAL_MS: u64 = 60_000;
+
+/// A leader's disk is slow if it takes `MIN_SLOW_DISK_MS`, and `SLOW_DISK_FACTOR` times as long as
+/// those of a quorum, for `SLOW_DISK_DURATION_MS`.
+const MIN_SLOW_DISK_MS: u64 = 250;
+const SLOW_DISK_FACTOR: u64 = 10;
+const SLOW_DISK_DURATION_MS: u64 = 60_000;
+
+/// The minimum time between two hand-overs of this member for its disk.
+const DISK_HAND_OVER_INTERVAL_MS: u64 = 600_000;
+
+/// Measures for how long a condition has held without interruption.
+#[derive(Debug, Default)]
+struct Condition {
+    since: Option<u64>,
+}
+
+impl Condition {
+    fn has_lasted(&mut self, holds: bool, now: u64, duration_ms: u64) -> bool {
+        self.since = holds.then(|| self.since.unwrap_or(now));
+        self.since.is_some_and(|since| now >= since + duration_ms)
+    }
+}
+
+/// The conditions that a leader watches during one role.
+#[derive(Debug, Default)]
+struct LeaderConditions {
+    quorum_lost: Condition,
+    outreached: Condition,
+    slow_disk: Condition,
+}
+
+/// The state of the rules in this module. Its times use the detector's clock.
+#[derive(Debug, Default)]
+pub(super) struct Monitor {
+    disk: DiskMonitor,
+    leading: LeaderConditions,
+    /// Holds while others serve and this member does not.
+    excluded: Condition,
+    /// The leader, possibly this server, that suspicion has deposed, and until when renewed contact
+    /// proves that suspicion false.
+    deposed: Option<(Sid, u64)>,
+    next_chain_hand_over: u64,
+    next_disk_hand_over: u64,
+    was_serving: bool,
+    /// Stays set until the member serves again.
+    pub(super) is_isolated: bool,
+}
+
+impl Peer {
+    #[inline]
+    pub(super) fn is_monitor_due(&self) -> bool {
+        let detector = &self.core.elections.detector;
+        let has_started_serving =
+            detector.is_enabled() && self.is_serving() != self.monitor.was_serving;
+        (has_started_serving || detector.needs_update(self.core.now)) && self.is_monitored()
+    }
+
+    /// A server that is about to exit has closed its election connections.
+    pub(super) fn is_monitored(&self) -> bool {
+        !matches!(self.state, State::Stopped | State::Draining(NextRole::Stop))
+    }
+
+    fn is_serving(&self) -> bool {
+        match &self.state {
+            State::Leading(leader) => leader.is_established(),
+            State::Learning(learner) => learner.is_up_to_date(),
+            _ => false,
+        }
+    }
+
+    /// Updates the detector, applies the rules of the current role, and sends heartbeats.
+    pub(super) fn run_monitor(&mut self) {
+        let is_serving = self.is_serving();
+        self.collect_evidence(is_serving);
+        let (core, monitor) = (&mut self.core, &mut self.monitor);
+        monitor.check_false_suspicion(core);
+        let leader = match &mut self.state {
+            State::Leading(leader) => monitor.watch_leader(leader, core),
+            State::Learning(learner) => monitor.watch_learner(learner, core),
+            _ => None,
+        };
+        let detector = &core.elections.detector;
+        let now = detector.timing.now();
+        if !is_serving {
+            let has_master = matches!(&self.state, State::Learning(learner)
+                if !detector.is_silent_for(learner.master(), ISOLATION_TIMEOUTS));
+            monitor.watch_outage(has_master, core);
+        }
+        let report = Report {
+            standing: Standing {
+                leader,
+                epoch: core.store.current_epoch(),
+                serving: is_serving && leader.is_some(),
+                reaches_quorum: core.elections.reaches_quorum(1),
+            },
+            reach: core.elections.reach(),
+            leader_silence_ms: leader.map_or(0, |sid| detector.silence_ms(sid)),
+            disk_ms: monitor.disk.latency_ms(now),
+            backlog_full: monitor.disk.is_backlog_full(&core.store),
+        };
+        core.elections
+            .send_heartbeats(report, core.now, &mut core.out);
+    }
+
+    fn collect_evidence(&mut self, is_serving: bool) {
+        let (core, monitor) = (&mut self.core, &mut self.monitor);
+        let detector = &mut core.elections.detector;
+        detector.timing.advance(core.now);
+        let mut is_synchronizing = !is_serving;
+        match &self.state {
+            State::Leading(leader) => {
+                is_synchronizing |= leader.is_synchronizing_learner();
+                for (_, handler) in leader.learners().filter(|(_, it)| it.is_identified()) {
+                    detector.on_quorum_traffic(handler.sid, handler.last_received);
+                }
+            }
+            State::Learning(learner) => {
+                if let Some(at) = learner.last_received() {
+                    detector.on_quorum_traffic(learner.master(), at);
+                }
+            }
+            _ => {}
+        }
+        // The synchronisation may have caused the pause, and would then do so on every attempt.
+        if detector.timing.take_overslept()
+            && is_synchronizing
+            && DetectorSafeguard::SyncBackoff.applies()
+        {
+            detector.timing.back_off();
+        }
+        if is_serving && !monitor.was_serving {
+            detector.timing.on_serving();
+            (monitor.is_isolated, monitor.excluded) = (false, Condition::default());
+        }
+        monitor.was_serving = is_serving;
+        monitor.disk.sample(&core.store, detector.timing.now());
+        let events = core
+            .elections
+            .update_detector(core.params.sid, core.now, &mut core.out);
+        core.events.extend(events);
+    }
+}
+
+impl Monitor {
+    pub(super) fn on_role_change(&mut self, core: &mut PeerContext) {
+        self.leading = LeaderConditions::default();
+        self.was_serving = false;
+        core.elections.detector.request_update();
+    }
+
+    pub(super) fn on_persisted(&mut self, core: &mut PeerContext) {
+        let detector = &mut core.elections.detector;
+        if detector.is_enabled() {
+            detector.timing.advance(core.now);
+            self.disk.on_persisted(&core.store, detector.timing.now());
+        }
+    }
+
+    /// Applies a leader's rules. Returns this server's ID while it has a quorum.
+    fn watch_leader(&mut self, leader: &mut Leader, core: &mut PeerContext) -> Option<Sid> {
+        let (own, elections) = (core.params.sid, &core.elections);
+        if !elections.sends_heartbeats() {
+            return Some(own);
+        }
+        let (now, timeout_ms) = (
+            elections.detector.timing.now(),
+            elections.suspicion_timeout_ms(),
+        );
+        let is_lost = !leader.has_live_quorum(core);
+        let has_timed_out = self
+            .leading
+            .quorum_lost
+            .has_lasted(is_lost, now, timeout_ms);
+        let is_later = |it: &Standing| it.serving && it.epoch > leader.epoch();
+        let is_replaced = is_lost
+            && elections
+                .voter_reports()
+                .any(|(_, it)| is_later(&it.standing));
+        let may_step_down =
+            DetectorSafeguard::CheckQuorum.applies() && !without(PeerSafeguard::LonelyLeaderStops);
+        if (has_timed_out || is_replaced) && may_step_down {
+            if !elections.reaches_quorum(1) {
+                self.depose(own, leader.is_established(), core);
+            }
+            let why = "lost contact with a quorum of followers";
+            core.leave_for(ElectionCause::QuorumLost, NextRole::Look, why);
+            return None;
+        }
+        if elections.detector.is_heartbeat_due() && DetectorSafeguard::QuorumLinkProbe.applies() {
+            leader.probe_late_learners(core);
+        }
+        if leader.is_established() {
+            self.check_connectivity(leader, core);
+            self.check_disk(leader, core);
+        }
+        (!is_lost).then_some(own)
+    }
+
+    /// Hands over if a follower reaches more voters than the leader does.
+    fn check_connectivity(&mut self, leader: &mut Leader, core: &mut PeerContext) {
+        let elections = &core.elections;
+        let (now, reach) = (elections.detector.timing.now(), elections.reach());
+        let is_better = |report: &Report| report.reach > reach;
+        let holds = elections
+            .voter_reports()
+            .any(|(_, report)| is_better(report));
+        let duration_ms = CHAIN_TIMEOUTS * elections.suspicion_timeout_ms();
+        if self.leading.outreached.has_lasted(holds, now, duration_ms)
+            && now >= self.next_chain_hand_over
+            && DetectorSafeguard::ChainHandOver.applies()
+            && let Some(successor) =
+                leader.hand_over(ElectionCause::PartialPartition, is_better, core)
+        {
+            self.next_chain_hand_over = now + CHAIN_HAND_OVER_INTERVAL_MS;
+            warn!(
+                sid = core.params.sid,
+                successor, "handing over leadership to a member that reaches more voters"
+            );
+        }
+    }
+
+    /// Hands over if the leader's disk is stalled or slow, and those of a quorum are not.
+    fn check_disk(&mut self, leader: &mut Leader, core: &mut PeerContext) {
+        let elections = &core.elections;
+        let now = elections.detector.timing.now();
+        let (disk_ms, busy_ms) = (self.disk.latency_ms(now), self.disk.busy_ms(now));
+        let is_faster = |report: &Report| report.disk_ms * SLOW_DISK_FACTOR <= disk_ms;
+        let is_healthy = |sid| {
+            let report = elections.detector.report(sid);
+            report.is_some_and(|report| report.standing.serving && is_faster(report))
+        };
+        let is_slow = disk_ms >= MIN_SLOW_DISK_MS && elections.is_quorum(is_healthy);
+        let has_lasted = self
+            .leading
+            .slow_disk
+            .has_lasted(is_slow, now, SLOW_DISK_DURATION_MS);
+        let is_stalled =
+            busy_ms >= core.ticks(core.params.sync_limit) || self.disk.is_backlog_full(&core.store);
+        if (has_lasted || is_slow && is_stalled)
+            && now >= self.next_disk_hand_over
+            && DetectorSafeguard::DiskHandOver.applies()
+            && let Some(successor) = leader.hand_over(ElectionCause::SlowDisk, is_faster, core)
+        {
+            self.next_disk_hand_over = now + DISK_HAND_OVER_INTERVAL_MS;
+            warn!(
+                sid = core.params.sid,
+                successor, disk_ms, "handing over leadership because the disk is slow"
+            );
+        }
+    }
+
+    /// Applies a learner's rules. Returns its leader unless it suspects its master.
+    fn watch_learner(&mut self, learner: &Learner, core: &mut PeerContext) -> Option<Sid> {
+        let (leader, master) = (learner.leader(), learner.master());
+        let (own, elections) = (core.params.sid, &core.elections);
+        let standing = |sid| elections.detector.report(sid).map(|report| report.standing);
+        if core.hand_over_deadline.is_some() && elections.sends_heartbeats() {
+            let follows =
+                |sid| standing(sid).is_some_and(|it| it.serving && it.leader == Some(leader));
+            let is_running = |sid| sid != own && !elections.is_down(sid);
+            let why = if elections.is_quorum(follows) {
+                Some("a quorum follows another leader")
+            } else {
+                (!elections.is_quorum(is_running)).then_some("no other voter is reachable")
+            };
+            if let Some(why) = why {
+                core.leave_for(ElectionCause::Shutdown, NextRole::Stop, why);
+                return None;
+            }
+        }
+        if !elections.detector.is_suspected(master) || without(PeerSafeguard::SilentLeaderLeft) {
+            return Some(leader);
+        }
+        // A voter without heartbeats never agrees, so `syncLimit` applies if its vote is needed.
+        let agrees = |sid| sid == own || standing(sid).is_some_and(|it| it.leader != Some(leader));
+        if elections.is_quorum(agrees) || !DetectorSafeguard::PreVote.applies() {
+            self.depose(master, learner.is_up_to_date(), core);
+            let why = format!("server {master} is unresponsive, and a quorum agrees");
+            core.leave_for(ElectionCause::LeaderUnresponsive, NextRole::Look, why);
+        } else if elections.detector.is_silent_for(master, ISOLATION_TIMEOUTS)
+            && DetectorSafeguard::Isolation.applies()
+        {
+            let (cause, why) = if others_are_served(core) {
+                (
+                    ElectionCause::PartialPartition,
+                    "but other members still have a leader",
+                )
+            } else if !elections.reaches_quorum(ISOLATION_TIMEOUTS) {
+                (ElectionCause::LeaderUnresponsive, "and so is a quorum")
+            } else {
+                return None;
+            };
+            self.is_isolated = true;
+            if !learner.is_up_to_date() {
+                core.elections.detector.timing.on_aborted_role();
+            }
+            core.leave_for(
+                cause,
+                NextRole::Look,
+                format!("server {master} is unreachable, {why}"),
+            );
+        }
+        None
+    }
+
+    /// Decides whether a member that does not serve is isolated.
+    fn watch_outage(&mut self, has_master: bool, core: &PeerContext) {
+        let elections = &core.elections;
+        let duration_ms = ISOLATION_TIMEOUTS * elections.suspicion_timeout_ms();
+        let now = elections.detector.timing.now();
+        let is_excluded = self
+            .excluded
+            .has_lasted(others_are_served(core), now, duration_ms);
+        let is_cut_off = !has_master && !elections.reaches_quorum(ISOLATION_TIMEOUTS);
+        self.is_isolated |= (is_excluded || is_cut_off) && DetectorSafeguard::Isolation.applies();
+    }
+
+    /// Records that suspicion ends the role in which `leader` led.
+    fn depose(&mut self, leader: Sid, has_served: bool, core: &mut PeerContext) {
+        let window_ms = FALSE_SUSPICION_TIMEOUTS * core.elections.suspicion_timeout_ms();
+        let timing = &mut core.elections.detector.timing;
+        self.deposed = Some((leader, timing.now() + window_ms));
+        if !has_served {
+            timing.on_aborted_role();
+        }
+    }
+
+    /// Doubles the timeout if the deposed leader was only late.
+    fn check_false_suspicion(&mut self, core: &mut PeerContext) {
+        let Some((leader, until)) = self.deposed else {
+            return;
+        };
+        let (sid, elections) = (core.params.sid, &mut core.elections);
+        let is_back = match leader == sid {
+            true => elections.reaches_quorum(1),
+            false => elections.detector.report(leader).is_some(),
+        };
+        if elections.detector.timing.now() > until {
+            self.deposed = None;
+        } else if is_back && DetectorSafeguard::Backoff.applies() {
+            self.deposed = None;
+            elections.detector.timing.back_off();
+            let timeout_ms = elections.suspicion_timeout_ms();
+            info!(
+                sid,
+                leader,
+                timeout_ms,
+                "the deposed leader was only late: raising the suspicion timeout"
+            );
+        }
+    }
+}
+
+/// Whether another voter serves under a leader that it has heard from within the timeout. A voter
+/// that is merely slower to suspect a failed leader does not count.
+fn others_are_served(core: &PeerContext) -> bool {
+    let elections = &core.elections;
+    elections.voter_reports().any(|(sid, report)| {
+        let silence_ms = report.leader_silence_ms + elections.detector.silence_ms(sid);
+        report.standing.serving && silence_ms < elections.detector.own_timeout_ms()
+    })
+}

@@ -1,0 +1,268 @@
+//! Failure detection: fast replacement of a failed leader, and no election without one.
+
+use zooid_zab::{ElectionCause, Port, Sid, ZabState};
+
+use crate::network::Network;
+use crate::world::{Rng, World};
+
+/// The limit for replacing a silent leader on a LAN.
+pub(crate) const FAILOVER_MS: u64 = 700;
+
+/// Freezes the leader, and returns how long the others take to serve again.
+fn replace_frozen_leader(net: &mut Network, pause_ms: u64, limit_ms: u64) -> u64 {
+    let (leader, epoch) = (net.leader(), net.epoch());
+    let others: Vec<Sid> = net
+        .sids()
+        .into_iter()
+        .filter(|&sid| sid != leader)
+        .collect();
+    net.pause(leader, pause_ms);
+    net.until(limit_ms, |net| net.serve_after(&others, epoch))
+}
+
+#[test]
+pub(crate) fn frozen_leader_is_replaced_and_rejoins() {
+    for (voters, observers) in [(3, 0), (5, 0), (3, 2)] {
+        for offset_ms in [0, 30, 60, 90] {
+            let mut net = Network::new(voters, observers);
+            assert_eq!(net.cause(1), ElectionCause::Startup);
+            net.pass(offset_ms);
+            let (leader, epoch) = (net.leader(), net.epoch());
+            replace_frozen_leader(&mut net, 7_000, 550);
+            assert_eq!(net.cause(1), ElectionCause::LeaderUnresponsive);
+            net.settle(7_000);
+            assert_eq!(net.cause(leader), ElectionCause::QuorumLost);
+            assert_eq!((net.epoch(), net.isolated.len()), (epoch + 1, 0));
+            // A long freeze is no reason to back off.
+            net.pass(2_000);
+            replace_frozen_leader(&mut net, 7_000, 550);
+        }
+    }
+}
+
+#[test]
+pub(crate) fn cut_off_leader_steps_down_and_reports_isolation() {
+    let mut net = Network::new(3, 0);
+    let epoch = net.epoch();
+    net.cut_off(3);
+    let took = net.until(FAILOVER_MS, |net| net.serve_after(&[1, 2], epoch));
+    net.until(1_100 - took, |net| {
+        net.peer(3).is_isolated() && !net.world.serves(3)
+    });
+    assert_eq!(net.cause(3), ElectionCause::QuorumLost);
+    net.pass(25_000);
+    net.heal();
+    net.settle(3_000);
+    assert!(!net.peer(3).is_isolated());
+    assert_eq!((net.epoch(), net.isolated), (epoch + 1, [3].into()));
+}
+
+#[test]
+pub(crate) fn cut_follower_releases_its_clients_and_causes_no_election() {
+    for cut_ms in [1_200, 3_000, 7_700, 25_000] {
+        let mut net = Network::new(3, 0);
+        let epoch = net.epoch();
+        net.cut_off(1);
+        let took = net.until(1_050, |net| net.peer(1).is_isolated());
+        assert!(took >= 900 && !net.world.serves(1), "{took} ms");
+        net.pass(cut_ms - took);
+        net.heal();
+        net.settle(3_000);
+        net.pass(20_000);
+        assert_eq!((net.epoch(), net.isolated), (epoch, [1].into()));
+    }
+}
+
+#[test]
+pub(crate) fn follower_that_alone_suspects_keeps_its_role() {
+    let mut net = Network::new(3, 0);
+    net.cut_one_way(3, 1);
+    net.pass(580);
+    net.heal();
+    net.pass(5_000);
+    assert_eq!((net.all_departures(), net.isolated.len()), (0, 0));
+}
+
+#[test]
+fn flapping_or_pausing_follower_causes_no_election() {
+    for seed in 1..=4 {
+        println!("seed {seed}");
+        let (mut net, mut rng) = (Network::new(3, 0), Rng(seed));
+        net.write_interval_ms = 500;
+        let epoch = net.epoch();
+        for _ in 0..15 {
+            let ms = 100 + rng.below(6_000);
+            match rng.below(2) {
+                0 => net.cut_off(1),
+                _ => net.pause(1, ms),
+            }
+            net.pass(ms);
+            net.heal();
+            net.pass(100 + rng.below(3_000));
+        }
+        net.settle(3_000);
+        assert_eq!(net.epoch(), epoch);
+        assert_eq!(net.departures(2) + net.departures(3), 0);
+    }
+}
+
+#[test]
+pub(crate) fn member_returns_soon_after_a_partition_heals() {
+    // TCP retransmits after 6.2 s, and next after 12.6 s.
+    let mut net = Network::new(3, 0);
+    net.cut_off(1);
+    net.pass(6_500);
+    net.heal();
+    net.settle(3_000);
+}
+
+#[test]
+pub(crate) fn new_connection_replaces_a_silent_one_at_once() {
+    let mut net = Network::with(3, |params| params.tick_ms = 20_000);
+    net.cut_off(1);
+    net.pass(6_500);
+    net.heal();
+    net.until(3_000, |net| {
+        net.peer(1).is_connected(2) && net.peer(1).is_connected(3)
+    });
+    net.settle(100);
+}
+
+#[test]
+pub(crate) fn blocked_election_port_alone_changes_nothing() {
+    let mut net = Network::new(3, 0);
+    net.write_interval_ms = 0;
+    net.cut_port = Some(Port::Election);
+    net.cut_off(3);
+    net.pass(30_000);
+    assert_eq!((net.all_departures(), net.isolated.len()), (0, 0));
+}
+
+#[test]
+pub(crate) fn stall_of_the_whole_machine_causes_no_election() {
+    for ms in [600, 2_000, 8_000] {
+        let mut net = Network::new(3, 1);
+        for sid in net.sids() {
+            net.pause(sid, ms + 50 * sid as u64);
+        }
+        net.pass(ms + 5_000);
+        assert_eq!((net.all_departures(), net.isolated.len()), (0, 0));
+    }
+}
+
+#[test]
+pub(crate) fn member_that_was_late_is_more_patient_for_a_while() {
+    let mut net = Network::new(3, 0);
+    net.pause(1, 480);
+    net.pass(2_000);
+    net.pause(3, 1_300);
+    net.pass(20_000);
+    assert_eq!((net.all_departures(), net.isolated.len()), (0, 0));
+    replace_frozen_leader(&mut net, 7_000, FAILOVER_MS);
+}
+
+#[test]
+pub(crate) fn false_suspicions_raise_the_timeout_until_the_ensemble_is_quiet() {
+    let mut net = Network::new(3, 0);
+    net.write_interval_ms = 0;
+    let epoch = net.epoch();
+    for _ in 0..8 {
+        net.pause(net.leader(), 1_500);
+        net.pass(20_000);
+    }
+    assert_eq!(net.epoch(), epoch + 2, "at 500 ms and at 1 s");
+    net.pass(1_200_000);
+    replace_frozen_leader(&mut net, 7_000, FAILOVER_MS);
+}
+
+#[test]
+pub(crate) fn synchronisation_that_stalls_its_leader_completes() {
+    let mut net = Network::new(3, 1);
+    let epoch = net.epoch();
+    net.world.crash(4);
+    net.pass(1_000);
+    net.world.start(4);
+    let is_syncing = |net: &Network| net.peer(4).status().progress == ZabState::Synchronization;
+    // Each attempt blocks the leader for too long to count as a false suspicion.
+    while !net.world.serves(4) {
+        assert!(net.epoch() < epoch + 12, "the synchronisation never ends");
+        net.set_disk_ms(4, 100);
+        net.until(30_000, is_syncing);
+        let leader = net.peer(4).status().leader.expect("it has a leader");
+        net.pause(leader, 3_000);
+        if net.run(3_100, |net| !is_syncing(net)) && !net.world.serves(4) {
+            // The observer waits out the pause, so that each attempt meets a whole ensemble.
+            net.pause(4, 3_000);
+            net.pass(2_999);
+        }
+    }
+}
+
+#[test]
+fn wan_with_loss_and_pauses_has_no_election_in_an_hour() {
+    let mut net = Network::start(World::new(3, 0), &[], 75);
+    (net.loss_per_mille, net.write_interval_ms) = (10, 5_000);
+    let (departures, end) = (net.all_departures(), net.world.now + 3_600_000);
+    println!("seed {}", net.rng.0);
+    while net.world.now < end {
+        let (sid, gap_ms) = (1 + net.rng.below(3) as Sid, net.rng.below(40_000));
+        net.pause(sid, 300);
+        net.pass(300 + gap_ms);
+    }
+    assert_eq!((net.all_departures(), net.isolated.len()), (departures, 0));
+}
+
+#[test]
+pub(crate) fn timeout_grows_with_the_round_trip_time() {
+    let mut net = Network::start(World::new(3, 0), &[], 150);
+    net.write_interval_ms = 0;
+    net.pass(5_000);
+    let departures = net.all_departures();
+    net.pause(net.leader(), 1_000);
+    net.pass(20_000);
+    assert_eq!(net.all_departures(), departures);
+    replace_frozen_leader(&mut net, 20_000, 4_000);
+}
+
+#[test]
+fn short_ticks_keep_working() {
+    let mut net = Network::with(3, |params| params.tick_ms = 20);
+    let departures = net.all_departures();
+    net.pass(5_000);
+    assert_eq!(net.all_departures(), departures);
+    replace_frozen_leader(&mut net, 2_000, 400);
+    net.settle(3_000);
+}
+
+#[test]
+fn slow_election_isolates_no_healthy_member() {
+    let mut net = Network::new(3, 1);
+    for sid in net.sids() {
+        net.set_disk_ms(sid, if sid == 4 { 1 } else { 900 });
+    }
+    let took = replace_frozen_leader(&mut net, 20_000, 8_000);
+    assert!(took > 3_000, "{took} ms");
+    assert_eq!(net.isolated, [].into());
+}
+
+#[test]
+fn slower_voter_does_not_isolate_the_first_to_suspect() {
+    let mut net = Network::new(3, 0);
+    net.pause(2, 490);
+    net.pass(1_000);
+    let took = replace_frozen_leader(&mut net, 20_000, 2_200);
+    assert!(took > 1_200, "{took} ms");
+    assert_eq!(net.isolated, [].into());
+}
+
+#[test]
+fn observer_that_loses_only_its_leader_is_isolated() {
+    let mut net = Network::new(3, 1);
+    net.cut(3, 4);
+    net.until(1_050, |net| {
+        net.peer(4).is_isolated() && !net.world.serves(4)
+    });
+    assert_eq!(net.cause(4), ElectionCause::PartialPartition);
+    net.pass(20_000);
+    assert_eq!(net.all_departures(), 1);
+}
