@@ -13,6 +13,7 @@ use crate::admin::AdminConfig;
 use crate::audit::{AuditConfig, MessagesConfig};
 use crate::backup::BackupConfig;
 use crate::ensemble::{EnsembleConfig, MembershipConfig};
+use crate::java::{lenient_bool, strict_bool};
 use crate::keys::Key;
 use crate::metrics::MetricsConfig;
 use crate::problem::WarningSeverity;
@@ -180,9 +181,28 @@ impl Config {
 
     /// Returns the server's availability zone, if one is configured.
     pub fn availability_zone(&self) -> Option<&str> {
-        let property = format!("zookeeper.{}", Key::AvailabilityZone.spec().name);
-        let zone = java_trim(self.properties.get(&property)?);
+        let zone = java_trim(self.property(Key::AvailabilityZone)?);
         (!zone.is_empty()).then_some(zone)
+    }
+
+    /// Whether a member detects failures quickly and keeps its clients across elections.
+    pub fn fast_failover(&self) -> bool {
+        self.switch(Key::FastFailover)
+    }
+
+    /// Whether a member confirms every read with a quorum.
+    pub fn linearizable_reads(&self) -> bool {
+        self.switch(Key::LinearizableReads)
+    }
+
+    /// The value of a key that has no field, because a new field would break struct literals.
+    fn property(&self, key: Key) -> Option<&str> {
+        let name = format!("zookeeper.{}", key.spec().name);
+        self.properties.get(&name).map(String::as_str)
+    }
+
+    fn switch(&self, key: Key) -> bool {
+        lenient_bool(self.property(key).unwrap_or(key.spec().default))
     }
 }
 
@@ -223,6 +243,7 @@ pub(crate) fn build(v: &mut Values, file: Option<&Path>, text: &[u8]) -> Config 
         is_name,
         "expected a name without spaces",
     );
+    check_failover(v);
     check_steps(v);
     crate::auth::check_classes(v);
     let place = MembershipConfig::find(v, file, &data_dir);
@@ -261,6 +282,20 @@ fn check_ports(v: &mut Values, config: &Config) {
              clientPort take both TLS and plain text with client.portUnification=true"
         );
         v.problem_key(Key::SecureClientPort, text);
+    }
+}
+
+/// Java does not know these keys, so nothing requires its rule that a misspelt value means false.
+fn check_failover(v: &mut Values) {
+    let errors = v.problems.len();
+    for key in [Key::FastFailover, Key::LinearizableReads] {
+        let is_bool = |text: &str| strict_bool(text).is_some();
+        only(v, key, is_bool, "expected true or false");
+    }
+    let is_valid = v.problems.len() == errors;
+    if is_valid && v.bool(Key::LinearizableReads) && !v.bool(Key::FastFailover) {
+        let text = "requires fastFailover, which confirms reads with a quorum: remove fastFailover=false or this setting";
+        v.problem_key(Key::LinearizableReads, text);
     }
 }
 

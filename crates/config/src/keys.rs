@@ -170,6 +170,8 @@ keys! {
         ReadOnlyMode, "readonlymode.enabled", CommandLine, OnlyIf("true"), "false", "", Honoured, "Lets a member without a quorum serve reads. Also enables the four-letter word `isro`.";
     }
     "Election, leader and learner" {
+        FastFailover, "fastFailover", Property, Bool, "true", "", Honoured, "Detects a failed leader in less than a second, and keeps client connections across elections; see [availability.md](availability.md). If false, the member behaves like Apache ZooKeeper. Only in Zooid.";
+        LinearizableReads, "linearizableReads", Property, Bool, "false", "", Honoured, "Confirms every read on this member with a quorum, as if `sync` preceded it. Each read then costs a round trip. Requires fastFailover. Only in Zooid.";
         MinNotificationInterval, "fastleader.minNotificationInterval", Property, Int, "200", "ms", Honoured, "Initial timeout for election notifications.";
         MaxNotificationInterval, "fastleader.maxNotificationInterval", Property, Int, "60000", "ms", Honoured, "Maximum timeout for election notifications.";
         MaxTimeToWaitForEpoch, "leader.maxTimeToWaitForEpoch", Property, Int, "-1", "ms; -1: initLimit", NoEffect(EARLY_STEP_DOWN), "Time after which a leader steps down if its voters are still in an election.";

@@ -40,6 +40,33 @@ fn what_is_not_set_leaves_the_choice_to_the_server() {
 }
 
 #[test]
+fn failover_switches() {
+    for (lines, fast_failover, linearizable_reads) in [
+        ("", true, false),
+        ("fastFailover=false", false, false),
+        ("fastFailover=TRUE\nlinearizableReads=true", true, true),
+        ("linearizableReads=true", true, true),
+        ("fastFailover=false\nlinearizableReads=false", false, false),
+    ] {
+        let config = loaded(lines).expect(lines).config;
+        assert_eq!(config.fast_failover(), fast_failover, "{lines}");
+        assert_eq!(config.linearizable_reads(), linearizable_reads, "{lines}");
+        assert_eq!(warning_count(lines), 0, "{lines}");
+    }
+    for (lines, message) in [
+        ("fastFailover=on", "expected true or false"),
+        ("linearizableReads=yes", "expected true or false"),
+        (
+            "fastFailover=false\nlinearizableReads=true",
+            "requires fastFailover",
+        ),
+    ] {
+        let error = loaded(lines).expect_err(lines).to_string();
+        assert!(error.contains(message), "{lines}: {error}");
+    }
+}
+
+#[test]
 fn how_members_catch_up() {
     for (lines, count, said) in [
         ("commitLogCount=700", Some(700), 0),

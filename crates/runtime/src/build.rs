@@ -267,7 +267,13 @@ impl CoreDependencies<'_> {
             (Some(config), DiskOp::CommitConfig(text)) => config.commit(&*config_dir, text),
             _ => Ok(()),
         }))?;
-        let member = Member::new(self.shared.clone(), boot, clock.now());
+        if config.linearizable_reads() {
+            self.shared.enable_linearizable_reads();
+        }
+        let member = match config.fast_failover() {
+            true => Member::new(self.shared.clone(), boot, clock.now()),
+            false => Member::without_fast_failover(self.shared.clone(), boot, clock.now()),
+        };
         let runner = EnsembleEngine::new(member, self.shared, net, disk, ports, *clock, own.inputs);
         let seen = runner.member_state();
         Ok((
