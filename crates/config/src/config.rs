@@ -13,7 +13,7 @@ use crate::admin::AdminConfig;
 use crate::audit::{AuditConfig, MessagesConfig};
 use crate::backup::BackupConfig;
 use crate::ensemble::{EnsembleConfig, MembershipConfig};
-use crate::java::{lenient_bool, strict_bool};
+use crate::java::{decimal, lenient_bool, strict_bool};
 use crate::keys::Key;
 use crate::metrics::MetricsConfig;
 use crate::problem::WarningSeverity;
@@ -190,6 +190,14 @@ impl Config {
         self.switch(Key::FastFailover)
     }
 
+    /// The silence after which a member with fast failover suspects another, ms.
+    pub fn failure_timeout_ms(&self) -> u64 {
+        let configured = self.property(Key::FailureTimeout).map(java_trim);
+        configured
+            .and_then(decimal)
+            .unwrap_or(MIN_FAILURE_TIMEOUT_MS)
+    }
+
     /// Whether a member confirms every read with a quorum.
     pub fn linearizable_reads(&self) -> bool {
         self.switch(Key::LinearizableReads)
@@ -285,6 +293,9 @@ fn check_ports(v: &mut Values, config: &Config) {
     }
 }
 
+/// A shorter timeout would not outlast the retransmission of a lost TCP segment.
+const MIN_FAILURE_TIMEOUT_MS: u64 = 500;
+
 /// Java does not know these keys, so nothing requires its rule that a misspelt value means false.
 fn check_failover(v: &mut Values) {
     let errors = v.problems.len();
@@ -293,6 +304,10 @@ fn check_failover(v: &mut Values) {
         only(v, key, is_bool, "expected true or false");
     }
     let is_valid = v.problems.len() == errors;
+    if v.long(Key::FailureTimeout) < MIN_FAILURE_TIMEOUT_MS.cast_signed() {
+        let text = format!("expected at least {MIN_FAILURE_TIMEOUT_MS} milliseconds");
+        v.problem_key(Key::FailureTimeout, text);
+    }
     if is_valid && v.bool(Key::LinearizableReads) && !v.bool(Key::FastFailover) {
         let text = "requires fastFailover, which confirms reads with a quorum: remove fastFailover=false or this setting";
         v.problem_key(Key::LinearizableReads, text);

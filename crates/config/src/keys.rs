@@ -171,6 +171,7 @@ keys! {
     }
     "Election, leader and learner" {
         FastFailover, "fastFailover", Property, Bool, "true", "", Honoured, "Detects a failed leader in less than a second, and keeps client connections across elections; see [availability.md](availability.md). If false, the member behaves like Apache ZooKeeper. Only in Zooid.";
+        FailureTimeout, "failureTimeoutMs", Property, StrictInt, "500", "ms, at least 500", Honoured, "Silence after which a member suspects another, if fastFailover is on. Raise it where pauses of the leader are common and should cause no election. The longest value among two members applies, up to syncLimit. Only in Zooid.";
         LinearizableReads, "linearizableReads", Property, Bool, "false", "", Honoured, "Confirms every read on this member with a quorum, as if `sync` preceded it. Each read then costs a round trip. Requires fastFailover. Only in Zooid.";
         MinNotificationInterval, "fastleader.minNotificationInterval", Property, Int, "200", "ms", Honoured, "Initial timeout for election notifications.";
         MaxNotificationInterval, "fastleader.maxNotificationInterval", Property, Int, "60000", "ms", Honoured, "Maximum timeout for election notifications.";

@@ -53,7 +53,12 @@ fn failover_switches() {
         assert_eq!(config.linearizable_reads(), linearizable_reads, "{lines}");
         assert_eq!(warning_count(lines), 0, "{lines}");
     }
+    for (lines, ms) in [("", 500), ("failureTimeoutMs=2500", 2500)] {
+        assert_eq!(loaded(lines).expect(lines).config.failure_timeout_ms(), ms);
+    }
     for (lines, message) in [
+        ("failureTimeoutMs=2", "expected at least 500 milliseconds"),
+        ("failureTimeoutMs=2s", "failureTimeoutMs"),
         ("fastFailover=on", "expected true or false"),
         ("linearizableReads=yes", "expected true or false"),
         (

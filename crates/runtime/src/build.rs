@@ -270,10 +270,11 @@ impl CoreDependencies<'_> {
         if config.linearizable_reads() {
             self.shared.enable_linearizable_reads();
         }
-        let member = match config.fast_failover() {
+        let mut member = match config.fast_failover() {
             true => Member::new(self.shared.clone(), boot, clock.now()),
             false => Member::without_fast_failover(self.shared.clone(), boot, clock.now()),
         };
+        member.set_failure_timeout(config.failure_timeout_ms());
         let runner = EnsembleEngine::new(member, self.shared, net, disk, ports, *clock, own.inputs);
         let seen = runner.member_state();
         Ok((

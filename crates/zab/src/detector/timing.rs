@@ -40,6 +40,7 @@ pub(crate) struct Timing {
     base_changed_at: u64,
     /// The number of roles that suspicion has ended since this member last served.
     aborted_roles: u32,
+    min_base_ms: u64,
     max_base_ms: u64,
 }
 
@@ -56,8 +57,15 @@ impl Timing {
             base_ms: MIN_TIMEOUT_MS,
             base_changed_at: 0,
             aborted_roles: 0,
+            min_base_ms: MIN_TIMEOUT_MS,
             max_base_ms: sync_limit_ms.max(MIN_TIMEOUT_MS),
         }
+    }
+
+    /// Raises the shortest timeout, up to `syncLimit`.
+    pub(crate) fn set_min_timeout(&mut self, ms: u64) {
+        self.min_base_ms = ms.clamp(MIN_TIMEOUT_MS, self.max_base_ms);
+        self.set_base(self.min_base_ms);
     }
 
     pub(crate) fn now(&self) -> u64 {
@@ -148,7 +156,7 @@ impl Timing {
     }
 
     fn set_base(&mut self, ms: u64) {
-        self.base_ms = ms.clamp(MIN_TIMEOUT_MS, self.max_base_ms);
+        self.base_ms = ms.clamp(self.min_base_ms, self.max_base_ms);
         self.base_changed_at = self.now;
     }
 }

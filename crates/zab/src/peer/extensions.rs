@@ -22,6 +22,12 @@ impl Peer {
         self.configure_detection();
     }
 
+    /// Sets the shortest silence after which fast failover suspects a member. It is limited to between
+    /// 500 ms and `syncLimit`. Call it before the first input.
+    pub fn set_failure_timeout(&mut self, ms: u64) {
+        self.core.elections.detector.timing.set_min_timeout(ms);
+    }
+
     pub(super) fn configure_detection(&mut self) {
         let core = &mut self.core;
         let is_enabled = core.fast_failover && !core.model.has(JavaQuirk::NoHeartbeats);

@@ -41,6 +41,19 @@ pub(crate) fn frozen_leader_is_replaced_and_rejoins() {
 }
 
 #[test]
+fn a_longer_failure_timeout_on_the_leader_tolerates_its_pauses() {
+    let mut world = World::new(3, 0);
+    world.servers.get_mut(&3).expect("a member").prepare = |peer| {
+        peer.enable_fast_failover();
+        peer.set_failure_timeout(4_000);
+    };
+    let mut net = Network::start(world, &[3], 1);
+    net.pass(1_000);
+    let took = replace_frozen_leader(&mut net, 7_000, 4_100);
+    assert!(took >= 3_800, "replaced after {took} ms");
+}
+
+#[test]
 pub(crate) fn cut_off_leader_steps_down_and_reports_isolation() {
     let mut net = Network::new(3, 0);
     let epoch = net.epoch();
