@@ -148,7 +148,9 @@ impl Timing {
     /// Doubles the timeout until [`Timing::on_serving`], so that suspicion cannot abort the same
     /// synchronisation forever.
     pub(crate) fn on_aborted_role(&mut self) {
-        self.aborted_roles = self.aborted_roles.saturating_add(1);
+        if DetectorSafeguard::AbortBackoff.applies() {
+            self.aborted_roles = self.aborted_roles.saturating_add(1);
+        }
     }
 
     pub(crate) fn on_serving(&mut self) {

@@ -21,6 +21,8 @@ pub enum DetectorSafeguard {
     Backoff,
     /// The timeout doubles when a synchronisation stalls a member for longer than the timeout.
     SyncBackoff,
+    /// The timeout doubles when suspicion ends a role before it has served.
+    AbortBackoff,
     /// A leader pings a learner whose heartbeats are late.
     QuorumLinkProbe,
     /// A silent election connection is replaced.

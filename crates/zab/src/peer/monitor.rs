@@ -75,9 +75,8 @@ impl Peer {
     #[inline]
     pub(super) fn is_monitor_due(&self) -> bool {
         let detector = &self.core.elections.detector;
-        let has_started_serving =
-            detector.is_enabled() && self.is_serving() != self.monitor.was_serving;
-        (has_started_serving || detector.needs_update(self.core.now)) && self.is_monitored()
+        let has_changed = detector.is_enabled() && self.is_serving() != self.monitor.was_serving;
+        (has_changed || detector.needs_update(self.core.now)) && self.is_monitored()
     }
 
     /// A server that is about to exit has closed its election connections.

@@ -188,27 +188,47 @@ pub(crate) fn false_suspicions_raise_the_timeout_until_the_ensemble_is_quiet() {
     replace_frozen_leader(&mut net, 7_000, FAILOVER_MS);
 }
 
+fn is_synchronizing(net: &Network, sid: Sid) -> bool {
+    net.peer(sid).status().progress == ZabState::Synchronization
+}
+
 #[test]
 pub(crate) fn synchronisation_that_stalls_its_leader_completes() {
     let mut net = Network::new(3, 1);
-    let epoch = net.epoch();
-    net.world.crash(4);
-    net.pass(1_000);
-    net.world.start(4);
-    let is_syncing = |net: &Network| net.peer(4).status().progress == ZabState::Synchronization;
-    // Each attempt blocks the leader for too long to count as a false suspicion.
-    while !net.world.serves(4) {
-        assert!(net.epoch() < epoch + 12, "the synchronisation never ends");
+    net.write_interval_ms = 0;
+    let completes = (0..6).any(|_| {
+        net.world.crash(4);
+        net.world.start(4);
         net.set_disk_ms(4, 100);
-        net.until(30_000, is_syncing);
-        let leader = net.peer(4).status().leader.expect("it has a leader");
-        net.pause(leader, 3_000);
-        if net.run(3_100, |net| !is_syncing(net)) && !net.world.serves(4) {
-            // The observer waits out the pause, so that each attempt meets a whole ensemble.
-            net.pause(4, 3_000);
-            net.pass(2_999);
-        }
-    }
+        net.until(1_000, |net| is_synchronizing(net, 4));
+        let epoch = net.epoch();
+        // The pause is too long to count as a false suspicion.
+        net.pause(net.leader(), 3_000);
+        net.pass(4_000);
+        net.settle(0);
+        net.epoch() == epoch
+    });
+    assert!(completes, "every attempt has deposed the leader");
+}
+
+#[test]
+pub(crate) fn synchronisation_that_saturates_the_network_completes() {
+    let mut net = Network::new(3, 0);
+    net.world.crash(1);
+    net.world.start(1);
+    net.set_disk_ms(1, 100);
+    let completes = (0..4).any(|_| {
+        net.until(5_000, |net| is_synchronizing(net, 1));
+        let departures = net.departures(1);
+        net.cut_off(1);
+        net.pass(2_500);
+        net.heal();
+        net.until(5_000, |net| {
+            net.world.serves(1) || net.departures(1) > departures
+        });
+        net.world.serves(1)
+    });
+    assert!(completes, "every attempt was aborted");
 }
 
 #[test]

@@ -35,6 +35,7 @@ caught_by! {
     RoundTripScaling => detection::timeout_grows_with_the_round_trip_time,
     Backoff => detection::false_suspicions_raise_the_timeout_until_the_ensemble_is_quiet,
     SyncBackoff => detection::synchronisation_that_stalls_its_leader_completes,
+    AbortBackoff => detection::synchronisation_that_saturates_the_network_completes,
     QuorumLinkProbe => detection::blocked_election_port_alone_changes_nothing,
     Redial => detection::member_returns_soon_after_a_partition_heals,
     ReplaceSilentLink => detection::new_connection_replaces_a_silent_one_at_once,
