@@ -66,6 +66,7 @@ pub(super) struct Monitor {
     deposed: Option<(Sid, u64)>,
     next_chain_hand_over: u64,
     next_disk_hand_over: u64,
+    serving: Condition,
     was_serving: bool,
     /// Stays set until the member serves again.
     pub(super) is_isolated: bool,
@@ -152,12 +153,20 @@ impl Peer {
         {
             detector.timing.back_off();
         }
-        if is_serving && !monitor.was_serving {
+        // Heartbeats that the synchronisation held up may still arrive, so the timeout must not
+        // shrink at once.
+        let (now, duration_ms) = (
+            detector.timing.now(),
+            ISOLATION_TIMEOUTS * detector.own_timeout_ms(),
+        );
+        if monitor.serving.has_lasted(is_serving, now, duration_ms) {
             detector.timing.on_serving();
+        }
+        if is_serving && !monitor.was_serving {
             (monitor.is_isolated, monitor.excluded) = (false, Condition::default());
         }
         monitor.was_serving = is_serving;
-        monitor.disk.sample(&core.store, detector.timing.now());
+        monitor.disk.sample(&core.store, now);
         let events = core
             .elections
             .update_detector(core.params.sid, core.now, &mut core.out);
