@@ -5,7 +5,7 @@ import re
 
 from harness.expect import eventually, require, same
 
-RUN, LOOKING, ELECTED, CONNECTING, SYNCED, BROKEN, FOLLOWING, WAITING, LEADING, SENT = range(10)
+RUN, LOOKING, ELECTED, CONNECTING, SYNCED, BROKEN, FOLLOWING, WAITING, LEADING, SENT, NAMED = range(11)
 
 ZXID = r"0x[0-9a-f]+"
 RANGE = r"from=(?P<from>(?:%s|0xf+)) (?:back_to=(?P<back>%s) )?to=(?P<to>%s) " % (ZXID, ZXID, ZXID)
@@ -16,6 +16,7 @@ LINES = [
     # Who is for it, and why nothing else was waited for.
     (ELECTED, r"elected server (?P<leader>\d+): votes from servers \{[\d, ]*\}; .{10,} sid=\d+ leader=(?P=leader) zxid=%s"
               r" epoch=-?\d+ round=\d+ ms=\d+$" % ZXID),
+    (NAMED, r"server \d+ (?:leads|takes over as leader) without an election: .{5,} sid=\d+ leader=\d+$"),
     (CONNECTING, r"(?:FOLLOWING|OBSERVING) server \d+: connecting sid="),
     (FOLLOWING, r"(?:FOLLOWING|OBSERVING) server \d+: up to date, (?:clients are served|shutting down once the leader has a quorum) sid=\d+ leader=\d+ epoch=\d+ zxid=%s$" % ZXID),
     (WAITING, r"LEADING: waiting for a quorum of followers sid="),
@@ -32,10 +33,10 @@ ALIKE = re.compile(r"^\S+ +\w+ (?:LOOKING|LEADING|FOLLOWING|OBSERVING|elected|le
                    r"(?:DIFF|TRUNC|SNAP) (?:from|to) )", re.I)
 
 AFTER = {
-    RUN: {LOOKING}, LOOKING: {ELECTED}, ELECTED: {CONNECTING, WAITING},
+    RUN: {LOOKING}, LOOKING: {ELECTED}, ELECTED: {CONNECTING, WAITING}, NAMED: {CONNECTING, WAITING},
     # A leader that stops may turn to another one on the way.
-    CONNECTING: {SYNCED, BROKEN, LOOKING, CONNECTING}, SYNCED: {FOLLOWING, LOOKING}, BROKEN: {LOOKING},
-    FOLLOWING: {LOOKING}, WAITING: {LEADING, LOOKING}, LEADING: {LOOKING},
+    CONNECTING: {SYNCED, BROKEN, LOOKING, NAMED}, SYNCED: {FOLLOWING, LOOKING, NAMED}, BROKEN: {LOOKING, NAMED},
+    FOLLOWING: {LOOKING, NAMED}, WAITING: {LEADING, LOOKING}, LEADING: {LOOKING, NAMED},
 }
 """What may come after what: so there is one line for each change, and none is missing."""
 
@@ -83,7 +84,7 @@ def verify_role_changes(ensemble):
                 seen.add((SENT, match["kind"]))
                 continue
             require(kind == RUN or kind in AFTER[before], lambda: "on %r behind %r: %s" % (member, before, match.string))
-            before, looked = kind, (0 if kind == RUN else looked + (kind == LOOKING))
+            before, looked = kind, (0 if kind == RUN else looked + (kind in (LOOKING, NAMED)))
             seen.add((kind, match["kind"]) if kind == SYNCED else kind)
         # The server counts for itself.
         same(member.monitor()["zk_looking_count"], str(looked), "elections that %r tells of" % member)
