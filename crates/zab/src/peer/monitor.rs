@@ -291,7 +291,7 @@ impl Monitor {
             let follows =
                 |sid| standing(sid).is_some_and(|it| it.serving && it.leader == Some(leader));
             let is_running = |sid| sid != own && !elections.is_down(sid);
-            let why = if elections.is_quorum(follows) {
+            let why = if learner.is_up_to_date() && elections.is_quorum(follows) {
                 Some("a quorum follows another leader")
             } else {
                 (!elections.is_quorum(is_running)).then_some("no other voter is reachable")

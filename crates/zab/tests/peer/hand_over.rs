@@ -14,11 +14,13 @@ fn stopped_leader_names_a_successor_and_exits_at_once() {
         let mut net = Network::new(voters, 0);
         net.write_interval_ms = 1;
         net.pass(20);
+        net.set_disk_ms(voters, 2);
         let (epoch, others) = (net.epoch(), (1..voters).collect::<Vec<Sid>>());
         net.world.input(voters, Input::Stop);
         net.until(HAND_OVER_MS, |net| {
             net.serve_after(&others, epoch) && net.world.servers[&voters].stopped
         });
+        assert_eq!(net.world.servers[&voters].disk.current, epoch + 1);
         assert_eq!(
             (net.cause(1), net.cause(voters)),
             (ElectionCause::Transfer, ElectionCause::Shutdown)
@@ -268,4 +270,24 @@ fn learner_that_waits_for_its_disk_requests_no_expired_timer() {
     // The leader's close never arrives. The network fails on a timer that makes no progress.
     net.cut_off(1);
     net.pass(30_000);
+}
+
+#[test]
+fn members_that_joined_a_named_leader_replace_it_in_one_election() {
+    for offset_ms in [0, 30, 60, 90] {
+        let mut net = Network::new(3, 0);
+        assert_eq!(net.transfer(3, Some(1)), Ok(Some(1)));
+        net.pass(100);
+        for sid in [2, 3] {
+            net.world.crash(sid);
+            net.pass(100);
+            net.world.start(sid);
+            net.settle(1_000);
+            net.pass(1_000 + offset_ms);
+        }
+        let (epoch, departures) = (net.epoch(), net.all_departures());
+        net.pause(1, 7_000);
+        net.until(550, |net| net.serve_after(&[2, 3], epoch));
+        assert_eq!(net.all_departures(), departures + 2);
+    }
 }
