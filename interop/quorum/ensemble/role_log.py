@@ -15,7 +15,7 @@ LINES = [
     (LOOKING, r"LOOKING: .{5,} sid=\d+ zxid=%s epoch=-?\d+$" % ZXID),
     # Who is for it, and why nothing else was waited for.
     (ELECTED, r"elected server (?P<leader>\d+): votes from servers \{[\d, ]*\}; .{10,} sid=\d+ leader=(?P=leader) zxid=%s"
-              r" epoch=-?\d+ round=\d+ ms=\d+$" % ZXID),
+              r" epoch=-?\d+ round=-?\d+ ms=\d+$" % ZXID),
     (NAMED, r"server \d+ (?:leads|takes over as leader) without an election: .{5,} sid=\d+ leader=\d+$"),
     (CONNECTING, r"(?:FOLLOWING|OBSERVING) server \d+: connecting sid="),
     (FOLLOWING, r"(?:FOLLOWING|OBSERVING) server \d+: up to date, (?:clients are served|shutting down once the leader has a quorum) sid=\d+ leader=\d+ epoch=\d+ zxid=%s$" % ZXID),
