@@ -188,8 +188,11 @@ def test_words_move_leadership(ensemble):
     first, observer = ensemble.voters[0], ensemble.observers[0]
     require("an observer cannot lead" in ask(observer, "rqld"), "an observer asked to lead")
     require("not the leader" in ask(first, "ydld"), "a follower yielded")
+    session, _ = connect(ensemble.voters[1])
     request_leadership(ensemble, first)
     require(yield_leadership(ensemble) is not first, "the leader has not changed")
+    same(code_of(session, CREATE_IF_NOT_EXISTS, wire.create("/kept")), 0, "an extension on a connection from before")
+    session.close()
 
 
 @on_observed("zjz+z")
@@ -212,8 +215,12 @@ def test_java_leader_gets_no_extension(ensemble):
     same(flags, WITH_WRITES)
     earlier.call(CREATE_IF_NOT_EXISTS, wire.create("/r"))
     ensemble.wait_in_sync()
-    # The logs are equal, so the highest remaining ID wins.
-    same(yield_leadership(ensemble), java, "the successor")
+    # The logs are equal, so the highest remaining ID wins. A leader that only yields would still vote, and could
+    # elect the other Zooid member before Java has voted.
+    leader.kill()
+    same(ensemble.wait_ready(), java, "the successor")
+    ensemble.start(leader)
+    same(ensemble.wait_ready(), java, "the leader")
     try:
         earlier.ping()
         require(False, "a connection that was offered the write extensions is still open")
@@ -230,6 +237,9 @@ def test_java_leader_gets_no_extension(ensemble):
     java.kill()
     ensemble.wait_ready()
     same(offered(follower), WITH_WRITES, "the flags after the Java leader has stopped")
+    ensemble.start(java)
+    previous = ensemble.wait_ready()
+    require(yield_leadership(ensemble) is not previous, "the leader of a mixed ensemble has not changed")
 
 
 @on_observed("jz+z")
