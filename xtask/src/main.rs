@@ -24,10 +24,12 @@ use std::process::ExitCode;
 use anyhow::{Result, bail};
 
 const HELP: &str = "\
-cargo xtask test [PART...] [--list] [--against java] [--lanes COUNT]
+cargo xtask test [PART...] [--list] [--full|--sample] [--against java] [--lanes COUNT]
     installs what the tests need and runs them: all parts, or the named ones.
     quick             only the crates' tests; needs just Rust and a C compiler
     --list            lists the parts
+    --full            runs every seed, round and layout; the default if parts are named
+    --sample          limits the longest suites to a sample; the default otherwise
     --against java    runs the suites of interop/ on Apache ZooKeeper instead, to validate
                       the suites themselves
     --lanes 1         number of suites to run in parallel (default 3)
