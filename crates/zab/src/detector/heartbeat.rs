@@ -71,9 +71,10 @@ impl Heartbeat {
         ] {
             frame.extend_from_slice(&long.to_be_bytes());
         }
-        let flags = u32::from(standing.serving) * SERVING
-            + u32::from(standing.reaches_quorum) * REACHES_QUORUM
-            + u32::from(report.backlog_full) * BACKLOG_FULL;
+        let flag = |is_set: bool, bit: u32| if is_set { bit } else { 0 };
+        let flags = flag(standing.serving, SERVING)
+            | flag(standing.reaches_quorum, REACHES_QUORUM)
+            | flag(report.backlog_full, BACKLOG_FULL);
         for int in [
             flags.into(),
             report.reach,

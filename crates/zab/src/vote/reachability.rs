@@ -19,8 +19,8 @@ pub(crate) struct Reachability {
 impl Reachability {
     /// Whether `sid` could lead this server and a quorum.
     pub(super) fn may_stand(&self, sid: Sid) -> bool {
-        !(self.unreachable.contains(&sid) || self.without_quorum.contains(&sid))
-            || !DetectorSafeguard::ConstrainedElection.applies()
+        let is_excluded = self.unreachable.contains(&sid) || self.without_quorum.contains(&sid);
+        !is_excluded || !DetectorSafeguard::ConstrainedElection.applies()
     }
 
     /// The leaders that this server may join on their own word, because it cannot hear all of their
