@@ -517,6 +517,15 @@ pub(crate) const PARTS: &[Part] = &[
         true,
         &["python3", "java", "mvn", "go"],
     ),
+    // A member that gets no CPU for a second releases its clients, which this suite forbids.
+    alone(
+        "availability",
+        "five client libraries across leader failures; stale reads, leases, upgrade and rollback",
+        false,
+        &[
+            "python3", "java", "mvn", "go", "gcc", "apt-get", "ip", "nft", "unshare",
+        ],
+    ),
     alone("curator", "Curator and its recipes", true, JAVA),
     alone("java", "the official Java client", true, JAVA),
     alone("rust", "the crate zookeeper-client", false, &[]),
