@@ -4,11 +4,10 @@ mod print;
 
 use std::process::ExitCode;
 
-use anyhow::bail;
 use clap::Args;
 use serde::Serialize;
-use zooid_health::{EnsembleSample, HealthState, MemberSample, Status, Verdict, evaluate};
-use zooid_probe::hosts::host_of;
+use zooid_health::{EnsembleSample, HealthState, Status, Verdict, evaluate};
+use zooid_probe::hosts::find_member;
 
 use crate::ensemble::args::{EnsembleArgs, finish, state_code};
 use crate::executor::block_on;
@@ -70,22 +69,8 @@ fn may_stop(
     name: &str,
     json: bool,
 ) -> anyhow::Result<u8> {
-    let name = name.trim().trim_start_matches("server.");
-    let is_named = |one: &MemberSample| {
-        one.id.is_some_and(|id| id.to_string() == name)
-            || one.address == name
-            || host_of(&one.address) == name
-    };
-    let members = sample.members.iter().zip(&verdict.members);
-    let matching: Vec<_> = members.filter(|(one, _)| is_named(one)).collect();
-    let [(member, decision)] = matching[..] else {
-        let names: Vec<String> = sample.members.iter().map(MemberSample::name).collect();
-        let problem = match matching.len() {
-            0 => "is not among the discovered members",
-            _ => "matches several members",
-        };
-        bail!("{name} {problem}: name one of {}", names.join(", "));
-    };
+    let at = find_member(sample, name).map_err(anyhow::Error::msg)?;
+    let (member, decision) = (&sample.members[at], &verdict.members[at]);
     let (code, answer) = match (verdict.state, decision.may_stop) {
         (HealthState::Unavailable, _) => (2, "unknown"),
         (_, true) => (0, "yes"),
