@@ -152,6 +152,14 @@ export interface Identity {
   scheme: string;
 }
 
+export interface LeaderTransfer {
+  changed: boolean;
+  duration_ms: number;
+  epoch: number;
+  new_leader: number;
+  old_leader: number;
+}
+
 export interface Link {
   applied?: number | null;
   conflicts?: Record<string, number>;
@@ -391,6 +399,7 @@ export interface RestorePoint {
 export type Role = "looking" | "leader" | "follower" | "observer";
 
 export interface RoleChange {
+  cause: string | null;
   epoch: number | null;
   leader: number | null;
   role: Role;

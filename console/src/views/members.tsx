@@ -38,16 +38,19 @@ interface Term {
   to: number;
   leader: number | null;
   epoch: number | null;
+  /** The election that began the term. */
+  election: string | null;
 }
 
 /** The periods with and without a leader, oldest first. */
 function terms({ roles }: Elections, now: number): Term[] {
   const out: Term[] = [];
-  for (const { time_ms, leader, epoch } of roles) {
+  for (const { time_ms, leader, epoch, cause, without_leader_ms } of roles) {
     const last = out.at(-1);
     if (last && last.leader === leader && last.epoch === epoch) continue;
     if (last) last.to = time_ms;
-    out.push({ from: time_ms, to: now, leader, epoch });
+    const election = cause && `election took ${without_leader_ms} ms, cause: ${cause.replaceAll('_', ' ')}`;
+    out.push({ from: time_ms, to: now, leader, epoch, election });
   }
   return out;
 }
@@ -97,6 +100,7 @@ export function Timeline({ elections }: { elections: Elections }) {
             <span>{duration(term.to - term.from)}</span>
             <span class="quiet-text">from {time(term.from)}</span>
             {term.epoch !== null && <span class="quiet-text">epoch {term.epoch}</span>}
+            {term.election && <span class="quiet-text">{term.election}</span>}
           </li>
         ))}
       </ol>

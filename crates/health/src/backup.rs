@@ -6,6 +6,7 @@ use serde::Serialize;
 
 use crate::ensemble::EnsembleSample;
 use crate::finding::{Finding, Level};
+use crate::metrics::format_age;
 
 /// The alert `ZooKeeperBackupIsOld` has the same threshold.
 const MAX_AGE_SECONDS: i64 = 300;
@@ -46,12 +47,7 @@ impl BackupHealth {
     }
 
     fn age(&self) -> String {
-        match self.restorable_age_seconds {
-            seconds @ ..120 => format!("{seconds} s"),
-            seconds @ 120..7200 => format!("{} min", seconds / 60),
-            seconds @ 7200..172_800 => format!("{} h", seconds / 3600),
-            seconds => format!("{} days", seconds / 86_400),
-        }
+        format_age(self.restorable_age_seconds)
     }
 }
 

@@ -7,6 +7,7 @@ pub mod activity;
 mod backup;
 mod consistency;
 mod diagnosis;
+mod elections;
 mod ensemble;
 mod finding;
 mod metrics;
@@ -23,6 +24,7 @@ mod whitelist;
 pub use backup::BackupHealth;
 pub use consistency::check_consistency;
 pub use diagnosis::{AnonymousAccess, Check, CheckOutcome, Diagnosis, DiagnosisInputs, diagnose};
+pub use elections::{LastElection, Leadership};
 pub use ensemble::{
     EnsembleSample, MemberSample, MemberSummary, SIZES, colocated_client_port, lag,
 };

@@ -39,6 +39,16 @@ impl Metrics {
     }
 }
 
+/// Formats an age in the largest unit of which it has at least two.
+pub(crate) fn format_age(seconds: i64) -> String {
+    match seconds {
+        ..120 => format!("{seconds} s"),
+        120..7200 => format!("{} min", seconds / 60),
+        7200..172_800 => format!("{} h", seconds / 3600),
+        _ => format!("{} days", seconds / 86_400),
+    }
+}
+
 /// Parses the labels of `series` if it belongs to `metric`.
 fn labels(series: &str, metric: &str) -> Option<BTreeMap<String, String>> {
     let mut rest = series.strip_prefix(metric)?.strip_prefix('{')?;

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use serde::Serialize;
 
 use crate::backup::BackupHealth;
+use crate::elections::LastElection;
 use crate::ensemble::{EnsembleSample, MemberSummary, SIZES};
 use crate::finding::Finding;
 use crate::quorum::Presence;
@@ -19,6 +20,7 @@ pub struct Status<'a> {
     summary: &'a str,
     members: Vec<MemberStatus>,
     backup: Option<BackupHealth>,
+    last_election: Option<LastElection>,
     sizes: BTreeMap<&'static str, Option<i64>>,
     warnings: Vec<&'a Finding>,
     notes: Vec<&'a Finding>,
@@ -66,6 +68,7 @@ impl<'a> Status<'a> {
             summary: &verdict.summary,
             members: members.collect(),
             backup: BackupHealth::of(sample),
+            last_election: LastElection::of(sample),
             sizes: SIZES.map(|(_, name)| (name, sample.size(name))).into(),
             warnings: verdict.warnings().collect(),
             notes: verdict.notes().collect(),

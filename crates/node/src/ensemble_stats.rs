@@ -133,11 +133,6 @@ impl EnsembleStats {
             &self.learner_proposals,
             &self.learner_commits,
             &self.revalidations,
-            &self.failover.connections_kept,
-            &self.failover.connections_released,
-            &self.failover.requests_resubmitted,
-            &self.failover.lease_waits,
-            &self.failover.lease_timeouts,
         ] {
             counter.store(0, Ordering::Relaxed);
         }

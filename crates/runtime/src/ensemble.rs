@@ -1,5 +1,6 @@
 //! Connects an ensemble [`Member`] to its sockets and its disk.
 
+pub mod elections;
 pub mod entrance;
 pub mod logins;
 pub mod members;
@@ -21,6 +22,7 @@ use crate::link::{PeerConnHandle, PeerConnInfo};
 use crate::memory;
 use crate::state::{LeadershipRequest, MemberState, ObserverConnection, PacketCounts};
 use crate::systemd;
+use elections::ElectionLog;
 use members::MemberListeners;
 use net::PeerNetwork;
 use parking_lot::Mutex;
@@ -201,6 +203,7 @@ impl EnsembleEngine {
             leading_since_ms: None,
             elections: 1,
             roles: RoleHistory::default(),
+            election_log: ElectionLog::new(member.peer().election_cause(), clock.now()),
             observers: Vec::new(),
             counted_before: BTreeMap::new(),
         }));
@@ -662,6 +665,8 @@ impl EnsembleEngine {
             _ => None,
         };
         seen.roles.record(status.role, now);
+        let cause = self.member.peer().election_cause();
+        (seen.election_log).record(status.sid, status.role, cause, now);
         if seen.status.role != status.role {
             systemd::changed(status.role);
         }

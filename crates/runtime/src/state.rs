@@ -5,6 +5,7 @@ use crate::clock::Clock;
 #[doc(hidden)]
 pub use crate::compat::state::*;
 use crate::disk::DiskStats;
+use crate::ensemble::elections::ElectionLog;
 use crate::ensemble::entrance::PeerHosts;
 use crate::ensemble::roles::RoleHistory;
 use crate::inbox::CoreInput;
@@ -20,6 +21,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use tokio::sync::mpsc::{Sender, UnboundedSender};
 use zooid_config::Config;
+use zooid_health::Leadership;
 use zooid_node::{ClockReading, ServerState};
 use zooid_store::DataDirs;
 use zooid_zab::ConnId;
@@ -106,6 +108,8 @@ pub struct MemberState {
     pub elections: u64,
     /// Its role history.
     pub roles: RoleHistory,
+    /// The causes and durations of its completed elections.
+    pub election_log: ElectionLog,
     /// Connections to its observers.
     pub observers: Vec<ObserverConnection>,
     /// The observers' counters at the last reset.
@@ -177,6 +181,11 @@ impl Server {
     /// Returns the ensemble status, or `None` on a standalone server.
     pub fn member_state(&self) -> Option<MemberState> {
         self.ensemble.as_ref().map(|seen| seen.lock().clone())
+    }
+
+    /// Returns the leader under which this member serves, if it does.
+    pub fn leadership(&self) -> Option<Leadership> {
+        self.ensemble.as_ref()?.lock().election_log.leadership()
     }
 
     /// Queues a request to move leadership. Returns `false` on a standalone server, or if a request

@@ -444,6 +444,8 @@ const CHECKS = {
     await open('#/members');
     const next = await eventually(() => ensemble.leader(), 'another leader');
     await page.getByText(`leader: server ${next.id}`, { exact: true }).waitFor();
+    const elections = page.getByText(/^election took \d+ ms, cause: (?!startup)/);
+    await elections.first().waitFor();
     ensemble.launch(leader);
     await open('#/');
     await page.getByRole('heading', { name: 'Healthy' }).waitFor();

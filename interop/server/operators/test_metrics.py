@@ -12,7 +12,9 @@ from .ensembles import ROLES, Kinds, http, masks, metrics_port, scrape
 
 pytestmark = pytest.mark.java
 
-NEW = r"(request_seconds|request_stage_seconds|operation_|hot_|session_watches|client_memory_|sequence_numbers_left|disk_free_bytes|audit_lines_total|backup_).*"
+NEW = (r"(request_seconds|request_stage_seconds|operation_|hot_|session_watches|client_memory_|sequence_numbers_left|disk_free_bytes"
+       r"|audit_lines_total|backup_|leader_id|leader_epoch|elections_total|election_(duration|connections|resubmitted)_|last_election_"
+       r"|session_lease_).*")
 """Names of docs/metrics.md that only Zooid has."""
 
 REVIEWED = Reviewed(

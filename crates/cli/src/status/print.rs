@@ -1,8 +1,8 @@
 //! Formats a verdict as one screen.
 
 use zooid_health::{
-    BackupHealth, EnsembleSample, HealthState, MemberSample, MemberVerdict, Presence, ProbeFailure,
-    Verdict,
+    BackupHealth, EnsembleSample, HealthState, LastElection, MemberSample, MemberVerdict, Presence,
+    ProbeFailure, Verdict,
 };
 
 use crate::ensemble::print::{SCREEN_WIDTH, marked_findings, wrap};
@@ -31,6 +31,14 @@ pub(super) fn text(sample: &EnsembleSample, verdict: &Verdict) -> String {
     if verdict.state != HealthState::Unavailable {
         out.push('\n');
         wrap(&mut out, "", &sample.describe_size(), SCREEN_WIDTH);
+        if let Some(election) = LastElection::of(sample) {
+            wrap(
+                &mut out,
+                "",
+                &text::shown(&election.to_string()),
+                SCREEN_WIDTH,
+            );
+        }
         if let Some(backup) = BackupHealth::of(sample) {
             wrap(&mut out, "", &backup.to_string(), SCREEN_WIDTH);
         }

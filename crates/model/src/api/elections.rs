@@ -1,4 +1,4 @@
-//! `GET /v1/elections`: past epochs and this server's role changes.
+//! `GET /v1/elections`: past epochs and this server's role changes. `POST /v1/leader/transfer`: a change of leader.
 
 use crate::id::HexId;
 use serde::{Deserialize, Serialize};
@@ -42,6 +42,24 @@ pub struct RoleChange {
     /// How long the server had no leader before.
     #[schema(required)]
     pub without_leader_ms: Option<i64>,
+    /// Why the server had no leader before, such as `transfer`; the `cause` label of `elections_total`.
+    #[schema(required)]
+    pub cause: Option<String>,
+}
+
+/// A verified transfer of leadership.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct LeaderTransfer {
+    /// The server ID of the leader before the request.
+    pub old_leader: i64,
+    /// The server ID of the leader now.
+    pub new_leader: i64,
+    /// The new leader's epoch.
+    pub epoch: i64,
+    /// False if the requested member was already the leader.
+    pub changed: bool,
+    /// The time from the request until the new leader was seen to serve.
+    pub duration_ms: u64,
 }
 
 /// The role of a member.

@@ -15,7 +15,11 @@ const GAUGES: [&str; 5] = [
     "max_file_descriptor_count",
 ];
 
-const ZOOID_GAUGES: [&str; 3] = [
+const ZOOID_GAUGES: [&str; 7] = [
+    "leader_id",
+    "leader_epoch",
+    "last_election_duration_seconds",
+    "last_election_age_seconds",
     "disk_free_bytes",
     "backup_restorable_age_seconds",
     "backup_writes",
@@ -43,7 +47,11 @@ pub(super) fn collect(at: &MetricsSnapshot<'_>) -> Fields {
                 Some((label, value)) => format!("{}{{{label}=\"{value}\"}}", metric.name),
                 None => metric.name.to_owned(),
             };
-            out.add(name, sample.value as i64);
+            match metric.name {
+                // An election usually takes less than a second.
+                "last_election_duration_seconds" => out.add(name, sample.value),
+                _ => out.add(name, sample.value as i64),
+            }
         }
     }
     for (peers, days) in at.server.security.days_left() {

@@ -48,7 +48,7 @@ pub struct MetricsSnapshot<'a> {
     pub server: &'a Server,
     pub now: ClockReading,
     totals: Totals,
-    member: Option<MemberState>,
+    pub(super) member: Option<MemberState>,
     /// Whether percentiles cover the last few minutes, as for Prometheus, or all samples.
     pub(super) is_recent: bool,
 }

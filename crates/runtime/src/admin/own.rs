@@ -1,6 +1,7 @@
 //! Defines the Zooid-specific metrics, which `/metrics` and `mntr zooid` report.
 
 use crate::admin::connections;
+use crate::admin::election_metrics as elections;
 use crate::admin::metric_family::{Labels, MetricFamily, MetricType, Sample, histogram};
 use crate::admin::metrics::MetricsSnapshot;
 use crate::admin::sequences;
@@ -51,6 +52,16 @@ own! {
     Gauge client_memory_bytes { "kind" }, |at| memory(at, |(used, _)| used), "Memory held for clients. kind is replies (unsent replies and events) or requests (large requests that are partly received or unanswered).";
     Gauge client_memory_limit_bytes { "kind" }, |at| memory(at, |(_, limit)| limit), "The limit on client_memory_bytes. Beyond it, large replies and requests are queued.";
     Gauge sequence_numbers_left { "path" }, sequence_numbers, "Children that can still be created below a parent before its sequential creates fail. Only parents that have used three quarters of their 2^31 numbers are listed.";
+    Gauge leader_id { "" }, |at| elections::leadership(at, |current| current.leader), "Server ID of the leader. Absent while this member has none.";
+    Gauge leader_epoch { "" }, |at| elections::leadership(at, |current| current.epoch), "Epoch of that leader.";
+    Counter elections_total { "cause" }, |at| elections::by_cause(at, |totals| totals.count as f64), "Times that this member found a leader, also the same one again, by the reason that it had none.";
+    Counter election_duration_seconds_total { "cause" }, |at| elections::by_cause(at, |totals| seconds(totals.duration_ms)), "Time spent in those elections, from leaving a serving role to serving again.";
+    Gauge last_election_duration_seconds { "cause" }, elections::last_duration, "Duration of this member's last completed election.";
+    Gauge last_election_age_seconds { "" }, elections::last_age, "Time since that election ended.";
+    Counter election_connections_total { "result" }, elections::connections, "Client connections that this member held during an election. result is kept or closed.";
+    Counter election_resubmitted_requests_total { "" }, |at| elections::failover(at, |stats| &stats.requests_resubmitted), "Requests in flight that this member sent again after an election.";
+    Counter session_lease_waits_total { "" }, |at| elections::failover(at, |stats| &stats.lease_waits), "Session lease renewals that a client had to wait for.";
+    Counter session_lease_timeouts_total { "" }, |at| elections::failover(at, |stats| &stats.lease_timeouts), "Connections closed because their session's lease could not be renewed.";
     Gauge disk_free_bytes { "dir" }, free, "Disk space available to this server. dir is data (snapshots) or log.";
     Counter audit_lines_total { "result" }, audit, "Audit log lines, if auditing is enabled. result is written or lost.";
     Gauge backup_restorable_age_seconds { "" }, |at| backup(at, restorable_age), "Age of the latest restorable point in time known to this member, or its uptime if it knows none. \

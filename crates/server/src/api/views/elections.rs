@@ -117,7 +117,6 @@ fn roles(server: &Server) -> Vec<RoleChange> {
         return Vec::new();
     };
     let mut changes = Vec::new();
-    let mut served_until = None;
     for change in seen.roles.all() {
         let (role, leader, epoch) = match change.role {
             Role::Looking => (api::Role::Looking, None, None),
@@ -137,19 +136,17 @@ fn roles(server: &Server) -> Vec<RoleChange> {
             } => (api::Role::Observer, Some(leader), Some(epoch)),
             _ => continue,
         };
-        let without_ms = match leader {
-            Some(_) => served_until.take().map(|until| change.at.mono_ms - until),
-            None => {
-                served_until.get_or_insert(change.at.mono_ms);
-                None
-            }
-        };
+        // Both histories are written with one clock reading.
+        let mut elections = seen.election_log.recent();
+        let election =
+            elections.find(|one| one.ended == change.at && Some(one.leadership.epoch) == epoch);
         changes.push(RoleChange {
             time_ms: change.at.wall_ms,
             role,
             leader,
             epoch,
-            without_leader_ms: without_ms,
+            without_leader_ms: election.map(|one| one.duration_ms),
+            cause: election.map(|one| one.cause.name().to_owned()),
         });
     }
     changes
