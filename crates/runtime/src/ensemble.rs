@@ -169,6 +169,8 @@ pub struct EnsembleEngine {
     /// Inputs received from `events` but not yet handled.
     pending_inputs: Vec<MemberInput>,
     leadership_requests: mpsc::Receiver<LeadershipRequest>,
+    /// A request received from `leadership_requests` but not yet handled.
+    pending_leadership_request: Option<LeadershipRequest>,
     settings: Settings,
     links: BTreeMap<ConnId, PeerConnHandle>,
     /// The most recently closed connection, retained so that log lines can name its address.
@@ -220,6 +222,7 @@ impl EnsembleEngine {
             events,
             pending_inputs: Vec::with_capacity(MAX_INPUTS_PER_ITERATION),
             leadership_requests,
+            pending_leadership_request: None,
             links: BTreeMap::new(),
             last_closed: None,
             warnings: WarningLimiter::default(),
@@ -454,14 +457,14 @@ impl Engine for EnsembleEngine {
             self.take(input, now)?;
         }
         self.pending_inputs = heard;
+        // A busy inbox keeps `hear` from being polled, so the channel is checked here too.
+        let request = self.pending_leadership_request.take();
+        if let Some(request) = request.or_else(|| self.leadership_requests.try_recv().ok()) {
+            self.change_leadership(request, now);
+        }
         // Received messages are handled before timers, so a late turn does not time out a peer
         // whose heartbeat was among them.
         if now.mono_ms >= self.member.next_tick_ms(now) {
-            // Polled here to keep it off the path of every input. A tick is at most a quarter of
-            // `tickTime` away.
-            if let Ok(request) = self.leadership_requests.try_recv() {
-                self.change_leadership(request, now);
-            }
             self.member.tick(now);
         }
         self.execute_effects()?;
@@ -476,10 +479,12 @@ impl Engine for EnsembleEngine {
     }
 
     async fn hear(&mut self) {
-        // Cancel safe: the inputs go to a field, and the next turn handles them.
-        self.events
-            .recv_many(&mut self.pending_inputs, MAX_INPUTS_PER_ITERATION)
-            .await;
+        // Cancel safe: the inputs go to fields, and the next turn handles them.
+        tokio::select! {
+            biased;
+            _ = self.events.recv_many(&mut self.pending_inputs, MAX_INPUTS_PER_ITERATION) => {}
+            Some(request) = self.leadership_requests.recv() => self.pending_leadership_request = Some(request),
+        }
     }
 
     fn into_disk(self) -> DiskThread {
