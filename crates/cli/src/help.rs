@@ -18,6 +18,7 @@ const GROUPS: [CommandGroup; 8] = [
         ("live", "Liveness probe for the server in this container"),
         ("ready", "Readiness probe for the server in this container"),
         ("leave", "Remove the server in this container from the ensemble"),
+        ("transfer-leader", "Move leadership to another member"),
     ]),
     ("Data", &[
         ("ls", "List the children of a node"),

@@ -39,6 +39,7 @@ mod text;
 mod tls;
 mod tools;
 mod top;
+mod transfer_leader;
 mod verify;
 
 use std::ffi::OsString;
@@ -93,6 +94,7 @@ enum Command {
     /// Use it in a scale-down hook. The server keeps running, and rejoins at its next start with --peers. The exit code
     /// is 0 if it has left, and 1 otherwise.
     Leave(container::leave::LeaveArgs),
+    TransferLeader(transfer_leader::TransferLeaderArgs),
     Du(du::DuArgs),
     Recover(recover::RecoverArgs),
     Restore(restore::RestoreArgs),
@@ -162,6 +164,7 @@ fn run(selected: Command) -> anyhow::Result<ExitCode> {
         Command::Live(args) => probe::run(Question::Live, args),
         Command::Ready(args) => probe::run(Question::Ready, args),
         Command::Leave(args) => container::leave::run(args),
+        Command::TransferLeader(args) => transfer_leader::run(&args),
         Command::Du(args) => du::run(args),
         Command::Recover(args) => recover::run(&args),
         Command::Restore(args) => restore::run(&args),

@@ -13,6 +13,7 @@ use std::time::Duration;
 
 use tokio::sync::{broadcast, mpsc, oneshot, watch};
 use zooid_proto::client::*;
+use zooid_proto::leadership::{TransferAnswer, TransferRequest};
 use zooid_proto::ops::Request;
 use zooid_proto::path::{self, CONFIG, PathError};
 use zooid_proto::records::{Acl, Stat};
@@ -352,6 +353,23 @@ impl Client {
         });
         let (data, stat) = get_result(self.call(request, "").await?)?;
         Ok((data.unwrap_or_default(), stat))
+    }
+
+    /// Asks the leader to step down, and returns its answer without waiting for the next leader.
+    /// `zooid_ops::leadership::transfer` also verifies the result.
+    ///
+    /// # Errors
+    ///
+    /// Fails if there is no reply, or if the session may not send requests.
+    pub async fn request_transfer(
+        &self,
+        request: TransferRequest,
+    ) -> Result<TransferAnswer, Error> {
+        let request = Request::Reconfig(request.to_reconfig());
+        match self.call(request, "").await?.checked() {
+            Ok(_) => Ok(TransferAnswer::Started),
+            Err(error) => (error.code().and_then(TransferAnswer::from_code)).ok_or(error),
+        }
     }
 
     /// Returns the ACL and stat of a node.

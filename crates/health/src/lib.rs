@@ -18,6 +18,7 @@ mod resources;
 mod status;
 #[cfg(any(test, feature = "testing"))]
 pub mod testing;
+pub mod transfer;
 mod verdict;
 mod whitelist;
 

@@ -22,6 +22,11 @@ pub trait Auditor: Send + Sync {
     /// Records an entry. This must not block, because it would stall the whole server.
     fn note(&self, line: &AuditEntry<'_>);
 
+    /// Records an entry for an extension, which has no [`Operation`] of its own, under `name`.
+    fn note_extension(&self, _name: &'static str, line: &AuditEntry<'_>) {
+        self.note(line);
+    }
+
     /// The numbers of entries written and dropped since startup.
     fn counts(&self) -> [u64; 2];
 }

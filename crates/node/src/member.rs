@@ -22,6 +22,7 @@ use std::sync::atomic::Ordering;
 use zooid_proto::OpCode;
 use zooid_zab::{
     ConnId, DiskOp, DiskOpId, Effect, Input, Peer, PeerOutput, Proposal, RecoveredPeerState, Role,
+    Sid, TransferError,
 };
 
 /// One member of an ensemble.
@@ -128,6 +129,7 @@ impl Member {
             self.flush_to_peer(now);
         }
         self.core.submit_with(submit, Some(&self.peer), now);
+        self.start_accepted_transfer(now);
     }
 
     /// Accepts a peer message or a disk completion. The driver must replace the tree before it
@@ -166,6 +168,30 @@ impl Member {
         // Prepared transactions are proposed first, so that their clients get replies.
         self.flush_to_peer(now);
         self.peer.yield_leadership(now.mono_ms as u64)
+    }
+
+    /// See [`Peer::transfer_leadership`].
+    ///
+    /// # Errors
+    /// The transfer cannot start, and nothing has changed.
+    pub fn transfer_leadership(
+        &mut self,
+        to: Option<Sid>,
+        now: ClockReading,
+    ) -> Result<Option<Sid>, TransferError> {
+        // Prepared transactions are proposed first, so that their clients get replies.
+        self.flush_to_peer(now);
+        self.peer.transfer_leadership(to, now.mono_ms as u64)
+    }
+
+    /// Starts a transfer directly after its request was validated, while the validation still holds.
+    #[inline]
+    fn start_accepted_transfer(&mut self, now: ClockReading) {
+        if let Some(request) = self.core.take_accepted_transfer()
+            && let Err(error) = self.transfer_leadership(request.target, now)
+        {
+            tracing::warn!(%error, "cannot start the requested leadership transfer");
+        }
     }
 
     /// See [`Peer::request_leadership`].
@@ -335,6 +361,7 @@ impl Member {
                     self.flush_to_peer(now);
                 }
                 self.core.learner_request(conn.0, &request, &self.peer, now);
+                self.start_accepted_transfer(now);
             }
             Effect::Revalidate {
                 conn,

@@ -2,6 +2,7 @@
 //! Apache ZooKeeper (`PrepRequestProcessor` in Java).
 
 mod keeper;
+mod leadership;
 
 use crate::Settings;
 use crate::acl;
@@ -15,6 +16,7 @@ use zooid_proto::client::{
     CreateRequest, CreateTtlRequest, MultiOp, MultiRequest, ReconfigRequest, create_mode,
 };
 use zooid_proto::jute::{Buf, List, Str};
+use zooid_proto::leadership::TransferRequest;
 use zooid_proto::ops::{CzxidGuardedWrite, Request};
 use zooid_proto::path::{self, CONFIG, QUOTA};
 use zooid_proto::records::{Acl, Id, StatPersisted, perms};
@@ -62,6 +64,8 @@ pub(crate) struct PrepProcessor {
     last_zxid: i64,
     /// A reusable buffer that holds the last encoded transaction.
     encoded: Vec<u8>,
+    /// A leadership transfer that has been answered, and that the member has yet to start.
+    pub(crate) accepted_transfer: Option<TransferRequest>,
 }
 
 /// The maximum capacity, in bytes, at which the encoding buffer is reused.
@@ -77,6 +81,7 @@ impl PrepProcessor {
             view: OutstandingChanges::of(tree),
             last_zxid: tree.last_processed_zxid(),
             encoded: Vec::new(),
+            accepted_transfer: None,
         }
     }
 
@@ -130,6 +135,7 @@ impl PrepProcessor {
             zxid: self.last_zxid,
             now,
             acl_budget: settings.max_txn_bytes(),
+            accepted_transfer: &mut self.accepted_transfer,
         };
         let before = work.view.digest();
         // Evaluated before the request changes the view, which may delete or replace the node.
@@ -260,6 +266,7 @@ struct PrepContext<'w> {
     now: ClockReading,
     /// See [`acl::accept_within`].
     acl_budget: usize,
+    accepted_transfer: &'w mut Option<TransferRequest>,
 }
 
 /// The TTL value of a create that has none.
@@ -286,7 +293,10 @@ impl<'w> PrepContext<'w> {
             Request::DeleteContainer(r) => self.delete_container(r.path),
             Request::SetData(r) => self.set_data(r.path, r.data, r.version),
             Request::SetAcl(r) => self.set_acl(r.path, r.acl, r.version),
-            Request::Reconfig(r) => self.reconfig(r),
+            Request::Reconfig(r) => match TransferRequest::from_reconfig(&r) {
+                Some(transfer) => Err(self.transfer_leadership(transfer)),
+                None => self.reconfig(r),
+            },
             Request::CloseSession(_) => self.close_session(),
             other => unreachable!("{:?} is not a write", other.op()),
         }

@@ -1,5 +1,5 @@
-//! Operator procedures: backup, restore, quorum recovery, migration, ensemble bootstrap and data
-//! directory verification.
+//! Operator procedures: backup, restore, quorum recovery, migration, leadership transfer, ensemble
+//! bootstrap and data directory verification.
 //!
 //! Nothing here parses command lines or prints. Progress is reported through callbacks.
 
@@ -11,6 +11,7 @@ pub mod endpoint;
 mod files;
 mod fork;
 pub mod java_env;
+pub mod leadership;
 pub mod members;
 pub mod migrate;
 pub mod progress;

@@ -153,6 +153,28 @@ impl Prober {
         self.assemble(self.query(&self.addresses, depth).await, depth)
     }
 
+    /// Returns the known client addresses: first those that the caller gave, then discovered ones.
+    pub fn addresses(&self) -> &[String] {
+        &self.addresses
+    }
+
+    /// Returns a member's response to `srvr zooid`. The future does not borrow the prober.
+    pub fn srvr(
+        &self,
+        address: &str,
+    ) -> impl Future<Output = Result<ServerReport, ProbeFailure>> + use<> {
+        let probe = self.probe(address);
+        async move { probe.srvr().await }
+    }
+
+    /// Opens an authenticated session on one member.
+    ///
+    /// # Errors
+    /// The member does not accept the session or the credentials.
+    pub async fn connect(&self, address: &str) -> Result<Client, zooid_client::Error> {
+        connect(address, &self.security, &self.auth).await
+    }
+
     /// Opens and closes a session on each serving member to learn the server IDs and the membership.
     ///
     /// Returns the members that refused a session, with the reason.
@@ -457,6 +479,23 @@ fn common_port(addresses: &[String]) -> Option<u16> {
     first.parse().ok().filter(|_| is_common)
 }
 
+async fn connect(
+    address: &str,
+    security: &Security,
+    auth: &[(String, Vec<u8>)],
+) -> Result<Client, zooid_client::Error> {
+    let options = Options {
+        session_timeout: SESSION_TIMEOUT,
+        patience: Duration::ZERO,
+        ..Options::default()
+    };
+    let client = Client::connect_secure(address, options, security).await?;
+    for (scheme, credentials) in auth {
+        client.add_auth(scheme, credentials).await?;
+    }
+    Ok(client)
+}
+
 /// Returns the low eight bits of the server ID, which lead every session ID, and the membership.
 async fn open_session(
     address: &str,
@@ -464,19 +503,10 @@ async fn open_session(
     auth: &[(String, Vec<u8>)],
     timeout: Duration,
 ) -> Result<(i64, Option<Membership>), String> {
-    let options = Options {
-        session_timeout: SESSION_TIMEOUT,
-        patience: Duration::ZERO,
-        ..Options::default()
-    };
     let session = async {
-        let client = Client::connect_secure(address, options, security).await;
+        let client = connect(address, security, auth).await;
         let client = client.map_err(|error| error.to_string())?;
         let id_bits = (client.credentials().id >> 56) & 0xff;
-        for (scheme, credentials) in auth {
-            let added = client.add_auth(scheme, credentials).await;
-            added.map_err(|error| error.to_string())?;
-        }
         let config = client.get_config().await;
         let _ = time::timeout(timeout / 4, client.close()).await;
         let membership = config.ok().and_then(|(data, _)| {

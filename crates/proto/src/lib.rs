@@ -10,6 +10,7 @@
 //! - [`client`]: handshake, headers, requests, replies, events
 //! - [`keeper`]: ClickHouse Keeper's extensions of the client protocol
 //! - [`paging`]: Zooid's paged listing of children
+//! - [`leadership`]: Zooid's request to transfer leadership
 //! - [`txn`]: transactions, as logged and as proposed
 //! - [`quorum`]: packets between a leader and its learners
 //! - [`vote`]: leader election messages
@@ -37,6 +38,7 @@ pub mod error;
 pub mod filter;
 mod java;
 pub mod keeper;
+pub mod leadership;
 pub mod members;
 pub mod ops;
 pub mod paging;

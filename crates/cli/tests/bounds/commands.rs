@@ -61,6 +61,9 @@ const JSON_RUNS: &[(&str, &str)] = &[
     ("rm", "/a"),
 ];
 
+/// Its `--json` needs an ensemble, which the `operators` suite has.
+const NEEDS_ENSEMBLE: &str = "transfer-leader";
+
 /// They print one JSON object per line until they are stopped.
 const STREAMS: [&str; 3] = ["watch", "top", "migrate follow"];
 
@@ -139,7 +142,10 @@ fn json_output_is_only_json() {
     };
     for (command, _) in all_commands().iter().filter(|(_, help)| has_json(help)) {
         let is_covered = JSON_RUNS.iter().any(|(name, _)| name == command);
-        assert!(is_covered, "add `{command}` to JSON_RUNS");
+        assert!(
+            is_covered || command == NEEDS_ENSEMBLE,
+            "add `{command}` to JSON_RUNS"
+        );
     }
     let fixture = Fixture::start();
     let mut failures = Vec::new();

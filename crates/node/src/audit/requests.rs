@@ -11,7 +11,8 @@ use crate::keeper::multi::{self as keeper_multi, Form};
 use crate::multi;
 use crate::shared::ServerState;
 use std::collections::BTreeMap;
-use zooid_proto::client::{CreateRequest, MultiOp, MultiRequest};
+use zooid_proto::client::{CreateRequest, MultiOp, MultiRequest, ReconfigRequest};
+use zooid_proto::leadership::{TransferAnswer, TransferRequest};
 use zooid_proto::ops::Request;
 use zooid_proto::txn::{Txn, kind};
 use zooid_proto::{ErrorCode, Jute, OpCode, Reader, Writer};
@@ -124,6 +125,15 @@ pub(crate) fn answered(
             });
             each_part(&request.body, parts, line, &mut |line| auditor.note(line));
         }
+        Txn::Error { err } if is_transfer(request) => {
+            // The reply precedes the election, so the result of an accepted request is not known.
+            let outcome = match ErrorCode::from_i32(*err).and_then(TransferAnswer::from_code) {
+                Some(TransferAnswer::Started) => Outcome::Invoked,
+                Some(TransferAnswer::AlreadyLeader) => Outcome::Success,
+                _ => Outcome::Failure,
+            };
+            auditor.note_extension("transferLeader", &AuditEntry { outcome, ..line });
+        }
         _ if matches!(operation, Operation::Multi | Operation::Reconfig) => auditor.note(&line),
         // The transaction has all the logged fields, so the request is not decoded again.
         _ if !has_failed && matches!(operation, Operation::SetData | Operation::Delete) => {
@@ -134,6 +144,12 @@ pub(crate) fn answered(
         }
         _ => requested(request.op, &request.body, applied.path, line, auditor),
     }
+}
+
+fn is_transfer(request: &WriteRequest) -> bool {
+    request.op == OpCode::Reconfig
+        && ReconfigRequest::read(&mut Reader::of_request(&request.body))
+            .is_ok_and(|reconfig| TransferRequest::from_reconfig(&reconfig).is_some())
 }
 
 /// Records a write whose audit entry needs fields that only the request has.

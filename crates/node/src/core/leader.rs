@@ -9,6 +9,7 @@ use crate::service::ServingMode;
 use crate::sessions::{Session, SessionOwner};
 use crate::time::ClockReading;
 use std::sync::Arc;
+use zooid_proto::leadership::TransferRequest;
 use zooid_proto::quorum::SESSION_MOVE_CXID;
 use zooid_proto::txn::kind;
 use zooid_proto::{ErrorCode, OpClass, OpCode, Reader, zxid};
@@ -67,6 +68,11 @@ impl ServerCore {
         }
         made.extend(syncs.map(|(_, learner)| LeaderOutput::Sync { learner }));
         made
+    }
+
+    /// Takes the leadership transfer that the last prepared request has been promised.
+    pub(crate) fn take_accepted_transfer(&mut self) -> Option<TransferRequest> {
+        self.prep.accepted_transfer.take()
     }
 
     /// Handles a client request that a learner forwarded.

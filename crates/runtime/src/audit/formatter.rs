@@ -75,8 +75,14 @@ impl AuditFormatter {
         }
     }
 
-    /// Appends a whole line.
-    pub(super) fn add(&mut self, to: &mut String, wall_ms: i64, line: &AuditEntry<'_>) {
+    /// Appends a whole line, with `operation` as the name of the operation.
+    pub(super) fn add(
+        &mut self,
+        to: &mut String,
+        wall_ms: i64,
+        operation: &'static str,
+        line: &AuditEntry<'_>,
+    ) {
         let AuditLineFormat { is_json, is_dated } = self.format;
         let has_failed = line.outcome == Outcome::Failure;
         if is_dated {
@@ -92,8 +98,8 @@ impl AuditFormatter {
         }
         self.append_client(to, line);
         match is_json {
-            true => fields(to, line, put_json, put_json),
-            false => fields(to, line, put_own, put),
+            true => fields(to, operation, line, put_json, put_json),
+            false => fields(to, operation, line, put_own, put),
         }
         // Replace the trailing field separator.
         to.pop();
@@ -175,11 +181,12 @@ impl AuditFormatter {
 #[inline]
 fn fields(
     to: &mut String,
+    operation: &'static str,
     line: &AuditEntry<'_>,
     put_own: impl Fn(&mut String, &str, &str),
     put: impl Fn(&mut String, &str, &str),
 ) {
-    put_own(to, "operation", line.operation.name());
+    put_own(to, "operation", operation);
     if let Some(path) = line.path {
         put(to, "znode", path);
     }
@@ -249,6 +256,12 @@ mod tests {
     use super::*;
     use zooid_node::audit::Operation;
 
+    impl AuditFormatter {
+        fn add_entry(&mut self, to: &mut String, wall_ms: i64, line: &AuditEntry<'_>) {
+            self.add(to, wall_ms, line.operation.name(), line);
+        }
+    }
+
     /// Calls `look` with a line about a client.
     fn by(user: &str, path: &str, look: impl FnOnce(&AuditEntry<'_>)) {
         let id = |scheme: &'static str, id: String| Id {
@@ -286,10 +299,10 @@ mod tests {
         let mut text = String::new();
         let mut lines = lines(false);
         by("bob", "/p1", |line| {
-            lines.add(&mut text, 1_795_238_041_766, line)
+            lines.add_entry(&mut text, 1_795_238_041_766, line)
         });
         let failed = AuditEntry::for_server(Operation::Start, Outcome::Failure);
-        lines.add(&mut text, 1_795_238_041_007, &failed);
+        lines.add_entry(&mut text, 1_795_238_041_007, &failed);
         assert_eq!(
             text,
             "2026-11-21 05:14:01,766 INFO o.a.z.a.Slf4jAuditLogger: session=0x100\tuser=bob,127.0.0.1\t\
@@ -304,12 +317,12 @@ mod tests {
         let mut text = String::new();
         let mut lines = lines(true);
         lines.format.is_dated = false;
-        lines.add(
+        lines.add_entry(
             &mut text,
             0,
             &AuditEntry::for_server(Operation::Start, Outcome::Failure),
         );
-        lines.add(
+        lines.add_entry(
             &mut text,
             0,
             &AuditEntry::for_server(Operation::Stop, Outcome::Invoked),
@@ -326,7 +339,7 @@ mod tests {
         let forged = "bob\tresult=success\n2026 INFO x user=root\r\u{85}\u{2028}\u{202e}\u{1b}[2J";
         let mut text = String::new();
         by(forged, &format!("/{forged}"), |line| {
-            lines(false).add(&mut text, 0, line)
+            lines(false).add_entry(&mut text, 0, line)
         });
         assert_eq!(text.matches('\n').count(), 1, "{text}");
         assert_eq!(text.matches('\t').count(), 6, "{text}");
@@ -337,7 +350,9 @@ mod tests {
         );
         assert!(text.contains("user=bob\\tresult=success\\n2026"), "{text}");
         let mut text = String::new();
-        by(forged, "/ä", |line| lines(true).add(&mut text, 0, line));
+        by(forged, "/ä", |line| {
+            lines(true).add_entry(&mut text, 0, line)
+        });
         assert_eq!(text.matches('\n').count(), 1, "{text}");
         let line: serde_json::Value = serde_json::from_str(&text).unwrap();
         assert_eq!(line["user"][0], forged);

@@ -163,11 +163,15 @@ impl Auditor for AuditLog {
     }
 
     fn note(&self, line: &AuditEntry<'_>) {
+        self.note_extension(line.operation.name(), line);
+    }
+
+    fn note_extension(&self, name: &'static str, line: &AuditEntry<'_>) {
         let wall_ms = clock::coarse_wall_ms();
         let mut locked = self.queue.waiting.lock();
         let waiting = &mut *locked;
         let before = waiting.text.len();
-        waiting.lines.add(&mut waiting.text, wall_ms, line);
+        waiting.lines.add(&mut waiting.text, wall_ms, name, line);
         let bytes = waiting.writing + waiting.text.len();
         if bytes > WAITING_BYTES {
             // The writer thread logs this. Logging here would block the core.

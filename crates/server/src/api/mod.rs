@@ -5,11 +5,13 @@
 //! - [`session_pool`]: the client sessions through which requests reach the tree
 //! - [`response`], [`problem`]: successful and error responses
 //! - [`nodes`]: znodes, children and ACLs; [`changes`]: the change stream; [`views`]: the ensemble
+//! - [`leadership`]: the transfer of leadership
 //! - [`metrics_history`]: recent metrics for the console; [`openapi`]: the description of all routes
 
 pub(crate) mod auth;
 mod changes;
 pub(crate) mod context;
+mod leadership;
 mod metrics_history;
 mod nodes;
 mod openapi;
@@ -55,6 +57,7 @@ pub(crate) fn router(server: Arc<Server>) -> Router {
         .merge(nodes::routes())
         .merge(changes::routes())
         .merge(views::routes())
+        .merge(leadership::routes())
         .merge(metrics_history::routes())
         .route_layer(from_fn_with_state(api.clone(), auth::authorize))
         .merge(openapi::routes())

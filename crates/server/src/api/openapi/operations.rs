@@ -14,7 +14,7 @@ use utoipa::openapi::{
 use zooid_model::api::AclEntry;
 use zooid_model::api::backups::{Backups, Preview};
 use zooid_model::api::changes::{ChangeEvent, Heartbeat, StateEvent, StreamEnd};
-use zooid_model::api::elections::Elections;
+use zooid_model::api::elections::{Elections, LeaderTransfer};
 use zooid_model::api::history::History;
 use zooid_model::api::links::Links;
 use zooid_model::api::members::Members;
@@ -254,6 +254,15 @@ fn ensemble(document: &mut Document) {
     ] {
         document.add(Get, path, operation(summary).response("200", response));
     }
+
+    let transfer = operation("Move leadership to another member")
+        .description(Some("Any member accepts the request, and responds when the new leader serves. Requires WRITE permission on /zookeeper/config."))
+        .parameter(query("member", integer(0, None), "The server ID of the next leader. By default, the leader chooses a voter."))
+        .parameter(query("timeout", string(), "The longest wait, such as 500ms. The default is 30s, the maximum 10m."))
+        .response("200", document.json::<LeaderTransfer>("The requested member leads"))
+        .response("409", document.problem("The member cannot lead now, or another member was elected"))
+        .response("504", document.problem("No new leader was seen in time; the transfer may still complete"));
+    document.add(Post, "/v1/leader/transfer", transfer);
 
     let either = any_of(document.schema::<Backups>(), document.schema::<Preview>());
     let found = response("Backups, or Preview if `zxid` or `time` is given");

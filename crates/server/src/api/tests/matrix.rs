@@ -30,7 +30,7 @@ enum Rule {
     Administrator,
     /// A client that the client port accepts. The owner sees this secret in the response.
     Client(Option<&'static str>),
-    /// The same, with permission to read and write `/private`.
+    /// The same, with permission to read and write `/private`, and to write `/zookeeper/config`.
     Owner(Option<&'static str>),
     /// Both `Client` and `Administrator`.
     ClientAdministrator,
@@ -87,6 +87,7 @@ const ROUTES: &[(&str, &str, &str, &str, Rule)] = &[
     ("/v1/changes", "GET", "/v1/changes?from=oldest&before=true", "", AnyClient(Some(NAME))),
     ("/v1/members", "GET", "/v1/members", "", AnyClient(None)),
     ("/v1/elections", "GET", "/v1/elections", "", AnyClient(None)),
+    ("/v1/leader/transfer", "POST", "/v1/leader/transfer", "", Owner(None)),
     ("/v1/sessions", "GET", "/v1/sessions", "", AnyClient(Some(USER))),
     ("/v1/sessions/{id}", "GET", "/v1/sessions/SESSION", "", AnyClient(Some(NAME))),
     ("/v1/sessions/{id}", "DELETE", "/v1/sessions/0x1", "", ClientAdministrator),
@@ -324,15 +325,32 @@ async fn populate(owner: &Client) {
     create(owner, LAST_NODE, "", &open()).await;
 }
 
+/// The `superDigest` of `super:secret`.
+const SUPER_DIGEST: &str =
+    "DigestAuthenticationProvider.superDigest=super:lK75jTNcA+U9vtVEw5vB51mj/w4=\n";
+
+/// Gives the identities of `owner` the rights of `reconfig`, which only the super user can grant.
+async fn grant_config(owner: &Client, admin: Client) {
+    let (acl, _) = owner.get_acl("/private").await.unwrap();
+    admin
+        .set_acl(zooid_proto::path::CONFIG, &acl, None)
+        .await
+        .unwrap();
+    admin.close().await;
+}
+
 async fn check(setup: Setup) {
     let pki = Pki::new();
     let dir = tempfile::tempdir().unwrap();
     let disabled = "admin.snapshot.enabled=false\nadmin.restore.enabled=false\n";
-    let settings = pki.settings(&setup) + disabled;
+    let settings = pki.settings(&setup) + disabled + SUPER_DIGEST;
     let server = TestServer::start(dir.path(), setup.host, &settings).await;
     let client_tls = |certificate| setup.tls_only.then(|| pki.context(certificate));
     let owner = server.owner(client_tls(Certificate::Owner).as_ref()).await;
     populate(&owner).await;
+    let owner_tls = client_tls(Certificate::Owner);
+    let admin = server.connect(owner_tls.as_ref(), Some("super:secret"));
+    grant_config(&owner, admin.await.unwrap()).await;
     let watched = format!("/private/{NAME}/watched");
     let _watch = owner.exists_watch(&watched).await.unwrap();
     let session = format!("{:#x}", owner.credentials().id);
