@@ -14,6 +14,7 @@ use std::sync::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use zooid_sim::ensemble::plan::{JavaMemberMix, Plan};
+use zooid_sim::ensemble::profile::Profile;
 use zooid_sim::ensemble::run::{Failure, run, shrink};
 use zooid_sim::ensemble::world::SimulationStats;
 
@@ -106,7 +107,7 @@ fn plan(seed: u64, mix: JavaMemberMix) -> Plan {
 }
 
 fn one(plan: &Plan, tail: usize) -> ExitCode {
-    println!("{}", plan.summary());
+    println!("{}\n{}", plan.summary(), Profile::of(plan));
     for fault in &plan.faults {
         println!("  {fault}");
     }
@@ -197,7 +198,7 @@ fn series(seconds: u64, seeds: &Seeds, mix: JavaMemberMix, threads: u64, tail: u
 }
 
 fn tell(failure: &Failure, tail: usize) {
-    println!("{}", failure.plan.summary());
+    println!("{}\n{}", failure.plan.summary(), Profile::of(&failure.plan));
     println!("what the failure of seed {} needs:", failure.seed);
     for fault in &failure.plan.faults {
         println!("  {fault}");

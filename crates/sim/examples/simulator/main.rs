@@ -1,8 +1,9 @@
-//! The simulator: `simulator ensemble`, `simulator mutations` and `simulator crash-points`, each with the
+//! The simulator: `simulator ensemble`, `failover`, `mutations` and `crash-points`, each with the
 //! options that its file describes. One program, since linking each of them takes a minute.
 
 mod crash_points;
 mod ensemble;
+mod failover;
 mod mutations;
 
 use std::process::ExitCode;
@@ -15,10 +16,11 @@ fn main() -> ExitCode {
     let mut args = std::env::args().skip(1);
     match args.next().as_deref() {
         Some("ensemble") => ensemble::main(args),
+        Some("failover") => failover::main(args),
         Some("mutations") => mutations::main(args),
         Some("crash-points") => crash_points::main(args),
         _ => {
-            eprintln!("simulator ensemble|mutations|crash-points");
+            eprintln!("simulator ensemble|failover|mutations|crash-points");
             ExitCode::from(2)
         }
     }

@@ -5,6 +5,7 @@
 use std::process::ExitCode;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
+use zooid_sim::ensemble::failover::failover_scenario;
 use zooid_sim::ensemble::scenarios::{SCENARIOS, Safeguard, WATCHED, scenario};
 use zooid_sim::ensemble::world::SimulationStats;
 
@@ -25,46 +26,58 @@ pub(crate) fn main(mut args: impl Iterator<Item = String>) -> ExitCode {
     std::panic::set_hook(Box::new(|_| {}));
     let mut missed = if only.is_empty() { scenarios() } else { 0 };
     println!("{:<34} {:>8} {:>6}  found as", "guard", "scenario", "seeds");
-    let mut watched = Vec::new();
-    for (guard, scenarios) in WATCHED {
-        let name = match guard {
-            #[cfg(feature = "mutations")]
-            Safeguard::Peer(guards) => {
-                let names: Vec<String> = guards.iter().map(|one| format!("{one:?}")).collect();
-                names.join(" and ")
-            }
-            Safeguard::Driver(guard) => format!("{guard:?}"),
-        };
-        if name.contains(&only) {
-            watched.extend(
-                scenarios
-                    .iter()
-                    .map(|number| (name.clone(), guard, *number)),
-            );
-        }
-    }
-    let found = on_all_processors(&watched, |(_, guard, number)| {
-        let scenario = scenario(*number);
+    let mut watched = mutations();
+    watched.retain(|(guard, _)| guard_name(guard).contains(&only));
+    let found = on_all_processors(&watched, |(guard, detector)| {
         (1..=seeds).find_map(|seed| {
-            let why = scenario.run(seed, Some(**guard)).failure?;
-            Some((seed, why))
+            let outcome = match detector.parse() {
+                Ok(number) => scenario(number).run(seed, Some(*guard)),
+                Err(_) => failover_scenario(detector)?.run(seed, Some(*guard)),
+            };
+            Some((seed, outcome.failure?))
         })
     });
-    for ((name, _, number), found) in watched.iter().zip(found) {
+    for ((guard, detector), found) in watched.iter().zip(found) {
+        let name = guard_name(guard);
         match found {
             Some((seed, why)) => {
                 let why = why.lines().next().unwrap_or_default();
-                println!("{name:<34} {number:>8} {seed:>6}  {why}");
+                println!("{name:<34} {detector:>8} {seed:>6}  {why}");
             }
             None => {
                 missed += 1;
-                println!("{name:<34} {number:>8} {:>6}  NOT FOUND", "-");
+                println!("{name:<34} {detector:>8} {:>6}  NOT FOUND", "-");
             }
         }
     }
-    let passed = (WATCHED.len() + SCENARIOS.len()).saturating_sub(missed);
+    let passed = (watched.len() + SCENARIOS.len()).saturating_sub(missed);
     println!("{passed} passed, {missed} failed");
     ExitCode::from(u8::from(missed > 0))
+}
+
+/// Each safeguard, with the number or the name of a scenario that must detect its absence.
+fn mutations() -> Vec<(Safeguard, String)> {
+    let all = WATCHED
+        .iter()
+        .flat_map(|(guard, numbers)| numbers.iter().map(|number| (*guard, number.to_string())));
+    #[cfg(feature = "mutations")]
+    let all = all.chain(
+        zooid_sim::ensemble::failover::FAILOVER_SAFEGUARDS
+            .iter()
+            .map(|(guards, name)| (Safeguard::Peer(guards), name.to_string())),
+    );
+    all.collect()
+}
+
+fn guard_name(guard: &Safeguard) -> String {
+    match guard {
+        #[cfg(feature = "mutations")]
+        Safeguard::Peer(guards) => {
+            let names: Vec<String> = guards.iter().map(|one| format!("{one:?}")).collect();
+            names.join(" and ")
+        }
+        Safeguard::Driver(guard) => format!("{guard:?}"),
+    }
 }
 
 /// Seeds of each scenario with all guards, and at most, until it has seen what it is for.
@@ -133,7 +146,10 @@ fn scenarios() -> usize {
     clippy::disallowed_methods,
     reason = "each run is in one thread and repeatable"
 )]
-fn on_all_processors<J: Sync, R: Send>(jobs: &[J], run: impl Fn(&J) -> R + Sync) -> Vec<R> {
+pub(crate) fn on_all_processors<J: Sync, R: Send>(
+    jobs: &[J],
+    run: impl Fn(&J) -> R + Sync,
+) -> Vec<R> {
     let next = AtomicUsize::new(0);
     let worker = || {
         let mut done = Vec::new();

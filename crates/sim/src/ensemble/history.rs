@@ -125,6 +125,17 @@ impl Histories {
         chain
     }
 
+    /// The zxids that `chain` has after its prefix `prefix`, oldest first.
+    pub fn zxids_after(&self, mut chain: HistoryId, prefix: HistoryId) -> Vec<i64> {
+        let mut zxids = Vec::new();
+        while let Some(link) = self.links.get(&chain).filter(|_| chain != prefix) {
+            zxids.push(link.zxid);
+            chain = link.before;
+        }
+        zxids.reverse();
+        zxids
+    }
+
     /// Whether `chain` begins with all of `prefix`.
     pub fn contains(&self, chain: HistoryId, prefix: HistoryId) -> bool {
         self.prefix(chain, self.length(prefix)) == prefix

@@ -2,7 +2,13 @@
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
+#[cfg(feature = "mutations")]
+use zooid_zab::mutations;
+
 use super::plan::Plan;
+#[cfg(feature = "mutations")]
+use super::plan::Safeguard;
+use super::profile::Profile;
 use super::world::{Simulation, SimulationStats};
 
 /// A failed run.
@@ -31,10 +37,25 @@ pub struct Outcome {
     pub story: Vec<String>,
 }
 
-/// Runs a plan to its end.
+/// Runs a plan to its end, with the profile that its seed selects.
 pub fn run(plan: &Plan, story: bool) -> Outcome {
-    let mut world = Simulation::new(plan.clone(), story);
+    run_with(plan, &Profile::of(plan), story)
+}
+
+/// Runs a plan to its end, with the safeguard in [`Plan::without`] disabled.
+pub fn run_with(plan: &Plan, profile: &Profile, story: bool) -> Outcome {
+    let mut world = Simulation::with_profile(plan.clone(), profile.clone(), story);
+    #[cfg(feature = "mutations")]
+    match plan.without {
+        Some(Safeguard::Peer([one])) => mutations::disable(Some(*one)),
+        Some(Safeguard::Peer([one, other, ..])) => mutations::disable_both(*one, *other),
+        _ => {}
+    }
     let ended = catch_unwind(AssertUnwindSafe(|| while world.step() {}));
+    #[cfg(feature = "mutations")]
+    if matches!(plan.without, Some(Safeguard::Peer(_))) {
+        mutations::disable(None);
+    }
     if let Err(panic) = ended {
         let text = panic.downcast_ref::<String>().cloned();
         let text = text.or_else(|| panic.downcast_ref::<&str>().map(|text| (*text).to_owned()));

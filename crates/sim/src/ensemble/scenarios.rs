@@ -51,18 +51,7 @@ impl Scenario {
     pub fn run(&self, seed: u64, without: Option<Safeguard>) -> Outcome {
         let mut plan = self.plan(seed);
         plan.without = without;
-        #[cfg(feature = "mutations")]
-        match without {
-            Some(Safeguard::Peer([one])) => zooid_zab::mutations::disable(Some(*one)),
-            Some(Safeguard::Peer([one, other, ..])) => {
-                zooid_zab::mutations::disable_both(*one, *other);
-            }
-            _ => {}
-        }
-        let outcome = run(&plan, false);
-        #[cfg(feature = "mutations")]
-        zooid_zab::mutations::disable(None);
-        outcome
+        run(&plan, false)
     }
 }
 
@@ -72,25 +61,25 @@ pub fn scenario(number: u8) -> &'static Scenario {
     found.expect("a scenario that is there")
 }
 
-const KILL: usize = 0;
-const POWER: usize = 1;
-const POWER_ALL: usize = 2;
-const KILL_AT: usize = 3;
-const POWER_AT: usize = 4;
-const STOP: usize = 5;
-const PAUSE: usize = 6;
-const ISOLATE: usize = 7;
-const MUTE: usize = 8;
-const DEAF: usize = 9;
-const SPLIT: usize = 10;
-const ONE_WAY: usize = 11;
-const RESET: usize = 12;
-const CUT: usize = 13;
-const SLOW_LINK: usize = 14;
-const SLOW_DISK: usize = 15;
-const DISK_ERROR: usize = 16;
-const SNAPSHOT: usize = 17;
-const RECONFIG: usize = 19;
+pub(super) const KILL: usize = 0;
+pub(super) const POWER: usize = 1;
+pub(super) const POWER_ALL: usize = 2;
+pub(super) const KILL_AT: usize = 3;
+pub(super) const POWER_AT: usize = 4;
+pub(super) const STOP: usize = 5;
+pub(super) const PAUSE: usize = 6;
+pub(super) const ISOLATE: usize = 7;
+pub(super) const MUTE: usize = 8;
+pub(super) const DEAF: usize = 9;
+pub(super) const SPLIT: usize = 10;
+pub(super) const ONE_WAY: usize = 11;
+pub(super) const RESET: usize = 12;
+pub(super) const CUT: usize = 13;
+pub(super) const SLOW_LINK: usize = 14;
+pub(super) const SLOW_DISK: usize = 15;
+pub(super) const DISK_ERROR: usize = 16;
+pub(super) const SNAPSHOT: usize = 17;
+pub(super) const RECONFIG: usize = 19;
 
 fn plain(_: &mut Plan) {}
 

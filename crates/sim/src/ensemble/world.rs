@@ -1,8 +1,11 @@
 //! The discrete-event simulation: a clock and one queue of events, processed in order.
 
 mod clients;
+mod connections;
 mod invariants;
 mod net;
+mod replies;
+mod requests;
 mod server;
 mod stats;
 mod tls;
@@ -10,6 +13,7 @@ mod tls;
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BinaryHeap};
 
+use super::check::committed::{CommittedState, RequestId};
 use super::check::epochs::EpochChecker;
 use super::check::order::OrderChecker;
 use super::check::reconfig::ConfigHistory;
@@ -18,6 +22,7 @@ use super::disk::Disk;
 use super::history::Histories;
 use super::plan::Safeguard;
 use super::plan::{FAULT_KIND_COUNT, FaultKind, FaultTarget, Plan};
+use super::profile::Profile;
 #[doc(hidden)]
 pub use crate::compat::ensemble_world::*;
 use crate::dice::hash;
@@ -25,7 +30,7 @@ use clients::Client;
 use net::Net;
 use server::{Server, led_epoch};
 use zooid_proto::members::Membership;
-use zooid_zab::{Input, Port, Role};
+use zooid_zab::{Input, Port, Proposal, Role};
 
 /// A scheduled event.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -52,6 +57,12 @@ enum Event {
     FaultEnds(usize),
     /// A client takes its next step.
     Client(usize),
+    /// A client's ping or timeout may be due.
+    ClientTimer(usize),
+    /// The client connections of one incarnation of a server run.
+    Sockets(usize, u64),
+    /// An operator moves the leadership.
+    Transfer,
     /// The fault phase ends.
     Calm,
     /// A server writes a part of a snapshot.
@@ -106,6 +117,7 @@ pub struct SimulationStats {
 /// An ensemble, its network, its clients.
 pub struct Simulation {
     pub(super) plan: Plan,
+    profile: Profile,
     pub(super) now_us: u64,
     queue: BinaryHeap<Reverse<(u64, u64, Event)>>,
     next: u64,
@@ -118,6 +130,13 @@ pub struct Simulation {
     pub(super) epochs: EpochChecker,
     pub(super) sessions: SessionChecker,
     pub(super) configurations: ConfigHistory,
+    committed: CommittedState,
+    /// The broadcast transactions that are not committed, by zxid.
+    uncommitted: BTreeMap<i64, Proposal>,
+    /// The ID of the newest client request.
+    requests: RequestId,
+    /// The IDs of reconfig requests, by session and xid.
+    reconfig_requests: BTreeMap<(i64, i32), RequestId>,
     /// The zxid of the newest write for which any client had a reply.
     pub(super) answered: i64,
     /// A reconfig that is waiting for a leader and an idle client.
@@ -143,27 +162,38 @@ pub struct Simulation {
     pub(super) event_log: Option<Vec<String>>,
 }
 
+/// The key in [`SimulationStats::marks`] of the time simulated with fast failover on every server.
+pub const FAST_FAILOVER_SECONDS: &str = "seconds with fast failover on every server";
+
 const DISKS: u64 = 0xD15C5;
 
 /// More events than any correct run has. Exceeding it indicates a livelock.
-const MAX_EVENTS: u64 = 15_000_000;
+const MAX_EVENTS: u64 = 40_000_000;
+
+/// How long a server still counts as faulty after its fault has ended, µs.
+const RECOVERY_GRACE_US: u64 = 3_000_000;
 
 /// The grace period for a session that expires just before the end of a run, so that its
 /// transaction reaches all members.
 const FINAL_COMMIT_GRACE_US: u64 = 2_000_000;
 
+/// The longest that a request may be in flight at the end of a run, µs.
+const MAX_FINAL_REPLY_US: u64 = 5_000_000;
+
 impl Simulation {
     /// An ensemble that has not started.
     pub fn new(plan: Plan, story: bool) -> Simulation {
+        let profile = Profile::of(&plan);
+        Simulation::with_profile(plan, profile, story)
+    }
+
+    /// Like [`Simulation::new`], with a profile that does not come from the plan's seed.
+    pub fn with_profile(plan: Plan, profile: Profile, story: bool) -> Simulation {
         let members = plan.members();
         let servers = plan.servers();
         let breaks = match plan.without {
             Some(Safeguard::Driver(promise)) => Some(promise),
             _ => None,
-        };
-        let timeout = |c: u64| {
-            let long = plan.think_us / 1000 * 4;
-            (plan.tick_ms * 10 + if c.is_multiple_of(2) { long } else { 0 }) as i32
         };
         let mut world = Simulation {
             now_us: 0,
@@ -181,13 +211,17 @@ impl Simulation {
                 .collect(),
             net: Net::new(servers),
             clients: (0..plan.clients as u64)
-                .map(|c| Client::new(timeout(c)))
+                .map(|c| Client::new(&plan, &profile, c))
                 .collect(),
             histories: Histories::default(),
             order: OrderChecker::default(),
             epochs: EpochChecker::default(),
             sessions: SessionChecker::new(plan.masters),
             configurations: ConfigHistory::default(),
+            committed: CommittedState::default(),
+            uncommitted: BTreeMap::new(),
+            requests: 0,
+            reconfig_requests: BTreeMap::new(),
             answered: 0,
             change: None,
             is_filled: false,
@@ -204,6 +238,7 @@ impl Simulation {
             trace: plan.seed,
             event_log: story.then(Vec::new),
             plan,
+            profile,
         };
         for s in 0..servers {
             let late = hash(world.plan.seed, 0xB007, s as u64) % 1_000_000;
@@ -214,6 +249,9 @@ impl Simulation {
         }
         for n in 0..world.plan.faults.len() {
             world.at(world.plan.faults[n].at_us, Event::Fault(n));
+        }
+        for at_us in world.profile.transfers.clone() {
+            world.at(at_us, Event::Transfer);
         }
         let calm = world.plan.storm_us;
         world.at(calm, Event::Calm);
@@ -264,7 +302,8 @@ impl Simulation {
                 let choice = hash(self.plan.seed, now, s as u64);
                 self.snapshot(s, choice);
             }
-            Event::Disk(..) | Event::Snapshot(..) => {}
+            Event::Sockets(s, life) if lives(self, s, life) => self.sockets_due(s),
+            Event::Disk(..) | Event::Snapshot(..) | Event::Sockets(..) => {}
             Event::Start(s, life) => {
                 if self.servers[s].incarnation == life {
                     self.start(s);
@@ -273,6 +312,8 @@ impl Simulation {
             Event::Fault(n) => self.inject_fault(n),
             Event::FaultEnds(n) => self.end_fault(n),
             Event::Client(c) => self.client(c),
+            Event::ClientTimer(c) => self.client_timer(c),
+            Event::Transfer => self.transfer_leadership(),
             Event::Calm => self.calm(),
             Event::Quiet => self.requests_ended = true,
             Event::End => {
@@ -294,7 +335,10 @@ impl Simulation {
             Event::DialEnds(link) => self.net.other(link, 1),
             Event::Accepted(link) => self.net.other(link, 0),
             Event::Link(link, side) => self.net.other(link, 1 - side),
-            Event::Wake(s, _) | Event::Disk(s, _) | Event::Snapshot(s, _) => Some(s),
+            Event::Wake(s, _)
+            | Event::Disk(s, _)
+            | Event::Snapshot(s, _)
+            | Event::Sockets(s, _) => Some(s),
             _ => None,
         }
     }
@@ -316,6 +360,9 @@ impl Simulation {
             Event::End => (15, 0, 0),
             Event::Accepted(link) => (16, link, 0),
             Event::Snapshot(s, life) => (17, s as u64, life),
+            Event::ClientTimer(c) => (18, c as u64, 0),
+            Event::Sockets(s, life) => (19, s as u64, life),
+            Event::Transfer => (20, 0, 0),
         };
         hash(kind, a, b) ^ self.stats.effects
     }
@@ -417,6 +464,8 @@ impl Simulation {
         self.stats.faults[number] += 1;
         let others = |s| (0..servers).filter(move |other| *other != s);
         let mut targets = vec![s];
+        let faulty_until_us = &mut self.servers[s].faulty_until_us;
+        *faulty_until_us = (self.now_us + fault.lasts_us + RECOVERY_GRACE_US).max(*faulty_until_us);
         match fault.kind {
             FaultKind::Kill(_) | FaultKind::Power(_) => {
                 self.crash(s, matches!(fault.kind, FaultKind::Power(_)));
@@ -482,6 +531,7 @@ impl Simulation {
             FaultKind::Pause(_) => {
                 self.servers[s].paused = self.servers[s].paused.saturating_sub(1);
                 if self.servers[s].paused == 0 {
+                    self.servers[s].resumed_us = self.now_us;
                     self.log_event(|| format!("resume {}", s + 1));
                     for event in std::mem::take(&mut self.servers[s].backlog) {
                         self.at(self.now_us, event);
@@ -667,6 +717,10 @@ impl Simulation {
             self.count_coverage("a run with members of Java");
             self.stats.mixed_us += self.now_us;
         }
+        if self.profile.has_fast_failover_everywhere(&self.plan) {
+            let seconds = self.stats.marks.entry(FAST_FAILOVER_SECONDS);
+            *seconds.or_default() += self.now_us / 1_000_000;
+        }
         if !self.is_healthy() {
             let roles: Vec<String> = self
                 .servers
@@ -709,6 +763,15 @@ impl Simulation {
             if client.answered <= self.answered_at_fault_end[c] {
                 return self.fail(format!(
                     "L1: client {c} got no response after the faults ended"
+                ));
+            }
+            let connection = client.connection.as_ref();
+            if let Some(request) = connection.and_then(|open| open.pending.front())
+                && request.since_us + MAX_FINAL_REPLY_US < self.now_us
+            {
+                return self.fail(format!(
+                    "L1: request {} of client {c} was never answered",
+                    request.id
                 ));
             }
         }

@@ -2,6 +2,7 @@
 
 pub mod clients;
 pub mod commit;
+pub(crate) mod committed;
 pub mod disk;
 pub mod epochs;
 pub mod order;
@@ -9,3 +10,4 @@ pub mod packets;
 pub mod quorum;
 pub mod reconfig;
 pub mod sessions;
+pub(crate) mod watches;

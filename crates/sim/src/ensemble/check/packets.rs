@@ -86,6 +86,9 @@ pub enum PacketSummary {
     Other,
 }
 
+/// The lowest packet type of Zooid's extensions.
+const FIRST_EXTENSION_TYPE: i32 = 1000;
+
 type PacketCheckResult = Result<PacketSummary, String>;
 
 impl QuorumConnState {
@@ -168,6 +171,10 @@ impl QuorumConnState {
                     self.revalidations += 1;
                 }
                 Ok(PacketSummary::Other)
+            }
+            LearnerPacket::Other { kind } if kind >= FIRST_EXTENSION_TYPE => {
+                require(self.new_leader_acked, "I10: not synchronised yet")?;
+                self.extension(0)
             }
             LearnerPacket::Other { kind } => Err(format!(
                 "I14: a learner sent the unexpected packet type {kind}"
@@ -286,10 +293,19 @@ impl QuorumConnState {
                 require(self.up_to_date, "I10: not synchronised")?;
                 Ok(PacketSummary::Other)
             }
+            LeaderPacket::Other { kind } if kind >= FIRST_EXTENSION_TYPE => {
+                require(self.sync.is_some(), "I10: before the synchronisation")?;
+                self.extension(1)
+            }
             LeaderPacket::Other { kind } => Err(format!(
                 "I14: a leader sent the unexpected packet type {kind}"
             )),
         }
+    }
+
+    fn extension(&self, side: usize) -> PacketCheckResult {
+        require(!self.kinds[side].is_java(), "I14: an extension from Java")?;
+        Ok(PacketSummary::Other)
     }
 
     fn begins(&mut self, sync: SyncMode, zxid: i64) -> PacketCheckResult {

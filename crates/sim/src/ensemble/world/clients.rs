@@ -1,533 +1,481 @@
-//! Simulated clients, which write, read, sync, and reconnect to another server when theirs fails.
-//! They speak the client protocol to the real connection code.
+//! The life cycle of simulated clients: they connect, ping, give up and move like the common client
+//! libraries, and speak the client protocol to the real connection code.
 
 use std::borrow::Cow;
-use std::sync::Arc;
+use std::collections::VecDeque;
 
-use zooid_node::{Conn, ConnHandle, ConnWaker, DriverAction};
-use zooid_proto::client::{
-    ConnectRequest, ConnectResponse, CreateRequest, DeleteRequest, Empty, GetDataRequest,
-    ReconfigRequest, ReplyHeader, RequestHeader, SetDataRequest, SyncRequest, create_mode, xid,
-};
-use zooid_proto::members::{Membership, Role};
-use zooid_proto::records::{Acl, perms};
-use zooid_proto::{ErrorCode, Jute, OpCode, Reader, Writer};
+use zooid_proto::client::{ConnectRequest, Empty, RequestHeader, xid};
+use zooid_proto::{Jute, OpCode, Writer};
 
+use super::connections::SocketId;
 use super::{Event, Simulation};
 use crate::dice::{SimRng, hash};
-use crate::ensemble::check::clients::{self as check, StateAtRequest};
+use crate::ensemble::check::clients::StateAtRequest;
+use crate::ensemble::check::committed::RequestId;
+use crate::ensemble::check::watches::{Watch, WatchChecker};
+use crate::ensemble::plan::Plan;
+use crate::ensemble::profile::Profile;
+
+/// The library whose pings, timeouts and xids a client imitates. T is the session timeout.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum ClientLibrary {
+    /// Pings after T/3 without sending, 10 s at most. Gives up after 2T/3 without a frame.
+    Java,
+    /// Like Java, but never pings while a request is in flight.
+    C,
+    /// Pings every T/3, and gives up like Java.
+    Go,
+    /// Pings after slightly less than T/3 without sending, and gives up after as long without
+    /// traffic if a ping is unanswered. Restarts its xids on each connection.
+    Kazoo,
+}
 
 /// One client.
 pub(super) struct Client {
-    session: Option<(i64, [u8; 16])>,
+    pub(super) library: ClientLibrary,
+    pub(super) session: Option<(i64, [u8; 16])>,
+    /// The session timeout that it normally requests.
     timeout_ms: i32,
     xid: i32,
     /// The newest zxid that the client has seen.
-    last_zxid_seen: i64,
-    connection: Option<Connection>,
-    pending: Option<PendingRequest>,
+    pub(super) last_zxid_seen: i64,
+    pub(super) connection: Option<Connection>,
     /// Whether it has left a write without a reply, and has not read since.
-    is_in_doubt: bool,
+    pub(super) is_in_doubt: bool,
+    /// The newest epoch of a server to which it has sent a write.
+    pub(super) write_epoch: i64,
+    /// The server that it tried last.
+    server: usize,
+    /// It does not connect before this time, µs.
+    away_until_us: u64,
+    /// When its next [`Event::ClientTimer`] fires, µs.
+    timer_us: Option<u64>,
     steps: u64,
-    /// Writes and syncs that were answered.
+    /// Writes and syncs that were answered, and the reads of a client that does not write.
     pub(super) answered: u64,
 }
 
-/// A connection to a server.
-struct Connection {
-    server: usize,
-    conn: Conn,
-    /// Bytes that the server has not consumed yet.
-    input: Vec<u8>,
-    /// Whether the server has yet to process some of `input`.
-    is_fresh: bool,
+/// A connection, as its client sees it.
+pub(super) struct Connection {
+    pub(super) server: usize,
+    socket: SocketId,
+    pub(super) timeout_ms: i32,
+    /// The newest committed zxid when the handshake was sent.
+    pub(super) committed_at_connect: i64,
+    /// Set once the handshake is answered.
+    pub(super) term: Option<ServerTerm>,
+    /// The requests in flight, oldest first. Pings are not among them.
+    pub(super) pending: VecDeque<PendingRequest>,
+    pub(super) watches: WatchChecker,
+    pub(super) has_open_ping: bool,
+    /// When it last received a frame, or else was opened, µs.
+    pub(super) received_us: u64,
+    sent_us: u64,
+    pinged_us: u64,
 }
 
-/// The request whose reply a client is waiting for.
+/// A period in which a server serves under one leader.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+pub(super) struct ServerTerm {
+    /// The number of times that the process has started to serve.
+    pub(super) number: u64,
+    pub(super) epoch: i64,
+    /// Whether the server and its leader have fast failover, so that its guarantees apply.
+    pub(super) has_fast_failover: bool,
+}
+
+/// A request whose reply a client is waiting for.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-struct PendingRequest {
-    kind: RequestKind,
-    /// 0 for the handshake.
-    xid: i32,
-    since_us: u64,
-    before: StateAtRequest,
+pub(super) struct PendingRequest {
+    pub(super) id: RequestId,
+    pub(super) kind: RequestKind,
+    pub(super) xid: i32,
+    pub(super) since_us: u64,
+    pub(super) before: StateAtRequest,
+    /// The newest committed zxid when it was sent.
+    pub(super) committed: i64,
+    /// The server's most recent term when it was sent.
+    pub(super) term: ServerTerm,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum RequestKind {
-    NewSession,
-    Session,
-    Write,
+pub(super) enum RequestKind {
+    Create,
+    /// A setData of this key.
+    Set(usize),
+    Multi,
     Close,
     Reconfig,
     Sync,
-    Read,
+    /// A getData of this key, and whether it sets a watch.
+    Read(usize, bool),
+    AddWatch(Watch),
 }
 
-/// Waking is unnecessary, because the simulator polls a server's clients after each step.
-struct NoopWake;
-
-impl ConnWaker for NoopWake {
-    fn wake(&self) {}
+impl RequestKind {
+    /// Whether it is a write that carries its [`RequestId`].
+    pub(super) fn changes_data(self) -> bool {
+        matches!(
+            self,
+            RequestKind::Create | RequestKind::Set(_) | RequestKind::Multi
+        )
+    }
 }
 
 const CLIENT: u64 = 0xC11E;
 
-/// A node whose data makes snapshots larger.
-pub(super) const FILLER: &str = "/filler";
+/// The longest interval between the pings of an idle Java client, µs.
+const MAX_JAVA_PING_INTERVAL_US: u64 = 10_000_000;
+
+/// The most by which kazoo shortens its ping interval, µs.
+const MAX_KAZOO_JITTER_US: u64 = 400_000;
+
+/// A client with a full pipeline leaves this many times less often than one that can send.
+const BLOCKED_CHURN_DIVISOR: u64 = 16;
 
 impl Client {
-    pub(super) fn new(timeout_ms: i32) -> Client {
+    pub(super) fn new(plan: &Plan, profile: &Profile, c: u64) -> Client {
+        use ClientLibrary::{C, Go, Java, Kazoo};
+        let long = plan.think_us / 1000 * 4;
+        let timeout_ms = (plan.tick_ms * 10 + if c.is_multiple_of(2) { long } else { 0 }) as i32;
+        let first = hash(plan.seed, CLIENT, u64::MAX) % 4;
         Client {
+            library: match [Java, Kazoo, C, Go][((first + c) % 4) as usize] {
+                // Reconfigs need a client with unique xids.
+                Kazoo if c == 0 && plan.reconfig => Java,
+                library => library,
+            },
             session: None,
-            timeout_ms,
+            timeout_ms: profile.session_timeout_ms.unwrap_or(timeout_ms),
             xid: 0,
             last_zxid_seen: 0,
             connection: None,
-            pending: None,
             is_in_doubt: false,
+            write_epoch: 0,
+            server: c as usize,
+            away_until_us: 0,
+            timer_us: None,
             steps: 0,
             answered: 0,
         }
     }
+
+    /// Whether it has a session on an open connection, and has not asked to close it.
+    pub(super) fn can_send(&self) -> bool {
+        self.connection.as_ref().is_some_and(|connection| {
+            let last = connection.pending.back();
+            connection.term.is_some() && last.is_none_or(|last| last.kind != RequestKind::Close)
+        })
+    }
+
+    /// When it next pings, and when it gives up its connection, µs.
+    fn deadlines(&self, max_connect_us: u64) -> Option<(u64, u64)> {
+        let connection = self.connection.as_ref()?;
+        let third = connection.timeout_ms as u64 * 1000 / 3;
+        if connection.term.is_none() {
+            return Some((u64::MAX, connection.received_us + third.min(max_connect_us)));
+        }
+        let silent = connection.received_us + 2 * third;
+        Some(match self.library {
+            ClientLibrary::Java => {
+                let interval = third.min(MAX_JAVA_PING_INTERVAL_US);
+                (connection.sent_us + interval, silent)
+            }
+            ClientLibrary::C if connection.pending.is_empty() => {
+                (connection.sent_us + third, silent)
+            }
+            ClientLibrary::C => (u64::MAX, silent),
+            ClientLibrary::Go => (connection.pinged_us + third, silent),
+            ClientLibrary::Kazoo => {
+                let jitter = hash(connection.socket, 0, 0) % MAX_KAZOO_JITTER_US.min(third / 3);
+                let interval = third - jitter;
+                let quiet = connection.sent_us.max(connection.received_us) + interval;
+                let give_up = connection.has_open_ping.then_some(quiet);
+                (connection.sent_us + interval, give_up.unwrap_or(u64::MAX))
+            }
+        })
+    }
 }
 
-fn frame(input: &mut Vec<u8>, write: impl FnOnce(&mut Writer<'_>)) {
-    let start = input.len();
-    input.extend([0; 4]);
-    write(&mut Writer::for_network(input));
-    let length = (input.len() - start - 4) as u32;
-    input[start..start + 4].copy_from_slice(&length.to_be_bytes());
+fn frame(write: impl FnOnce(&mut Writer<'_>)) -> Vec<u8> {
+    let mut bytes = Vec::with_capacity(96);
+    bytes.extend([0; 4]);
+    write(&mut Writer::for_network(&mut bytes));
+    let length = (bytes.len() - 4) as u32;
+    bytes[..4].copy_from_slice(&length.to_be_bytes());
+    bytes
 }
 
 impl Simulation {
     /// Runs a client's next step.
     pub(super) fn client(&mut self, c: usize) {
+        let now = self.now_us;
         let client = &mut self.clients[c];
         client.steps += 1;
         let choice = hash(hash(self.plan.seed, CLIENT, c as u64), 0, client.steps);
         let dice = &mut SimRng::new(choice, 1);
-        let timeout_us = self.plan.tick_ms * 1000 * 8 + 2_000_000;
-        let now = self.now_us;
         let mut wait = 1 + dice.below(self.plan.think_us);
-        // Once the faults have ended, every client must be active, whatever its think time.
-        let lively = 1 + self.plan.calm_us / 40;
-        wait = wait.min(self.plan.storm_us.saturating_sub(now) + lively);
         if self.calm {
             wait = wait.max(150_000);
         }
-        if let Some(pending) = &client.pending {
-            if now - pending.since_us > timeout_us {
-                self.client_disconnects(c);
+        let in_flight = client.connection.as_ref().map(|open| open.pending.len());
+        let room = (self.profile.pipeline).saturating_sub(in_flight.unwrap_or(0)) as u64;
+        let churn = self.profile.churn * if room == 0 { BLOCKED_CHURN_DIVISOR } else { 1 };
+        if in_flight.is_none() {
+            if now >= client.away_until_us {
+                self.connect(c, dice);
             }
-            // A waiting client also keeps its session alive.
-            self.client_touches(c);
-            wait = wait.min(self.plan.tick_ms * 1000);
-        } else if client.connection.is_none() {
-            self.client_attaches(c, dice.below(self.servers.len() as u64) as usize);
             wait = wait.min(self.plan.tick_ms * 500);
+        } else if self.requests_ended || !client.can_send() {
+            wait = wait.min(self.plan.tick_ms * 1000);
+        } else if churn > 0 && dice.once_in(churn) {
+            self.leave(c, dice);
         } else if let Some(choice) = self.change.take_if(|_| !self.calm) {
             self.reconfigure(choice);
-        } else if !self.requests_ended {
-            self.send_client_request(c, dice);
-        } else {
-            self.client_touches(c);
+        } else if room > 0 {
+            let burst = 1 + if dice.once_in(4) { dice.below(room) } else { 0 };
+            for _ in 0..burst {
+                self.queue_random_request(c, dice);
+            }
+            self.flush_client(c);
+            wait *= burst;
         }
+        // Once the faults have ended, every client must be active, whatever its think time.
+        let lively = 1 + self.plan.calm_us / 40;
+        wait = wait.min(self.plan.storm_us.saturating_sub(now) + lively);
         self.after(wait, Event::Client(c));
     }
 
-    fn client_attaches(&mut self, c: usize, s: usize) {
-        let now = self.now(s);
-        let server = &self.servers[s];
-        let Some(process) = server.process.as_ref().filter(|_| server.paused == 0) else {
+    /// Ends a client's connection or its session, in one of the ways that applications and networks
+    /// do.
+    fn leave(&mut self, c: usize, dice: &mut SimRng) {
+        let how = dice.below(16);
+        if how < 6 {
+            self.queue_request(c, RequestKind::Close, OpCode::CloseSession, &Empty {});
+            return self.flush_client(c);
+        }
+        if dice.once_in(2) && c < self.profile.writers {
+            self.queue_set(c, 0, -1);
+        }
+        let tick_us = self.plan.tick_ms * 1000;
+        if how < 11 || self.calm {
+            self.flush_client(c);
+            self.disconnect(c, 0, 0);
+        } else {
+            // The network delays the last requests, and the server believes the connection open.
+            self.count_coverage("an abandoned connection");
+            let scale = dice.of(&[tick_us / 100, tick_us, tick_us * 8]);
+            self.disconnect(c, dice.below(scale), dice.below(scale));
+        }
+        let client = &mut self.clients[c];
+        client.server = dice.below(self.servers.len() as u64) as usize;
+        if !self.calm && dice.once_in(24) {
+            let away_us = dice.below(client.timeout_ms as u64 * 2000);
+            client.away_until_us = (self.now_us + away_us).min(self.plan.storm_us);
+        } else if !self.calm && dice.once_in(12) {
+            // The application restarts, and leaves its session to expire.
+            client.session = None;
+        } else if dice.once_in(2) {
+            // Without a pause the last write is still undecided when the session is resumed.
+            self.connect(c, dice);
+        }
+    }
+
+    fn connect(&mut self, c: usize, dice: &mut SimRng) {
+        // Like the libraries, it tries the servers in turn.
+        let s = (self.clients[c].server + 1) % self.servers.len();
+        self.clients[c].server = s;
+        let Some(socket) = self.accept_client(s, c) else {
             return;
         };
-        let shared = &process.shared;
-        let address = ([127, 0, 0, 1], c as u16).into();
-        let link = ConnHandle::new(shared.next_conn(), address, now.wall_ms, Box::new(NoopWake));
-        let link = Arc::new(link);
-        shared.links.write().insert(link.id, link.clone());
         let client = &mut self.clients[c];
+        if client.library == ClientLibrary::Kazoo {
+            client.xid = 0;
+        }
+        let timeout_ms = match self.profile.renegotiates {
+            true => client.timeout_ms * dice.of(&[1, 1, 2]),
+            false => client.timeout_ms,
+        };
         let (session_id, password) = client.session.unwrap_or_default();
-        let mut input = Vec::new();
         let request = ConnectRequest {
             protocol_version: 0,
             last_zxid_seen: client.last_zxid_seen,
-            timeout_ms: client.timeout_ms,
+            timeout_ms,
             session_id,
             password: Some(Cow::Borrowed(&password)),
             read_only: Some(false),
         };
-        frame(&mut input, |to| request.write(to));
         client.connection = Some(Connection {
             server: s,
-            conn: Conn::new(shared.clone(), link),
-            input,
-            is_fresh: true,
+            socket,
+            timeout_ms,
+            committed_at_connect: self.committed.last_zxid(),
+            term: None,
+            pending: VecDeque::new(),
+            watches: WatchChecker::default(),
+            has_open_ping: false,
+            received_us: self.now_us,
+            sent_us: self.now_us,
+            pinged_us: self.now_us,
         });
-        let what = match client.session {
-            None => RequestKind::NewSession,
-            Some(_) => RequestKind::Session,
-        };
-        self.client_waits(c, what, 0);
-        self.pump(s);
+        self.log_event(|| {
+            format!(
+                "client {c} connects to {}: session {session_id:x}, {timeout_ms} ms",
+                s + 1
+            )
+        });
+        self.write_to_server(s, socket, &frame(|to| request.write(to)));
+        self.flush_client(c);
     }
 
-    fn send_client_request(&mut self, c: usize, dice: &mut SimRng) {
-        if self.plan.filler > 0 && !self.is_filled {
-            let filler = vec![0; self.plan.filler];
-            return self.client_creates(c, FILLER, &filler, create_mode::PERSISTENT);
-        }
-        let value = dice.any().to_be_bytes();
-        let key = format!("/k{}", dice.below(6));
-        match dice.below(24) {
-            0 => {
-                // Reconnect, sometimes with a write in flight.
-                if dice.once_in(2) {
-                    self.client_sets(c, "/k0", &value);
-                }
-                self.client_disconnects(c);
-                // Without a pause the write is still undecided when the session is resumed.
-                if dice.once_in(2) {
-                    self.client_attaches(c, dice.below(self.servers.len() as u64) as usize);
-                }
-            }
-            1 => self.client_sends(c, RequestKind::Close, OpCode::CloseSession, &Empty {}),
-            2 | 3 => {
-                let path = format!("/e{c}-{}", self.clients[c].steps);
-                self.client_creates(c, &path, &value, create_mode::EPHEMERAL);
-            }
-            4 | 5 => {
-                let request = DeleteRequest {
-                    path: Some(key.into()),
-                    version: -1,
-                };
-                self.client_writes(c, OpCode::Delete, &request);
-            }
-            6..=9 => {
-                let path = Some("/".into());
-                self.client_sends(c, RequestKind::Sync, OpCode::Sync, &SyncRequest { path });
-            }
-            10..=12 => {
-                let request = GetDataRequest {
-                    path: Some(key.into()),
-                    watch: false,
-                };
-                self.client_sends(c, RequestKind::Read, OpCode::GetData, &request);
-            }
-            13..=15 => self.client_creates(c, &key, &value, create_mode::PERSISTENT),
-            _ => self.client_sets(c, &key, &value),
-        }
+    /// The ID that the next request will have.
+    pub(super) fn next_request_id(&self) -> RequestId {
+        self.requests + 1
     }
 
-    fn client_sets(&mut self, c: usize, path: &str, value: &[u8]) {
-        let request = SetDataRequest {
-            path: Some(path.into()),
-            data: Some(value.into()),
-            version: -1,
-        };
-        self.client_writes(c, OpCode::SetData, &request);
-    }
-
-    fn client_creates(&mut self, c: usize, path: &str, value: &[u8], flags: i32) {
-        let request = CreateRequest {
-            path: Some(path.into()),
-            data: Some(value.into()),
-            acl: Some(vec![Acl::new(perms::ALL, "world", "anyone")]),
-            flags,
-        };
-        self.client_writes(c, OpCode::Create, &request);
-    }
-
-    /// Has an idle client submit a reconfig that removes a member, adds it back, or changes its
-    /// role.
-    pub(super) fn reconfigure(&mut self, choice: u64) {
-        let idle = |client: &Client| client.connection.is_some() && client.pending.is_none();
-        let leader = self.servers.iter().find(|server| server.leads());
-        let leader = leader.and_then(|leader| leader.process.as_ref());
-        let (Some(c), Some(leader)) = (self.clients.iter().position(idle), leader) else {
-            self.change = Some(choice);
-            return;
-        };
-        let text = &leader.config;
-        let Ok(list) = Membership::parse(text, true) else {
-            return self.fail(format!("cannot parse the membership: {text}"));
-        };
-        let n = choice % self.servers.len() as u64 + 1;
-        let leaves = list.members.contains_key(&(n as i64)) && choice >> 32 & 1 == 0;
-        let line = |role| format!("server.{n}=s{n}:2888:3888:{role};s{n}:2181");
-        let joining = match list.members.get(&(n as i64)).map(|member| member.role) {
-            Some(Role::Participant) => line("observer"),
-            Some(Role::Observer) | None => line("participant"),
-        };
-        let own = format!("server.{n}=");
-        let others = text
-            .lines()
-            .filter(|line| line.starts_with("server.") && !line.starts_with(&own));
-        let all: Vec<&str> = [&*joining].into_iter().chain(others).collect();
-        let whole = choice >> 34 & 3 == 0 && !leaves;
-        let request = ReconfigRequest {
-            members: whole.then(|| all.join(",").into()),
-            joining: (!leaves && !whole).then(|| joining.clone().into()),
-            leaving: leaves.then(|| n.to_string().into()),
-            config_id: if choice >> 33 & 1 == 0 {
-                -1
-            } else {
-                list.version
-            },
-        };
-        self.client_sends(c, RequestKind::Reconfig, OpCode::Reconfig, &request);
-    }
-
-    fn client_writes<'r>(&mut self, c: usize, op: OpCode, request: &impl Jute<'r>) {
-        self.stats.writes += 1;
-        self.client_sends(c, RequestKind::Write, op, request);
-    }
-
-    fn client_sends<'r>(
+    /// Puts a request into the client's connection, unless it cannot send.
+    pub(super) fn queue_request<'r>(
         &mut self,
         c: usize,
-        what: RequestKind,
+        kind: RequestKind,
         op: OpCode,
         request: &impl Jute<'r>,
     ) {
-        // Requests to a paused server wait in the socket.
-        let s = self.client_queues(c, what, op, request);
-        if let Some(s) = s.filter(|s| self.servers[*s].paused == 0) {
-            self.pump(s);
-        }
-    }
-
-    /// Puts a request into the client's connection, and returns the server at its other end.
-    fn client_queues<'r>(
-        &mut self,
-        c: usize,
-        what: RequestKind,
-        op: OpCode,
-        request: &impl Jute<'r>,
-    ) -> Option<usize> {
+        let before = StateAtRequest {
+            answered: self.answered,
+            leadership: self.leadership(),
+        };
+        let id = self.next_request_id();
         let client = &mut self.clients[c];
-        let line = client.connection.as_mut()?;
-        client.xid += 1;
-        let (xid, s) = (client.xid, line.server);
-        let header = RequestHeader { xid, op: op.code() };
-        frame(&mut line.input, |to| {
-            header.write(to);
-            request.write(to);
-        });
-        line.is_fresh = true;
-        self.client_waits(c, what, xid);
-        Some(s)
-    }
-
-    /// Keeps the client's session alive.
-    fn client_touches(&mut self, c: usize) {
-        let Some(line) = &mut self.clients[c].connection else {
+        let can_send = client.can_send();
+        let Some(connection) = client.connection.as_mut().filter(|_| can_send) else {
             return;
         };
-        let s = line.server;
-        if self.servers[s].paused > 0 {
-            return;
+        self.requests = id;
+        self.stats.writes += u64::from(kind.changes_data());
+        client.xid += 1;
+        let xid = client.xid;
+        let process = self.servers[connection.server].process.as_ref();
+        let term = process.map(|process| process.term).unwrap_or_default();
+        if kind.changes_data() {
+            client.write_epoch = client.write_epoch.max(term.epoch);
         }
-        // A ping would queue after the unanswered request, but the server still sees incoming
-        // bytes.
-        let now = self.now(s);
-        if let Some(line) = &self.clients[c].connection {
-            line.conn.touch(now);
-        }
-    }
-
-    fn client_waits(&mut self, c: usize, kind: RequestKind, xid: i32) {
-        self.clients[c].pending = Some(PendingRequest {
+        connection.pending.push_back(PendingRequest {
+            id,
             kind,
             xid,
             since_us: self.now_us,
-            before: StateAtRequest {
-                answered: self.answered,
-                leadership: self.leadership(),
-            },
+            before,
+            committed: self.committed.last_zxid(),
+            term,
         });
-    }
-
-    /// Processes the input and output of a server's client connections. Returns whether that
-    /// produced more work.
-    pub(super) fn poll_clients(&mut self, s: usize) -> bool {
-        let now = self.now(s);
-        // The wake-up list is not needed: `has_pending_output` below finds the same connections.
-        drop(self.process(s).member.take_woken());
-        let mut asked = false;
-        for c in 0..self.clients.len() {
-            let Some(line) = self.clients[c].connection.as_mut() else {
-                continue;
-            };
-            if line.server != s || !(line.is_fresh || line.conn.link().has_pending_output()) {
-                continue;
-            }
-            let (mut replies, mut submits) = (Vec::new(), Vec::new());
-            let progress = line
-                .conn
-                .receive(&line.input, now, &mut replies, &mut submits);
-            line.input.drain(..progress.consumed);
-            line.is_fresh = progress.next == DriverAction::Again;
-            let process = self.servers[s]
-                .process
-                .as_mut()
-                .expect("the server is running");
-            for submit in submits {
-                asked = true;
-                if !process.stopping {
-                    process.member.submit(submit, now);
-                }
-            }
-            self.client_reads(c, &replies);
-            if matches!(progress.next, DriverAction::Close(_)) {
-                self.client_disconnects(c);
-            }
-            // The client may have sent its next request at once.
-            asked |= self.clients[c]
-                .connection
-                .as_ref()
-                .is_some_and(|line| line.is_fresh);
+        if let (RequestKind::Reconfig, Some((session, _))) = (kind, client.session) {
+            self.reconfig_requests.insert((session, xid), id);
         }
-        asked
+        self.log_event(|| format!("client {c} sends {id}: xid {xid} {kind:?}"));
+        self.send_frame(c, xid, op, request);
     }
 
-    /// Processes the replies that a client has received.
-    fn client_reads(&mut self, c: usize, mut replies: &[u8]) {
-        while let Some((length, rest)) = replies.split_first_chunk() {
-            let (reply, rest) = rest.split_at(u32::from_be_bytes(*length) as usize);
-            replies = rest;
-            let Some(pending) = self.clients[c].pending else {
-                continue;
-            };
-            let mut from = Reader::new(reply);
-            let checked = if pending.xid == 0 {
-                self.client_has_session(c, pending, ConnectResponse::read(&mut from))
-            } else {
-                match ReplyHeader::read(&mut from) {
-                    Ok(header) if header.xid == xid::NOTIFICATION => Ok(()),
-                    Ok(header) => self.client_answered(c, pending, header),
-                    Err(error) => Err(format!("cannot decode a reply: {error}")),
-                }
-            };
-            if let Err(error) = checked {
-                return self.fail(format!("client {c}: {error}"));
-            }
+    fn send_frame<'r>(&mut self, c: usize, xid: i32, op: OpCode, request: &impl Jute<'r>) {
+        let connection = self.clients[c].connection.as_mut();
+        let connection = connection.expect("the client is connected");
+        connection.sent_us = self.now_us;
+        let (s, socket) = (connection.server, connection.socket);
+        let bytes = frame(|to| {
+            RequestHeader { xid, op: op.code() }.write(to);
+            request.write(to);
+        });
+        self.write_to_server(s, socket, &bytes);
+    }
+
+    /// Lets the server read what a client has queued.
+    pub(super) fn flush_client(&mut self, c: usize) {
+        self.set_client_timer(c);
+        if let Some(connection) = &self.clients[c].connection {
+            self.notify_server(connection.server);
         }
     }
 
-    fn client_has_session(
-        &mut self,
-        c: usize,
-        pending: PendingRequest,
-        response: Result<ConnectResponse, impl std::fmt::Display>,
-    ) -> Result<(), String> {
-        let response =
-            response.map_err(|error| format!("cannot decode a handshake response: {error}"))?;
-        let client = &mut self.clients[c];
-        client.pending = None;
-        client.session = Some((response.session_id, response.password));
-        let mark = match (response.session_id, pending.kind) {
-            (0, _) => {
-                client.session = None;
-                "a session that had gone"
-            }
-            (_, RequestKind::NewSession) => {
-                client.answered += 1;
-                "a session that began"
-            }
-            _ => "a session that moved",
+    fn client_deadlines(&self, c: usize) -> Option<(u64, u64)> {
+        self.clients[c].deadlines(self.plan.tick_ms * 8000 + 2_000_000)
+    }
+
+    /// Schedules a client's timer. An earlier timer that is pending reschedules when it fires.
+    pub(super) fn set_client_timer(&mut self, c: usize) {
+        let Some((ping_us, give_up_us)) = self.client_deadlines(c) else {
+            return;
         };
-        let is_resumed = response.session_id != 0 && pending.kind == RequestKind::Session;
-        let checks = std::mem::take(&mut client.is_in_doubt) && is_resumed;
-        self.count_coverage(mark);
-        if checks {
-            // As a lock recipe does after ConnectionLoss: did my write happen?
-            self.count_coverage("a read right after a write was left undecided");
-            let request = GetDataRequest {
-                path: Some("/k0".into()),
-                watch: false,
-            };
-            self.client_queues(c, RequestKind::Read, OpCode::GetData, &request);
+        let due = ping_us.min(give_up_us).max(self.now_us);
+        let timer_us = &mut self.clients[c].timer_us;
+        if timer_us.is_none_or(|pending| due < pending) {
+            *timer_us = Some(due);
+            self.at(due, Event::ClientTimer(c));
         }
-        Ok(())
     }
 
-    fn client_answered(
-        &mut self,
-        c: usize,
-        pending: PendingRequest,
-        header: ReplyHeader,
-    ) -> Result<(), String> {
-        let leadership = self.leadership();
-        let client = &mut self.clients[c];
-        if header.xid != pending.xid {
-            let (got, asked) = (header.xid, pending.xid);
-            return Err(format!(
-                "request {asked} received the reply for request {got}"
+    /// Pings or gives up, if either is due.
+    pub(super) fn client_timer(&mut self, c: usize) {
+        let now = self.now_us;
+        if self.clients[c].timer_us.take_if(|at| *at == now).is_none() {
+            return;
+        }
+        match self.client_deadlines(c) {
+            Some((_, give_up_us)) if give_up_us <= now => {
+                self.count_coverage("a client that gave up on a silent server");
+                self.connection_lost(c, "the server was silent");
+            }
+            Some((ping_us, _)) if ping_us <= now => {
+                if let Some(connection) = &mut self.clients[c].connection {
+                    (connection.pinged_us, connection.has_open_ping) = (now, true);
+                }
+                self.log_event(|| format!("client {c} pings"));
+                self.send_frame(c, xid::PING, OpCode::Ping, &Empty {});
+                self.flush_client(c);
+            }
+            _ => self.set_client_timer(c),
+        }
+    }
+
+    /// Handles a disconnect that the client did not choose. A1: in a run with availability targets,
+    /// that happens only to the clients of a faulty member.
+    pub(super) fn connection_lost(&mut self, c: usize, why: &str) {
+        let client = &self.clients[c];
+        let Some(connection) = &client.connection else {
+            return;
+        };
+        let s = connection.server;
+        let had_session = connection.term.is_some() && client.session.is_some();
+        self.log_event(|| format!("client {c} loses its connection to {}: {why}", s + 1));
+        let is_healthy = self.servers[s].faulty_until_us <= self.now_us;
+        if had_session && is_healthy && self.profile.max_write_gap_us.is_some() {
+            self.fail(format!(
+                "A1: client {c} lost its connection to the healthy server {}: {why}",
+                s + 1
             ));
         }
-        client.pending = None;
-        if let Some((session, _)) = client.session {
-            self.sessions.answered(session, header.xid, header.zxid)?;
-        }
-        let seen = std::mem::replace(&mut client.last_zxid_seen, header.zxid);
-        match pending.kind {
-            RequestKind::Read => {
-                self.stats.reads += 1;
-                return check::read(header.zxid, seen);
-            }
-            RequestKind::Sync => {
-                client.answered += 1;
-                let s = client.connection.as_ref().map(|line| line.server);
-                if s.is_some_and(|s| !self.servers[s].leads()) {
-                    self.count_coverage("a sync through the leader");
-                }
-                self.stats.syncs += 1;
-                check::read(header.zxid, seen)?;
-                if check::sync(pending.before, leadership, header.zxid)? {
-                    self.stats.strict_syncs += 1;
-                } else {
-                    self.count_coverage("a sync while leaders changed");
-                }
-                return Ok(());
-            }
-            RequestKind::Reconfig if header.err != 0 => {
-                self.count_coverage("a refused reconfiguration")
-            }
-            _ => {}
-        }
-        let client = &mut self.clients[c];
-        if header.err == ErrorCode::SessionExpired.code() {
-            self.stats.refused += 1;
-            client.session = None;
-        } else {
-            if pending.kind == RequestKind::Close {
-                client.session = None;
-            }
-            self.stats.answered += 1;
-            client.answered += 1;
-        }
-        self.answered = self.answered.max(header.zxid);
-        check::write(pending.before, header.zxid, seen)
+        self.disconnect(c, 0, 0);
     }
 
-    /// Drops a client's connection. The outcome of its pending request is unknown.
-    fn client_disconnects(&mut self, c: usize) {
+    /// Drops a client's connection, which leaves the outcome of its pending requests unknown. See
+    /// [`Simulation::leave_socket`] for the delays.
+    fn disconnect(&mut self, c: usize, delay_us: u64, linger_us: u64) {
         let client = &mut self.clients[c];
-        client.connection = None;
-        if let Some(pending) = client.pending.take() {
-            client.is_in_doubt |= pending.kind == RequestKind::Write;
-            self.stats.unknown += 1;
-        }
+        let Some(connection) = client.connection.take() else {
+            return;
+        };
+        let mut pending = connection.pending.iter();
+        client.is_in_doubt |= pending.any(|request| request.kind.changes_data());
+        self.stats.unknown += connection.pending.len() as u64;
+        self.log_event(|| format!("client {c} disconnects, {delay_us} + {linger_us} us late"));
+        self.leave_socket(connection.server, connection.socket, delay_us, linger_us);
     }
 
-    /// Drops the connections of all clients of a server that has died.
-    pub(super) fn disconnect_clients(&mut self, s: usize) {
+    /// Resets the client connections of a server whose process has ended.
+    pub(super) fn reset_clients(&mut self, s: usize) {
         for c in 0..self.clients.len() {
-            let line = self.clients[c].connection.as_ref();
-            if line.is_some_and(|line| line.server == s) {
-                self.client_disconnects(c);
+            let connection = self.clients[c].connection.as_ref();
+            if connection.is_some_and(|connection| connection.server == s) {
+                self.connection_lost(c, "the process ended");
             }
         }
     }

@@ -11,10 +11,12 @@ use zooid_zab::{DiskOp, Port, Proposal, Role};
 
 use super::LinkId;
 use super::Simulation;
-use super::clients::FILLER;
+use super::clients::ServerTerm;
+use super::requests::FILLER;
 use super::server::serving;
 use crate::dice::hash;
 use crate::ensemble::check;
+use crate::ensemble::check::committed::WriteResult;
 use crate::ensemble::check::packets::{PacketSummary, SyncMode};
 use crate::ensemble::history::{EMPTY, HistoryId};
 use crate::ensemble::plan::DriverGuarantee;
@@ -89,6 +91,7 @@ impl Simulation {
         chain: HistoryId,
         newest: Option<&Proposal>,
     ) -> Result<(), String> {
+        let before = self.order.delivered();
         if !self.order.deliver(chain, &self.histories)? {
             return Ok(());
         }
@@ -99,10 +102,13 @@ impl Simulation {
                 self.histories.last(chain)
             ));
         }
+        // Establishing a leader commits its whole initial history at once.
+        for zxid in self.histories.zxids_after(chain, before) {
+            self.commit(zxid)?;
+        }
         let Some(txn) = newest else {
             return Ok(());
         };
-        self.delivered(txn)?;
         let process = self.servers[s]
             .process
             .as_ref()
@@ -129,28 +135,54 @@ impl Simulation {
         Ok(())
     }
 
-    /// Records the first delivery of a transaction on any server.
-    fn delivered(&mut self, txn: &Proposal) -> Result<(), String> {
+    /// Records a committed transaction, and checks it against its session.
+    fn commit(&mut self, zxid: i64) -> Result<(), String> {
+        let txn = self.uncommitted.remove(&zxid);
+        let txn = txn.ok_or_else(|| format!("I4: no leader broadcast transaction {zxid:x}"))?;
         let entry = LogEntry::decode(&txn.bytes)
-            .map_err(|error| format!("transaction {:x} cannot be read: {error}", txn.zxid))?;
-        let header = entry.header;
+            .map_err(|error| format!("transaction {zxid:x} cannot be read: {error}"))?;
+        let (header, session) = (entry.header, entry.header.client_id);
+        self.log_event(|| {
+            let (xid, kind) = (header.cxid, header.kind);
+            format!("commit {zxid:x}: session {session:x} xid {xid} type {kind}")
+        });
+        self.stats.delivered += 1;
+        let result = self.committed.commit(&entry)?;
+        let request = match (&entry.txn, result) {
+            (Txn::CloseSession { .. }, _) => Some(0),
+            (Txn::Reconfig(_), _) => self.reconfig_requests.get(&(session, header.cxid)).copied(),
+            (_, WriteResult::Applied(id)) => id,
+            _ => None,
+        };
+        if let Some(id) = request {
+            // Xids are reused, so the request's ID gives its position in the session.
+            (self.sessions).delivered(zxid, (session, id as i32, header.kind))?;
+        }
+        let refusals = [ErrorCode::SessionExpired, ErrorCode::SessionMoved];
         match entry.txn {
             Txn::CloseSession { .. } if header.cxid == 0 => {
-                self.count_coverage("a session that expired")
+                self.count_coverage("a session that expired");
+                if self.profile.forbids_expiry {
+                    return Err(format!(
+                        "A3: session {session:x} of a healthy client expired at {zxid:x}"
+                    ));
+                }
+                for c in 0..self.clients.len() {
+                    self.check_trust(c)
+                        .map_err(|error| format!("client {c}: {error}"))?;
+                }
             }
-            Txn::Error { err }
-                if [ErrorCode::SessionExpired, ErrorCode::SessionMoved]
-                    .iter()
-                    .any(|code| code.code() == err) =>
-            {
+            Txn::CreateSession { .. } if self.profile.local_sessions => {
+                self.count_coverage("a local session that was upgraded");
+            }
+            Txn::Error { .. } if header.cxid < 0 => self.count_coverage("a move mark"),
+            Txn::Error { err } if refusals.iter().any(|code| code.code() == err) => {
                 self.count_coverage("a refused write");
             }
             Txn::Create(create) => self.is_filled |= create.path == FILLER,
             _ => {}
         }
-        self.stats.delivered += 1;
-        let origin = (header.client_id, header.cxid, header.kind);
-        self.sessions.delivered(txn.zxid, origin)
+        Ok(())
     }
 
     /// Records and checks a server's role change.
@@ -183,6 +215,7 @@ impl Simulation {
 
     fn serves(&mut self, s: usize, role: Role) -> Result<(), String> {
         self.process(s).deposed = false;
+        self.begin_term(s, role);
         let chain = self.process(s).applied;
         match role {
             Role::Leading { epoch, .. } => {
@@ -197,6 +230,7 @@ impl Simulation {
                 }
                 self.order.established(epoch, chain, &self.histories)?;
                 self.check_epoch_on_quorum(s, epoch)?;
+                self.committed.establish(epoch);
                 let first = make(epoch, 0);
                 self.histories.begins_epoch(first, chain);
                 let process = self.process(s);
@@ -215,6 +249,28 @@ impl Simulation {
             Role::Looking => {}
         }
         self.deliver(s, chain, None)
+    }
+
+    /// Records which guarantees apply to the clients of a server that starts to serve.
+    fn begin_term(&mut self, s: usize, role: Role) {
+        let has_it = |s| self.profile.has_fast_failover(&self.plan, s);
+        let (epoch, has_fast_failover) = match role {
+            Role::Looking => return,
+            Role::Leading { epoch, .. } => (epoch, has_it(s)),
+            // An observer does not know which leader its master follows.
+            Role::Observing { epoch, .. } if self.plan.masters => {
+                (epoch, self.profile.has_fast_failover_everywhere(&self.plan))
+            }
+            Role::Following { leader, epoch, .. } | Role::Observing { leader, epoch, .. } => {
+                (epoch, has_it(s) && has_it(leader as usize - 1))
+            }
+        };
+        let term = &mut self.process(s).term;
+        *term = ServerTerm {
+            number: term.number + 1,
+            epoch,
+            has_fast_failover,
+        };
     }
 
     /// L2: a learner must abandon a leader that has gone silent.
@@ -271,6 +327,7 @@ impl Simulation {
                 let before = std::mem::replace(&mut self.process(s).proposed, txn.zxid);
                 self.log_event(|| format!("propose {}: {:x}", s + 1, txn.zxid));
                 self.stats.proposed += 1;
+                self.uncommitted.insert(txn.zxid, txn.clone());
                 let last = self.plan.last_counter;
                 if last > 0 && counter(txn.zxid) + 1 == last {
                     self.count_coverage("an epoch without numbers");
@@ -339,7 +396,18 @@ impl Simulation {
         check::disk::durable(&now, &op, &before)?;
         if matches!(op, DiskOp::Truncate { .. } | DiskOp::InstallSnapshot { .. }) {
             let process = self.process(s);
-            (process.applied, process.position) = (now.chain, now.zxid);
+            let applied = process.applied;
+            if !process.member.keeps_tree() || is_empty {
+                (process.applied, process.position) = (now.chain, now.zxid);
+            } else if self.histories.contains(now.chain, applied) {
+                self.count_coverage("a TRUNC that kept the tree");
+            } else {
+                return Err(format!(
+                    "D8: the tree at {} was kept, although the log was truncated to {}",
+                    self.histories.tail(applied, 3),
+                    self.histories.tail(now.chain, 3)
+                ));
+            }
             self.check_tree(s)?;
         }
         if let DiskOp::CurrentEpoch(epoch) = op {
@@ -424,7 +492,9 @@ impl Simulation {
                 }
             }
             PacketSummary::NewLeader(epoch) if !master => {
-                let chain = self.process(s).applied;
+                // The initial history is the leader's log, which its tree may not have reached.
+                let logged = self.logged_chain(s);
+                let chain = self.histories.upto(logged, make(epoch, 0));
                 self.epochs.leads(epoch, me)?;
                 self.epochs.begins_with(epoch, chain);
             }

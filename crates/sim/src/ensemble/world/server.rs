@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use zooid_node::member::Member;
 use zooid_node::transfer::{IncomingSnapshot, OutgoingSnapshot};
-use zooid_node::{ClockReading, ServerState, Settings};
+use zooid_node::{ClockReading, CoreRequest, ServerState, Settings};
 use zooid_proto::quorum::LeaderPacket;
 use zooid_proto::zxid::counter;
 use zooid_store::scan::LogScan;
@@ -17,6 +17,8 @@ use zooid_zab::{
 };
 
 use super::LinkId;
+use super::clients::ServerTerm;
+use super::connections::ServerSocket;
 use super::{Event, Simulation};
 use crate::dice::hash;
 use crate::ensemble::check;
@@ -35,6 +37,8 @@ pub(super) struct Server {
     pub(super) powered: bool,
     /// The number of active faults that pause the process.
     pub(super) paused: u32,
+    /// When its last pause ended, µs.
+    pub(super) resumed_us: u64,
     /// The events deferred while it is paused.
     pub(super) backlog: Vec<Event>,
     /// A scheduled crash: the effects remaining until it, whether power is lost, and the downtime
@@ -46,6 +50,8 @@ pub(super) struct Server {
     pub(super) disk_error: Option<u64>,
     /// The history of the last snapshot that a leader sent to it.
     pub(super) sent: Option<HistoryId>,
+    /// Until when the availability targets do not apply to its clients, µs.
+    pub(super) faulty_until_us: u64,
     disk_ops: u64,
 }
 
@@ -56,6 +62,13 @@ pub(super) struct Process {
     pub(super) disk: OpenStorage,
     pub(super) conns: BTreeMap<ConnId, (LinkId, usize)>,
     pub(super) accepted: u64,
+    pub(super) sockets: Vec<ServerSocket>,
+    /// The requests that connections have submitted, and the core has not received.
+    pub(super) submissions: Vec<CoreRequest>,
+    /// Whether an [`Event::Sockets`] is scheduled for the runnable connections.
+    pub(super) has_sockets_event: bool,
+    /// The current term, or else the most recent one.
+    pub(super) term: ServerTerm,
     pub(super) role: Role,
     wake_us: Option<u64>,
     incoming: Option<Box<IncomingSnapshot<'static>>>,
@@ -84,11 +97,13 @@ impl Server {
             process: None,
             powered: true,
             paused: 0,
+            resumed_us: 0,
             backlog: Vec::new(),
             crash_in: None,
             slow_disk: 0,
             disk_error: None,
             sent: None,
+            faulty_until_us: 0,
             disk_ops: 0,
         }
     }
@@ -157,6 +172,7 @@ pub(super) fn serving(role: Role) -> bool {
 
 const DISK: u64 = 0xD15C;
 const START: u64 = 0x57A7;
+const TRANSFER: u64 = 0x7A5F;
 
 /// The wall-clock time at the start of the simulation, ms.
 const START_WALL_MS: i64 = 1_700_000_000_000;
@@ -189,6 +205,8 @@ impl Simulation {
             reconfig: self.plan.reconfig,
             // Clients also submit reconfigs, which would otherwise need an ACL.
             skip_acl: true,
+            local_sessions: self.profile.local_sessions,
+            local_sessions_upgrading: self.profile.local_sessions,
             container_check_interval_ms: 0,
             ..Settings::default()
         }
@@ -199,6 +217,8 @@ impl Simulation {
         if self.servers[s].process.is_some() {
             return;
         }
+        // The host now answers the connections that a power failure left half open.
+        self.reset_clients(s);
         self.edit_members(s);
         let (now, settings) = (self.now(s), self.settings(s));
         let server = &mut self.servers[s];
@@ -269,7 +289,15 @@ impl Simulation {
             )
         });
         self.configurations.starts(s);
-        let peer = new_peer(&self.plan, s, boot, now);
+        let mut peer = new_peer(&self.plan, s, boot, now);
+        if self.profile.has_fast_failover(&self.plan, s) {
+            peer.enable_fast_failover();
+            if self.profile.linearizable_reads {
+                shared.enable_linearizable_reads();
+            }
+        } else if !self.plan.kind(s).is_java() {
+            peer.announce_extensions();
+        }
         let mut member = Member::with_peer(shared.clone(), peer, config.clone(), now);
         member.take_applied();
         self.servers[s].process = Some(Process {
@@ -278,6 +306,10 @@ impl Simulation {
             disk: running,
             conns: BTreeMap::new(),
             accepted: 0,
+            sockets: Vec::new(),
+            submissions: Vec::new(),
+            has_sockets_event: false,
+            term: ServerTerm::default(),
             role: Role::Looking,
             wake_us: None,
             incoming: None,
@@ -358,7 +390,9 @@ impl Simulation {
             self.count_coverage("a crash that lost what was not durable");
         }
         self.log_event(|| format!("crash {} {}", s + 1, if power { "(power)" } else { "" }));
-        self.disconnect_clients(s);
+        if !power {
+            self.reset_clients(s);
+        }
     }
 
     /// Passes an input to a server and executes the resulting effects.
@@ -396,7 +430,7 @@ impl Simulation {
                 return;
             }
             let Some(effect) = effect else {
-                if self.poll_clients(s) {
+                if self.poll_sockets(s) {
                     continue;
                 }
                 break;
@@ -495,6 +529,10 @@ impl Simulation {
             Effect::Stopped => {
                 self.count_coverage("an orderly stop");
                 self.log_event(|| format!("stopped {}", s + 1));
+                // The runtime sends the last replies before it exits.
+                let member = &mut self.process(s).member;
+                member.take_woken().for_each(|link| link.wake());
+                self.run_sockets(s);
                 self.crash(s, false);
                 self.starts_in(s, self.plan.tick_ms * 2000);
             }
@@ -517,6 +555,27 @@ impl Simulation {
             process.shared.stop_serving();
             self.input(s, Input::Stop);
         }
+    }
+
+    /// Has a random Zooid server yield the leadership if it leads, or else request it.
+    pub(super) fn transfer_leadership(&mut self) {
+        let s = hash(self.plan.seed, TRANSFER, self.now_us) as usize % self.servers.len();
+        let now = self.now(s);
+        let server = &mut self.servers[s];
+        let (leads, is_able) = (server.leads(), server.paused == 0 && !self.calm);
+        let Some(process) = server.process.as_mut().filter(|_| is_able) else {
+            return;
+        };
+        let has_begun = match leads {
+            _ if self.plan.kind(s).is_java() => false,
+            true => process.member.yield_leadership(now),
+            false => process.member.request_leadership(),
+        };
+        if has_begun {
+            self.count_coverage("a leadership transfer");
+            self.log_event(|| format!("transfer {}: leads {leads}", s + 1));
+        }
+        self.pump(s);
     }
 
     fn send_snapshot(&mut self, s: usize, conn: ConnId, zxid: i64) {

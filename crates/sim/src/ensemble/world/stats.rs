@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use super::SimulationStats;
+use super::{FAST_FAILOVER_SECONDS, SimulationStats};
 use crate::ensemble::plan::{FAULT_KIND_COUNT, Fault, FaultKind, FaultTarget, Plan};
 
 /// The events that a long series of runs must cover.
@@ -41,6 +41,19 @@ const REQUIRED_COVERAGE: &[&str] = &[
     "a leader that hands over",
     "a server that joins",
     "an observer goes to a follower",
+    "a reply on a connection kept across an election",
+    "a reply on a connection kept within an epoch",
+    "a write answered from the next leader's history",
+    "a write submitted to the next leader",
+    "a TRUNC that kept the tree",
+    "a watch event after an election",
+    "a read ahead of a pipelined write",
+    "a linearizable read",
+    "a move mark",
+    "an abandoned connection",
+    "a client that gave up on a silent server",
+    "a local session that was upgraded",
+    "a leadership transfer",
 ];
 
 /// Additional events to cover when Java members are available.
@@ -133,9 +146,13 @@ impl fmt::Display for SimulationStats {
             .collect();
         writeln!(
             f,
-            "{:.1} ensemble-hours ({:.1} of them with members of Java), {} faults: {}",
+            "{:.1} ensemble-hours ({:.1} with members of Java, {:.1} with fast failover on every \
+             member), {} faults: {}",
             self.hours(),
             self.mixed_us as f64 / 3.6e9,
+            self.marks
+                .get(FAST_FAILOVER_SECONDS)
+                .map_or(0.0, |seconds| *seconds as f64 / 3600.0),
             self.faults.iter().sum::<u64>(),
             faults.join(", ")
         )?;

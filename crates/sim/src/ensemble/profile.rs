@@ -1,0 +1,100 @@
+//! The server features and the client behaviour of a run, which complement its [`Plan`].
+
+use std::fmt;
+
+use super::plan::Plan;
+use crate::dice::SimRng;
+
+/// The server features and the client behaviour of one run.
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Profile {
+    /// The Zooid servers whose bit is set have fast failover. The others behave like a release
+    /// without it.
+    pub fast_failover: u64,
+    /// Whether sessions start as local ones, and are upgraded by their first ephemeral node.
+    pub local_sessions: bool,
+    /// Whether servers with fast failover make every read linearizable.
+    pub linearizable_reads: bool,
+    /// The maximum number of requests that a client keeps in flight.
+    pub pipeline: usize,
+    /// The number of clients that write. The others only read and watch, and half of them also sync.
+    pub writers: usize,
+    /// A client leaves its connection or its session once in this many steps; never if 0.
+    pub churn: u64,
+    /// The session timeout of every client, or `None` to derive it from the plan.
+    pub session_timeout_ms: Option<i32>,
+    /// Whether a client may ask for a different timeout when it resumes its session.
+    pub renegotiates: bool,
+    /// The maximum delay between a server's core and its connections, which are separate threads in
+    /// production, µs.
+    pub thread_delay_us: u64,
+    /// The times of leadership transfers, µs.
+    pub transfers: Vec<u64>,
+    /// If set, clients of healthy members must keep their connections, and each of their writes
+    /// must be answered within this time, µs.
+    pub max_write_gap_us: Option<u64>,
+    /// Whether any session expiry fails the run.
+    pub forbids_expiry: bool,
+}
+
+/// The value of [`Profile::fast_failover`] that selects every server.
+pub const ALL_SERVERS: u64 = u64::MAX;
+
+const PROFILE: u64 = 0x9F0F;
+
+/// Runs longer than this mostly go without fast failover: its heartbeats would dominate their cost.
+const LONG_RUN_US: u64 = 20 * 60_000_000;
+
+impl Profile {
+    /// The profile that a plan's seed selects.
+    pub fn of(plan: &Plan) -> Profile {
+        let dice = &mut SimRng::new(plan.seed, PROFILE);
+        let some = dice.any() | dice.any();
+        let fast_failover = dice.of(&[0, some, ALL_SERVERS, ALL_SERVERS, ALL_SERVERS]);
+        let is_affordable = dice.once_in(32) || plan.storm_us < LONG_RUN_US;
+        let transfers = dice.of(&[0, 0, 2, 8]);
+        Profile {
+            fast_failover: if is_affordable { fast_failover } else { 0 },
+            local_sessions: dice.once_in(5),
+            linearizable_reads: dice.once_in(4),
+            pipeline: dice.of(&[1, 4, 12]),
+            churn: dice.of(&[12, 12, 60, 300]),
+            session_timeout_ms: None,
+            renegotiates: dice.once_in(4),
+            thread_delay_us: dice.of(&[0, 0, 200, 5_000]),
+            transfers: (0..transfers).map(|_| dice.below(plan.storm_us)).collect(),
+            writers: dice.of(&[usize::MAX, usize::MAX, 2]),
+            max_write_gap_us: None,
+            forbids_expiry: false,
+        }
+    }
+
+    /// Whether server `s` has fast failover.
+    pub fn has_fast_failover(&self, plan: &Plan, s: usize) -> bool {
+        self.fast_failover >> s & 1 == 1 && !plan.kind(s).is_java()
+    }
+
+    /// Whether every server has fast failover.
+    pub fn has_fast_failover_everywhere(&self, plan: &Plan) -> bool {
+        (0..plan.servers()).all(|s| self.has_fast_failover(plan, s))
+    }
+}
+
+impl fmt::Display for Profile {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(
+            f,
+            "fast failover {:#b}, local sessions {}, linearizable reads {}, pipeline {}, churn {}, \
+             renegotiation {}, thread delay {} us, transfers at {:?} us",
+            self.fast_failover & 0x1ff,
+            self.local_sessions,
+            self.linearizable_reads,
+            self.pipeline,
+            self.churn,
+            self.renegotiates,
+            self.thread_delay_us,
+            self.transfers
+        )
+    }
+}

@@ -1,0 +1,224 @@
+//! The server side of client connections, driven as the production runtime drives them.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use zooid_node::{CloseReason, Conn, ConnHandle, ConnWaker, DriverAction};
+
+use super::{Event, Simulation};
+use crate::dice::hash;
+
+/// Identifies a client connection within a run.
+pub(super) type SocketId = u64;
+
+/// A client connection, as its server sees it.
+pub(super) struct ServerSocket {
+    id: SocketId,
+    /// The client that reads the replies, until it leaves.
+    client: Option<usize>,
+    conn: Conn,
+    is_woken: Arc<AtomicBool>,
+    /// Bytes that the driver has not read from the socket.
+    unread: Vec<u8>,
+    /// Bytes that the driver has read, and the connection has not consumed.
+    input: Vec<u8>,
+    /// Whether the driver waits for a wake-up. It does not read the socket meanwhile.
+    is_blocked: bool,
+    /// When `unread` arrives, µs.
+    readable_us: u64,
+    /// When the client's close arrives, µs.
+    closed_us: u64,
+}
+
+impl ServerSocket {
+    fn is_runnable(&self, now_us: u64) -> bool {
+        let is_readable = !self.unread.is_empty() && now_us >= self.readable_us;
+        self.is_woken.load(Ordering::Relaxed)
+            || !self.is_blocked && (is_readable || now_us >= self.closed_us)
+    }
+}
+
+/// Stores a wake-up until the driver runs.
+struct WakeFlag(Arc<AtomicBool>);
+
+impl ConnWaker for WakeFlag {
+    fn wake(&self) {
+        self.0.store(true, Ordering::Relaxed);
+    }
+}
+
+const THREADS: u64 = 0x7EAD;
+
+impl Simulation {
+    /// Accepts a connection from client `c`. The kernel does so even for a paused server.
+    pub(super) fn accept_client(&mut self, s: usize, c: usize) -> Option<SocketId> {
+        let (now, id) = (self.now(s), self.counter());
+        let process = self.servers[s].process.as_mut();
+        let process = process.filter(|process| !process.stopping)?;
+        let shared = &process.shared;
+        let is_woken = Arc::new(AtomicBool::new(false));
+        let waker = Box::new(WakeFlag(is_woken.clone()));
+        let address = ([127, 0, 0, 1], c as u16).into();
+        let link = ConnHandle::new(shared.next_conn(), address, now.wall_ms, waker);
+        let link = Arc::new(link);
+        shared.links.write().insert(link.id, link.clone());
+        process.sockets.push(ServerSocket {
+            id,
+            client: Some(c),
+            conn: Conn::new(shared.clone(), link),
+            is_woken,
+            unread: Vec::new(),
+            input: Vec::new(),
+            is_blocked: false,
+            readable_us: 0,
+            closed_us: u64::MAX,
+        });
+        Some(id)
+    }
+
+    fn socket(&mut self, s: usize, id: SocketId) -> Option<&mut ServerSocket> {
+        let sockets = &mut self.servers[s].process.as_mut()?.sockets;
+        sockets.iter_mut().find(|socket| socket.id == id)
+    }
+
+    /// Puts a client's bytes into its socket. They are lost if the server has lost power.
+    pub(super) fn write_to_server(&mut self, s: usize, id: SocketId, bytes: &[u8]) {
+        if let Some(socket) = self.socket(s, id) {
+            socket.unread.extend_from_slice(bytes);
+        }
+    }
+
+    /// Detaches the client from a connection. The bytes that the server has not read arrive after
+    /// `delay_us`, and the close arrives `linger_us` after them.
+    pub(super) fn leave_socket(&mut self, s: usize, id: SocketId, delay_us: u64, linger_us: u64) {
+        let readable_us = self.now_us + delay_us;
+        let Some(socket) = self.socket(s, id) else {
+            return;
+        };
+        socket.client = None;
+        (socket.readable_us, socket.closed_us) = (readable_us, readable_us + linger_us);
+        let event = Event::Sockets(s, self.servers[s].incarnation);
+        self.at(readable_us, event);
+        if linger_us > 0 {
+            self.at(readable_us + linger_us, event);
+        }
+    }
+
+    /// Lets a server notice new bytes in its sockets.
+    pub(super) fn notify_server(&mut self, s: usize) {
+        if self.servers[s].paused > 0 || self.profile.thread_delay_us > 0 {
+            self.schedule_sockets(s);
+        } else {
+            self.pump(s);
+        }
+    }
+
+    fn schedule_sockets(&mut self, s: usize) {
+        let server = &mut self.servers[s];
+        let life = server.incarnation;
+        if let Some(process) = server.process.as_mut()
+            && !std::mem::replace(&mut process.has_sockets_event, true)
+        {
+            let choice = hash(self.plan.seed ^ THREADS, self.now_us, s as u64);
+            let delay_us = choice % (self.profile.thread_delay_us + 1);
+            self.after(delay_us, Event::Sockets(s, life));
+        }
+    }
+
+    /// Runs the work that was delayed between a server's threads: the core receives what the
+    /// connections submitted earlier, and then the connections run.
+    pub(super) fn sockets_due(&mut self, s: usize) {
+        self.process(s).has_sockets_event = false;
+        self.deliver_submissions(s);
+        self.run_sockets(s);
+        self.pump(s);
+    }
+
+    /// Wakes the connections that have new output, and runs them now or after the thread delay.
+    /// Returns whether the core may have new work.
+    pub(super) fn poll_sockets(&mut self, s: usize) -> bool {
+        let now_us = self.now_us;
+        let process = self.process(s);
+        process.member.take_woken().for_each(|link| link.wake());
+        let mut sockets = process.sockets.iter();
+        if process.submissions.is_empty() && !sockets.any(|socket| socket.is_runnable(now_us)) {
+            return false;
+        }
+        if self.servers[s].paused > 0 || self.profile.thread_delay_us > 0 {
+            self.schedule_sockets(s);
+            return false;
+        }
+        self.run_sockets(s);
+        self.deliver_submissions(s);
+        true
+    }
+
+    fn deliver_submissions(&mut self, s: usize) {
+        let now = self.now(s);
+        let process = self.process(s);
+        for request in std::mem::take(&mut process.submissions) {
+            if !process.stopping {
+                process.member.submit(request, now);
+            }
+        }
+    }
+
+    /// Gives each runnable connection of a server one turn.
+    pub(super) fn run_sockets(&mut self, s: usize) {
+        let mut index = 0;
+        while index < self.process(s).sockets.len() && self.failure.is_none() {
+            index += usize::from(self.run_socket(s, index));
+        }
+    }
+
+    /// Runs one iteration of a connection's driver. Returns `false` if it removed the connection.
+    fn run_socket(&mut self, s: usize, index: usize) -> bool {
+        let (now, now_us) = (self.now(s), self.now_us);
+        let process = self.process(s);
+        let socket = &mut process.sockets[index];
+        if !socket.is_runnable(now_us) {
+            return true;
+        }
+        // As in the runtime, a wake-up takes precedence over the socket.
+        if !socket.is_woken.swap(false, Ordering::Relaxed) {
+            if socket.unread.is_empty() {
+                process.sockets.remove(index);
+                return false;
+            }
+            socket.input.append(&mut socket.unread);
+        }
+        let mut output = Vec::new();
+        let submissions = &mut process.submissions;
+        let progress = (socket.conn).receive(&socket.input, now, &mut output, submissions);
+        progress.woken.iter().for_each(|link| link.wake());
+        socket.input.drain(..progress.consumed);
+        socket.is_blocked = progress.next == DriverAction::Wait;
+        let client = socket.client;
+        let is_reset = !output.is_empty() && now_us >= socket.closed_us;
+        let is_open = match progress.next {
+            DriverAction::More | DriverAction::Wait => !is_reset,
+            DriverAction::Again => {
+                socket.conn.link().wake();
+                !is_reset
+            }
+            DriverAction::Close(CloseReason::Now | CloseReason::Overflow) => {
+                output.clear();
+                false
+            }
+            DriverAction::Close(_) => false,
+            DriverAction::Prove | DriverAction::Word(_) => {
+                unreachable!("simulated clients send no credentials and no four-letter words")
+            }
+        };
+        if !is_open {
+            process.sockets.remove(index);
+        }
+        if let Some(c) = client {
+            self.client_receives(c, &output);
+            if !is_open {
+                self.connection_lost(c, "the server closed it");
+            }
+        }
+        is_open
+    }
+}

@@ -1,0 +1,79 @@
+//! Fast failover in simulated ensembles: each scenario holds with all safeguards, and fails without
+//! the one that it targets. `docs/simulation.md` lists the invariants.
+
+use zooid_sim::ensemble::failover::{FAILOVER_SCENARIOS, failover_scenario};
+use zooid_sim::ensemble::world::SimulationStats;
+
+/// The seeds that always run. Later ones follow until the scenario's events are covered.
+const MIN_SEEDS: u64 = 2;
+const MAX_SEEDS: u64 = 24;
+
+fn holds(name: &str) {
+    let scenario = failover_scenario(name).expect("the scenario exists");
+    let mut stats = SimulationStats::default();
+    for seed in 1..=MAX_SEEDS {
+        let outcome = scenario.run(seed, None);
+        if let Some(why) = outcome.failure {
+            panic!("{why}\nrepeat it: simulator failover --only {name} --run {seed}");
+        }
+        stats.add(&outcome.tally);
+        if seed >= MIN_SEEDS && scenario.missing(&stats).is_empty() {
+            return;
+        }
+    }
+    panic!("never covered: {:?}", scenario.missing(&stats));
+}
+
+macro_rules! scenarios {
+    ($($name:ident)*) => {
+        $(#[test] fn $name() { holds(stringify!($name)); })*
+
+        #[test]
+        fn every_scenario_has_a_test() {
+            let all: Vec<&str> = FAILOVER_SCENARIOS.iter().map(|one| one.name).collect();
+            assert_eq!(all, [$(stringify!($name)),*]);
+        }
+    };
+}
+
+scenarios! {
+    the_leader_fails_during_a_pipeline
+    a_second_leader_fails_before_its_quorum
+    a_link_breaks_within_an_epoch
+    a_client_moves_while_the_leader_changes
+    a_member_misses_an_epoch_without_move_marks
+    a_deposed_leader_keeps_answering
+    a_leader_that_could_not_hear_expires_no_session
+    a_member_answers_and_freezes
+    a_client_keeps_sending_to_a_cut_off_member
+    watches_fire_across_elections
+    reads_keep_their_place_between_pipelined_writes
+    local_sessions_are_upgraded_during_elections
+    members_with_and_without_fast_failover
+    the_membership_changes_while_clients_are_held
+    clients_do_not_notice_a_killed_leader
+    clients_do_not_notice_a_stopped_leader
+    clients_do_not_notice_a_leadership_transfer
+    clients_do_not_notice_a_frozen_leader
+    clients_do_not_notice_a_cut_off_leader
+    clients_do_not_notice_a_leader_that_cannot_send
+    clients_do_not_notice_a_leader_that_cannot_receive
+}
+
+#[cfg(feature = "mutations")]
+#[test]
+fn every_missing_safeguard_is_detected() {
+    use zooid_sim::ensemble::failover::FAILOVER_SAFEGUARDS;
+    use zooid_sim::ensemble::plan::Safeguard;
+
+    const MAX_MUTATION_SEEDS: u64 = 200;
+    for (guards, name) in FAILOVER_SAFEGUARDS {
+        let scenario = failover_scenario(name).expect("the scenario exists");
+        let without = Some(Safeguard::Peer(guards));
+        let fails = |seed: &u64| scenario.run(*seed, without).failure.is_some();
+        let seed = (1..=MAX_MUTATION_SEEDS).find(fails);
+        let seed = seed.unwrap_or_else(|| panic!("{name} passes without {guards:?}"));
+        let failure = scenario.run(seed, None).failure;
+        assert_eq!(failure, None, "{name}, seed {seed}, with {guards:?}");
+    }
+}
