@@ -17,6 +17,8 @@ SETTINGS: Settings = {
     "tickTime": TICK_MS,
     "initLimit": 60,
     "syncLimit": SYNC_LIMIT,
+    # A busy machine can stall the leader alone for longer than the default.
+    "failureTimeoutMs": 2000,
     "minSessionTimeout": 1000,
     "maxSessionTimeout": 600_000,
     "snapCount": 100,

@@ -8,7 +8,7 @@ from harness.server import Server, Settings
 SETTINGS: Settings = {
     "initLimit": 20,
     "syncLimit": 4,
-    **dict.fromkeys(("minSessionTimeout", "maxSessionTimeout", "snapCount", "preAllocSize")),
+    **dict.fromkeys(("failureTimeoutMs", "minSessionTimeout", "maxSessionTimeout", "snapCount", "preAllocSize")),
 }
 FLAGS = ("-Xmx512m", "-Dzookeeper.log.level=WARN")
 
