@@ -179,6 +179,8 @@ def test_requests_that_change_nothing(ensemble):
     fails(via, "127.0.0.1", because="matches several members")
     for query in ("member=two", "to=2", "timeout=0", "timeout=1h"):
         same(post(via, query).status, 400, query)
+    with_body = via.request("POST", "/v1/leader/transfer", f"member={via.sid}", Authorization=f"digest {SUPER}")
+    rejected(with_body, 400, "takes no body")
     # A request that was sent again after an election names an epoch that has ended.
     client = via.client()
     client.auth("digest", SUPER)

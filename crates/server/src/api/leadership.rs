@@ -5,6 +5,7 @@ use super::context::RequestContext;
 use super::problem::Problem;
 use super::response;
 use axum::Router;
+use axum::body::{Body, to_bytes};
 use axum::http::StatusCode;
 use axum::response::Response;
 use axum::routing::post;
@@ -25,7 +26,12 @@ pub(super) fn routes() -> Router<Arc<ApiState>> {
     Router::new().route("/v1/leader/transfer", post(transfer_leader))
 }
 
-async fn transfer_leader(context: RequestContext) -> Result<Response, Problem> {
+async fn transfer_leader(context: RequestContext, body: Body) -> Result<Response, Problem> {
+    // Ignoring a member named in the body would move leadership to a different one.
+    if to_bytes(body, 0).await.is_err() {
+        let why = "this route takes no body: name the next leader in the query, as in ?member=2";
+        return Err(Problem::new(StatusCode::BAD_REQUEST, why));
+    }
     let query = context.query(&["member", "timeout"])?;
     let target = query.number("member")?;
     let limit = query.time("timeout")?.unwrap_or(DEFAULT_TIMEOUT);
