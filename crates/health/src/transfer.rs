@@ -129,7 +129,7 @@ fn rejection(answer: TransferAnswer, target: Option<i64>) -> String {
             format!("server.{id} cannot lead, because it is an observer or has weight 0: name a voter")
         }
         (NotReady, Some(id)) => {
-            format!("server.{id} is down or lags behind the leader: {CHECK_STATUS}, or name no member")
+            format!("server.{id} is down or lags behind the leader: {CHECK_STATUS}, or name another follower")
         }
         (NoQuorum, _) => format!("the healthy followers are not a quorum without the leader: {CHECK_STATUS}"),
         (TargetUnsupported, Some(id)) => format!(

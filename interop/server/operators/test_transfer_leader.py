@@ -138,6 +138,8 @@ def test_a_member_that_is_down_is_rejected_until_it_returns(ensemble):
     status = zooid("status", leader.connect_string, "--admin-port", 0).stdout
     require(re.search(rf"{target.connect_string} +DOWN", status), status)
     rejected(post(leader, f"member={target.sid}"), 409, "is down or lags")
+    require("name another follower" in fails(leader, target.sid, because="is down or lags"), "no advice")
+    succeeds(leader, next(voter for voter in ensemble.voters if voter not in (leader, target)).sid)
     ensemble.start(target)
     ensemble.wait_ready()
     succeeds(leader, target.sid)
