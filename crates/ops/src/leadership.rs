@@ -16,6 +16,9 @@ use zooid_proto::leadership::TransferAnswer;
 /// A session that cannot be closed in this time is left to expire.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(1);
 
+/// How long to retry a member that refuses sessions, as it does during an election.
+const ELECTION_TIMEOUT: Duration = Duration::from_secs(2);
+
 /// Makes `member` (a server ID, client address or host) the leader, or else any other voter, and
 /// waits until the new leader serves. `limit` starts when the members have been discovered.
 ///
@@ -33,7 +36,7 @@ pub async fn transfer(
     };
     let target = member.map(|name| server_id(&sample, name)).transpose()?;
     let deadline = Instant::now() + limit;
-    let client = timeout(limit, prober.connect(contact)).await;
+    let client = timeout(limit, connect(prober, contact)).await;
     let client =
         client.map_err(|_| anyhow!("cannot open a session on {contact} within {limit:?}"))?;
     let client = client.with_context(|| format!("cannot open a session on {contact}"))?;
@@ -44,6 +47,18 @@ pub async fn transfer(
     let result = timeout(deadline.saturating_duration_since(Instant::now()), attempt).await;
     let _ = timeout(CLOSE_TIMEOUT, client.close()).await;
     result.map_err(|_| TransferFailure::TimedOut(limit))?
+}
+
+async fn connect(prober: &Prober, address: &str) -> Result<Client, zooid_client::Error> {
+    let deadline = Instant::now() + ELECTION_TIMEOUT;
+    loop {
+        match prober.connect(address).await {
+            Err(zooid_client::Error::Connect { .. }) if Instant::now() < deadline => {
+                sleep(POLL_INTERVAL).await;
+            }
+            result => return result,
+        }
+    }
 }
 
 async fn request(
