@@ -498,6 +498,11 @@ impl Member {
                 self.write_config(now);
                 let has_fast_failover = self.peer.leader_has_fast_failover();
                 self.shared.sessions.set_has_leases(has_fast_failover);
+                if self.shared.has_linearizable_reads() && !has_fast_failover {
+                    tracing::warn!(
+                        "reads may be stale despite linearizableReads: the leader does not have fastFailover"
+                    );
+                }
                 match role {
                     Role::Leading { epoch, .. } => self.core.lead(epoch, now),
                     _ => {
