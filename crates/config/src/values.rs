@@ -604,6 +604,10 @@ impl Values {
 
 /// Describes a value that Java accepts but interprets in a surprising way.
 fn surprising_interpretation(spec: &KeySpec, text: &str, parsed: &ParsedValue) -> Option<String> {
+    // A misspelt value of these keys is an error instead.
+    if matches!(spec.key, Key::FastFailover | Key::LinearizableReads) {
+        return None;
+    }
     let read_as = match (spec.kind, parsed) {
         (ValueType::Bool, ParsedValue::Bool(false)) if !text.eq_ignore_ascii_case("false") => {
             "false; only true is true"
