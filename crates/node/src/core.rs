@@ -64,6 +64,7 @@ pub struct ServerCore {
     /// earlier ones is known.
     held: Option<Vec<CoreRequest>>,
     leases: leases::LeaseRenewals,
+    ended_sessions: local_sessions::EndedSessions,
     prep: PrepProcessor,
     expiry: SessionExpiryQueue,
     /// Transactions and replies in flight. They complete strictly in this order, which keeps each
@@ -106,6 +107,7 @@ impl ServerCore {
             quorum_contact_ms: now.mono_ms,
             held: None,
             leases: leases::LeaseRenewals::default(),
+            ended_sessions: local_sessions::EndedSessions::default(),
             prep,
             expiry: SessionExpiryQueue::default(),
             queue: VecDeque::new(),

@@ -42,6 +42,7 @@ impl ServerCore {
         self.prep = PrepProcessor::new(&self.shared.tree.read());
         self.durable_zxid = first;
         self.quorum_contact_ms = now.mono_ms;
+        self.ended_sessions = Default::default();
         // Publish the role last: connections start submitting as soon as they see it.
         self.shared.set_service(ServingMode::Leader);
     }
@@ -150,7 +151,9 @@ impl ServerCore {
 
     fn may_be_elsewhere(&self, session: i64) -> bool {
         let settings = &self.shared.settings;
-        settings.local_sessions && (session >> 56) as u8 != settings.server_id
+        settings.local_sessions
+            && (session >> 56) as u8 != settings.server_id
+            && !self.ended_sessions.contains(session)
     }
 
     fn open_for_learner(&mut self, learner: u64, request: &LearnerRequest, now: ClockReading) {

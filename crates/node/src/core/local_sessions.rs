@@ -10,6 +10,7 @@ use crate::multi;
 use crate::service::ServingMode;
 use crate::sessions::Session;
 use crate::time::ClockReading;
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use zooid_proto::client::{MultiOp, create_mode};
 use zooid_proto::ops::Request;
@@ -24,6 +25,30 @@ pub(super) enum SessionUpgradeCheck {
     Upgrade,
     /// An upgrade is needed, but upgrading is disabled.
     Refused,
+}
+
+/// How many ended sessions a leader remembers at least.
+const MIN_ENDED_SESSIONS: usize = 50_000;
+
+/// The global sessions that ended most recently in a leader's term. Without this record, a delayed
+/// write of such a session would pass for that of a learner's local session.
+#[derive(Default)]
+pub(super) struct EndedSessions {
+    newer: BTreeSet<i64>,
+    older: BTreeSet<i64>,
+}
+
+impl EndedSessions {
+    pub(super) fn insert(&mut self, session: i64) {
+        if self.newer.len() == MIN_ENDED_SESSIONS {
+            self.older = std::mem::take(&mut self.newer);
+        }
+        self.newer.insert(session);
+    }
+
+    pub(super) fn contains(&self, session: i64) -> bool {
+        self.newer.contains(&session) || self.older.contains(&session)
+    }
 }
 
 impl ServerCore {
