@@ -36,7 +36,15 @@ public class Trees {
     /** Each member writes its own text there, and the digest leaves it out. */
     private static final String CONFIG = "/zookeeper/config";
 
-    private final DataTree tree = new DataTree();
+    /** The zxid of the digest at the end of the loaded snapshot. */
+    private long snapshotEnd = -1;
+    private final DataTree tree = new DataTree() {
+        @Override
+        public void compareSnapshotDigests(long zxid) {
+            snapshotEnd = getDigestFromLoadedSnapshot().getZxid();
+            super.compareSnapshotDigests(zxid);
+        }
+    };
     private final Map<Long, Integer> sessions = new ConcurrentHashMap<>();
     private int mismatches;
 
@@ -64,7 +72,9 @@ public class Trees {
         FileTxnSnapLog files = new FileTxnSnapLog(dir, dir);
         // The server compares them in the same place, and only counts.
         files.restore(tree, sessions, (header, record, digest) -> {
-            if (!tree.compareDigest(header, record, digest)) {
+            // Apache ZooKeeper changes nodes before it updates the digest, so its snapshot can contain one transaction
+            // beyond that zxid. A snapshot of Zooid ends before the replayed log.
+            if (!tree.compareDigest(header, record, digest) && header.getZxid() != snapshotEnd) {
                 mismatches++;
             }
         });
