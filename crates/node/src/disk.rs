@@ -140,14 +140,16 @@ impl Disk {
     pub fn step(&mut self) -> Result<Option<DiskStepResult>, StoreError> {
         // Sync before anything else, so that no later operation overtakes an unsynced append.
         if let Some(token) = self.written.take() {
+            let bytes = self.log.batch_bytes();
             self.log.sync()?;
+            self.shared.backlog.record_logged(bytes);
             self.synced = true;
             return Ok(Some(DiskStepResult::Done(token)));
         }
         // The log rolls only here: the batch is synced and its completion already reported, so
         // closing the file does not delay the acknowledgement.
         if std::mem::take(&mut self.synced) {
-            let due = self.log.roll_if_due()?;
+            let due = self.log.complete_batch(self.shared.is_running())?;
             self.record_closed_logs();
             self.events
                 .extend(due.then_some(DiskStepResult::SnapshotDue));
@@ -155,6 +157,8 @@ impl Disk {
         if let Some(event) = self.events.pop_front() {
             return Ok(Some(event));
         }
+        // Like a roll, this follows the acknowledgement of the last batch.
+        self.log.fill_ahead(self.queue.is_empty())?;
         // A batch stops at the first operation that is not an append. Completions are cumulative,
         // so only the token of the last append is kept.
         while let Some((token, DiskJob::Append(append))) = self.queue.front()
@@ -288,6 +292,7 @@ impl Disk {
             });
         }
         recovered.repair_directory(&*self.files, &self.dirs)?;
+        self.shared.backlog.record_recovery(&recovered);
         if !without(PeerSafeguard::TruncationRebuildsTree) {
             self.shared.replace_tree(tree.tree);
         }

@@ -28,6 +28,7 @@ pub mod acl;
 mod append;
 pub mod audit;
 pub mod auth;
+pub mod backlog;
 pub mod closed;
 mod compat;
 pub mod conn;

@@ -3,6 +3,7 @@
 use crate::Settings;
 use crate::audit::Auditor;
 use crate::auth::sasl::SaslAcceptorFactory;
+use crate::backlog::LogBacklog;
 #[doc(hidden)]
 pub use crate::compat::shared::*;
 use crate::ensemble_stats::EnsembleStats;
@@ -53,6 +54,8 @@ pub struct ServerState {
     pub ensemble: EnsembleStats,
     /// Committed transactions, for backups and change streams.
     pub feed: CommitFeed,
+    /// How much log a restart would replay.
+    pub backlog: Arc<LogBacklog>,
     /// The connection rate limiter.
     pub throttle: Mutex<ConnectionThrottle>,
     /// Starts SASL exchanges. Unset if SASL is not configured.
@@ -97,6 +100,7 @@ impl ServerState {
         load_ms.add(now.mono_ms);
         ServerState {
             feed: CommitFeed::new(tree.last_processed_zxid()),
+            backlog: Arc::default(),
             throttle: Mutex::new(throttle),
             exchanges: OnceLock::new(),
             auditor: OnceLock::new(),

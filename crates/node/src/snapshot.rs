@@ -1,5 +1,6 @@
 //! Writes a consistent snapshot incrementally while the tree continues to change.
 
+use crate::backlog::PendingSnapshot;
 use crate::shared::ServerState;
 use std::path::Path;
 use std::sync::Arc;
@@ -16,6 +17,9 @@ pub struct SnapshotTask {
     generation: u64,
     writer: SnapshotWriter,
     nodes: Vec<u8>,
+    /// The uncompressed length of the nodes written so far.
+    node_bytes: u64,
+    pending: PendingSnapshot,
 }
 
 impl SnapshotTask {
@@ -26,6 +30,7 @@ impl SnapshotTask {
         dir: &Path,
         compression: Compression,
     ) -> Result<SnapshotTask, StoreError> {
+        let pending = shared.backlog.begin_snapshot();
         // Both are read under one lock, so the generation identifies the tree that is walked.
         let (walk, generation) = {
             let tree = shared.tree.read();
@@ -47,6 +52,8 @@ impl SnapshotTask {
             generation,
             writer,
             nodes: Vec::new(),
+            node_bytes: 0,
+            pending,
         })
     }
 
@@ -64,7 +71,13 @@ impl SnapshotTask {
         // Writes to the tree must not wait for compression or disk I/O.
         drop(tree);
         self.writer.nodes(&self.nodes)?;
+        self.node_bytes += self.nodes.len() as u64;
         Ok(more)
+    }
+
+    /// The path of the file until [`SnapshotTask::finish`] renames it.
+    pub fn temp_path(&self) -> &Path {
+        self.writer.temp_path()
     }
 
     /// The total number of nodes.
@@ -89,11 +102,15 @@ impl SnapshotTask {
         });
         let last_zxid = last_zxid_section.then_some(walk.zxid);
         drop(walk);
-        let writer = self.writer;
+        let finish = || {
+            let file = self.writer.finish(digest, last_zxid)?;
+            self.pending.complete(self.node_bytes);
+            Ok(file)
+        };
         // The generation check and the rename exclude a concurrent truncation or installation, so a
         // snapshot of discarded state cannot appear after the files have been cleaned up.
         shared
-            .finish_snapshot(self.generation, || writer.finish(digest, last_zxid))
+            .finish_snapshot(self.generation, finish)
             .unwrap_or(Err(StoreError::Superseded))
     }
 }

@@ -103,6 +103,7 @@ pub async fn open(setup: &StartupContext) -> Result<OpenedStorage, StartError> {
     if let Some(zone) = config.availability_zone() {
         shared.availability_zone.get_or_init(|| zone.to_owned());
     }
+    shared.backlog.record_recovery(&recovered);
     let mismatches = tree.mismatches.count;
     shared.digest_mismatches.store(mismatches, Relaxed);
     let events = &shared.stats.events;

@@ -11,7 +11,7 @@ use crate::dice::{SimRng, hash};
 use crate::disk::{BIT_ROT_KINDS, Crash, Disk, FaultCounts, Faults, FaultyFileSystem, Op};
 use crate::history::History;
 pub use crate::server::choose_step;
-use crate::server::{Options, Server, Step, open};
+use crate::server::{LogTuning, Options, Server, Step, open};
 use std::fmt;
 use zooid_node::ClockReading;
 use zooid_store::DataDirs;
@@ -94,6 +94,15 @@ pub fn options(seed: u64) -> Options {
         snap_count: dice.of(&[8, 20, 40]),
         snap_size: dice.of(&[None, None, Some(30_000)]),
         ..Options::default()
+    }
+}
+
+/// How the log is tuned in one incarnation of the server.
+fn tuning(seed: u64) -> LogTuning {
+    let mut dice = SimRng::new(seed, 34);
+    LogTuning {
+        zero_fill_after: dice.of(&[None, None, Some(1), Some(4)]),
+        proportional_snapshots: dice.once_in(3),
     }
 }
 
@@ -195,7 +204,9 @@ impl Run<'_> {
         // A reboot takes time, so the wall clock advances between incarnations.
         self.now.wall_ms += 1000;
         let mut busy_us = files.busy_us();
-        let started = Server::start(files.clone(), &self.options, dice.any(), self.now);
+        let seed = dice.any();
+        let started =
+            Server::start_tuned(files.clone(), &self.options, tuning(seed), seed, self.now);
         // No client sees the recovered state until startup is complete.
         self.check_boundaries(files.take_boundaries(), self.acknowledged)?;
         let mut server = match started {

@@ -80,6 +80,15 @@ impl Options {
     }
 }
 
+/// Optional behaviour of the log. Recovery does not depend on it.
+#[derive(Debug, Clone, Copy, Default)]
+pub(crate) struct LogTuning {
+    /// The batches after which zeros are written ahead of the log; `None` for never.
+    pub(crate) zero_fill_after: Option<u64>,
+    /// Whether snapshots wait for the log to outgrow the last one.
+    pub(crate) proportional_snapshots: bool,
+}
+
 /// A running server.
 pub struct Server {
     files: FaultyFileSystem,
@@ -172,19 +181,36 @@ impl Server {
         seed: u64,
         now: ClockReading,
     ) -> Result<Server, String> {
+        Server::start_tuned(files, options, LogTuning::default(), seed, now)
+    }
+
+    pub(crate) fn start_tuned(
+        files: FaultyFileSystem,
+        options: &Options,
+        tuning: LogTuning,
+        seed: u64,
+        now: ClockReading,
+    ) -> Result<Server, String> {
         let text = |error: StoreError| error.to_string();
         let dirs = &options.dirs;
         let locks = dirs.open(&files, true).map_err(text)?;
         dirs.remove_unfinished(&files).map_err(text)?;
         let RecoveredServer { recovered, tree } = load(&files, options)?;
         let shared = Arc::new(ServerState::new(options.settings(), tree.tree, now));
-        let writer = LogWriter::new(
+        shared.backlog.record_recovery(&recovered);
+        let mut writer = LogWriter::new(
             Arc::new(files.clone()),
             dirs.log_dir(),
             options.log,
             Some(recovered.last_zxid),
         );
-        let rule = SnapshotPolicy::new(options.snap_count, options.snap_size, seed);
+        if let Some(batches) = tuning.zero_fill_after {
+            writer.enable_zero_fill(batches);
+        }
+        let mut rule = SnapshotPolicy::new(options.snap_count, options.snap_size, seed);
+        if tuning.proportional_snapshots {
+            rule = rule.proportional(shared.backlog.clone());
+        }
         let format = SnapshotFormat {
             compression: options.compression,
             last_zxid_section: true,

@@ -35,6 +35,7 @@ pub mod scan;
 pub mod snapshot;
 pub mod tail;
 pub mod truncate;
+mod zero_fill;
 
 pub use atomic_file::AtomicFile;
 #[doc(hidden)]

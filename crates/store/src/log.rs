@@ -13,6 +13,9 @@ pub use crate::log_format::{
     END_BYTE, ENTRY_HEADER_BYTES, HEADER_LEN, MAGIC, TXN_HEADER_BYTES, payload_zxid,
 };
 use crate::log_reader::LogReader;
+use crate::zero_fill::ZeroFill;
+use std::io::ErrorKind;
+use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use zooid_proto::zxid::{counter, epoch};
@@ -98,6 +101,7 @@ pub struct LogWriter {
     last_zxid: Option<i64>,
     closed: Vec<ClosedLog>,
     poisoned: bool,
+    zero_fill: Option<ZeroFill>,
 }
 
 #[derive(Debug)]
@@ -112,6 +116,9 @@ struct OpenLog {
     synced: u64,
     /// File length, including padding.
     padded: u64,
+    /// [`LogWriter::fill_ahead`] writes no zeros before this offset.
+    filled: u64,
+    has_unsynced_zeros: bool,
 }
 
 impl Default for LogBatch {
@@ -242,7 +249,39 @@ impl LogWriter {
             last_zxid,
             closed: Vec::new(),
             poisoned: false,
+            zero_fill: None,
         }
+    }
+
+    /// Enables [`LogWriter::fill_ahead`] once `warmup_batches` batches have been written. It pays
+    /// only on a file system that overwrites blocks in place, and has no effect without syncs.
+    pub fn enable_zero_fill(&mut self, warmup_batches: u64) {
+        self.zero_fill = (self.options.force_sync).then(|| ZeroFill::new(warmup_batches));
+    }
+
+    /// Overwrites the padding ahead of the last entry with zeros, if the next batches would reach a
+    /// hole. The file's content and length do not change. Call it between batches, after the last
+    /// one has been acknowledged.
+    ///
+    /// With `is_idle` the zeros are synced now; otherwise the next batch's sync includes them. A
+    /// full disk only ends the filling of this file. Any other error disables the writer.
+    pub fn fill_ahead(&mut self, is_idle: bool) -> Result<(), StoreError> {
+        let Some(fill) = &self.zero_fill else {
+            return Ok(());
+        };
+        self.check_usable()?;
+        // This runs on the writer's own thread and starts after `end`, so it cannot overwrite an
+        // entry or outlive the file. A second thread would gain nothing: a sync waits for all dirty
+        // pages of the file.
+        let next_range = |log: &OpenLog| fill.next_range(log.end, log.filled, log.padded);
+        let Some(range) = self.current.as_ref().and_then(next_range) else {
+            return Ok(());
+        };
+        self.poison_on_error(|log| {
+            let current = log.current.as_mut().expect("a log file is open");
+            current.write_zeros(range)?;
+            if is_idle { log.sync_current() } else { Ok(()) }
+        })
     }
 
     /// Writes a batch, in a single write unless it exceeds [`MAX_UNSYNCED`]. The entries are not
@@ -267,6 +306,9 @@ impl LogWriter {
             log.write_bytes(&batch.bytes[chunk.0..], chunk.1, last)
         })?;
         self.last_zxid = Some(last);
+        if let Some(fill) = &mut self.zero_fill {
+            fill.record_batch(batch.bytes.len() as u64);
+        }
         Ok(())
     }
 
@@ -381,11 +423,12 @@ impl LogWriter {
         let Some(current) = &mut self.current else {
             return Ok(());
         };
-        if current.synced < current.end {
+        if current.synced < current.end || current.has_unsynced_zeros {
             if self.options.force_sync {
                 current.file.sync_data().on("sync", &current.path)?;
             }
             current.synced = current.end;
+            current.has_unsynced_zeros = false;
         }
         // The size limit is checked only here, so a file never closes with unsynced entries.
         if self
@@ -430,6 +473,8 @@ impl LogWriter {
             end: HEADER_LEN,
             synced: HEADER_LEN,
             padded: HEADER_LEN,
+            filled: 0,
+            has_unsynced_zeros: false,
         })
     }
 
@@ -453,6 +498,27 @@ impl LogWriter {
 }
 
 impl OpenLog {
+    fn write_zeros(&mut self, range: Range<u64>) -> Result<(), StoreError> {
+        assert!(self.end <= range.start, "zeros would overwrite an entry");
+        self.has_unsynced_zeros = true;
+        self.filled = range.end;
+        let zeros = vec![0; (range.end - range.start) as usize];
+        match self.file.write_at(&zeros, range.start) {
+            // The blocks that were allocated remain available to entries, and the log fails only
+            // when an entry does not fit.
+            Err(error)
+                if matches!(
+                    error.kind(),
+                    ErrorKind::StorageFull | ErrorKind::QuotaExceeded
+                ) =>
+            {
+                self.filled = u64::MAX;
+                Ok(())
+            }
+            written => written.on("write to", &self.path),
+        }
+    }
+
     /// Extends the file as Java's `FilePadding` does, and further if the batch would not fit, so
     /// that writing entries does not change the file length. Writing only the last byte creates a
     /// sparse region of zeros.

@@ -140,6 +140,7 @@ pub struct RecoveryResult {
     pub empty_log: Option<PathBuf>,
     /// Warnings to report to the operator.
     pub warnings: Vec<Warning>,
+    replayed_bytes: u64,
     /// Files that the state was read from.
     sources: Vec<PathBuf>,
     /// The last log that has entries, and the byte range in it that may be unsynced.
@@ -225,6 +226,7 @@ pub fn recover(
     replay(&mut scan, into)?;
 
     let stats = scan.stats().clone();
+    let replayed_bytes = scan.entry_bytes();
     let last_zxid = match &base {
         RecoveryBase::Uninitialised => -1,
         _ => scan.highest_zxid().unwrap_or(0),
@@ -252,12 +254,18 @@ pub fn recover(
         torn_tail,
         empty_log,
         warnings,
+        replayed_bytes,
         sources,
         unsynced,
     })
 }
 
 impl RecoveryResult {
+    /// Returns the length on disk of the log entries that were replayed.
+    pub fn replayed_bytes(&self) -> u64 {
+        self.replayed_bytes
+    }
+
     /// Makes the directory match the recovered state: truncates unacknowledged writes and makes
     /// everything that was read durable. Must be called before any client is served.
     pub fn repair_directory(

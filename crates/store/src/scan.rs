@@ -29,6 +29,8 @@ pub struct LogScan<'f> {
     torn: Option<TornTail>,
     end: Option<EndOfLog>,
     stats: ScanStats,
+    /// The length of the entries that `stats.entries` counts.
+    entry_bytes: u64,
 }
 
 /// Statistics of a scan.
@@ -123,6 +125,7 @@ impl<'f> LogScan<'f> {
             torn: None,
             end: None,
             stats: ScanStats::default(),
+            entry_bytes: 0,
         }
     }
 
@@ -176,16 +179,17 @@ impl<'f> LogScan<'f> {
                 self.finish_file()?;
                 continue;
             }
-            let zxid = reader
+            let LogEntry { zxid, offset, .. } = reader
                 .entry()
-                .expect("the reader is positioned at an entry")
-                .zxid;
+                .expect("the reader is positioned at an entry");
+            let len = reader.position() - offset;
             if zxid < self.from {
                 self.stats.skipped += 1;
                 continue;
             }
             self.check_order(zxid)?;
             self.stats.entries += 1;
+            self.entry_bytes += len;
             self.stats.range = Some((self.stats.range.map_or(zxid, |(first, _)| first), zxid));
             return Ok(true);
         }
@@ -214,6 +218,11 @@ impl<'f> LogScan<'f> {
     /// Returns the statistics so far.
     pub fn stats(&self) -> &ScanStats {
         &self.stats
+    }
+
+    /// Returns the length on disk of the entries returned so far.
+    pub(crate) fn entry_bytes(&self) -> u64 {
+        self.entry_bytes
     }
 
     /// Returns the newest file if it has zero length. Such a file can be removed.

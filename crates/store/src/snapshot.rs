@@ -344,6 +344,11 @@ impl SnapshotWriter {
             .on("write to", &self.temp_path)
     }
 
+    /// Returns the path of the file until [`SnapshotWriter::finish`] renames it.
+    pub fn temp_path(&self) -> &Path {
+        &self.temp_path
+    }
+
     /// Writes the trailing sections, syncs the file and renames it to its final name.
     ///
     /// With default settings Java reads both sections or neither, so it cannot load a file that has

@@ -1,0 +1,109 @@
+//! Tracks how much of the log a restart would replay on top of the last snapshot.
+
+use parking_lot::Mutex;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use zooid_store::recover::{RecoveryBase, RecoveryResult};
+
+/// The size of the last complete snapshot and of the log after it. Snapshot sizes are those before
+/// compression, which determine the cost of writing and loading one.
+#[derive(Debug, Default)]
+pub struct LogBacklog {
+    /// The bytes replayed or logged since startup. It never decreases.
+    logged_bytes: AtomicU64,
+    state: Mutex<BacklogState>,
+}
+
+#[derive(Debug, Default)]
+struct BacklogState {
+    /// The value of `logged_bytes` when the last complete snapshot began.
+    covered_bytes: u64,
+    snapshot_bytes: u64,
+    snapshots_in_progress: usize,
+    /// The transactions and bytes that the last recovery replayed, until a snapshot begins.
+    replayed: (u64, u64),
+}
+
+/// Marks a snapshot as in progress until it is dropped.
+#[derive(Debug)]
+pub struct PendingSnapshot {
+    backlog: Arc<LogBacklog>,
+    covers_bytes: u64,
+}
+
+impl LogBacklog {
+    /// Records the snapshot that a recovery loaded and the log that it replayed.
+    pub fn record_recovery(&self, recovered: &RecoveryResult) {
+        let snapshot_bytes = match &recovered.base {
+            RecoveryBase::Snapshot { meta, .. } => meta.content_len,
+            _ => 0,
+        };
+        self.reset(
+            snapshot_bytes,
+            recovered.log.entries,
+            recovered.replayed_bytes(),
+        );
+    }
+
+    pub(crate) fn reset(&self, snapshot_bytes: u64, transactions: u64, log_bytes: u64) {
+        let mut state = self.state.lock();
+        state.covered_bytes = self.logged_bytes.fetch_add(log_bytes, Ordering::Relaxed);
+        state.snapshot_bytes = snapshot_bytes;
+        state.replayed = (transactions, log_bytes);
+    }
+
+    pub(crate) fn record_logged(&self, bytes: u64) {
+        self.logged_bytes.fetch_add(bytes, Ordering::Relaxed);
+    }
+
+    /// The bytes replayed or logged since startup.
+    pub fn logged_bytes(&self) -> u64 {
+        self.logged_bytes.load(Ordering::Relaxed)
+    }
+
+    /// The bytes of log after the last complete snapshot.
+    pub fn log_bytes(&self) -> u64 {
+        let state = self.state.lock();
+        self.logged_bytes() - state.covered_bytes
+    }
+
+    /// The size of the last complete snapshot.
+    pub fn snapshot_bytes(&self) -> u64 {
+        self.state.lock().snapshot_bytes
+    }
+
+    /// The transactions and bytes that were replayed, unless a snapshot has begun since.
+    pub(crate) fn replayed(&self) -> (u64, u64) {
+        self.state.lock().replayed
+    }
+
+    pub(crate) fn is_snapshot_in_progress(&self) -> bool {
+        self.state.lock().snapshots_in_progress > 0
+    }
+
+    /// Postpones proportional snapshots until the result is dropped.
+    pub fn begin_snapshot(self: &Arc<Self>) -> PendingSnapshot {
+        let mut state = self.state.lock();
+        state.snapshots_in_progress += 1;
+        state.replayed = (0, 0);
+        PendingSnapshot {
+            backlog: self.clone(),
+            covers_bytes: self.logged_bytes(),
+        }
+    }
+}
+
+impl PendingSnapshot {
+    /// Records that the snapshot is durable. One that fails leaves the backlog unchanged.
+    pub(crate) fn complete(self, snapshot_bytes: u64) {
+        let mut state = self.backlog.state.lock();
+        state.covered_bytes = state.covered_bytes.max(self.covers_bytes);
+        state.snapshot_bytes = snapshot_bytes;
+    }
+}
+
+impl Drop for PendingSnapshot {
+    fn drop(&mut self) {
+        self.backlog.state.lock().snapshots_in_progress -= 1;
+    }
+}
