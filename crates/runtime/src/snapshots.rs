@@ -1,7 +1,11 @@
 //! Writes snapshots in the background, one at a time.
 
+mod pacer;
+
 #[doc(hidden)]
 pub use crate::compat::snapshots::*;
+use crate::platform;
+use pacer::{Pace, SnapshotPacer};
 use parking_lot::Mutex;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -82,6 +86,8 @@ impl Snapshotter {
             return false;
         }
         let this = self.clone();
+        // Registered here, so that the log sees the snapshot even before the thread runs.
+        let pending = self.shared.backlog.begin_snapshot();
         let started = std::thread::Builder::new()
             .name("snapshot".into())
             .spawn(move || {
@@ -91,6 +97,7 @@ impl Snapshotter {
                     tracing::error!(%error, "cannot write a snapshot");
                 }
                 this.running.store(false, Ordering::Release);
+                drop(pending);
             });
         if let Err(error) = &started {
             self.running.store(false, Ordering::Release);
@@ -118,10 +125,7 @@ impl Snapshotter {
             &self.dirs.snap_dir(),
             self.compression,
         )?;
-        // Let requests run first, even with fewer CPUs than threads.
-        while task.step(&self.shared, NODES_PER_LOCK)? {
-            std::thread::yield_now();
-        }
+        self.write_nodes(&mut task)?;
         let count = task.node_count();
         let file = task.finish(&self.shared, self.last_zxid_section)?;
         let ms = start.elapsed().as_millis() as u64;
@@ -136,5 +140,31 @@ impl Snapshotter {
         // Only a file that is synced and renamed counts as known good.
         self.record_written(file.clone());
         Ok(file)
+    }
+
+    /// Writes all nodes, in bursts while the log is being written.
+    fn write_nodes(&self, task: &mut SnapshotTask) -> Result<(), StoreError> {
+        let backlog = &self.shared.backlog;
+        let mut pacer = SnapshotPacer::new(backlog.logged_bytes(), backlog.snapshot_bytes());
+        // A descriptor of its own leaves every write error for the task's syncs to report.
+        let file = std::fs::File::open(task.temp_path()).ok();
+        loop {
+            let start = Instant::now();
+            if !task.step(&self.shared, NODES_PER_LOCK)? {
+                return Ok(());
+            }
+            match pacer.after_step(backlog.logged_bytes(), start, Instant::now()) {
+                // Let requests run first, even with fewer CPUs than threads.
+                Pace::FullSpeed => std::thread::yield_now(),
+                Pace::Burst => {}
+                Pace::Pause => {
+                    // A sync of the log then waits for at most one burst of snapshot data.
+                    if let Some(file) = &file {
+                        platform::write_back(file);
+                    }
+                    std::thread::sleep(pacer.pause(Instant::now()));
+                }
+            }
+        }
     }
 }

@@ -9,7 +9,7 @@ mod linux;
 mod portable;
 
 #[cfg(target_os = "linux")]
-pub use linux::{files::*, processes::*, resources::*, system::*};
+pub use linux::{files::*, processes::*, resources::*, system::*, writeback::*};
 #[cfg(not(target_os = "linux"))]
 pub use portable::*;
 

@@ -62,6 +62,14 @@ pub fn is_volatile(dir: &Path) -> Option<bool> {
     Some(matches!(magic, TMPFS | RAMFS | OVERLAYFS))
 }
 
+/// Whether a directory's file system is known to overwrite a file's blocks in place. Copy-on-write
+/// file systems, such as Btrfs and ZFS, allocate new blocks for every write.
+pub fn overwrites_in_place(dir: &Path) -> bool {
+    const EXT4: u32 = 0xef53;
+    const XFS: u32 = 0x5846_5342;
+    rustix::fs::statfs(dir).is_ok_and(|stat| matches!(stat.f_type as u32, EXT4 | XFS))
+}
+
 /// Stores `text` in an in-memory file that lives as long as this process, and returns its path.
 pub fn memory_file(text: &str) -> io::Result<String> {
     let mut file = File::from(memfd_create("logins", MemfdFlags::CLOEXEC)?);

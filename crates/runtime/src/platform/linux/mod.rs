@@ -5,3 +5,4 @@ mod lease;
 pub(super) mod processes;
 pub(super) mod resources;
 pub(super) mod system;
+pub(super) mod writeback;

@@ -64,6 +64,14 @@ pub fn is_volatile(_dir: &Path) -> Option<bool> {
     None
 }
 
+/// Returns `false`, because APFS is a copy-on-write file system.
+pub fn overwrites_in_place(_dir: &Path) -> bool {
+    false
+}
+
+/// Does nothing. The writer's periodic syncs bound the dirty pages.
+pub fn write_back(_file: &File) {}
+
 /// Fails. A temporary file is no substitute, because it would leave passwords on disk.
 pub fn memory_file(_text: &str) -> io::Result<String> {
     Err(unsupported(
