@@ -179,6 +179,14 @@ impl Config {
         positive(self.max_client_cnxns)
     }
 
+    /// Whether `snapCount` is set, even to its default. If not, snapshots also wait for the log to
+    /// outgrow the last one.
+    pub fn has_snap_count(&self) -> bool {
+        // A program may have assigned the field without setting the property.
+        self.property(Key::SnapCount).is_some()
+            || Key::SnapCount.spec().default.parse() != Ok(self.snapshot.snap_count)
+    }
+
     /// Returns the server's availability zone, if one is configured.
     pub fn availability_zone(&self) -> Option<&str> {
         let zone = java_trim(self.property(Key::AvailabilityZone)?);

@@ -59,7 +59,7 @@ keys! {
         PreAllocSize, "preAllocSize", Property, DecimalLong, "65536", "KiB; 0 or less: off", Honoured, "Block size in which transaction log files are preallocated.";
         ForceSync, "forceSync", Property, Unless("no"), "yes", "", Honoured, "Syncs the log to disk before acknowledging a write. With `no`, a crash can lose acknowledged writes.";
         FsyncWarningThreshold, "fsync.warningthresholdms", PropertyOrBare, Long, "1000", "ms", Honoured, "Log syncs that take longer than this are counted and logged.";
-        SnapCount, "snapCount", Property, Int, "100000", "transactions, at least 2", Honoured, "Transactions between snapshots, randomised between half this value and this value.";
+        SnapCount, "snapCount", Property, Int, "100000", "transactions, at least 2", Honoured, "Transactions between snapshots, randomised between half this value and this value. If it is not set, a snapshot also waits until the log is one to two times as large as the last snapshot.";
         SnapSizeLimit, "snapSizeLimitInKb", Property, Long, "4194304", "KiB; 0 or less: off", Honoured, "Log volume between snapshots, randomised between half this value and this value.";
         TxnLogSizeLimit, "txnLogSizeLimitInKb", Property, Long, "-1", "KiB; 0 or less: off", Honoured, "Size at which a transaction log file is rolled over.";
         MaxBatchSize, "maxBatchSize", Property, Int, "1000", "requests; 0 or less: no limit", NoEffect(GROUP_COMMIT), "Maximum number of requests in one log flush.";

@@ -252,6 +252,11 @@ fn section_2_numbers_in_the_property_form_are_lenient() {
     }
     assert_eq!(config("snapCount=50").snapshot.snap_count, 50);
     assert_eq!(warning_text("snapCount=50"), "");
+    assert!(config("snapCount=100000").has_snap_count());
+    let mut unset = config("snapSizeLimitInKb=100");
+    assert!(!unset.has_snap_count());
+    unset.snapshot.snap_count = 50;
+    assert!(unset.has_snap_count());
     // FilePadding reads decimal only.
     assert_eq!(
         config("preAllocSize=0x10").log.pre_alloc_bytes,

@@ -18,7 +18,7 @@ use crate::open::{OpenedStorage, StartupContext, config_files, snapshot_format};
 use crate::snapshots::Snapshotter;
 use crate::state::SnapshotTransferMetrics;
 use crate::state::{MemberState, Server};
-use crate::{backup, logins, purge, space};
+use crate::{backup, logins, platform, purge, space};
 use parking_lot::{Mutex, RwLock};
 use std::hash::{BuildHasher, RandomState};
 use std::io;
@@ -35,6 +35,9 @@ use zooid_node::{ServerCore, ServerState};
 use zooid_store::layout::DirLocks;
 use zooid_store::log::{LogOptions, LogWriter};
 use zooid_zab::DiskOp;
+
+/// A server that logs fewer batches than this writes no zeros ahead of its log.
+const ZERO_FILL_WARMUP_BATCHES: u64 = 32;
 
 /// The core's task, which runs until the server stops.
 pub type CoreTask = JoinHandle<Result<(), StartError>>;
@@ -311,12 +314,18 @@ impl CoreDependencies<'_> {
             force_sync: config.log.force_sync,
         };
         let (files, dir) = (self.setup.files.clone(), self.setup.dirs.log_dir());
-        let writer = LogWriter::new(files, dir, options, Some(self.last_zxid));
-        let rule = SnapshotPolicy::new(
+        let mut writer = LogWriter::new(files, &dir, options, Some(self.last_zxid));
+        if platform::overwrites_in_place(&dir) {
+            writer.enable_zero_fill(ZERO_FILL_WARMUP_BATCHES);
+        }
+        let mut rule = SnapshotPolicy::new(
             u64::from(config.snapshot.snap_count),
             config.snapshot.size_limit_bytes,
             RandomState::new().hash_one(0),
         );
+        if !config.has_snap_count() {
+            rule = rule.proportional(self.shared.backlog.clone());
+        }
         Log::new(writer, rule)
     }
 }
