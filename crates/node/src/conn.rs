@@ -6,14 +6,18 @@ mod confirmation;
 mod dialect;
 mod frame;
 mod handshake;
+mod queued_reads;
 mod request;
 mod sampled;
 mod slow_reads;
 mod verification;
 
 pub(crate) use confirmation::InternalRequest;
-pub(crate) use sampled::first_path;
+pub(crate) use queued_reads::is_queueable;
+pub(crate) use request::log_refused_watch;
+pub(crate) use sampled::{SampledRead, first_path};
 use slow_reads::ReadBatch;
+pub(crate) use slow_reads::{SlowRead, SlowReadCause};
 pub use verification::{AuthRequest, AuthResult};
 
 use crate::account::ExceededLimit;
@@ -72,7 +76,7 @@ pub enum CoreRequest {
     },
 }
 
-/// A write request submitted to the core.
+/// A request submitted to the core: a write, or a read that is queued between two writes.
 pub struct WriteRequest {
     /// The connection that receives the reply.
     pub link: Arc<ConnHandle>,
@@ -115,7 +119,7 @@ pub struct ReceiveResult {
 /// What the driver of a connection does next, after it has sent the output.
 #[derive(Debug, PartialEq, Eq)]
 pub enum DriverAction {
-    /// Read more bytes.
+    /// Read more bytes, and call again with all remaining input when they arrive or when woken.
     More,
     /// Call again with the remaining input: the output limit of one call was reached.
     Again,
@@ -194,9 +198,11 @@ pub struct Conn {
     /// Whether the client sent the readOnly byte, and so expects one.
     supports_read_only: bool,
     timeout_ms: i32,
-    /// The number of writes submitted to the core whose replies have not been collected.
+    /// The number of requests submitted to the core whose replies have not been collected.
     unanswered: usize,
-    /// The total body size of those writes.
+    /// How many of those are queued reads.
+    queued_reads: usize,
+    /// The total body size of the unanswered requests.
     in_flight_bytes: u64,
     /// The number of write replies collected so far.
     answers: u64,
@@ -251,8 +257,10 @@ struct ReceiveContext<'t> {
     is_touched: bool,
     /// The offset of the current frame in the input.
     consumed: usize,
-    /// The length of the input.
-    input_bytes: usize,
+    /// All input of this call, from its first frame.
+    input: &'t [u8],
+    /// Whether more input may unblock the current frame.
+    awaits_input: bool,
     /// Whether the session's lease allows replies. It is read once: a reply must not overtake
     /// events that were withheld a moment earlier.
     has_lease: bool,
@@ -288,6 +296,7 @@ impl Conn {
             supports_read_only: false,
             timeout_ms: 0,
             unanswered: 0,
+            queued_reads: 0,
             in_flight_bytes: 0,
             answers: 0,
             reads: 0,
@@ -390,7 +399,8 @@ impl Conn {
             tree: None,
             is_touched: self.is_deferred,
             consumed: 0,
-            input_bytes: input.len(),
+            input,
+            awaits_input: false,
             has_lease: self.has_lease(now),
             needs_read_barrier: shared.has_linearizable_reads(),
         };
@@ -427,7 +437,10 @@ impl Conn {
                 }
             };
             if matches!(step, FrameResult::Blocked) {
-                break DriverAction::Wait;
+                break match batch.awaits_input {
+                    true => DriverAction::More,
+                    false => DriverAction::Wait,
+                };
             }
             self.is_deferred = false;
             frames += 1;
@@ -492,7 +505,7 @@ impl Conn {
         } else {
             out.extend_from_slice(&mailbox.frames);
         }
-        let (mut answers, mut barriers, mut bytes) = (0, 0, 0);
+        let (mut answers, mut barriers, mut reads, mut bytes) = (0, 0, 0, 0);
         // Replies in one batch mostly have the same latency, so equal values are recorded together.
         let (mut latency_ms, mut alike) = (0, 0);
         let (link, stats) = (&self.link, &self.shared.stats);
@@ -509,6 +522,10 @@ impl Conn {
                     continue;
                 }
                 link.counters.answered(answered, now.mono_ms);
+                if is_queueable(answered.op) {
+                    reads += 1;
+                    continue;
+                }
                 let took_ms = (now.mono_ms - answered.received_ms).max(0);
                 if took_ms != latency_ms {
                     stats.record_update_latency(link.id, latency_ms, alike);
@@ -522,7 +539,10 @@ impl Conn {
         }
         stats.record_update_latency(link.id, latency_ms, alike);
         self.count_answered(answers, bytes);
-        let sent = answers as u64 - barriers + mailbox.events;
+        self.queued_reads -= reads as usize;
+        // The statistics of reads include their replies.
+        self.reads += reads;
+        let sent = answers as u64 - barriers - reads + mailbox.events;
         bump(&self.link.counters.sent, mailbox.events);
         self.event_bytes += mailbox.event_bytes;
         self.link

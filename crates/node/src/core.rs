@@ -9,6 +9,7 @@ mod learner;
 mod leases;
 mod listings;
 mod local_sessions;
+mod queued_reads;
 mod replies;
 mod restore;
 mod resume;
@@ -22,7 +23,7 @@ pub use crate::append::LogAppend;
 use crate::audit;
 #[doc(hidden)]
 pub use crate::compat::core::*;
-use crate::conn::{CoreRequest, InternalRequest, WriteRequest};
+use crate::conn::{CoreRequest, InternalRequest, WriteRequest, is_queueable};
 use crate::hottest::Sampler;
 use crate::link::{CloseMode, ConnHandle};
 use crate::operations::TrafficAccumulator;
@@ -86,6 +87,7 @@ pub struct ServerCore {
     /// Replies not yet added to the per-operation statistics.
     replies: TrafficAccumulator,
     slow: slow_writes::SlowWriteLimiter,
+    queued_reads: queued_reads::QueuedReads,
     /// Transactions applied since the last `take_applied`, committed or not. It is `None`, and
     /// nothing is recorded, until the first call.
     applied: Option<Vec<LogAppend>>,
@@ -100,6 +102,7 @@ impl ServerCore {
         let interval = shared.settings.container_check_interval_ms;
         ServerCore {
             sampler: shared.stats.sampler(0),
+            queued_reads: queued_reads::QueuedReads::new(shared.stats.sampler(0), now),
             shared,
             leader_requests: learner::LeaderRequests::default(),
             learner_syncs: Vec::new(),
@@ -162,6 +165,9 @@ impl ServerCore {
                 self.answer_handshake(PendingHandshake::opening(link, received_ms), Some(session));
             }
             submit if service == ServingMode::ReadOnly => self.submit_read_only(submit),
+            CoreRequest::Write(request) if is_queueable(request.op.code()) => {
+                self.queue_read(request, now);
+            }
             submit if service == ServingMode::Learner => self.forward_to_leader(submit, now),
             CoreRequest::Write(request) => self.write(request, peer, now),
             CoreRequest::Revalidate {
@@ -216,6 +222,7 @@ impl ServerCore {
     pub fn set_wall_clock(&mut self, now: ClockReading) {
         self.wall_ms = now.wall_ms;
         self.slow.set_clock(now);
+        self.queued_reads.set_clock(now);
     }
 
     /// Applies a batch of durable transactions and sends the replies that are due. Returns `true`
@@ -228,6 +235,7 @@ impl ServerCore {
         }
         let has_more = self.apply_batch();
         self.slow.flush();
+        self.queued_reads.flush_warnings(&self.shared);
         has_more
     }
 
@@ -549,6 +557,8 @@ enum UnloggedReply {
     Sync(PendingReply),
     /// The answer to a handshake whose session has ended.
     SessionEnded(PendingHandshake),
+    /// A read between two writes of its connection.
+    Read(PendingReply),
     /// The point from which a resumed session may read.
     Barrier(ReconnectBarrier),
 }

@@ -104,7 +104,7 @@ impl Conn {
             && batch.consumed >= self.linearized_bytes
         {
             self.submit_internal(InternalRequest::ReadBarrier, session, batch);
-            self.linearized_bytes = batch.input_bytes;
+            self.linearized_bytes = batch.input.len();
             self.count_submitted(0);
             batch.shared.outstanding.fetch_add(1, Ordering::Relaxed);
             // The core releases this for every request, and the threshold may be 0.

@@ -2,6 +2,7 @@
 //! the tree.
 
 use super::dialect::{answer_extension, answer_virtual_node};
+use super::queued_reads::{BlockedRead, is_queueable};
 use super::sampled::SampledRead;
 use super::{
     CloseReason, Conn, CoreRequest, FrameResult, MAX_SMALL_REPLY_BYTES, ReceiveContext, State,
@@ -9,11 +10,12 @@ use super::{
 };
 use crate::account::ExceededLimit;
 use crate::keeper::Dialect;
-use crate::link::CompletedRequest;
+use crate::link::{CompletedRequest, ConnHandle};
 use crate::read::ReadContext;
 use crate::reply;
 use crate::service::ServingMode;
 use crate::shared::ServerState;
+use crate::time::ClockReading;
 use std::cell::Cell;
 use std::sync::atomic::Ordering;
 use zooid_proto::client::{RequestHeader, xid};
@@ -73,7 +75,7 @@ impl Conn {
         let service = batch.shared.service();
         match op {
             Some(op) if is_for_core(op, service, batch.shared) => {
-                self.write(op, header.xid, body, large_bytes, batch)
+                self.submit(op, header.xid, body, large_bytes, batch)
             }
             _ => self.read(&header, op, body, service, batch),
         }
@@ -90,7 +92,8 @@ impl Conn {
         }
     }
 
-    fn write(
+    /// Submits a write or a queued read to the core.
+    fn submit(
         &mut self,
         op: OpCode,
         xid: i32,
@@ -127,7 +130,12 @@ impl Conn {
             0,
         );
         let mut is_measured = false;
-        if let Some(weight) = self.sampler.next(batch.now.mono_ms) {
+        let mut received_ms = batch.now.mono_ms;
+        if is_queueable(op.code()) {
+            // The core samples the read and reports it if it is slow.
+            self.queued_reads += 1;
+            received_ms = self.waits_since_ms.take().unwrap_or(received_ms);
+        } else if let Some(weight) = self.sampler.next(batch.now.mono_ms) {
             self.run.end(operations, self.link.id);
             is_measured = self.sampled_write(shared, (op, body), weight, batch.now);
         }
@@ -138,7 +146,7 @@ impl Conn {
             xid,
             body: body.to_vec(),
             ids: self.ids.clone(),
-            received_ms: batch.now.mono_ms,
+            received_ms,
             is_measured,
         })));
         self.count_submitted(WriteRequest::counted(body));
@@ -185,9 +193,7 @@ impl Conn {
             }
         }
         if self.unanswered > 0 {
-            batch.tree = None;
-            self.waits_since_ms.get_or_insert(batch.now.mono_ms);
-            return FrameResult::Blocked;
+            return self.read_after_write(header, body, batch);
         }
         let State::Open(session) = &self.state else {
             unreachable!("the mailbox does not end an open session")
@@ -266,7 +272,7 @@ impl Conn {
                 reply: &batch.out[before..],
                 started_us,
             };
-            self.sampled_read(shared, read, weight, batch.now);
+            read.record(shared, &self.link, weight, batch.now);
         }
         let answered = CompletedRequest {
             op: op.code(),
@@ -288,6 +294,29 @@ impl Conn {
             Some(reached) => self.refused_watch(op, reached, batch),
             None => FrameResult::Done,
         }
+    }
+
+    /// Queues or blocks a read that follows an unanswered request.
+    fn read_after_write(
+        &mut self,
+        header: &RequestHeader,
+        body: &[u8],
+        batch: &mut ReceiveContext<'_>,
+    ) -> FrameResult {
+        match self.classify_blocked_read(header.op, body, batch) {
+            BlockedRead::Queue => {
+                let op = OpCode::from_i32(header.op).expect("a queueable opcode is standard");
+                let large_bytes = self.large_bytes(RequestHeader::MIN_BYTES + body.len());
+                if let FrameResult::Done = self.submit(op, header.xid, body, large_bytes, batch) {
+                    return FrameResult::Done;
+                }
+            }
+            BlockedRead::AwaitInput => batch.awaits_input = true,
+            BlockedRead::AwaitWrites => {}
+        }
+        batch.tree = None;
+        self.waits_since_ms.get_or_insert(batch.now.mono_ms);
+        FrameResult::Blocked
     }
 
     /// Discards a large reply. The request is executed again when memory is available, and
@@ -314,16 +343,26 @@ impl Conn {
         if matches!(op, OpCode::SetWatches | OpCode::SetWatches2) {
             return FrameResult::close(CloseReason::TooManyWatches(reached));
         }
-        if batch.shared.may_log_rejection(batch.now) {
-            let ExceededLimit { key, limit } = reached;
-            tracing::warn!(
-                peer = %self.link.peer,
-                limit,
-                setting = %key,
-                "a watch was refused: the client watches too many paths"
-            );
-        }
+        log_refused_watch(batch.shared, &self.link, reached, batch.now);
         FrameResult::Done
+    }
+}
+
+/// Logs a rate-limited warning about a watch that exceeded a limit.
+pub(crate) fn log_refused_watch(
+    shared: &ServerState,
+    link: &ConnHandle,
+    reached: ExceededLimit,
+    now: ClockReading,
+) {
+    if shared.may_log_rejection(now) {
+        let ExceededLimit { key, limit } = reached;
+        tracing::warn!(
+            peer = %link.peer,
+            limit,
+            setting = %key,
+            "a watch was refused: the client watches too many paths"
+        );
     }
 }
 

@@ -3,6 +3,7 @@
 
 use super::{Conn, ReceiveContext};
 use crate::hottest::Access;
+use crate::link::ConnHandle;
 use crate::shared::ServerState;
 use crate::time::ClockReading;
 use std::borrow::Cow;
@@ -16,29 +17,20 @@ const MAX_PATHS: usize = 16;
 const REPLY_HEADER_BYTES: usize = 20;
 
 /// A read and its reply.
-pub(super) struct SampledRead<'r> {
+pub(crate) struct SampledRead<'r> {
     pub op: OpCode,
     pub body: &'r [u8],
     pub reply: &'r [u8],
-    /// The start time, from [`Conn::read_started_us`].
+    /// The start time on the stage clock.
     pub started_us: u64,
 }
 
-impl Conn {
-    /// The start time of the next read on the stage clock, including any time that it was blocked.
+impl SampledRead<'_> {
     #[inline(never)]
-    pub(super) fn read_started_us(&self, batch: &ReceiveContext<'_>) -> u64 {
-        let since_ms = self.waits_since_ms.unwrap_or(batch.now.mono_ms);
-        let waited_ms = (batch.now.mono_ms - since_ms).max(0) as u64;
-        let now_us = batch.shared.stats.stages.now_us();
-        now_us.saturating_sub(waited_ms * 1000)
-    }
-
-    #[inline(never)]
-    pub(super) fn sampled_read(
-        &self,
+    pub(crate) fn record(
+        self,
         shared: &ServerState,
-        read: SampledRead<'_>,
+        link: &ConnHandle,
         weight: u32,
         now: ClockReading,
     ) {
@@ -47,7 +39,7 @@ impl Conn {
             body,
             reply,
             started_us,
-        } = read;
+        } = self;
         // Pings are keep-alives and would distort the read statistics.
         if op == OpCode::Ping {
             return;
@@ -61,7 +53,7 @@ impl Conn {
         let took_ms = (took_us / 1000) as i64;
         stats.read_ms.add_for(took_ms, weight.into());
         let path = path(op, body);
-        let (client, times) = (self.link.peer.ip(), (weight, reply.len()));
+        let (client, times) = (link.peer.ip(), (weight, reply.len()));
         let hottest = &shared.stats.hottest;
         hottest.note(Access::Read, path.as_deref(), client, times, now.mono_ms);
         if let Some(path) = path
@@ -70,6 +62,17 @@ impl Conn {
             let namespaces = &shared.stats.namespaces;
             namespaces.read(&path, bytes, weight);
         }
+    }
+}
+
+impl Conn {
+    /// The start time of the next read on the stage clock, including any time that it was blocked.
+    #[inline(never)]
+    pub(super) fn read_started_us(&self, batch: &ReceiveContext<'_>) -> u64 {
+        let since_ms = self.waits_since_ms.unwrap_or(batch.now.mono_ms);
+        let waited_ms = (batch.now.mono_ms - since_ms).max(0) as u64;
+        let now_us = batch.shared.stats.stages.now_us();
+        now_us.saturating_sub(waited_ms * 1000)
     }
 
     /// Records a sampled write. Returns whether its stage latencies are traced.

@@ -3,6 +3,8 @@
 
 use super::Conn;
 use super::sampled::first_path;
+use crate::link::ConnHandle;
+use crate::shared::ServerState;
 use crate::time::ClockReading;
 use std::sync::atomic::Ordering;
 use zooid_proto::client::RequestHeader;
@@ -51,7 +53,46 @@ impl Conn {
 
     #[cold]
     fn log_slow(&self, reads: &ReadBatch, input: &[u8], ms: i64, now_ms: i64) {
-        let slow = &self.shared.slow_reads;
+        let mut from = Reader::of_request(input.get(reads.at + 4..).unwrap_or_default());
+        let header = RequestHeader::read(&mut from).ok();
+        let op = header.and_then(|header| OpCode::from_i32(header.op));
+        let path = op.and_then(|op| first_path(op, from.rest()));
+        let read = SlowRead {
+            op,
+            path: path.map(Into::into),
+            ms,
+            reply_bytes: reads.reply_bytes,
+            cause: match (reads.waited_since_ms, reads.waited_for_memory) {
+                (Some(_), true) => SlowReadCause::Memory,
+                (Some(_), false) => SlowReadCause::EarlierWrites,
+                (None, _) => SlowReadCause::Execution,
+            },
+        };
+        read.log(&self.shared, &self.link, now_ms);
+    }
+}
+
+/// A read that exceeded the warning threshold.
+pub(crate) struct SlowRead {
+    pub op: Option<OpCode>,
+    pub path: Option<Box<str>>,
+    pub ms: i64,
+    pub reply_bytes: usize,
+    pub cause: SlowReadCause,
+}
+
+/// What took most of a slow read's time.
+pub(crate) enum SlowReadCause {
+    Memory,
+    EarlierWrites,
+    Execution,
+}
+
+impl SlowRead {
+    /// Logs a rate-limited warning.
+    #[cold]
+    pub(crate) fn log(&self, shared: &ServerState, link: &ConnHandle, now_ms: i64) {
+        let slow = &shared.slow_reads;
         let unreported = slow.unreported.fetch_add(1, Ordering::Relaxed) + 1;
         let quiet_until_ms = slow.suppressed_until_ms.load(Ordering::Relaxed);
         // Connections on several threads race here. The one that advances the deadline logs.
@@ -68,24 +109,20 @@ impl Conn {
             return;
         }
         slow.unreported.fetch_sub(unreported, Ordering::Relaxed);
-        let mut from = Reader::of_request(input.get(reads.at + 4..).unwrap_or_default());
-        let header = RequestHeader::read(&mut from).ok();
-        let op = header.and_then(|header| OpCode::from_i32(header.op));
-        let path = op.and_then(|op| first_path(op, from.rest()));
-        let session = self.link.counters.session.load(Ordering::Relaxed);
+        let session = link.counters.session.load(Ordering::Relaxed);
         tracing::warn!(
-            peer = %self.link.peer,
+            peer = %link.peer,
             session = format_args!("0x{session:x}"),
-            operation = op.map(tracing::field::debug),
-            path = path.as_deref(),
-            ms,
-            reply_bytes = reads.reply_bytes,
+            operation = self.op.map(tracing::field::debug),
+            path = self.path.as_deref(),
+            ms = self.ms,
+            reply_bytes = self.reply_bytes,
             times = unreported,
             "slow read, most time spent {} (request.warningthresholdms)",
-            match (reads.waited_since_ms, reads.waited_for_memory) {
-                (Some(_), true) => "waiting for memory held by other clients (see client_memory_bytes)",
-                (Some(_), false) => "waiting for earlier writes",
-                (None, _) => "waiting for the tree lock or building the reply",
+            match self.cause {
+                SlowReadCause::Memory => "waiting for memory held by other clients (see client_memory_bytes)",
+                SlowReadCause::EarlierWrites => "waiting for earlier writes",
+                SlowReadCause::Execution => "waiting for the tree lock or building the reply",
             }
         );
     }

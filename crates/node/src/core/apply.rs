@@ -40,10 +40,10 @@ impl ServerCore {
         self.uncount_large(item.large_bytes);
         match item.work {
             QueuedOperationKind::Apply(append, reply) => self.apply(tree, &append, reply),
-            QueuedOperationKind::Answer(answer) => self.answer(tree.last_processed_zxid(), answer),
+            QueuedOperationKind::Answer(answer) => self.answer(tree, answer),
             QueuedOperationKind::Confirm(answer) => {
                 self.confirmations -= 1;
-                self.answer(tree.last_processed_zxid(), answer);
+                self.answer(tree, answer);
             }
         }
     }

@@ -166,6 +166,7 @@ impl ServerCore {
                 WaitReason::Sync(answer) | WaitReason::EarlierReplies(answer) => match answer {
                     UnloggedReply::Refusal(request, _)
                     | UnloggedReply::CloseLocal(request)
+                    | UnloggedReply::Read(request)
                     | UnloggedReply::Sync(request) => request,
                     // What it waited for came from a fenced connection, and is dropped.
                     UnloggedReply::Barrier(_) | UnloggedReply::SessionEnded(_) => {
@@ -202,6 +203,7 @@ impl UnloggedReply {
         match self {
             UnloggedReply::Refusal(request, _)
             | UnloggedReply::CloseLocal(request)
+            | UnloggedReply::Read(request)
             | UnloggedReply::Sync(request) => Some(request.session.id),
             UnloggedReply::Barrier(barrier) => Some(barrier.session.id),
             UnloggedReply::SessionEnded(_) => None,

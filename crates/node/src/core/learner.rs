@@ -282,7 +282,7 @@ impl ServerCore {
     }
 
     /// Enqueues the session's replies that were waiting only for its earlier replies.
-    fn release(&mut self, session: i64) {
+    pub(super) fn release(&mut self, session: i64) {
         while let Some(all) = self.leader_requests.waiting.get_mut(&session) {
             let is_due =
                 |first: &WaitingRequest| matches!(first.work, WaitReason::EarlierReplies(_));

@@ -17,7 +17,7 @@ use std::sync::atomic::Ordering;
 use zooid_proto::client::{MultiHeader, SyncRequest, SyncResponse};
 use zooid_proto::txn::{LogEntry, Txn, kind};
 use zooid_proto::{ErrorCode, Jute, OpCode, Reader, Writer};
-use zooid_tree::TxnResult;
+use zooid_tree::{Tree, TxnResult};
 
 /// The opcode that connection statistics show for a failed write. Java records no operation in that
 /// case (`FinalRequestProcessor`).
@@ -173,9 +173,11 @@ impl ServerCore {
         });
     }
 
-    /// Sends a reply that has no transaction. `zxid` is the last applied zxid.
-    pub(super) fn answer(&mut self, zxid: i64, answer: UnloggedReply) {
+    /// Sends a reply that has no transaction.
+    pub(super) fn answer(&mut self, tree: &Tree, answer: UnloggedReply) {
+        let zxid = tree.last_processed_zxid();
         match answer {
+            UnloggedReply::Read(request) => self.answer_queued_read(tree, request),
             UnloggedReply::Refusal(request, code) => {
                 self.log_if_slow(&request, None);
                 self.post(request, FAILED_OPCODE, zxid, None, |out, xid| {
@@ -227,7 +229,7 @@ impl ServerCore {
     }
 
     /// Posts a reply to the client's mailbox. `write` encodes it, given the request's xid.
-    fn post(
+    pub(super) fn post(
         &mut self,
         request: PendingReply,
         shown: i32,

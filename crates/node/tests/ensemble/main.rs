@@ -8,6 +8,9 @@ mod leader;
 mod leases;
 mod local;
 mod measures;
+#[path = "../support/pipeline_model.rs"]
+mod pipeline_model;
+mod queued_reads;
 mod random;
 mod read_only;
 mod resume;

@@ -462,7 +462,8 @@ impl World {
         self.settle();
     }
 
-    fn frames(&mut self, client: ClientId) -> Vec<Vec<u8>> {
+    /// Takes the frames that a client has received, without their lengths.
+    pub(crate) fn frames(&mut self, client: ClientId) -> Vec<Vec<u8>> {
         let bytes = std::mem::take(&mut self.clients[client].output);
         let mut rest = &bytes[..];
         let mut frames = Vec::new();
@@ -478,10 +479,12 @@ impl World {
         let client = &mut self.clients[client];
         while client.ended.is_none() {
             let mut submits: Vec<CoreRequest> = Vec::new();
-            let (now, output) = (self.now, &mut client.output);
+            // Start empty, as after a send: a connection pauses while its output buffer is full.
+            let (now, mut output) = (self.now, Vec::new());
             let progress = client
                 .conn
-                .receive(&client.input, now, output, &mut submits);
+                .receive(&client.input, now, &mut output, &mut submits);
+            client.output.append(&mut output);
             client.input.drain(..progress.consumed);
             progress.woken.iter().for_each(|link| link.wake());
             for submit in submits {

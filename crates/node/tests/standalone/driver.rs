@@ -48,6 +48,7 @@ struct Peer {
     input: Vec<u8>,
     output: Vec<u8>,
     next_xid: i32,
+    is_receiving: bool,
     ended: Option<CloseReason>,
 }
 
@@ -127,6 +128,7 @@ impl World {
             input: Vec::new(),
             output: Vec::new(),
             next_xid: 1,
+            is_receiving: true,
             ended: None,
         });
         self.peers.len() - 1
@@ -190,6 +192,11 @@ impl World {
     pub(crate) fn hang_up(&mut self, peer: PeerId) {
         self.peers[peer].conn.closed();
         self.peers[peer].ended = Some(CloseReason::Now);
+    }
+
+    /// Whether the connection last asked its driver for more input.
+    pub(crate) fn is_receiving(&self, peer: PeerId) -> bool {
+        self.peers[peer].is_receiving
     }
 
     /// Whether the server ended a connection, and how.
@@ -315,6 +322,7 @@ impl World {
             peer.input.drain(..progress.consumed);
             progress.woken.iter().for_each(|link| link.wake());
             self.submitted.extend(submit);
+            peer.is_receiving = progress.next == DriverAction::More;
             match progress.next {
                 DriverAction::Again => {}
                 DriverAction::More | DriverAction::Wait => break,

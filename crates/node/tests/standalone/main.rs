@@ -11,6 +11,9 @@ mod keeper;
 mod malformed;
 mod order;
 mod oversized;
+#[path = "../support/pipeline_model.rs"]
+mod pipeline_model;
+mod queued_reads;
 mod random;
 mod resume;
 mod rights;

@@ -85,6 +85,20 @@ fn a_read_blocked_by_a_slow_write_is_also_logged() {
 }
 
 #[test]
+fn a_slow_queued_read_is_logged() {
+    let requests = [set("/a", b"1"), get("/missing", false), set("/a", b"2")];
+    assert_eq!(lines(&requests, 1000), [""; 0]);
+    let [_, read] = &lines(&requests, 1001)[..] else {
+        panic!("a line for each kind");
+    };
+    assert!(read.contains("slow read, most time spent waiting for earlier writes"));
+    assert!(
+        read.contains("operation=GetData path=\"/missing\""),
+        "{read}"
+    );
+}
+
+#[test]
 fn a_read_that_waits_for_memory_is_logged_with_that_cause() {
     let mut world = World::new(Settings {
         slow_request_ms: 1000,

@@ -154,6 +154,11 @@ pub(super) const CHECKS: &[Check] = &[
         run: pipeline,
     },
     Check {
+        name: "29.048b reads between pipelined writes",
+        group: Group::Main,
+        run: reads_between_writes,
+    },
+    Check {
         name: "29.050 Stat of a parent",
         group: Group::Main,
         run: parent_stat,
@@ -638,6 +643,26 @@ fn pipeline(t: &mut Bench) -> Result<()> {
         .map(|answer| answer.zxid - answers[0].zxid)
         .collect();
     is!(zxids, vec![0, 1, 2, 3, 4, 5]);
+    Ok(())
+}
+
+fn reads_between_writes(t: &mut Bench) -> Result<()> {
+    const ROUNDS: usize = 40;
+    let mut c = t.client()?;
+    let p = t.at("/p");
+    c.ask(&create(&p, "", 0))?.ok()?;
+    let values: Vec<String> = (0..ROUNDS).map(|round| round.to_string()).collect();
+    let round = |value| [set(&p, value, -1), get(&p, true), exists(&p, false)];
+    let requests: Vec<_> = values.iter().map(String::as_str).flat_map(round).collect();
+    let answers = c.ask_all(&requests)?;
+    for (round, answers) in answers.chunks(3).enumerate() {
+        // Each write fires the watch that the read before it has set.
+        let fired = vec![(3, p.clone()); usize::from(round > 0)];
+        is!(answers[0].kinds(), fired);
+        is!(answers[1].text()?, values[round]);
+        is!(answers[2].stat()?, answers[0].stat()?);
+        is!(answers[1].events.len() + answers[2].events.len(), 0);
+    }
     Ok(())
 }
 

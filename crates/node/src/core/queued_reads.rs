@@ -1,0 +1,140 @@
+//! Answers the reads that connections queue between their writes (`conn/queued_reads`).
+//!
+//! Such a read is an entry of the core's queue, after the session's earlier requests and before its
+//! later ones. It is evaluated when it reaches the head, so it sees the former and none of the
+//! latter. Its watch is registered under the same lock, and therefore fires for the next change.
+
+use super::learner::WaitReason;
+use super::replies::PendingReply;
+use super::{ServerCore, UnloggedReply};
+use crate::account::ExceededLimit;
+use crate::conn::{
+    SampledRead, SlowRead, SlowReadCause, WriteRequest, first_path, log_refused_watch,
+};
+use crate::hottest::Sampler;
+use crate::link::ConnHandle;
+use crate::read::ReadContext;
+use crate::service::ServingMode;
+use crate::shared::ServerState;
+use crate::time::ClockReading;
+use std::cell::Cell;
+use std::sync::Arc;
+use zooid_tree::Tree;
+
+/// The largest reply buffer that is kept for the next read, in bytes.
+const MAX_RETAINED_BYTES: usize = 64 << 10;
+
+/// The state that the core keeps for queued reads.
+pub(super) struct QueuedReads {
+    reply: Vec<u8>,
+    sampler: Sampler,
+    /// The core's latest clock reading.
+    now: ClockReading,
+    /// The pending warnings. Logging may block, so it is deferred until the tree is unlocked.
+    slow: Option<(Arc<ConnHandle>, SlowRead)>,
+    refused_watch: Option<(Arc<ConnHandle>, ExceededLimit)>,
+}
+
+impl QueuedReads {
+    pub(super) fn new(sampler: Sampler, now: ClockReading) -> QueuedReads {
+        QueuedReads {
+            reply: Vec::new(),
+            sampler,
+            now,
+            slow: None,
+            refused_watch: None,
+        }
+    }
+
+    pub(super) fn set_clock(&mut self, now: ClockReading) {
+        self.now = now;
+    }
+
+    /// Logs the pending warnings. The caller must hold no lock.
+    #[inline]
+    pub(super) fn flush_warnings(&mut self, shared: &ServerState) {
+        if let Some((link, read)) = self.slow.take() {
+            read.log(shared, &link, self.now.mono_ms);
+        }
+        if let Some((link, reached)) = self.refused_watch.take() {
+            log_refused_watch(shared, &link, reached, self.now);
+        }
+    }
+
+    /// Updates the statistics that a connection keeps for the reads that it answers itself.
+    fn record(&mut self, shared: &ServerState, request: &PendingReply, reply: &[u8]) {
+        let ms = (self.now.mono_ms - request.received_ms).max(0);
+        if let Some(weight) = self.sampler.next(self.now.mono_ms) {
+            let now_us = shared.stats.stages.now_us();
+            let read = SampledRead {
+                op: request.op,
+                body: &request.body,
+                reply,
+                started_us: now_us.saturating_sub(ms as u64 * 1000),
+            };
+            read.record(shared, &request.link, weight, self.now);
+        }
+        let threshold_ms = shared.settings.slow_request_ms;
+        if threshold_ms > 0 && ms > threshold_ms && self.slow.is_none() {
+            let read = SlowRead {
+                op: Some(request.op),
+                path: first_path(request.op, &request.body).map(Into::into),
+                ms,
+                reply_bytes: reply.len(),
+                cause: SlowReadCause::EarlierWrites,
+            };
+            self.slow = Some((request.link.clone(), read));
+        }
+    }
+}
+
+impl ServerCore {
+    /// Places a read directly after the session's earlier requests.
+    pub(super) fn queue_read(&mut self, request: Box<WriteRequest>, now: ClockReading) {
+        let Some(large_bytes) = self.admit(&request) else {
+            return;
+        };
+        let session = request.session.id;
+        let read = UnloggedReply::Read(PendingReply::new(request, now.mono_ms, false));
+        // A leader's queue already holds the earlier writes. On a learner they enter it on commit.
+        if self.shared.service() != ServingMode::Learner {
+            return self.answer_in_order(read, large_bytes);
+        }
+        self.wait(session, WaitReason::EarlierReplies(read), large_bytes);
+        self.release(session);
+    }
+
+    /// Evaluates a read on the current tree and posts its reply.
+    pub(super) fn answer_queued_read(&mut self, tree: &Tree, request: PendingReply) {
+        let (shared, link) = (&*self.shared, &request.link);
+        let reading = ReadContext {
+            settings: &shared.settings,
+            tree,
+            watches: &shared.watches,
+            link,
+            ids: &request.ids,
+            session: request.session.id,
+            exceeded_limit: Cell::new(None),
+        };
+        let mut reply = std::mem::take(&mut self.queued_reads.reply);
+        reading.answer(request.op, request.xid, &request.body, &mut reply);
+        if let Some(reached) = reading.exceeded_limit.take() {
+            self.queued_reads.refused_watch = Some((link.clone(), reached));
+        }
+        // A closing connection unregisters itself and then removes its watches. If it is still
+        // registered here, it will remove the new watch too. Otherwise it may have missed it.
+        let is_closed = !shared.links.read().contains_key(&link.id);
+        if is_closed {
+            shared.watches.lock().remove_conn(link.id);
+        }
+        self.queued_reads.record(shared, &request, &reply);
+        let (op, zxid) = (request.op.code(), tree.last_processed_zxid());
+        self.post(request, op, zxid, None, |out, _| {
+            out.extend_from_slice(&reply)
+        });
+        if reply.capacity() <= MAX_RETAINED_BYTES {
+            reply.clear();
+            self.queued_reads.reply = reply;
+        }
+    }
+}
