@@ -18,7 +18,7 @@ use zooid_node::stats::Summary;
 use zooid_node::transfer::IncomingSnapshot;
 use zooid_node::{LogAppend, ServerState};
 use zooid_store::StoreError;
-use zooid_zab::{DiskOp, DiskOpId};
+use zooid_zab::{DiskOp, DiskOpId, Proposal};
 
 /// A handle to the log thread.
 pub struct DiskThread {
@@ -46,6 +46,8 @@ struct Job {
 enum DiskJobKind {
     /// Transactions whose tokens are their zxids.
     Appends(Vec<LogAppend>),
+    /// A member's transactions, with their tokens.
+    Proposals(Vec<(DiskOpId, Proposal)>),
     Op(DiskOpId, DiskOp, Option<Box<IncomingSnapshot<'static>>>),
 }
 
@@ -158,6 +160,13 @@ impl DiskThread {
         self.send(DiskJobKind::Appends(appends));
     }
 
+    /// Submits a member's transactions together, so that the thread does not start a sync for the
+    /// first of them alone.
+    pub(crate) fn append_proposals(&self, proposals: Vec<(DiskOpId, Proposal)>) {
+        self.stats.record_submitted(proposals.len() as u64);
+        self.send(DiskJobKind::Proposals(proposals));
+    }
+
     /// Submits an operation. Installing a snapshot takes the received state from `incoming`.
     pub fn submit(
         &self,
@@ -228,6 +237,7 @@ impl Worker {
         let Job { work, queued } = job;
         let count = match &work {
             DiskJobKind::Appends(appends) => appends.len() as u64,
+            DiskJobKind::Proposals(proposals) => proposals.len() as u64,
             DiskJobKind::Op(_, DiskOp::Append(_), _) => 1,
             DiskJobKind::Op(..) => 0,
         };
@@ -240,6 +250,13 @@ impl Worker {
             DiskJobKind::Appends(appends) => {
                 for append in appends {
                     self.parts.disk.append(append.zxid.cast_unsigned(), append);
+                }
+            }
+            DiskJobKind::Proposals(proposals) => {
+                for (token, proposal) in proposals {
+                    self.parts
+                        .disk
+                        .enqueue(token, DiskOp::Append(proposal), None);
                 }
             }
             DiskJobKind::Op(token, op, incoming) => self.parts.disk.enqueue(token, op, incoming),

@@ -40,8 +40,8 @@ use zooid_node::transfer::{IncomingSnapshot, OutgoingSnapshot};
 use zooid_node::{ClockReading, CoreRequest, ServerState, Settings};
 use zooid_store::epochs::Epochs;
 use zooid_zab::{
-    ConnId, DiskOpId, Effect, Input, LearnerStatus, LogSyncPolicy, PeerSettings, Port,
-    RecoveredPeerState, Role, Sid, SyncReport,
+    ConnId, DiskOp, DiskOpId, Effect, Input, LearnerStatus, LogSyncPolicy, PeerSettings, Port,
+    Proposal, RecoveredPeerState, Role, Sid, SyncReport,
 };
 
 /// The default number of transactions cached for learners that fall behind. Java caches 500 and
@@ -163,6 +163,8 @@ pub struct EnsembleEngine {
     shared: Arc<ServerState>,
     net: PeerNetwork,
     disk: DiskThread,
+    /// Transactions of the current turn that the log thread has yet to receive.
+    pending_appends: Vec<(DiskOpId, Proposal)>,
     ports: MemberListeners,
     clock: Clock,
     events: UnboundedReceiver<MemberInput>,
@@ -217,6 +219,7 @@ impl EnsembleEngine {
             shared,
             net,
             disk,
+            pending_appends: Vec::new(),
             ports,
             clock,
             events,
@@ -396,7 +399,15 @@ impl EnsembleEngine {
                         link.close();
                     }
                 }
-                Effect::Disk { token, op } => self.disk.submit(token, op, &mut self.incoming),
+                Effect::Disk {
+                    token,
+                    op: DiskOp::Append(proposal),
+                } => self.pending_appends.push((token, proposal)),
+                Effect::Disk { token, op } => {
+                    // Completions are cumulative, so no operation may overtake an append.
+                    self.flush_appends();
+                    self.disk.submit(token, op, &mut self.incoming);
+                }
                 Effect::SnapshotBegin => {
                     self.incoming = Some(IncomingSnapshot::new(&self.settings))
                 }
@@ -468,7 +479,8 @@ impl Engine for EnsembleEngine {
             self.member.tick(now);
         }
         self.execute_effects()?;
-        // Coalesce the turn's output into one write per member.
+        // Coalesce the turn's output into one batch for the log and one write per member.
+        self.flush_appends();
         self.links.values_mut().for_each(PeerConnHandle::flush);
         self.show(false);
         Ok(self.stopped)
@@ -493,6 +505,15 @@ impl Engine for EnsembleEngine {
 }
 
 impl EnsembleEngine {
+    fn flush_appends(&mut self) {
+        if !self.pending_appends.is_empty() {
+            // The next batch is likely to be of a similar size.
+            let next = Vec::with_capacity(self.pending_appends.len());
+            let appends = std::mem::replace(&mut self.pending_appends, next);
+            self.disk.append_proposals(appends);
+        }
+    }
+
     /// Removes and aborts a connection. Returns whether it existed.
     fn take_link(&mut self, conn: ConnId) -> bool {
         let Some(link) = self.links.remove(&conn) else {
