@@ -22,6 +22,9 @@ use crate::store::Store;
 /// Bounds the samples that accumulate if the driver never collects them.
 const MAX_SAMPLES: usize = 4096;
 
+/// The capacity that the packet buffer keeps after a large packet.
+const MAX_IDLE_PACKET_BYTES: usize = 64 << 10;
+
 /// What the peer does after its current role.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum NextRole {
@@ -43,6 +46,8 @@ pub(crate) struct PeerContext {
     pub(crate) params: PeerSettings,
     pub(crate) now: u64,
     pub(crate) out: Outbox,
+    /// The buffer in which packets are encoded. It is empty between sends.
+    packet_buffer: Vec<u8>,
     pub(crate) store: Store,
     pub(crate) elections: Elections,
     /// Election events that the peer has not handled yet.
@@ -94,6 +99,7 @@ impl PeerContext {
     ) -> PeerContext {
         PeerContext {
             out: Outbox::new(params.seed),
+            packet_buffer: Vec::new(),
             params,
             now,
             store,
@@ -192,9 +198,7 @@ impl PeerContext {
     }
 
     pub(crate) fn send_to_learner(&mut self, conn: ConnId, packet: &LeaderPacket<'_>) {
-        let mut bytes = Vec::new();
-        packet.encode(&mut bytes);
-        self.out.send_coalesced(conn, bytes.into());
+        self.send_to_learners(std::iter::once(conn), packet);
     }
 
     /// Sends a packet to several learners, encoding it at most once.
@@ -203,19 +207,23 @@ impl PeerContext {
         conns: impl Iterator<Item = ConnId>,
         packet: &LeaderPacket<'_>,
     ) {
-        let mut bytes = Vec::new();
-        for conn in conns {
-            if bytes.is_empty() {
-                packet.encode(&mut bytes);
-            }
-            self.out.send_coalesced(conn, bytes.as_slice().into());
-        }
+        self.send_packet(conns, |bytes| packet.encode(bytes));
     }
 
     pub(crate) fn send_to_leader(&mut self, conn: ConnId, packet: &LearnerPacket<'_>) {
-        let mut bytes = Vec::new();
-        packet.encode(&mut bytes);
-        self.out.send_coalesced(conn, bytes.into());
+        self.send_packet(std::iter::once(conn), |bytes| packet.encode(bytes));
+    }
+
+    fn send_packet(&mut self, conns: impl Iterator<Item = ConnId>, encode: impl Fn(&mut Vec<u8>)) {
+        for conn in conns {
+            if self.packet_buffer.is_empty() {
+                encode(&mut self.packet_buffer);
+            }
+            self.out
+                .send_coalesced(conn, self.packet_buffer.as_slice().into());
+        }
+        self.packet_buffer.clear();
+        self.packet_buffer.shrink_to(MAX_IDLE_PACKET_BYTES);
     }
 
     /// Ends the current role once the current input is handled. The first call wins.
