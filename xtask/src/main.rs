@@ -63,6 +63,10 @@ cargo xtask bench-compare [--quick] [--only ROW]... [--rounds COUNT]
     runs the same workloads on Zooid, Apache ZooKeeper and an echo server; writes
     bench/RESULTS.md, with --quick bench/QUICK.md, or with --only prints some rows. `bench-compare rows` lists the rows.
 
+cargo xtask bench-compare --targets [--large-tree MILLIONS]... [--seconds SECONDS] [--rounds COUNT]
+    runs write and mixed workloads on one and three servers of Zooid, Apache ZooKeeper and etcd, in about 5 minutes;
+    writes bench/TARGETS.md and its chart. --large-tree adds the write rate and p99 with that many million nodes.
+
 cargo xtask bench-scale [--large] [--quick] [--only PART]...
     measures how costs scale with nodes, sessions, watches, children and values; writes bench/SCALE.md
     and its charts. --large goes up to ten million nodes.

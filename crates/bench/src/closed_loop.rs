@@ -1,7 +1,7 @@
 //! Closed-loop load: each connection keeps a fixed number of requests in flight.
 
 use crate::connection::{CLOSED, Connection, SessionConnector};
-use crate::frames::{RequestGenerator, WorkloadTemplates};
+use crate::frames::{RequestGenerator, RequestSource, WorkloadTemplates};
 use crate::outcome::{BenchResult, RequestCategory, ResultCollector, cpu};
 use crate::plan::BenchConfig;
 use crate::progress::Progress;
@@ -11,6 +11,7 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 use tokio::task::JoinSet;
+use zooid_proto::client::xid;
 
 pub(crate) async fn run(
     plan: &BenchConfig,
@@ -18,6 +19,17 @@ pub(crate) async fn run(
     progress: &Progress,
 ) -> anyhow::Result<BenchResult> {
     let parts = WorkloadTemplates::new(plan);
+    let source = |number| RequestGenerator::new(&parts, number);
+    run_with(plan, target, progress, source).await
+}
+
+/// Like [`run`], with the requests that `source` provides for each connection number.
+pub(crate) async fn run_with<S: RequestSource>(
+    plan: &BenchConfig,
+    target: &SessionConnector,
+    progress: &Progress,
+    source: impl Fn(usize) -> S,
+) -> anyhow::Result<BenchResult> {
     let mut connections = Vec::new();
     for _ in 0..plan.connections {
         connections.push(Connection::open(target).await?);
@@ -26,7 +38,7 @@ pub(crate) async fn run(
     let collector = Arc::new(ResultCollector::new(from, from + plan.duration));
     let mut tasks = JoinSet::new();
     for (number, connection) in connections.into_iter().enumerate() {
-        let frames = RequestGenerator::new(&parts, number);
+        let frames = source(number);
         let each = ClosedLoopWorker {
             number,
             outstanding: plan.outstanding,
@@ -68,7 +80,7 @@ impl ClosedLoopWorker {
     async fn run(
         self,
         mut connection: Connection,
-        mut frames: RequestGenerator,
+        mut frames: impl RequestSource,
     ) -> anyhow::Result<Connection> {
         let mut sent: VecDeque<(Instant, RequestCategory)> =
             VecDeque::with_capacity(2 * self.outstanding);
@@ -87,9 +99,14 @@ impl ClosedLoopWorker {
             connection.stream.send(&mut output).context(CLOSED)?;
             connection.fill().await?;
             let mut unasked = false;
-            connection.replies.each(|head| match sent.pop_front() {
-                Some((start, class)) => answered.push((start, class, head.err)),
-                None => unasked = true,
+            connection.replies.each(|head| {
+                if head.xid == xid::NOTIFICATION {
+                    return;
+                }
+                match sent.pop_front() {
+                    Some((start, class)) => answered.push((start, class, head.err)),
+                    None => unasked = true,
+                }
             })?;
             anyhow::ensure!(!unasked, "the server sent a reply that matches no request");
             let replies = answered.drain(..);

@@ -41,7 +41,8 @@ const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(30);
 /// Opens sessions.
 pub(crate) struct SessionConnector {
     name: String,
-    address: SocketAddr,
+    /// Sessions use these servers in turn.
+    addresses: Vec<SocketAddr>,
     timeout_ms: i32,
     security: Security,
     /// The scheme and credentials of each `addAuth` request.
@@ -54,15 +55,18 @@ impl SessionConnector {
         plan: &BenchConfig,
         auth: &[(String, Vec<u8>)],
     ) -> anyhow::Result<SessionConnector> {
-        let server = &plan.server;
-        let found = tokio::net::lookup_host(zooid_proto::address::endpoint(server)?).await;
-        let address = found
-            .with_context(|| format!("cannot resolve the server address {server:?}"))?
-            .min_by_key(SocketAddr::is_ipv6)
-            .with_context(|| format!("{server:?} has no address"))?;
+        let mut addresses = Vec::new();
+        for server in plan.server.split(',') {
+            let found = tokio::net::lookup_host(zooid_proto::address::endpoint(server)?).await;
+            let address = found
+                .with_context(|| format!("cannot resolve the server address {server:?}"))?
+                .min_by_key(SocketAddr::is_ipv6)
+                .with_context(|| format!("{server:?} has no address"))?;
+            addresses.push(address);
+        }
         Ok(SessionConnector {
-            name: server.to_owned(),
-            address,
+            name: plan.server.clone(),
+            addresses,
             timeout_ms: plan.timeout_ms,
             security: plan.security.clone(),
             auth: auth.to_vec(),
@@ -72,13 +76,14 @@ impl SessionConnector {
 
     /// Connects to the server. On loopback, rotates through the source addresses.
     async fn connect(&self) -> std::io::Result<TcpStream> {
-        let group =
-            self.opened.fetch_add(1, Ordering::Relaxed) / CONNECTIONS_PER_SOURCE % SOURCE_ADDRESSES;
-        let socket = match self.address {
+        let opened = self.opened.fetch_add(1, Ordering::Relaxed);
+        let server = self.addresses[opened % self.addresses.len()];
+        let group = opened / CONNECTIONS_PER_SOURCE % SOURCE_ADDRESSES;
+        let socket = match server {
             SocketAddr::V4(_) => TcpSocket::new_v4()?,
             SocketAddr::V6(_) => TcpSocket::new_v6()?,
         };
-        if let IpAddr::V4(address) = self.address.ip()
+        if let IpAddr::V4(address) = server.ip()
             && address.is_loopback()
             && group > 0
             && crate::platform::HAS_LOOPBACK_NETWORK
@@ -87,7 +92,7 @@ impl SessionConnector {
             socket.set_reuseaddr(true)?;
             socket.bind((source, 0).into())?;
         }
-        let stream = socket.connect(self.address).await?;
+        let stream = socket.connect(server).await?;
         stream.set_nodelay(true)?;
         Ok(stream)
     }

@@ -28,11 +28,15 @@ pub(crate) fn framed(request: &Request<'_>) -> Vec<u8> {
 
 /// Builds a create request for a persistent node with an open ACL.
 pub(crate) fn create(path: &str, data: &[u8]) -> Vec<u8> {
+    create_with_flags(path, data, 0)
+}
+
+pub(crate) fn create_with_flags(path: &str, data: &[u8], flags: i32) -> Vec<u8> {
     framed(&Request::Create(CreateRequest {
         path: Some(path.into()),
         data: Some(data.into()),
         acl: Some(vec![Acl::new(perms::ALL, "world", "anyone")]),
-        flags: 0,
+        flags,
     }))
 }
 
@@ -66,9 +70,13 @@ pub(crate) fn exists(path: &str, watch: bool) -> Vec<u8> {
 }
 
 pub(crate) fn children(path: &str) -> Vec<u8> {
+    children_with_watch(path, false)
+}
+
+pub(crate) fn children_with_watch(path: &str, watch: bool) -> Vec<u8> {
     framed(&Request::GetChildren(GetChildrenRequest {
         path: Some(path.into()),
-        watch: false,
+        watch,
     }))
 }
 
@@ -179,7 +187,8 @@ impl WorkloadTemplates {
     }
 }
 
-fn multi(plan: &BenchConfig, number: usize, data: &[u8]) -> Vec<u8> {
+/// Builds a multi that sets consecutive nodes.
+pub(crate) fn multi(plan: &BenchConfig, number: usize, data: &[u8]) -> Vec<u8> {
     let op = |at: usize| {
         MultiOp::SetData(SetDataRequest {
             path: Some(plan.path((number * plan.multi + at) % plan.keys).into()),
@@ -192,7 +201,13 @@ fn multi(plan: &BenchConfig, number: usize, data: &[u8]) -> Vec<u8> {
     }))
 }
 
-/// The requests of one connection.
+/// Provides the requests of one connection.
+pub(crate) trait RequestSource: Send + 'static {
+    /// Appends the next request, preceded by its setup request if it has one. `class` is called for each.
+    fn next(&mut self, out: &mut Vec<u8>, class: impl FnMut(RequestCategory));
+}
+
+/// The requests of one connection, for the plan's operation.
 pub(crate) struct RequestGenerator {
     parts: Arc<WorkloadTemplates>,
     connection: usize,
@@ -208,8 +223,18 @@ impl RequestGenerator {
         }
     }
 
-    /// Appends the next request, preceded by its setup request if it has one. `class` is called for each.
-    pub(crate) fn next(&mut self, out: &mut Vec<u8>, mut class: impl FnMut(RequestCategory)) {
+    fn new_path(&self, count: u64) -> Vec<u8> {
+        let mut path = Vec::new();
+        put_path(
+            &format!("{}/c{}-{count}", self.parts.root, self.connection),
+            &mut path,
+        );
+        path
+    }
+}
+
+impl RequestSource for RequestGenerator {
+    fn next(&mut self, out: &mut Vec<u8>, mut class: impl FnMut(RequestCategory)) {
         let parts = &*self.parts;
         let count = self.count;
         self.count += 1;
@@ -245,15 +270,6 @@ impl RequestGenerator {
                 class(RequestCategory::Read);
             }
         }
-    }
-
-    fn new_path(&self, count: u64) -> Vec<u8> {
-        let mut path = Vec::new();
-        put_path(
-            &format!("{}/c{}-{count}", self.parts.root, self.connection),
-            &mut path,
-        );
-        path
     }
 }
 

@@ -2,6 +2,7 @@
 //!
 //! - [`plan`]: the workload and the tree layout
 //! - `closed`: a fixed number of requests in flight; `open`: requests on a fixed schedule
+//! - [`application`]: a mix of requests that resembles an application
 //! - `fanout`, `sessions`, `watches`: workloads with many watchers, sessions or watches
 //! - `nodes`: setup and cleanup of the tree
 //! - `frames`, `wire`: pre-encoded requests and header-only reply parsing, which keep the generator cheaper than the
@@ -11,6 +12,7 @@
 
 #![allow(missing_docs)]
 
+pub mod application;
 mod closed_loop;
 mod compat;
 mod connection;

@@ -3,7 +3,7 @@
 
 use crate::closed_loop::cpu_between;
 use crate::connection::{CLOSED, Connection, ReplyBuffer, SessionConnector};
-use crate::frames::{RequestGenerator, WorkloadTemplates};
+use crate::frames::{RequestGenerator, RequestSource, WorkloadTemplates};
 use crate::outcome::{BenchResult, RequestCategory, ResultCollector, histogram};
 use crate::plan::BenchConfig;
 use crate::progress::Progress;

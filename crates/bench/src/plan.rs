@@ -50,6 +50,7 @@ impl Operation {
 
 #[derive(Debug, Clone)]
 pub struct BenchConfig {
+    /// The server's address. Without TLS, a comma-separated list spreads the connections evenly.
     pub server: String,
     /// The TLS settings and the credentials of each session.
     pub security: Security,

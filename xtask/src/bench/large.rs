@@ -3,7 +3,7 @@
 use std::path::Path;
 use std::time::Duration;
 
-use anyhow::Result;
+use anyhow::{Result, ensure};
 
 use super::load::bench;
 use super::page::{Line, figure, median};
@@ -207,6 +207,48 @@ fn snapshot(kind: Kind, nodes: usize, rounds: usize) -> Result<Vec<Line>> {
         Line::new(name).ratios(pairs, &unit)
     };
     Ok(vec![line("reads", &reads), line("writes", &writes)])
+}
+
+/// Measures what a large tree costs Zooid's writes: their rate with the default snapshot policy, and their p99 while
+/// snapshots are written back to back. `seconds` is the duration of a short run.
+pub(crate) fn write_targets(millions: usize, seconds: usize) -> Result<Vec<Line>> {
+    println!("writes with {millions} M nodes");
+    let dir = fresh("large-writes")?;
+    let start = |lines| Server::start(Kind::Zooid, &dir, Settings { lines, java: &[] });
+    // The runs must be long enough to include snapshots, whose duration grows with the tree.
+    let pipelined = format!("set --seconds {}", seconds * (5 + millions));
+    let single = format!(
+        "set --outstanding 1 --seconds {}",
+        seconds * (2 + millions / 2)
+    );
+    let measure = |server: Server, load: &str, result: &str| -> Result<(f64, f64)> {
+        let before = server.metric("zk_cnt_snapshottime")?;
+        let value = bench(&server, load)?.get(result)?;
+        let snapshots = server.metric("zk_cnt_snapshottime")? - before;
+        server.stop()?;
+        thin(&dir)?;
+        Ok((value, snapshots))
+    };
+    let (empty_rate, _) = measure(start(&[])?, &pipelined, "rate")?;
+    remove(&dir)?;
+    let server = start(NO_SNAPSHOTS)?;
+    bench(&server, &format!("fill {}", tree(millions * MILLION)))?;
+    let (quiet_p99, _) = measure(server, &single, "latency_us/p99")?;
+    let (busy_p99, forced) = measure(start(SNAPSHOTS)?, &single, "latency_us/p99")?;
+    ensure!(forced > 0.0, "no snapshot completed during `{single}`");
+    let (rate, snapshots) = measure(start(&[])?, &pipelined, "rate")?;
+    remove(&dir)?;
+    let what = format!("Zooid, one server with {millions} M nodes");
+    Ok(vec![
+        Line::new(format!(
+            "{what}: set 32 x 16 relative to an empty tree (target: at least 0.9)"
+        ))
+        .ratios(&[(rate, empty_rate)], &format!("/s; {snapshots} snapshots")),
+        Line::new(format!(
+            "{what}: p99 of set 32 x 1 during snapshots relative to none (target: at most 1.5)"
+        ))
+        .ratios(&[(busy_p99, quiet_p99)], &format!("us; {forced} snapshots")),
+    ])
 }
 
 /// Removes all but the two latest snapshots, to avoid filling the disk.

@@ -37,7 +37,8 @@ pub(crate) fn bench_tls(server: &Server, words: &str, certificate: &Path) -> Res
     measure(command, words)
 }
 
-fn measure(mut command: Command, words: &str) -> Result<Measurements> {
+/// Runs a load generator that prints the JSON of `zooid bench`. `words` names the run in errors.
+pub(crate) fn measure(mut command: Command, words: &str) -> Result<Measurements> {
     // Dirty pages from the previous workload would slow this one's fsyncs.
     succeed(&mut Command::new("sync"))?;
     let output = command
@@ -45,7 +46,7 @@ fn measure(mut command: Command, words: &str) -> Result<Measurements> {
         .stderr(Stdio::inherit())
         .output()?;
     if !output.status.success() {
-        bail!("zooid bench {words} failed with {}", output.status);
+        bail!("the load `{words}` failed with {}", output.status);
     }
     Ok(Measurements(serde_json::from_slice(&output.stdout)?))
 }

@@ -1,8 +1,10 @@
 //! Compares Zooid with Apache ZooKeeper and an echo server (`compare`), and measures how it scales (`scale`).
 //!
 //! `server` starts the server under test and `load` runs `zooid bench`. `loads`, `large`, `crowds` and `tls` contain
-//! the benchmarks, and `page` formats their results. `scale` draws its charts with `plot`.
+//! the benchmarks, and `page` formats their results. `scale` draws its charts with `plot`. `targets` adds
+//! ensembles and etcd, which `cluster` starts.
 
+mod cluster;
 mod crowds;
 mod large;
 mod load;
@@ -11,6 +13,7 @@ mod page;
 mod plot;
 mod scale;
 mod server;
+mod targets;
 mod tls;
 
 use std::path::{Path, PathBuf};
@@ -25,6 +28,9 @@ use crate::{repo, target, tools};
 
 /// The JVM options under load: the fastest combination of collector and heap size tried on two cores.
 const JAVA_FLAGS: &[&str] = &["-Xms1g", "-Xmx1g", "-XX:+UseSerialGC"];
+
+/// The default of `--seconds`.
+const TARGET_SECONDS: usize = 4;
 
 /// Each row's name, its `--help` description, and whether `--quick` includes it.
 const ROWS: &[(&str, &str, bool)] = &[
@@ -90,6 +96,12 @@ pub(crate) struct Options {
     quick: bool,
     only: Vec<String>,
     rounds: usize,
+    /// Whether to run the workloads of `targets` in place of the rows.
+    targets: bool,
+    /// The measured duration of each of those workloads.
+    seconds: usize,
+    /// The sizes of their large trees, in millions of nodes.
+    large_trees: Vec<usize>,
 }
 
 impl Options {
@@ -98,6 +110,9 @@ impl Options {
             quick: false,
             only: Vec::new(),
             rounds: 0,
+            targets: false,
+            seconds: TARGET_SECONDS,
+            large_trees: Vec::new(),
         };
         let mut words = words.iter();
         while let Some(word) = words.next() {
@@ -115,11 +130,32 @@ impl Options {
                     let count = words.next().context("--rounds COUNT")?;
                     options.rounds = count.parse().context("--rounds COUNT")?;
                 }
-                other => bail!("unknown option: {other} (--quick, --only ROW, --rounds COUNT)"),
+                "--targets" => options.targets = true,
+                "--seconds" => options.seconds = positive(words.next(), "--seconds SECONDS")?,
+                "--large-tree" => {
+                    let millions = positive(words.next(), "--large-tree MILLIONS")?;
+                    options.large_trees.push(millions);
+                }
+                other => bail!(
+                    "unknown option: {other} (--quick, --only ROW, --rounds COUNT, --targets, --seconds SECONDS, \
+                     --large-tree MILLIONS)"
+                ),
             }
         }
+        if options.targets && (options.quick || !options.only.is_empty()) {
+            bail!("--targets cannot be combined with --quick or --only");
+        }
+        if !options.targets
+            && (options.seconds != TARGET_SECONDS || !options.large_trees.is_empty())
+        {
+            bail!("--seconds and --large-tree need --targets");
+        }
         if options.rounds == 0 {
-            options.rounds = if options.quick { 1 } else { 3 };
+            options.rounds = if options.quick || options.targets {
+                1
+            } else {
+                3
+            };
         }
         Ok(options)
     }
@@ -140,6 +176,12 @@ impl Options {
         if self.quick {
             text += " --quick";
         }
+        if self.targets {
+            text += &format!(" --targets --seconds {}", self.seconds);
+        }
+        for millions in &self.large_trees {
+            text += &format!(" --large-tree {millions}");
+        }
         for row in &self.only {
             text += &format!(" --only {row}");
         }
@@ -147,10 +189,19 @@ impl Options {
     }
 }
 
+fn positive(word: Option<&&str>, usage: &str) -> Result<usize> {
+    let number = word.and_then(|word| word.parse().ok()).filter(|it| *it > 0);
+    number.with_context(|| format!("{usage}: expected a positive integer"))
+}
+
 /// Runs the selected rows. Without `--only`, writes `bench/RESULTS.md`, or `bench/QUICK.md` with `--quick`.
 pub(crate) fn compare(words: &[&str]) -> Result<bool> {
     let options = Options::parse(words)?;
-    prepare()?;
+    if options.targets {
+        prepare("compare")?;
+        return targets::run(&options);
+    }
+    prepare("echo")?;
     let (mut lines, mut failed) = (Vec::new(), Vec::new());
     let mut page = Page::new(&options.command())?;
     for (name, part) in PARTS {
@@ -172,8 +223,8 @@ pub(crate) fn compare(words: &[&str]) -> Result<bool> {
     Ok(failed.is_empty())
 }
 
-/// Builds the binaries under test and fetches Apache ZooKeeper.
-fn prepare() -> Result<()> {
+/// Builds the server and an example of `zooid-bench`, and fetches Apache ZooKeeper.
+fn prepare(example: &str) -> Result<()> {
     for tool in ["java", "mvn"] {
         if let Err(reason) = tools::provide(tool) {
             bail!("{reason}");
@@ -182,14 +233,14 @@ fn prepare() -> Result<()> {
     if std::env::var_os("ZOOID").is_none() {
         succeed(Command::new("cargo").args(["build", "--release", "--package", "zooid-cli"]))?;
     }
-    if std::env::var_os("BENCH_ECHO").is_none() {
+    if prebuilt(example).is_none() {
         let build = [
             "build",
             "--release",
             "--package",
             "zooid-bench",
             "--example",
-            "echo",
+            example,
         ];
         succeed(Command::new("cargo").args(build))?;
     }
@@ -203,10 +254,14 @@ fn interop_out() -> PathBuf {
     std::env::var_os("INTEROP_OUT").map_or_else(|| target().join("interop"), PathBuf::from)
 }
 
-/// The bare echo server.
-fn echo() -> PathBuf {
-    std::env::var_os("BENCH_ECHO")
-        .map_or_else(|| target().join("release/examples/echo"), PathBuf::from)
+/// The binary of an example of `zooid-bench`: the echo server or the load generator `compare`.
+fn example(name: &str) -> PathBuf {
+    prebuilt(name).unwrap_or_else(|| target().join("release/examples").join(name))
+}
+
+/// The binary that `$BENCH_ECHO` or `$BENCH_COMPARE` names.
+fn prebuilt(example: &str) -> Option<PathBuf> {
+    std::env::var_os(format!("BENCH_{}", example.to_uppercase())).map(PathBuf::from)
 }
 
 /// Creates an empty directory for a server. All such directories are on the same disk.
@@ -259,5 +314,21 @@ mod tests {
         );
         assert!(Options::parse(&["--only", "nothing"]).is_err());
         assert!(Options::parse(&["--loud"]).is_err());
+    }
+
+    #[test]
+    fn options_of_the_targets_are_checked() {
+        let parse = |line: &str| Options::parse(&line.split(' ').collect::<Vec<_>>());
+        assert_eq!(
+            parse("--targets --large-tree 10").expect("known").command(),
+            "cargo xtask bench-compare --targets --seconds 4 --large-tree 10 --rounds 1"
+        );
+        for line in [
+            "--large-tree 1",
+            "--targets --quick",
+            "--targets --seconds 0",
+        ] {
+            assert!(parse(line).is_err(), "{line}");
+        }
     }
 }

@@ -1,6 +1,7 @@
 //! Formats the comparison report: results and method.
 
 use std::fmt::Write as _;
+use std::path::Path;
 use std::process::Command;
 
 use anyhow::Result;
@@ -82,16 +83,7 @@ impl Page {
              Values are medians over the rounds (lowest-highest). Ratios are computed within each round, which makes them\n\
              less sensitive to machine noise than absolute values.\n\n",
         );
-        writeln!(head, "- made by: `{command}`, {}", date()?)?;
-        writeln!(head, "- machine: {}", machine()?)?;
-        let version = first_line(&said(Command::new(zooid()).arg("--version"))?);
-        let java = first_line(&said(Command::new("java").arg("-version"))?);
-        let flags = JAVA_FLAGS.join(" ");
-        writeln!(head, "- versions: {version} at {}", commit()?)?;
-        writeln!(
-            head,
-            "- Apache ZooKeeper 3.9.5 on {java}, {flags}, warmed up for 8 s and before each load\n"
-        )?;
+        writeln!(head, "{}", environment(command)?)?;
         Ok(Page {
             head,
             text: String::new(),
@@ -100,13 +92,7 @@ impl Page {
 
     /// Renders the results and errors collected so far.
     pub(crate) fn set(&mut self, lines: &[Line], failed: &[String]) -> Result<()> {
-        self.text = self.head.clone();
-        self.text
-            .push_str("| what | measured | from |\n|---|---|---|\n");
-        for line in lines {
-            self.text.push_str(&line.cells());
-            self.text.push('\n');
-        }
+        self.text = self.head.clone() + &table(lines);
         for failed in failed {
             writeln!(self.text, "\n**{failed}**")?;
         }
@@ -122,6 +108,30 @@ impl Page {
     pub(crate) fn text(&self) -> &str {
         &self.text
     }
+}
+
+/// Lists the command, the machine and the versions of a run.
+pub(crate) fn environment(command: &str) -> Result<String> {
+    let mut text = format!("- made by: `{command}`, {}\n", date()?);
+    writeln!(text, "- machine: {}", machine()?)?;
+    writeln!(text, "- versions: {} at {}", version(&zooid())?, commit()?)?;
+    let java = first_line(&said(Command::new("java").arg("-version"))?);
+    let flags = JAVA_FLAGS.join(" ");
+    writeln!(
+        text,
+        "- Apache ZooKeeper 3.9.5 on {java}, {flags}, warmed up after its start and before each load"
+    )?;
+    Ok(text)
+}
+
+/// The first line that a program prints for `--version`.
+pub(crate) fn version(program: &Path) -> Result<String> {
+    Ok(first_line(&said(Command::new(program).arg("--version"))?))
+}
+
+pub(crate) fn table(lines: &[Line]) -> String {
+    let rows: String = lines.iter().map(|line| line.cells() + "\n").collect();
+    format!("| what | measured | from |\n|---|---|---|\n{rows}")
 }
 
 pub(crate) fn median(mut values: Vec<f64>) -> f64 {

@@ -1,4 +1,4 @@
-//! Draws log-log line charts as SVG. Linear growth appears as a line of slope one.
+//! Draws SVG charts: bars, and log-log lines, where linear growth appears with slope one.
 
 use std::fmt::Write as _;
 
@@ -119,6 +119,58 @@ pub(crate) fn svg(title: &str, x_name: &str, y_name: &str, curves: &[Curve]) -> 
             TOP + 14.0 + 18.0 * number as f64,
             escape(&curve.name)
         ));
+    }
+    out + "</svg>\n"
+}
+
+/// A labelled group of bars, with one value for each series.
+pub(crate) struct BarGroup {
+    pub(crate) label: String,
+    pub(crate) values: Vec<Option<f64>>,
+}
+
+/// Renders horizontal bars on a linear scale, each labelled with its value and series.
+pub(crate) fn bars(title: &str, series: &[&str], groups: &[BarGroup]) -> String {
+    const LABEL_WIDTH: f64 = 250.0;
+    const VALUE_WIDTH: f64 = 80.0;
+    const BAR_HEIGHT: f64 = 12.0;
+    let group_height = BAR_HEIGHT * (series.len() + 1) as f64;
+    let height = TOP + group_height * groups.len() as f64;
+    let values = groups
+        .iter()
+        .flat_map(|group| group.values.iter().flatten());
+    let scale = (WIDTH - LABEL_WIDTH - VALUE_WIDTH) / values.copied().fold(1.0, f64::max);
+    let mut out = format!(
+        "<svg xmlns=\"http://www.w3.org/2000/svg\" viewBox=\"0 0 {WIDTH} {height}\" \
+         font-family=\"sans-serif\" font-size=\"11\">\n\
+         <rect width=\"{WIDTH}\" height=\"{height}\" fill=\"white\"/>\n\
+         <text x=\"10\" y=\"22\" font-size=\"15\">{}</text>\n",
+        escape(title)
+    );
+    for (number, group) in groups.iter().enumerate() {
+        let top = TOP + group_height * number as f64;
+        let _ = writeln!(
+            out,
+            "<text x=\"{}\" y=\"{}\" text-anchor=\"end\">{}</text>",
+            LABEL_WIDTH - 8.0,
+            top + group_height / 2.0,
+            escape(&group.label)
+        );
+        for (at, (value, name)) in group.values.iter().zip(series).enumerate() {
+            let Some(value) = value else { continue };
+            let (y, width) = (top + BAR_HEIGHT * at as f64, value * scale);
+            let _ = writeln!(
+                out,
+                "<rect x=\"{LABEL_WIDTH}\" y=\"{y}\" width=\"{width:.1}\" height=\"{}\" fill=\"{}\"/>\
+                 <text x=\"{:.1}\" y=\"{}\">{} {}</text>",
+                BAR_HEIGHT - 1.0,
+                COLOURS[at % COLOURS.len()],
+                LABEL_WIDTH + width + 4.0,
+                y + BAR_HEIGHT - 2.0,
+                figure(*value),
+                escape(name)
+            );
+        }
     }
     out + "</svg>\n"
 }

@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail};
 
-use super::echo;
+use super::example;
 use crate::{target, zooid};
 
 /// The server implementation.
@@ -66,16 +66,31 @@ pub(crate) struct Server {
     pub(crate) address: String,
     /// The time from process start to the first reply.
     pub(crate) start: Duration,
+    spawned: Instant,
+    /// The directory with the server's log.
+    dir: PathBuf,
 }
 
 impl Server {
     /// Starts a server in a directory, reusing its `data` subdirectory if present.
     pub(crate) fn start(kind: Kind, dir: &Path, settings: Settings<'_>) -> Result<Server> {
-        std::fs::create_dir_all(dir)?;
         if kind == Kind::Echo {
             return Server::start_echo();
         }
         let port = TcpListener::bind("127.0.0.1:0")?.local_addr()?.port();
+        let mut server = Server::spawn(kind, dir, settings, port)?;
+        server.wait_until(Server::is_serving)?;
+        Ok(server)
+    }
+
+    /// Starts Zooid or Java without waiting for it to serve.
+    pub(crate) fn spawn(
+        kind: Kind,
+        dir: &Path,
+        settings: Settings<'_>,
+        port: u16,
+    ) -> Result<Server> {
+        std::fs::create_dir_all(dir)?;
         let file = dir.join("zoo.cfg");
         let mut text = format!(
             "dataDir={}\nclientPort={port}\n{CONFIGURATION}",
@@ -94,42 +109,57 @@ impl Server {
                 command
             }
         };
+        command.arg(&file);
+        Server::spawn_command(command, dir, port)
+    }
+
+    /// Starts a server that will listen on `port`, with its output in `dir`.
+    pub(crate) fn spawn_command(mut command: Command, dir: &Path, port: u16) -> Result<Server> {
+        std::fs::create_dir_all(dir)?;
         let log = std::fs::OpenOptions::new()
             .create(true)
             .append(true)
             .open(dir.join("server.log"))?;
         command
-            .arg(&file)
             .stdin(Stdio::null())
             .stdout(log.try_clone()?)
             .stderr(log);
-        let begin = Instant::now();
+        let spawned = Instant::now();
         let child = command
             .spawn()
-            .with_context(|| format!("cannot start {}", kind.name()))?;
-        let mut server = Server {
+            .with_context(|| format!("cannot start {:?}", command.get_program()))?;
+        Ok(Server {
             child,
             address: format!("127.0.0.1:{port}"),
             start: Duration::ZERO,
-        };
-        while !server
-            .word_within("srvr", UNANSWERED)
-            .is_ok_and(|answer| answer.contains("version:"))
-        {
-            if let Some(status) = server.child.try_wait()? {
-                bail!("{} exited with {status}: {}", kind.name(), dir.display());
+            spawned,
+            dir: dir.to_owned(),
+        })
+    }
+
+    /// Waits until the server is ready, and records its startup time.
+    pub(crate) fn wait_until(&mut self, is_ready: impl Fn(&Server) -> bool) -> Result<()> {
+        while !is_ready(self) {
+            if let Some(status) = self.child.try_wait()? {
+                bail!("the server in {} exited with {status}", self.dir.display());
             }
-            if begin.elapsed() > START {
-                bail!("{} is not responding: {}", kind.name(), dir.display());
+            if self.spawned.elapsed() > START {
+                bail!("the server in {} is not responding", self.dir.display());
             }
             std::thread::sleep(STEP);
         }
-        server.start = begin.elapsed();
-        Ok(server)
+        self.start = self.spawned.elapsed();
+        Ok(())
+    }
+
+    /// Whether Zooid or Java serves clients.
+    pub(crate) fn is_serving(&self) -> bool {
+        let answer = self.word_within("srvr", UNANSWERED);
+        answer.is_ok_and(|answer| answer.contains("version:"))
     }
 
     fn start_echo() -> Result<Server> {
-        let mut child = Command::new(echo())
+        let mut child = Command::new(example("echo"))
             .stdin(Stdio::piped())
             .stdout(Stdio::piped())
             .spawn()
@@ -140,11 +170,13 @@ impl Server {
             child,
             address: address.trim().to_owned(),
             start: Duration::ZERO,
+            spawned: Instant::now(),
+            dir: PathBuf::new(),
         })
     }
 
     /// Sends a four-letter word and returns the reply.
-    fn word(&self, word: &str) -> Result<String> {
+    pub(crate) fn word(&self, word: &str) -> Result<String> {
         self.word_within(word, Duration::from_secs(30))
     }
 
