@@ -88,6 +88,8 @@ pub enum PeerSafeguard {
     RejoinBarrier,
     /// A member that may have missed an epoch disconnects its clients (`node::member`).
     MissedEpochDisconnects,
+    /// A learner answers a queued read only after the session's earlier writes (`node::core`).
+    QueuedReadsWait,
 }
 
 #[cfg(feature = "mutations")]

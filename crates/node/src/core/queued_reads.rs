@@ -20,6 +20,7 @@ use crate::time::ClockReading;
 use std::cell::Cell;
 use std::sync::Arc;
 use zooid_tree::Tree;
+use zooid_zab::mutations::{PeerSafeguard, without};
 
 /// The largest reply buffer that is kept for the next read, in bytes.
 const MAX_RETAINED_BYTES: usize = 64 << 10;
@@ -97,7 +98,7 @@ impl ServerCore {
         let session = request.session.id;
         let read = UnloggedReply::Read(PendingReply::new(request, now.mono_ms, false));
         // A leader's queue already holds the earlier writes. On a learner they enter it on commit.
-        if self.shared.service() != ServingMode::Learner {
+        if self.shared.service() != ServingMode::Learner || without(PeerSafeguard::QueuedReadsWait) {
             return self.answer_in_order(read, large_bytes);
         }
         self.wait(session, WaitReason::EarlierReplies(read), large_bytes);

@@ -51,8 +51,10 @@ fn pipeline_survives(settings: &Settings, at: MemberIndex, interrupt: impl Fn(&m
         exists("/a/n0000000000", false),
         exists("/a/n0000000002", false),
         create("/b", PERSISTENT),
+        // No later write shows that the leader has answered this.
+        sync(),
     ];
-    let expected = [Ok, NodeExists, Ok, Ok, Ok, Ok, Ok, NoNode, Ok];
+    let expected = [Ok, NodeExists, Ok, Ok, Ok, Ok, Ok, NoNode, Ok, Ok];
     let mut resubmitted = 0;
     for packets in 0.. {
         let mut world = World::new(settings);

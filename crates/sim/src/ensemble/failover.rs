@@ -436,6 +436,10 @@ pub const FAILOVER_SCENARIOS: &[FailoverScenario] = &[
 #[cfg(feature = "mutations")]
 pub const FAILOVER_SAFEGUARDS: &[(&[PeerSafeguard], &str)] = &[
     (
+        &[PeerSafeguard::QueuedReadsWait],
+        "reads_keep_their_place_between_pipelined_writes",
+    ),
+    (
         &[PeerSafeguard::SyncNeedsQuorum],
         "a_deposed_leader_keeps_answering",
     ),
