@@ -204,8 +204,13 @@ impl History {
 
     /// The first cached entry after `zxid`.
     pub(crate) fn next_after(&self, zxid: i64) -> Option<&Proposal> {
-        self.recent
-            .get(self.recent.partition_point(|entry| entry.zxid <= zxid))
+        // Zxids are consecutive within an epoch, so the usual case needs no search.
+        let from_end = usize::try_from(self.end.wrapping_sub(zxid)).ok();
+        let guess = from_end.and_then(|count| self.recent.len().checked_sub(count));
+        match guess.and_then(|at| self.recent.get(at)) {
+            Some(entry) if entry.zxid - 1 == zxid => Some(entry),
+            _ => (self.recent).get(self.recent.partition_point(|entry| entry.zxid <= zxid)),
+        }
     }
 
     /// Chooses how to synchronise a learner whose last zxid is `position`

@@ -420,8 +420,10 @@ impl Leader {
 
     fn count_ack(&mut self, sid: Sid, zxid: i64) {
         // An ACK that arrives after the commit finds no entry and is ignored.
-        let at = self.outstanding.partition_point(|entry| entry.zxid < zxid);
-        if let Some(entry) = self.outstanding.get_mut(at)
+        let first = self.outstanding.front().map_or(0, |entry| entry.zxid);
+        // The outstanding zxids are consecutive.
+        if let Ok(at) = usize::try_from(zxid.wrapping_sub(first))
+            && let Some(entry) = self.outstanding.get_mut(at)
             && entry.zxid == zxid
         {
             entry.tracker.add(sid);
