@@ -16,6 +16,8 @@ use crate::{target, tools};
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Product {
     Zooid,
+    /// Zooid with `forceSync=no`, which shows the limit that the CPUs set.
+    ZooidUnsynced,
     Java,
     Etcd,
 }
@@ -36,9 +38,8 @@ impl Cluster {
         for id in 1..=size {
             let dir = dir.join(id.to_string());
             members.push(match product {
-                Product::Zooid => spawn_zookeeper(Kind::Zooid, &dir, id, &ports)?,
-                Product::Java => spawn_zookeeper(Kind::Java, &dir, id, &ports)?,
                 Product::Etcd => spawn_etcd(&dir, id, &ports)?,
+                _ => spawn_zookeeper(product, &dir, id, &ports)?,
             });
         }
         for member in &mut members {
@@ -90,8 +91,15 @@ fn free_ports(count: usize) -> Result<Vec<u16>> {
     (listeners.iter().map(|it| Ok(it.local_addr()?.port()))).collect()
 }
 
-fn spawn_zookeeper(kind: Kind, dir: &Path, id: usize, ports: &[u16]) -> Result<Server> {
+fn spawn_zookeeper(product: Product, dir: &Path, id: usize, ports: &[u16]) -> Result<Server> {
+    let kind = match product {
+        Product::Java => Kind::Java,
+        _ => Kind::Zooid,
+    };
     let mut lines = Vec::new();
+    if product == Product::ZooidUnsynced {
+        lines.push("forceSync=no".to_owned());
+    }
     if ports.len() > 3 {
         std::fs::create_dir_all(dir.join("data"))?;
         std::fs::write(dir.join("data/myid"), id.to_string())?;

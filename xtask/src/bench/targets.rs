@@ -23,6 +23,9 @@ const CHART: &str = "bench/targets.svg";
 /// The measured cluster sizes.
 const SIZES: [usize; 2] = [1, 3];
 
+/// The load that lets the JIT compilers finish, for each of [`SIZES`]. Three of them share the cores with the load.
+const JAVA_WARM_UP_SECONDS: [usize; 2] = [15, 45];
+
 /// The approximate size of a logged write with a 100-byte value.
 const LOG_ENTRY_BYTES: usize = 200;
 
@@ -30,10 +33,11 @@ const METHOD: &str = "\
 Servers run one product at a time, with fsync on and default tuning. All members and the load generator share this machine's
 cores and disk. Values have 100 bytes, and `32 x 16` means 32 connections with 16 requests in flight each. Connections are spread
 evenly over the members; a single connection goes to a follower. Figures are medians over the rounds. A ratio above 1 means that
-Zooid is faster.
+Zooid is faster. Java first runs under load for 15 s, or 45 s with three members.
 
 - **Disk limit** is what the workload would reach if a bare `pwrite` and `fdatasync` of all its writes in flight, on blocks that are
   already written, were the only cost.
+- **Without sync** is Zooid with `forceSync=no`: what the CPUs allow if the disk costs nothing.
 - **etcd** is driven over gRPC: a set or create is a `Put`, and a get is a serializable `Range`, which a member answers locally.
   etcd keeps every revision in a B+tree on disk and does not order the requests of a connection, so the work is not the same.
 - **The application mix** has 1,000 sessions and 1 KB values: 50% getData (4 in 10 with a watch), 15% exists, 5% getChildren with a
@@ -118,6 +122,7 @@ struct Row {
     java: Vec<f64>,
     etcd: Vec<f64>,
     disk: Vec<f64>,
+    unsynced: Vec<f64>,
 }
 
 /// Rows by the indexes of their cluster size and workload.
@@ -133,7 +138,12 @@ pub(crate) fn run(options: &Options) -> Result<bool> {
     let (mut rows, mut failures) = (Rows::new(), Vec::new());
     for round in 1..=options.rounds {
         for (size_index, size) in SIZES.into_iter().enumerate() {
-            for product in [Product::Zooid, Product::Java, Product::Etcd] {
+            for product in [
+                Product::ZooidUnsynced,
+                Product::Zooid,
+                Product::Java,
+                Product::Etcd,
+            ] {
                 println!("round {round} of {}: {size} x {product:?}", options.rounds);
                 // One failure must not discard the other results.
                 if let Err(error) = measure_product(options, product, size_index, &mut rows) {
@@ -172,11 +182,10 @@ fn measure_product(
     let cluster = Cluster::start(product, SIZES[size_index])?;
     let protocol = match product {
         Product::Etcd => "etcd",
-        Product::Zooid | Product::Java => "zookeeper",
+        _ => "zookeeper",
     };
     if product == Product::Java {
-        // Warm up the JIT compiler.
-        let (servers, seconds) = (cluster.addresses(), 2 * options.seconds);
+        let (servers, seconds) = (cluster.addresses(), JAVA_WARM_UP_SECONDS[size_index]);
         generate(&format!("{protocol} {servers} 50 32 16 {seconds}"))?;
     }
     for (index, workload) in WORKLOADS.iter().enumerate() {
@@ -195,6 +204,7 @@ fn measure_product(
         let row = rows.entry((size_index, index)).or_default();
         match product {
             Product::Zooid => row.zooid.push(value),
+            Product::ZooidUnsynced => row.unsynced.push(value),
             Product::Java => row.java.push(value),
             Product::Etcd => row.etcd.push(value),
         }
@@ -258,8 +268,8 @@ fn label(workload: &Workload) -> String {
 
 fn table(rows: &Rows) -> String {
     let mut text = String::from(
-        "| workload | servers | Zooid | Java | etcd | disk limit | ratio to Java | ratio to etcd | target |\n\
-         |---|---|---|---|---|---|---|---|---|\n",
+        "| workload | servers | Zooid | Java | etcd | disk limit | without sync | ratio to Java | ratio to etcd | target |\n\
+         |---|---|---|---|---|---|---|---|---|---|\n",
     );
     for (&(size_index, index), row) in rows {
         let workload = &WORKLOADS[index];
@@ -290,6 +300,7 @@ fn table(rows: &Rows) -> String {
             cell(&row.java),
             cell(&row.etcd),
             cell(&row.disk),
+            cell(&row.unsynced),
             to_java.map(figure),
             speedup(workload, &row.zooid, &row.etcd).map(figure),
             target,
@@ -325,6 +336,7 @@ mod tests {
             java: java.to_vec(),
             etcd: Vec::new(),
             disk: disk.to_vec(),
+            unsynced: Vec::new(),
         };
         let rows = Rows::from([
             ((0, 0), row(&[150.0], &[300.0], &[100.0])),
@@ -337,10 +349,10 @@ mod tests {
         assert_eq!(
             lines,
             [
-                "| set, 1 x 1, p50 | 1 | 150 µs | 300 µs |  | 100 µs | 2.00 |  | disk limit + 40 µs: **missed** |",
-                "| set, 1 x 1, p50 | 3 | 200 µs | 400 µs |  | 100 µs | 2.00 |  | 1.8 x Java: met |",
-                "| set, 32 x 16 | 3 | 700/s | 100/s |  |  | 7.00 |  | 8 x Java: **missed** |",
-                "| 90% get, 32 x 16 | 3 | 700/s |  |  |  |  |  | 10 x Java: **not measured** |",
+                "| set, 1 x 1, p50 | 1 | 150 µs | 300 µs |  | 100 µs |  | 2.00 |  | disk limit + 40 µs: **missed** |",
+                "| set, 1 x 1, p50 | 3 | 200 µs | 400 µs |  | 100 µs |  | 2.00 |  | 1.8 x Java: met |",
+                "| set, 32 x 16 | 3 | 700/s | 100/s |  |  |  | 7.00 |  | 8 x Java: **missed** |",
+                "| 90% get, 32 x 16 | 3 | 700/s |  |  |  |  |  |  | 10 x Java: **not measured** |",
             ]
         );
         // The background, and two bars for each row that has Java's result.

@@ -98,7 +98,8 @@ impl ServerCore {
         let session = request.session.id;
         let read = UnloggedReply::Read(PendingReply::new(request, now.mono_ms, false));
         // A leader's queue already holds the earlier writes. On a learner they enter it on commit.
-        if self.shared.service() != ServingMode::Learner || without(PeerSafeguard::QueuedReadsWait) {
+        if self.shared.service() != ServingMode::Learner || without(PeerSafeguard::QueuedReadsWait)
+        {
             return self.answer_in_order(read, large_bytes);
         }
         self.wait(session, WaitReason::EarlierReplies(read), large_bytes);
