@@ -18,6 +18,9 @@ pub(crate) const NO_SNAPSHOTS: &[&str] = &["snapCount=2000000000", "snapSizeLimi
 /// Forces back-to-back snapshots: at 500 writes per second, the next one is due immediately.
 const SNAPSHOTS: &[&str] = &["snapCount=100", "snapSizeLimitInKb=-1"];
 
+/// Forces back-to-back snapshots under full load. A lower count would measure the rolling of the log.
+const SNAPSHOTS_UNDER_LOAD: &[&str] = &["snapCount=20000", "snapSizeLimitInKb=-1"];
+
 /// The serial collector, with a heap sized for a million nodes. A larger heap would inflate Java's memory result.
 pub(crate) const JAVA_SMALL: &[&str] = &["-Xmx1g", "-XX:+UseSerialGC"];
 
@@ -234,7 +237,7 @@ pub(crate) fn write_targets(millions: usize, seconds: usize) -> Result<Vec<Line>
     let server = start(NO_SNAPSHOTS)?;
     bench(&server, &format!("fill {}", tree(millions * MILLION)))?;
     let (quiet_p99, _) = measure(server, &single, "latency_us/p99")?;
-    let (busy_p99, forced) = measure(start(SNAPSHOTS)?, &single, "latency_us/p99")?;
+    let (busy_p99, forced) = measure(start(SNAPSHOTS_UNDER_LOAD)?, &single, "latency_us/p99")?;
     ensure!(forced > 0.0, "no snapshot completed during `{single}`");
     let (rate, snapshots) = measure(start(&[])?, &pipelined, "rate")?;
     remove(&dir)?;
