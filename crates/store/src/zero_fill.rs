@@ -16,7 +16,7 @@ const MAX_FILL_BYTES: u64 = 1 << 20;
 
 /// With larger batches, writing every block twice costs about as much as it saves, and takes
 /// bandwidth that a busy log needs.
-const MAX_AVERAGE_BATCH_BYTES: u64 = 32 << 10;
+const MAX_AVERAGE_BATCH_BYTES: u64 = 16 << 10;
 
 /// The number of recent batches that dominate the average.
 const AVERAGE_BATCHES: u64 = 8;
@@ -93,7 +93,7 @@ mod tests {
 
     #[test]
     fn no_batch_reaches_a_hole_after_the_warmup() {
-        for batch in [45, 170, 3000, 4096, 6000, 30_000] {
+        for batch in [45, 170, 3000, 4096, 6000, 15_000] {
             assert_eq!(
                 simulate(batch, 3000 * 170 / batch.max(170) + 500).1,
                 simulate(batch, 32).1,
@@ -104,7 +104,7 @@ mod tests {
 
     #[test]
     fn the_fill_follows_the_batch_size() {
-        for (batch, kib) in [(170, 64), (3000, 372), (30_000, 1024)] {
+        for (batch, kib) in [(170, 64), (3000, 372), (15_000, 1024)] {
             let last = simulate(batch, 1000).0.pop().unwrap();
             assert_eq!((last.end - last.start) >> 10, kib, "{batch}");
         }
@@ -112,7 +112,7 @@ mod tests {
 
     #[test]
     fn large_batches_are_written_once() {
-        assert_eq!(simulate(50_000, 1000).0, []);
+        assert_eq!(simulate(20_000, 1000).0, []);
     }
 
     #[test]
