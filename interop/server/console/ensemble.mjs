@@ -69,6 +69,8 @@ export class Ensemble {
       'tickTime=500',
       'initLimit=20',
       'syncLimit=8',
+      // As in the Python harness: the checks need a stable leader while other suites load the machine.
+      'failureTimeoutMs=2000',
       `dataDir=${folder}`,
       ...this.members.map((own) => `server.${own.id}=127.0.0.1:${own.quorum}:${own.election};127.0.0.1:${own.client}`),
       'admin.serverAddress=127.0.0.1',
