@@ -133,9 +133,14 @@ impl ServerCore {
         };
         let tree = self.shared.tree.read();
         let settings = &self.shared.settings;
-        let made = self
-            .prep
-            .request(settings, &tree, &requester, op, &request.body, now);
+        let made = match session_check {
+            // This precedes all other checks. The new owner may have a request with the same xid,
+            // and would take any other result for the reply to it.
+            Err(ErrorCode::SessionMoved) if op != OpCode::CloseSession => {
+                Err(ErrorCode::SessionMoved)
+            }
+            _ => (self.prep).request(settings, &tree, &requester, op, &request.body, now),
+        };
         if let Err(code) = &made {
             self.count_quota(*code, op, &request.body);
         }

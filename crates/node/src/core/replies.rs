@@ -128,7 +128,9 @@ impl ServerCore {
                     Txn::Error { err } => Some(err),
                     _ => None,
                 };
-                if error == Some(ErrorCode::SessionMoved.code()) {
+                // A Java leader reports the move in the results of a multi.
+                let moved = ErrorCode::SessionMoved.code();
+                if error == Some(moved) || applied.multi.iter().any(|part| part.err == moved) {
                     // The session has moved to another server. Java closes the connection without a
                     // reply.
                     request.session.end_write();

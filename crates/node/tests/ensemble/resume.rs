@@ -85,6 +85,24 @@ fn a_reply_is_not_taken_from_an_earlier_write_with_the_same_xid() {
 }
 
 #[test]
+fn a_reply_is_not_taken_from_a_write_that_the_leader_refused_after_the_move() {
+    for late in every_kind_of_write() {
+        let mut world = World::without_fast_failover(&global_sessions());
+        let (old, session) = world.client(0, NEW);
+        let (new, _) = world.client(1, Hello { session, ..NEW });
+        world.stall_disks();
+        assert_eq!(world.ask(old, std::slice::from_ref(&late)), []);
+        assert_eq!(world.ask(new, &[create("/x", PERSISTENT)]), []);
+        world.resume_disks();
+        // The refusal has the xid of the create, whose outcome the member therefore cannot tell.
+        for client in [old, new] {
+            assert_eq!(world.replies(client), [], "{late:?}");
+            assert!(world.is_closed(client), "{late:?}");
+        }
+    }
+}
+
+#[test]
 fn a_lost_leader_releases_held_connections() {
     let mut world = World::without_fast_failover(&global_sessions());
     let (old, session) = world.client(0, NEW);
