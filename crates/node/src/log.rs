@@ -84,7 +84,7 @@ impl Log {
 
     /// Like [`Log::roll_if_due`]. A server takes no snapshot unless it `is_serving`.
     pub(crate) fn complete_batch(&mut self, is_serving: bool) -> Result<bool, StoreError> {
-        let action = self.rule.decide(self.writer.padded_len(), is_serving);
+        let action = self.rule.decide(is_serving);
         if action != LogAction::Continue {
             self.writer.roll()?;
         }
@@ -200,8 +200,8 @@ impl SnapshotPolicy {
     /// Counts logged transactions and returns whether a snapshot is due. `log_bytes` is the length
     /// of the current log file.
     pub fn is_due(&mut self, transactions: u64, log_bytes: u64) -> bool {
-        self.record(transactions, 0);
-        self.decide(log_bytes, true) == LogAction::RollAndSnapshot
+        self.record(transactions, log_bytes.saturating_sub(self.bytes));
+        self.decide(true) == LogAction::RollAndSnapshot
     }
 
     fn record(&mut self, transactions: u64, bytes: u64) {
@@ -210,11 +210,11 @@ impl SnapshotPolicy {
         self.bytes += bytes;
     }
 
-    fn decide(&mut self, file_len: u64, is_serving: bool) -> LogAction {
+    fn decide(&mut self, is_serving: bool) -> LogAction {
         let by_count = self.transactions > self.snap_count / 2 + self.random_count;
         let by_size = self
             .size_limit_bytes
-            .is_some_and(|limit| file_len.max(self.bytes) > limit / 2 + self.random_size);
+            .is_some_and(|limit| self.bytes > limit / 2 + self.random_size);
         let is_due = match &self.backlog {
             None => by_count || by_size,
             // A snapshot that cannot start now stays due. Only a complete snapshot reduces the
@@ -285,7 +285,7 @@ mod tests {
             backlog.record_logged(TXN_BYTES);
         }
         policy.record(1, TXN_BYTES);
-        policy.decide(0, is_serving)
+        policy.decide(is_serving)
     }
 
     /// Logs transactions until a snapshot is due, and returns their number.

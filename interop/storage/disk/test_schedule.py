@@ -53,6 +53,19 @@ def test_snapshot_waits_for_the_log_to_outgrow_the_last_one(folder):
     require(first > counted + 1, "snapshot 0x%x was taken by count, which was reached at 0x%x" % (first, counted))
 
 
+def test_size_limit_does_not_count_preallocated_space(folder):
+    server = serve("z", folder, "snapSizeLimitInKb=4096")
+    client = server.client()
+    client.create("/a")
+    for _ in range(20):
+        client.set("/a", b"1")
+    same(len(files(folder, "log")), 1, "log files after a few small writes")
+    small = last_zxid(server)
+    for _ in range(5):
+        client.set("/a", LARGE)
+    eventually(lambda: zxids(folder, "snapshot")[-1] > small, "a snapshot after 5 MB")
+
+
 def test_log_space_is_allocated_ahead_only_after_some_writes(folder):
     server = serve("z", folder)
     client = server.client()
