@@ -95,7 +95,7 @@ pub async fn open(setup: &StartupContext) -> Result<OpenedStorage, StartError> {
     }
     // Only after recovery has succeeded, so that a refused start keeps these files.
     for left in dirs.remove_unfinished(&**files)? {
-        tracing::info!(file = %left.display(), "removed an incomplete file left by a crash");
+        tracing::info!(file = %left.display(), "removed an incomplete file left by the previous process");
     }
 
     let orphans = !tree.orphan_sessions.is_empty();

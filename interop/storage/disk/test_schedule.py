@@ -2,6 +2,7 @@
 
 import glob
 import os
+import re
 import subprocess
 
 from harness import wire
@@ -60,6 +61,8 @@ def test_size_limit_does_not_count_preallocated_space(folder):
     for _ in range(20):
         client.set("/a", b"1")
     same(len(files(folder, "log")), 1, "log files after a few small writes")
+    logged = re.search(r"log_since_snapshot_bytes\t(\d+)", server.word("mntr zooid\n"))
+    require(logged and 1000 < int(logged[1]) < 4000, "the log after the snapshot: %r" % logged)
     small = last_zxid(server)
     for _ in range(5):
         client.set("/a", LARGE)

@@ -62,6 +62,7 @@ own! {
     Counter election_resubmitted_requests_total { "" }, |at| elections::failover(at, |stats| &stats.requests_resubmitted), "Requests in flight that this member sent again after an election.";
     Counter session_lease_waits_total { "" }, |at| elections::failover(at, |stats| &stats.lease_waits), "Session lease renewals that a client had to wait for.";
     Counter session_lease_timeouts_total { "" }, |at| elections::failover(at, |stats| &stats.lease_timeouts), "Connections closed because their session's lease could not be renewed.";
+    Gauge log_since_snapshot_bytes { "" }, log_backlog, "Log written since the last complete snapshot, which a restart would replay.";
     Gauge disk_free_bytes { "dir" }, free, "Disk space available to this server. dir is data (snapshots) or log.";
     Counter audit_lines_total { "result" }, audit, "Audit log lines, if auditing is enabled. result is written or lost.";
     Gauge backup_restorable_age_seconds { "" }, |at| backup(at, restorable_age), "Age of the latest restorable point in time known to this member, or its uptime if it knows none. \
@@ -240,6 +241,11 @@ fn uploads(at: &MetricsSnapshot<'_>) -> Vec<Sample> {
     let samples = samples
         .map(|(result, count)| Sample::new("", vec![("result", result.into())], count as f64));
     samples.collect()
+}
+
+fn log_backlog(at: &MetricsSnapshot<'_>) -> Vec<Sample> {
+    let bytes = at.server.shared.backlog.log_bytes();
+    vec![Sample::new("", Vec::new(), bytes as f64)]
 }
 
 fn free(at: &MetricsSnapshot<'_>) -> Vec<Sample> {
