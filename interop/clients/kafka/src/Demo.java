@@ -34,7 +34,7 @@ import org.apache.kafka.common.config.ConfigResource;
  * the brokers; then what {@link Secured} needs: a directory with stores, a plain port and one for TLS.
  */
 public final class Demo {
-    private static final Duration LIMIT = Duration.ofSeconds(40);
+    private static final Duration LIMIT = Duration.ofSeconds(120);
     private static final String ORDERS = "orders";
     private static final String GROUP = "billing";
     private static final String OFFSETS = "__consumer_offsets";
