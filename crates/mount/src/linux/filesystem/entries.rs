@@ -63,12 +63,18 @@ impl FileSystem {
             };
         }
         // A moved node keeps its own ACL, unless it replaces a file that was backed up, as in `mv -b`.
-        let keeps_acl = source.is_some_and(|source| self.inodes.local_data(source).is_none())
-            && self.inodes.find(&format!("{file}~")).is_none();
+        let keeps_acl = || -> Result<bool, Errno> {
+            let is_node = source.is_some_and(|source| self.inodes.local_data(source).is_none());
+            let backup = format!("{file}~");
+            // The kernel may forget the inode of a stored backup at any time.
+            Ok(is_node
+                && self.inodes.find(&backup).is_none()
+                && self.remote.stat(&self.node(&backup))?.is_none())
+        };
         Ok(Precondition::Absent(match &self.last_removed {
             // `install` and `sed -i.bak` remove a file to replace it. That must not widen its ACL.
             Some((remover, removed, acl))
-                if *remover == process && removed == file && !keeps_acl =>
+                if *remover == process && removed == file && !keeps_acl()? =>
             {
                 acl.clone().ok_or(Errno::EACCES)?
             }
