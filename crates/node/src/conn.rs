@@ -6,6 +6,7 @@ mod confirmation;
 mod dialect;
 mod frame;
 mod handshake;
+mod operator;
 mod queued_reads;
 mod request;
 mod sampled;

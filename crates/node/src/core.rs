@@ -23,7 +23,7 @@ pub use crate::append::LogAppend;
 use crate::audit;
 #[doc(hidden)]
 pub use crate::compat::core::*;
-use crate::conn::{CoreRequest, InternalRequest, WriteRequest, is_queueable};
+use crate::conn::{Conn, CoreRequest, InternalRequest, WriteRequest, is_queueable};
 use crate::hottest::Sampler;
 use crate::link::{CloseMode, ConnHandle};
 use crate::operations::TrafficAccumulator;
@@ -362,6 +362,10 @@ impl ServerCore {
             // The session expired first; that transaction closes the connection.
             self.shared.outstanding.fetch_sub(1, Ordering::Relaxed);
             self.uncount_large(large_bytes);
+            // An operator's connection does not belong to the session.
+            if request.xid == Conn::OPERATOR_XID {
+                self.disconnect(request.link.clone());
+            }
             return None;
         }
         request.session.begin_write();

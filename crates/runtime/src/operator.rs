@@ -10,7 +10,7 @@ use std::sync::Arc;
 use tokio::sync::Notify;
 use zooid_node::auth::SUPER;
 use zooid_node::sessions::password;
-use zooid_node::{Conn, ConnHandle, ConnWaker, DriverAction};
+use zooid_node::{Conn, ConnHandle, ConnWaker, CoreRequest, DriverAction};
 use zooid_proto::client::{ConnectRequest, ReplyHeader, RequestHeader};
 use zooid_proto::records::Id;
 use zooid_proto::{ErrorCode, Jute, OpCode, Writer};
@@ -36,18 +36,31 @@ pub async fn submit_request<'a>(
     request: &impl Jute<'a>,
 ) -> Result<(), String> {
     let session = (0, &[0; 16], SESSION_TIMEOUT_MS);
-    let output = run_connection(server, frames(session, Some((op, &|to| request.write(to))))).await;
-    result(&output, XID)
+    let input = frames(session, Some((op, &|to| request.write(to))));
+    let output = run_connection(server, connect(server), input, Vec::new()).await;
+    result(answer(&output, XID))
 }
 
-/// Closes a client's session by resuming it and sending `closeSession`, as the client would.
+/// Closes a client's session. A local one is resumed and then closed, as its client would do.
 pub async fn end_session(server: &Arc<Server>, id: i64, timeout_ms: i32) -> Result<(), String> {
-    let output = run_connection(server, frames((id, &password(id), timeout_ms), None)).await;
-    result(&output, XID + 1)
+    let (mut conn, notify) = connect(server);
+    let known = server.shared.sessions.get(id);
+    let Some(session) = known.filter(|session| !session.is_local()) else {
+        let input = frames((id, &password(id), timeout_ms), None);
+        let output = run_connection(server, (conn, notify), input, Vec::new()).await;
+        return result(answer(&output, XID + 1));
+    };
+    let close = conn.close_other_session(session, server.clock.now());
+    let output = run_connection(server, (conn, notify), Vec::new(), vec![close]).await;
+    // The reply is the only frame.
+    let reply = output
+        .get(4..)
+        .and_then(|frame| ReplyHeader::from_bytes(frame).ok());
+    result(reply.map(|reply| reply.err))
 }
 
-fn result(output: &[u8], xid: i32) -> Result<(), String> {
-    match answer(output, xid) {
+fn result(code: Option<i32>) -> Result<(), String> {
+    match code {
         Some(0) => Ok(()),
         Some(code) => {
             Err(ErrorCode::from_i32(code).map_or(code.to_string(), |code| code.name().to_owned()))
@@ -56,8 +69,8 @@ fn result(output: &[u8], xid: i32) -> Result<(), String> {
     }
 }
 
-/// Feeds `input` to a new connection and returns all its output until it closes.
-async fn run_connection(server: &Arc<Server>, mut input: Vec<u8>) -> Vec<u8> {
+/// Returns a new connection, and what the core notifies when it has output for it.
+fn connect(server: &Server) -> (Conn, Arc<Notify>) {
     let notify = Arc::new(Notify::new());
     let peer = SocketAddr::from((Ipv4Addr::LOCALHOST, 0));
     let shared = &server.shared;
@@ -72,8 +85,17 @@ async fn run_connection(server: &Arc<Server>, mut input: Vec<u8>) -> Vec<u8> {
     link.add_identities(ids.collect());
     let link = Arc::new(link);
     shared.links.write().insert(link.id, link.clone());
-    let mut conn = Conn::new(shared.clone(), link);
-    let (mut output, mut submit) = (Vec::new(), Vec::new());
+    (Conn::new(shared.clone(), link), notify)
+}
+
+/// Submits `submit`, feeds `input` to a connection, and returns all its output until it closes.
+async fn run_connection(
+    server: &Server,
+    (mut conn, notify): (Conn, Arc<Notify>),
+    mut input: Vec<u8>,
+    mut submit: Vec<CoreRequest>,
+) -> Vec<u8> {
+    let mut output = Vec::new();
     loop {
         let progress = conn.receive(&input, server.clock.now(), &mut output, &mut submit);
         progress.woken.iter().for_each(|link| link.wake());

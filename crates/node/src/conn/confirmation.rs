@@ -6,9 +6,7 @@ use crate::service::ServingMode;
 use crate::sessions::Session;
 use crate::time::ClockReading;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
-use zooid_proto::client::RequestHeader;
-use zooid_proto::{Jute, OpCode};
+use zooid_proto::OpCode;
 use zooid_zab::mutations::{PeerSafeguard, without};
 
 /// A request that a connection submits on its own behalf.
@@ -105,11 +103,7 @@ impl Conn {
         {
             self.submit_internal(InternalRequest::ReadBarrier, session, batch);
             self.linearized_bytes = batch.input.len();
-            self.count_submitted(0);
-            batch.shared.outstanding.fetch_add(1, Ordering::Relaxed);
-            // The core releases this for every request, and the threshold may be 0.
-            let large_bytes = self.large_bytes(RequestHeader::MIN_BYTES);
-            (batch.shared.large_request_bytes).fetch_add(large_bytes, Ordering::Relaxed);
+            self.count_submitted_without_body();
         }
     }
 

@@ -92,6 +92,15 @@ impl Conn {
         }
     }
 
+    /// Accounts for a request to the core that no frame carried.
+    pub(super) fn count_submitted_without_body(&mut self) {
+        self.count_submitted(0);
+        self.shared.outstanding.fetch_add(1, Ordering::Relaxed);
+        // The core releases this for every request, and the threshold may be 0.
+        let large_bytes = self.large_bytes(RequestHeader::MIN_BYTES);
+        (self.shared.large_request_bytes).fetch_add(large_bytes, Ordering::Relaxed);
+    }
+
     /// Submits a write or a queued read to the core.
     fn submit(
         &mut self,

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use zooid_http::axum;
 use zooid_node::audit::{AuditEntry, Operation, Outcome};
 
-/// How often the session is taken over if its client keeps reconnecting.
+/// How often a local session is taken over if its client keeps reconnecting.
 const MAX_ATTEMPTS: usize = 3;
 
 pub(in crate::api::views) async fn close(context: &RequestContext, id: i64) -> Result<(), Problem> {

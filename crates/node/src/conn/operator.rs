@@ -1,0 +1,37 @@
+//! Lets an operator's connection close the session of another client.
+
+use super::{Conn, CoreRequest, State, WriteRequest};
+use crate::sessions::Session;
+use crate::time::ClockReading;
+use std::sync::Arc;
+use zooid_proto::OpCode;
+
+impl Conn {
+    /// The xid of [`Conn::close_other_session`]. A learner matches commits by session and xid, so it
+    /// is one that no client uses.
+    pub const OPERATOR_XID: i32 = i32::MIN + 2;
+
+    /// Returns the request that closes a global session without resuming it. A resumption would
+    /// disconnect the session's client, which could take the session back before it is closed.
+    ///
+    /// # Panics
+    /// Panics if this connection has received a handshake.
+    pub fn close_other_session(&mut self, session: Arc<Session>, now: ClockReading) -> CoreRequest {
+        assert!(
+            matches!(self.state, State::Handshake),
+            "the connection is new"
+        );
+        self.state = State::Leaving;
+        self.count_submitted_without_body();
+        CoreRequest::Write(Box::new(WriteRequest {
+            link: self.link.clone(),
+            session,
+            op: OpCode::CloseSession,
+            xid: Conn::OPERATOR_XID,
+            body: Vec::new(),
+            ids: self.ids.clone(),
+            received_ms: now.mono_ms,
+            is_measured: false,
+        }))
+    }
+}
