@@ -220,9 +220,10 @@ pub(crate) fn write_targets(millions: usize, seconds: usize) -> Result<Vec<Line>
     let start = |lines| Server::start(Kind::Zooid, &dir, Settings { lines, java: &[] });
     // The runs must be long enough to include snapshots, whose duration grows with the tree.
     let pipelined = format!("set --seconds {}", seconds * (5 + millions));
+    let short = format!("set --outstanding 1 --seconds {}", 2 * seconds);
     let single = format!(
         "set --outstanding 1 --seconds {}",
-        seconds * (2 + millions / 2)
+        seconds * (2 + millions * 3 / 2)
     );
     let measure = |server: Server, load: &str, result: &str| -> Result<(f64, f64)> {
         let before = server.metric("zk_cnt_snapshottime")?;
@@ -236,7 +237,7 @@ pub(crate) fn write_targets(millions: usize, seconds: usize) -> Result<Vec<Line>
     remove(&dir)?;
     let server = start(NO_SNAPSHOTS)?;
     bench(&server, &format!("fill {}", tree(millions * MILLION)))?;
-    let (quiet_p99, _) = measure(server, &single, "latency_us/p99")?;
+    let (quiet_p99, _) = measure(server, &short, "latency_us/p99")?;
     let (busy_p99, forced) = measure(start(SNAPSHOTS_UNDER_LOAD)?, &single, "latency_us/p99")?;
     ensure!(forced > 0.0, "no snapshot completed during `{single}`");
     let (rate, snapshots) = measure(start(&[])?, &pipelined, "rate")?;
