@@ -64,7 +64,7 @@ cargo xtask bench-compare [--quick] [--only ROW]... [--rounds COUNT]
     bench/RESULTS.md, with --quick bench/QUICK.md, or with --only prints some rows. `bench-compare rows` lists the rows.
 
 cargo xtask bench-compare --targets [--large-tree MILLIONS]... [--seconds SECONDS] [--rounds COUNT]
-    runs write and mixed workloads on one and three servers of Zooid, Apache ZooKeeper and etcd, in about 5 minutes;
+    runs write and mixed workloads on one and three servers of Zooid, Apache ZooKeeper and etcd, in about 7 minutes;
     writes bench/TARGETS.md and its chart. --large-tree adds the write rate and p99 with that many million nodes.
 
 cargo xtask bench-scale [--large] [--quick] [--only PART]...

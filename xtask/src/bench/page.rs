@@ -119,7 +119,7 @@ pub(crate) fn environment(command: &str) -> Result<String> {
     let flags = JAVA_FLAGS.join(" ");
     writeln!(
         text,
-        "- Apache ZooKeeper 3.9.5 on {java}, {flags}, warmed up after its start and before each load"
+        "- Apache ZooKeeper 3.9.5 on {java}, {flags}, warmed up after its start"
     )?;
     Ok(text)
 }
