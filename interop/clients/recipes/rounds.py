@@ -27,7 +27,7 @@ class Gate(Record):
     through: set[Worker] = field(default_factory=set)
 
     def gate(self, worker: Worker) -> str:
-        # A closer that asks again has given up.
+        # A closer that asks again has finished or given up.
         self.hurt(worker)
         if self.state == "open" and (worker in self.through or not self.number):
             self.number += 1
@@ -61,8 +61,8 @@ class Gate(Record):
         return self.number == int(number)
 
     def hurt(self, worker: Worker) -> None:
-        # Who closed it may never open it.
-        if worker is self.closer and self.state != "open":
+        # The closer may never delete the node, even after it has announced the opening.
+        if worker is self.closer:
             self.number += 1
             self.state, self.closer = "open", None
 

@@ -7,6 +7,7 @@ from harness.expect import same
 from .items import Items
 from .judge import Judge
 from .records import Worker
+from .rounds import Gate
 
 STORIES: dict[str, tuple[str, str, int]] = {
     "two hold": ("enter curator 1 alone; enter kazoo 2 alone", "", 1),
@@ -64,3 +65,13 @@ def test_judge_detects_violations() -> None:
             else:
                 judge.leave(worker)
         same(len(judge.thing("thing").faults), faults, f"faults of the story {name!r}")
+
+
+def test_barrier_of_a_dead_closer_is_abandoned() -> None:
+    gate, closer, waiter = Gate("barrier"), Worker("ours-1"), Worker("ours-2")
+    same(gate.gate(closer), "close 1", "the first instruction")
+    gate.closed(closer, "1")
+    gate.opening(closer, "1")
+    same(gate.gate(waiter), "pass 1", "the instruction while the closer lives")
+    gate.hurt(closer)
+    same(gate.gate(waiter), "pass 2", "the instruction after the closer died before deleting the node")
