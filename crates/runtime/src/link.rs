@@ -41,7 +41,8 @@ pub struct PeerConnHandle {
     pub(crate) jobs: UnboundedSender<SendJob>,
     pub(crate) backlog: Arc<SendBacklog>,
     pub(crate) max_queued: usize,
-    pub(crate) reader: AbortHandle,
+    /// `None` once the reader may outlive this handle.
+    pub(crate) reader: Option<AbortHandle>,
     pub(crate) writer: AbortHandle,
     /// Metadata about the peer.
     pub(crate) info: PeerConnInfo,
@@ -131,7 +132,7 @@ impl PeerConnHandle {
         if self.backlog.jobs.load(Ordering::Acquire) == 0
             && let Ok(mut to) = self.to.try_lock()
         {
-            // On an error, the writer hits the same error and reports the disconnect.
+            // On an error, the writer hits the same error and handles it.
             let written = to.try_write(&bytes).unwrap_or(0);
             bytes.drain(..written);
         }
@@ -158,9 +159,15 @@ impl PeerConnHandle {
         self.flush();
         self.enqueue(SendJob::Close);
         let writer = self.writer.clone();
+        // Input on a closed socket causes a reset, which discards output that is still in flight,
+        // such as the name of a leader's successor. The reader therefore drains the input until the
+        // peer closes. A peer that was sent nothing must not hold a descriptor that long.
+        let lingers = self.sent > 0 && self.info.port != Port::Election;
+        let reader = self.reader.take_if(|_| lingers);
         tokio::spawn(async move {
             tokio::time::sleep(CLOSE_TIMEOUT).await;
             writer.abort();
+            reader.iter().for_each(AbortHandle::abort);
         });
     }
 
@@ -175,7 +182,7 @@ impl PeerConnHandle {
         if matches!(job, SendJob::Snapshot(_) | SendJob::Log { .. }) {
             self.backlog.transfers.fetch_add(1, Ordering::Relaxed);
         }
-        // If the writer has exited, it has already notified the core.
+        // If the writer has exited, it or the reader notifies the core.
         let _ = self.jobs.send(job);
     }
 
@@ -188,7 +195,7 @@ impl PeerConnHandle {
 
 impl Drop for PeerConnHandle {
     fn drop(&mut self) {
-        self.reader.abort();
+        self.reader.iter().for_each(AbortHandle::abort);
     }
 }
 

@@ -8,9 +8,11 @@ from harness.expect import note, require
 from quorum.partitions.faults import inject
 
 from .libraries import Libraries
-from .scenario import LEADER_FAULTS, Scenario, running_cluster
+from .scenario import LEADER_FAULTS, Scenario, leadership_transferred, running_cluster
 
 pytestmark = [pytest.mark.namespaces, pytest.mark.java]
+
+TRANSFERS = 40
 
 
 @pytest.fixture
@@ -34,6 +36,15 @@ def test_clients_stay_connected(running, fault):
     epoch = scenario.epoch()
     inject(scenario, fault)
     require(scenario.epoch() > epoch, "the fault caused no election")
+    libraries.verify()
+    scenario.require_no_disconnect()
+
+
+def test_every_transfer_under_load_reaches_its_target(running):
+    """The old leader closes its connections while requests still arrive on them."""
+    scenario, libraries = running
+    for _ in range(TRANSFERS):
+        leadership_transferred(scenario)
     libraries.verify()
     scenario.require_no_disconnect()
 

@@ -187,7 +187,10 @@ impl PeerNetwork {
         let net = self.clone();
         let (half, waiting, leaving) = (to.clone(), backlog.clone(), transferred_bytes.clone());
         let writer = tokio::spawn(async move {
-            if let Err(error) = net.write(&half, inbox, &waiting, &leaving).await {
+            // The reader reports a close by the peer, after the peer's last packets.
+            if let Err(error) = net.write(&half, inbox, &waiting, &leaving).await
+                && !is_closed_by_peer(&error)
+            {
                 net.send_to_core(ended(conn, &error));
             }
         });
@@ -205,7 +208,7 @@ impl PeerNetwork {
                 Port::Election => MAX_QUEUED_VOTES,
                 Port::Quorum | Port::ObserverMaster => memory::at_most(MAX_QUEUED_BYTES, 8),
             },
-            reader: reader.abort_handle(),
+            reader: Some(reader.abort_handle()),
             writer: writer.abort_handle(),
             info: PeerConnInfo {
                 port,
@@ -331,6 +334,13 @@ impl PeerNetwork {
     }
 }
 
+fn is_closed_by_peer(error: &io::Error) -> bool {
+    matches!(
+        error.kind(),
+        io::ErrorKind::BrokenPipe | io::ErrorKind::ConnectionReset
+    )
+}
+
 /// Maps an I/O error to the event that ends the connection.
 fn ended(conn: ConnId, error: &io::Error) -> PeerEvent {
     match error.kind() {
@@ -415,6 +425,7 @@ fn read_log(
 mod tests {
     use super::*;
     use crate::clock::Clock;
+    use tokio::io::{AsyncReadExt, AsyncWriteExt};
     use zooid_config::Config;
     use zooid_node::transfer::OutgoingSnapshot;
     use zooid_proto::filter::{Filter, FilterError};
@@ -479,7 +490,6 @@ mod tests {
     /// The runtime is single-threaded, so nothing is sent until the test awaits.
     #[tokio::test]
     async fn writes_that_outrun_a_member_that_catches_up_are_named() {
-        use tokio::io::AsyncReadExt;
         let (mut handle, _told, mut other) = connected(None).await;
         handle.max_queued = 1 << 20;
         let fill = |handle: &mut PeerConnHandle| {
@@ -510,6 +520,46 @@ mod tests {
             Some(MemberInput::Peer(PeerEvent::Broken(_, why))) => assert_eq!(why, "used up"),
             _ => panic!("it does not say why"),
         }
+    }
+
+    #[tokio::test]
+    async fn a_failed_write_does_not_overtake_the_last_input() {
+        let (mut handle, mut events, mut other) = connected(None).await;
+        other.write_all(b"successor").await.unwrap();
+        let socket = SockRef::from(&other);
+        socket.set_linger(Some(Duration::ZERO)).unwrap();
+        drop(other);
+        handle.send(b"a request".to_vec());
+        handle.flush();
+        match events.recv().await {
+            Some(MemberInput::Peer(PeerEvent::Bytes(_, bytes, _))) => {
+                assert_eq!(bytes, b"successor");
+            }
+            _ => panic!("the close was reported before the input"),
+        }
+        let next = events.recv().await;
+        assert!(matches!(
+            next,
+            Some(MemberInput::Peer(PeerEvent::Closed(_)))
+        ));
+    }
+
+    #[tokio::test]
+    async fn a_closed_connection_drains_its_input() {
+        let (mut handle, mut events, mut other) = connected(None).await;
+        handle.send(b"successor".to_vec());
+        handle.close();
+        other.write_all(b"a request").await.unwrap();
+        let drained = events.recv().await;
+        assert!(matches!(
+            drained,
+            Some(MemberInput::Peer(PeerEvent::Bytes(..)))
+        ));
+        let mut output = Vec::new();
+        other.read_to_end(&mut output).await.unwrap();
+        assert_eq!(output, b"successor");
+        // Both tasks end although the peer never closes.
+        assert!(events.recv().await.is_none());
     }
 
     #[tokio::test]
