@@ -207,20 +207,33 @@ impl PeerContext {
         conns: impl Iterator<Item = ConnId>,
         packet: &LeaderPacket<'_>,
     ) {
-        self.send_packet(conns, |bytes| packet.encode(bytes));
+        // INFORM is not batched, because the driver reports its sends as an observer's packet count.
+        let is_batched = matches!(
+            packet,
+            LeaderPacket::Proposal { .. } | LeaderPacket::Commit { .. }
+        );
+        self.send_packet(conns, is_batched, |bytes| packet.encode(bytes));
     }
 
     pub(crate) fn send_to_leader(&mut self, conn: ConnId, packet: &LearnerPacket<'_>) {
-        self.send_packet(std::iter::once(conn), |bytes| packet.encode(bytes));
+        self.send_packet(std::iter::once(conn), false, |bytes| packet.encode(bytes));
     }
 
-    fn send_packet(&mut self, conns: impl Iterator<Item = ConnId>, encode: impl Fn(&mut Vec<u8>)) {
+    fn send_packet(
+        &mut self,
+        conns: impl Iterator<Item = ConnId>,
+        is_batched: bool,
+        encode: impl Fn(&mut Vec<u8>),
+    ) {
         for conn in conns {
             if self.packet_buffer.is_empty() {
                 encode(&mut self.packet_buffer);
             }
-            self.out
-                .send_coalesced(conn, self.packet_buffer.as_slice().into());
+            let bytes = self.packet_buffer.as_slice();
+            match is_batched {
+                true => self.out.send_batched(conn, bytes),
+                false => self.out.send_coalesced(conn, bytes.into()),
+            }
         }
         self.packet_buffer.clear();
         self.packet_buffer.shrink_to(MAX_IDLE_PACKET_BYTES);

@@ -10,6 +10,10 @@ use crate::notice::{Notice, PeerOutput};
 /// A send effect of this size takes no further bytes.
 const MAX_COALESCED_BYTES: usize = 64 << 10;
 
+/// The number of effects that [`Outbox::send_batched`] searches. It exceeds the number of followers
+/// in any usual ensemble.
+const MAX_BATCH_DISTANCE: usize = 12;
+
 /// Queues effects in order. It also issues connection IDs, disk tokens and random numbers, so that
 /// a run is reproducible from its seed.
 #[derive(Debug)]
@@ -87,6 +91,25 @@ impl Outbox {
         }
     }
 
+    /// Like [`Outbox::send_coalesced`], and also joins the send of the previous transaction. That send
+    /// moves to the end of the queue, so no packet overtakes the effect that justifies it.
+    pub(crate) fn send_batched(&mut self, conn: ConnId, bytes: &[u8]) {
+        let may_pass = |output: &PeerOutput| match output {
+            PeerOutput::Effect(Effect::Send { conn: other, .. }) => *other != conn,
+            PeerOutput::Effect(Effect::Disk { op, .. }) => matches!(op, DiskOp::Append(_)),
+            PeerOutput::Effect(Effect::Apply(_)) => true,
+            _ => false,
+        };
+        let recent = self.effects.iter().enumerate().rev();
+        let barrier = (recent.take(MAX_BATCH_DISTANCE)).find(|(_, output)| !may_pass(output));
+        if let Some((index, PeerOutput::Effect(Effect::Send { .. }))) = barrier
+            && let Some(send) = self.effects.remove(index)
+        {
+            self.effects.push_back(send);
+        }
+        self.send_coalesced(conn, bytes.into());
+    }
+
     pub(crate) fn close(&mut self, conn: ConnId) {
         self.push(Effect::Close { conn });
     }
@@ -103,5 +126,47 @@ impl Outbox {
     /// Returns a pseudorandom number below `bound`.
     pub(crate) fn random(&mut self, bound: u64) -> u64 {
         self.random.below(bound)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::io::Proposal;
+
+    fn apply(zxid: i64) -> Effect {
+        let bytes = [].into();
+        Effect::Apply(Proposal { zxid, bytes })
+    }
+
+    fn send(conn: u64, bytes: &[u8]) -> Effect {
+        let (conn, bytes) = (ConnId(conn), bytes.to_vec());
+        Effect::Send { conn, bytes }
+    }
+
+    fn drain(mut out: Outbox) -> Vec<Effect> {
+        std::iter::from_fn(|| out.pop()).collect()
+    }
+
+    #[test]
+    fn batched_sends_follow_all_of_their_transactions() {
+        let mut out = Outbox::new(0);
+        for zxid in 1..=2 {
+            out.push(apply(zxid.into()));
+            out.send_batched(ConnId(1), &[zxid]);
+            out.send_batched(ConnId(2), &[zxid]);
+        }
+        let expected = [apply(1), apply(2), send(1, &[1, 2]), send(2, &[1, 2])];
+        assert_eq!(drain(out), expected);
+    }
+
+    #[test]
+    fn a_batched_send_never_passes_a_snapshot() {
+        let (mut out, conn) = (Outbox::new(0), ConnId(1));
+        let snapshot = Effect::SendSnapshot { conn, zxid: 1 };
+        out.send_batched(conn, &[1]);
+        out.push(snapshot.clone());
+        out.send_batched(conn, &[2]);
+        assert_eq!(drain(out), [send(1, &[1]), snapshot, send(1, &[2])]);
     }
 }
