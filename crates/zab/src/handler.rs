@@ -1,13 +1,14 @@
 //! The state of one learner connection on a leader or an observer master.
 
 use std::collections::VecDeque;
+use std::sync::Arc;
 
 use zooid_proto::Jute;
 use zooid_proto::quorum::{ForwardedRequest, Limits, PacketDecoder, kind};
+use zooid_proto::records::Id;
 
 use crate::core::PeerContext;
 use crate::io::{Effect, LearnerRequest, Sid, SyncReport};
-use crate::quorum::QuorumTracker;
 
 /// The most bytes that a learner may send before it is identified. Its first packet has about 50.
 const MAX_GREETING_BYTES: usize = 4 << 10;
@@ -166,31 +167,21 @@ impl LearnerHandler {
     }
 }
 
-/// Returns a copy of `tracker` without the acknowledgement of `sid`.
-pub(crate) fn without_ack_of(tracker: &QuorumTracker, sid: Sid) -> QuorumTracker {
-    let mut sets = tracker.sets().iter();
-    let (first, acked) = sets.next().expect("a tracker has a configuration");
-    let mut other = QuorumTracker::new(first, None);
-    let mut all = acked.clone();
-    for (verifier, acked) in sets {
-        other.require(verifier);
-        all.extend(acked);
+/// Converts a request from its wire form to the one that the state machine takes. Consecutive
+/// requests mostly come from one client, so they share the identities in `last`.
+pub(crate) fn to_forwarded(
+    request: ForwardedRequest<'_>,
+    last: &mut Arc<[Id<'static>]>,
+) -> LearnerRequest {
+    let identities = request.authinfo.unwrap_or_default();
+    if identities[..] != last[..] {
+        *last = identities.into_iter().map(Jute::into_owned).collect();
     }
-    all.remove(&sid);
-    all.into_iter().for_each(|sid| {
-        other.add(sid);
-    });
-    other
-}
-
-/// Converts a request from its wire form to the one that the state machine takes.
-pub(crate) fn to_forwarded(request: ForwardedRequest<'_>) -> LearnerRequest {
-    let identities = request.authinfo.into_iter().flatten();
     LearnerRequest {
         session: request.session_id,
         cxid: request.cxid,
         op: request.op,
         body: request.body.into_owned(),
-        identities: identities.map(Jute::into_owned).collect(),
+        identities: last.clone(),
     }
 }

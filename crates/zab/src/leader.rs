@@ -10,13 +10,14 @@ use std::sync::Arc;
 
 use tracing::{debug, info};
 use zooid_proto::quorum::{ForwardedRequest, LeaderPacket, Touch};
+use zooid_proto::records::Id;
 use zooid_proto::vote::PeerState;
 use zooid_proto::zxid::{counter, epoch, make};
 
 use crate::cause::ElectionCause;
 use crate::core::{NextRole, PeerContext};
 use crate::election::Vote;
-use crate::handler::{LearnerHandler, Stage, to_forwarded, without_ack_of};
+use crate::handler::{LearnerHandler, Stage, to_forwarded};
 use crate::handlers::{LearnerHandlers, LearnerMaster, MAX_EPOCH};
 use crate::io::{ConnId, Effect, Proposal, Role, Sid};
 use crate::java::JavaQuirk;
@@ -80,6 +81,8 @@ pub(crate) struct Leader {
     last_proposed: i64,
     /// The last proposal for which the leader has counted its own acknowledgement.
     own_acked: i64,
+    /// The identities of the last forwarded request.
+    last_identities: Arc<[Id<'static>]>,
     outstanding: VecDeque<OutstandingProposal>,
     confirmations: Confirmations,
     /// Set once the leader drains its proposals, after [`Input::Stop`](crate::Input::Stop) or to
@@ -122,6 +125,7 @@ impl Leader {
             current_epoch_write: None,
             handlers: LearnerHandlers::new(core),
             last_proposed: position,
+            last_identities: Arc::new([]),
             own_acked: position,
             outstanding: VecDeque::new(),
             confirmations: Confirmations::default(),
@@ -255,7 +259,7 @@ impl Leader {
         // This synchronisation may truncate proposals that the learner acknowledged on an earlier
         // connection, so those acknowledgements no longer count.
         for entry in &mut self.outstanding {
-            entry.tracker = without_ack_of(&entry.tracker, sid);
+            entry.tracker.remove(sid);
         }
         // Observers receive no proposals. Each transaction reaches them as INFORM at its commit.
         let forwarded = !observer && !without(PeerSafeguard::OutstandingForwarded);
@@ -299,8 +303,8 @@ impl Leader {
             // A configuration that was only proposed is part of the initial history, which is now
             // committed.
             let seen = core.last_seen().clone();
-            let acked = self.newleader_acks.sets().last().map(|set| set.1.clone());
-            let designated = self.designated_leader(&seen, acked.unwrap_or_default(), core);
+            let acked = self.newleader_acks.acked_in_newest();
+            let designated = self.designated_leader(&seen, acked, core);
             if let Some(next) = core.activate(&seen, Some((designated, make(e, 0)))) {
                 core.leave_for(
                     ElectionCause::Reconfiguration,
@@ -383,15 +387,15 @@ impl Leader {
             own,
             config,
         });
+        let now = core.now;
         let followers = self.handlers.iter_mut().filter_map(|(conn, handler)| {
             let is_recipient = handler.is_forwarding() && !handler.observer;
             is_recipient.then(|| {
-                handler.unacked.push_back((zxid, core.now));
+                handler.unacked.push_back((zxid, now));
                 conn
             })
         });
-        let followers: Vec<ConnId> = followers.collect();
-        core.send_to_learners(followers.into_iter(), &proposal_packet(&proposal));
+        core.send_to_learners(followers, &proposal_packet(&proposal));
         if without(PeerSafeguard::OwnAckAfterFlush) {
             self.count_own_acks(core);
         }
@@ -461,8 +465,8 @@ impl Leader {
         );
         self.answer_before_commit(zxid, core);
         let designated = head.config.as_ref().map(|config| {
-            let acked = head.tracker.sets().last().map(|set| set.1.clone());
-            self.designated_leader(config, acked.unwrap_or_default(), core)
+            let acked = head.tracker.acked_in_newest();
+            self.designated_leader(config, acked, core)
         });
         // The quorum need not include the leader, so this may apply a transaction that is not yet
         // durable in the local log.
@@ -835,7 +839,7 @@ impl LearnerMaster for Leader {
     fn on_request(&mut self, conn: ConnId, request: ForwardedRequest<'_>, core: &mut PeerContext) {
         core.out.push(Effect::Request {
             conn,
-            request: to_forwarded(request),
+            request: to_forwarded(request, &mut self.last_identities),
         });
     }
 

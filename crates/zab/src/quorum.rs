@@ -6,6 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use smallvec::SmallVec;
 use zooid_proto::members::{Member, MembersError, Membership, Role};
 
 use crate::io::Sid;
@@ -114,12 +115,15 @@ impl QuorumVerifier {
         self.is_voter(sid) && self.weight(sid) != 0
     }
 
-    /// Whether the voters among `sids` form a quorum.
-    pub(crate) fn contains_quorum(&self, sids: &BTreeSet<Sid>) -> bool {
-        let acked = sids.intersection(&self.voters);
+    /// Whether the voters among `sids`, which must be distinct, form a quorum.
+    pub(crate) fn contains_quorum<'s>(
+        &self,
+        sids: impl IntoIterator<Item = &'s Sid> + Copy,
+    ) -> bool {
+        let acked = sids.into_iter().filter(|&&sid| self.is_voter(sid));
         if !self.membership.hierarchical {
             if without(PeerSafeguard::VotersOnly) {
-                return sids.len() > self.voters.len() / 2;
+                return sids.into_iter().count() > self.voters.len() / 2;
             }
             return acked.count() > self.voters.len() / 2;
         }
@@ -139,8 +143,13 @@ impl QuorumVerifier {
 
     /// Whether `sids` form a quorum, or include the voter `alone` that the oracle allows to decide
     /// by itself. Acknowledgements from the other voter cannot substitute for that voter's own.
-    pub(crate) fn decides(&self, sids: &BTreeSet<Sid>, alone: Option<Sid>) -> bool {
-        let one = alone.is_some_and(|one| self.is_voter(one) && sids.contains(&one));
+    pub(crate) fn decides<'s>(
+        &self,
+        sids: impl IntoIterator<Item = &'s Sid> + Copy,
+        alone: Option<Sid>,
+    ) -> bool {
+        let one =
+            alone.is_some_and(|one| self.is_voter(one) && sids.into_iter().any(|&sid| sid == one));
         self.contains_quorum(sids) || (one && self.voters.len() <= 2)
     }
 
@@ -162,8 +171,12 @@ pub fn is_quorum(members: &Membership, sids: &BTreeSet<Sid>) -> bool {
 /// in Java).
 #[derive(Debug, Clone)]
 pub(crate) struct QuorumTracker {
-    sets: Vec<(Arc<QuorumVerifier>, BTreeSet<Sid>)>,
+    /// Every proposal has a tracker, so the usual one must need no allocation.
+    sets: SmallVec<[(Arc<QuorumVerifier>, AckedServers); 1]>,
 }
+
+/// Distinct server IDs.
+type AckedServers = SmallVec<[Sid; 5]>;
 
 impl QuorumTracker {
     /// Creates an empty tracker for the committed configuration and, if it is newer, the proposed
@@ -173,29 +186,31 @@ impl QuorumTracker {
         seen: Option<&Arc<QuorumVerifier>>,
     ) -> QuorumTracker {
         let newer = seen.filter(|seen| seen.version() > committed.version());
-        QuorumTracker {
-            sets: [Some(committed), newer]
-                .into_iter()
-                .flatten()
-                .map(|verifier| (verifier.clone(), BTreeSet::new()))
-                .collect(),
+        let mut sets = SmallVec::from_buf([(committed.clone(), AckedServers::new())]);
+        if let Some(newer) = newer {
+            sets.push((newer.clone(), AckedServers::new()));
         }
-    }
-
-    /// Also requires a quorum of `verifier`, starting without acknowledgements.
-    pub(crate) fn require(&mut self, verifier: &Arc<QuorumVerifier>) {
-        self.sets.push((verifier.clone(), BTreeSet::new()));
+        QuorumTracker { sets }
     }
 
     /// Counts `sid` in each configuration in which it votes. Returns whether that changed anything.
     pub(crate) fn add(&mut self, sid: Sid) -> bool {
         let mut added = false;
         for (verifier, acked) in &mut self.sets {
-            if verifier.is_voter(sid) || without(PeerSafeguard::VotersOnly) {
-                added |= acked.insert(sid);
+            let counts = verifier.is_voter(sid) || without(PeerSafeguard::VotersOnly);
+            if counts && !acked.contains(&sid) {
+                acked.push(sid);
+                added = true;
             }
         }
         added
+    }
+
+    /// Discards the acknowledgement of `sid`.
+    pub(crate) fn remove(&mut self, sid: Sid) {
+        for (_, acked) in &mut self.sets {
+            acked.retain(|other| *other != sid);
+        }
     }
 
     /// Whether `sid` was counted in any configuration.
@@ -210,9 +225,10 @@ impl QuorumTracker {
             .all(|(verifier, acked)| verifier.decides(acked, alone))
     }
 
-    /// The configurations, oldest first, each with the servers counted in it.
-    pub(crate) fn sets(&self) -> &[(Arc<QuorumVerifier>, BTreeSet<Sid>)] {
-        &self.sets
+    /// The servers counted in the newest configuration.
+    pub(crate) fn acked_in_newest(&self) -> BTreeSet<Sid> {
+        let newest = self.sets.last().into_iter();
+        newest.flat_map(|(_, acked)| acked).copied().collect()
     }
 }
 
@@ -228,7 +244,7 @@ mod tests {
     }
 
     fn quorum(verifier: &QuorumVerifier, sids: &[Sid]) -> bool {
-        verifier.contains_quorum(&sids.iter().copied().collect())
+        verifier.contains_quorum(sids)
     }
 
     #[test]
@@ -279,7 +295,7 @@ mod tests {
         assert!(tracker.is_decided(None));
         assert!(!tracker.add(6) && !tracker.contains(6));
         let mut tracker = QuorumTracker::new(&new, Some(&old));
-        assert_eq!(tracker.sets().len(), 1, "an older one has no say");
+        assert_eq!(tracker.sets.len(), 1, "an older one has no say");
         for sid in [3, 4, 5] {
             tracker.add(sid);
         }

@@ -248,6 +248,7 @@ const PURE_LIBRARIES: &[&str] = &[
     "sha1",
     "sha2",
     "simd-adler32",
+    "smallvec",
     "snap",
     "subtle",
     "thiserror",
