@@ -5,6 +5,9 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use zooid_store::recover::{RecoveryBase, RecoveryResult};
 
+/// A snapshot up to this size takes about a second, even while clients are writing.
+const MAX_CHEAP_SNAPSHOT_BYTES: u64 = 64 << 20;
+
 /// The size of the last complete snapshot and of the log after it. Snapshot sizes are those before
 /// compression, which determine the cost of writing and loading one.
 #[derive(Debug, Default)]
@@ -72,6 +75,12 @@ impl LogBacklog {
         self.state.lock().snapshot_bytes
     }
 
+    /// Whether a snapshot is cheap, or the log has outgrown the last one. Any other snapshot at
+    /// startup would slow the reconnecting clients, and save little at the next start.
+    pub fn justifies_startup_snapshot(&self) -> bool {
+        self.snapshot_bytes() <= self.log_bytes().max(MAX_CHEAP_SNAPSHOT_BYTES)
+    }
+
     /// The transactions and bytes that were replayed, unless a snapshot has begun since.
     pub(crate) fn replayed(&self) -> (u64, u64) {
         self.state.lock().replayed
@@ -105,5 +114,21 @@ impl PendingSnapshot {
 impl Drop for PendingSnapshot {
     fn drop(&mut self) {
         self.backlog.state.lock().snapshots_in_progress -= 1;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_large_tree_with_a_short_log_needs_no_startup_snapshot() {
+        let justifies = |snapshot_mib: u64, log_mib: u64| {
+            let backlog = LogBacklog::default();
+            backlog.reset(snapshot_mib << 20, 1, log_mib << 20);
+            backlog.justifies_startup_snapshot()
+        };
+        assert!(justifies(64, 1) && justifies(2000, 2000));
+        assert!(!justifies(65, 1) && !justifies(2000, 1999));
     }
 }

@@ -143,7 +143,10 @@ pub async fn open(setup: &StartupContext) -> Result<OpenedStorage, StartError> {
         // No transaction records the removal of the orphaned ephemeral nodes. A tree replayed from
         // the previous snapshot would not match later digests.
         snapshots.take()?;
-    } else if recovered.log.entries > 0 && config.ensemble.is_none() {
+    } else if recovered.log.entries > 0
+        && config.ensemble.is_none()
+        && (config.has_snap_count() || shared.backlog.justifies_startup_snapshot())
+    {
         // Standalone only: the tail of a member's log may be uncommitted and later truncated.
         snapshots.start_in_background();
     }
