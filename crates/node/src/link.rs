@@ -78,6 +78,21 @@ pub struct Mailbox {
     pub close: Option<CloseMode>,
 }
 
+/// The size of a reply with a stat, rounded up.
+const TYPICAL_REPLY_BYTES: usize = 96;
+
+/// Bounds the capacity that a mailbox reserves, which no memory limit counts.
+const MAX_RESERVED_REPLIES: usize = 32;
+
+impl Mailbox {
+    /// Makes room for `count` replies to writes.
+    pub(crate) fn reserve_replies(&mut self, count: usize) {
+        let count = count.clamp(1, MAX_RESERVED_REPLIES);
+        self.frames.reserve(count * TYPICAL_REPLY_BYTES);
+        self.answered.more.reserve(count - 1);
+    }
+}
+
 /// A list of answered requests. The common case of one entry needs no allocation.
 #[derive(Default)]
 pub struct CompletedRequests {

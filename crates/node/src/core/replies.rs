@@ -254,6 +254,11 @@ impl ServerCore {
         let mut reply_bytes = 0;
         let wake = request.link.post(|mailbox| {
             let before = mailbox.frames.len();
+            if before == 0 {
+                // Every collection takes the buffers, which would then grow from zero by doubling.
+                let in_flight = request.link.counters.outstanding.load(Ordering::Relaxed);
+                mailbox.reserve_replies(in_flight as usize);
+            }
             write(&mut mailbox.frames, answered.xid);
             reply_bytes = mailbox.frames.len() - before;
             mailbox.answered.push(answered);
