@@ -32,6 +32,7 @@ use crate::service::ServingMode;
 use crate::sessions::{Session, SessionExpiryQueue, SessionOwner};
 use crate::shared::ServerState;
 use crate::stages::Stage;
+use crate::summary::SampleRun;
 use crate::time::ClockReading;
 use apply::{QueuedOperation, QueuedOperationKind};
 use local_sessions::SessionUpgradeCheck;
@@ -86,6 +87,7 @@ pub struct ServerCore {
     sampler: Sampler,
     /// Replies not yet added to the per-operation statistics.
     replies: TrafficAccumulator,
+    applied_ms: SampleRun,
     slow: slow_writes::SlowWriteLimiter,
     queued_reads: queued_reads::QueuedReads,
     /// Transactions applied since the last `take_applied`, committed or not. It is `None`, and
@@ -125,6 +127,7 @@ impl ServerCore {
             measured: 0,
             ready_us: 0,
             replies: TrafficAccumulator::default(),
+            applied_ms: SampleRun::default(),
             slow: slow_writes::SlowWriteLimiter::default(),
             applied: None,
         }
@@ -234,6 +237,7 @@ impl ServerCore {
             return false;
         }
         let has_more = self.apply_batch();
+        self.applied_ms.flush(&self.shared.ensemble.applied_ms);
         self.slow.flush();
         self.queued_reads.flush_warnings(&self.shared);
         has_more

@@ -82,25 +82,39 @@ struct LearnerAckStats {
 impl EnsembleStats {
     /// Records a sample from the ZAB peer.
     pub fn record(&self, sample: LeaderMeasurement) {
-        match sample {
-            LeaderMeasurement::Ack {
-                learner,
-                queued,
-                ms,
-            } => {
-                let mut learners = self.learners.lock();
-                if learners.len() < MAX_LEARNERS || learners.contains_key(&learner) {
-                    let times = learners.entry(learner).or_default();
-                    times.queued.add(i64::try_from(queued).unwrap_or(i64::MAX));
-                    times.ack_ms.add(i64::try_from(ms).unwrap_or(i64::MAX));
+        self.record_all(&[sample]);
+    }
+
+    /// Records a batch of measurements under one lock.
+    pub(crate) fn record_all(&self, samples: &[LeaderMeasurement]) {
+        if samples.is_empty() {
+            return;
+        }
+        let mut learners = self.learners.lock();
+        for &sample in samples {
+            match sample {
+                LeaderMeasurement::Ack {
+                    learner,
+                    queued,
+                    ms,
+                } => {
+                    if learners.len() < MAX_LEARNERS || learners.contains_key(&learner) {
+                        let times = learners.entry(learner).or_default();
+                        times
+                            .queued
+                            .add_exclusive(i64::try_from(queued).unwrap_or(i64::MAX));
+                        times
+                            .ack_ms
+                            .add_exclusive(i64::try_from(ms).unwrap_or(i64::MAX));
+                    }
                 }
-            }
-            LeaderMeasurement::Syncs { snaps, diffs } => {
-                for (summary, count) in
-                    [(&self.inflight_snaps, snaps), (&self.inflight_diffs, diffs)]
-                {
-                    if count > 0 {
-                        summary.add(i64::try_from(count).unwrap_or(i64::MAX));
+                LeaderMeasurement::Syncs { snaps, diffs } => {
+                    for (summary, count) in
+                        [(&self.inflight_snaps, snaps), (&self.inflight_diffs, diffs)]
+                    {
+                        if count > 0 {
+                            summary.add(i64::try_from(count).unwrap_or(i64::MAX));
+                        }
                     }
                 }
             }

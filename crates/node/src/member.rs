@@ -297,9 +297,8 @@ impl Member {
             // effects. The loop ends only after a pass in which neither side had output.
             if idle && !self.core.has_peer_output() && !self.end_drain(now) {
                 self.shared.feed.logged(self.peer.logged());
-                for sample in self.peer.take_samples() {
-                    self.shared.ensemble.record(sample);
-                }
+                self.measure.flush(&self.shared);
+                self.shared.ensemble.record_all(&self.peer.take_samples());
                 return None;
             }
         }

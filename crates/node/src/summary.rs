@@ -92,6 +92,13 @@ impl Summary {
         }
     }
 
+    /// Like [`Summary::add`], without taking the lock.
+    pub(crate) fn add_exclusive(&mut self, sample: i64) {
+        let samples = self.samples.get_mut();
+        samples.count(sample, 1);
+        samples.retain_sample(sample);
+    }
+
     /// Records a weighted sample. The weight applies to the count and the sum, but not to the
     /// percentiles.
     pub fn add_for(&self, sample: i64, weight: u64) {
@@ -133,6 +140,33 @@ impl Summary {
     /// Discards all samples.
     pub fn reset(&self) {
         *self.samples.lock() = Samples::default();
+    }
+}
+
+/// Consecutive equal samples that are not yet in their [`Summary`]. The transactions of a batch
+/// mostly have the same latency in milliseconds, so they take its lock once.
+#[derive(Debug, Default)]
+pub(crate) struct SampleRun {
+    sample: i64,
+    count: u64,
+}
+
+impl SampleRun {
+    /// Adds a sample. `summary` has it after [`SampleRun::flush`] at the latest.
+    #[inline]
+    pub(crate) fn add(&mut self, summary: &Summary, sample: i64) {
+        if sample != self.sample {
+            self.flush(summary);
+            self.sample = sample;
+        }
+        self.count += 1;
+    }
+
+    #[inline]
+    pub(crate) fn flush(&mut self, summary: &Summary) {
+        if self.count > 0 {
+            summary.add_many(self.sample, std::mem::take(&mut self.count));
+        }
     }
 }
 
@@ -211,6 +245,19 @@ fn percentile(sorted: &[i64], quantile: f64) -> i64 {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn runs_record_the_same_as_single_samples() {
+        let (mut single, batched) = (Summary::default(), Summary::default());
+        let mut run = SampleRun::default();
+        for sample in [0, 0, 3, 3, 3, 1, 3] {
+            single.add_exclusive(sample);
+            run.add(&batched, sample);
+        }
+        run.flush(&batched);
+        run.flush(&batched);
+        assert_eq!((batched.view(), single.view().sum), (single.view(), 13));
+    }
 
     #[test]
     fn percentiles_lie_between_the_samples_around_them() {

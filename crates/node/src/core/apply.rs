@@ -70,7 +70,7 @@ impl ServerCore {
         // An ensemble member records this latency itself, by role.
         if service == ServingMode::Alone && self.wall_ms >= entry.header.time_ms {
             let ms = self.wall_ms - entry.header.time_ms;
-            self.shared.ensemble.applied_ms.add(ms);
+            self.applied_ms.add(&self.shared.ensemble.applied_ms, ms);
         }
         if let Some(weight) = self.sampler.next(self.wall_ms) {
             self.replies.end(&self.shared.stats.operations, 0);

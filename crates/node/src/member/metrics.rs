@@ -2,6 +2,7 @@
 
 use crate::shared::ServerState;
 use crate::stats::Summary;
+use crate::summary::SampleRun;
 use crate::time::ClockReading;
 use std::collections::VecDeque;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -15,6 +16,10 @@ pub(super) struct MemberTimers {
     following_since: Option<i64>,
     /// The token of each append, with the wall-clock time from its transaction header.
     writing: VecDeque<(DiskOpId, i64)>,
+    proposal_ms: SampleRun,
+    quorum_ack_ms: SampleRun,
+    commit_ms: SampleRun,
+    applied_ms: SampleRun,
 }
 
 impl MemberTimers {
@@ -23,7 +28,20 @@ impl MemberTimers {
             unavailable_since: Some(now.mono_ms),
             following_since: None,
             writing: VecDeque::new(),
+            proposal_ms: SampleRun::default(),
+            quorum_ack_ms: SampleRun::default(),
+            commit_ms: SampleRun::default(),
+            applied_ms: SampleRun::default(),
         }
+    }
+
+    /// Publishes the latencies recorded so far.
+    pub(super) fn flush(&mut self, shared: &ServerState) {
+        let stats = &shared.ensemble;
+        self.proposal_ms.flush(&stats.proposal_ms);
+        self.quorum_ack_ms.flush(&stats.quorum_ack_ms);
+        self.commit_ms.flush(&stats.commit_ms);
+        self.applied_ms.flush(&stats.applied_ms);
     }
 
     /// Records a role change. `election_ms` is the duration of the preceding election.
@@ -92,7 +110,12 @@ impl MemberTimers {
             Role::Leading { serving: true, .. } => {}
             Role::Following { serving: true, .. } => {
                 bump(&shared.ensemble.learner_proposals);
-                since(&shared.ensemble.proposal_ms, made_ms, now);
+                since(
+                    &mut self.proposal_ms,
+                    &shared.ensemble.proposal_ms,
+                    made_ms,
+                    now,
+                );
             }
             _ => return,
         }
@@ -101,35 +124,42 @@ impl MemberTimers {
 
     /// Records the completion of all disk operations up to `token`.
     pub(super) fn persisted(&mut self, shared: &ServerState, token: DiskOpId, now: ClockReading) {
-        while let Some((first, made_ms)) = self.writing.front() {
-            if *first > token {
-                return;
-            }
-            since(&shared.ensemble.ack_creation_ms, *made_ms, now);
+        let (mut run, latency) = (SampleRun::default(), &shared.ensemble.ack_creation_ms);
+        while let Some(&(first, made_ms)) = self.writing.front()
+            && first <= token
+        {
+            since(&mut run, latency, made_ms, now);
             self.writing.pop_front();
         }
+        run.flush(latency);
     }
 
     /// Records a commit.
     pub(super) fn committed(
-        &self,
+        &mut self,
         shared: &ServerState,
         role: Role,
         proposal: &Proposal,
         now: ClockReading,
     ) {
         let stats = &shared.ensemble;
-        let (count, latency) = match role {
-            Role::Leading { serving: true, .. } => (&stats.commits, &stats.quorum_ack_ms),
-            Role::Following { serving: true, .. } | Role::Observing { serving: true, .. } => {
-                (&stats.learner_commits, &stats.commit_ms)
-            }
+        let (count, run, latency) = match role {
+            Role::Leading { serving: true, .. } => (
+                &stats.commits,
+                &mut self.quorum_ack_ms,
+                &stats.quorum_ack_ms,
+            ),
+            Role::Following { serving: true, .. } | Role::Observing { serving: true, .. } => (
+                &stats.learner_commits,
+                &mut self.commit_ms,
+                &stats.commit_ms,
+            ),
             _ => return,
         };
         bump(count);
         if let Some(made_ms) = created_ms(proposal) {
-            since(latency, made_ms, now);
-            since(&stats.applied_ms, made_ms, now);
+            since(run, latency, made_ms, now);
+            since(&mut self.applied_ms, &stats.applied_ms, made_ms, now);
         }
     }
 }
@@ -139,10 +169,10 @@ fn created_ms(proposal: &Proposal) -> Option<i64> {
     header.ok().map(|header| header.time_ms)
 }
 
-fn since(summary: &Summary, made_ms: i64, now: ClockReading) {
+fn since(run: &mut SampleRun, summary: &Summary, made_ms: i64, now: ClockReading) {
     let ms = now.wall_ms - made_ms;
     if ms >= 0 {
-        summary.add(ms);
+        run.add(summary, ms);
     }
 }
 
