@@ -7,6 +7,7 @@ use crate::disk::DiskThread;
 use crate::error::StartError;
 use crate::inbox::{CoreInput, RestoreRequest};
 use std::future::{Future, pending};
+use std::pin::pin;
 use std::time::{Duration, Instant};
 use tokio::sync::mpsc::UnboundedReceiver;
 use tokio::sync::oneshot;
@@ -58,6 +59,8 @@ pub async fn run(
     let mut batch = Vec::with_capacity(MAX_INPUTS_PER_ITERATION);
     let mut stopping: Option<Instant> = None;
     let mut now = clock.now();
+    // One timer serves all turns, because registering a new one can wake another worker thread.
+    let mut timer = pin!(tokio::time::sleep(Duration::ZERO));
     loop {
         // A turn runs before every wait, so no work from the last batch is left pending while the
         // loop sleeps. Everything that the batch produced reaches the disk together.
@@ -69,13 +72,16 @@ pub async fn run(
             return Ok(());
         }
         let until = clock.instant(engine.next_turn_ms(now)).into();
+        if timer.deadline() != until || timer.is_elapsed() {
+            timer.as_mut().reset(until);
+        }
         // Inputs come first. A busy inbox cannot starve peers or timers, because every turn also
         // checks both.
         tokio::select! {
             biased;
             _ = inputs.recv_many(&mut batch, MAX_INPUTS_PER_ITERATION) => {}
             () = engine.hear() => {}
-            () = tokio::time::sleep_until(until) => {}
+            () = &mut timer => {}
         }
         now = clock.now();
         for input in batch.drain(..) {
