@@ -6,8 +6,9 @@ pub use crate::compat::core::*;
 use crate::disk::DiskThread;
 use crate::error::StartError;
 use crate::inbox::{CoreInput, RestoreRequest};
-use std::future::{Future, pending};
+use std::future::{Future, pending, poll_fn};
 use std::pin::pin;
+use std::task::Poll;
 use std::time::{Duration, Instant};
 use tokio::sync::mpsc::UnboundedReceiver;
 use tokio::sync::oneshot;
@@ -83,6 +84,7 @@ pub async fn run(
             () = engine.hear() => {}
             () = &mut timer => {}
         }
+        gather_requests(&mut inputs, &mut batch).await;
         now = clock.now();
         for input in batch.drain(..) {
             match input {
@@ -105,6 +107,32 @@ pub async fn run(
                 }
             }
         }
+    }
+}
+
+/// Lets the other runnable connections add their requests to a batch of requests.
+///
+/// Tokio runs a woken task next. Each connection would therefore get a turn of its own, with its own
+/// writes to the other members. A disk completion is never delayed, because replies wait for it.
+async fn gather_requests(inputs: &mut UnboundedReceiver<CoreInput>, batch: &mut Vec<CoreInput>) {
+    let is_request = |input: &CoreInput| matches!(input, CoreInput::Submit(_));
+    if batch.is_empty() || !batch.iter().all(is_request) {
+        return;
+    }
+    // Unlike `yield_now`, this requeues the task without a system call to poll for I/O.
+    let mut has_yielded = false;
+    poll_fn(|context| {
+        if std::mem::replace(&mut has_yielded, true) {
+            return Poll::Ready(());
+        }
+        context.waker().wake_by_ref();
+        Poll::Pending
+    })
+    .await;
+    while batch.len() < MAX_INPUTS_PER_ITERATION
+        && let Ok(input) = inputs.try_recv()
+    {
+        batch.push(input);
     }
 }
 
@@ -202,5 +230,31 @@ impl Engine for StandaloneEngine {
 
     fn into_disk(self) -> DiskThread {
         self.disk
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Returns the size of a batch that begins with `first`, while three connections are runnable.
+    async fn gathered(first: CoreInput) -> usize {
+        let (sender, mut inputs) = tokio::sync::mpsc::unbounded_channel();
+        let core = tokio::spawn(async move {
+            let mut batch = vec![first];
+            gather_requests(&mut inputs, &mut batch).await;
+            batch.len()
+        });
+        for sender in std::iter::repeat_n(sender, 3) {
+            tokio::spawn(async move { drop(sender.send(CoreInput::Submit(Vec::new()))) });
+        }
+        core.await.unwrap()
+    }
+
+    #[tokio::test]
+    async fn only_requests_wait_for_runnable_connections() {
+        assert_eq!(gathered(CoreInput::Submit(Vec::new())).await, 4);
+        let (token, emptied) = (1, false);
+        assert_eq!(gathered(CoreInput::Persisted { token, emptied }).await, 1);
     }
 }
