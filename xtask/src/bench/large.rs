@@ -3,7 +3,7 @@
 use std::path::Path;
 use std::time::Duration;
 
-use anyhow::{Result, ensure};
+use anyhow::{Result, bail, ensure};
 
 use super::load::bench;
 use super::page::{Line, figure, median};
@@ -219,7 +219,6 @@ pub(crate) fn write_targets(millions: usize, seconds: usize) -> Result<Vec<Line>
     let dir = fresh("large-writes")?;
     let start = |lines| Server::start(Kind::Zooid, &dir, Settings { lines, java: &[] });
     // The runs must be long enough to include snapshots, whose duration grows with the tree.
-    let pipelined = format!("set --seconds {}", seconds * (5 + millions));
     let short = format!("set --outstanding 1 --seconds {}", 2 * seconds);
     let single = format!(
         "set --outstanding 1 --seconds {}",
@@ -233,26 +232,61 @@ pub(crate) fn write_targets(millions: usize, seconds: usize) -> Result<Vec<Line>
         thin(&dir)?;
         Ok((value, snapshots))
     };
-    let (empty_rate, _) = measure(start(&[])?, &pipelined, "rate")?;
-    remove(&dir)?;
     let server = start(NO_SNAPSHOTS)?;
     bench(&server, &format!("fill {}", tree(millions * MILLION)))?;
     let (quiet_p99, _) = measure(server, &short, "latency_us/p99")?;
     let (busy_p99, forced) = measure(start(SNAPSHOTS_UNDER_LOAD)?, &single, "latency_us/p99")?;
     ensure!(forced > 0.0, "no snapshot completed during `{single}`");
-    let (rate, snapshots) = measure(start(&[])?, &pipelined, "rate")?;
+    let (rates, snapshots) = rate_over_snapshot_cycles(start(&[])?, seconds)?;
     remove(&dir)?;
     let what = format!("Zooid, one server with {millions} M nodes");
     Ok(vec![
         Line::new(format!(
             "{what}: set 32 x 16 relative to an empty tree (target: at least 0.9)"
         ))
-        .ratios(&[(rate, empty_rate)], &format!("/s; {snapshots} snapshots")),
+        .ratios(&[rates], &format!("/s; {snapshots} snapshots")),
         Line::new(format!(
             "{what}: p99 of set 32 x 1 during snapshots relative to none (target: at most 1.5)"
         ))
         .ratios(&[(busy_p99, quiet_p99)], &format!("us; {forced} snapshots")),
     ])
+}
+
+/// Returns the mean set rates of `large` and of an empty server, and the number of snapshots that `large` took.
+///
+/// The measurement ends with a snapshot, so that it includes their true share of the time. The servers alternate,
+/// because the speed of a virtual machine drifts.
+fn rate_over_snapshot_cycles(large: Server, seconds: usize) -> Result<((f64, f64), f64)> {
+    const MIN_SLICES: u32 = 8;
+    const MAX_SLICES: u32 = 300;
+    let dir = fresh("empty-writes")?;
+    let empty = Server::start(
+        Kind::Zooid,
+        &dir,
+        Settings {
+            lines: &[],
+            java: &[],
+        },
+    )?;
+    let rate = |server: &Server, seconds: usize| {
+        bench(server, &format!("set --warm-up 0.1 --seconds {seconds}"))?.get("rate")
+    };
+    let (mut large_sum, mut empty_sum, mut snapshots) = (0.0, 0.0, 0.0);
+    for slices in 1..=MAX_SLICES {
+        large_sum += rate(&large, seconds)?;
+        let before = std::mem::replace(&mut snapshots, large.metric("zk_cnt_snapshottime")?);
+        // Otherwise a snapshot would advance at the expense of the empty server.
+        large.signal("STOP")?;
+        empty_sum += rate(&empty, 1)?;
+        large.signal("CONT")?;
+        if slices >= MIN_SLICES && snapshots > before {
+            drop(empty);
+            remove(&dir)?;
+            let slices = f64::from(slices);
+            return Ok(((large_sum / slices, empty_sum / slices), snapshots));
+        }
+    }
+    bail!("no snapshot completed in {MAX_SLICES} runs of {seconds} s")
 }
 
 /// Removes all but the two latest snapshots, to avoid filling the disk.

@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail};
 
-use super::example;
+use super::{example, succeed};
 use crate::{target, zooid};
 
 /// The server implementation.
@@ -208,12 +208,17 @@ impl Server {
         Ok(kib * 1024)
     }
 
+    /// Sends a signal, such as `STOP`.
+    pub(crate) fn signal(&self, name: &str) -> Result<()> {
+        let pid = self.child.id().to_string();
+        succeed(Command::new("kill").args(["-s", name, &pid]))
+    }
+
     /// Stops the server gracefully and waits for it to exit.
     pub(crate) fn stop(mut self) -> Result<()> {
-        let pid = self.child.id().to_string();
         // The echo server exits when its standard input closes.
         if self.child.stdin.take().is_none() {
-            Command::new("kill").args(["-TERM", &pid]).status()?;
+            self.signal("TERM")?;
         }
         self.child.wait()?;
         Ok(())
