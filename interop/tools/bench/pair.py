@@ -27,6 +27,20 @@ def rate(generator: str, port: int, load: tuple[str, int, int]) -> float:
     return float(json.loads(subprocess.check_output([generator, "bench", *words]))["rate"])
 
 
+def compare(generator: str, names: tuple[str, str], ports: list[int], loads: list[tuple[str, int, int]], rounds: int) -> None:
+    """Loads two ports alternately, and prints the ratios of their rates."""
+    print(f"| load | {names[0]} | {names[1]} | {names[1]} / {names[0]}: median (quartiles) |\n|---|---|---|---|")
+    for load in loads:
+        found: dict[int, list[float]] = {port: [] for port in ports}
+        for at in range(rounds):
+            for port in ports[::-1] if at % 2 else ports:
+                found[port].append(rate(generator, port, load))
+        old, new = found.values()
+        low, middle, high = statistics.quantiles(one / other for one, other in zip(new, old))
+        print("| %s %d x %d | %.0f | %.0f | %.2f (%.2f to %.2f) |" % (
+            *load, statistics.median(old), statistics.median(new), middle, low, high), flush=True)
+
+
 def main(before: str, after: str, rounds: str = "15") -> None:
     with tempfile.TemporaryDirectory() as base, ExitStack() as stack:
         ports = []
@@ -34,16 +48,7 @@ def main(before: str, after: str, rounds: str = "15") -> None:
             server = Server(os.path.join(base, name), "z", {"clientPortAddress": None})
             server.binary = os.path.abspath(binary)
             ports.append(stack.enter_context(server).port)
-        print("| load | before | after | after / before: median (quartiles) |\n|---|---|---|---|")
-        for load in LOADS:
-            found: dict[int, list[float]] = {port: [] for port in ports}
-            for at in range(int(rounds)):
-                for port in ports[::-1] if at % 2 else ports:
-                    found[port].append(rate(after, port, load))
-            old, new = found.values()
-            low, middle, high = statistics.quantiles(one / other for one, other in zip(new, old))
-            print("| %s %d x %d | %.0f | %.0f | %.2f (%.2f to %.2f) |" % (
-                *load, statistics.median(old), statistics.median(new), middle, low, high), flush=True)
+        compare(after, ("before", "after"), ports, LOADS, int(rounds))
 
 
 if __name__ == "__main__":
