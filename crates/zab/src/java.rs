@@ -28,6 +28,8 @@ pub(crate) enum JavaQuirk {
     JoinNeedsProposedQuorum,
     /// A server does not count itself toward the quorum of an existing leader that it could join.
     JoinExcludesOwnVote,
+    /// A vote for a server that is not a committed voter does not end the round.
+    KeepsVoteForNonVoter,
     /// A learner keeps waiting for an elected leader that has started to vote again.
     IgnoresLookingLeader,
     /// The quorum port is open only while the server leads.

@@ -52,6 +52,9 @@ pub(super) struct LookingState {
     interval_ms: u64,
     /// Whether the proposal has timed out at least once in this election.
     has_resent: bool,
+    /// Whether a vote for a non-voter has ended a round. It does so once per election, so that a
+    /// misconfigured server cannot keep the others from deciding.
+    has_voided_round: bool,
     /// When to stop waiting for a better vote. It suspends retransmission while it is set.
     decide_at: Option<u64>,
 }
@@ -85,6 +88,7 @@ impl LookingState {
             resend_at: now,
             interval_ms: cx.settings.min_notification_ms,
             has_resent: false,
+            has_voided_round: false,
             decide_at: None,
         };
         campaign.propose(cx.round.initial, cx, now, step);
@@ -106,6 +110,10 @@ impl LookingState {
             self.missed_proposal.remove(&from);
             send_proposal_to(from, cx, step);
             return None;
+        }
+        if names_non_voter(&vote, cx) && !std::mem::replace(&mut self.has_voided_round, true) {
+            self.start_round_after(vote.round, cx, now, step);
+            return self.try_decide(cx, now);
         }
         // A non-voter only asks who leads. A voter that is looking replies with its previous
         // leader, which Java would then try to follow.
@@ -201,11 +209,7 @@ impl LookingState {
         }
         let proposal = cx.round.proposal;
         if proposal.leader != cx.sid && !cx.reachability.may_stand(proposal.leader) {
-            // Only a new round makes the other voters drop a vote.
-            cx.round.number = cx.round.number.wrapping_add(1);
-            cx.round.received.clear();
-            cx.round.initial.round = cx.round.number;
-            self.propose(cx.round.initial, cx, now, step);
+            self.start_round_after(cx.round.number, cx, now, step);
         } else if cx.is_voter() && cx.round.initial.zxid != -1 {
             // A vote that was passed over may count now.
             let looking = cx
@@ -367,6 +371,20 @@ impl LookingState {
         looking_frame(cx)
     }
 
+    /// Starts a new round, which is the only way to make the other voters drop a vote.
+    fn start_round_after(
+        &mut self,
+        round: i64,
+        cx: &mut Context,
+        now: u64,
+        step: &mut ElectionOutput,
+    ) {
+        cx.round.number = round.wrapping_add(1);
+        cx.round.received.clear();
+        cx.round.initial.round = cx.round.number;
+        self.propose(cx.round.initial, cx, now, step);
+    }
+
     /// Adopts `vote`, which must be from the current round, as the proposal and broadcasts it.
     fn propose(&mut self, vote: Vote, cx: &mut Context, now: u64, step: &mut ElectionOutput) {
         cx.round.proposal = vote;
@@ -386,6 +404,20 @@ impl LookingState {
             step.sends.push((sid, frame.clone()));
         }
     }
+}
+
+/// Whether `vote` names a server that stood for election under an outdated configuration.
+///
+/// A joining server does that until it learns the committed one. Voters that have logged the proposal
+/// to add it adopt the vote, and the others ignore it, so the round could last forever.
+fn names_non_voter(vote: &Vote, cx: &Context) -> bool {
+    let committed = cx.electorate.committed();
+    cx.settings.reconfig
+        && committed.version() > 0
+        && cx.is_voter()
+        && vote.leader != i64::MIN
+        && !committed.is_voter(vote.leader)
+        && !cx.model.has(JavaQuirk::KeepsVoteForNonVoter)
 }
 
 /// Returns the supporters of `ballot`'s leader if they form a quorum and the leader itself reports

@@ -147,6 +147,22 @@ fn vote_from_older_round_is_answered_but_not_counted() {
 }
 
 #[test]
+fn vote_for_a_joining_server_ends_the_round_once() {
+    // Server 1 may or may not have logged the proposal that adds server 3.
+    for proposed in [None, Some(config(3, 0, ZXID))] {
+        let mut server = Server::new(&params(1), config(2, 0, 1), proposed);
+        server.look(ZXID, 1);
+        server.receive(2, Looking, vote(3, ZXID, 4, 1));
+        assert_eq!(
+            server.sent().first(),
+            Some(&(2, Looking, vote(1, ZXID, 5, 1)))
+        );
+        server.receive(2, Looking, vote(3, ZXID, 5, 1));
+        assert!(server.sent().iter().all(|(_, _, vote)| vote.round == 5));
+    }
+}
+
+#[test]
 fn newer_round_discards_old_votes() {
     let mut server = Server::of_three(2);
     server.receive(3, Looking, vote(3, ZXID, 1, 1));
