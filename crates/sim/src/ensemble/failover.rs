@@ -285,6 +285,8 @@ pub const FAILOVER_SCENARIOS: &[FailoverScenario] = &[
             (setup.plan.sync_limit, setup.plan.stalls) = (25, u64::MAX);
             setup.plan.think_us = 200 * MS;
             setup.profile.session_timeout_ms = Some(3000);
+            // A new leader knows only the original timeout, so a longer one carries no guarantee.
+            setup.profile.renegotiates = false;
             (setup.profile.churn, setup.profile.forbids_expiry) = (0, true);
             setup.every(8 * SECOND, |setup, at_us| {
                 let all = [Pause(Server(0)), Pause(Server(1)), Pause(Server(2))];

@@ -470,6 +470,17 @@ impl Simulation {
         self.leave_socket(connection.server, connection.socket, delay_us, linger_us);
     }
 
+    /// Whether a kazoo client is still sending to a frozen member. It has no read timeout while it
+    /// sends, so no server can keep its session alive.
+    pub(super) fn is_stuck_on_frozen_member(&self, session: i64) -> bool {
+        let is_frozen = |connection: &Connection| self.servers[connection.server].paused > 0;
+        self.clients.iter().any(|client| {
+            client.library == ClientLibrary::Kazoo
+                && client.session.is_some_and(|(id, _)| id == session)
+                && client.connection.as_ref().is_some_and(is_frozen)
+        })
+    }
+
     /// Resets the client connections of a server whose process has ended.
     pub(super) fn reset_clients(&mut self, s: usize) {
         for c in 0..self.clients.len() {

@@ -162,7 +162,7 @@ impl Simulation {
         match entry.txn {
             Txn::CloseSession { .. } if header.cxid == 0 => {
                 self.count_coverage("a session that expired");
-                if self.profile.forbids_expiry {
+                if self.profile.forbids_expiry && !self.is_stuck_on_frozen_member(session) {
                     return Err(format!(
                         "A3: session {session:x} of a healthy client expired at {zxid:x}"
                     ));
