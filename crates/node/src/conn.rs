@@ -239,8 +239,9 @@ enum State {
     Handshake,
     Opening,
     Open(Arc<Session>),
-    /// closeSession was submitted. Later requests are never executed.
-    Leaving,
+    /// closeSession was submitted. Later requests are never executed. An operator's connection does
+    /// not belong to the session, and has `None`.
+    Leaving(Option<Arc<Session>>),
 }
 
 /// State shared by the frames of one call of [`Conn::receive`].
@@ -361,7 +362,7 @@ impl Conn {
 
     /// Whether a handshake was answered.
     pub fn has_session(&self) -> bool {
-        matches!(self.state, State::Open(_) | State::Leaving)
+        matches!(self.state, State::Open(_) | State::Leaving(_))
     }
 
     /// Takes the credentials that [`DriverAction::Prove`] announced.
@@ -431,7 +432,7 @@ impl Conn {
             let step = match self.state {
                 State::Handshake => self.handshake(frame, &mut batch),
                 State::Opening => FrameResult::Blocked,
-                State::Leaving => FrameResult::Done,
+                State::Leaving(_) => FrameResult::Done,
                 State::Open(_) => {
                     requests_under_lock += 1;
                     self.request(frame, &mut batch)

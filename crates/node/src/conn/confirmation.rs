@@ -38,8 +38,8 @@ impl Conn {
     #[inline]
     pub fn has_lease(&self, now: ClockReading) -> bool {
         match &self.state {
-            State::Open(session) => self.is_leased(session, now),
-            State::Handshake | State::Opening | State::Leaving => true,
+            State::Open(session) | State::Leaving(Some(session)) => self.is_leased(session, now),
+            State::Handshake | State::Opening | State::Leaving(None) => true,
         }
     }
 
@@ -54,14 +54,15 @@ impl Conn {
     #[inline]
     pub(super) fn withholds_mailbox(&self, batch: &mut ReceiveContext<'_>) -> bool {
         let session = match &self.state {
-            State::Open(_) if batch.has_lease => return false,
+            State::Open(_) | State::Leaving(_) if batch.has_lease => return false,
             // An event needs no renewal while the client is idle. Otherwise events alone would keep
             // the session of a dead client alive.
             State::Open(session) if self.unanswered == 0 && session.lease.covers_activity() => None,
-            State::Open(session) => Some(session.clone()),
+            // A client trusts its session until closeSession is answered.
+            State::Open(session) | State::Leaving(Some(session)) => Some(session.clone()),
             State::Opening => (self.link.peek(|mailbox| mailbox.established.clone()))
                 .filter(|session| !self.is_leased(session, batch.now)),
-            State::Handshake | State::Leaving => None,
+            State::Handshake | State::Leaving(None) => None,
         };
         // The close that follows the last frames ends the client's trust.
         let session = session.filter(|_| self.link.peek(|mailbox| mailbox.close.is_none()));
@@ -101,6 +102,9 @@ impl Conn {
             && is_member
             && batch.consumed >= self.linearized_bytes
         {
+            // The read may wait for long. Only recorded activity renews the lease meanwhile, or
+            // closes the connection if that fails.
+            (batch.shared.sessions).touch(session, self.timeout_ms, batch.now);
             self.submit_internal(InternalRequest::ReadBarrier, session, batch);
             self.linearized_bytes = batch.input.len();
             self.count_submitted_without_body();

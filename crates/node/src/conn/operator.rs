@@ -21,7 +21,7 @@ impl Conn {
             matches!(self.state, State::Handshake),
             "the connection is new"
         );
-        self.state = State::Leaving;
+        self.state = State::Leaving(None);
         self.count_submitted_without_body();
         CoreRequest::Write(Box::new(WriteRequest {
             link: self.link.clone(),

@@ -168,8 +168,10 @@ impl Conn {
             .counters
             .outstanding
             .store(self.unanswered as u64, Ordering::Relaxed);
-        if op == OpCode::CloseSession {
-            self.state = State::Leaving;
+        if op == OpCode::CloseSession
+            && let State::Open(session) = &self.state
+        {
+            self.state = State::Leaving(Some(session.clone()));
         }
         FrameResult::Done
     }

@@ -6,7 +6,9 @@ use crate::world::{Hello, NEW, World, create};
 use std::sync::atomic::Ordering;
 use zooid_node::Settings;
 use zooid_proto::ErrorCode::{NoNode, Ok};
+use zooid_proto::client::Empty;
 use zooid_proto::client::create_mode::{EPHEMERAL, PERSISTENT};
+use zooid_proto::ops::Request;
 
 const SHORT: Hello = Hello {
     timeout_ms: 2_000,
@@ -135,4 +137,37 @@ fn a_linearizable_read_waits_for_a_quorum_and_for_earlier_writes() {
         world.silence(at);
         assert_eq!(codes(&mut world, reader, &reads), []);
     }
+}
+
+#[test]
+fn a_waiting_linearizable_read_counts_as_activity() {
+    let mut world = World::new(&global_sessions());
+    world.shared(0).enable_linearizable_reads();
+    let (writer, _) = world.client(1, NEW);
+    let (reader, _) = world.client(0, SHORT);
+    world.pass(400);
+    world.stall_disks();
+    assert_eq!(world.ask(writer, &[create("/a", PERSISTENT)]), []);
+    assert_eq!(codes(&mut world, reader, &[exists("/a", false)]), []);
+    world.pass(4_000);
+    world.resume_disks();
+    assert_eq!(codes(&mut world, reader, &[]), [Ok]);
+    assert!(!world.is_closed(reader));
+}
+
+#[test]
+fn a_closing_client_gets_no_event_without_a_lease() {
+    let mut world = World::new(&global_sessions());
+    let (client, _) = world.client(0, SHORT);
+    let link = world.shared(0).links.read().values().next().cloned();
+    world.silence(0);
+    assert_eq!(world.ask(client, &[Request::CloseSession(Empty {})]), []);
+    world.pass(600);
+    // A member that can receive but not send still applies commits, and posts their events.
+    let link = link.expect("the client is connected");
+    link.post(|mailbox| mailbox.frames.extend([0, 0, 0, 1, 7]));
+    link.wake();
+    world.pass(10);
+    assert!(!world.is_closed(client));
+    assert_eq!(world.frames(client).len(), 0);
 }
