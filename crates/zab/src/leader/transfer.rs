@@ -58,6 +58,12 @@ impl Leader {
         let Some(sid) = to else {
             return match self.choose_successor(ElectionCause::Transfer, |_| true, core) {
                 None if !self.has_quorum_without_self(core) => Err(TransferError::NoQuorum),
+                // This server keeps running, so it can complete a named successor's quorum. An
+                // election might choose a member without fast failover, and disconnect all clients.
+                None => {
+                    let mut voters = core.committed.voters().iter();
+                    Ok(voters.find_map(|&sid| self.plan_transfer(Some(sid), core).ok()?))
+                }
                 conn => Ok(conn),
             };
         };

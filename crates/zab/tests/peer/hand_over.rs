@@ -215,6 +215,16 @@ fn quorum_with_fast_failover_does_not_wait_for_a_plain_member() {
 }
 
 #[test]
+fn transfer_prefers_a_follower_with_fast_failover() {
+    for mut net in mixed(3, &[2]) {
+        let epoch = net.epoch();
+        assert_eq!(net.transfer(3, None), Ok(Some(1)));
+        net.until(1_000, |net| net.serve_after(&[1, 2, 3], epoch));
+        assert_eq!(net.leader(), 1);
+    }
+}
+
+#[test]
 fn transfer_falls_back_to_an_election_among_plain_members() {
     for mut net in mixed(3, &[1, 2]) {
         let epoch = net.epoch();
