@@ -289,7 +289,9 @@ impl Simulation {
             return;
         };
         let client = &mut self.clients[c];
-        if client.library == ClientLibrary::Kazoo {
+        // Behind an observer master, a late write can be taken for a new one with its xid. That
+        // limitation of the protocol is in `docs/zab.md`.
+        if client.library == ClientLibrary::Kazoo && !self.plan.masters {
             client.xid = 0;
         }
         let timeout_ms = match self.profile.renegotiates {
