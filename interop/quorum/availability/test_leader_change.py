@@ -12,7 +12,7 @@ from .scenario import LEADER_FAULTS, Scenario, leadership_transferred, running_c
 
 pytestmark = [pytest.mark.namespaces, pytest.mark.java]
 
-TRANSFERS = 40
+TRANSFERS = 200
 
 
 @pytest.fixture
