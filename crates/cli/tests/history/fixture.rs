@@ -188,8 +188,10 @@ impl Fixture {
         files.into_iter().map(|(_, path)| path).collect()
     }
 
-    /// Removes all but the newest snapshot and log file.
-    pub(crate) fn purge(&self) {
+    /// Removes all but the newest snapshot and log file, once the backup covers `zxid`. An archiver that has not
+    /// resumed needs the older log to recognise its timeline.
+    pub(crate) fn purge(&self, zxid: i64) {
+        self.await_backup(zxid);
         for prefix in ["log.", "snapshot."] {
             for file in self.files(prefix).iter().rev().skip(1) {
                 fs::remove_file(file).expect("the file exists");

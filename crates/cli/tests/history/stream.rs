@@ -133,9 +133,9 @@ async fn a_restore_abandons_later_cursors_and_keeps_earlier_ones() {
     fixture.await_backup(new);
     fixture.start(BACKUP);
     let client = fixture.client().await;
-    client.set("/config", "newest", None).await.unwrap();
+    let newest = client.set("/config", "newest", None).await.unwrap().mzxid;
     client.close().await;
-    fixture.purge();
+    fixture.purge(newest);
     rejects_abandoned_cursors(&fixture);
     let logged = fixture.run(log);
     assert_eq!(logged.code, Some(0), "{logged:?}");
@@ -174,13 +174,17 @@ async fn a_backup_that_cannot_be_decrypted_counts_as_none() {
     fixture.await_backup(purged);
     fixture.start(&settings);
     let client = fixture.client().await;
-    create(&client, "/new", "", Persistent).await;
+    let new = create(&client, "/new", "", Persistent).await;
     client.close().await;
-    fixture.purge();
+    fixture.purge(new);
 
     let target = format!("/v1/changes?from={old:#x}");
     assert_eq!(fixture.status(&target), 410);
-    assert!(text(&fixture.get(&target), "detail").contains("the backup cannot be read"));
+    let problem = fixture.get(&target);
+    assert!(
+        text(&problem, "detail").contains("the backup cannot be read"),
+        "{problem}"
+    );
     assert_eq!(fixture.changes(&format!("--from {old:#x}")).code, Some(3));
     assert_eq!(
         values(&fixture.changes("--from oldest").json(), "path"),
