@@ -1,15 +1,20 @@
-//! Runs the echo server. `echo [SIZE]` prints its address and serves until standard input closes.
+//! Runs the echo server. `echo [SIZE [LOG_DIR REPLICAS]]` prints its address and serves until standard input closes.
 
 use std::io::{Read, Write};
 use tokio::net::TcpSocket;
+use zooid_bench::echo::{EchoLog, serve_with_log};
 
 /// The backlog must absorb a connection storm.
 const BACKLOG: u32 = 4096;
 
 fn main() -> anyhow::Result<()> {
-    let size = std::env::args()
-        .nth(1)
-        .map_or(Ok(100), |size| size.parse())?;
+    let args: Vec<String> = std::env::args().skip(1).collect();
+    let size = args.first().map_or(Ok(100), |size| size.parse())?;
+    let log = match &args[..] {
+        [] | [_] => None,
+        [_, dir, replicas] => Some(EchoLog::create(dir.as_ref(), replicas.parse()?)?),
+        _ => anyhow::bail!("usage: echo [SIZE [LOG_DIR REPLICAS]]"),
+    };
     let runtime = tokio::runtime::Builder::new_multi_thread()
         .enable_all()
         .build()?;
@@ -20,7 +25,7 @@ fn main() -> anyhow::Result<()> {
     })?;
     println!("{}", listener.local_addr()?);
     std::io::stdout().flush()?;
-    runtime.spawn(zooid_bench::echo::serve(listener, size));
+    runtime.spawn(serve_with_log(listener, size, log));
     std::io::stdin().read_to_end(&mut Vec::new())?;
     Ok(())
 }

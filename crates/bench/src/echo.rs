@@ -1,6 +1,10 @@
 //! A stateless echo server that gives an upper bound for the machine, its network and this load generator. It answers
 //! each frame with a reply of realistic length, and each write with one event per watching connection.
 
+mod log;
+
+pub use log::EchoLog;
+
 use bytes::{Buf, BytesMut};
 use std::cell::RefCell;
 use std::future::poll_fn;
@@ -22,6 +26,9 @@ const MAX_FRAME_LEN: usize = 16 << 20;
 const REPLY_HEADER_BYTES: usize = 16;
 const STAT: usize = 68;
 
+/// The approximate number of bytes by which a log entry exceeds its request.
+const LOG_OVERHEAD_BYTES: usize = 50;
+
 /// The maximum number of bytes per read.
 const MAX_READ_BYTES: usize = 64 * 1024;
 
@@ -35,19 +42,34 @@ type Watchers = Arc<Mutex<Vec<Arc<OwnedWriteHalf>>>>;
 
 /// Answers connections until the task is dropped. A getData is answered with `size` bytes of data.
 pub async fn serve(listener: TcpListener, size: usize) -> std::io::Result<()> {
+    serve_with_log(listener, size, None).await
+}
+
+/// Like [`serve`]. With a log, the reply to a set or create waits for a sync.
+pub async fn serve_with_log(
+    listener: TcpListener,
+    size: usize,
+    log: Option<EchoLog>,
+) -> std::io::Result<()> {
+    let log = log.map(Arc::new);
     let watchers = Watchers::default();
     loop {
         let (stream, _) = listener.accept().await?;
         stream.set_nodelay(true)?;
-        let watchers = watchers.clone();
+        let (watchers, log) = (watchers.clone(), log.clone());
         tokio::spawn(async move {
             // The client disconnected.
-            let _ = answer(stream, size, &watchers).await;
+            let _ = answer(stream, size, &watchers, log.as_deref()).await;
         });
     }
 }
 
-async fn answer(stream: TcpStream, size: usize, watchers: &Watchers) -> std::io::Result<()> {
+async fn answer(
+    stream: TcpStream,
+    size: usize,
+    watchers: &Watchers,
+    log: Option<&EchoLog>,
+) -> std::io::Result<()> {
     let (mut from, to) = stream.into_split();
     let to = Arc::new(to);
     let (mut input, mut output) = (BytesMut::new(), Vec::new());
@@ -56,7 +78,7 @@ async fn answer(stream: TcpStream, size: usize, watchers: &Watchers) -> std::io:
         if arrive(&mut from, &mut input).await? == 0 {
             return Ok(());
         }
-        let mut at = 0;
+        let (mut at, mut logged) = (0, 0);
         let mut last = false;
         while let Some(head) = input.get(at..).and_then(|rest| rest.first_chunk::<4>()) {
             let length = usize::try_from(i32::from_be_bytes(*head))
@@ -75,6 +97,9 @@ async fn answer(stream: TcpStream, size: usize, watchers: &Watchers) -> std::io:
             let op = OpCode::from_i32(number(frame, 4));
             reply(frame, op, size, &mut output);
             last = op == Some(OpCode::CloseSession);
+            if matches!(op, Some(OpCode::SetData | OpCode::Create)) {
+                logged += length + LOG_OVERHEAD_BYTES;
+            }
             if op == Some(OpCode::SetData) {
                 notify_watchers(watchers, frame);
             } else if op == Some(OpCode::GetData) && frame.last() == Some(&1) {
@@ -85,6 +110,9 @@ async fn answer(stream: TcpStream, size: usize, watchers: &Watchers) -> std::io:
             }
         }
         input.advance(at);
+        if let Some(log) = log.filter(|_| logged > 0) {
+            log.append(logged).await?;
+        }
         send(&to, &output).await?;
         output.clear();
         if last {

@@ -18,6 +18,8 @@ pub(crate) enum Product {
     Zooid,
     /// Zooid with `forceSync=no`, which shows the limit that the CPUs set.
     ZooidUnsynced,
+    /// One echo server with a synced log per member, which shows the limit that sockets and disk set together.
+    DurableEcho,
     Java,
     Etcd,
 }
@@ -33,6 +35,14 @@ impl Cluster {
     /// Starts `size` members with empty data directories, and waits until all of them serve.
     pub(crate) fn start(product: Product, size: usize) -> Result<Cluster> {
         let dir = fresh("cluster")?;
+        if product == Product::DurableEcho {
+            let members = vec![Server::start_echo(Some((&dir, size)))?];
+            return Ok(Cluster {
+                product,
+                members,
+                dir,
+            });
+        }
         let ports = free_ports(3 * size)?;
         let mut members = Vec::new();
         for id in 1..=size {
@@ -65,12 +75,15 @@ impl Cluster {
 
     /// The client address of a follower, or of the only member.
     pub(crate) fn follower(&self) -> Result<String> {
+        if let [member] = &self.members[..] {
+            return Ok(member.address.clone());
+        }
         for member in &self.members {
             let is_follower = match self.product {
                 Product::Etcd => http_get(member, "/metrics")?.contains("etcd_server_is_leader 0"),
                 _ => member.word("srvr")?.contains("Mode: follower"),
             };
-            if is_follower || self.members.len() == 1 {
+            if is_follower {
                 return Ok(member.address.clone());
             }
         }

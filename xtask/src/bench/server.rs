@@ -75,7 +75,7 @@ impl Server {
     /// Starts a server in a directory, reusing its `data` subdirectory if present.
     pub(crate) fn start(kind: Kind, dir: &Path, settings: Settings<'_>) -> Result<Server> {
         if kind == Kind::Echo {
-            return Server::start_echo();
+            return Server::start_echo(None);
         }
         let port = TcpListener::bind("127.0.0.1:0")?.local_addr()?.port();
         let mut server = Server::spawn(kind, dir, settings, port)?;
@@ -158,8 +158,13 @@ impl Server {
         answer.is_ok_and(|answer| answer.contains("version:"))
     }
 
-    fn start_echo() -> Result<Server> {
-        let mut child = Command::new(example("echo"))
+    /// Starts the echo server. `log` is the directory and the number of replicas, if it must sync writes.
+    pub(crate) fn start_echo(log: Option<(&Path, usize)>) -> Result<Server> {
+        let mut command = Command::new(example("echo"));
+        if let Some((dir, replicas)) = log {
+            command.arg("100").arg(dir).arg(replicas.to_string());
+        }
+        let mut child = command
             .stdin(Stdio::piped())
             .stdout(Stdio::piped())
             .spawn()

@@ -37,6 +37,8 @@ Zooid is faster. Java first runs under load for 15 s, or 45 s with three members
 
 - **Disk limit** is what the workload would reach if a bare `pwrite` and `fdatasync` of all its writes in flight, on blocks that are
   already written, were the only cost.
+- **Durable echo** is a server without a tree, checksums or sessions. It answers a write after a group commit to one file, or to two of
+  three. It sends nothing between members, so with three it overstates what an ensemble can reach.
 - **Without sync** is Zooid with `forceSync=no`: what the CPUs allow if the disk costs nothing.
 - **etcd** is driven over gRPC: a set or create is a `Put`, and a get is a serializable `Range`, which a member answers locally.
   etcd keeps every revision in a B+tree on disk and does not order the requests of a connection, so the work is not the same.
@@ -122,6 +124,7 @@ struct Row {
     java: Vec<f64>,
     etcd: Vec<f64>,
     disk: Vec<f64>,
+    echo: Vec<f64>,
     unsynced: Vec<f64>,
 }
 
@@ -140,6 +143,7 @@ pub(crate) fn run(options: &Options) -> Result<bool> {
         for (size_index, size) in SIZES.into_iter().enumerate() {
             for product in [
                 Product::ZooidUnsynced,
+                Product::DurableEcho,
                 Product::Zooid,
                 Product::Java,
                 Product::Etcd,
@@ -189,7 +193,7 @@ fn measure_product(
         generate(&format!("{protocol} {servers} 50 32 16 {seconds}"))?;
     }
     for (index, workload) in WORKLOADS.iter().enumerate() {
-        if product == Product::Etcd && workload.is_application() {
+        if matches!(product, Product::Etcd | Product::DurableEcho) && workload.is_application() {
             continue;
         }
         let (servers, result) = match workload.is_latency() {
@@ -205,6 +209,7 @@ fn measure_product(
         match product {
             Product::Zooid => row.zooid.push(value),
             Product::ZooidUnsynced => row.unsynced.push(value),
+            Product::DurableEcho => row.echo.push(value),
             Product::Java => row.java.push(value),
             Product::Etcd => row.etcd.push(value),
         }
@@ -268,8 +273,8 @@ fn label(workload: &Workload) -> String {
 
 fn table(rows: &Rows) -> String {
     let mut text = String::from(
-        "| workload | servers | Zooid | Java | etcd | disk limit | without sync | ratio to Java | ratio to etcd | target |\n\
-         |---|---|---|---|---|---|---|---|---|---|\n",
+        "| workload | servers | Zooid | Java | etcd | disk limit | durable echo | without sync | ratio to Java | ratio to etcd | target |\n\
+         |---|---|---|---|---|---|---|---|---|---|---|\n",
     );
     for (&(size_index, index), row) in rows {
         let workload = &WORKLOADS[index];
@@ -300,6 +305,7 @@ fn table(rows: &Rows) -> String {
             cell(&row.java),
             cell(&row.etcd),
             cell(&row.disk),
+            cell(&row.echo),
             cell(&row.unsynced),
             to_java.map(figure),
             speedup(workload, &row.zooid, &row.etcd).map(figure),
@@ -334,9 +340,8 @@ mod tests {
         let row = |zooid: &[f64], java: &[f64], disk: &[f64]| Row {
             zooid: zooid.to_vec(),
             java: java.to_vec(),
-            etcd: Vec::new(),
             disk: disk.to_vec(),
-            unsynced: Vec::new(),
+            ..Row::default()
         };
         let rows = Rows::from([
             ((0, 0), row(&[150.0], &[300.0], &[100.0])),
@@ -349,10 +354,10 @@ mod tests {
         assert_eq!(
             lines,
             [
-                "| set, 1 x 1, p50 | 1 | 150 µs | 300 µs |  | 100 µs |  | 2.00 |  | disk limit + 40 µs: **missed** |",
-                "| set, 1 x 1, p50 | 3 | 200 µs | 400 µs |  | 100 µs |  | 2.00 |  | 1.8 x Java: met |",
-                "| set, 32 x 16 | 3 | 700/s | 100/s |  |  |  | 7.00 |  | 8 x Java: **missed** |",
-                "| 90% get, 32 x 16 | 3 | 700/s |  |  |  |  |  |  | 10 x Java: **not measured** |",
+                "| set, 1 x 1, p50 | 1 | 150 µs | 300 µs |  | 100 µs |  |  | 2.00 |  | disk limit + 40 µs: **missed** |",
+                "| set, 1 x 1, p50 | 3 | 200 µs | 400 µs |  | 100 µs |  |  | 2.00 |  | 1.8 x Java: met |",
+                "| set, 32 x 16 | 3 | 700/s | 100/s |  |  |  |  | 7.00 |  | 8 x Java: **missed** |",
+                "| 90% get, 32 x 16 | 3 | 700/s |  |  |  |  |  |  |  | 10 x Java: **not measured** |",
             ]
         );
         // The background, and two bars for each row that has Java's result.
