@@ -45,12 +45,15 @@ scenarios! {
     a_deposed_leader_keeps_answering
     a_leader_that_could_not_hear_expires_no_session
     a_member_answers_and_freezes
+    a_client_closes_its_session_on_a_cut_off_member
+    a_linearizable_read_waits_on_a_cut_off_member
     a_client_keeps_sending_to_a_cut_off_member
     watches_fire_across_elections
     reads_keep_their_place_between_pipelined_writes
     local_sessions_are_upgraded_during_elections
     members_with_and_without_fast_failover
     the_membership_changes_while_clients_are_held
+    the_power_fails_while_a_voter_is_added
     clients_do_not_notice_a_killed_leader
     clients_do_not_notice_a_stopped_leader
     clients_do_not_notice_a_leadership_transfer

@@ -90,6 +90,12 @@ pub enum PeerSafeguard {
     MissedEpochDisconnects,
     /// A learner answers a queued read only after the session's earlier writes (`node::core`).
     QueuedReadsWait,
+    /// A client that has sent closeSession still needs a lease to receive events (`node::conn`).
+    ClosingClientNeedsLease,
+    /// A linearizable read counts as session activity while it waits (`node::conn`).
+    WaitingReadIsActivity,
+    /// A vote for a server outside the committed voters starts a new election round.
+    NonVoterEndsRound,
 }
 
 #[cfg(feature = "mutations")]

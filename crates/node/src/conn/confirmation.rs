@@ -38,6 +38,7 @@ impl Conn {
     #[inline]
     pub fn has_lease(&self, now: ClockReading) -> bool {
         match &self.state {
+            State::Leaving(_) if without(PeerSafeguard::ClosingClientNeedsLease) => true,
             State::Open(session) | State::Leaving(Some(session)) => self.is_leased(session, now),
             State::Handshake | State::Opening | State::Leaving(None) => true,
         }
@@ -104,7 +105,9 @@ impl Conn {
         {
             // The read may wait for long. Only recorded activity renews the lease meanwhile, or
             // closes the connection if that fails.
-            (batch.shared.sessions).touch(session, self.timeout_ms, batch.now);
+            if !without(PeerSafeguard::WaitingReadIsActivity) {
+                (batch.shared.sessions).touch(session, self.timeout_ms, batch.now);
+            }
             self.submit_internal(InternalRequest::ReadBarrier, session, batch);
             self.linearized_bytes = batch.input.len();
             self.count_submitted_without_body();

@@ -5,7 +5,7 @@
 use zooid_zab::mutations::PeerSafeguard;
 
 use super::plan::FaultKind::{
-    Cut, Deaf, Isolate, Kill, Mute, Pause, Power, Reset, SlowDisk, Split, Stop,
+    Cut, Deaf, Isolate, Kill, Mute, Pause, Power, PowerAll, Reconfig, Reset, SlowDisk, Split, Stop,
 };
 use super::plan::FaultTarget::{Leader, Other, Server};
 use super::plan::{Fault, FaultKind, JavaMemberMix, Plan, Safeguard};
@@ -130,6 +130,21 @@ impl Setup {
         self.plan.tick_ms = 100;
         self.plan.sync_limit = 20;
         self.profile.session_timeout_ms = Some(timeout_ms);
+    }
+
+    /// Repeatedly blocks the output of two members, which still post events, and then freezes them.
+    fn mute_and_freeze(&mut self) {
+        self.short_sessions(900);
+        (self.plan.voters, self.plan.clients) = (5, 12);
+        (self.plan.think_us, self.profile.writers) = (100 * MS, 3);
+        self.every(3 * SECOND, |setup, at_us| {
+            let first = setup.dice.below(5) as usize;
+            for s in [first, (first + 1) % 5] {
+                setup.fault(at_us, Mute(Server(s)), 2 * SECOND);
+                let frozen_us = at_us + 450 * MS + setup.dice.below(300 * MS);
+                setup.fault(frozen_us, Pause(Server(s)), 1300 * MS);
+            }
+        });
     }
 
     /// Three members with the default settings on a LAN, and clients that stay where they are.
@@ -324,6 +339,22 @@ pub const FAILOVER_SCENARIOS: &[FailoverScenario] = &[
         },
     },
     FailoverScenario {
+        name: "a_client_closes_its_session_on_a_cut_off_member",
+        marks: &[EXPIRED],
+        shape: |setup| {
+            setup.mute_and_freeze();
+            setup.profile.churn = 12;
+        },
+    },
+    FailoverScenario {
+        name: "a_linearizable_read_waits_on_a_cut_off_member",
+        marks: &[EXPIRED],
+        shape: |setup| {
+            setup.mute_and_freeze();
+            setup.profile.linearizable_reads = true;
+        },
+    },
+    FailoverScenario {
         name: "a_client_keeps_sending_to_a_cut_off_member",
         marks: &[EXPIRED],
         shape: |setup| {
@@ -393,6 +424,22 @@ pub const FAILOVER_SCENARIOS: &[FailoverScenario] = &[
         },
     },
     FailoverScenario {
+        name: "the_power_fails_while_a_voter_is_added",
+        marks: &["a reconfiguration", "a server that joins"],
+        shape: |setup| {
+            (setup.plan.voters, setup.plan.reconfig) = (3, true);
+            (setup.plan.storm_us, setup.profile.churn) = (10 * SECOND, 0);
+            // The first request removes the third server, and the second adds it again.
+            setup.fault(STARTUP_US, Reconfig(2), 0);
+            let at_us = 8 * SECOND;
+            setup.fault(at_us, Reconfig(2), 0);
+            // Only one of the other two logs the second proposal.
+            let s = setup.dice.below(2) as usize;
+            setup.fault(at_us, Deaf(Server(s)), 200 * MS);
+            setup.fault(at_us + 150 * MS, PowerAll, 300 * MS);
+        },
+    },
+    FailoverScenario {
         name: "clients_do_not_notice_a_killed_leader",
         marks: &[KEPT],
         shape: |setup| setup.hide(Kill(Leader), MAX_HANDOVER_GAP_US),
@@ -452,6 +499,18 @@ pub const FAILOVER_SAFEGUARDS: &[(&[PeerSafeguard], &str)] = &[
     (
         &[PeerSafeguard::RepliesNeedLease],
         "a_member_answers_and_freezes",
+    ),
+    (
+        &[PeerSafeguard::ClosingClientNeedsLease],
+        "a_client_closes_its_session_on_a_cut_off_member",
+    ),
+    (
+        &[PeerSafeguard::WaitingReadIsActivity],
+        "a_linearizable_read_waits_on_a_cut_off_member",
+    ),
+    (
+        &[PeerSafeguard::NonVoterEndsRound],
+        "the_power_fails_while_a_voter_is_added",
     ),
     (
         &[PeerSafeguard::LeaseTimeoutCloses],

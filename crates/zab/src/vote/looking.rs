@@ -8,6 +8,7 @@ use zooid_proto::vote::PeerState;
 use super::{Ballot, Candidacy, Context, ElectionOutput, Vote, hand_over};
 use crate::io::Sid;
 use crate::java::JavaQuirk;
+use crate::mutations::{PeerSafeguard, without};
 
 /// The maximum retransmission interval of a non-voter. Java backs off to a minute, but these
 /// notifications are answered outside the election and cannot delay it.
@@ -418,6 +419,7 @@ fn names_non_voter(vote: &Vote, cx: &Context) -> bool {
         && vote.leader != i64::MIN
         && !committed.is_voter(vote.leader)
         && !cx.model.has(JavaQuirk::KeepsVoteForNonVoter)
+        && !without(PeerSafeguard::NonVoterEndsRound)
 }
 
 /// Returns the supporters of `ballot`'s leader if they form a quorum and the leader itself reports
