@@ -126,6 +126,7 @@ impl<'a> Reader<'a> {
     }
 
     /// Consumes the next `n` bytes.
+    #[inline]
     pub fn take(&mut self, n: usize) -> Result<&'a [u8], JuteError> {
         let left = self.remaining();
         if n > left {
@@ -148,21 +149,25 @@ impl<'a> Reader<'a> {
     }
 
     /// Reads a 32-bit integer.
+    #[inline]
     pub fn i32(&mut self) -> Result<i32, JuteError> {
         self.array().map(i32::from_be_bytes)
     }
 
     /// Reads a 64-bit integer.
+    #[inline]
     pub fn i64(&mut self) -> Result<i64, JuteError> {
         self.array().map(i64::from_be_bytes)
     }
 
     /// Reads a boolean. Any non-zero byte is true.
+    #[inline]
     pub fn bool(&mut self) -> Result<bool, JuteError> {
         Ok(self.take(1)?[0] != 0)
     }
 
     /// Reads a string or buffer without decoding its contents.
+    #[inline]
     pub fn raw(&mut self) -> Result<Option<&'a [u8]>, JuteError> {
         let at = self.at;
         match self.i32()? {
@@ -175,6 +180,7 @@ impl<'a> Reader<'a> {
     }
 
     /// Reads a buffer.
+    #[inline]
     pub fn buf(&mut self) -> Result<Buf<'a>, JuteError> {
         Ok(self.raw()?.map(Cow::Borrowed))
     }
@@ -189,6 +195,7 @@ impl<'a> Reader<'a> {
 
     /// Reads a vector's element count, or `None` for null. As in Java, a count below -1 means
     /// empty.
+    #[inline]
     pub fn count(&mut self) -> Result<Option<usize>, JuteError> {
         Ok(match self.i32()? {
             -1 => None,
@@ -225,21 +232,25 @@ impl<'o> Writer<'o> {
     }
 
     /// Writes a 32-bit integer.
+    #[inline]
     pub fn i32(&mut self, value: i32) {
         self.out.extend_from_slice(&value.to_be_bytes());
     }
 
     /// Writes a 64-bit integer.
+    #[inline]
     pub fn i64(&mut self, value: i64) {
         self.out.extend_from_slice(&value.to_be_bytes());
     }
 
     /// Writes a boolean.
+    #[inline]
     pub fn bool(&mut self, value: bool) {
         self.out.push(u8::from(value));
     }
 
     /// Writes a buffer, or null.
+    #[inline]
     pub fn buf(&mut self, value: Option<&[u8]>) {
         match value {
             None => self.i32(-1),
@@ -264,16 +275,19 @@ impl<'o> Writer<'o> {
     }
 
     /// Writes a vector's element count, or null.
+    #[inline]
     pub fn count(&mut self, value: Option<usize>) {
         self.i32(value.map_or(-1, length));
     }
 
     /// Writes bytes without a length prefix.
+    #[inline]
     pub fn raw(&mut self, bytes: &[u8]) {
         self.out.extend_from_slice(bytes);
     }
 }
 
+#[inline]
 fn length(n: usize) -> i32 {
     i32::try_from(n).expect("a jute value is shorter than 2 GiB")
 }
@@ -296,6 +310,7 @@ fn encode_surrogates(text: &str) -> Vec<u8> {
     bytes
 }
 
+#[inline]
 fn decode_text(bytes: &[u8], joins_surrogates: bool) -> Cow<'_, str> {
     match std::str::from_utf8(bytes) {
         Ok(text) => Cow::Borrowed(text),
@@ -364,42 +379,50 @@ pub trait FixedSize: Sized {
     fn put<'o>(&self, to: &'o mut [u8]) -> &'o mut [u8];
 }
 
+#[inline]
 fn put<const N: usize>(bytes: [u8; N], to: &mut [u8]) -> &mut [u8] {
     let (start, rest) = to.split_first_chunk_mut().expect("room for all fields");
     *start = bytes;
     rest
 }
 
+#[inline]
 fn get<const N: usize>(from: &[u8]) -> ([u8; N], &[u8]) {
     let (start, rest) = from.split_first_chunk().expect("bytes of all fields");
     (*start, rest)
 }
 
 impl FixedSize for i32 {
+    #[inline]
     fn get(from: &[u8]) -> (i32, &[u8]) {
         let (bytes, rest) = get(from);
         (i32::from_be_bytes(bytes), rest)
     }
+    #[inline]
     fn put<'o>(&self, to: &'o mut [u8]) -> &'o mut [u8] {
         put(self.to_be_bytes(), to)
     }
 }
 
 impl FixedSize for i64 {
+    #[inline]
     fn get(from: &[u8]) -> (i64, &[u8]) {
         let (bytes, rest) = get(from);
         (i64::from_be_bytes(bytes), rest)
     }
+    #[inline]
     fn put<'o>(&self, to: &'o mut [u8]) -> &'o mut [u8] {
         put(self.to_be_bytes(), to)
     }
 }
 
 impl FixedSize for bool {
+    #[inline]
     fn get(from: &[u8]) -> (bool, &[u8]) {
         let ([byte], rest) = get(from);
         (byte != 0, rest)
     }
+    #[inline]
     fn put<'o>(&self, to: &'o mut [u8]) -> &'o mut [u8] {
         put([u8::from(*self)], to)
     }
@@ -546,10 +569,12 @@ macro_rules! records {
         }
 
         impl $crate::jute::Fixed for $name {
+            #[inline]
             fn get(from: &[u8]) -> ($name, &[u8]) {
                 $(let ($field, from) = $crate::jute::Fixed::get(from);)*
                 ($name { $($field),* }, from)
             }
+            #[inline]
             fn put<'o>(&self, to: &'o mut [u8]) -> &'o mut [u8] {
                 $(let to = $crate::jute::Fixed::put(&self.$field, to);)*
                 to

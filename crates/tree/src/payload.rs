@@ -174,6 +174,7 @@ impl PayloadStore {
         (before, self.add(owner, &name, data), moved)
     }
 
+    #[inline]
     pub(crate) fn view(&self, payload: Payload) -> PayloadRef<'_> {
         let bytes = self.bytes(payload);
         let (start, end) = name_range(bytes);
@@ -190,6 +191,7 @@ impl PayloadStore {
     }
 
     /// Returns the digest last stored with [`PayloadStore::set_digest`] since the payload was added.
+    #[inline]
     pub(crate) fn digest(&self, payload: Payload) -> u32 {
         if payload.len as usize > MAX_PACKED_LEN {
             return self.large[payload.at].digest;
@@ -214,6 +216,7 @@ impl PayloadStore {
         *kept = digest.to_le_bytes();
     }
 
+    #[inline]
     pub(crate) fn name(&self, payload: Payload) -> &[u8] {
         let bytes = self.bytes(payload);
         let (start, end) = name_range(bytes);
@@ -221,11 +224,13 @@ impl PayloadStore {
     }
 
     /// Returns the data length, or 0 for null data.
+    #[inline]
     pub(crate) fn data_len(&self, payload: Payload) -> usize {
         payload.len as usize - name_range(self.bytes(payload)).1
     }
 
-    #[inline]
+    // The bounds checks make it look too large to inline, but every lookup calls it several times.
+    #[inline(always)]
     fn bytes(&self, payload: Payload) -> &[u8] {
         let len = payload.len as usize;
         if len > MAX_PACKED_LEN {
@@ -271,7 +276,7 @@ fn name_range(bytes: &[u8]) -> (usize, usize) {
 
 /// Returns the slot size for a payload of the given length.
 fn slot_len(payload: usize) -> usize {
-    HEADER + payload.next_multiple_of(STEP)
+    HEADER + ((payload + STEP - 1) & !(STEP - 1))
 }
 
 /// Returns whether two payload lengths have the same slot size.

@@ -158,6 +158,7 @@ impl Tree {
     }
 
     /// Returns the node at `path`, given its precomputed hash.
+    #[inline]
     pub fn get_hashed(&self, path: &str, hash: PathHash) -> Option<NodeRef<'_>> {
         let is_root = path.is_empty() || path == "/";
         let id = if is_root {
@@ -350,6 +351,7 @@ impl Tree {
 
     /// Returns whether `path` is the node's path. Names contain no slash, so matching the suffix
     /// avoids searching for the last one.
+    #[inline]
     fn is_at(&self, id: NodeId, path: &str) -> bool {
         let node = &self.nodes[id];
         let rest = path
@@ -381,6 +383,7 @@ impl Tree {
         path
     }
 
+    #[inline]
     pub(crate) fn name_of(&self, id: NodeId) -> &[u8] {
         self.payloads.name(self.nodes[id].payload)
     }
@@ -391,6 +394,7 @@ impl Tree {
     }
 
     /// Returns the data length, or 0 for null data.
+    #[inline]
     pub(crate) fn data_len_of(&self, id: NodeId) -> usize {
         self.payloads.data_len(self.nodes[id].payload)
     }
@@ -429,10 +433,12 @@ impl Tree {
         EphemeralType::of(owner, self.options.extended_types, self.options.emulate353)
     }
 
+    #[inline]
     pub(crate) fn class_of(&self, id: NodeId) -> EphemeralType {
         self.class(self.owner_of(id))
     }
 
+    #[inline]
     pub(crate) fn persisted(&self, id: NodeId) -> StatPersisted {
         let node = &self.nodes[id];
         StatPersisted {
@@ -701,6 +707,7 @@ impl<'t> NodeRef<'t> {
     }
 
     /// Returns the stat as it is stored on disk.
+    #[inline]
     pub fn persisted(&self) -> StatPersisted {
         self.tree.persisted(self.id)
     }
@@ -711,6 +718,7 @@ impl<'t> NodeRef<'t> {
     }
 
     /// Returns the number of children.
+    #[inline]
     pub fn child_count(&self) -> usize {
         self.tree.children_of(self.id).len()
     }
