@@ -505,10 +505,6 @@ pub const FAILOVER_SAFEGUARDS: &[(&[PeerSafeguard], &str)] = &[
         "a_client_closes_its_session_on_a_cut_off_member",
     ),
     (
-        &[PeerSafeguard::WaitingReadIsActivity],
-        "a_linearizable_read_waits_on_a_cut_off_member",
-    ),
-    (
         &[PeerSafeguard::NonVoterEndsRound],
         "the_power_fails_while_a_voter_is_added",
     ),
