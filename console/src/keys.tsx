@@ -1,6 +1,6 @@
 /** Keyboard shortcuts and their help dialog. */
 
-import { useEffect, useRef, useState } from 'preact/hooks';
+import { useLayoutEffect, useRef, useState } from 'preact/hooks';
 import { Dialog } from './components';
 
 export interface Key {
@@ -37,7 +37,7 @@ export function useKeys(keys: Key[], isActive: boolean) {
   const latest = useRef(keys);
   latest.current = keys;
   const before = useRef({ key: '', at: 0 });
-  useEffect(() => {
+  useLayoutEffect(() => {
     const pressed = (event: KeyboardEvent) => {
       const target = event.target as HTMLElement;
       if (!isActive || areOff || event.ctrlKey || event.metaKey || event.altKey) return;

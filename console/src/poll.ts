@@ -1,6 +1,6 @@
 /** Polls the server while the page is visible. */
 
-import { useCallback, useEffect, useRef, useState } from 'preact/hooks';
+import { useCallback, useLayoutEffect, useRef, useState } from 'preact/hooks';
 import { Problem } from './api';
 
 export interface Polled<T> {
@@ -43,7 +43,8 @@ export function usePoll<T>(
   const [turn, next] = useState(0);
   const latest = useRef(ask);
   latest.current = ask;
-  useEffect(() => {
+  // A passive effect aborts only after the next frame. Until then, the previous key's response could replace the state.
+  useLayoutEffect(() => {
     const stop = new AbortController();
     let timer = 0;
     const run = async () => {

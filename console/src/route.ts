@@ -1,6 +1,6 @@
 /** Parses routes: `#/tree/a/b?show=history` has the view `tree`, the segments `a` and `b`, and a query. */
 
-import { useEffect, useState } from 'preact/hooks';
+import { useLayoutEffect, useState } from 'preact/hooks';
 
 export interface Route {
   view: string;
@@ -41,7 +41,7 @@ export function go(hash: string, replace = false) {
 
 export function useRoute(): Route {
   const [hash, set] = useState(location.hash);
-  useEffect(() => {
+  useLayoutEffect(() => {
     const changed = () => set(location.hash);
     addEventListener('hashchange', changed);
     return () => removeEventListener('hashchange', changed);

@@ -1,6 +1,6 @@
 /** Edits and creates nodes. A save fails if the node changed after editing began. */
 
-import { useEffect, useRef, useState } from 'preact/hooks';
+import { useLayoutEffect, useRef, useState } from 'preact/hooks';
 import { get, of, Problem, request } from '../api';
 import { areEqual, dataOf, fromHex, hexDigits, isJson, typable } from '../bytes';
 import { asProblem, Dialog, ErrorMessage } from '../components';
@@ -54,7 +54,8 @@ export function Edit({ node, close }: { node: Node; close: () => void }) {
   const [problem, fail] = useState<Problem>();
   const [busy, wait] = useState(false);
   const field = useRef<HTMLTextAreaElement>(null);
-  useEffect(() => field.current?.focus(), []);
+  // A passive effect runs after the next frame. Until then, typed text would trigger shortcuts.
+  useLayoutEffect(() => field.current?.focus(), []);
 
   const write = (text: string, from = base) => {
     type(text);

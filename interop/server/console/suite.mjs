@@ -391,13 +391,15 @@ const CHECKS = {
     await page.keyboard.type('/app/motd');
     await page.keyboard.press('Enter');
     await page.locator('h1', { hasText: '/app/motd' }).waitFor();
+    // The arrow keys move among the rows that are loaded.
+    await page.getByRole('treeitem', { name: 'config' }).waitFor();
     await page.keyboard.press('Tab');
     same(await page.evaluate(() => document.activeElement.getAttribute('role')), 'tree', 'where Tab leads from the search');
     await page.keyboard.press('ArrowUp');
     await page.keyboard.press('ArrowDown');
     await page.getByRole('button', { name: 'Edit' }).waitFor();
     await page.keyboard.press('e');
-    await page.getByLabel('Data').waitFor();
+    await page.getByRole('textbox', { name: 'Data' }).waitFor();
     await page.keyboard.press('Control+A');
     await page.keyboard.type('by keys');
     await page.keyboard.press('Tab');
@@ -408,6 +410,38 @@ const CHECKS = {
     await page.getByRole('dialog', { name: 'Keyboard shortcuts' }).waitFor();
     await page.keyboard.press('Escape');
     same(await page.getByRole('dialog').count(), 0, 'windows');
+  },
+
+  'a key takes full effect before the next one': async ({ open, page, logIn }) => {
+    await open(address('app', 'motd'));
+    await logIn();
+    await page.getByRole('treeitem', { name: 'config' }).waitFor();
+    // Returns the state that the next input event would find, even if no frame is painted before it.
+    const press = (key) =>
+      page.evaluate(async (key) => {
+        document.activeElement.dispatchEvent(new KeyboardEvent('keydown', { key, bubbles: true }));
+        for (let turn = 0; turn < 10; turn++) await Promise.resolve();
+        const isModal = document.querySelector('dialog:modal') !== null;
+        return { focus: document.activeElement.tagName, isModal, isAborted: window.unanswered?.aborted };
+      }, key);
+    await page.evaluate(() => {
+      const send = window.fetch;
+      window.fetch = (url, options) => {
+        if (!url.startsWith('v1/nodes/') || url.endsWith('/motd')) return send(url, options);
+        window.unanswered = options.signal;
+        return new Promise(() => {});
+      };
+    });
+    await page.getByRole('tree').focus();
+    await press('ArrowUp');
+    await eventually(() => page.evaluate(() => window.unanswered !== undefined), 'the previous node is requested');
+    const { isAborted } = await press('ArrowDown');
+    await page.getByRole('button', { name: 'Edit' }).waitFor();
+    const { isModal } = await press('?');
+    await page.getByRole('dialog').getByRole('button', { name: 'Close' }).click();
+    await page.getByRole('tree').and(page.locator(':focus')).waitFor();
+    const { focus } = await press('e');
+    same({ isAborted, isModal, focus }, { isAborted: true, isModal: true, focus: 'TEXTAREA' }, 'the state after each key');
   },
 
   'axe finds nothing, and nothing is wider than the window': async ({ open, page, logIn }) => {
