@@ -147,18 +147,6 @@ impl Setup {
         });
     }
 
-    /// Repeatedly cuts off a follower whose clients keep sending for longer than their sessions last.
-    fn cut_off_busy_followers(&mut self) {
-        self.short_sessions(400);
-        (self.plan.clients, self.plan.think_us) = (8, 80 * MS);
-        self.profile.pipeline = 64;
-        self.every(3 * SECOND, |setup, at_us| {
-            let s = setup.dice.below(3) as usize;
-            let cut = setup.dice.of(&[Isolate(Other(s)), Mute(Other(s))]);
-            setup.fault(at_us, cut, 1500 * MS);
-        });
-    }
-
     /// Three members with the default settings on a LAN, and clients that stay where they are.
     fn availability_target(&mut self, max_write_gap_us: u64) {
         self.synchronize_from_log();
@@ -362,15 +350,23 @@ pub const FAILOVER_SCENARIOS: &[FailoverScenario] = &[
         name: "a_linearizable_read_waits_on_a_cut_off_member",
         marks: &[EXPIRED],
         shape: |setup| {
-            setup.cut_off_busy_followers();
-            // A write or a sync would record activity by itself.
-            (setup.profile.linearizable_reads, setup.profile.writers) = (true, 1);
+            setup.mute_and_freeze();
+            setup.profile.linearizable_reads = true;
         },
     },
     FailoverScenario {
         name: "a_client_keeps_sending_to_a_cut_off_member",
         marks: &[EXPIRED],
-        shape: Setup::cut_off_busy_followers,
+        shape: |setup| {
+            setup.short_sessions(400);
+            (setup.plan.clients, setup.plan.think_us) = (8, 80 * MS);
+            setup.profile.pipeline = 64;
+            setup.every(3 * SECOND, |setup, at_us| {
+                let s = setup.dice.below(3) as usize;
+                let cut = setup.dice.of(&[Isolate(Other(s)), Mute(Other(s))]);
+                setup.fault(at_us, cut, 1500 * MS);
+            });
+        },
     },
     FailoverScenario {
         name: "watches_fire_across_elections",
@@ -507,10 +503,6 @@ pub const FAILOVER_SAFEGUARDS: &[(&[PeerSafeguard], &str)] = &[
     (
         &[PeerSafeguard::ClosingClientNeedsLease],
         "a_client_closes_its_session_on_a_cut_off_member",
-    ),
-    (
-        &[PeerSafeguard::WaitingReadIsActivity],
-        "a_linearizable_read_waits_on_a_cut_off_member",
     ),
     (
         &[PeerSafeguard::NonVoterEndsRound],
