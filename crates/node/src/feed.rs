@@ -82,6 +82,8 @@ struct ReaderRegistration {
 enum FeedPoll {
     Event(Event),
     Nothing,
+    /// The next transactions are committed, but neither in memory nor durable in the log yet.
+    NotDurable,
     /// The next transactions are no longer in memory. The log has all of them up to `upto`.
     InLog {
         upto: i64,
@@ -229,7 +231,11 @@ impl CommitFeed {
         // the wait.
         reader.waits = true;
         state.forget_read();
-        FeedPoll::Nothing
+        // The initial zxid of an epoch is never logged, so there is no write to wait for.
+        match state.before {
+            Some(before) if position < before && counter(before) != 0 => FeedPoll::NotDurable,
+            _ => FeedPoll::Nothing,
+        }
     }
 }
 
@@ -334,6 +340,30 @@ mod tests {
         );
         assert!(changes.next_event().unwrap().is_none());
         assert_eq!(changes.position(), epoch);
+    }
+
+    /// A quorum of other members can commit a transaction before this member has synced it.
+    #[test]
+    fn a_reader_that_waits_for_the_log_has_not_caught_up() {
+        let tree = Tree::new(TreeOptions::default());
+        let shared = Arc::new(ServerState::new(
+            Settings::default(),
+            tree,
+            ClockReading::default(),
+        ));
+        let mut readers = [1, 5].map(|after| {
+            let (files, dirs) = (
+                Arc::new(MemFileSystem::default()),
+                DataDirs::new("/data", None),
+            );
+            CommitFeedReader::new(&shared, files, dirs, Some(after), false, Box::new(NoopWake))
+        });
+        shared.feed.logged(4);
+        shared.feed.begin_term(5);
+        for (reader, is_waiting) in readers.iter_mut().zip([true, false]) {
+            assert!(reader.next_event().unwrap().is_none());
+            assert_eq!(reader.is_waiting_for_log(), is_waiting);
+        }
     }
 
     #[test]

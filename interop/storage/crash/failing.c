@@ -2,7 +2,8 @@
  *
  * FAILING names a file. While it does not exist, nothing happens. Its text is "OP PART": from then on calls of the kind
  * OP ("sync", "write", or "torn": a write of which half is done) on files whose path contains PART fail with EIO.
- * Every such call is appended to FAILING.calls as a line: "fails", or "again" for one behind the first.
+ * With the OP "stall", syncs wait until the file is removed.
+ * Every failed call is appended to FAILING.calls as a line: "fails", or "again" for one behind the first.
  *
  * LACKS names what the file system cannot do at all: "directory-sync" (EINVAL, as on shared folders), "locks" (ENOLCK).
  */
@@ -36,8 +37,8 @@ static int fails(int fd, const char *kind) {
     char what[256], op[64], part[192], link[64], path[4096];
     if (!trigger || !reads(trigger, what, sizeof what) || sscanf(what, "%63s %191s", op, part) != 2)
         return 0;
-    int torn = !strcmp(op, "torn");
-    if (strcmp(torn ? "write" : op, kind))
+    int torn = !strcmp(op, "torn"), stall = !strcmp(op, "stall");
+    if (strcmp(torn ? "write" : stall ? "sync" : op, kind))
         return 0;
     snprintf(link, sizeof link, "/proc/self/fd/%d", fd);
     ssize_t n = readlink(link, path, sizeof path - 1);
@@ -46,6 +47,11 @@ static int fails(int fd, const char *kind) {
     path[n] = 0;
     if (!strstr(path, part))
         return 0;
+    if (stall) {
+        while (!access(trigger, F_OK))
+            usleep(10000);
+        return 0;
+    }
     pthread_mutex_lock(&lock);
     char calls[4096];
     snprintf(calls, sizeof calls, "%s.calls", trigger);

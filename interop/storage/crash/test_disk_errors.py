@@ -1,11 +1,14 @@
 """A disk that reports an error to a serving server: no client gets an answer after it, and the process ends."""
 
+import json
 import os
 import signal
+import subprocess
 
 from harness import wire
-from harness.expect import eventually, require, same
-from harness.server import AGAINST_JAVA, INTEROP_OUT
+from harness.ensemble import Ensemble
+from harness.expect import DEADLINE_S, eventually, require, same
+from harness.server import AGAINST_JAVA, INTEROP_OUT, ZOOID
 from storage.disk.servers import contains, wait_for_log
 
 from .servers import exit_code, launch, signal_server
@@ -155,3 +158,24 @@ def test_file_system_without_locks_and_directory_syncs(folder):
         client.create("/a" + value.decode(), value)
         same(client.get("/a1"), b"1", "a node of the first run")
         same(signal_server(server, signal.SIGKILL), -signal.SIGKILL, "exit code")
+
+
+def test_change_stream_is_complete_despite_a_stalled_disk(folder):
+    """A member applies what the others have committed, but can read old changes only up to its last sync."""
+    def with_shim(member):
+        member.environment = {"LD_PRELOAD": SHIM, "FAILING": trigger(member.folder)}
+
+    with Ensemble("zzz", folder, {"syncLimit": 240}, setup=with_shim, admin=True) as ensemble:
+        leader, stalled = ensemble.leader(), ensemble.followers()[0]
+        client = leader.client()
+        client.create("/synced")
+        ensemble.wait_in_sync()
+        fail_disk(stalled.folder, "stall", LOG)
+        client.create("/not-synced")
+        eventually(lambda: stalled.zxid() == leader.zxid(), "the member applies the commit")
+        servers = f"127.0.0.1:{stalled.admin_port},127.0.0.1:{leader.admin_port}"
+        done = subprocess.run([ZOOID, "changes", "--json", "--no-follow", "--from", "0x0", "--server", servers],
+                              check=True, capture_output=True, text=True, timeout=DEADLINE_S)
+        paths = [json.loads(line)["path"] for line in done.stdout.splitlines()]
+        same([path for path in paths if "synced" in path], ["/synced", "/not-synced"], "the changes")
+        require("has not synced" in done.stderr, f"no reason in {done.stderr!r}")

@@ -35,6 +35,7 @@ pub struct CommitFeedReader {
     tail: Option<LogRangeReader>,
     /// The last position read in the log.
     log_position: Option<LogPosition>,
+    is_waiting_for_log: bool,
 }
 
 impl CommitFeedReader {
@@ -81,6 +82,7 @@ impl CommitFeedReader {
             log_closed: position,
             tail: None,
             log_position: None,
+            is_waiting_for_log: false,
         }
     }
 
@@ -101,8 +103,16 @@ impl CommitFeedReader {
         self.position
     }
 
-    /// Returns the next event, or `None` if the reader has caught up. This may read files.
+    /// Whether the last [`CommitFeedReader::next_event`] returned `None` although more transactions
+    /// are committed. The reader is woken once they are durable in this server's log.
+    pub fn is_waiting_for_log(&self) -> bool {
+        self.is_waiting_for_log
+    }
+
+    /// Returns the next event, or `None` if the reader has caught up or
+    /// [waits for the log](CommitFeedReader::is_waiting_for_log). This may read files.
     pub fn next_event(&mut self) -> Result<Option<Event>, StoreError> {
+        self.is_waiting_for_log = false;
         loop {
             // An open log range is read to its end first. The buffer may have moved on meanwhile,
             // in which case the feed sends the reader back to the log.
@@ -112,6 +122,10 @@ impl CommitFeedReader {
             let feed = &self.shared.feed;
             match feed.next(self.id, self.position, self.log_closed) {
                 FeedPoll::Nothing => return Ok(None),
+                FeedPoll::NotDurable => {
+                    self.is_waiting_for_log = true;
+                    return Ok(None);
+                }
                 FeedPoll::InLog { upto } => {
                     let files = &*self.files;
                     let mut tail = LogRangeReader::open(files, &self.dirs, self.position, upto)?;

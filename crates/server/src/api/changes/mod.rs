@@ -52,9 +52,10 @@ use zooid_http::axum::response::Response;
 use zooid_http::axum::routing::get;
 use zooid_http::axum::{Extension, Router};
 use zooid_http::{RequestControl, channel_body};
-use zooid_node::ConnWaker;
 use zooid_node::auth::SUPER;
+use zooid_node::{ConnWaker, feed};
 use zooid_proto::client::Empty;
+use zooid_proto::zxid::counter;
 use zooid_proto::{OpCode, path};
 use zooid_tree::visit::is_below;
 
@@ -246,6 +247,8 @@ async fn changes(
     };
     let ring = streams.rings[usize::from(with_tree)].clone();
     let replaced = api.server.shared.feed.snapshots();
+    // The initial zxid of an epoch names no transaction, so no cursor would reach it.
+    let committed = feed::committed(&api.server.shared).filter(|zxid| counter(*zxid) != 0);
     let opened = async {
         let guard = match from {
             StartPosition::Cursor(cursor) => {
@@ -302,7 +305,7 @@ async fn changes(
         subscription,
         cursor,
         state,
-        shown: 0,
+        shown: committed.unwrap_or(0),
         catch_up,
         out,
         client: Arc::new(Client(control.as_ref().map(RequestControl::socket))),

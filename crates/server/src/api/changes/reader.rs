@@ -54,7 +54,7 @@ pub(super) struct Reader {
     pub(super) cursor: Cursor,
     /// The initial scan, for `from=state`.
     pub(super) state: Option<TreeScan>,
-    /// The last transaction whose effects the scan may include.
+    /// The last transaction that was committed at the time of the request, or whose effects the scan may include.
     pub(super) shown: i64,
     /// Set while the reader is behind the ring.
     pub(super) catch_up: Option<CatchUpReader>,
@@ -102,7 +102,7 @@ impl Reader {
         while let Some(state) = &mut self.state {
             match state.page(&self.subscription)? {
                 None => {
-                    self.shown = state.upto;
+                    self.shown = self.shown.max(state.upto);
                     self.state = None;
                 }
                 Some(events) if !events.is_empty() => self.send(events).await?,
@@ -143,7 +143,9 @@ impl Reader {
             let Some(page) = page else {
                 let left = HEARTBEAT_INTERVAL.saturating_sub(self.last_sent.elapsed());
                 // The first heartbeat after catching up is sent at once.
-                if !std::mem::replace(&mut self.has_caught_up, true) {
+                if self.cursor.zxid >= self.shown
+                    && !std::mem::replace(&mut self.has_caught_up, true)
+                {
                     self.heartbeat().await?;
                 } else if timeout(left, self.updates.changed()).await.is_err() {
                     // The other members may be committing without this one, and a heartbeat would claim that nothing
@@ -271,7 +273,7 @@ impl Reader {
     /// The last transaction of this member.
     fn head(&self) -> i64 {
         let head = self.ring.head().unwrap_or(self.cursor.zxid);
-        // The scanned tree can be slightly ahead of the ring.
+        // The ring trails the tree by a batch.
         head.max(self.shown)
     }
 

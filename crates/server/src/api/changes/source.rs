@@ -9,6 +9,7 @@ use parking_lot::RwLock;
 use std::collections::VecDeque;
 use std::sync::Arc;
 use std::sync::atomic::AtomicUsize;
+use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
 use std::time::Duration;
 use zooid_backup::lineage::{Ancestry, Lineage};
 use zooid_backup::payload_time;
@@ -26,6 +27,9 @@ use zooid_tree::walk::NodeRecord;
 
 /// Readers that lose a member reconnect within this time. Buffering this much keeps them out of the catch-up slots.
 const RECONNECT_WINDOW: Duration = Duration::from_secs(120);
+
+/// How long a read waits until this member has synced transactions that the other members have committed.
+const LOG_SYNC_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The overhead counted per transaction, so that the page size also bounds many small ones.
 const ENTRY_BYTES: usize = 32;
@@ -76,14 +80,32 @@ impl LocalLog for FeedLog {
     }
 }
 
+/// A reader of the commit feed, and its wake-ups.
+struct FeedSubscription {
+    changes: CommitFeedReader,
+    woken: Receiver<()>,
+}
+
+/// Wakes a [`LogCursor`] that waits for the log, and its owner.
+struct CursorWake(SyncSender<()>, Box<dyn ConnWaker>);
+
+impl ConnWaker for CursorWake {
+    fn wake(&self) {
+        let _ = self.0.try_send(());
+        self.1.wake();
+    }
+}
+
 /// Reads committed transactions in order.
 pub(super) struct LogCursor {
     reader: TransactionReader<FeedLog>,
+    woken: Receiver<()>,
     storage: Storage,
 }
 
 impl LogCursor {
-    fn new(changes: CommitFeedReader, storage: &Storage, after: i64) -> LogCursor {
+    fn new(feed: FeedSubscription, storage: &Storage, after: i64) -> LogCursor {
+        let FeedSubscription { changes, woken } = feed;
         let log = FeedLog {
             changes,
             after,
@@ -91,13 +113,25 @@ impl LogCursor {
         };
         LogCursor {
             reader: TransactionReader::new(log, storage.clone(), after, i64::MAX),
+            woken,
             storage: storage.clone(),
         }
     }
 
     /// Returns the next transaction, or `None` at the present. After a gap it continues, unless the backup failed.
     pub(super) fn next(&mut self) -> Result<Option<LogAppend>, StreamError> {
-        match self.reader.advance() {
+        let mut item = self.reader.advance();
+        // Callers take `None` for the present, so the unsynced end of the log must not produce it.
+        while matches!(item, Ok(ReadItem::End)) && self.reader.local().changes.is_waiting_for_log()
+        {
+            if self.woken.recv_timeout(LOG_SYNC_TIMEOUT).is_err() {
+                return Err(StreamError::Failed(format!(
+                    "this member has not synced its log for {LOG_SYNC_TIMEOUT:?}: check its disk, and use another member"
+                )));
+            }
+            item = self.reader.advance();
+        }
+        match item {
             Ok(ReadItem::Transaction(zxid)) => Ok(match self.reader.backup_entry() {
                 Some((_, payload)) => Some(LogAppend {
                     zxid,
@@ -248,15 +282,17 @@ pub(super) fn check_ancestry(server: &Server, zxid: i64) -> Result<(), StreamErr
     }
 }
 
-fn subscribe(server: &Server, after: Option<i64>, wake: Box<dyn ConnWaker>) -> CommitFeedReader {
-    CommitFeedReader::new(
+fn subscribe(server: &Server, after: Option<i64>, wake: Box<dyn ConnWaker>) -> FeedSubscription {
+    let (sender, woken) = sync_channel(1);
+    let changes = CommitFeedReader::new(
         &server.shared,
         Arc::new(OsFileSystem),
         server.dirs.clone(),
         after,
         false,
-        wake,
-    )
+        Box::new(CursorWake(sender, wake)),
+    );
+    FeedSubscription { changes, woken }
 }
 
 /// Whether the locked tree is exactly at a committed transaction. A member without a leader may have applied
