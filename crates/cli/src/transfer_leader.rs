@@ -17,7 +17,7 @@ const PROBE_TIMEOUT: Duration = Duration::from_secs(3);
 /// Move leadership to another member, and wait until it serves.
 ///
 /// The address of any member is enough. Like reconfig, it requires WRITE permission on /zookeeper/config or the super
-/// user, but not reconfigEnabled. The exit code is 0 if MEMBER leads afterwards, and 1 otherwise.
+/// user, but not reconfigEnabled. The exit code is 0 if MEMBER leads afterwards, and 1 if the transfer failed.
 #[derive(Args)]
 #[command(after_help = "Examples:
   zooid transfer-leader --auth-file super.auth                 to any other voter

@@ -1,7 +1,7 @@
 //! Decides the result of a leadership transfer, for `zooid transfer-leader` and its HTTP route.
 //!
-//! The leader's answer only says that it steps down. A transfer has succeeded once a member serves
-//! in a later epoch under the requested leader.
+//! The leader's answer only says that it will step down if the successor responds. A transfer has
+//! succeeded once a member serves in a later epoch under the requested leader.
 
 use std::fmt;
 use std::time::Duration;
@@ -13,6 +13,9 @@ use crate::elections::Leadership;
 
 /// How often the caller reads the current leader while it waits.
 pub const POLL_INTERVAL: Duration = Duration::from_millis(5);
+
+/// How long the old leader may keep serving before the caller repeats its request.
+const REPEAT_INTERVAL: Duration = Duration::from_secs(1);
 
 /// A transfer that is about to be requested, or in progress.
 #[derive(Debug, Clone, Copy)]
@@ -62,6 +65,19 @@ impl Transfer {
             TransferAnswer::AlreadyLeader => Some(Ok(self.report(self.from, elapsed))),
             answer => Some(Err(TransferFailure::Rejected { answer, target })),
         }
+    }
+
+    /// Whether to repeat the request, which is the only way to learn that the leader has abandoned the
+    /// transfer. The request names its epoch, so it cannot cause a second transfer.
+    pub fn should_repeat(self, current: Leadership, since_request: Duration) -> bool {
+        current == self.from && since_request >= REPEAT_INTERVAL
+    }
+
+    /// Returns the failure if the answer to a repeated request shows that the transfer was abandoned.
+    pub fn abandoned(self, answer: TransferAnswer) -> Option<TransferFailure> {
+        let target = self.target;
+        matches!(answer, TransferAnswer::NotReady | TransferAnswer::NoQuorum)
+            .then_some(TransferFailure::Rejected { answer, target })
     }
 
     /// Returns the result if `current`, the leader under which a member serves, decides it.
@@ -131,7 +147,9 @@ fn rejection(answer: TransferAnswer, target: Option<i64>) -> String {
         (NotReady, Some(id)) => {
             format!("server.{id} is down or lags behind the leader: {CHECK_STATUS}, or name another follower")
         }
-        (NoQuorum, _) => format!("the healthy followers are not a quorum without the leader: {CHECK_STATUS}"),
+        (NoQuorum, _) => format!(
+            "the healthy followers are not a quorum without the leader: {CHECK_STATUS}, or name a healthy follower"
+        ),
         (TargetUnsupported, Some(id)) => format!(
             "server.{id} cannot be named as the next leader, because that requires Zooid with fastFailover on \
              it, on the leader and on a quorum: name no member, and the other voters elect one"

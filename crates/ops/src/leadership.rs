@@ -90,15 +90,23 @@ async fn request(
     for at in 0..witnesses.len() {
         queries.spawn(query(at, Duration::ZERO));
     }
+    let mut requested = Instant::now();
     loop {
         let (at, report) = queries
             .join_next()
             .await
             .expect("the contact is a witness")?;
-        if let Some(current) = report.ok().as_ref().and_then(Leadership::of)
-            && let Some(result) = transfer.observed(current, started.elapsed())
-        {
-            return Ok(result?);
+        if let Some(current) = report.ok().as_ref().and_then(Leadership::of) {
+            if let Some(result) = transfer.observed(current, started.elapsed()) {
+                return Ok(result?);
+            }
+            if transfer.should_repeat(current, requested.elapsed()) {
+                let answer = client.request_transfer(transfer.request()).await;
+                if let Some(failure) = answer.ok().and_then(|answer| transfer.abandoned(answer)) {
+                    return Err(failure.into());
+                }
+                requested = Instant::now();
+            }
         }
         queries.spawn(query(at, POLL_INTERVAL));
     }

@@ -28,7 +28,7 @@ use crate::reconfig;
 use crate::status::LeaderMeasurement;
 use crate::store::{Durable, PendingWrite};
 use confirmations::Confirmations;
-use transfer::Successor;
+use transfer::{PendingTransfer, Successor};
 
 /// The leader's position in the protocol. Phases only advance, in this order.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -88,6 +88,8 @@ pub(crate) struct Leader {
     /// Set once the leader drains its proposals, after [`Input::Stop`](crate::Input::Stop) or to
     /// step down. Holds the deadline for the followers to catch up, and the next role.
     stopping: Option<(u64, NextRole)>,
+    /// A requested transfer whose successor has yet to respond.
+    pending_transfer: Option<PendingTransfer>,
     /// Set if the leader steps down to transfer leadership.
     successor: Option<(Successor, ElectionCause)>,
     /// Voters that have accepted a later epoch, with the times of the first and the latest attempt
@@ -130,6 +132,7 @@ impl Leader {
             outstanding: VecDeque::new(),
             confirmations: Confirmations::default(),
             stopping: None,
+            pending_transfer: None,
             successor: None,
             voters_ahead: BTreeMap::new(),
             implausible: BTreeSet::new(),
@@ -445,6 +448,7 @@ impl Leader {
         }
         // A committed reconfiguration can shrink the quorum of the round in flight.
         self.advance_rounds(core);
+        self.advance_transfer(core);
         self.try_stop(core);
     }
 
@@ -570,10 +574,16 @@ impl Leader {
         let connect = self
             .connect_deadline
             .filter(|_| self.phase != Phase::Broadcast);
-        [waiting, connect, self.stopping.map(|stopping| stopping.0)]
-            .into_iter()
-            .flatten()
-            .fold(self.handlers.next_half_tick(), u64::min)
+        let transfer = self.pending_transfer.map(|pending| pending.deadline);
+        [
+            waiting,
+            connect,
+            transfer,
+            self.stopping.map(|stopping| stopping.0),
+        ]
+        .into_iter()
+        .flatten()
+        .fold(self.handlers.next_half_tick(), u64::min)
     }
 
     pub(crate) fn tick(&mut self, core: &mut PeerContext) {
@@ -587,6 +597,7 @@ impl Leader {
             core.leave(NextRole::Look, "no quorum is connected");
             return;
         }
+        self.advance_transfer(core);
         self.try_stop(core);
         if core.next_role.is_none() && self.handlers.half_tick(core) {
             self.half_tick(core);

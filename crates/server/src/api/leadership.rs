@@ -73,11 +73,20 @@ async fn request(context: &RequestContext, transfer: Transfer) -> Result<LeaderT
     if let Some(control) = &context.control {
         control.waits();
     }
+    let mut requested = Instant::now();
     loop {
-        if let Some(current) = context.api.server.leadership()
-            && let Some(result) = transfer.observed(current, started.elapsed())
-        {
-            return result.map_err(problem);
+        if let Some(current) = context.api.server.leadership() {
+            if let Some(result) = transfer.observed(current, started.elapsed()) {
+                return result.map_err(problem);
+            }
+            if transfer.should_repeat(current, requested.elapsed()) {
+                let error = context.submit(OpCode::Reconfig, &reconfig).await.err();
+                let answer = error.and_then(|error| TransferAnswer::from_code(error.code()?));
+                if let Some(failure) = answer.and_then(|answer| transfer.abandoned(answer)) {
+                    return Err(problem(failure));
+                }
+                requested = Instant::now();
+            }
         }
         sleep(POLL_INTERVAL).await;
     }

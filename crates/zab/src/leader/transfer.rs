@@ -15,6 +15,7 @@ use crate::detector::Report;
 use crate::election::Vote;
 use crate::handler::Stage;
 use crate::io::{ConnId, Sid};
+use crate::mutations::DetectorSafeguard;
 use crate::transfer_error::TransferError;
 
 /// Who leads after a transfer.
@@ -26,6 +27,19 @@ pub(super) enum Successor {
     Follower(ConnId),
 }
 
+/// A requested transfer that waits until its successor has logged the history up to the request.
+///
+/// The leader keeps proposing meanwhile. Discarded proposals cannot be resumed within the epoch, so a
+/// follower that has frozen since its last heartbeat would otherwise cost a pause and an election.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct PendingTransfer {
+    conn: ConnId,
+    /// Whether another follower may replace one that does not respond.
+    accepts_any: bool,
+    zxid: i64,
+    pub(super) deadline: u64,
+}
+
 impl Leader {
     /// See [`Peer::transfer_leadership`](crate::Peer::transfer_leadership).
     pub(crate) fn transfer_to(
@@ -33,14 +47,62 @@ impl Leader {
         to: Option<Sid>,
         core: &mut PeerContext,
     ) -> Result<Option<Sid>, TransferError> {
-        let conn = self.plan_transfer(to, core)?;
-        let sid = conn.and_then(|conn| self.candidate(conn, core));
-        self.transfer(
-            conn.map_or(Successor::Elected, Successor::Follower),
-            ElectionCause::Transfer,
-            core,
-        );
+        let Some(conn) = self.plan_transfer(to, core)? else {
+            self.transfer(Successor::Elected, ElectionCause::Transfer, core);
+            return Ok(None);
+        };
+        let sid = self.candidate(conn, core);
+        self.pending_transfer = Some(PendingTransfer {
+            conn,
+            accepts_any: to.is_none(),
+            zxid: self.last_proposed,
+            deadline: core.now + core.ticks(1),
+        });
+        self.advance_transfer(core);
         Ok(sid)
+    }
+
+    /// Steps down once the successor of the pending transfer has responded, or abandons the transfer.
+    #[inline]
+    pub(super) fn advance_transfer(&mut self, core: &mut PeerContext) {
+        if let Some(pending) = self.pending_transfer.take()
+            && self.stopping.is_none()
+            && core.next_role.is_none()
+        {
+            self.decide_transfer(pending, core);
+        }
+    }
+
+    #[cold]
+    fn decide_transfer(&mut self, pending: PendingTransfer, core: &mut PeerContext) {
+        let is_ready = |conn: &ConnId| {
+            self.handlers.get(*conn).is_some_and(|handler| {
+                let unacked = handler.unacked.front();
+                unacked.is_none_or(|&(zxid, _)| zxid > pending.zxid)
+                    && self.plan_transfer(Some(handler.sid), core) == Ok(Some(*conn))
+            })
+        };
+        let mut successor = Some(pending.conn).filter(is_ready);
+        if !DetectorSafeguard::SuccessorResponds.applies() {
+            successor = Some(pending.conn);
+        }
+        if successor.is_none() {
+            if core.now < pending.deadline && self.healthy_report(pending.conn, core).is_some() {
+                self.pending_transfer = Some(pending);
+                return;
+            }
+            let mut others = self.handlers.iter().map(|(conn, _)| conn);
+            successor = others.find(is_ready).filter(|_| pending.accepts_any);
+        }
+        match successor {
+            Some(conn) => {
+                self.transfer(Successor::Follower(conn), ElectionCause::Transfer, core);
+            }
+            None => warn!(
+                sid = core.params.sid,
+                "leadership is not transferred: the successor does not respond"
+            ),
+        }
     }
 
     /// Returns the connection of the successor, or `None` if the other voters must elect one.
@@ -52,7 +114,10 @@ impl Leader {
         if to == Some(core.params.sid) {
             return Err(TransferError::AlreadyLeader(core.params.sid));
         }
-        if self.stopping.is_some() || core.proposed_config.is_some() {
+        if self.stopping.is_some()
+            || self.pending_transfer.is_some()
+            || core.proposed_config.is_some()
+        {
             return Err(TransferError::InProgress);
         }
         let Some(sid) = to else {
@@ -76,7 +141,10 @@ impl Leader {
         if !detector.sends_heartbeats(sid) {
             return Err(TransferError::Unsupported(sid));
         }
-        if self.healthy_report(conn, core).is_none() {
+        // A follower with a stalled disk still sends heartbeats.
+        let unacked = self.handlers.get(conn).and_then(|it| it.unacked.front());
+        let lags = unacked.is_some_and(|&(_, sent)| core.now >= sent + core.ticks(1));
+        if lags || self.healthy_report(conn, core).is_none() {
             return Err(TransferError::NotReady(sid));
         }
         // Java followers ignore the name. If they were a quorum, they would elect another leader.

@@ -39,6 +39,8 @@ pub enum DetectorSafeguard {
     ChainHandOver,
     /// A leader hands over if only its own disk is stalled or slow.
     DiskHandOver,
+    /// A leader steps down on request only once its successor has responded.
+    SuccessorResponds,
     /// A follower with a stalled disk keeps its connection while its backlog is bounded.
     StalledFollowerKept,
     /// A member that cannot serve reports that it is isolated.

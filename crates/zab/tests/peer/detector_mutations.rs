@@ -44,6 +44,7 @@ caught_by! {
     JoinThroughHub => partitions::hub_takes_over_from_a_leader_that_has_lost_its_quorum,
     ChainHandOver => partitions::chain_moves_leadership_to_the_member_that_reaches_all,
     DiskHandOver => hand_over::leader_with_a_stalled_disk_hands_over_after_sync_limit,
+    SuccessorResponds => hand_over::leader_stays_if_the_named_successor_does_not_respond,
     StalledFollowerKept => hand_over::follower_with_a_stalled_disk_serves_until_its_backlog_is_full,
     Isolation => detection::cut_follower_releases_its_clients_and_causes_no_election,
 }

@@ -55,6 +55,47 @@ fn transfer_reaches_its_target_despite_a_stalled_follower() {
     }
 }
 
+/// The ways in which a follower can stop acknowledging before the leader suspects it.
+const UNDETECTED_FAULTS: [fn(&mut Network, Sid); 2] = [
+    |net, sid| net.pause(sid, 30_000),
+    |net, sid| net.set_disk_ms(sid, STALLED),
+];
+
+#[test]
+pub(crate) fn leader_stays_if_the_named_successor_does_not_respond() {
+    for fail in UNDETECTED_FAULTS {
+        let mut net = Network::new(3, 0);
+        fail(&mut net, 1);
+        net.world.propose(3);
+        assert_eq!(net.transfer(3, Some(1)), Ok(Some(1)));
+        net.pass(100);
+        assert_eq!(net.transfer(3, Some(1)), Err(TransferError::InProgress));
+        net.pass(2_000);
+        assert_eq!((net.leader(), net.departures(3)), (3, 0));
+        assert_eq!(net.transfer(3, Some(1)), Err(TransferError::NotReady(1)));
+        let epoch = net.epoch();
+        assert_eq!(net.transfer(3, Some(2)), Ok(Some(2)));
+        net.until(HAND_OVER_MS, |net| net.serve_after(&[2, 3], epoch));
+    }
+}
+
+#[test]
+fn another_follower_replaces_a_chosen_successor_that_does_not_respond() {
+    for fail in UNDETECTED_FAULTS {
+        let mut net = Network::new(3, 0);
+        let epoch = net.epoch();
+        fail(&mut net, 2);
+        net.world.propose(3);
+        assert_eq!(net.transfer(3, None), Ok(Some(2)));
+        net.pass(200);
+        let logged = net.peer(1).logged();
+        net.pass(100);
+        assert!(net.peer(1).logged() > logged, "writes continue");
+        net.until(2_000, |net| net.serve_after(&[1, 3], epoch));
+        assert_eq!((net.leader(), net.epoch()), (1, epoch + 1));
+    }
+}
+
 #[test]
 fn refused_transfer_names_the_cause_and_changes_nothing() {
     let mut net = Network::new(3, 1);
