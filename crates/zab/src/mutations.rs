@@ -92,6 +92,8 @@ pub enum PeerSafeguard {
     QueuedReadsWait,
     /// A client that has sent closeSession still needs a lease to receive events (`node::conn`).
     ClosingClientNeedsLease,
+    /// A linearizable read counts as session activity while it waits (`node::conn`).
+    WaitingReadIsActivity,
     /// A vote for a server outside the committed voters starts a new election round.
     NonVoterEndsRound,
 }

@@ -105,7 +105,9 @@ impl Conn {
         {
             // The read may wait for long. Only recorded activity renews the lease meanwhile, or
             // closes the connection if that fails.
-            (batch.shared.sessions).touch(session, self.timeout_ms, batch.now);
+            if !without(PeerSafeguard::WaitingReadIsActivity) {
+                (batch.shared.sessions).touch(session, self.timeout_ms, batch.now);
+            }
             self.submit_internal(InternalRequest::ReadBarrier, session, batch);
             self.linearized_bytes = batch.input.len();
             self.count_submitted_without_body();

@@ -155,6 +155,18 @@ fn a_waiting_linearizable_read_counts_as_activity() {
     assert!(!world.is_closed(reader));
 }
 
+/// The random scenarios of the simulator reach this case too rarely to detect the mutation.
+#[cfg(feature = "mutations")]
+#[test]
+fn a_waiting_read_without_activity_is_detected() {
+    use zooid_zab::mutations::{PeerSafeguard, disable};
+
+    disable(Some(PeerSafeguard::WaitingReadIsActivity));
+    let result = std::panic::catch_unwind(a_waiting_linearizable_read_counts_as_activity);
+    disable(None);
+    assert!(result.is_err());
+}
+
 #[test]
 fn a_closing_client_gets_no_event_without_a_lease() {
     let mut world = World::new(&global_sessions());
