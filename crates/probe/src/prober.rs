@@ -51,6 +51,9 @@ pub struct Prober {
 
 type Reports = Vec<(String, Result<ServerReport, ProbeFailure>)>;
 
+/// The addresses that have timed out during one discovery. Each further query would cost another timeout.
+type Unreachable = HashMap<String, ProbeFailure>;
+
 impl Prober {
     /// Creates a prober for the members in the connect string `servers`, or else for those in the `zoo.cfg` at
     /// `config`. An `admin_port` of 0 disables the HTTP fallback.
@@ -124,17 +127,18 @@ impl Prober {
 
     /// Discovers and samples all members. It opens sessions only if `conf` is not allowed.
     pub async fn discover(&mut self) -> EnsembleSample {
-        let mut reports = self.query(&self.addresses, ProbeDepth::All).await;
+        let (depth, skip) = (ProbeDepth::All, &mut Unreachable::new());
+        let mut reports = self.query(&self.addresses, depth, skip).await;
         if !self.learn(&reports) {
-            self.identify().await;
+            self.identify_reachable(skip).await;
             // The sessions wrote transactions, so the first reports are outdated.
-            return self.sample(ProbeDepth::All).await;
+            return self.assemble(self.query(&self.addresses, depth, skip).await, depth);
         }
-        let added = self.add_listed().await;
-        let more = self.query(&added, ProbeDepth::All).await;
+        let added = self.add_listed(skip).await;
+        let more = self.query(&added, depth, skip).await;
         self.learn(&more);
         reports.extend(more);
-        self.assemble(reports, ProbeDepth::All)
+        self.assemble(reports, depth)
     }
 
     /// Like [`discover`](Prober::discover), but if a member has counted digest mismatches, it writes transactions
@@ -150,7 +154,8 @@ impl Prober {
 
     /// Samples the members whose addresses are known.
     pub async fn sample(&self, depth: ProbeDepth) -> EnsembleSample {
-        self.assemble(self.query(&self.addresses, depth).await, depth)
+        let skip = &mut Unreachable::new();
+        self.assemble(self.query(&self.addresses, depth, skip).await, depth)
     }
 
     /// Returns the known client addresses: first those that the caller gave, then discovered ones.
@@ -179,13 +184,18 @@ impl Prober {
     ///
     /// Returns the members that refused a session, with the reason.
     pub async fn identify(&mut self) -> Vec<(String, String)> {
+        self.identify_reachable(&mut Unreachable::new()).await
+    }
+
+    async fn identify_reachable(&mut self, skip: &mut Unreachable) -> Vec<(String, String)> {
         self.baselines.clear();
         // A member that is not serving would only cost the timeout.
-        let serving = self.record_baselines().await;
+        let serving = self.record_baselines(skip).await;
         let mut refused = self.open_sessions(serving).await;
-        let added = self.add_listed().await;
+        let mut added = self.add_listed(skip).await;
         if !added.is_empty() {
-            self.record_baselines().await;
+            self.record_baselines(skip).await;
+            added.retain(|address| !skip.contains_key(address));
             refused.extend(self.open_sessions(added).await);
         }
         refused
@@ -238,12 +248,33 @@ impl Prober {
         }
     }
 
-    async fn query(&self, addresses: &[String], depth: ProbeDepth) -> Reports {
-        let mut tasks = JoinSet::new();
-        for probe in addresses.iter().map(|address| self.probe(address)) {
-            tasks.spawn(async move { (probe.address.clone(), probe.report(depth).await) });
+    async fn query(
+        &self,
+        addresses: &[String],
+        depth: ProbeDepth,
+        skip: &mut Unreachable,
+    ) -> Reports {
+        let (mut tasks, mut reports) = (JoinSet::new(), Reports::new());
+        for address in addresses {
+            if let Some(failure) = skip.get(address) {
+                reports.push((address.clone(), Err(failure.clone())));
+                continue;
+            }
+            let probe = self.probe(address);
+            tasks.spawn(async move {
+                let started = time::Instant::now();
+                let report = probe.report(depth).await;
+                (probe.address, report, started.elapsed())
+            });
         }
-        let mut reports = tasks.join_all().await;
+        for (address, report, elapsed) in tasks.join_all().await {
+            if let Err(failure @ ProbeFailure::Unreachable(_)) = &report
+                && elapsed >= self.timeout
+            {
+                skip.insert(address.clone(), failure.clone());
+            }
+            reports.push((address, report));
+        }
         reports.sort_by_key(|(address, _)| addresses.iter().position(|one| one == address));
         reports
     }
@@ -330,7 +361,7 @@ impl Prober {
     }
 
     /// Adds the members that the caller did not name, and returns their addresses.
-    async fn add_listed(&mut self) -> Vec<String> {
+    async fn add_listed(&mut self, skip: &Unreachable) -> Vec<String> {
         if self.membership.is_none() && self.is_best_effort {
             self.membership = self.configured.take();
         }
@@ -361,7 +392,7 @@ impl Prober {
                 added.push(address.clone());
             }
         }
-        added.extend(self.locate_colocated().await);
+        added.extend(self.locate_colocated(skip).await);
         self.match_by_elimination(&added);
         added.retain(|address| self.ids.contains_key(address));
         self.addresses.extend(added.iter().cloned());
@@ -373,7 +404,7 @@ impl Prober {
     }
 
     /// Finds members that share a host with a confirmed member, and returns the addresses that are new.
-    async fn locate_colocated(&mut self) -> Vec<String> {
+    async fn locate_colocated(&mut self, skip: &Unreachable) -> Vec<String> {
         let mut tasks = JoinSet::new();
         for member in self.listed().filter(|member| !self.is_located(member.id)) {
             let guess = self.responders.keys().find_map(|address| {
@@ -384,6 +415,7 @@ impl Prober {
                     colocated_client_port(known, hosts::port_of(address).parse().ok()?, member)?;
                 Some(join(hosts::host_of(address), port))
             });
+            let guess = guess.filter(|address| !skip.contains_key(address));
             if let Some(probe) = guess.map(|address| self.probe(&address)) {
                 let id = member.id;
                 tasks.spawn(async move {
@@ -423,8 +455,9 @@ impl Prober {
     }
 
     /// Records a baseline for each member that has none, and returns the addresses of the serving members.
-    async fn record_baselines(&mut self) -> Vec<String> {
-        let sample = self.sample(ProbeDepth::Quick).await;
+    async fn record_baselines(&mut self, skip: &mut Unreachable) -> Vec<String> {
+        let reports = self.query(&self.addresses, ProbeDepth::Quick, skip).await;
+        let sample = self.assemble(reports, ProbeDepth::Quick);
         let mut serving = Vec::new();
         for (member, report) in sample.serving() {
             serving.push(member.address.clone());
