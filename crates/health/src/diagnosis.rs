@@ -196,12 +196,30 @@ fn configuration(sample: &EnsembleSample, setup: &DiagnosisInputs) -> Check {
             ));
         }
     }
+    findings.extend(members_without_fast_failover(sample));
     let examined = match (&setup.config_file, confs.len()) {
         (Some(_), _) => Ok("validated the configuration file".to_owned()),
         (None, 2..) => Ok(format!("compared the timeouts of {} members", confs.len())),
         (None, _) => Err("pass -c zoo.cfg to validate a configuration file"),
     };
     Check::new("configuration", examined, findings)
+}
+
+/// Reports the members that have disabled `fastFailover`, unless all have.
+fn members_without_fast_failover(sample: &EnsembleSample) -> Vec<Finding> {
+    let members_with = |value| {
+        let serving = sample.serving();
+        serving.filter(move |(_, one)| one.metric("fast_failover_enabled") == Some(value))
+    };
+    if members_with(1).next().is_none() {
+        return Vec::new();
+    }
+    let text =
+        "has fastFailover=false, unlike other members; while it leads, no member has fast failover";
+    let advice = "use the same value in every zoo.cfg";
+    members_with(0)
+        .map(|(member, _)| Finding::new(Level::Risk, member.name(), text, advice))
+        .collect()
 }
 
 fn certificates(sample: &EnsembleSample) -> Check {

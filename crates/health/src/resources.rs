@@ -18,7 +18,14 @@ pub(crate) type Problem = (String, &'static str);
 pub(crate) type Check = fn(&ServerReport) -> Vec<Problem>;
 
 /// The checks that are part of the verdict.
-pub(crate) const CHECKS: [Check; 5] = [backlog, descriptors, disk_space, sequences, certificates];
+pub(crate) const CHECKS: [Check; 6] = [
+    backlog,
+    descriptors,
+    disk_space,
+    sequences,
+    certificates,
+    linearizable_reads,
+];
 
 /// Runs `check` on every serving member and returns the problems as warnings.
 pub(crate) fn run(sample: &EnsembleSample, check: Check) -> impl Iterator<Item = Finding> {
@@ -35,6 +42,16 @@ fn backlog(report: &ServerReport) -> Vec<Problem> {
         (
             format!("has {count} outstanding requests"),
             "run zooid top to find the slow stage and the busiest clients",
+        )
+    }))
+}
+
+fn linearizable_reads(report: &ServerReport) -> Vec<Problem> {
+    let is_inactive = report.metric("linearizable_reads_active") == Some(0);
+    Vec::from_iter(is_inactive.then(|| {
+        (
+            "may answer reads with stale data despite linearizableReads, because the leader lacks fastFailover".to_owned(),
+            "run zooid transfer-leader, or set fastFailover=true on the leader and restart it",
         )
     }))
 }

@@ -147,6 +147,11 @@ impl ServerState {
         self.linearizable_reads.store(true, Ordering::Relaxed);
     }
 
+    /// Whether both this member and its current or last leader have fast failover.
+    pub fn is_fast_failover_active(&self) -> bool {
+        self.sessions.has_leases()
+    }
+
     /// Whether [`ServerState::enable_linearizable_reads`] was called.
     pub fn has_linearizable_reads(&self) -> bool {
         self.linearizable_reads.load(Ordering::Relaxed)

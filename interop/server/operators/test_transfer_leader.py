@@ -146,6 +146,47 @@ def test_a_member_that_is_down_is_rejected_until_it_returns(ensemble):
     same(ensemble.leader(), target, "the leader")
 
 
+@on_members("zzz+z", SETTINGS)
+def test_the_leader_stays_if_its_successor_has_just_frozen(ensemble):
+    leader, (target, other) = ensemble.leader(), ensemble.followers()
+    for request in (lambda: fails(other, target.sid, because="is down or lags"),
+                    lambda: rejected(post(other, f"member={target.sid}"), 409, "is down or lags")):
+        epoch = ensemble.wait_in_sync() >> 32
+        target.pause()
+        try:
+            request()
+        finally:
+            target.resume()
+        same((leader.mode(), leader.zxid() >> 32), ("leader", epoch), "the leader and its epoch")
+
+
+def with_one_classic_member(member):
+    prepare(member)
+    member.settings |= {"fastFailover": "false"} if member.sid == 3 else {"linearizableReads": "true"}
+
+
+@zooid_only
+@on("zzz", settings=SETTINGS, setup=with_one_classic_member)
+def test_a_leader_without_fast_failover_is_reported(ensemble):
+    leader = ensemble.restart_all()
+    same(leader.sid, 3, "the leader")
+    via = ensemble.followers()[0]
+    where = (via.connect_string, "--admin-port", 0, "--timeout", DEADLINE_S)
+
+    def gauges():
+        found = metrics(via)
+        return [found[name] for name in ("fast_failover_enabled", "fast_failover_active", "linearizable_reads_active")]
+
+    same(gauges(), [1, 0, 0])
+    text = zooid("status", *where).stdout
+    require("despite linearizableReads" in text and "Degraded" in text and "run zooid transfer-leader" in text, text)
+    succeeds(via)
+    ensemble.wait_ready()
+    same(gauges(), [1, 1, 1])
+    text = zooid("doctor", *where).stdout
+    require("has fastFailover=false" in text and "despite linearizableReads" not in text, text)
+
+
 @on_members("zzz+z", CLASSIC)
 def test_a_transfer_requires_the_rights_of_reconfig(ensemble):
     leader, via = ensemble.leader(), ensemble.followers()[0]

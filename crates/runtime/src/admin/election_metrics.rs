@@ -30,6 +30,22 @@ pub(super) fn leadership(at: &MetricsSnapshot<'_>, value: fn(Leadership) -> i64)
     unlabelled(current.map(|current| value(current) as f64))
 }
 
+pub(super) fn fast_failover_enabled(at: &MetricsSnapshot<'_>) -> Vec<Sample> {
+    unlabelled(log(at).map(|_| at.server.config.fast_failover().into()))
+}
+
+pub(super) fn fast_failover_active(at: &MetricsSnapshot<'_>) -> Vec<Sample> {
+    let current = log(at).and_then(ElectionLog::leadership);
+    unlabelled(current.map(|_| at.server.shared.is_fast_failover_active().into()))
+}
+
+pub(super) fn linearizable_reads_active(at: &MetricsSnapshot<'_>) -> Vec<Sample> {
+    match at.server.shared.has_linearizable_reads() {
+        true => fast_failover_active(at),
+        false => Vec::new(),
+    }
+}
+
 /// Every cause is listed from the start, so that `increase` sees its first election.
 pub(super) fn by_cause(at: &MetricsSnapshot<'_>, value: fn(ElectionTotals) -> f64) -> Vec<Sample> {
     let samples = log(at).map(|log| {

@@ -15,9 +15,11 @@ const GAUGES: [&str; 5] = [
     "max_file_descriptor_count",
 ];
 
-const ZOOID_GAUGES: [&str; 7] = [
+const ZOOID_GAUGES: [&str; 9] = [
     "leader_id",
     "leader_epoch",
+    "fast_failover_enabled",
+    "linearizable_reads_active",
     "last_election_duration_seconds",
     "last_election_age_seconds",
     "disk_free_bytes",
