@@ -188,12 +188,12 @@ const LAYERS: &[Layer] = &[
             "tree",
         ],
     ),
-    // The last four are listed only to unify their features with the other test builds.
+    // The last five are listed only to unify their features with the other test builds.
     layer(
         "python",
         &[
             "model", "subtree", "client", "recipes", "server", "config", "test", "backup",
-            "health", "history", "zab",
+            "health", "history", "node", "zab",
         ],
     ),
     layer("test", &["proto", "client", "config", "server"]),
