@@ -57,6 +57,7 @@ const ELECTION_BACKOFF_MS: u64 = 25;
 const QUORUM_CONNECT_TIMEOUT_MS: u64 = 2_000;
 
 #[derive(Debug)]
+#[allow(clippy::large_enum_variant, reason = "a peer has one state")]
 enum State {
     /// Waits for the previous role's disk operations and for the election backoff, then enters the
     /// next role.
