@@ -50,7 +50,7 @@ fn linearizable_reads(report: &ServerReport) -> Vec<Problem> {
     let is_inactive = report.metric("linearizable_reads_active") == Some(0);
     Vec::from_iter(is_inactive.then(|| {
         (
-            "may answer reads with stale data despite linearizableReads, because the leader lacks fastFailover".to_owned(),
+            "may answer reads with stale data despite linearizableReads, because the leader runs without fastFailover".to_owned(),
             "run zooid transfer-leader, or set fastFailover=true on the leader and restart it",
         )
     }))

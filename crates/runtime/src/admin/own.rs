@@ -54,9 +54,9 @@ own! {
     Gauge sequence_numbers_left { "path" }, sequence_numbers, "Children that can still be created below a parent before its sequential creates fail. Only parents that have used three quarters of their 2^31 numbers are listed.";
     Gauge leader_id { "" }, |at| elections::leadership(at, |current| current.leader), "Server ID of the leader. Absent while this member has none.";
     Gauge leader_epoch { "" }, |at| elections::leadership(at, |current| current.epoch), "Epoch of that leader.";
-    Gauge fast_failover_enabled { "" }, elections::fast_failover_enabled, "1 if fastFailover is set on this member.";
-    Gauge fast_failover_active { "" }, elections::fast_failover_active, "1 if its leader has fastFailover too. Absent while this member has no leader.";
-    Gauge linearizable_reads_active { "" }, elections::linearizable_reads_active, "0 if linearizableReads has no effect, because the leader lacks fastFailover. Absent without that setting, or without a leader.";
+    Gauge fast_failover_enabled { "" }, elections::fast_failover_enabled, "1 if fastFailover is enabled on this member.";
+    Gauge fast_failover_active { "" }, elections::fast_failover_active, "1 if both this member and its leader have fastFailover enabled. Absent while this member has no leader.";
+    Gauge linearizable_reads_active { "" }, elections::linearizable_reads_active, "0 if linearizableReads has no effect, because the leader runs without fastFailover. Absent without that setting, or without a leader.";
     Counter elections_total { "cause" }, |at| elections::by_cause(at, |totals| totals.count as f64), "Times that this member found a leader, also the same one again, by the reason that it had none.";
     Counter election_duration_seconds_total { "cause" }, |at| elections::by_cause(at, |totals| seconds(totals.duration_ms)), "Time spent in those elections, from leaving a serving role to serving again.";
     Gauge last_election_duration_seconds { "cause" }, elections::last_duration, "Duration of this member's last completed election.";
