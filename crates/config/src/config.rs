@@ -116,7 +116,7 @@ part! {
     /// Transaction log.
     LogConfig(v) {
         /// The preallocation increment in bytes. `None` disables preallocation.
-        pre_alloc_bytes: Option<u64> = kib(v.long(Key::PreAllocSize)),
+        pre_alloc_bytes: Option<u64> = pre_alloc_size(v),
         /// The size in bytes at which the log rolls over. `None` rolls it only at snapshots.
         size_limit_bytes: Option<u64> = kib(v.long(Key::TxnLogSizeLimit)),
         /// Whether the log is synced to disk before a write is acknowledged.
@@ -179,12 +179,14 @@ impl Config {
         positive(self.max_client_cnxns)
     }
 
-    /// Whether `snapCount` is set, even to its default. If not, snapshots also wait for the log to
-    /// outgrow the last one.
+    /// Whether `snapCount` has a valid value, even its default. If not, snapshots also wait for the
+    /// log to outgrow the last one.
     pub fn has_snap_count(&self) -> bool {
+        let spec = Key::SnapCount.spec();
+        let configured = self.property(Key::SnapCount);
         // A program may have assigned the field without setting the property.
-        self.property(Key::SnapCount).is_some()
-            || Key::SnapCount.spec().default.parse() != Ok(self.snapshot.snap_count)
+        configured.is_some_and(|text| spec.parse(text).is_ok())
+            || spec.default.parse() != Ok(self.snapshot.snap_count)
     }
 
     /// Returns the server's availability zone, if one is configured.
@@ -347,6 +349,22 @@ fn force_sync(v: &mut Values) -> bool {
         v.warn_key(WarningSeverity::Danger, Key::ForceSync, text);
     }
     force_sync
+}
+
+/// Recovery reads a log's padding to prove that no entry follows, at about a second per GiB.
+const LARGE_PRE_ALLOC_BYTES: u64 = 1 << 30;
+
+fn pre_alloc_size(v: &mut Values) -> Option<u64> {
+    let bytes = kib(v.long(Key::PreAllocSize))?;
+    if bytes > LARGE_PRE_ALLOC_BYTES {
+        let text = format!(
+            "is in KiB, so each log file takes at least {} GiB. A restart reads all of it, and the file \
+             system may reject the size. Remove the setting to use 64 MiB",
+            bytes >> 30
+        );
+        v.warn_key(WarningSeverity::Warning, Key::PreAllocSize, text);
+    }
+    Some(bytes)
 }
 
 fn snap_size_limit(v: &mut Values) -> Option<u64> {

@@ -818,6 +818,33 @@ fn section_13_6_keys_without_effect_say_why_once() {
 }
 
 #[test]
+fn an_invalid_snap_count_keeps_the_adaptive_snapshots() {
+    for lines in ["snapCount=10k", "snapCount=", "snapCount=99999999999"] {
+        assert!(!config(lines).has_snap_count(), "{lines}");
+    }
+}
+
+#[test]
+fn the_report_lists_a_default_value_that_differs_from_leaving_the_key_unset() {
+    for line in ["snapCount=100000", "autopurge.purgeInterval=0"] {
+        let report = check(sources(line, &[], &[])).text;
+        let expected = format!("  {line}  (zoo.cfg:2, not the same as unset)\n");
+        assert!(report.contains(&expected), "{report}");
+    }
+}
+
+#[test]
+fn a_pre_alloc_size_given_in_bytes_causes_a_warning() {
+    assert_eq!(warning_text("preAllocSize=1048576"), "");
+    let warning = warning_text("preAllocSize=67108864");
+    assert!(
+        warning.starts_with("zoo.cfg:2: preAllocSize: ") && warning.contains("64 GiB"),
+        "{warning}"
+    );
+    assert_ne!(warning_text("preAllocSize=9223372036854775807"), "");
+}
+
+#[test]
 fn the_report_shows_errors_then_warnings_then_non_default_settings() {
     let lines = "tickTime=2000\nsnapCount=5\nDigestAuthenticationProvider.superDigest=super:x\n\
                  maxClientCnxns=60\nleaderServes=no\nflushDelay=7";
