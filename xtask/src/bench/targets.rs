@@ -44,6 +44,7 @@ Zooid is faster. Java first runs under load for 15 s, or 45 s with three members
   etcd keeps every revision in a B+tree on disk and does not order the requests of a connection, so the work is not the same.
 - **The application mix** has 1,000 sessions and 1 KB values: 50% getData (4 in 10 with a watch), 15% exists, 5% getChildren with a
   watch, 15% setData, 5% multi of three, and 10% creation and deletion of ephemeral nodes. It has no equivalent in etcd.
+- **Large trees** are measured with `zooid bench`, alternating with an empty server, so compare their absolute rates only within a row.
 ";
 
 /// What a row must reach.
