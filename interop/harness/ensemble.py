@@ -99,7 +99,10 @@ class Ensemble:
         last = self.voters[-1]
         first = [last, *self.voters[: len(self.voters) // 2]]
         self.start(*first)
-        eventually(lambda: last.mode() == "leader", lambda: f"{last!r} leads: {self.state()}")
+        eventually(
+            lambda: all(member.alive() for member in first) and last.mode() == "leader",
+            lambda: f"{last!r} leads: {self.state()}",
+        )
         if rest := [member for member in self.members if member not in first]:
             self.start(*rest)
         return self.wait_ready()

@@ -8,6 +8,7 @@ import os
 import shutil
 import socket
 import ssl
+import subprocess
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any, Self
@@ -38,6 +39,14 @@ handshake. Zooid gets no such allowance."""
 
 Settings = Mapping[str, object]
 """Keys of zoo.cfg. The value `None` omits a key."""
+
+
+def installed_library(kind: str) -> str:
+    """Returns the directory of a release of Apache ZooKeeper, and installs it at its first use."""
+    folder = os.path.dirname(LIBRARIES[kind])
+    if not os.path.exists(os.path.join(folder, "stamp")):
+        subprocess.run([os.path.join(HERE, os.path.basename(folder), "install")], check=True)
+    return LIBRARIES[kind]
 
 
 def java_command(lib: str, flags: Sequence[str], *arguments: str) -> list[str]:
@@ -191,7 +200,7 @@ class Server(Process):
         if self.is_java:
             options = [*self.properties, *self.flags, *flags]
             main = "org.apache.zookeeper.server.quorum.QuorumPeerMain"
-            lib = self.library or LIBRARIES[self.kind]
+            lib = self.library or installed_library(self.kind)
             if self.tuned_for_startup:
                 command = java_command(lib, options, main, self.config)
             else:
