@@ -107,6 +107,10 @@ fn end_quietly_without_a_reader() {
 fn run(arguments: &[String]) -> Result<bool> {
     let words: Vec<&str> = arguments.iter().map(String::as_str).collect();
     match words.as_slice() {
+        [] | ["help", ..] | [.., "--help" | "-h"] => {
+            println!("{HELP}");
+            Ok(true)
+        }
         ["test", rest @ ..] => test::test(rest),
         ["tidy"] => tidy::print(),
         ["fuzz", rest @ ..] => fuzz::fuzz(rest),
@@ -121,10 +125,6 @@ fn run(arguments: &[String]) -> Result<bool> {
         ["sim", rest @ ..] => sim::sim(rest),
         ["bench-instructions"] => instructions::run(false),
         ["bench-instructions", "--update"] => instructions::run(true),
-        [] | ["help" | "--help" | "-h"] => {
-            println!("{HELP}");
-            Ok(true)
-        }
         _ => bail!("unknown command: {}\n\n{HELP}", words.join(" ")),
     }
 }

@@ -159,7 +159,7 @@ fn suite(part: &Part, options: SuiteOptions, said: &mut Said) -> Result<(Tally, 
     let outcome = finish(part, part.name, command, summary::of_suite, said);
     for process in job::end_marked(MARK, &mark) {
         said.line(&format!(
-            "       {} left a process behind, ended now: {process}",
+            "       {} leaked a process, which was killed: {process}",
             part.name
         ));
     }
@@ -256,9 +256,9 @@ fn finish(
     let text = read();
     let tally = count(&text);
     let why = match (ended, tally) {
-        (Ended::TimedOut, _) => Some(format!("was ended after {} min", part.limit_s / 60)),
+        (Ended::TimedOut, _) => Some(format!("timed out after {} min", part.limit_s / 60)),
         (Ended::With(status), _) if !status.success() => Some(format!("ended with {status}")),
-        (Ended::With(_), None) => Some("gave no sum of its checks".to_string()),
+        (Ended::With(_), None) => Some("printed no summary line".to_string()),
         (Ended::With(_), Some(tally)) if tally.failed > 0 => Some("has failures".to_string()),
         (Ended::With(_), Some(_)) => None,
     };

@@ -54,9 +54,11 @@ struct Outcome {
 pub(crate) fn test(arguments: &[&str]) -> Result<bool> {
     let wish = Wish::read(arguments)?;
     if wish.list {
+        let width = wish.parts.iter().map(|part| part.name.len()).max();
+        let width = width.unwrap_or_default();
         for part in &wish.parts {
             println!(
-                "{:<13} {} (at most {} min)",
+                "{:<width$} {} (at most {} min)",
                 part.name,
                 part.about,
                 part.limit_s / 60
@@ -179,6 +181,9 @@ impl Wish {
                 },
                 name if name == QUICK.name => names.push(name),
                 name if PARTS.iter().any(|part| part.name == name) => names.push(name),
+                option if option.starts_with('-') => {
+                    bail!("unknown option {option}; `cargo xtask help` lists the options");
+                }
                 _ => {
                     let known: Vec<&str> = PARTS.iter().map(|part| part.name).collect();
                     bail!("unknown part {word}; there are: quick {}", known.join(" "));
@@ -279,7 +284,9 @@ fn examine(prepared: Prepared, wish: &Wish) -> Outcome {
         state = match state {
             State::Failed(why) => State::Failed(why),
             State::Skipped(why) => State::Failed(format!("skipped, which CI=true forbids: {why}")),
-            State::Passed => State::Failed("CI=true forbids to skip checks".to_string()),
+            State::Passed => {
+                State::Failed("checks were skipped, which CI=true forbids".to_string())
+            }
         };
     }
     let outcome = Outcome {
@@ -470,6 +477,8 @@ mod tests {
     fn unknown_part_is_reported() {
         let error = Wish::read(&["tidi"]).err().unwrap().to_string();
         assert!(error.contains("unknown part tidi"), "{error}");
+        let error = Wish::read(&["--ful"]).err().unwrap().to_string();
+        assert!(error.contains("unknown option --ful"), "{error}");
         assert!(Wish::read(&["--against", "etcd"]).is_err());
     }
 

@@ -60,7 +60,7 @@ pub(crate) fn print() -> Result<bool> {
     for problem in &problems {
         println!("{problem}");
     }
-    println!("{} rules hold, {} do not", tally.passed, tally.failed);
+    println!("{} rules passed, {} failed", tally.passed, tally.failed);
     Ok(problems.is_empty())
 }
 
