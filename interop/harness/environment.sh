@@ -3,7 +3,14 @@
 repo=$(cd "$(dirname "${BASH_SOURCE[0]}")/../.." && pwd)
 export INTEROP_OUT=${INTEROP_OUT:-$repo/target/interop}
 export ZOOID=${ZOOID:-$repo/target/release/zooid}
+# Suites change their working directory.
+[[ $INTEROP_OUT == /* ]] || INTEROP_OUT=$PWD/$INTEROP_OUT
+[[ $ZOOID == /* ]] || ZOOID=$PWD/$ZOOID
 export SERVER=${SERVER:-zooid}
+if [[ $SERVER != zooid && $SERVER != java ]]; then
+    echo "SERVER=$SERVER: expected zooid or java" >&2
+    exit 2
+fi
 export SERVER_SH=$repo/interop/harness/server.sh
 # A developer's own connection context and variables must not redirect a suite.
 export XDG_CONFIG_HOME=$INTEROP_OUT/config

@@ -331,6 +331,16 @@ func killAll() {
 
 // runAll runs the checks (those named in wanted, if any) and gives the exit code.
 func runAll(checks []check, wanted []string) int {
+	var names []string
+	for _, c := range checks {
+		names = append(names, c.name)
+	}
+	for _, name := range wanted {
+		if !contains(names, name) {
+			fmt.Printf("FAIL %s: unknown check; expected one of %v\n", name, names)
+			return 2
+		}
+	}
 	folder, err := os.MkdirTemp("", "zooid-go-")
 	if err != nil {
 		fmt.Println("FAIL start:", err)

@@ -6,8 +6,12 @@ import shutil
 import subprocess
 import sys
 from pathlib import Path
+from unittest.mock import Mock
 
 import pytest
+
+from harness.ensemble import Ensemble
+from harness.expect import Failure
 
 INTEROP = Path(__file__).parents[2]
 
@@ -82,6 +86,8 @@ def test_the_example_of_the_readme_passes(folder):
     ("words", "environment", "expected"),
     [
         ("-n 2 sesions", {}, "there is no suite 'sesions'"),
+        ("workflows go", {}, "cargo xtask test go"),
+        ("workflows", {"SERVER": "jav"}, "SERVER=jav: expected zooid or java"),
         ("workflows -k nothing_has_this_name", {}, "no test matches"),
         ("workflows", {"ZOOID": "/missing", "SERVER": "zooid"}, "there is no zooid binary at /missing"),
     ],
@@ -91,6 +97,27 @@ def test_a_mistake_is_named(words, environment, expected):
     environment = os.environ | {"INTEROP_INSTALLED": "workflows"} | environment
     done = subprocess.run(command, env=environment, capture_output=True, text=True, timeout=300)
     assert done.returncode != 0 and expected in done.stdout + done.stderr
+
+
+def test_paths_are_relative_to_the_caller(folder):
+    Path(folder, "binary").symlink_to(os.environ["ZOOID"])
+    Path(folder, "words").symlink_to(INTEROP / "server/words")
+    command = [INTEROP / "run", "--collect-only", "-q", "./words"]
+    environment = os.environ | {"ZOOID": "./binary"}
+    done = subprocess.run(command, cwd=folder, env=environment, capture_output=True, text=True, timeout=300)
+    assert done.returncode == 0 and "words/test_" in done.stdout, done.stdout + done.stderr
+
+
+def test_an_ensemble_reports_a_member_that_exits_at_startup(folder):
+    ensemble = Ensemble("zzz", folder)
+    ensemble.members[0].binary = shutil.which("false")
+    ensemble.state = Mock(wraps=ensemble.state)
+    try:
+        with pytest.raises(Failure, match="z1 exited with 1"):
+            ensemble.begin()
+        assert not ensemble.state.called, "the failure was noticed only at the timeout"
+    finally:
+        ensemble.end()
 
 
 def test_several_suites_can_be_named():

@@ -232,6 +232,14 @@ async fn asked_to_end() {
 }
 
 async fn run_in(folder: &Path, checks: &[Check], wanted: &[String]) -> i32 {
+    let names: Vec<String> = checks.iter().map(|c| c.name.replace('_', "-")).collect();
+    if let Some(name) = wanted.iter().find(|name| !names.contains(name)) {
+        let names = names.join(", ");
+        say(format_args!(
+            "FAIL {name}: unknown check; expected one of {names}"
+        ));
+        return 2;
+    }
     let shared = match Server::new(folder.join("server")).await {
         Ok(server) => server,
         Err(error) => {
