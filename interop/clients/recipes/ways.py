@@ -92,7 +92,8 @@ class Entrance(End):
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         super().connection_made(transport)
         self.way.ends.add(self)
-        self.hold(self.way.mute)
+        # Before Python 3.11.4, a pause in this callback has no effect.
+        asyncio.get_running_loop().call_soon(lambda: self.hold(self.way.mute))
         self.reaching = asyncio.ensure_future(self.reach())
 
     async def reach(self) -> None:
