@@ -42,10 +42,11 @@ def secure_port(server: Server) -> int:
 
 def wait_listening(server: Server) -> None:
     if server.settings.get("clientPort", server.port):
-        # Both implementations bind their ports before they serve.
         server.wait_ready()
-    else:
-        eventually(lambda: server.alive() and reachable(secure_port(server)), lambda: f"{server!r} starts: {server.log_tail()}")
+        # A standalone Java server serves on the plaintext port before it binds the TLS port.
+        if not (server.is_java and server.settings.get("secureClientPort")):
+            return
+    eventually(lambda: server.alive() and reachable(secure_port(server)), lambda: f"{server!r} starts: {server.log_tail()}")
 
 
 @contextlib.contextmanager

@@ -10,7 +10,7 @@ from typing import Self
 
 import pytest
 
-from harness.expect import DEADLINE_S, free_port, require, same
+from harness.expect import DEADLINE_S, eventually, free_port, require, same
 from harness.kdc import Kdc
 from harness.plugin import java_mark
 from harness.server import ORACLE, ZOOID, Server
@@ -64,6 +64,8 @@ class Secure:
         })
         self.server.properties = [f"-Djava.security.auth.login.config={self.file('jaas.conf')}"]
         self.server.start().wait_ready()
+        # A standalone Java server serves on the plaintext port before it binds the TLS port.
+        eventually(lambda: self.cli("--tls-ca", self.file("tls/ca.pem"), "whoami")[0] == 0, "the TLS port serves")
         return self
 
     def run(self, *words: str, **env: str) -> tuple[int, str, str]:
