@@ -69,10 +69,12 @@ pub(crate) fn logs() -> PathBuf {
 /// # Errors
 /// When the install cannot be started.
 pub(crate) fn prepare(part: &Part, said: &mut Said) -> Result<State> {
-    for tool in part.tools {
-        if let Err(reason) = tools::provide(tool) {
-            return Ok(State::Skipped(reason));
-        }
+    // Name every missing tool, so that nobody installs a package only to learn that the part also needs root.
+    let missing: Vec<String> = (part.tools.iter())
+        .filter_map(|tool| tools::provide(tool).err())
+        .collect();
+    if !missing.is_empty() {
+        return Ok(State::Skipped(missing.join("; ")));
     }
     if let Kind::Suite { .. } = part.kind {
         return Ok(install(part, said)?.1);
