@@ -69,7 +69,7 @@ pub(crate) fn logs() -> PathBuf {
 /// # Errors
 /// When the install cannot be started.
 pub(crate) fn prepare(part: &Part, said: &mut Said) -> Result<State> {
-    // Name every missing tool, so that nobody installs a package only to learn that the part also needs root.
+    // Name every missing tool, because a part that lacks a package may also need root.
     let missing: Vec<String> = (part.tools.iter())
         .filter_map(|tool| tools::provide(tool).err())
         .collect();

@@ -351,14 +351,14 @@ fn force_sync(v: &mut Values) -> bool {
     force_sync
 }
 
-/// Recovery reads a log's padding to prove that no entry follows, at about a second per GiB.
+/// Recovery reads a log's padding to prove that no entry follows, so a larger size delays restarts.
 const LARGE_PRE_ALLOC_BYTES: u64 = 1 << 30;
 
 fn pre_alloc_size(v: &mut Values) -> Option<u64> {
     let bytes = kib(v.long(Key::PreAllocSize))?;
     if bytes > LARGE_PRE_ALLOC_BYTES {
         let text = format!(
-            "is in KiB, so each log file takes at least {} GiB. A restart reads all of it, and the file \
+            "is in KiB, so each log file is padded to {} GiB. A restart reads all of it, and the file \
              system may reject the size. Remove the setting to use 64 MiB",
             bytes >> 30
         );
