@@ -87,9 +87,11 @@ def test_the_example_of_the_readme_passes(folder):
     [
         ("-n 2 sesions", {}, "there is no suite 'sesions'"),
         ("workflows go", {}, "cargo xtask test go"),
+        ("java go", {"INTEROP_INSTALLED": "java"}, "takes no arguments, but got: go"),
         ("workflows", {"SERVER": "jav"}, "SERVER=jav: expected zooid or java"),
         ("workflows -k nothing_has_this_name", {}, "no test matches"),
         ("workflows", {"ZOOID": "/missing", "SERVER": "zooid"}, "there is no zooid binary at /missing"),
+        ("workflows", {"ZOOID": "relative", "SERVER": "zooid"}, "there is no zooid binary at /"),
     ],
 )
 def test_a_mistake_is_named(words, environment, expected):
@@ -100,11 +102,9 @@ def test_a_mistake_is_named(words, environment, expected):
 
 
 def test_paths_are_relative_to_the_caller(folder):
-    Path(folder, "binary").symlink_to(os.environ["ZOOID"])
     Path(folder, "words").symlink_to(INTEROP / "server/words")
     command = [INTEROP / "run", "--collect-only", "-q", "./words"]
-    environment = os.environ | {"ZOOID": "./binary"}
-    done = subprocess.run(command, cwd=folder, env=environment, capture_output=True, text=True, timeout=300)
+    done = subprocess.run(command, cwd=folder, capture_output=True, text=True, timeout=300)
     assert done.returncode == 0 and "words/test_" in done.stdout, done.stdout + done.stderr
 
 
