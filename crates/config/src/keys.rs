@@ -59,7 +59,7 @@ keys! {
         PreAllocSize, "preAllocSize", Property, DecimalLong, "65536", "KiB; 0 or less: off", Honoured, "Block size in which transaction log files are preallocated.";
         ForceSync, "forceSync", Property, Unless("no"), "yes", "", Honoured, "Syncs the log to disk before acknowledging a write. With `no`, a crash can lose acknowledged writes.";
         FsyncWarningThreshold, "fsync.warningthresholdms", PropertyOrBare, Long, "1000", "ms", Honoured, "Log syncs that take longer than this are counted and logged.";
-        SnapCount, "snapCount", Property, Int, "100000", "transactions, at least 2", Honoured, "Transactions between snapshots, randomised between half this value and this value. If it is not set, a snapshot also waits until the log is one to two times as large as the last snapshot.";
+        SnapCount, "snapCount", Property, Int, "100000", "transactions, at least 2; unset: 100000, and a snapshot also waits until the log is one to two times as large as the last snapshot", Honoured, "Transactions between snapshots, randomised between half this value and this value.";
         SnapSizeLimit, "snapSizeLimitInKb", Property, Long, "4194304", "KiB; 0 or less: off", Honoured, "Log volume between snapshots, randomised between half this value and this value.";
         TxnLogSizeLimit, "txnLogSizeLimitInKb", Property, Long, "-1", "KiB; 0 or less: off", Honoured, "Size at which a transaction log file is rolled over.";
         MaxBatchSize, "maxBatchSize", Property, Int, "1000", "requests; 0 or less: no limit", NoEffect(GROUP_COMMIT), "Maximum number of requests in one log flush.";
@@ -191,7 +191,7 @@ keys! {
     }
     "Observers" {
         SyncEnabled, "syncEnabled", File, Bool, "true", "", Honoured, "Makes an observer write its log and snapshots to disk. Otherwise it stores only the last snapshot that it received, and fetches the rest after a restart.";
-        ObserverSyncEnabled, "observer.syncEnabled", Property, Bool, "true", "", Honoured, "Same as syncEnabled, and takes precedence over it.";
+        ObserverSyncEnabled, "observer.syncEnabled", Property, Bool, "true", "unset: syncEnabled", Honoured, "Same as syncEnabled, and takes precedence over it.";
         ObserverMasterPort, "observerMasterPort", File, Int, "0", "0 to 65535; 0: off", Honoured, "Port on which followers serve observers. It must be the same on all members.";
         ObserverMasterSizeLimit, "observerMaster.sizeLimit", Property, Int, "33554432", "bytes", NoEffect(ONE_STEP), "Size of a follower's proposal cache for observers that catch up.";
         ObserverReconnectDelay, "observer.reconnectDelayMs", Property, Long, "0", "ms", Honoured, "Maximum random delay before an observer reconnects. With observerMasterPort, it applies after all masters have been tried.";
@@ -284,7 +284,7 @@ keys! {
         AdminSnapshotEnabled, "admin.snapshot.enabled", Property, Bool, "true", "", Honoured, "Enables the `snapshot` command.";
         AdminRestoreEnabled, "admin.restore.enabled", Property, Bool, "true", "", Honoured, "Enables the `restore` command.";
         AdminRateLimiterInterval, "admin.rateLimiterIntervalInMS", Property, StrictInt, "300000", "ms", Honoured, "Minimum interval between restores. The interval between snapshots is a thousandth of it, as in Apache ZooKeeper 3.9.5.";
-        ApiAccess, "api.access", Property, Text, "local", "local, all or none", Honoured, "Which clients may use the data API under `/v1`: local clients, all clients or none; see [api.md](api.md). If unset on a server whose clients all need a certificate, the data API needs one too. Only in Zooid.";
+        ApiAccess, "api.access", Property, Text, "local", "local, all or none; unset: local, and a certificate is required if all clients need one", Honoured, "Which clients may use the data API under `/v1`: local clients, all clients or none; see [api.md](api.md). Only in Zooid.";
         AdminHostNames, "admin.hostNames", Property, List, "", "", Honoured, "Additional host names at which browsers may use the console and the data API, such as that of an Ingress; see [console.md](console.md). Only in Zooid.";
     }
     "Metrics" {
@@ -293,7 +293,7 @@ keys! {
         MetricsHttpPort, "metricsProvider.httpPort", File, Int, "7000", "0 to 65535", Honoured, "Port of the Prometheus provider.";
         MetricsExportJvmInfo, "metricsProvider.exportJvmInfo", File, Bool, "true", "", Honoured, "Exports process metrics, including under their JVM names.";
         MetricsTotalNames, "metricsProvider.totalNames", File, Bool, "false", "", Honoured, "Uses the metric names of 3.10, in which counters end in `_total`. Only in Zooid.";
-        MetricsHottest, "metricsProvider.hottest", File, Int, "10", "0 to 64; 0: none is counted", Honoured, "Number of entries in the lists of busiest paths, busiest clients and sessions with the most watches. If unset on a server whose clients must authenticate, the lists are empty. Only in Zooid.";
+        MetricsHottest, "metricsProvider.hottest", File, Int, "10", "0 to 64; 0: none is counted; unset: 10, but the lists are empty if clients must authenticate", Honoured, "Number of entries in the lists of busiest paths, busiest clients and sessions with the most watches. Only in Zooid.";
         MetricsNumWorkerThreads, "metricsProvider.numWorkerThreads", File, Int, "1", "", NoEffect(THREADS), "Number of exporter threads.";
         MetricsMaxQueueSize, "metricsProvider.maxQueueSize", File, Int, "1000000", "", NoEffect("metrics are counted where they happen, without a queue"), "Queue size of the exporter.";
         MetricsWorkerShutdownTimeout, "metricsProvider.workerShutdownTimeoutMs", File, Long, "1000", "ms", NoEffect(THREADS), "Shutdown timeout of the exporter threads.";

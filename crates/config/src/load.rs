@@ -12,9 +12,6 @@ use crate::problem::{ConfigError, Problem, ValueOrigin, Warning, WarningSeverity
 use crate::values::{Values, display_value};
 use zooid_proto::members::Member;
 
-/// Keys for which Apache ZooKeeper's default applies only if it is set explicitly.
-const DIFFERENT_WHEN_UNSET: [Key; 2] = [Key::SnapCount, Key::PurgeInterval];
-
 /// The sources of a configuration. The default has no file, flags or environment.
 #[derive(Debug, Clone, Default)]
 pub struct ConfigSources {
@@ -144,9 +141,7 @@ pub fn check_with(
         let same = spec.parse(&value.text).ok() == spec.default_value();
         let default = match spec.default {
             "" => String::new(),
-            _ if same && DIFFERENT_WHEN_UNSET.contains(&spec.key) => {
-                ", not the same as unset".to_owned()
-            }
+            _ if same && spec.differs_when_unset() => ", not the same as unset".to_owned(),
             _ if same => continue,
             default => format!(", default {default}"),
         };

@@ -87,6 +87,10 @@ pub(crate) fn if_set<T>(
     key: Key,
     read: impl Fn(&mut Values, Key) -> T,
 ) -> Option<T> {
+    assert!(
+        key.spec().differs_when_unset(),
+        "the key table does not describe an unset {key:?}"
+    );
     let text = v.text(key)?;
     key.spec().parse(&text).is_ok().then(|| read(v, key))
 }

@@ -19,7 +19,7 @@ pub struct KeySpec {
     pub kind: ValueType,
     /// The default as text; empty when there is none or when it is computed.
     pub default: &'static str,
-    /// Unit and bounds, in words.
+    /// Unit and bounds, in words. It ends with `unset: …` if leaving the key out differs from setting the default.
     pub unit: &'static str,
     /// How Zooid supports the key.
     pub class: SupportLevel,
@@ -154,6 +154,11 @@ impl KeySpec {
                 names.map(str::to_owned).collect()
             }
         }
+    }
+
+    /// Returns whether leaving the key out differs from setting it to its default.
+    pub(crate) fn differs_when_unset(&self) -> bool {
+        self.unit.contains("unset: ")
     }
 
     /// Returns the system properties that Apache ZooKeeper reads, highest precedence first.

@@ -826,7 +826,15 @@ fn an_invalid_snap_count_keeps_the_adaptive_snapshots() {
 
 #[test]
 fn the_report_lists_a_default_value_that_differs_from_leaving_the_key_unset() {
-    for line in ["snapCount=100000", "autopurge.purgeInterval=0"] {
+    for line in [
+        "snapCount=100000",
+        "autopurge.purgeInterval=0",
+        "client.certReload=false",
+        "commitLogCount=500",
+        "observer.syncEnabled=true",
+        "api.access=local",
+        "metricsProvider.hottest=10",
+    ] {
         let report = check(sources(line, &[], &[])).text;
         let expected = format!("  {line}  (zoo.cfg:2, not the same as unset)\n");
         assert!(report.contains(&expected), "{report}");
