@@ -4,18 +4,18 @@ use std::iter::{Enumerate, Peekable};
 use std::sync::{Condvar, Mutex, MutexGuard, PoisonError};
 use std::vec::IntoIter;
 
-/// Runs at most `lanes` jobs at a time. Jobs start in order, and their results are returned in order. A job that is
-/// `alone` starts after all earlier jobs have finished, and blocks later jobs until it finishes.
+/// Runs at most `lanes` jobs at a time. Jobs start in order, and their results are returned in order. An exclusive
+/// job starts after all earlier jobs have finished, and blocks later jobs until it finishes.
 pub(crate) fn run<J: Send, R: Send>(
     lanes: usize,
     jobs: Vec<J>,
-    alone: impl Fn(&J) -> bool + Sync,
+    is_exclusive: impl Fn(&J) -> bool + Sync,
     run: impl Fn(J) -> R + Sync,
 ) -> Vec<R> {
-    let gate = Gate::of(jobs);
+    let scheduler = Scheduler::of(jobs);
     let lane = || {
         let mut results = Vec::new();
-        while let Some((at, job, pass)) = gate.next(&alone) {
+        while let Some((at, job, pass)) = scheduler.next(&is_exclusive) {
             results.push((at, run(job)));
             drop(pass);
         }
@@ -33,7 +33,7 @@ pub(crate) fn run<J: Send, R: Send>(
 }
 
 /// Admits jobs in order.
-struct Gate<J> {
+struct Scheduler<J> {
     state: Mutex<State<J>>,
     changed: Condvar,
 }
@@ -42,34 +42,34 @@ struct State<J> {
     jobs: Peekable<Enumerate<IntoIter<J>>>,
     running: usize,
     /// Whether the running job is exclusive.
-    alone: bool,
+    is_exclusive: bool,
 }
 
 /// A permit to run a job. Dropping it, even during a panic, admits the next jobs.
-struct Pass<'a, J>(&'a Gate<J>);
+struct Permit<'a, J>(&'a Scheduler<J>);
 
-impl<J> Gate<J> {
-    fn of(jobs: Vec<J>) -> Gate<J> {
-        Gate {
+impl<J> Scheduler<J> {
+    fn of(jobs: Vec<J>) -> Scheduler<J> {
+        Scheduler {
             state: Mutex::new(State {
                 jobs: jobs.into_iter().enumerate().peekable(),
                 running: 0,
-                alone: false,
+                is_exclusive: false,
             }),
             changed: Condvar::new(),
         }
     }
 
     /// Blocks until the next job may start. Returns `None` if no jobs remain.
-    fn next(&self, alone: impl Fn(&J) -> bool) -> Option<(usize, J, Pass<'_, J>)> {
+    fn next(&self, is_exclusive: impl Fn(&J) -> bool) -> Option<(usize, J, Permit<'_, J>)> {
         let mut state = self.lock();
         loop {
-            let wants_alone = alone(&state.jobs.peek()?.1);
-            if state.running == 0 || !wants_alone && !state.alone {
+            let next_is_exclusive = is_exclusive(&state.jobs.peek()?.1);
+            if state.running == 0 || !next_is_exclusive && !state.is_exclusive {
                 let (at, job) = state.jobs.next()?;
                 state.running += 1;
-                state.alone = wants_alone;
-                return Some((at, job, Pass(self)));
+                state.is_exclusive = next_is_exclusive;
+                return Some((at, job, Permit(self)));
             }
             state = self
                 .changed
@@ -83,11 +83,11 @@ impl<J> Gate<J> {
     }
 }
 
-impl<J> Drop for Pass<'_, J> {
+impl<J> Drop for Permit<'_, J> {
     fn drop(&mut self) {
         let mut state = self.0.lock();
         state.running -= 1;
-        state.alone = false;
+        state.is_exclusive = false;
         drop(state);
         self.0.changed.notify_all();
     }
@@ -119,20 +119,20 @@ mod tests {
     #[test]
     fn exclusive_job_runs_alone_and_in_order() {
         let jobs: Vec<usize> = (0..60).collect();
-        let alone = |job: &usize| job % 5 == 3;
+        let is_exclusive = |job: &usize| job % 5 == 3;
         let running = AtomicUsize::new(0);
         let ended = AtomicUsize::new(0);
         let most = AtomicUsize::new(0);
-        run(3, jobs, alone, |job| {
+        run(3, jobs, is_exclusive, |job| {
             let beside = running.fetch_add(1, Ordering::SeqCst);
             most.fetch_max(beside + 1, Ordering::SeqCst);
-            if alone(&job) {
+            if is_exclusive(&job) {
                 assert_eq!(beside, 0, "job {job}");
                 let ended = ended.load(Ordering::SeqCst);
                 assert_eq!(ended, job, "all before it, none behind");
             }
             std::thread::yield_now();
-            if alone(&job) {
+            if is_exclusive(&job) {
                 assert_eq!(running.load(Ordering::SeqCst), 1, "job {job}");
             }
             ended.fetch_add(1, Ordering::SeqCst);

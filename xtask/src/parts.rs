@@ -10,22 +10,22 @@ pub(crate) struct Part {
     pub(crate) name: &'static str,
     pub(crate) about: &'static str,
     pub(crate) kind: Kind,
-    pub(crate) place: Place,
+    pub(crate) schedule: Schedule,
     /// Timeout after which the part is killed and fails.
-    pub(crate) limit_s: u64,
+    pub(crate) timeout_s: u64,
     /// Required tools, by their names in the `tools` module.
     pub(crate) tools: &'static [&'static str],
 }
 
 /// Which other parts may run concurrently with a part.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Place {
+pub(crate) enum Schedule {
     /// Exclusive: only background parts run at the same time.
-    Alone,
-    /// Concurrent with other `Beside` parts.
-    Beside,
+    Exclusive,
+    /// Concurrent with other `Parallel` parts.
+    Parallel,
     /// In the background at low priority, using the CPU time that the suites leave idle.
-    Spare,
+    Background,
 }
 
 /// How a part runs and what its output looks like.
@@ -71,7 +71,7 @@ const COLD_BUILD_S: u64 = 25 * MINUTE_S;
 const SUITE_S: u64 = 25 * MINUTE_S;
 
 /// The total duration of all suites on a slow machine.
-const SPARE_S: u64 = 45 * MINUTE_S;
+const BACKGROUND_S: u64 = 45 * MINUTE_S;
 
 /// Checks the formatting of the main workspace and of `interop/clients/rust`.
 const FMT: &str = "cargo fmt --all --check \
@@ -94,7 +94,7 @@ const PYTHON_AND_JAVA: &[&str] = &["python3", "java", "mvn"];
 const fn cargo(
     name: &'static str,
     about: &'static str,
-    place: Place,
+    schedule: Schedule,
     kind: Kind,
     tools: &'static [&'static str],
 ) -> Part {
@@ -102,9 +102,9 @@ const fn cargo(
         name,
         about,
         kind,
-        place,
-        limit_s: match place {
-            Place::Spare => SPARE_S,
+        schedule,
+        timeout_s: match schedule {
+            Schedule::Background => BACKGROUND_S,
             _ => COLD_BUILD_S,
         },
         tools,
@@ -121,31 +121,31 @@ const fn suite(
         name,
         about,
         kind: Kind::Suite { downloads },
-        place: Place::Beside,
-        limit_s: SUITE_S,
+        schedule: Schedule::Parallel,
+        timeout_s: SUITE_S,
         tools,
     }
 }
 
 /// An exclusive suite: it measures time, or tests a client library whose timeouts could expire on a
 /// busy machine.
-const fn alone(
+const fn exclusive(
     name: &'static str,
     about: &'static str,
     downloads: bool,
     tools: &'static [&'static str],
 ) -> Part {
     Part {
-        place: Place::Alone,
+        schedule: Schedule::Exclusive,
         ..suite(name, about, downloads, tools)
     }
 }
 
 /// A CPU-bound suite that uses neither real time nor a server.
-const fn computed(name: &'static str, about: &'static str) -> Part {
+const fn background(name: &'static str, about: &'static str) -> Part {
     Part {
-        place: Place::Spare,
-        limit_s: SPARE_S,
+        schedule: Schedule::Background,
+        timeout_s: BACKGROUND_S,
         ..suite(name, about, false, &[])
     }
 }
@@ -156,49 +156,49 @@ pub(crate) const PARTS: &[Part] = &[
         name: "tidy",
         about: "repository rules: dependency directions, file sizes, links and hostnames",
         kind: Kind::Tidy,
-        place: Place::Alone,
-        limit_s: MINUTE_S,
+        schedule: Schedule::Exclusive,
+        timeout_s: MINUTE_S,
         tools: &[],
     },
     cargo(
         "fmt",
         "rustfmt",
-        Place::Alone,
+        Schedule::Exclusive,
         Kind::Command(&["sh", "-c", FMT]),
         &["rustfmt"],
     ),
     cargo(
         "ruff",
         "Python lints",
-        Place::Spare,
+        Schedule::Background,
         Kind::Command(&["ruff", "check", "--no-cache", "--select", "E4,E7,E9,F", "."]),
         &["python3", "ruff"],
     ),
     cargo(
         "clippy",
         "clippy, including the restrictions on pure crates",
-        Place::Spare,
+        Schedule::Background,
         Kind::Warnings(&["test", "--no-run"]),
         WORKSPACE_TOOLS,
     ),
     cargo(
         "unit",
         "the crates' tests",
-        Place::Beside,
+        Schedule::Parallel,
         Kind::CargoTest(&["test", "--no-fail-fast"]),
         WORKSPACE_TOOLS,
     ),
     cargo(
         "fuzz",
         "fuzz targets on the saved corpus",
-        Place::Spare,
+        Schedule::Background,
         Kind::Checks(&["cargo", "xtask", "fuzz"]),
         &["c++", "clippy"],
     ),
     cargo(
         "deny",
         "dependency licences, bans and sources",
-        Place::Spare,
+        Schedule::Background,
         Kind::Command(&[
             "cargo", "deny", "--locked", "check", "bans", "licenses", "sources",
         ]),
@@ -207,7 +207,7 @@ pub(crate) const PARTS: &[Part] = &[
     cargo(
         "build",
         "the server, the simulator and other programs that suites run",
-        Place::Beside,
+        Schedule::Parallel,
         Kind::Build(&[
             "build",
             "--examples",
@@ -221,16 +221,16 @@ pub(crate) const PARTS: &[Part] = &[
         name: "oracle",
         about: "Apache ZooKeeper, the reference implementation",
         kind: Kind::Install,
-        place: Place::Alone,
-        limit_s: SUITE_S,
+        schedule: Schedule::Exclusive,
+        timeout_s: SUITE_S,
         tools: JAVA,
     },
     Part {
         name: "oracle38",
         about: "Apache ZooKeeper 3.8, for ensembles",
         kind: Kind::Install,
-        place: Place::Alone,
-        limit_s: SUITE_S,
+        schedule: Schedule::Exclusive,
+        timeout_s: SUITE_S,
         tools: JAVA,
     },
     suite(
@@ -359,7 +359,7 @@ pub(crate) const PARTS: &[Part] = &[
         true,
         PYTHON_AND_JAVA,
     ),
-    computed(
+    background(
         "crashpoints",
         "a simulated server crashed at every disk operation",
     ),
@@ -511,14 +511,14 @@ pub(crate) const PARTS: &[Part] = &[
         &["python3", "apt-get", "java", "mvn"],
     ),
     // Measures how long writes stall.
-    alone(
+    exclusive(
         "move",
         "migration from Apache ZooKeeper and rollback, with clients in three languages",
         true,
         &["python3", "java", "mvn", "go"],
     ),
     // A member that gets no CPU for a second releases its clients, which this suite forbids.
-    alone(
+    exclusive(
         "availability",
         "five client libraries across leader failures; stale reads, leases, upgrade and rollback",
         false,
@@ -526,20 +526,20 @@ pub(crate) const PARTS: &[Part] = &[
             "python3", "java", "mvn", "go", "gcc", "apt-get", "ip", "nft", "unshare",
         ],
     ),
-    alone("curator", "Curator and its recipes", true, JAVA),
-    alone("java", "the official Java client", true, JAVA),
-    alone("rust", "the crate zookeeper-client", false, &[]),
-    alone("python", "kazoo and its recipes", true, &["python3"]),
-    alone("c", "the C client and its shell", true, &["gcc", "apt-get"]),
-    alone("go", "go-zookeeper/zk", true, &["go"]),
-    computed(
+    exclusive("curator", "Curator and its recipes", true, JAVA),
+    exclusive("java", "the official Java client", true, JAVA),
+    exclusive("rust", "the crate zookeeper-client", false, &[]),
+    exclusive("python", "kazoo and its recipes", true, &["python3"]),
+    exclusive("c", "the C client and its shell", true, &["gcc", "apt-get"]),
+    exclusive("go", "go-zookeeper/zk", true, &["go"]),
+    background(
         "simulation",
         "simulated ensembles with fault injection, with and without protocol safety checks",
     ),
     Part {
         kind: Kind::Suite { downloads: true },
         tools: &["ps", "lsof"],
-        ..computed(
+        ..background(
             "macos",
             "type check for macOS, and the code that replaces /proc there",
         )
@@ -550,7 +550,7 @@ pub(crate) const PARTS: &[Part] = &[
 pub(crate) const QUICK: Part = cargo(
     "quick",
     "the tests of all crates but zooid-kafka",
-    Place::Beside,
+    Schedule::Parallel,
     Kind::CargoTest(&[
         "test",
         "--no-fail-fast",

@@ -11,17 +11,17 @@ use std::time::Duration;
 use anyhow::{Context, Result};
 
 use crate::job::{self, Ended};
-use crate::parts::{BUILD, Kind, Part, Place};
+use crate::parts::{BUILD, Kind, Part, Schedule};
 use crate::summary::{self, Tally};
 use crate::test::duration;
 use crate::{repo, target, tested, tidy, tools};
 
 /// The number of log lines shown for a failed part.
-const TAIL: usize = 50;
+const MAX_TAIL_LINES: usize = 50;
 /// The maximum length of such a line. A full frame dump would fill the screen.
-const WIDTH: usize = 300;
+const MAX_LINE_WIDTH: usize = 300;
 /// The number of failed checks listed above the log tail.
-const NAMED_FAILURES: usize = 40;
+const MAX_LISTED_FAILURES: usize = 40;
 /// Tags the processes of a suite, so that leaked ones can be found.
 const MARK: &str = "XTASK_SUITE";
 
@@ -43,7 +43,7 @@ pub(crate) struct SuiteOptions {
 
 /// Buffers the output of a part until it finishes, so that parallel parts do not interleave.
 #[derive(Default)]
-pub(crate) struct Said {
+pub(crate) struct Output {
     pub(crate) text: String,
     /// The lines that name a failed check.
     pub(crate) failures: Vec<String>,
@@ -51,7 +51,7 @@ pub(crate) struct Said {
     pub(crate) skips: Vec<String>,
 }
 
-impl Said {
+impl Output {
     fn line(&mut self, line: &str) {
         self.text.push_str(line);
         self.text.push('\n');
@@ -68,7 +68,7 @@ pub(crate) fn logs() -> PathBuf {
 ///
 /// # Errors
 /// When the install cannot be started.
-pub(crate) fn prepare(part: &Part, said: &mut Said) -> Result<State> {
+pub(crate) fn prepare(part: &Part, output: &mut Output) -> Result<State> {
     // Name every missing tool, because a part that lacks a package may also need root.
     let missing: Vec<String> = (part.tools.iter())
         .filter_map(|tool| tools::provide(tool).err())
@@ -77,7 +77,7 @@ pub(crate) fn prepare(part: &Part, said: &mut Said) -> Result<State> {
         return Ok(State::Skipped(missing.join("; ")));
     }
     if let Kind::Suite { .. } = part.kind {
-        return Ok(install(part, said)?.1);
+        return Ok(install(part, output)?.1);
     }
     Ok(State::Passed)
 }
@@ -86,10 +86,10 @@ pub(crate) fn prepare(part: &Part, said: &mut Said) -> Result<State> {
 ///
 /// # Errors
 /// When it failed before it could be counted.
-pub(crate) fn attempt(
+pub(crate) fn execute(
     part: &Part,
     options: SuiteOptions,
-    said: &mut Said,
+    output: &mut Output,
 ) -> Result<(Tally, State)> {
     match &part.kind {
         Kind::Tidy => {
@@ -100,43 +100,43 @@ pub(crate) fn attempt(
             };
             Ok((report.tally, state))
         }
-        Kind::Command(words) => finish(part, part.name, program(part, words), uncounted, said),
+        Kind::Command(words) => finish(part, part.name, program(part, words), uncounted, output),
         Kind::Checks(words) => finish(
             part,
             part.name,
             program(part, words),
             summary::of_suite,
-            said,
+            output,
         ),
-        Kind::Build(words) => finish(part, part.name, cargo(part, words), uncounted, said),
+        Kind::Build(words) => finish(part, part.name, cargo(part, words), uncounted, output),
         Kind::CargoTest(words) => {
             let command = cargo(part, words);
-            finish(part, part.name, command, summary::of_cargo_test, said)
+            finish(part, part.name, command, summary::of_cargo_test, output)
         }
         Kind::Warnings(words) => {
             let command = cargo(part, words);
-            finish(part, part.name, command, summary::of_warnings, said)
+            finish(part, part.name, command, summary::of_warnings, output)
         }
-        Kind::Install => install(part, said),
-        Kind::Suite { .. } => suite(part, options, said),
+        Kind::Install => install(part, output),
+        Kind::Suite { .. } => suite(part, options, output),
     }
 }
 
 /// Runs a suite's `install` script silently.
 pub(crate) fn download(part: &Part) {
     if let Ok(log) = File::create(logs().join(format!("{}-download.log", part.name))) {
-        let limit = Duration::from_secs(part.limit_s);
+        let limit = Duration::from_secs(part.timeout_s);
         let _ = job::run(interop(part, &["--install"]), &log, limit, |_| ());
     }
 }
 
-fn install(part: &Part, said: &mut Said) -> Result<(Tally, State)> {
+fn install(part: &Part, output: &mut Output) -> Result<(Tally, State)> {
     let (tally, state) = finish(
         part,
         &format!("{}-install", part.name),
         interop(part, &["--install"]),
         uncounted,
-        said,
+        output,
     )?;
     Ok(match state {
         State::Failed(why) => (tally, State::Failed(format!("its install {why}"))),
@@ -144,13 +144,13 @@ fn install(part: &Part, said: &mut Said) -> Result<(Tally, State)> {
     })
 }
 
-fn suite(part: &Part, options: SuiteOptions, said: &mut Said) -> Result<(Tally, State)> {
+fn suite(part: &Part, options: SuiteOptions, output: &mut Output) -> Result<(Tally, State)> {
     let mark = format!("{}.{}", part.name, std::process::id());
     let mut command = interop(part, &[]);
     command.env("SERVER", options.server).env(MARK, &mark);
     for (variable, value) in sample::variables(part.name) {
         if options.is_sampled && std::env::var_os(variable).is_none() {
-            said.line(&format!(
+            output.line(&format!(
                 "       {}: sampled with {variable}={value}",
                 part.name
             ));
@@ -158,9 +158,9 @@ fn suite(part: &Part, options: SuiteOptions, said: &mut Said) -> Result<(Tally, 
         }
     }
     command.env("INTEROP_INSTALLED", part.name.replace('-', "_"));
-    let outcome = finish(part, part.name, command, summary::of_suite, said);
+    let outcome = finish(part, part.name, command, summary::of_suite, output);
     for process in job::end_marked(MARK, &mark) {
-        said.line(&format!(
+        output.line(&format!(
             "       {} leaked a process, which was killed: {process}",
             part.name
         ));
@@ -172,10 +172,10 @@ fn uncounted(_log: &str) -> Option<Tally> {
     Some(Tally::default())
 }
 
-/// Builds the command of a part. A spare part runs at the lowest CPU priority.
+/// Builds the command of a part. A background part runs at the lowest CPU priority.
 fn command(part: &Part, program: impl AsRef<OsStr>) -> Command {
-    let mut command = match part.place {
-        Place::Spare => {
+    let mut command = match part.schedule {
+        Schedule::Background => {
             let mut nice = Command::new("nice");
             nice.args(["-n", "19"]).arg(program);
             nice
@@ -231,7 +231,7 @@ fn finish(
     log_name: &str,
     command: Command,
     count: impl Fn(&str) -> Option<Tally>,
-    said: &mut Said,
+    output: &mut Output,
 ) -> Result<(Tally, State)> {
     let path = logs().join(format!("{log_name}.log"));
     let log = File::create(&path).with_context(|| format!("cannot write {}", path.display()))?;
@@ -240,7 +240,7 @@ fn finish(
     let ended = job::run(
         command,
         &log,
-        Duration::from_secs(part.limit_s),
+        Duration::from_secs(part.timeout_s),
         |elapsed| {
             let text = read();
             let last: String = text
@@ -258,7 +258,7 @@ fn finish(
     let text = read();
     let tally = count(&text);
     let why = match (ended, tally) {
-        (Ended::TimedOut, _) => Some(format!("timed out after {} min", part.limit_s / 60)),
+        (Ended::TimedOut, _) => Some(format!("timed out after {} min", part.timeout_s / 60)),
         (Ended::With(status), _) if !status.success() => Some(format!("ended with {status}")),
         (Ended::With(_), None) => Some("printed no summary line".to_string()),
         (Ended::With(_), Some(tally)) if tally.failed > 0 => Some("has failures".to_string()),
@@ -266,13 +266,13 @@ fn finish(
     };
     let tally = tally.unwrap_or_default();
     for skip in summary::skips(&text) {
-        said.line(&format!("       {skip}"));
-        said.skips.push(skip.to_owned());
+        output.line(&format!("       {skip}"));
+        output.skips.push(skip.to_owned());
     }
     Ok(match why {
         None => (tally, State::Passed),
         Some(why) => {
-            show(&text, said);
+            show(&text, output);
             (
                 tally,
                 State::Failed(format!("{why} (log: {})", path.display())),
@@ -281,22 +281,22 @@ fn finish(
     })
 }
 
-fn show(log: &str, said: &mut Said) {
-    for line in summary::failures(log).take(NAMED_FAILURES) {
-        said.line(&format!("     ! {}", cut(line)));
-        said.failures.push(cut(line));
+fn show(log: &str, output: &mut Output) {
+    for line in summary::failures(log).take(MAX_LISTED_FAILURES) {
+        output.line(&format!("     ! {}", cut(line)));
+        output.failures.push(cut(line));
     }
     // The tail of a `cargo test` log shows unrelated tests.
     let mut lines = summary::panics(log);
     if lines.is_empty() {
         lines = log.lines().collect();
-        lines.drain(..lines.len().saturating_sub(TAIL));
+        lines.drain(..lines.len().saturating_sub(MAX_TAIL_LINES));
     }
-    for line in lines.into_iter().take(TAIL) {
-        said.line(&format!("     | {}", cut(line)));
+    for line in lines.into_iter().take(MAX_TAIL_LINES) {
+        output.line(&format!("     | {}", cut(line)));
     }
 }
 
 fn cut(line: &str) -> String {
-    line.chars().take(WIDTH).collect()
+    line.chars().take(MAX_LINE_WIDTH).collect()
 }

@@ -8,13 +8,13 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, bail};
 
 use crate::lanes;
-use crate::parts::{Kind, PARTS, Part, Place, QUICK};
-use crate::run::{self, Said, State, SuiteOptions};
+use crate::parts::{Kind, PARTS, Part, QUICK, Schedule};
+use crate::run::{self, Output, State, SuiteOptions};
 use crate::summary::Tally;
 use crate::tools;
 
 /// Options from the command line and the environment.
-pub(crate) struct Wish {
+pub(crate) struct Options {
     parts: Vec<&'static Part>,
     list: bool,
     suites: SuiteOptions,
@@ -28,12 +28,12 @@ pub(crate) struct Wish {
 const LANES: usize = 3;
 
 /// The number of failed checks per part that are repeated below the table.
-const FAILURES_AT_THE_END: usize = 3;
+const MAX_SUMMARY_FAILURES: usize = 3;
 
 /// A suite that is ready to run, or the reason it cannot run.
 struct Prepared {
     part: &'static Part,
-    said: Said,
+    output: Output,
     state: State,
     took: Duration,
 }
@@ -52,16 +52,16 @@ struct Outcome {
 
 /// Runs the selected parts. Returns true if none failed.
 pub(crate) fn test(arguments: &[&str]) -> Result<bool> {
-    let wish = Wish::read(arguments)?;
-    if wish.list {
-        let width = wish.parts.iter().map(|part| part.name.len()).max();
+    let options = Options::parse(arguments)?;
+    if options.list {
+        let width = options.parts.iter().map(|part| part.name.len()).max();
         let width = width.unwrap_or_default();
-        for part in &wish.parts {
+        for part in &options.parts {
             println!(
                 "{:<width$} {} (at most {} min)",
                 part.name,
                 part.about,
-                part.limit_s / 60
+                part.timeout_s / 60
             );
         }
         return Ok(true);
@@ -70,23 +70,23 @@ pub(crate) fn test(arguments: &[&str]) -> Result<bool> {
     fs::create_dir_all(&logs).with_context(|| format!("cannot create {}", logs.display()))?;
     let start = Instant::now();
     let mut stages: [Vec<&Part>; 4] = Default::default();
-    for &part in &wish.parts {
+    for &part in &options.parts {
         stages[stage(part) as usize].push(part);
     }
-    let [first, crates, suites, mut spare] = stages;
+    let [first, crates, suites, mut background] = stages;
     // Parts that call cargo go last: at the lowest priority they would hold its lock while installs wait.
-    spare.sort_by_key(|part| !part.needs_server());
-    let is_alone = |prepared: &Prepared| prepared.part.place == Place::Alone;
+    background.sort_by_key(|part| !part.needs_server());
+    let is_exclusive = |prepared: &Prepared| prepared.part.schedule == Schedule::Exclusive;
     let run = |prepared: Prepared| {
         println!("       {}: {}", prepared.part.name, prepared.part.about);
-        examine(prepared, &wish)
+        run_prepared(prepared, &options)
     };
     // Concurrent uses of apt would conflict, as would concurrent installs of one suite. So the first parts get their
     // tools before the downloads start, and the later parts are prepared after the downloads end.
     let first = first.into_iter().map(prepare).collect();
     let crates: Vec<Prepared> = crates.into_iter().map(prepare).collect();
-    let mut downloads = Some(download_ahead([&suites[..], &spare[..]].concat()));
-    let mut outcomes = lanes::run(wish.lanes, first, is_alone, run);
+    let mut downloads = Some(download_ahead([&suites[..], &background[..]].concat()));
+    let mut outcomes = lanes::run(options.lanes, first, is_exclusive, run);
     let built = !outcomes.iter().any(|o| o.name == "build" && o.failed());
     let mut install = |part: &'static Part| {
         if let Some(downloads) = downloads.take() {
@@ -103,18 +103,18 @@ pub(crate) fn test(arguments: &[&str]) -> Result<bool> {
         println!("       {}: install", part.name);
         prepare(part)
     };
-    let in_turn = |parts: Vec<Prepared>| lanes::run(1, parts, is_alone, run);
+    let run_serially = |parts: Vec<Prepared>| lanes::run(1, parts, is_exclusive, run);
     std::thread::scope(|scope| {
         // With one lane, everything runs sequentially.
-        let mut begin = |parts| match wish.lanes {
+        let mut begin = |parts| match options.lanes {
             0 | 1 => {
-                outcomes.extend(in_turn(parts));
+                outcomes.extend(run_serially(parts));
                 None
             }
-            _ => Some(scope.spawn(move || in_turn(parts))),
+            _ => Some(scope.spawn(move || run_serially(parts))),
         };
         let crates = begin(crates);
-        let spare = begin(spare.into_iter().map(&mut install).collect());
+        let background = begin(background.into_iter().map(&mut install).collect());
         let suites = suites.into_iter().map(&mut install).collect();
         let end = |parts: Option<ScopedJoinHandle<Vec<Outcome>>>| {
             let ended = parts.map(|parts| parts.join().expect("a part does not panic"));
@@ -122,8 +122,8 @@ pub(crate) fn test(arguments: &[&str]) -> Result<bool> {
         };
         // A concurrent build would starve a suite of CPU.
         outcomes.extend(end(crates));
-        outcomes.extend(lanes::run(wish.lanes, suites, is_alone, run));
-        outcomes.extend(end(spare));
+        outcomes.extend(lanes::run(options.lanes, suites, is_exclusive, run));
+        outcomes.extend(end(background));
     });
     print_table(&outcomes, start.elapsed());
     Ok(!outcomes.iter().any(Outcome::failed))
@@ -138,21 +138,21 @@ enum Stage {
     Crates,
     Suites,
     /// In parallel with the last two phases.
-    Spare,
+    Background,
 }
 
 fn stage(part: &Part) -> Stage {
     match part.kind {
-        _ if part.place == Place::Spare => Stage::Spare,
+        _ if part.schedule == Schedule::Background => Stage::Background,
         Kind::CargoTest(_) => Stage::Crates,
         Kind::Install | Kind::Suite { .. } => Stage::Suites,
         _ => Stage::First,
     }
 }
 
-impl Wish {
-    fn read(arguments: &[&str]) -> Result<Wish> {
-        let mut wish = Wish {
+impl Options {
+    fn parse(arguments: &[&str]) -> Result<Options> {
+        let mut options = Options {
             parts: Vec::new(),
             list: false,
             suites: SuiteOptions {
@@ -167,16 +167,16 @@ impl Wish {
         let mut words = arguments.iter();
         while let Some(&word) = words.next() {
             match word {
-                "--list" => wish.list = true,
+                "--list" => options.list = true,
                 "--full" => is_sampled = Some(false),
                 "--sample" => is_sampled = Some(true),
                 "--lanes" => {
                     let count = words.next().and_then(|count| count.parse().ok());
-                    wish.lanes = count.context("--lanes needs a number")?;
+                    options.lanes = count.context("--lanes needs a number")?;
                 }
                 "--against" => match words.next() {
-                    Some(&"java") => wish.suites.server = "java",
-                    Some(&"zooid") => wish.suites.server = "zooid",
+                    Some(&"java") => options.suites.server = "java",
+                    Some(&"zooid") => options.suites.server = "zooid",
                     _ => bail!("--against needs a kind of server: java or zooid"),
                 },
                 name if name == QUICK.name => names.push(name),
@@ -191,18 +191,18 @@ impl Wish {
             }
         }
         // The samples name layouts that a run against Java does not have.
-        wish.suites.is_sampled =
-            is_sampled.unwrap_or(names.is_empty() && wish.suites.server == "zooid");
+        options.suites.is_sampled =
+            is_sampled.unwrap_or(names.is_empty() && options.suites.server == "zooid");
         let named = |part: &Part| names.is_empty() || names.contains(&part.name);
         // A suite must not test a stale binary.
         let server = std::env::var_os("ZOOID").is_none()
             && PARTS.iter().any(|part| named(part) && part.needs_server());
-        wish.parts = PARTS
+        options.parts = PARTS
             .iter()
             .filter(|part| named(part) || server && part.name == "build")
             .chain(names.contains(&QUICK.name).then_some(&QUICK))
             .collect();
-        Ok(wish)
+        Ok(options)
     }
 }
 
@@ -236,12 +236,12 @@ fn download_ahead(parts: Vec<&'static Part>) -> JoinHandle<()> {
 
 fn prepare(part: &'static Part) -> Prepared {
     let start = Instant::now();
-    let mut said = Said::default();
+    let mut output = Output::default();
     let state =
-        run::prepare(part, &mut said).unwrap_or_else(|error| State::Failed(format!("{error:#}")));
+        run::prepare(part, &mut output).unwrap_or_else(|error| State::Failed(format!("{error:#}")));
     Prepared {
         part,
-        said,
+        output,
         state,
         took: start.elapsed(),
     }
@@ -251,7 +251,7 @@ impl Prepared {
     fn failed(part: &'static Part, why: &str) -> Prepared {
         Prepared {
             part,
-            said: Said::default(),
+            output: Output::default(),
             state: State::Failed(why.to_string()),
             took: Duration::ZERO,
         }
@@ -259,16 +259,16 @@ impl Prepared {
 }
 
 /// Runs a prepared part and reports its result.
-fn examine(prepared: Prepared, wish: &Wish) -> Outcome {
+fn run_prepared(prepared: Prepared, options: &Options) -> Outcome {
     let Prepared {
         part,
-        mut said,
+        mut output,
         state,
         took,
     } = prepared;
     let start = Instant::now();
     let (mut tally, mut state) = match state {
-        State::Passed => run::attempt(part, wish.suites, &mut said)
+        State::Passed => run::execute(part, options.suites, &mut output)
             .unwrap_or_else(|error| (Tally::default(), State::Failed(format!("{error:#}")))),
         state => (Tally::default(), state),
     };
@@ -279,7 +279,7 @@ fn examine(prepared: Prepared, wish: &Wish) -> Outcome {
         State::Passed if tally == Tally::default() => tally.passed = 1,
         _ => {}
     }
-    if wish.ci && tally.skipped > 0 {
+    if options.ci && tally.skipped > 0 {
         tally.failed += std::mem::take(&mut tally.skipped);
         state = match state {
             State::Failed(why) => State::Failed(why),
@@ -294,10 +294,15 @@ fn examine(prepared: Prepared, wish: &Wish) -> Outcome {
         tally,
         state,
         took: took + start.elapsed(),
-        failures: said.failures,
-        skips: said.skips,
+        failures: output.failures,
+        skips: output.skips,
     };
-    println!("{}{:<6} {}", said.text, outcome.word(), describe(&outcome));
+    println!(
+        "{}{:<6} {}",
+        output.text,
+        outcome.word(),
+        describe(&outcome)
+    );
     outcome
 }
 
@@ -345,7 +350,7 @@ fn print_table(outcomes: &[Outcome], took: Duration) {
     // Repeat the failures at the end, in case only the tail of the output is retained.
     for outcome in outcomes.iter().filter(|outcome| outcome.failed()) {
         println!("FAIL   {}", describe(outcome));
-        for line in outcome.failures.iter().take(FAILURES_AT_THE_END) {
+        for line in outcome.failures.iter().take(MAX_SUMMARY_FAILURES) {
             println!("     ! {line}");
         }
     }
@@ -391,7 +396,7 @@ mod tests {
     use super::*;
 
     fn names(arguments: &[&str]) -> Vec<&'static str> {
-        Wish::read(arguments)
+        Options::parse(arguments)
             .unwrap()
             .parts
             .iter()
@@ -421,16 +426,16 @@ mod tests {
         assert_eq!(stage_of("build"), Stage::First);
         assert_eq!(stage_of("unit"), Stage::Crates);
         assert_eq!(stage_of("oracle"), Stage::Suites);
-        assert_eq!(stage_of("simulation"), Stage::Spare);
+        assert_eq!(stage_of("simulation"), Stage::Background);
         let first = PARTS.iter().filter(|part| stage(part) == Stage::First);
         assert!(first.into_iter().all(|part| !part.needs_server()));
     }
 
     #[test]
     fn a_suite_without_a_server_has_failed() {
-        let wish = Wish::read(&["words"]).unwrap();
+        let options = Options::parse(&["words"]).unwrap();
         let words = PARTS.iter().find(|part| part.name == "words").unwrap();
-        let outcome = examine(Prepared::failed(words, "there is no server"), &wish);
+        let outcome = run_prepared(Prepared::failed(words, "there is no server"), &options);
         assert!(outcome.failed());
         assert_eq!(outcome.tally.failed, 1);
     }
@@ -443,7 +448,7 @@ mod tests {
 
     #[test]
     fn only_a_run_of_all_parts_is_sampled_by_default() {
-        let is_sampled = |arguments: &[&str]| Wish::read(arguments).unwrap().suites.is_sampled;
+        let is_sampled = |arguments: &[&str]| Options::parse(arguments).unwrap().suites.is_sampled;
         assert!(is_sampled(&[]) && is_sampled(&["simulation", "--sample"]));
         for arguments in [&["simulation"][..], &["--full"], &["--against", "java"]] {
             assert!(!is_sampled(arguments), "{arguments:?}");
@@ -475,11 +480,11 @@ mod tests {
 
     #[test]
     fn unknown_part_is_reported() {
-        let error = Wish::read(&["tidi"]).err().unwrap().to_string();
+        let error = Options::parse(&["tidi"]).err().unwrap().to_string();
         assert!(error.contains("unknown part tidi"), "{error}");
-        let error = Wish::read(&["--ful"]).err().unwrap().to_string();
+        let error = Options::parse(&["--ful"]).err().unwrap().to_string();
         assert!(error.contains("unknown option --ful"), "{error}");
-        assert!(Wish::read(&["--against", "etcd"]).is_err());
+        assert!(Options::parse(&["--against", "etcd"]).is_err());
     }
 
     #[test]
