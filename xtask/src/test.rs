@@ -197,10 +197,11 @@ impl Options {
         // A suite must not test a stale binary.
         let server = std::env::var_os("ZOOID").is_none()
             && PARTS.iter().any(|part| named(part) && part.needs_server());
+        let lists_all = options.list && names.is_empty();
         options.parts = PARTS
             .iter()
             .filter(|part| named(part) || server && part.name == "build")
-            .chain(names.contains(&QUICK.name).then_some(&QUICK))
+            .chain((names.contains(&QUICK.name) || lists_all).then_some(&QUICK))
             .collect();
         Ok(options)
     }
@@ -444,6 +445,7 @@ mod tests {
     fn quick_runs_only_by_name_and_builds_no_server() {
         assert_eq!(names(&["quick"]), ["quick"]);
         assert!(!names(&[]).contains(&"quick"));
+        assert!(names(&["--list"]).contains(&"quick"));
     }
 
     #[test]
