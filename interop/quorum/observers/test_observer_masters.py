@@ -7,7 +7,7 @@ import pytest
 
 from harness import wire
 from harness.ensemble import sync_kinds
-from harness.expect import eventually, note, require, same
+from harness.expect import eventually, require, same
 from harness.plugin import on
 from quorum.ensemble import test_ensemble as replication
 from quorum.ensemble.checks import fill, same_trees, sync
@@ -173,10 +173,7 @@ def test_reconfiguration_reaches_observers(ensemble):
     """Observers hear of a new list of members from their masters."""
     leader = ensemble.wait_ready()
     masters = [master_of(ensemble, observer) for observer in ensemble.observers]
-    leaving = next((member for member in ensemble.voters if member is not leader and member not in masters), None)
-    if leaving is None:
-        note("every follower is a master, so none is removed")
-        return
+    followers = [member for member in ensemble.voters if member is not leader]
     session = connect(leader)
 
     def known(text):
@@ -189,11 +186,15 @@ def test_reconfiguration_reaches_observers(ensemble):
                         return False
             return True
         eventually(everywhere, "observers know version %s" % version)
-    text, _ = reconfig(session, leaving=str(leaving.sid))
-    require("server.%d=" % leaving.sid not in text, text)
-    known(text)
-    text, _ = reconfig(session, joining=leaving.line())
-    require("server.%d=" % leaving.sid in text, text)
+    # Adding a current member creates a new version too, so there is a change even if every follower is a master.
+    member = next((follower for follower in followers if follower not in masters), followers[0])
+    if member not in masters:
+        text, _ = reconfig(session, leaving=str(member.sid))
+        require("server.%d=" % member.sid not in text, text)
+        known(text)
+    before = session.get("/zookeeper/config").decode()
+    text, _ = reconfig(session, joining=member.line())
+    require("server.%d=" % member.sid in text and text != before, text)
     known(text)
     session.drop()
     ensemble.wait_ready()
