@@ -6,6 +6,7 @@ export ZOOID=${ZOOID:-$repo/target/release/zooid}
 # Suites change their working directory.
 [[ $INTEROP_OUT == /* ]] || INTEROP_OUT=$PWD/$INTEROP_OUT
 [[ $ZOOID == /* ]] || ZOOID=$PWD/$ZOOID
+[[ -z ${DIST:-} || $DIST == /* ]] || DIST=$PWD/$DIST
 export SERVER=${SERVER:-zooid}
 if [[ $SERVER != zooid && $SERVER != java ]]; then
     echo "SERVER=$SERVER: expected zooid or java" >&2

@@ -10,7 +10,7 @@ from harness.expect import require
 from harness.namespaces import session_folder
 from harness.server import AGAINST_JAVA, REPO, ZOOID
 
-DIST = os.environ.get("DIST") and os.path.abspath(os.environ["DIST"])
+DIST = os.environ.get("DIST")
 """A directory with the artifacts of a release, such as target/dist."""
 XTASK = os.environ.get("XTASK") or os.path.join(os.environ.get("CARGO_TARGET_DIR", REPO + "/target"), "debug/xtask")
 XTASK_ENVIRONMENT = {"XTASK": XTASK, "CARGO_MANIFEST_DIR": os.path.join(REPO, "xtask")}

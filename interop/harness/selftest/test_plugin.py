@@ -108,6 +108,13 @@ def test_paths_are_relative_to_the_caller(folder):
     assert done.returncode == 0 and "words/test_" in done.stdout, done.stdout + done.stderr
 
 
+@pytest.mark.parametrize("variable", ["INTEROP_OUT", "ZOOID", "DIST"])
+def test_path_variables_are_relative_to_the_caller(folder, variable):
+    command = ["bash", "-c", '. "$0" && cd / && printenv "$1"', INTEROP / "harness/environment.sh", variable]
+    value = subprocess.check_output(command, cwd=folder, env=os.environ | {variable: "relative"}, text=True, timeout=30)
+    assert Path(value.strip()) == Path(folder, "relative").resolve()
+
+
 def test_an_ensemble_reports_a_member_that_exits_at_startup(folder):
     ensemble = Ensemble("zzz", folder)
     ensemble.members[0].binary = shutil.which("false")
