@@ -69,7 +69,7 @@ pub(crate) fn logs() -> PathBuf {
 /// # Errors
 /// When the install cannot be started.
 pub(crate) fn prepare(part: &Part, output: &mut Output) -> Result<State> {
-    // Name every missing tool, because a part that lacks a package may also need root.
+    // Name every missing tool, because a part may need both a package and root.
     let missing: Vec<String> = (part.tools.iter())
         .filter_map(|tool| tools::provide(tool).err())
         .collect();
