@@ -186,7 +186,7 @@ class Mount(Process):
 
     def unmount(self) -> None:
         if self.process:
-            same(self.stop(), 0, "exit code after SIGTERM")
+            same(self.stop(), 0, f"exit code after SIGTERM ({self.log_tail()})")
         require(not self.is_mounted(), "the directory is still mounted")
 
     def shell(self, script: str, *, succeeds: bool = True) -> str:

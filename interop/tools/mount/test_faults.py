@@ -1,11 +1,14 @@
 """Checks of lost connections, session expiry, failover, signals and startup errors."""
 
 import contextlib
+import ctypes
 import errno
 import os
 import shlex
 import signal
+import socket
 import subprocess
+import sys
 from collections.abc import Callable
 from pathlib import Path
 
@@ -104,6 +107,57 @@ def test_a_busy_mount_is_unmounted(mount: Mount) -> None:
     with fails(errno.ENOTCONN):
         os.close(file)
     same(mount.get("a"), (b"old", 0))
+
+
+@server_independent
+def test_closed_files_are_saved_if_the_unmount_drops_their_release(mount: Mount) -> None:
+    mount.create("a", b"old")
+    mount.create("emptied", b"old")
+    mount.start("--write")
+    # A descriptor in a socket's queue keeps its file open. Closing the socket releases the file without waiting for the mount.
+    editor = """import socket
+open("a").read()
+with open("a~", "w") as backup, open("emptied", "w") as emptied:
+    backup.write("backup")
+    socket.send_fds(socket.socket(fileno=0), [b"x"], [backup.fileno(), emptied.fileno()])"""
+    sender, queue = socket.socketpair()
+    with sender, queue:
+        subprocess.run([sys.executable, "-c", editor], cwd=mount.directory, stdin=sender, check=True, timeout=DEADLINE_S)
+        mount.pause()
+    # The umount command would send a request to the paused mount.
+    same(ctypes.CDLL(None).umount(bytes(mount.directory)), 0, "umount")
+    mount.resume()
+    same(mount.wait(), 0, mount.log_tail())
+    same((mount.get("a~"), mount.get("emptied")), ((b"backup", 0), (b"", 1)))
+
+
+@server_independent
+def test_a_forced_unmount_saves_no_open_file(mount: Mount) -> None:
+    mount.create("a", b"old")
+    mount.start("--write")
+    (mount / "a").read_bytes()
+    files = [os.open(mount / name, os.O_WRONLY | os.O_CREAT | os.O_TRUNC) for name in ("a", "a~")]
+    os.write(files[1], b"partial")
+    subprocess.run(["umount", "--force", "--lazy", mount.directory], check=True)
+    code = mount.wait()
+    for file in files:
+        with fails(errno.ENOTCONN):
+            os.close(file)
+    same((mount.get("a"), mount.children(), code), ((b"old", 0), ["a"], 1))
+    require(f"temporary files: {mount / 'a'}, {mount / 'a~'}" in mount.log(), "the unsaved files are not reported")
+
+
+@server_independent
+def test_a_reader_does_not_keep_a_backup_from_being_stored(mount: Mount) -> None:
+    mount.create("a", b"old")
+    mount.start("--write")
+    (mount / "a~").write_bytes((mount / "a").read_bytes())
+    reader = os.open(mount / "a~", os.O_RDONLY)
+    code = mount.stop()
+    with fails(errno.ENOTCONN):
+        os.close(reader)
+    same(code, 0, mount.log_tail())
+    same(mount.get("a~"), (b"old", 0))
 
 
 @server_independent

@@ -12,7 +12,7 @@ use tokio::task::spawn_blocking;
 use tokio::time::{sleep, timeout};
 use zooid_client::{Client, ErrorCode};
 
-use super::filesystem::FileSystem;
+use super::filesystem::{Ending, FileSystem};
 use super::fuse::{FuseHandler, invalidate};
 use super::remote::Remote;
 use super::{mount_point, watcher};
@@ -84,20 +84,21 @@ pub async fn serve(
         error = &mut watcher => result = Err(anyhow!(error?).context("cannot watch for changes")),
         exit = &mut requests => ended = Some(exit),
     }
+    let mut ending = Ending::External;
     if ended.is_none() {
         // The unmount is lazy: it frees the directory at once, and open files keep working.
         let unmounted = spawn_blocking(move || unmounter.unmount()).await?;
         result = result
             .and(unmounted.with_context(|| format!("cannot unmount {}", directory.display())));
         ended = timeout(DRAIN_TIMEOUT, requests).await.ok();
+        ending = ended.as_ref().map_or(Ending::Busy, |_| Ending::Drained);
     }
-    let is_disconnected = ended.is_some();
-    if !is_disconnected {
+    if ended.is_none() {
         tracing::warn!("the mount is still in use, disconnecting it");
         // This fails a request that waits for a server while it holds the lock.
         watcher.abort();
     }
-    let unsaved = spawn_blocking(move || filesystem.lock().shut_down(is_disconnected)).await?;
+    let unsaved = spawn_blocking(move || filesystem.lock().shut_down(ending)).await?;
     watcher.abort();
     // The invalidator may be waiting in the kernel for a request. If the process exited now, that
     // request would never be answered and neither of them could be killed.

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use fuser::{Errno, INodeNo};
 
-use super::state::{Backup, FileSystem};
+use super::state::{Backup, FileSystem, OpenFile};
 use crate::linux::inodes::{Bytes, Content, Precondition};
 use crate::linux::names::original_of;
 use crate::linux::process::Process;
@@ -69,7 +69,7 @@ impl FileSystem {
             .is_some_and(|original| Arc::ptr_eq(original, data))
     }
 
-    /// Stores the closed backups whose editors have exited, or all closed ones if the mount ends.
+    /// Stores the closed backups whose editors have exited, or all without a writer if the mount ends.
     pub(crate) fn store_backups(&mut self, is_final: bool) {
         for number in self.backups.keys().copied().collect::<Vec<_>>() {
             let inode = self.inodes.get(number).ok();
@@ -84,7 +84,9 @@ impl FileSystem {
             };
             let backup = &self.backups[&number];
             let is_due = is_final || !backup.has_failed && backup.editor.has_exited();
-            if !is_due || self.open_files_of(number).next().is_some() {
+            // Readers use the copy in memory, so only the end of the mount may replace it.
+            let must_wait = |open: &OpenFile| open.is_writer || !is_final;
+            if !is_due || self.open_files_of(number).any(must_wait) {
                 continue;
             }
             // After a failure, the file stays in memory and is reported when the mount ends.

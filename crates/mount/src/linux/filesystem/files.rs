@@ -271,37 +271,4 @@ impl FileSystem {
         }
         saved
     }
-
-    /// Ends the mount, and returns the local paths of the files whose contents are lost.
-    ///
-    /// If the kernel has ended the connection, all files are closed, but it may have dropped their
-    /// release requests.
-    pub(crate) fn shut_down(&mut self, is_disconnected: bool) -> Vec<String> {
-        let mut unsaved = Vec::new();
-        for handle in self.open_files.keys().copied().collect::<Vec<_>>() {
-            let open = &self.open_files[&handle];
-            let Ok(inode) = self.inodes.get(open.inode) else {
-                continue;
-            };
-            let file = self.local_path(&inode.file);
-            let is_lost = match open.state {
-                SaveState::Emptied if is_disconnected => self.save(handle).is_err(),
-                SaveState::Emptied | SaveState::Written(_) => !inode.is_unlinked,
-                SaveState::Clean | SaveState::Failed(_) => false,
-            };
-            unsaved.extend(is_lost.then_some(file));
-        }
-        // The process is about to exit, so a later save could not report its result.
-        for open in self.open_files.values_mut() {
-            open.state = SaveState::Failed(Errno::ENOTCONN);
-        }
-        self.store_backups(true);
-        // Other temporary files may hold secrets, and no ACL is known to be right for them.
-        for (_, inode) in self.inodes.with_prefix("/") {
-            if matches!(&inode.content, Content::Local { data, .. } if !data.is_empty()) {
-                unsaved.push(self.local_path(&inode.file));
-            }
-        }
-        unsaved
-    }
 }

@@ -4,7 +4,9 @@ mod backups;
 mod entries;
 mod files;
 mod metadata;
+mod shutdown;
 mod state;
 
 pub(crate) use metadata::{Attributes, StaleInode};
+pub(crate) use shutdown::Ending;
 pub(crate) use state::FileSystem;
