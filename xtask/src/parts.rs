@@ -40,6 +40,8 @@ pub(crate) enum Kind {
     Build(&'static [&'static str]),
     /// Like `Build`, for `cargo test`; test results are counted.
     CargoTest(&'static [&'static str]),
+    /// Like `CargoTest`, without doctests; several test binaries run at a time.
+    TestBinaries(&'static [&'static str]),
     /// Like `Build`, but each warning is a failure.
     Warnings(&'static [&'static str]),
     /// A directory `interop/harness/NAME` with an `install`, which other suites need.
@@ -551,9 +553,8 @@ pub(crate) const QUICK: Part = cargo(
     "quick",
     "the tests of all crates but zooid-kafka",
     Schedule::Parallel,
-    Kind::CargoTest(&[
+    Kind::TestBinaries(&[
         "test",
-        "--no-fail-fast",
         "--tests",
         "--exclude=zooid-kafka",
         "--exclude=zooid-fuzz",

@@ -1,5 +1,6 @@
 //! Runs one test part: installs its tools, runs its process and evaluates its log.
 
+mod binaries;
 mod sample;
 
 use std::ffi::OsStr;
@@ -56,11 +57,21 @@ impl Output {
         self.text.push_str(line);
         self.text.push('\n');
     }
+
+    fn append(&mut self, other: Output) {
+        self.text.push_str(&other.text);
+        self.failures.extend(other.failures);
+        self.skips.extend(other.skips);
+    }
 }
 
 /// The log directory.
 pub(crate) fn logs() -> PathBuf {
     target().join("xtask")
+}
+
+fn log_path(name: &str) -> PathBuf {
+    logs().join(format!("{name}.log"))
 }
 
 /// Installs the tools of a part and runs a suite's `install` script. Returns `Passed` if the part can run. Must not be
@@ -113,6 +124,7 @@ pub(crate) fn execute(
             let command = cargo(part, words);
             finish(part, part.name, command, summary::of_cargo_test, output)
         }
+        Kind::TestBinaries(words) => binaries::run(part, words, output),
         Kind::Warnings(words) => {
             let command = cargo(part, words);
             finish(part, part.name, command, summary::of_warnings, output)
@@ -124,7 +136,7 @@ pub(crate) fn execute(
 
 /// Runs a suite's `install` script silently.
 pub(crate) fn download(part: &Part) {
-    if let Ok(log) = File::create(logs().join(format!("{}-download.log", part.name))) {
+    if let Ok(log) = File::create(log_path(&format!("{}-download", part.name))) {
         let limit = Duration::from_secs(part.timeout_s);
         let _ = job::run(interop(part, &["--install"]), &log, limit, |_| ());
     }
@@ -233,7 +245,7 @@ fn finish(
     count: impl Fn(&str) -> Option<Tally>,
     output: &mut Output,
 ) -> Result<(Tally, State)> {
-    let path = logs().join(format!("{log_name}.log"));
+    let path = log_path(log_name);
     let log = File::create(&path).with_context(|| format!("cannot write {}", path.display()))?;
     let read = || String::from_utf8_lossy(&fs::read(&path).unwrap_or_default()).into_owned();
     let name = command.get_program().to_string_lossy().into_owned();

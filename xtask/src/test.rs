@@ -144,7 +144,7 @@ enum Stage {
 fn stage(part: &Part) -> Stage {
     match part.kind {
         _ if part.schedule == Schedule::Background => Stage::Background,
-        Kind::CargoTest(_) => Stage::Crates,
+        Kind::CargoTest(_) | Kind::TestBinaries(_) => Stage::Crates,
         Kind::Install | Kind::Suite { .. } => Stage::Suites,
         _ => Stage::First,
     }
