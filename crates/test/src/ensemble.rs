@@ -7,8 +7,8 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio::time::{Instant, sleep, timeout};
 use zooid_client::Client;
+use zooid_ports::PortReservation;
 
-use crate::port::PortReservation;
 use crate::server::{STARTUP_TIMEOUT, Server, connect};
 
 /// Members detect a failed peer within two seconds, while sessions keep the usual maximum timeout.

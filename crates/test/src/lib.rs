@@ -18,7 +18,6 @@
 mod compat;
 mod ensemble;
 mod partition;
-mod port;
 mod server;
 
 #[doc(hidden)]

@@ -11,10 +11,10 @@ use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep};
 use zooid_client::{Client, Options};
 use zooid_config::{Config, ConfigSources};
+use zooid_ports::PortReservation;
 use zooid_server::{StartError, serve_with};
 
 use crate::partition::PartitionSwitch;
-use crate::port::PortReservation;
 
 /// A timeout that is long enough for startup on a heavily loaded machine.
 pub(crate) const STARTUP_TIMEOUT: Duration = Duration::from_secs(60);

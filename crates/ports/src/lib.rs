@@ -7,14 +7,20 @@ const PORT_RANGE: std::ops::Range<u16> = 24_000..32_000;
 
 /// A port reservation that lasts until it is dropped. A server can still listen on the TCP port.
 #[derive(Debug)]
-pub(crate) struct PortReservation {
-    pub(crate) number: u16,
+pub struct PortReservation {
+    /// The port number.
+    pub number: u16,
     /// Binding the UDP port of the same number makes the reservation visible to other processes.
     _reservation: UdpSocket,
 }
 
 impl PortReservation {
-    pub(crate) fn take() -> PortReservation {
+    /// Reserves a random free port.
+    ///
+    /// # Panics
+    ///
+    /// If every port of the range is taken.
+    pub fn take() -> PortReservation {
         let at_random = std::hash::BuildHasher::hash_one(&std::hash::RandomState::new(), 0);
         let first = (at_random % u64::from(PORT_RANGE.end - PORT_RANGE.start)) as u16;
         let mut all = PORT_RANGE
@@ -33,7 +39,7 @@ impl PortReservation {
     }
 
     /// Returns `true` if no server is listening on the port.
-    pub(crate) fn is_free(&self) -> bool {
+    pub fn is_free(&self) -> bool {
         TcpListener::bind((Ipv4Addr::LOCALHOST, self.number)).is_ok()
     }
 }
