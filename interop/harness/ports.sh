@@ -5,7 +5,7 @@
 set -euo pipefail
 
 first=10000
-# zooid-test and zooid.testing pick their ports at random from 24000 upwards.
+# The crates' tests, zooid-test and zooid.testing pick their ports at random from 24000 upwards.
 last=23999
 # One for all clones of a user on this machine. Not in TMPDIR: suites have one of their own.
 given=/tmp/zooid-ports-$UID

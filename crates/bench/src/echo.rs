@@ -306,10 +306,7 @@ mod tests {
 
     #[tokio::test]
     async fn unreachable_server_is_reported() {
-        // The port was free a moment ago, and is closed now.
-        let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
-        let address = listener.local_addr().expect("bound").to_string();
-        drop(listener);
+        let address = format!("127.0.0.1:{}", zooid_ports::free_port());
         let plan = BenchConfig::new(&address, Operation::Get);
         let error = crate::run(&plan, |_| Ok(()), async {})
             .await

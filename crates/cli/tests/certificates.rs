@@ -14,6 +14,7 @@ use rcgen::{
     KeyPair,
 };
 use server::{Server, WAIT_TIMEOUT};
+use zooid_ports::free_ports;
 
 type Authority = CertifiedIssuer<'static, KeyPair>;
 
@@ -30,15 +31,6 @@ fn issue(authority: &Authority, host: &str, usages: &[ExtendedKeyUsagePurpose]) 
     params.extended_key_usages = usages.to_vec();
     let key = KeyPair::generate().unwrap();
     key.serialize_pem() + &params.signed_by(&key, authority).unwrap().pem()
-}
-
-/// Ports that no other test is given, and that the system does not give to clients.
-fn free_ports<const N: usize>() -> [u16; N] {
-    let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../interop/harness/ports.sh");
-    let output = Command::new(script).arg(N.to_string()).output().unwrap();
-    let text = String::from_utf8(output.stdout).unwrap();
-    let ports: Vec<u16> = text.lines().map(|line| line.parse().unwrap()).collect();
-    ports.try_into().unwrap()
 }
 
 fn zooid(dir: &Path, command: &str) -> Command {

@@ -698,10 +698,7 @@ mod tests {
 
     #[tokio::test]
     async fn a_name_may_resolve_to_many_servers() {
-        let refuses = {
-            let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-            listener.local_addr().unwrap()
-        };
+        let refuses = ([127, 0, 0, 1], zooid_ports::free_port()).into();
         let mut addresses = vec![refuses];
         for server in [
             MockServerBehavior::Closes,

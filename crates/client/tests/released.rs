@@ -46,9 +46,7 @@ fn is_over(state: SessionState) -> bool {
 
 #[tokio::test]
 async fn programs_for_the_first_release_compile() {
-    let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
-    let address = listener.local_addr().unwrap().to_string();
-    drop(listener);
+    let address = format!("127.0.0.1:{}", zooid_ports::free_port());
     let error = Client::connect(&address, options()).await.unwrap_err();
     assert_eq!(kind(&error), "connect");
     assert!(is_over(SessionState::Closed));

@@ -43,3 +43,29 @@ impl PortReservation {
         TcpListener::bind((Ipv4Addr::LOCALHOST, self.number)).is_ok()
     }
 }
+
+/// Returns distinct ports on which nothing listens, and reserves them until the process exits.
+///
+/// Binding port 0 and closing the socket is no substitute: the kernel may give that port to the next socket.
+pub fn free_ports<const N: usize>() -> [u16; N] {
+    [(); N].map(|()| std::mem::ManuallyDrop::new(PortReservation::take()).number)
+}
+
+/// Returns one of [`free_ports`].
+pub fn free_port() -> u16 {
+    let [port] = free_ports();
+    port
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_free_port_stays_reserved_and_can_be_listened_on() {
+        for port in free_ports::<3>() {
+            assert!(UdpSocket::bind((Ipv4Addr::LOCALHOST, port)).is_err());
+            TcpListener::bind((Ipv4Addr::LOCALHOST, port)).unwrap();
+        }
+    }
+}

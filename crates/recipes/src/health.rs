@@ -263,9 +263,7 @@ mod tests {
             .check()
             .await
             .unwrap();
-        let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
-        let address = listener.local_addr().unwrap().to_string();
-        drop(listener);
+        let address = format!("127.0.0.1:{}", zooid_ports::free_port());
         ServiceHealthCheck::tcp(&address).check().await.unwrap_err();
 
         ServiceHealthCheck::command(["true"]).check().await.unwrap();

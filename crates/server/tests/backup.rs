@@ -1,6 +1,6 @@
 //! Tests continuous backup: what can be restored, and which server writes it.
 
-use std::net::{SocketAddr, TcpListener};
+use std::net::SocketAddr;
 use std::path::Path;
 use std::time::{Duration, Instant};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -51,10 +51,8 @@ impl Running {
     }
 }
 
-/// Returns a port that is very likely free, on an address that no other test uses.
 fn free(host: [u8; 4]) -> SocketAddr {
-    let listener = TcpListener::bind(SocketAddr::from((host, 0))).unwrap();
-    listener.local_addr().unwrap()
+    (host, zooid_ports::free_port()).into()
 }
 
 fn client_port(at: SocketAddr) -> String {

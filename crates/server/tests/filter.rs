@@ -246,10 +246,8 @@ impl Running {
     }
 }
 
-/// Returns a port that is very likely free, on an address that no other test uses.
 fn free(host: [u8; 4]) -> SocketAddr {
-    let listener = std::net::TcpListener::bind(SocketAddr::from((host, 0))).unwrap();
-    listener.local_addr().unwrap()
+    (host, zooid_ports::free_port()).into()
 }
 
 async fn connected(to: SocketAddr) -> Client {

@@ -1,7 +1,7 @@
 //! Tests the data API's views of running servers: members, sessions, recipes, history and backups.
 
 use serde_json::Value;
-use std::net::{SocketAddr, TcpListener};
+use std::net::SocketAddr;
 use std::path::Path;
 use std::time::{Duration, Instant};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -99,10 +99,8 @@ impl Running {
     }
 }
 
-/// Returns a port that is very likely free, on an address that no other test uses.
 fn free(host: [u8; 4]) -> SocketAddr {
-    let listener = TcpListener::bind(SocketAddr::from((host, 0))).unwrap();
-    listener.local_addr().unwrap()
+    (host, zooid_ports::free_port()).into()
 }
 
 async fn create(

@@ -1,7 +1,7 @@
 //! Runs one or several members of Zooid, Apache ZooKeeper or etcd on loopback.
 
 use std::io::{Read, Write};
-use std::net::{TcpListener, TcpStream};
+use std::net::TcpStream;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
@@ -43,7 +43,8 @@ impl Cluster {
                 dir,
             });
         }
-        let ports = free_ports(3 * size)?;
+        // Each member uses one port for clients and two for its peers.
+        let ports: Vec<u16> = (0..3 * size).map(|_| zooid_ports::free_port()).collect();
         let mut members = Vec::new();
         for id in 1..=size {
             let dir = dir.join(id.to_string());
@@ -95,13 +96,6 @@ impl Cluster {
         drop(self.members);
         remove(&self.dir)
     }
-}
-
-/// Returns distinct free ports. Each member uses three: one for clients and two for its peers.
-fn free_ports(count: usize) -> Result<Vec<u16>> {
-    let listeners = (0..count).map(|_| TcpListener::bind("127.0.0.1:0"));
-    let listeners = listeners.collect::<Result<Vec<_>, _>>()?;
-    (listeners.iter().map(|it| Ok(it.local_addr()?.port()))).collect()
 }
 
 fn spawn_zookeeper(product: Product, dir: &Path, id: usize, ports: &[u16]) -> Result<Server> {

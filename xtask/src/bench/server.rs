@@ -2,7 +2,7 @@
 //! and CPU time.
 
 use std::io::{BufRead, BufReader, Read, Write};
-use std::net::{TcpListener, TcpStream};
+use std::net::TcpStream;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
@@ -77,7 +77,7 @@ impl Server {
         if kind == Kind::Echo {
             return Server::start_echo(None);
         }
-        let port = TcpListener::bind("127.0.0.1:0")?.local_addr()?.port();
+        let port = zooid_ports::free_port();
         let mut server = Server::spawn(kind, dir, settings, port)?;
         server.wait_until(Server::is_serving)?;
         Ok(server)

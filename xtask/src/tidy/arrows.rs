@@ -111,26 +111,29 @@ const LAYERS: &[Layer] = &[
             "store", "tls",
         ],
     ),
-    layer(
-        "runtime",
-        &[
-            "backup",
-            "config",
-            "health",
-            "http",
-            "keeper-codec",
-            "kerberos",
-            "node",
-            "proto",
-            "sasl",
-            "store",
-            "tls",
-            "tree",
-            "zab",
-        ],
-    ),
     Layer {
-        tests_use: &["client"],
+        tests_use: &["ports"],
+        ..layer(
+            "runtime",
+            &[
+                "backup",
+                "config",
+                "health",
+                "http",
+                "keeper-codec",
+                "kerberos",
+                "node",
+                "proto",
+                "sasl",
+                "store",
+                "tls",
+                "tree",
+                "zab",
+            ],
+        )
+    },
+    Layer {
+        tests_use: &["client", "ports"],
         ..layer(
             "server",
             &[
@@ -139,11 +142,17 @@ const LAYERS: &[Layer] = &[
             ],
         )
     },
-    layer("client", &["proto", "tls", "sasl", "kerberos"]),
-    layer("bench", &["proto", "client"]),
+    Layer {
+        tests_use: &["ports"],
+        ..layer("client", &["proto", "tls", "sasl", "kerberos"])
+    },
+    Layer {
+        tests_use: &["ports"],
+        ..layer("bench", &["proto", "client"])
+    },
     // Its tests run on real servers, and on one without sockets.
     Layer {
-        tests_use: &["config", "server", "node", "proto", "tree"],
+        tests_use: &["config", "server", "node", "ports", "proto", "tree"],
         ..layer("recipes", &["client"])
     },
     pure("dns", &["proto"]),
@@ -156,38 +165,41 @@ const LAYERS: &[Layer] = &[
         )
     },
     layer("kafka", &["client", "link", "model", "options"]),
-    layer(
-        "cli",
-        &[
-            "backup",
-            "bench",
-            "client",
-            "config",
-            "dns",
-            "dns-server",
-            "health",
-            "history",
-            "http",
-            "inspect",
-            "link",
-            "model",
-            "mount",
-            "node",
-            "ops",
-            "options",
-            "pki",
-            "probe",
-            "proto",
-            "recipes",
-            "sasl",
-            "server",
-            "store",
-            "subtree",
-            "template",
-            "tls",
-            "tree",
-        ],
-    ),
+    Layer {
+        tests_use: &["ports"],
+        ..layer(
+            "cli",
+            &[
+                "backup",
+                "bench",
+                "client",
+                "config",
+                "dns",
+                "dns-server",
+                "health",
+                "history",
+                "http",
+                "inspect",
+                "link",
+                "model",
+                "mount",
+                "node",
+                "ops",
+                "options",
+                "pki",
+                "probe",
+                "proto",
+                "recipes",
+                "sasl",
+                "server",
+                "store",
+                "subtree",
+                "template",
+                "tls",
+                "tree",
+            ],
+        )
+    },
     // The last five are listed only to unify their features with the other test builds.
     layer(
         "python",
@@ -196,7 +208,8 @@ const LAYERS: &[Layer] = &[
             "health", "history", "node", "zab",
         ],
     ),
-    layer("test", &["proto", "client", "config", "server"]),
+    layer("ports", &[]),
+    layer("test", &["ports", "proto", "client", "config", "server"]),
     // A run must be the same for the same seed. Its examples read their arguments.
     Layer {
         reads: true,
@@ -223,7 +236,7 @@ const LAYERS: &[Layer] = &[
             "tree",
         ],
     ),
-    layer("xtask", &[]),
+    layer("xtask", &["ports"]),
 ];
 
 /// The libraries that pure crates may use. None of them makes system calls.

@@ -2,7 +2,7 @@
 
 use std::fs;
 use std::io::{Read as _, Write as _};
-use std::net::{SocketAddr, TcpListener, TcpStream};
+use std::net::{SocketAddr, TcpStream};
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
 use std::time::{Duration, Instant};
@@ -40,12 +40,10 @@ impl Output {
 }
 
 impl Fixture {
-    /// Each test passes its own `host`, which selects a loopback address where no other test takes ports.
+    /// Each test passes its own `host`, which selects its loopback address.
     pub(crate) fn new(host: u8) -> Fixture {
-        let bind =
-            || TcpListener::bind(SocketAddr::from(([127, 0, 9, host], 0))).expect("a free port");
         let [clients, http] =
-            [bind(), bind()].map(|listener| listener.local_addr().expect("it is bound"));
+            zooid_ports::free_ports().map(|port| ([127, 0, 9, host], port).into());
         let dir = tempfile::tempdir().expect("a temporary directory");
         Fixture {
             server: None,

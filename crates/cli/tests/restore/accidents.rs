@@ -541,7 +541,7 @@ async fn sequence_counters_do_not_go_back() {
 async fn a_dry_run_and_the_console_preview_list_the_same_changes() {
     let dir = tempfile::tempdir().expect("a temporary directory");
     let [data, location, config] = ["data", "backup", "zoo.cfg"].map(|name| dir.path().join(name));
-    let [client_port, http_port, _] = crate::members::free_ports();
+    let [client_port, http_port] = zooid_ports::free_ports();
     let settings = format!(
         "dataDir={}\nclientPort={client_port}\nadmin.serverPort={http_port}\nbackup.place={}\nbackup.intervalInSeconds=1\n",
         data.display(),

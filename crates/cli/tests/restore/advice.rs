@@ -3,7 +3,7 @@
 use std::fs;
 
 use crate::accidents::{expect, put, take_backup};
-use crate::members::{Ensemble, free_ports};
+use crate::members::Ensemble;
 use crate::servers::assert_says;
 use crate::sites::{AS_SUPER, SUPER_DIGEST, Site, command, run_quoted};
 
@@ -22,7 +22,7 @@ async fn the_membership_is_changed_with_reconfig() {
     let said = expect(1, command(&restore), &["`zooid cli reconfig`"]);
 
     // `zooid cli` takes its own options before the shell command.
-    let [quorum, election, clients] = free_ports();
+    let [quorum, election, clients] = zooid_ports::free_ports();
     let observer = format!("server.2=127.0.0.1:{quorum}:{election}:observer");
     let reconfig = said.replace("cli ", &format!("cli --server {server} {AS_SUPER} "));
     let added = run_quoted(&reconfig, &format!("-add {observer};{clients}"));

@@ -7,7 +7,7 @@ use zooid_client::{Acl, Client, acl, perms};
 
 use crate::accidents::{expect, has, put, take_backup};
 use crate::backups::restore;
-use crate::members::{Ensemble, free_ports};
+use crate::members::Ensemble;
 use crate::server::WAIT_TIMEOUT;
 use crate::servers::{Server, assert_says, copy};
 use crate::sites::{AS_SUPER, Link, Site, command, run_quoted};
@@ -166,7 +166,7 @@ async fn a_link_without_a_record_adopts_its_source() {
 async fn a_link_resumes_from_another_member_of_its_source() {
     let dir = tempfile::tempdir().expect("a temporary directory");
     let ensemble = Ensemble::new(dir.path(), 2);
-    let ports = free_ports();
+    let ports: [u16; 3] = zooid_ports::free_ports();
     let members = [1, 2].map(|id| {
         let port = ports[id];
         let http = format!("admin.serverAddress=127.0.0.1\nadmin.serverPort={port}");

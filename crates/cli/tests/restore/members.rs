@@ -2,7 +2,8 @@
 
 use std::fs;
 use std::path::{Path, PathBuf};
-use std::process::Command;
+
+use zooid_ports::free_ports;
 
 use crate::servers::{Server, zooid};
 
@@ -61,16 +62,4 @@ impl Ensemble {
         server.port = self.ports[id - 1][2];
         server
     }
-}
-
-/// Returns ports that the kernel will not reassign while a member is down.
-pub(crate) fn free_ports() -> [u16; 3] {
-    let script = concat!(
-        env!("CARGO_MANIFEST_DIR"),
-        "/../../interop/harness/ports.sh"
-    );
-    let printed = Command::new(script).arg("3").output().expect("it runs");
-    let printed = String::from_utf8_lossy(&printed.stdout);
-    let ports: Vec<u16> = printed.lines().flat_map(str::parse).collect();
-    ports.try_into().expect("three ports")
 }

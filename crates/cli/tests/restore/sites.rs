@@ -7,7 +7,6 @@ use std::time::{Duration, Instant};
 
 use rustix::process::{Pid, Signal, kill_process};
 
-use crate::members::free_ports;
 use crate::server::WAIT_TIMEOUT;
 use crate::servers::{Server, run, zooid};
 
@@ -39,7 +38,7 @@ pub(crate) struct Site {
 
 impl Site {
     pub(crate) fn new(dir: &Path, name: &str) -> Site {
-        let [client_port, http_port, _] = free_ports();
+        let [client_port, http_port] = zooid_ports::free_ports();
         let (data, config) = (dir.join(name), dir.join(format!("{name}.cfg")));
         let settings = format!(
             "dataDir={}\nclientPort={client_port}\nadmin.serverAddress=127.0.0.1\nadmin.serverPort={http_port}\n\

@@ -1,22 +1,22 @@
 //! Addresses with an IPv6 zone work for listeners, members and clients.
 
+use zooid_ports::free_ports;
+
 use super::configuration::dir_with;
 use super::tls::Authority;
 use super::*;
 
-/// Returns distinct ports that are free on `::1`, or `None` on a machine without IPv6.
-fn free_ports<const N: usize>() -> Option<[u16; N]> {
-    TcpListener::bind("[::1]:0").ok()?;
-    let listeners = [(); N].map(|()| TcpListener::bind("[::1]:0").expect("a free port"));
-    Some(listeners.map(|listener| listener.local_addr().expect("it is bound").port()))
+fn has_ipv6() -> bool {
+    TcpListener::bind("[::1]:0").is_ok()
 }
 
 #[test]
 fn listeners_and_tools_accept_a_zone() {
+    if !has_ipv6() {
+        return eprintln!("skipped: this machine has no IPv6");
+    }
     for host in ["::1%lo", "::1%1", "[::1%lo]"] {
-        let Some([admin, metrics]) = free_ports() else {
-            return eprintln!("skipped: this machine has no IPv6");
-        };
+        let [admin, metrics] = free_ports();
         let authority = Authority::new();
         authority.sign("server.pem", "zk1", 2099);
         let (mut server, secure) = authority.start(&format!(
@@ -49,9 +49,10 @@ fn listeners_and_tools_accept_a_zone() {
 
 #[test]
 fn members_with_zones_form_an_ensemble() {
-    let Some([a, b, c, d, e, f]) = free_ports() else {
+    if !has_ipv6() {
         return eprintln!("skipped: this machine has no IPv6");
-    };
+    }
+    let [a, b, c, d, e, f] = free_ports();
     let config = format!(
         "dataDir=./data\ninitLimit=10\nsyncLimit=5\nadmin.enableServer=false\n\
          server.1=[::1%lo]:{a}:{b};[::1%lo]:{c}\nserver.2=[::1%1]:{d}:{e};[::1%1]:{f}\n"

@@ -72,7 +72,11 @@ impl Server {
         loop {
             let left = deadline.saturating_duration_since(Instant::now());
             let line = self.lines.recv_timeout(left);
-            let line = line.unwrap_or_else(|_| panic!("no {text:?} in:\n{}", self.said));
+            let line = line.unwrap_or_else(|error| {
+                // Reports keep only the start of a message, so the last line comes first.
+                let last = self.said.lines().last().unwrap_or_default();
+                panic!("no {text:?} ({error}) after {last:?} in:\n{}", self.said)
+            });
             self.said.push_str(&line);
             self.said.push('\n');
             if let Some((_, behind)) = line.split_once(text) {

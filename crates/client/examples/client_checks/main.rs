@@ -551,9 +551,7 @@ async fn dropping_the_last_handle_closes_the_session(lab: Arc<Lab>) -> Outcome {
 }
 
 async fn several_servers(lab: Arc<Lab>) -> Outcome {
-    let free = TcpListener::bind("127.0.0.1:0").await?;
-    let closed = free.local_addr()?.port();
-    drop(free);
+    let closed = zooid_ports::free_port();
     let address = format!("127.0.0.1:{closed},127.0.0.1:{}", lab.port);
     for _ in 0..4 {
         let c = within(Client::connect(&address, options())).await??;

@@ -266,6 +266,8 @@ async fn accept(
 
 #[cfg(test)]
 mod tests {
+    use zooid_ports::{free_port, free_ports};
+
     use super::*;
     use crate::ensemble::entrance::PeerAuthenticator;
     use crate::inbox::PeerEvent;
@@ -320,17 +322,11 @@ mod tests {
 
     /// Occupies a port on a local address.
     fn taken(host: &str) -> (std::net::TcpListener, u16) {
-        let listener = std::net::TcpListener::bind((host, 0)).unwrap();
-        let port = listener.local_addr().unwrap().port();
-        (listener, port)
+        let port = free_port();
+        (std::net::TcpListener::bind((host, port)).unwrap(), port)
     }
 
-    /// Returns a port that is very likely free.
-    fn free(host: &str) -> u16 {
-        taken(host).1
-    }
-
-    /// Connects until this member accepts, in case another program took the port in the meantime.
+    /// Connects until this member accepts.
     async fn reached(host: &str, port: u16, inputs: &mut UnboundedReceiver<MemberInput>) {
         let deadline = tokio::time::Instant::now() + Duration::from_secs(60);
         loop {
@@ -361,7 +357,7 @@ mod tests {
     #[tokio::test]
     async fn a_member_that_cannot_bind_exits() {
         let (_held, taken) = taken("127.0.0.1");
-        let free = free("127.0.0.1");
+        let free = free_port();
         for lines in [
             format!("server.1=127.0.0.1:{free}:{taken}"),
             format!("server.1=127.0.0.1:{taken}:{free}"),
@@ -374,10 +370,10 @@ mod tests {
     #[tokio::test]
     async fn one_address_is_enough() {
         let (_held, taken) = taken("127.0.0.1");
-        let (q, e) = (free("127.0.0.2"), free("127.0.0.2"));
+        let [q, e] = free_ports();
         let (mut ports, mut inputs) = ports(&format!(
             "server.1=127.0.0.1:{}:{taken}|127.0.0.2:{q}:{e}\nelectionPortBindRetry=1",
-            free("127.0.0.1")
+            free_port()
         ));
         assert_eq!(given_up(&mut ports, &mut inputs).await, None);
         reached("127.0.0.2", e, &mut inputs).await;
@@ -386,7 +382,7 @@ mod tests {
     #[tokio::test]
     async fn a_port_that_becomes_free_is_used() {
         let (held, port) = taken("127.0.0.1");
-        let line = format!("server.1=127.0.0.1:{}:{port}", free("127.0.0.1"));
+        let line = format!("server.1=127.0.0.1:{}:{port}", free_port());
         let (ports, mut inputs) = ports(&format!("{line}\nelectionPortBindRetry=0"));
         // One yield is enough for the first attempt, because a literal address needs no lookup.
         tokio::task::yield_now().await;
@@ -397,10 +393,8 @@ mod tests {
 
     #[tokio::test]
     async fn a_port_for_observers_does_not_end_a_voter() {
-        // No other test uses this address, so the released ports stay free.
         let host = "127.0.0.3";
-        let ((held, port), (for_q, q), (for_e, e)) = (taken(host), taken(host), taken(host));
-        drop((for_q, for_e));
+        let ((held, port), [q, e]) = (taken(host), free_ports());
         let (ports, mut inputs) = ports(&format!(
             "server.1={host}:{q}:{e}\nelectionPortBindRetry=1\nobserverMasterPort={port}"
         ));
@@ -412,8 +406,7 @@ mod tests {
 
     /// Returns a peer connected to a member's quorum port, and the member's handle.
     async fn connected(host: &str) -> (tokio::net::TcpStream, PeerConnHandle, MemberListeners) {
-        let ((for_q, q), (for_e, e)) = (taken(host), taken(host));
-        drop((for_q, for_e));
+        let [q, e] = free_ports();
         let (ports, mut inputs) = ports(&format!("server.1={host}:{q}:{e}"));
         let deadline = tokio::time::Instant::now() + Duration::from_secs(60);
         let peer = loop {

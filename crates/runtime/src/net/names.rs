@@ -285,9 +285,7 @@ mod tests {
 
     #[tokio::test]
     async fn an_error_names_each_address_and_the_reason() {
-        let closed = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
-        let port = closed.local_addr().unwrap().port();
-        drop(closed);
+        let port = zooid_ports::free_port();
         let lookup = |_| -> LookupFuture { Box::pin(async { Err(io::Error::other("unknown")) }) };
         let names = Arc::new(DnsResolver::new(lookup));
         let places = vec![format!("127.0.0.1:{port}"), "zk:1".to_owned()];

@@ -11,7 +11,7 @@ use crate::{StartError, serve};
 use bytes::BytesMut;
 use serde_json::Value;
 use std::io;
-use std::net::{Ipv4Addr, SocketAddr, TcpListener};
+use std::net::{Ipv4Addr, SocketAddr};
 use std::path::Path;
 use std::time::{Duration, Instant};
 use tokio::io::AsyncWriteExt;
@@ -73,8 +73,7 @@ impl TestServer {
     /// Starts a server on `127.0.0.host`, which no other test may use. `PORT` in `settings` stands for the client port.
     async fn start(dir: &Path, host: u8, settings: &str) -> TestServer {
         let ip = Ipv4Addr::new(127, 0, 0, host);
-        let listeners = [(); 2].map(|()| TcpListener::bind((ip, 0)).unwrap());
-        let [clients, http] = listeners.map(|listener| listener.local_addr().unwrap());
+        let [clients, http] = zooid_ports::free_ports().map(|port| (ip, port).into());
         TestServer::start_at(dir, clients, http, settings).await
     }
 

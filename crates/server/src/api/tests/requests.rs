@@ -119,10 +119,7 @@ async fn eventually<T>(attempt: impl AsyncFn() -> Option<T>) -> T {
 async fn the_ensemble_scope_adds_the_clients_of_members_that_publish_them() {
     let dir = tempfile::tempdir().unwrap();
     let ip = |id: u8| Ipv4Addr::new(127, 0, 0, 142 + id);
-    // No other test uses these addresses, so ports that are free on the first are free on all.
-    let listeners = [(); 5].map(|()| TcpListener::bind((ip(1), 0)).unwrap());
-    let [client, quorum, election, http, other_http] =
-        listeners.map(|one| one.local_addr().unwrap().port());
+    let [client, quorum, election, http, other_http] = zooid_ports::free_ports();
     let line = |id| format!("server.{id}={0}:{quorum}:{election};{0}:{client}\n", ip(id));
     let members: String = (1..=4).map(line).collect();
     let mut servers = Vec::new();
