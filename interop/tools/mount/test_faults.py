@@ -12,6 +12,8 @@ import sys
 from collections.abc import Callable
 from pathlib import Path
 
+import pytest
+
 from harness.ensemble import Ensemble
 from harness.expect import DEADLINE_S, eventually, require, same
 from harness.plugin import on
@@ -20,6 +22,9 @@ from harness.server import ZOOID
 from .fixtures import CREATOR, CREDENTIALS, MARKS, Mount, fails, server_independent
 
 pytestmark = MARKS
+
+# The flags of umount2(2).
+MNT_FORCE, MNT_DETACH = 1, 2
 
 
 def test_a_save_survives_connection_loss_once(mount: Mount) -> None:
@@ -132,13 +137,18 @@ with open("a~", "w") as backup, open("emptied", "w") as emptied:
 
 
 @server_independent
-def test_a_forced_unmount_saves_no_open_file(mount: Mount) -> None:
+@pytest.mark.parametrize("is_signalled", [False, True], ids=["alone", "with-sigterm"])
+def test_a_forced_unmount_saves_no_open_file(mount: Mount, is_signalled: bool) -> None:
     mount.create("a", b"old")
     mount.start("--write")
     (mount / "a").read_bytes()
     files = [os.open(mount / name, os.O_WRONLY | os.O_CREAT | os.O_TRUNC) for name in ("a", "a~")]
     os.write(files[1], b"partial")
-    subprocess.run(["umount", "--force", "--lazy", mount.directory], check=True)
+    mount.pause()
+    if is_signalled:
+        mount.child.terminate()
+    same(ctypes.CDLL(None).umount2(bytes(mount.directory), MNT_FORCE | MNT_DETACH), 0, "umount -fl")
+    mount.resume()
     code = mount.wait()
     for file in files:
         with fails(errno.ENOTCONN):

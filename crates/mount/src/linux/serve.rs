@@ -1,5 +1,6 @@
 //! Mounts the file system, runs it, and unmounts it.
 
+use std::os::fd::{AsFd as _, OwnedFd};
 use std::pin::pin;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
@@ -7,6 +8,7 @@ use std::time::Duration;
 use anyhow::{Context as _, anyhow, ensure};
 use fuser::{Config, MountOption, Session, SessionACL};
 use parking_lot::Mutex;
+use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use tokio::sync::watch;
 use tokio::task::spawn_blocking;
 use tokio::time::{sleep, timeout};
@@ -63,6 +65,10 @@ pub async fn serve(
     })?;
     let (notifier, mut unmounter) = (session.notifier(), session.unmount_callable());
     shared_notifier.get_or_init(|| session.notifier());
+    let device = session
+        .as_fd()
+        .try_clone_to_owned()
+        .context("cannot duplicate the descriptor of /dev/fuse")?;
 
     let (sender, queue) = watcher::invalidation_queue();
     let mut watcher = tokio::spawn(watcher::watch(
@@ -84,14 +90,21 @@ pub async fn serve(
         error = &mut watcher => result = Err(anyhow!(error?).context("cannot watch for changes")),
         exit = &mut requests => ended = Some(exit),
     }
+    // A signal can arrive before the request loop notices that another program ended the connection.
+    let was_connected = is_connected(device);
     let mut ending = Ending::External;
     if ended.is_none() {
         // The unmount is lazy: it frees the directory at once, and open files keep working.
         let unmounted = spawn_blocking(move || unmounter.unmount()).await?;
+        let is_unmounted = unmounted.is_ok();
         result = result
             .and(unmounted.with_context(|| format!("cannot unmount {}", directory.display())));
         ended = timeout(DRAIN_TIMEOUT, requests).await.ok();
-        ending = ended.as_ref().map_or(Ending::Busy, |_| Ending::Drained);
+        ending = match &ended {
+            None => Ending::Busy,
+            Some(Ok(Ok(()))) if was_connected && is_unmounted => Ending::Drained,
+            Some(_) => Ending::External,
+        };
     }
     if ended.is_none() {
         tracing::warn!("the mount is still in use, disconnecting it");
@@ -114,6 +127,13 @@ pub async fn serve(
         unsaved.join(", ")
     );
     result
+}
+
+/// Returns `true` if the FUSE connection is known to be up. Closes `device`, which would keep it up.
+fn is_connected(device: OwnedFd) -> bool {
+    // The only event that needs no flag is the error that the kernel reports after the end.
+    let mut polled = [PollFd::new(&device, PollFlags::empty())];
+    poll(&mut polled, Some(&Timespec::default())) == Ok(0)
 }
 
 /// Runs until it is dropped.

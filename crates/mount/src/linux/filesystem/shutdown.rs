@@ -10,7 +10,7 @@ use crate::linux::inodes::Content;
 pub(crate) enum Ending {
     /// It ended after our lazy unmount, so all files are closed.
     Drained,
-    /// Another program ended it. `umount -f` does so while files are open.
+    /// It failed, or another program ended it. `umount -f` does so while files are open.
     External,
     /// It is still in use.
     Busy,
