@@ -6,8 +6,12 @@ use super::configuration::dir_with;
 use super::tls::Authority;
 use super::*;
 
+/// Panics without IPv6 if `CI=true`, where a skip is a failure.
 fn has_ipv6() -> bool {
-    TcpListener::bind("[::1]:0").is_ok()
+    let bound = TcpListener::bind("[::1]:0");
+    let is_ci = std::env::var("CI").is_ok_and(|value| value == "true");
+    assert!(bound.is_ok() || !is_ci, "this test needs IPv6: {bound:?}");
+    bound.is_ok()
 }
 
 #[test]
