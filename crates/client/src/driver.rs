@@ -698,7 +698,7 @@ mod tests {
 
     #[tokio::test]
     async fn a_name_may_resolve_to_many_servers() {
-        let refuses = ([127, 0, 0, 1], zooid_ports::free_port()).into();
+        let refuses = zooid_ports::free_address([127, 0, 0, 1]);
         let mut addresses = vec![refuses];
         for server in [
             MockServerBehavior::Closes,

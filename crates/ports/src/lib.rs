@@ -1,6 +1,6 @@
 //! Reserves loopback ports, so that concurrent tests do not collide.
 
-use std::net::{Ipv4Addr, TcpListener, UdpSocket};
+use std::net::{Ipv4Addr, SocketAddr, TcpListener, UdpSocket};
 
 /// A range below the ephemeral ports that operating systems assign to clients.
 const PORT_RANGE: std::ops::Range<u16> = 24_000..32_000;
@@ -47,6 +47,7 @@ impl PortReservation {
 /// Returns distinct ports on which nothing listens, and reserves them until the process exits.
 ///
 /// Binding port 0 and closing the socket is no substitute: the kernel may give that port to the next socket.
+/// Each port costs a file descriptor, so a long-running program should hold a [`PortReservation`] instead.
 pub fn free_ports<const N: usize>() -> [u16; N] {
     [(); N].map(|()| std::mem::ManuallyDrop::new(PortReservation::take()).number)
 }
@@ -55,6 +56,11 @@ pub fn free_ports<const N: usize>() -> [u16; N] {
 pub fn free_port() -> u16 {
     let [port] = free_ports();
     port
+}
+
+/// Returns the loopback address `host` with one of [`free_ports`].
+pub fn free_address(host: [u8; 4]) -> SocketAddr {
+    (host, free_port()).into()
 }
 
 #[cfg(test)]

@@ -13,6 +13,7 @@ use zooid_backup::{
 };
 use zooid_client::{Client, CreateMode, Options, acl};
 use zooid_config::{Config, ConfigSources};
+use zooid_ports::free_address;
 use zooid_server::{StartError, serve};
 use zooid_store::{DataDirs, OsFileSystem};
 
@@ -49,10 +50,6 @@ impl Running {
         let ended = tokio::time::timeout(DEADLINE, self.ended).await;
         ended.expect("it stops").unwrap().unwrap();
     }
-}
-
-fn free(host: [u8; 4]) -> SocketAddr {
-    (host, zooid_ports::free_port()).into()
 }
 
 fn client_port(at: SocketAddr) -> String {
@@ -126,7 +123,7 @@ async fn writes_are_restorable_and_the_timeline_continues() {
         dir.path().join("backup"),
         dir.path().join("restored"),
     );
-    let address = free([127, 0, 0, 31]);
+    let address = free_address([127, 0, 0, 31]);
     let server = Running::start(&data, &place, &client_port(address));
     let client = connected(address).await;
     let first = create(&client, "/first").await;
@@ -169,7 +166,7 @@ async fn writes_are_restorable_and_the_timeline_continues() {
 async fn a_copy_leaves_the_timeline_to_the_live_server() {
     let dir = tempfile::tempdir().unwrap();
     let (place, copy) = (dir.path().join("backup"), dir.path().join("copy"));
-    let (address, other) = (free([127, 0, 0, 36]), free([127, 0, 0, 37]));
+    let (address, other) = (free_address([127, 0, 0, 36]), free_address([127, 0, 0, 37]));
     let server = Running::start(&dir.path().join("data"), &place, &client_port(address));
     let client = connected(address).await;
     let first = create(&client, "/first").await;
@@ -213,7 +210,8 @@ async fn an_idle_clone_does_not_stop_the_backup_of_the_original() {
     let [data, copy, place] = ["data", "copy", "backup"].map(|name| dir.path().join(name));
     // An ensemble of one, so that the writer could be another member.
     let start = |data: &Path, host: [u8; 4]| {
-        let (address, quorum, election) = (free(host), free(host), free(host));
+        let (address, quorum, election) =
+            (free_address(host), free_address(host), free_address(host));
         let lines = format!(
             "standaloneEnabled=false\ninitLimit=20\nsyncLimit=10\nserver.1={quorum}:{}\n{}",
             election.port(),
@@ -256,7 +254,7 @@ async fn an_idle_clone_does_not_stop_the_backup_of_the_original() {
 async fn clones_that_resume_together_do_not_share_a_timeline() {
     let dir = tempfile::tempdir().unwrap();
     let [data, copy, place] = ["data", "copy", "backup"].map(|name| dir.path().join(name));
-    let addresses = [free([127, 0, 0, 40]), free([127, 0, 0, 41])];
+    let addresses = [free_address([127, 0, 0, 40]), free_address([127, 0, 0, 41])];
     let server = Running::start(&data, &place, &client_port(addresses[0]));
     let client = connected(addresses[0]).await;
     let first = create(&client, "/first").await;
@@ -297,7 +295,7 @@ async fn clones_that_resume_together_do_not_share_a_timeline() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_server_leaves_a_timeline_that_a_backup_of_a_clone_continued() {
     let dir = tempfile::tempdir().unwrap();
-    let (place, address) = (dir.path().join("backup"), free([127, 0, 0, 42]));
+    let (place, address) = (dir.path().join("backup"), free_address([127, 0, 0, 42]));
     let server = Running::start(&dir.path().join("data"), &place, &client_port(address));
     let client = connected(address).await;
     let first = create(&client, "/first").await;
@@ -354,7 +352,7 @@ async fn restore(admin: SocketAddr, snapshot: &[u8]) -> String {
 async fn a_state_that_was_restored_while_serving_has_its_own_timeline() {
     let dir = tempfile::tempdir().unwrap();
     let (data, place) = (dir.path().join("data"), dir.path().join("backup"));
-    let (address, admin) = (free([127, 0, 0, 34]), free([127, 0, 0, 35]));
+    let (address, admin) = (free_address([127, 0, 0, 34]), free_address([127, 0, 0, 35]));
     let lines = format!(
         "clientPort={}\nclientPortAddress={}\nadmin.serverPort={}\nadmin.serverAddress={}\n",
         address.port(),
@@ -389,7 +387,7 @@ async fn a_server_without_its_storage_serves_and_catches_up() {
     let in_the_way = dir.path().join("mount");
     std::fs::write(&in_the_way, "").unwrap();
     let place = in_the_way.join("backup");
-    let address = free([127, 0, 0, 32]);
+    let address = free_address([127, 0, 0, 32]);
     let data = dir.path().join("data");
     let server = Running::start(&data, &place, &client_port(address));
     let client = connected(address).await;
@@ -414,7 +412,7 @@ async fn an_outage_costs_disk_within_its_bound() {
     let dir = tempfile::tempdir().unwrap();
     let (mount, away) = (dir.path().join("mount"), dir.path().join("away"));
     let (place, data) = (mount.join("backup"), dir.path().join("data"));
-    let address = free([127, 0, 0, 33]);
+    let address = free_address([127, 0, 0, 33]);
     let lines = "snapCount=20\npreAllocSize=64\nbackup.maxLogInMb=1\n";
     let lines = client_port(address) + lines;
     let server = Running::start(&data, &place, &lines);
@@ -448,7 +446,7 @@ async fn another_member_takes_over() {
     let dir = tempfile::tempdir().unwrap();
     let place = dir.path().join("backup");
     let hosts = [1_u8, 2, 3].map(|id| [127, 0, 3, id]);
-    let ports = hosts.map(|host| [free(host), free(host), free(host)]);
+    let ports = hosts.map(|host| [free_address(host), free_address(host), free_address(host)]);
     let list: String =
         (1..)
             .zip(&ports)

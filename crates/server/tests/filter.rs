@@ -13,6 +13,7 @@ use tokio::sync::oneshot;
 use tokio::task::{AbortHandle, JoinHandle};
 use zooid_client::{Client, CreateMode, Options, acl};
 use zooid_config::{Config, ConfigSources};
+use zooid_ports::free_address;
 use zooid_proto::filter::{Filter, FilterError};
 use zooid_proto::records::Id;
 use zooid_server::net::wire::{ConnectionDirection, FilterFactory, FilteredSocket, Filters};
@@ -246,10 +247,6 @@ impl Running {
     }
 }
 
-fn free(host: [u8; 4]) -> SocketAddr {
-    (host, zooid_ports::free_port()).into()
-}
-
 async fn connected(to: SocketAddr) -> Client {
     let deadline = tokio::time::Instant::now() + DEADLINE;
     loop {
@@ -273,7 +270,7 @@ fn content(length: usize) -> Vec<u8> {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_client_talks_through_a_filter() {
     let dir = tempfile::tempdir().unwrap();
-    let address = free([127, 0, 0, 21]);
+    let address = free_address([127, 0, 0, 21]);
     let filters = Filters {
         clients: stand_in(),
         members: None,
@@ -329,7 +326,7 @@ async fn a_client_talks_through_a_filter() {
 #[tokio::test(flavor = "multi_thread")]
 async fn members_talk_through_a_filter() {
     let hosts = [1u8, 2, 3].map(|sid| [127, 0, 1, sid]);
-    let ports = hosts.map(|host| [free(host), free(host), free(host)]);
+    let ports = hosts.map(|host| [free_address(host), free_address(host), free_address(host)]);
     let mut passed = Vec::new();
     for [quorum, election, _] in ports {
         passed.push((between(quorum, cut).await.0, between(election, cut).await.0));

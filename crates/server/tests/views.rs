@@ -10,6 +10,7 @@ use tokio::sync::oneshot;
 use tokio::task::JoinHandle;
 use zooid_client::{Acl, Client, CreateMode, Options, acl};
 use zooid_config::{Config, ConfigSources};
+use zooid_ports::free_address;
 use zooid_server::{StartError, serve};
 
 const DEADLINE: Duration = Duration::from_secs(120);
@@ -29,7 +30,7 @@ struct Running {
 
 impl Running {
     fn start(dir: &Path, host: [u8; 4], lines: &str) -> Running {
-        let (clients, http) = (free(host), free(host));
+        let (clients, http) = (free_address(host), free_address(host));
         Running::start_at(dir, (clients, http), lines)
     }
 
@@ -97,10 +98,6 @@ impl Running {
         let ended = tokio::time::timeout(DEADLINE, self.ended).await;
         ended.expect("it stops").unwrap().unwrap();
     }
-}
-
-fn free(host: [u8; 4]) -> SocketAddr {
-    (host, zooid_ports::free_port()).into()
 }
 
 async fn create(
@@ -452,12 +449,14 @@ async fn the_backup_has_the_changes_that_the_log_lacks() {
 async fn each_member_knows_all_of_them() {
     const HOST: [u8; 4] = [127, 0, 0, 64];
     let dir = tempfile::tempdir().unwrap();
-    let places: Vec<_> = (0..3).map(|_| (free(HOST), free(HOST))).collect();
+    let places: Vec<_> = (0..3)
+        .map(|_| (free_address(HOST), free_address(HOST)))
+        .collect();
     let lines: String = places
         .iter()
         .enumerate()
         .map(|(at, (clients, _))| {
-            let [quorum, election] = [free(HOST), free(HOST)].map(|at| at.port());
+            let [quorum, election] = [free_address(HOST), free_address(HOST)].map(|at| at.port());
             format!(
                 "server.{}=127.0.0.64:{quorum}:{election};127.0.0.64:{}\n",
                 at + 1,

@@ -7,6 +7,7 @@ use std::process::Command;
 use std::time::Duration;
 
 use anyhow::{Context, Result, bail};
+use zooid_ports::PortReservation;
 
 use super::server::{Kind, Server, Settings};
 use super::{JAVA_FLAGS, fresh, remove, succeed};
@@ -29,6 +30,7 @@ pub(crate) struct Cluster {
     product: Product,
     members: Vec<Server>,
     dir: PathBuf,
+    _ports: Vec<PortReservation>,
 }
 
 impl Cluster {
@@ -41,10 +43,12 @@ impl Cluster {
                 product,
                 members,
                 dir,
+                _ports: Vec::new(),
             });
         }
         // Each member uses one port for clients and two for its peers.
-        let ports: Vec<u16> = (0..3 * size).map(|_| zooid_ports::free_port()).collect();
+        let reserved: Vec<_> = (0..3 * size).map(|_| PortReservation::take()).collect();
+        let ports: Vec<u16> = reserved.iter().map(|port| port.number).collect();
         let mut members = Vec::new();
         for id in 1..=size {
             let dir = dir.join(id.to_string());
@@ -65,6 +69,7 @@ impl Cluster {
             product,
             members,
             dir,
+            _ports: reserved,
         })
     }
 

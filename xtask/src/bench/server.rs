@@ -8,6 +8,7 @@ use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail};
+use zooid_ports::PortReservation;
 
 use super::{example, succeed};
 use crate::{target, zooid};
@@ -77,8 +78,9 @@ impl Server {
         if kind == Kind::Echo {
             return Server::start_echo(None);
         }
-        let port = zooid_ports::free_port();
-        let mut server = Server::spawn(kind, dir, settings, port)?;
+        // The reservation is needed only until the server listens.
+        let port = PortReservation::take();
+        let mut server = Server::spawn(kind, dir, settings, port.number)?;
         server.wait_until(Server::is_serving)?;
         Ok(server)
     }
