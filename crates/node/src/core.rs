@@ -14,6 +14,7 @@ mod replies;
 mod restore;
 mod resume;
 mod slow_writes;
+mod sweep;
 
 use crate::core::resume::ReconnectBarrier;
 pub(crate) use leader::LeaderOutput;
@@ -41,7 +42,7 @@ use resume::PendingHandshake;
 use std::collections::VecDeque;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use zooid_proto::{ErrorCode, OpCode, Reader, Writer};
+use zooid_proto::{ErrorCode, OpCode, Reader};
 use zooid_tree::TriggeredEvent;
 use zooid_zab::Peer;
 
@@ -73,7 +74,7 @@ pub struct ServerCore {
     /// session's replies in request order.
     queue: VecDeque<QueuedOperation>,
     durable_zxid: i64,
-    next_sweep_ms: Option<i64>,
+    sweeps: sweep::SweepSchedule,
     next_counter_check_ms: i64,
     listing_warnings: listings::ListingWarnings,
     appends: Vec<LogAppend>,
@@ -117,7 +118,7 @@ impl ServerCore {
             expiry: SessionExpiryQueue::default(),
             queue: VecDeque::new(),
             durable_zxid: zxid,
-            next_sweep_ms: (interval > 0).then(|| now.mono_ms + interval),
+            sweeps: sweep::SweepSchedule::new(interval, now),
             next_counter_check_ms: now.mono_ms,
             listing_warnings: listings::ListingWarnings::default(),
             appends: Vec::new(),
@@ -278,6 +279,12 @@ impl ServerCore {
     /// Runs the timed work: session expiry and the sweep of container and TTL nodes. Call it at
     /// least once per tick.
     pub fn tick(&mut self, now: ClockReading) {
+        if matches!(
+            self.shared.service(),
+            ServingMode::Leader | ServingMode::Learner
+        ) {
+            self.sweeps.extend_term(now);
+        }
         self.warn_of_high_counters(now);
         self.listing_warnings.tick(&self.shared.tree, now);
         self.close_unconfirmed(now);
@@ -296,29 +303,7 @@ impl ServerCore {
                 self.internal(OpCode::CloseSession, Some(&session), &[], now);
             }
         }
-        if self.next_sweep_ms.is_some_and(|at| at <= now.mono_ms) {
-            self.sweep(now);
-        }
-    }
-
-    /// Deletes empty containers and expired TTL nodes.
-    fn sweep(&mut self, now: ClockReading) {
-        let settings = &self.shared.settings;
-        let interval_ms = settings.container_check_interval_ms;
-        self.next_sweep_ms = Some(now.mono_ms + interval_ms);
-        let per_sweep = settings.container_max_per_minute as i64 * interval_ms / 60_000;
-        let mut candidates = self
-            .shared
-            .tree
-            .read()
-            .reap_candidates(now.wall_ms, settings.container_max_never_used_ms);
-        // A delete in a closed subtree would be rejected on every sweep.
-        candidates.retain(|path| self.prep.is_open(path));
-        for path in candidates.into_iter().take(per_sweep.max(1) as usize) {
-            let mut body = Vec::new();
-            Writer::for_network(&mut body).buf(Some(path.as_bytes()));
-            self.internal(OpCode::DeleteContainer, None, &body, now);
-        }
+        self.sweep_if_due(now);
     }
 
     fn record_expiry(&self, session: &Session) {
@@ -338,7 +323,7 @@ impl ServerCore {
         let boundary = (now.mono_ms / tick + 1) * tick;
         // Only the server that makes transactions sweeps.
         let sweeps = self.shared.service().prepares_transactions() && self.hears_quorum(now);
-        let next_sweep_ms = self.next_sweep_ms.filter(|_| sweeps);
+        let next_sweep_ms = self.sweeps.due_ms().filter(|_| sweeps);
         let due = next_sweep_ms
             .into_iter()
             .chain(self.leases.next_timeout_ms());

@@ -90,9 +90,29 @@ impl PrepProcessor {
         self.last_zxid
     }
 
-    /// Whether the server itself may write `path`, that is, it is not in a closed subtree.
-    pub(crate) fn is_open(&self, path: &str) -> bool {
-        self.view.check_open(path, None).is_ok()
+    /// Whether a node from [`Tree::reap_candidates`] is still due at `wall_ms` after the pending
+    /// changes, which may refresh it, replace it, give it a child or close its subtree.
+    pub(crate) fn may_sweep(
+        &self,
+        settings: &Settings,
+        tree: &Tree,
+        path: &str,
+        wall_ms: i64,
+    ) -> bool {
+        let node = self.view.get(tree, path).filter(|node| node.children == 0);
+        let Some(stat) = node.and_then(|node| node.stat) else {
+            return false;
+        };
+        let is_idle_for = |ms| ms != 0 && wall_ms.saturating_sub(stat.mtime) > ms;
+        let (extended, emulate353) = (settings.extended_types, settings.emulate353);
+        let is_due = match EphemeralType::of(stat.ephemeral_owner, extended, emulate353) {
+            EphemeralType::Container => {
+                stat.cversion > 0 || is_idle_for(settings.container_max_never_used_ms)
+            }
+            EphemeralType::Ttl(ttl_ms) => is_idle_for(ttl_ms),
+            _ => false,
+        };
+        is_due && self.view.check_open(path, None).is_ok()
     }
 
     /// Drops the pending changes up to `zxid`, which are now in the tree.
@@ -521,8 +541,8 @@ impl<'w> PrepContext<'w> {
         Ok(Txn::Delete(DeleteTxn { path }))
     }
 
-    /// Only the container sweep may use this. Java also accepts it from clients, without an ACL
-    /// check.
+    /// Only the container sweep may use this, directly after [`PrepProcessor::may_sweep`]. Java also
+    /// accepts it from clients, without an ACL check.
     fn delete_container<'b>(&mut self, path: Buf<'b>) -> Result<Txn<'b>, ErrorCode> {
         if self.requester.session.is_some() {
             return Err(ErrorCode::Unimplemented);
@@ -534,16 +554,7 @@ impl<'w> PrepContext<'w> {
         };
         let (path, slash) = Self::deletable(Some(path))?;
         let parent_path = &path[..slash];
-        self.open(&path)?;
-        // Checked again in the view: a pending create may have added a child since the sweep
-        // selected this node.
         let node = self.existing(&path)?;
-        if node.children > 0 {
-            return Err(ErrorCode::NotEmpty);
-        }
-        if self.is_ephemeral(&node) {
-            return Err(ErrorCode::BadVersion);
-        }
         let parent = self.existing(parent_path)?;
         self.push_delete(&path, parent_path, node, parent, true);
         Ok(Txn::DeleteContainer(DeleteTxn { path }))

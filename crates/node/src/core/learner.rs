@@ -121,6 +121,7 @@ impl ServerCore {
     /// else is ready.
     pub(super) fn begin_term(&mut self, service: ServingMode, now: ClockReading) {
         assert!(self.queue.is_empty(), "the previous term has not ended");
+        self.sweeps.begin_term(self.has_fast_failover(), now);
         // Only the server that prepares transactions may expire a global session. A learner does
         // not see the activity of clients on other members.
         self.expiry = match service {
