@@ -128,6 +128,12 @@ impl Member {
             // proposals.
             self.flush_to_peer(now);
         }
+        if self.peer.tracks_session_owners()
+            && let CoreRequest::Write(request) = &submit
+            && self.peer.has_moved_to_observer(request.session.id)
+        {
+            request.link.fence();
+        }
         self.core.submit_with(submit, Some(&self.peer), now);
         self.start_accepted_transfer(now);
     }
@@ -159,6 +165,10 @@ impl Member {
         if matches!(input, Input::Stop) {
             self.stopping = true;
             return self.begin_drain(now);
+        }
+        if self.peer.tracks_session_owners() {
+            // The writes that `submit` has admitted must precede a move that this input may bring.
+            self.flush_to_peer(now);
         }
         self.peer.handle(input, now.mono_ms as u64);
     }

@@ -17,6 +17,7 @@ use crate::history::SyncPlan;
 use crate::io::{ConnId, Sid};
 use crate::java::JavaQuirk;
 use crate::mutations::{DetectorSafeguard, PeerSafeguard, without};
+use crate::relay::{self, OBSERVER_JOINED, REQUEST_ORIGIN};
 use crate::renewal;
 use crate::status::LeaderMeasurement;
 
@@ -129,6 +130,7 @@ impl LearnerHandlers {
         &mut self,
         epoch: i64,
         (has_extensions, has_fast_failover): (bool, bool),
+        tracks_observers: bool,
         core: &mut PeerContext,
     ) {
         let protocol_version = match (has_extensions, has_fast_failover) {
@@ -139,6 +141,11 @@ impl LearnerHandlers {
         for (&conn, handler) in &mut self.by_conn {
             if handler.stage == Stage::AwaitingEpoch {
                 handler.stage = Stage::AwaitingAckEpoch;
+                if tracks_observers {
+                    let bytes = relay::announcement(epoch, protocol_version);
+                    core.out.send_coalesced(conn, bytes.into());
+                    continue;
+                }
                 let packet = LeaderPacket::LeaderInfo {
                     epoch,
                     protocol_version,
@@ -289,6 +296,12 @@ pub(crate) trait LearnerMaster {
     /// Handles a learner's request to lead. Only a leader acts on it.
     fn on_leadership_request(&mut self, _conn: ConnId, _core: &mut PeerContext) {}
 
+    /// Handles OBSERVER_JOINED. Only a leader acts on it.
+    fn on_observer_joined(&mut self, _conn: ConnId, _sid: Sid, _core: &mut PeerContext) {}
+
+    /// Handles REQUEST_ORIGIN, which names an observer or the learner itself. Only a leader acts on it.
+    fn on_request_origin(&mut self, _conn: ConnId, _observer: Option<Sid>) {}
+
     /// An identified learner has disconnected. `replaced` is set if a new connection with its ID
     /// has taken over.
     fn on_learner_lost(&mut self, conn: ConnId, replaced: bool, core: &mut PeerContext);
@@ -371,6 +384,15 @@ pub(crate) trait LearnerMaster {
                     Ok(sessions) => self.on_renewal(conn, sessions, core),
                     Err(error) => return self.reject(conn, error, core),
                 }
+                continue;
+            }
+            if packet.kind == OBSERVER_JOINED && handler.stage == Stage::UpToDate {
+                self.on_observer_joined(conn, packet.zxid, core);
+                continue;
+            }
+            if packet.kind == REQUEST_ORIGIN && handler.stage == Stage::UpToDate {
+                let observer = (packet.zxid != handler.sid).then_some(packet.zxid);
+                self.on_request_origin(conn, observer);
                 continue;
             }
             match LearnerPacket::read(packet) {

@@ -24,7 +24,11 @@ impl ConnId {
 
     const ACCEPTED: u64 = 1 << 63;
 
-    /// The ID of the `n`th connection that the driver accepted.
+    /// The bits between this position and `ACCEPTED` number an observer behind the connection.
+    const RELAYED_SHIFT: u32 = 48;
+    pub(crate) const MAX_RELAYED: usize = (1 << 15) - 1;
+
+    /// The ID of the `n`th connection that the driver accepted. `n` must be below 2^48.
     pub fn accepted(n: u64) -> ConnId {
         ConnId(n | Self::ACCEPTED)
     }
@@ -32,6 +36,18 @@ impl ConnId {
     /// Whether the remote server opened the connection.
     pub fn is_accepted(self) -> bool {
         self.0 & Self::ACCEPTED != 0
+    }
+
+    /// Stands for an observer whose master has this connection. `number` starts at 1.
+    pub(crate) fn relayed(self, number: usize) -> ConnId {
+        ConnId(self.0 | (number as u64) << Self::RELAYED_SHIFT)
+    }
+
+    /// The connection on which a learner's requests reach the leader. For an observer behind an
+    /// observer master, which has an ID of its own in requests, this is the master's connection.
+    #[must_use]
+    pub fn direct(self) -> ConnId {
+        ConnId(self.0 & !ConnId(0).relayed(Self::MAX_RELAYED).0)
     }
 }
 

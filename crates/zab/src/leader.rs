@@ -1,6 +1,7 @@
 //! The leader's side of discovery, synchronisation and broadcast.
 
 mod confirmations;
+mod observer_routes;
 mod step_down;
 mod supervision;
 mod transfer;
@@ -9,6 +10,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
 use tracing::{debug, info};
+use zooid_proto::OpCode;
 use zooid_proto::quorum::{ForwardedRequest, LeaderPacket, Touch};
 use zooid_proto::records::Id;
 use zooid_proto::vote::PeerState;
@@ -28,6 +30,7 @@ use crate::reconfig;
 use crate::status::LeaderMeasurement;
 use crate::store::{Durable, PendingWrite};
 use confirmations::Confirmations;
+use observer_routes::ObserverRoutes;
 use transfer::{PendingTransfer, Successor};
 
 /// The leader's position in the protocol. Phases only advance, in this order.
@@ -85,6 +88,7 @@ pub(crate) struct Leader {
     last_identities: Arc<[Id<'static>]>,
     outstanding: VecDeque<OutstandingProposal>,
     confirmations: Confirmations,
+    observer_routes: ObserverRoutes,
     /// Set once the leader drains its proposals, after [`Input::Stop`](crate::Input::Stop) or to
     /// step down. Holds the deadline for the followers to catch up, and the next role.
     stopping: Option<(u64, NextRole)>,
@@ -131,6 +135,7 @@ impl Leader {
             own_acked: position,
             outstanding: VecDeque::new(),
             confirmations: Confirmations::default(),
+            observer_routes: ObserverRoutes::default(),
             stopping: None,
             pending_transfer: None,
             successor: None,
@@ -180,8 +185,12 @@ impl Leader {
     fn send_leader_info(&mut self, core: &mut PeerContext) {
         if let Some(accepted) = self.accepted {
             let supports = (core.announces_extensions, core.fast_failover);
-            self.handlers
-                .send_leader_info(accepted.get(), supports, core);
+            self.handlers.send_leader_info(
+                accepted.get(),
+                supports,
+                core.announces_extensions,
+                core,
+            );
         }
     }
 
@@ -836,22 +845,40 @@ impl LearnerMaster for Leader {
     }
 
     fn on_renewal(&mut self, conn: ConnId, sessions: Vec<Touch>, core: &mut PeerContext) {
+        // A master matches answers by position, so a revoked route gets one too.
+        let origin = self.observer_routes.origin(conn);
+        let (conn, sessions) = origin.map_or((conn, Vec::new()), |origin| (origin, sessions));
         core.out.notify(Notice::RenewalRequested { conn, sessions });
     }
 
     fn on_revalidate(&mut self, conn: ConnId, touch: Touch, core: &mut PeerContext) {
+        let origin = self.observer_routes.origin(conn);
         core.out.push(Effect::Revalidate {
-            conn,
+            conn: origin.unwrap_or_else(|| ObserverRoutes::revoked(conn)),
             session: touch.session_id,
             timeout_ms: touch.timeout_ms,
         });
     }
 
     fn on_request(&mut self, conn: ConnId, request: ForwardedRequest<'_>, core: &mut PeerContext) {
+        let conn = match self.observer_routes.origin(conn) {
+            Some(origin) => origin,
+            None if request.op == OpCode::Sync.code() => conn,
+            // The observer may have sent this write again, through its new master.
+            None => return,
+        };
         core.out.push(Effect::Request {
             conn,
             request: to_forwarded(request, &mut self.last_identities),
         });
+    }
+
+    fn on_observer_joined(&mut self, conn: ConnId, sid: Sid, core: &mut PeerContext) {
+        self.observer_routes.join(conn, sid, core);
+    }
+
+    fn on_request_origin(&mut self, conn: ConnId, observer: Option<Sid>) {
+        self.observer_routes.set_origin(conn, observer);
     }
 
     fn on_leadership_request(&mut self, conn: ConnId, core: &mut PeerContext) {
@@ -862,6 +889,7 @@ impl LearnerMaster for Leader {
         // The learner's ACKs stay counted: the proposals remain in its log until it is synchronised
         // again.
         self.confirmations.forget(conn);
+        self.observer_routes.forget(conn);
         let unreplaced = !replaced && self.phase != Phase::Broadcast;
         if unreplaced
             && !self.has_connected_quorum(core)

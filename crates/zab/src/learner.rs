@@ -15,7 +15,7 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 
 use tracing::{debug, info};
-use zooid_proto::quorum::kind::{DESIGNATE_LEADER, SESSIONS_RENEWED};
+use zooid_proto::quorum::kind::{DESIGNATE_LEADER, LEADER_INFO, SESSIONS_RENEWED};
 use zooid_proto::quorum::{LeaderPacket, PacketDecoder};
 
 use crate::cause::ElectionCause;
@@ -25,6 +25,7 @@ use crate::handlers::{LearnerHandlers, LearnerMaster};
 use crate::io::{ConnId, Effect, Role, Sid};
 use crate::mutations::{PeerSafeguard, without};
 use crate::quorum::QuorumVerifier;
+use crate::relay::{self, OBSERVER_REVOKED};
 use crate::status::ZabState;
 use crate::store::PendingWrite;
 use forwarding::ForwardingState;
@@ -100,6 +101,8 @@ pub(crate) struct Learner {
     leader_has_extensions: bool,
     /// Whether both the leader and this server have fast failover.
     has_fast_failover: bool,
+    /// Whether the leader tells apart the observers behind a master, and any master in between helps it.
+    leader_tracks_observers: bool,
     state: State,
     upstream: Upstream,
     /// The last zxid of the snapshot received from the leader, or `i64::MIN` if there was none.
@@ -122,6 +125,7 @@ impl Learner {
             epoch: core.store.current_epoch(),
             leader_has_extensions: false,
             has_fast_failover: false,
+            leader_tracks_observers: false,
             state: State::AwaitingLeaderInfo,
             upstream: Upstream::new(vote.leader, observer, core),
             snapshot_zxid: i64::MIN,
@@ -217,6 +221,14 @@ impl Learner {
             if packet.kind == SESSIONS_RENEWED {
                 self.on_renewal_reply(&packet, core);
                 continue;
+            }
+            if packet.kind == OBSERVER_REVOKED {
+                self.on_observer_revoked(packet.zxid, core);
+                continue;
+            }
+            if packet.kind == LEADER_INFO && matches!(self.state, State::AwaitingLeaderInfo) {
+                self.leader_tracks_observers =
+                    core.announces_extensions && relay::is_announced(&packet);
             }
             let packet = match LeaderPacket::read(packet) {
                 Ok(packet) => packet,
@@ -385,6 +397,16 @@ impl Learner {
 
     pub(crate) fn has_fast_failover(&self) -> bool {
         self.has_fast_failover
+    }
+
+    pub(crate) fn leader_tracks_observers(&self) -> bool {
+        self.leader_tracks_observers
+    }
+
+    /// Gives up the attempt to connect to an observer master, and tries the next. Returns `false` if
+    /// this learner is not at that stage.
+    pub(crate) fn skip_master(&mut self, core: &mut PeerContext) -> bool {
+        matches!(self.state, State::AwaitingLeaderInfo) && self.upstream.skip_master(core)
     }
 
     pub(crate) fn is_observing(&self) -> bool {

@@ -32,6 +32,7 @@ mod outbox;
 mod peer;
 mod quorum;
 mod reconfig;
+mod relay;
 mod renewal;
 mod role_exit;
 mod snapshot_receiver;

@@ -6,6 +6,7 @@ use parking_lot::Mutex;
 use std::sync::atomic::{AtomicBool, AtomicI32, AtomicI64, AtomicU32, Ordering};
 use std::sync::{Arc, Weak};
 use zooid_proto::ErrorCode;
+use zooid_zab::ConnId;
 
 /// One session.
 pub struct Session {
@@ -68,10 +69,10 @@ impl Session {
         self.local.load(Ordering::Relaxed)
     }
 
-    /// On a leader, the connection ID of the learner that owns the session.
+    /// On a leader, the connection ID of the learner that owns the session, or of its observer master.
     pub fn learner(&self) -> Option<u64> {
         match self.state.lock().owner {
-            SessionOwner::Learner(conn) => Some(conn),
+            SessionOwner::Learner(conn) => Some(ConnId(conn).direct().0),
             SessionOwner::Nobody | SessionOwner::Here => None,
         }
     }

@@ -46,7 +46,18 @@ pub(super) struct FailoverState {
 #[derive(Default, Clone, Copy)]
 struct Term {
     epoch: i64,
-    uses_observer_master: bool,
+    route: Route,
+}
+
+/// How a member's requests reach the leader.
+#[derive(Default, Clone, Copy, PartialEq, Eq)]
+enum Route {
+    #[default]
+    Direct,
+    /// Through an observer master, in the observer's name.
+    Tracked,
+    /// Through an observer master, in the master's name.
+    Untracked,
 }
 
 /// An election during which clients stay connected.
@@ -206,11 +217,12 @@ impl Member {
         else {
             return;
         };
-        let uses_observer_master = self.peer.uses_observer_master();
-        let term = Term {
-            epoch,
-            uses_observer_master,
+        let route = match self.peer.uses_observer_master() {
+            false => Route::Direct,
+            true if self.peer.leader_tracks_observers() => Route::Tracked,
+            true => Route::Untracked,
         };
+        let term = Term { epoch, route };
         let before = std::mem::replace(&mut self.failover.term, term);
         let is_same_epoch = epoch == before.epoch;
         if !self.peer.leader_has_fast_failover() {
@@ -220,8 +232,8 @@ impl Member {
         } else if epoch > before.epoch + 1 && !without(PeerSafeguard::MissedEpochDisconnects) {
             // The leader of an epoch in between may have moved sessions without logging it.
             self.release_clients("this server may have missed an epoch", now);
-        } else if is_same_epoch && (uses_observer_master || before.uses_observer_master) {
-            // The previous master may still pass on requests, and the leader sees it as their owner.
+        } else if is_same_epoch && (route != before.route || route == Route::Untracked) {
+            // The previous route may still deliver requests, and the leader would accept them.
             self.release_clients("this observer has lost its master", now);
         }
         self.failover.needs_barrier = is_same_epoch && !without(PeerSafeguard::RejoinBarrier);

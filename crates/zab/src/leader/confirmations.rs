@@ -76,7 +76,7 @@ impl Confirmations {
 impl Leader {
     /// Answers a `sync` once all proposals that precede it are committed.
     pub(crate) fn learner_sync(&mut self, conn: ConnId, core: &mut PeerContext) {
-        self.answer_in_order(conn, LeaderPacket::Sync, core);
+        self.answer_in_order(conn.direct(), LeaderPacket::Sync, core);
     }
 
     /// Answers a REVALIDATE. With fast failover, the answer directly follows the commit of the last
@@ -88,6 +88,7 @@ impl Leader {
         valid: bool,
         core: &mut PeerContext,
     ) {
+        let conn = conn.direct();
         let packet = LeaderPacket::Revalidated { session_id, valid };
         match core.fast_failover {
             true => self.answer_in_order(conn, packet, core),
@@ -107,7 +108,7 @@ impl Leader {
         }
         let round = (self.confirmations).required_round(PeerSafeguard::RenewalNeedsQuorum, core);
         self.confirmations.renewals.push_back(PendingRenewal {
-            conn,
+            conn: conn.direct(),
             round,
             rejected,
         });

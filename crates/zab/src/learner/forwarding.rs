@@ -1,24 +1,49 @@
 //! Forwards client requests and session activity to the leader, and routes the replies back.
+//!
+//! An observer master forwards for several servers on one connection. It tells the leader where each
+//! request comes from. If the leader does not support that, the master itself tracks which of those
+//! servers owns a session.
 
 use std::collections::{BTreeMap, VecDeque};
 
+use zooid_proto::OpCode;
 use zooid_proto::quorum::kind::{RENEW_SESSIONS, SESSIONS_RENEWED};
 use zooid_proto::quorum::{ForwardedRequest, LeaderPacket, LearnerPacket, QuorumPacket, Touch};
 use zooid_proto::records::Id;
+use zooid_proto::txn::kind::CLOSE_SESSION;
 
 use super::{Learner, State};
 use crate::core::{NextRole, PeerContext};
-use crate::io::{ConnId, Effect, LearnerRequest};
+use crate::io::{ConnId, Effect, LearnerRequest, Proposal, Sid};
 use crate::notice::Notice;
-use crate::renewal;
+use crate::relay::{self, OBSERVER_JOINED, REQUEST_ORIGIN};
+use crate::{reconfig, renewal};
+
+/// The body of a `sync` for the root.
+const SYNC_ROOT: &[u8] = b"\0\0\0\x01/";
 
 /// The source of a forwarded request, which is where its reply goes.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Default, Clone, Copy, PartialEq, Eq)]
 pub(super) enum RequestOrigin {
     /// A client of this server.
+    #[default]
     Local,
     /// An observer that uses this follower as its master.
     Observer(ConnId),
+}
+
+/// What waits for the leader's answer to a `sync`.
+#[derive(Debug)]
+enum PendingSync {
+    Request(RequestOrigin),
+    /// UPTODATE for an observer, which must not serve before the leader knows its route.
+    Registration(ConnId),
+    /// The answer to an observer's REVALIDATE.
+    Revalidation {
+        conn: ConnId,
+        session_id: i64,
+        valid: bool,
+    },
 }
 
 /// What an up-to-date learner has in flight to the leader, or has yet to report.
@@ -29,11 +54,15 @@ pub(super) struct ForwardingState {
     /// Sessions that were active since the last PING, with their timeouts.
     touched: BTreeMap<i64, i32>,
     /// Unanswered `sync` requests, oldest first.
-    syncs: VecDeque<RequestOrigin>,
+    syncs: VecDeque<PendingSync>,
     /// Unanswered REVALIDATE requests, oldest first.
     revalidations: VecDeque<(Touch, RequestOrigin)>,
     /// Unanswered RENEW_SESSIONS requests, oldest first.
     renewals: VecDeque<RequestOrigin>,
+    /// The origin to which the leader attributes the next request.
+    origin: RequestOrigin,
+    /// Where each session was last resumed, on a master whose leader does not track observers.
+    owners: BTreeMap<i64, RequestOrigin>,
 }
 
 impl Learner {
@@ -63,11 +92,71 @@ impl Learner {
         origin: RequestOrigin,
         core: &mut PeerContext,
     ) {
+        self.send_origin(origin, core);
         if let State::Broadcast(forwarding) = &mut self.state {
-            if request.op == zooid_proto::OpCode::Sync as i32 {
-                forwarding.syncs.push_back(origin);
+            if request.op == OpCode::Sync.code() {
+                forwarding.syncs.push_back(PendingSync::Request(origin));
             }
             self.upstream.send(&LearnerPacket::Request(request), core);
+        }
+    }
+
+    /// Tells the leader where the next request comes from, if that has changed.
+    fn send_origin(&mut self, origin: RequestOrigin, core: &mut PeerContext) {
+        if let State::Broadcast(forwarding) = &mut self.state
+            && forwarding.origin != origin
+            && self.leader_tracks_observers
+        {
+            forwarding.origin = origin;
+            let sid = match origin {
+                RequestOrigin::Local => core.params.sid,
+                RequestOrigin::Observer(conn) => self.observers.handler_mut(conn).sid,
+            };
+            self.upstream
+                .send_bytes(relay::encode(REQUEST_ORIGIN, sid), core);
+        }
+    }
+
+    /// Tells the leader that an observer uses this master, and then lets the observer serve.
+    pub(super) fn register_observer(&mut self, conn: ConnId, sid: Sid, core: &mut PeerContext) {
+        self.upstream
+            .send_bytes(relay::encode(OBSERVER_JOINED, sid), core);
+        self.send_barrier(0, PendingSync::Registration(conn), core);
+    }
+
+    /// Sends a `sync` on this server's own behalf.
+    fn send_barrier(&mut self, session_id: i64, pending: PendingSync, core: &mut PeerContext) {
+        if let State::Broadcast(forwarding) = &mut self.state {
+            forwarding.syncs.push_back(pending);
+            let request = ForwardedRequest {
+                session_id,
+                // No transaction has this cxid.
+                cxid: i32::MIN,
+                op: OpCode::Sync.code(),
+                body: SYNC_ROOT.into(),
+                authinfo: None,
+            };
+            self.upstream.send(&LearnerPacket::Request(request), core);
+        }
+    }
+
+    /// Whether a session has left `origin` in a move that the leader cannot see.
+    pub(super) fn has_moved_from(&self, origin: RequestOrigin, session: i64) -> bool {
+        matches!(&self.state, State::Broadcast(forwarding)
+            if forwarding.owners.get(&session).is_some_and(|owner| *owner != origin))
+    }
+
+    pub(crate) fn has_moved_to_observer(&self, session: i64) -> bool {
+        self.has_moved_from(RequestOrigin::Local, session)
+    }
+
+    pub(super) fn forget_closed_session(&mut self, committed: &Proposal) {
+        if let State::Broadcast(forwarding) = &mut self.state
+            && !forwarding.owners.is_empty()
+            && let Some(header) = reconfig::header(committed)
+            && header.kind == CLOSE_SESSION
+        {
+            forwarding.owners.remove(&header.client_id);
         }
     }
 
@@ -76,9 +165,18 @@ impl Learner {
             return;
         };
         match forwarding.syncs.pop_front() {
-            Some(RequestOrigin::Local) => core.out.push(Effect::Synced),
-            Some(RequestOrigin::Observer(conn)) => {
+            Some(PendingSync::Request(RequestOrigin::Local)) => core.out.push(Effect::Synced),
+            Some(PendingSync::Request(RequestOrigin::Observer(conn))) => {
                 self.reply_to_observer(conn, &LeaderPacket::Sync, core)
+            }
+            Some(PendingSync::Registration(conn)) => self.observers.send_up_to_date(conn, core),
+            Some(PendingSync::Revalidation {
+                conn,
+                session_id,
+                valid,
+            }) => {
+                let reply = LeaderPacket::Revalidated { session_id, valid };
+                self.reply_to_observer(conn, &reply, core);
             }
             // An unsolicited SYNC must not complete a later request.
             None => {}
@@ -105,7 +203,13 @@ impl Learner {
         origin: RequestOrigin,
         core: &mut PeerContext,
     ) {
+        self.send_origin(origin, core);
+        let tracks_owners = self.is_observer_master(core) && !self.leader_tracks_observers;
         if let State::Broadcast(forwarding) = &mut self.state {
+            // The leader accepts any write that follows this packet, so the owner changes now.
+            if tracks_owners {
+                forwarding.owners.insert(touch.session_id, origin);
+            }
             forwarding.revalidations.push_back((touch, origin));
             self.upstream.send(&LearnerPacket::Revalidate(touch), core);
         }
@@ -125,10 +229,24 @@ impl Learner {
         let oldest = pending
             .iter()
             .position(|(touch, _)| touch.session_id == session_id);
-        match oldest.and_then(|at| pending.remove(at)) {
+        let oldest = oldest.and_then(|at| pending.remove(at));
+        if !valid && pending.iter().all(|(it, _)| it.session_id != session_id) {
+            forwarding.owners.remove(&session_id);
+        }
+        match oldest {
             Some((touch, RequestOrigin::Observer(conn))) => {
                 if valid {
                     forwarding.touched.insert(session_id, touch.timeout_ms);
+                }
+                if !self.has_fast_failover {
+                    // This leader answers before the session's earlier writes are committed, and a Java
+                    // observer would take one of them for a new request with the same cxid.
+                    let reply = PendingSync::Revalidation {
+                        conn,
+                        session_id,
+                        valid,
+                    };
+                    return self.send_barrier(session_id, reply, core);
                 }
                 self.reply_to_observer(
                     conn,
@@ -154,6 +272,7 @@ impl Learner {
         origin: RequestOrigin,
         core: &mut PeerContext,
     ) {
+        self.send_origin(origin, core);
         if let State::Broadcast(forwarding) = &mut self.state
             && self.has_fast_failover
         {

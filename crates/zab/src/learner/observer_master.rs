@@ -5,6 +5,7 @@
 //! synchronised to the last commit and receives INFORM from the same step on, so no buffer is
 //! needed.
 
+use zooid_proto::OpCode;
 use zooid_proto::quorum::{ForwardedRequest, LeaderPacket, Touch};
 use zooid_proto::zxid::{counter, epoch, make};
 
@@ -34,6 +35,7 @@ impl Learner {
         designated: Option<Sid>,
         core: &mut PeerContext,
     ) {
+        self.forget_closed_session(proposal);
         let zxid = proposal.zxid;
         let txn = proposal.bytes.as_ref().into();
         let packet = match designated {
@@ -62,7 +64,8 @@ impl Learner {
     /// Sends LEADERINFO to the waiting observers. This server must be up to date.
     pub(super) fn admit_observers(&mut self, core: &mut PeerContext) {
         let supports = (self.leader_has_extensions, self.has_fast_failover);
-        self.observers.send_leader_info(self.epoch, supports, core);
+        self.observers
+            .send_leader_info(self.epoch, supports, self.leader_tracks_observers, core);
     }
 
     pub(super) fn tick_observers(&mut self, core: &mut PeerContext) {
@@ -93,6 +96,18 @@ impl Learner {
     ) {
         if self.observers.is_up_to_date(conn) {
             core.send_to_learner(conn, reply);
+        }
+    }
+
+    pub(super) fn on_observer_revoked(&mut self, sid: Sid, core: &mut PeerContext) {
+        for conn in self
+            .observers
+            .select(|one| one.sid == sid && one.is_synced())
+        {
+            let why = format!(
+                "observer {sid} has connected to another master: it left this one, or two servers share its server ID (myid)"
+            );
+            self.reject(conn, why, core);
         }
     }
 
@@ -147,7 +162,12 @@ impl LearnerMaster for Learner {
         let handler = self.observers.handler_mut(conn);
         if handler.stage == Stage::Syncing && zxid == make(self.epoch, 0) {
             handler.finish_sync(core);
-            self.observers.send_up_to_date(conn, core);
+            handler.stage = Stage::Synced;
+            let sid = handler.sid;
+            match self.leader_tracks_observers {
+                true => self.register_observer(conn, sid, core),
+                false => self.observers.send_up_to_date(conn, core),
+            }
         }
     }
 
@@ -164,7 +184,15 @@ impl LearnerMaster for Learner {
     }
 
     fn on_request(&mut self, conn: ConnId, request: ForwardedRequest<'_>, core: &mut PeerContext) {
-        self.send_request(request, RequestOrigin::Observer(conn), core);
+        let (origin, session) = (RequestOrigin::Observer(conn), request.session_id);
+        if request.op != OpCode::Sync.code() && self.has_moved_from(origin, session) {
+            // The observer waits for a transaction, and this leader cannot be made to reject the write.
+            let why = format!(
+                "the observer forwarded a write of session 0x{session:x}, which has moved to another server"
+            );
+            return self.reject(conn, why, core);
+        }
+        self.send_request(request, origin, core);
     }
 
     fn on_learner_lost(&mut self, _: ConnId, _: bool, _: &mut PeerContext) {}

@@ -108,7 +108,28 @@ impl Upstream {
         }
     }
 
+    /// Ends the current attempt, if any, and tries the next observer master. Returns `false` if this
+    /// learner uses none.
+    pub(super) fn skip_master(&mut self, core: &mut PeerContext) -> bool {
+        if self.route != Route::ObserverToMasters {
+            return false;
+        }
+        if !matches!(self.link, UpstreamState::Backoff { .. }) {
+            self.close(core);
+            self.connect(0, core);
+        }
+        true
+    }
+
     fn dial(&mut self, core: &mut PeerContext) {
+        // A frozen member's kernel accepts the connection, and nothing answers. The voters may have
+        // replaced such a leader just before this server suspects it, so late heartbeats count too.
+        let detector = &core.elections.detector;
+        if self.route == Route::ObserverToMasters
+            && (detector.is_suspected(self.master) || detector.is_late(self.master))
+        {
+            return self.connect(core.params.connect_retry_ms.max(1), core);
+        }
         let timeout_ms = self.connect_deadline.saturating_sub(core.now).max(1);
         let port = match self.route {
             Route::FollowerToLeader | Route::ObserverToLeader => Port::Quorum,

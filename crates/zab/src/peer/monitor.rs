@@ -283,7 +283,7 @@ impl Monitor {
     }
 
     /// Applies a learner's rules. Returns its leader unless it suspects its master.
-    fn watch_learner(&mut self, learner: &Learner, core: &mut PeerContext) -> Option<Sid> {
+    fn watch_learner(&mut self, learner: &mut Learner, core: &mut PeerContext) -> Option<Sid> {
         let (leader, master) = (learner.leader(), learner.master());
         let (own, elections) = (core.params.sid, &core.elections);
         let standing = |sid| elections.detector.report(sid).map(|report| report.standing);
@@ -304,6 +304,16 @@ impl Monitor {
         if !elections.detector.is_suspected(master) || without(PeerSafeguard::SilentLeaderLeft) {
             return Some(leader);
         }
+        if learner.skip_master(core) {
+            return None;
+        }
+        if has_other_master(learner, core) {
+            let why = format!("server {master} is unresponsive, but another follower serves");
+            core.leave_for(ElectionCause::PartialPartition, NextRole::Look, why);
+            return None;
+        }
+        let elections = &core.elections;
+        let standing = |sid| elections.detector.report(sid).map(|report| report.standing);
         // A voter without heartbeats never agrees, so `syncLimit` applies if its vote is needed.
         let agrees = |sid| sid == own || standing(sid).is_some_and(|it| it.leader != Some(leader));
         if elections.is_quorum(agrees) || !DetectorSafeguard::PreVote.applies() {
@@ -382,6 +392,24 @@ impl Monitor {
             );
         }
     }
+}
+
+/// Whether an observer can leave its suspected master for another follower without losing clients.
+fn has_other_master(learner: &Learner, core: &PeerContext) -> bool {
+    let elections = &core.elections;
+    let is_follower = |(sid, report): (Sid, &Report)| {
+        report.standing.serving
+            && report.standing.leader != Some(sid)
+            && !elections.detector.is_late(sid)
+    };
+    let mut voters = core.committed.voters().iter();
+    let keeps_clients = learner.has_fast_failover()
+        && learner.leader_tracks_observers()
+        && !voters.any(|&sid| elections.detector.lacks_heartbeats(sid));
+    learner.is_observing()
+        && core.params.observer_master_port != 0
+        && (keeps_clients || !learner.is_up_to_date())
+        && elections.voter_reports().any(is_follower)
 }
 
 /// Whether another voter serves under a leader that it has heard from within the timeout. A voter

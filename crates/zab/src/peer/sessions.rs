@@ -32,6 +32,27 @@ impl Peer {
             && matches!(&self.state, State::Learning(learner) if learner.is_observing())
     }
 
+    /// Whether this server is a learner whose leader treats an observer behind an observer master like
+    /// a learner of its own: once the observer has reconnected, no earlier master delivers its writes.
+    pub fn leader_tracks_observers(&self) -> bool {
+        matches!(&self.state, State::Learning(learner) if learner.leader_tracks_observers())
+    }
+
+    /// Whether this server is an observer master whose leader cannot see a session move between it and
+    /// its observers. It must check [`Peer::has_moved_to_observer`] for each write that it forwards.
+    #[inline]
+    pub fn tracks_session_owners(&self) -> bool {
+        self.core.params.observer_master_port != 0
+            && matches!(&self.state, State::Learning(learner)
+                if !learner.is_observing() && !learner.leader_tracks_observers())
+    }
+
+    /// With [`Peer::tracks_session_owners`], whether a session was last resumed on one of this server's
+    /// observers.
+    pub fn has_moved_to_observer(&self, session: i64) -> bool {
+        matches!(&self.state, State::Learning(learner) if learner.has_moved_to_observer(session))
+    }
+
     /// Asks the leader to extend sessions. [`Notice::Renewed`] follows, unless the role ends first.
     /// It requires [`Peer::leader_has_fast_failover`].
     pub fn renew_sessions(&mut self, sessions: Vec<Touch>) {

@@ -207,6 +207,12 @@ fn observer_requests_are_forwarded_and_answered_in_order() {
     assert_eq!(harness.take(leader), bare(question).repeat(2));
     let yes = "00000006 ffffffffffffffff 00000009 0700001b57890000 01 ffffffff";
     harness.give(leader, yes);
+    // The observer's answer waits until the session's earlier writes are committed.
+    let barrier = "00000001 ffffffffffffffff 00000015 0700001b57890000 80000000 00000009 000000012f
+         ffffffff";
+    assert_eq!(harness.take(leader), bare(barrier));
+    assert_eq!(harness.take(conn), "");
+    harness.give(leader, done);
     assert_eq!(harness.take(conn), bare(yes));
     let told = |harness: &Harness| {
         let told = harness.done.iter();
