@@ -41,6 +41,14 @@ pub(crate) fn codes(
 
 /// Interrupts a pipeline after each number of packets, and checks that it completes exactly once.
 fn pipeline_survives(settings: &Settings, at: MemberIndex, interrupt: impl Fn(&mut World)) {
+    pipeline_survives_in(|| World::new(settings), at, interrupt);
+}
+
+pub(crate) fn pipeline_survives_in(
+    new_world: impl Fn() -> World,
+    at: MemberIndex,
+    interrupt: impl Fn(&mut World),
+) {
     let pipeline = [
         create("/a", PERSISTENT),
         create("/a", PERSISTENT),
@@ -57,7 +65,7 @@ fn pipeline_survives(settings: &Settings, at: MemberIndex, interrupt: impl Fn(&m
     let expected = [Ok, NodeExists, Ok, Ok, Ok, Ok, Ok, NoNode, Ok, Ok];
     let mut resubmitted = 0;
     for packets in 0.. {
-        let mut world = World::new(settings);
+        let mut world = new_world();
         let (client, _) = world.client(at, NEW);
         // An empty leader cannot ask for a truncation, and would send a snapshot.
         world.ask(client, &[create("/first", PERSISTENT)]);

@@ -1,4 +1,4 @@
-//! Tests of a three-member ensemble on one thread, with ordered in-memory streams, disks that
+//! Tests of an ensemble on one thread, with ordered in-memory streams, disks that
 //! complete immediately, and a manual clock.
 
 mod failover;
@@ -8,6 +8,7 @@ mod leader;
 mod leases;
 mod local;
 mod measures;
+mod observer_masters;
 #[path = "../support/pipeline_model.rs"]
 mod pipeline_model;
 mod queued_reads;
@@ -15,6 +16,7 @@ mod random;
 mod read_only;
 mod resume;
 mod rights;
+mod sweep;
 mod world;
 #[path = "../support/writes.rs"]
 mod writes;

@@ -1,4 +1,4 @@
-//! The test harness: three members, the network between them, and their clients.
+//! The test harness: the members, the network between them, and their clients.
 
 mod faults;
 
@@ -28,7 +28,7 @@ use zooid_store::snapshot::Compression;
 use zooid_store::{DataDirs, FileSystem};
 use zooid_tree::{Tree, TreeOptions};
 use zooid_zab::{
-    ConnId, DiskOp, DiskOpId, Effect, Input, PeerSettings, Port, RecoveredPeerState, Role,
+    ConnId, DiskOp, DiskOpId, Effect, Input, Peer, PeerSettings, Port, RecoveredPeerState, Role,
 };
 
 /// Length of a tick, ms.
@@ -43,6 +43,16 @@ const OPTIONS: TreeOptions = TreeOptions {
 /// The index of a member, which is its server ID minus one.
 pub(crate) type MemberIndex = usize;
 
+/// What a member supports.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Kind {
+    Fast,
+    /// `fastFailover=false`.
+    Plain,
+    /// Only the packets of Apache ZooKeeper.
+    WithoutExtensions,
+}
+
 pub(crate) struct World {
     members: Vec<Running>,
     pub(crate) now: ClockReading,
@@ -53,6 +63,10 @@ pub(crate) struct World {
     cut: BTreeSet<MemberIndex>,
     /// Members whose packets, in both directions, are lost without a trace.
     silent: BTreeSet<MemberIndex>,
+    /// The senders and recipients between which bytes stay queued.
+    delayed: BTreeSet<(MemberIndex, MemberIndex)>,
+    /// A member that neither ticks nor receives, although connections to it succeed.
+    frozen: Option<MemberIndex>,
     /// If set, how many more packets are delivered. The others stay queued.
     deliveries_left: Option<usize>,
     /// The operations that wait while all disks are stalled.
@@ -147,12 +161,23 @@ impl World {
 
     /// Three members, of which only some members have fast failover.
     pub(crate) fn mixed(settings: &Settings, roles: [&str; 3], is_fast: [bool; 3]) -> World {
+        let kinds = is_fast.map(|is_fast| if is_fast { Kind::Fast } else { Kind::Plain });
+        World::build(settings, &roles, &kinds, 0)
+    }
+
+    /// Members with these roles. Observers connect to followers unless `observer_master_port` is 0.
+    pub(crate) fn build(
+        settings: &Settings,
+        roles: &[&str],
+        kinds: &[Kind],
+        observer_master_port: u16,
+    ) -> World {
         let now = ClockReading {
             mono_ms: 1_000_000,
             wall_ms: 1_800_000_000_000,
         };
-        let members = (0..3)
-            .map(|at| Running::new(at, settings, roles, is_fast[at], now))
+        let members = (0..roles.len())
+            .map(|at| Running::new(at, settings, roles, kinds[at], observer_master_port, now))
             .collect();
         let mut world = World {
             members,
@@ -162,6 +187,8 @@ impl World {
             accepted: 0,
             cut: BTreeSet::new(),
             silent: BTreeSet::new(),
+            delayed: BTreeSet::new(),
+            frozen: None,
             deliveries_left: None,
             stalled: None,
             clients: Vec::new(),
@@ -280,7 +307,7 @@ impl World {
             self.now.wall_ms += step;
             for at in 0..self.members.len() {
                 let member = &mut self.members[at].member;
-                if member.next_tick_ms(self.now) <= self.now.mono_ms {
+                if member.next_tick_ms(self.now) <= self.now.mono_ms && self.frozen != Some(at) {
                     member.tick(self.now);
                 }
             }
@@ -602,8 +629,9 @@ impl Running {
     fn new(
         at: MemberIndex,
         settings: &Settings,
-        roles: [&str; 3],
-        is_fast: bool,
+        roles: &[&str],
+        kind: Kind,
+        observer_master_port: u16,
         now: ClockReading,
     ) -> Running {
         let settings = Settings {
@@ -611,7 +639,11 @@ impl Running {
             ..settings.clone()
         };
         let tick_ms = settings.tick_time_ms as u64;
-        let shared = Arc::new(ServerState::new(settings, Tree::new(OPTIONS), now));
+        let tree = Tree::new(TreeOptions {
+            extended_types: settings.extended_types,
+            ..OPTIONS
+        });
+        let shared = Arc::new(ServerState::new(settings, tree, now));
         let config: String = (1..)
             .zip(roles)
             .map(|(sid, role)| {
@@ -627,6 +659,7 @@ impl Running {
                 tick_ms,
                 max_notification_ms: 1000,
                 seed: at as u64,
+                observer_master_port,
                 ..PeerSettings::of(at as i64 + 1)
             },
             config: config + "version=0",
@@ -663,9 +696,14 @@ impl Running {
             last_zxid_section: true,
         };
         Running {
-            member: match is_fast {
-                true => Member::new(shared.clone(), boot, now),
-                false => Member::without_fast_failover(shared.clone(), boot, now),
+            member: match kind {
+                Kind::WithoutExtensions => {
+                    let config = boot.config.clone();
+                    let peer = Peer::new(boot, now.mono_ms as u64);
+                    Member::with_peer(shared.clone(), peer, config, now)
+                }
+                Kind::Fast => Member::new(shared.clone(), boot, now),
+                Kind::Plain => Member::without_fast_failover(shared.clone(), boot, now),
             },
             disk: Disk::new(all, dirs(), shared.clone(), log, format),
             shared,

@@ -19,7 +19,32 @@ impl World {
         {
             *left = left.checked_sub(1)?;
         }
-        self.queue.pop_front()
+        let next = self.queue.iter().position(|(to, event)| {
+            let from = match event {
+                Event::Bytes(conn, _) => self.ends.get(&(*to, *conn)),
+                _ => None,
+            };
+            let is_delayed = from.is_some_and(|from| self.delayed.contains(&(from.0, *to)));
+            !is_delayed && self.frozen != Some(*to)
+        });
+        self.queue.remove(next?)
+    }
+
+    /// Keeps back the bytes from one member to another, until [`World::resume`].
+    pub(crate) fn delay(&mut self, from: MemberIndex, to: MemberIndex) {
+        self.delayed.insert((from, to));
+    }
+
+    /// Pauses a member's process, until [`World::resume`].
+    pub(crate) fn freeze(&mut self, at: MemberIndex) {
+        self.frozen = Some(at);
+        self.deliveries_left = None;
+    }
+
+    pub(crate) fn resume(&mut self) {
+        self.delayed.clear();
+        self.frozen = None;
+        self.settle();
     }
 
     /// Partitions a member. The packets in flight to it are lost, and those from it too unless
