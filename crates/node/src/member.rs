@@ -162,6 +162,11 @@ impl Member {
         if let Input::Persisted { token } = input {
             self.measure.persisted(&self.shared, token, now);
         }
+        if matches!(input, Input::Dialed { .. }) {
+            let holds_clients =
+                self.core.is_holding() && !self.shared.sessions.connected().is_empty();
+            self.peer.set_holds_clients(holds_clients);
+        }
         if matches!(input, Input::Stop) {
             self.stopping = true;
             return self.begin_drain(now);

@@ -63,6 +63,8 @@ pub(crate) struct PeerContext {
     /// Set when a leader's transactions did not fit the local history. The next ACKEPOCH then
     /// requests a snapshot.
     pub(crate) want_snapshot: bool,
+    /// Whether clients are connected that a snapshot would disconnect.
+    pub(crate) holds_clients: bool,
     /// Whether the oracle currently allows this server to decide alone.
     pub(crate) oracle_grant: bool,
     /// Set while this server, stopped as leader, hands over. It exits at this time at the latest.
@@ -110,6 +112,7 @@ impl PeerContext {
             next_role: None,
             leave_reason: "the server is starting".to_owned(),
             want_snapshot: false,
+            holds_clients: false,
             oracle_grant: false,
             hand_over_deadline: None,
             yield_deadline: None,

@@ -48,6 +48,8 @@ pub(crate) struct LearnerHandler {
     pub(crate) sid: Sid,
     /// Whether the learner receives INFORM instead of PROPOSAL and COMMIT.
     pub(crate) observer: bool,
+    /// Whether a snapshot would disconnect clients of the learner.
+    pub(crate) holds_clients: bool,
     pub(crate) stage: Stage,
     /// The number of bytes received while unidentified, and the first four of them.
     greeting: (usize, [u8; 4]),
@@ -78,6 +80,7 @@ impl LearnerHandler {
         LearnerHandler {
             sid: 0,
             observer: false,
+            holds_clients: false,
             stage: Stage::Unidentified,
             greeting: (0, [0; 4]),
             decoder: Some(PacketDecoder::new(limits)),

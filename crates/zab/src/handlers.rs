@@ -173,7 +173,8 @@ impl LearnerHandlers {
         // Only committed transactions are part of the synchronisation. Outstanding ones are sent as
         // ordinary proposals, which the learner must acknowledge.
         let last_committed = core.store.applied();
-        let plan = crate::sync::plan(core, position, last_committed);
+        let holds_clients = self.handler_mut(conn).holds_clients;
+        let plan = crate::sync::plan(core, position, last_committed, holds_clients);
         let is_snap = plan == SyncPlan::Snap;
         let limit = match is_snap {
             true => core.params.max_snap_syncs,
@@ -518,6 +519,8 @@ pub(crate) trait LearnerMaster {
         let handler = self.handlers().handler_mut(conn);
         handler.sid = sid;
         handler.observer = observer;
+        handler.holds_clients =
+            core.fast_failover && info.protocol_version == crate::sync::HOLDING_LEARNER_VERSION;
         match duplicate {
             // Either two servers share an ID, or one has reconnected before its old connection was
             // seen to close. The old connection keeps the ID while it is active.

@@ -10,9 +10,21 @@ use crate::history::{SyncEntries, SyncPlan};
 use crate::io::{ConnId, Effect, Sid, SyncReport};
 use crate::java::JavaQuirk;
 
+/// The protocol version in the FOLLOWERINFO or OBSERVERINFO of a learner that holds clients. Java and
+/// earlier releases accept any version from 0x10000.
+pub(crate) const HOLDING_LEARNER_VERSION: i32 = 0x10002;
+
+/// How many transactions such a learner gets from the log. It could not defer more, at 64 bytes each.
+const MAX_HOLDING_DIFF_ENTRIES: u64 = 1 << 20;
+
 /// Chooses how to bring a learner from `position` to `last_committed`. A snapshot replaces a long
-/// read from the log.
-pub(crate) fn plan(core: &PeerContext, position: i64, last_committed: i64) -> SyncPlan {
+/// read from the log, but only a very long one if it would disconnect the learner's clients.
+pub(crate) fn plan(
+    core: &PeerContext,
+    position: i64,
+    last_committed: i64,
+    holds_clients: bool,
+) -> SyncPlan {
     let history = core.store.history();
     let java = core.model.has(JavaQuirk::SnapshotAtEpochStart)
         && position > last_committed
@@ -22,7 +34,11 @@ pub(crate) fn plan(core: &PeerContext, position: i64, last_committed: i64) -> Sy
     }
     match history.plan(position, last_committed) {
         SyncPlan::Diff { after, .. } | SyncPlan::Trunc { zxid: after }
-            if !is_cheaper_than_snapshot(core, &history.entries_between(after, last_committed)) =>
+            if !is_cheaper_than_snapshot(
+                core,
+                &history.entries_between(after, last_committed),
+                holds_clients,
+            ) =>
         {
             SyncPlan::Snap
         }
@@ -30,10 +46,19 @@ pub(crate) fn plan(core: &PeerContext, position: i64, last_committed: i64) -> Sy
     }
 }
 
-fn is_cheaper_than_snapshot(core: &PeerContext, feed: &SyncEntries<'_>) -> bool {
+fn is_cheaper_than_snapshot(
+    core: &PeerContext,
+    feed: &SyncEntries<'_>,
+    holds_clients: bool,
+) -> bool {
     let nodes = core.state_nodes;
     feed.from_log.is_none()
         || match core.params.from_log {
+            LogSyncPolicy::Usual | LogSyncPolicy::PerMille(_)
+                if holds_clients && feed.entries <= MAX_HOLDING_DIFF_ENTRIES =>
+            {
+                true
+            }
             LogSyncPolicy::Usual => {
                 feed.entries <= (nodes / 3).max(core.params.history_entries as u64)
             }

@@ -147,3 +147,21 @@ fn observers_do_not_wait_for_a_frozen_leader() {
         assert_eq!(codes(&mut world, client, &[sync()]), [Ok]);
     }
 }
+
+#[test]
+fn members_that_hold_clients_catch_up_without_a_snapshot() {
+    let mut world = two_masters(&global_sessions(), 1);
+    let master = master_of(&mut world, 3);
+    let clients = [master, 3].map(|at| world.client(at, NEW).0);
+    let (writer, _) = world.client(world.leader().expect("all members serve"), NEW);
+    world.isolate(3);
+    world.isolate(master);
+    // A member keeps 500 transactions in memory.
+    let writes = vec![create("/a", PERSISTENT); 600];
+    assert_eq!(world.ask(writer, &writes).len(), writes.len());
+    world.heal();
+    world.until_all_serve();
+    for client in clients {
+        assert_eq!(codes(&mut world, client, &[exists("/a", false)]), [Ok]);
+    }
+}

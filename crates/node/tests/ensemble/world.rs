@@ -20,10 +20,12 @@ use zooid_proto::client::{
     ConnectRequest, ConnectResponse, CreateRequest, ReplyHeader, WatcherEvent, xid,
 };
 use zooid_proto::ops::Request;
+use zooid_proto::quorum::LeaderPacket;
 use zooid_proto::records::{Acl, Id};
 use zooid_proto::{ErrorCode, Jute, Reader, Writer};
 use zooid_store::log::{LogOptions, LogWriter};
 use zooid_store::mem::MemFileSystem;
+use zooid_store::scan::LogScan;
 use zooid_store::snapshot::Compression;
 use zooid_store::{DataDirs, FileSystem};
 use zooid_tree::{Tree, TreeOptions};
@@ -612,6 +614,12 @@ impl World {
                         self.queue.push_back((*to, Event::Bytes(*conn, bytes)));
                     }
                 }
+                Effect::SendLog { conn, after, upto } => {
+                    let bytes = self.members[at].read_log(after, upto);
+                    if let Some((to, conn)) = self.ends.get(&(at, conn)) {
+                        self.queue.push_back((*to, Event::Bytes(*conn, bytes)));
+                    }
+                }
                 Effect::SnapshotBegin | Effect::SnapshotAbort => {
                     self.members[at].incoming.clear();
                 }
@@ -710,6 +718,21 @@ impl Running {
             files,
             incoming: Vec::new(),
         }
+    }
+
+    /// The packets of a DIFF.
+    fn read_log(&self, after: i64, upto: i64) -> Vec<u8> {
+        let logs = dirs().logs(&self.files).expect("memory does not fail");
+        let mut scan = LogScan::new(&self.files, logs, after + 1, Some(after), 1 << 20);
+        let mut bytes = Vec::new();
+        while scan.advance().expect("memory does not fail") {
+            if let Some(entry) = scan.entry().filter(|it| it.zxid > after && it.zxid <= upto) {
+                let (zxid, txn) = (entry.zxid, entry.payload.into());
+                LeaderPacket::Proposal { zxid, txn }.encode(&mut bytes);
+                LeaderPacket::Commit { zxid }.encode(&mut bytes);
+            }
+        }
+        bytes
     }
 
     fn write(&mut self, token: DiskOpId, op: DiskOp, now: ClockReading) {

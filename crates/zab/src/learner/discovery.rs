@@ -9,14 +9,19 @@ use super::{Learner, State};
 use crate::core::{NextRole, PeerContext};
 use crate::mutations::{PeerSafeguard, without};
 use crate::store::{Durable, PendingWrite};
+use crate::sync::HOLDING_LEARNER_VERSION;
 
 impl Learner {
     /// Sends FOLLOWERINFO or OBSERVERINFO.
     pub(super) fn send_learner_info(&self, core: &mut PeerContext) {
+        let mut info = LearnerInfo::new(core.params.sid, core.committed.version());
+        if core.holds_clients {
+            info.protocol_version = HOLDING_LEARNER_VERSION;
+        }
         let packet = LearnerPacket::Info {
             observer: self.observer,
             accepted_epoch: core.store.accepted_epoch(),
-            info: LearnerInfo::new(core.params.sid, core.committed.version()),
+            info,
         };
         self.upstream.send(&packet, core);
     }

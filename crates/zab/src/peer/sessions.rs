@@ -26,6 +26,12 @@ impl Peer {
         }
     }
 
+    /// Sets whether clients are connected that a snapshot would disconnect. If so, the next connection
+    /// to a leader asks for the missing transactions, even if a snapshot is cheaper.
+    pub fn set_holds_clients(&mut self, holds_clients: bool) {
+        self.core.holds_clients = holds_clients;
+    }
+
     /// Whether this server's requests may reach the leader through an observer master.
     pub fn uses_observer_master(&self) -> bool {
         self.core.params.observer_master_port != 0
