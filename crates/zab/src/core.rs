@@ -78,6 +78,10 @@ pub(crate) struct PeerContext {
     pub(crate) fast_failover: bool,
     /// The highest epoch for which this server has stepped down. Its next epoch will be higher.
     pub(crate) yielded_epoch: i64,
+    /// `currentEpoch` when the server started.
+    pub(crate) startup_epoch: i64,
+    /// The last zxid at startup, after [`Peer::mark_unused_restore`](crate::Peer::mark_unused_restore).
+    pub(crate) restored_zxid: Option<i64>,
     /// An observer's position among its masters, which persists across roles.
     pub(crate) masters: MasterRotation,
     /// The implementation that this peer imitates in simulations.
@@ -104,6 +108,8 @@ impl PeerContext {
             packet_buffer: Vec::new(),
             params,
             now,
+            startup_epoch: store.current_epoch(),
+            restored_zxid: None,
             store,
             elections,
             events: VecDeque::new(),

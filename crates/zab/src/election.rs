@@ -1,6 +1,7 @@
 //! Runs the election state machine ([`crate::vote`]) over the election connections
 //! ([`crate::links`]).
 
+mod conflicts;
 mod heartbeats;
 
 use std::collections::{BTreeSet, VecDeque};
@@ -18,6 +19,7 @@ use crate::java::ImplementationModel;
 use crate::outbox::Outbox;
 use crate::quorum::QuorumVerifier;
 use crate::vote::{ElectionOutput, FastLeaderElection};
+use conflicts::HistoryConflicts;
 
 pub(crate) use crate::vote::{Candidacy, ElectionEvent, Vote};
 
@@ -29,6 +31,7 @@ pub(crate) struct Elections {
     fle: FastLeaderElection,
     proposed_config: Option<Arc<QuorumVerifier>>,
     pub(crate) detector: FailureDetector,
+    pub(crate) conflicts: HistoryConflicts,
     /// Whether this server announces and sends heartbeats.
     sends_heartbeats: bool,
     /// The cause of the pending role change, if it has one.
@@ -50,6 +53,7 @@ impl Elections {
             fle: FastLeaderElection::new(params, committed, proposed_config.clone()),
             proposed_config,
             detector: FailureDetector::new(params),
+            conflicts: HistoryConflicts::new(params),
             sends_heartbeats: false,
             pending_cause: None,
         }
@@ -191,6 +195,12 @@ impl Elections {
         self.links.reset(out);
     }
 
+    /// Like [`Elections::stop`], for a server that keeps running. It opens no further connection.
+    pub(crate) fn withdraw(&mut self, now: u64, out: &mut Outbox) {
+        self.stop(out);
+        self.links.maintain(BTreeSet::new(), false, now, out);
+    }
+
     /// Why the last election ended, for the log.
     pub(crate) fn reason(&self) -> &str {
         self.fle.reason()
@@ -280,7 +290,14 @@ impl Elections {
                         if detects {
                             self.note_notification(sid, is_announcement(&body), now, out);
                         }
-                        self.fle.on_notification(sid, &n, first, now, &mut step);
+                        let is_vote =
+                            n.state == Some(PeerState::Looking) && self.voters().contains(&sid);
+                        if is_vote && !self.conflicts.admits(sid, &n, now) {
+                            // This also discards the vote that was buffered for the next election.
+                            self.fle.link_down(sid, now, &mut step);
+                        } else {
+                            self.fle.on_notification(sid, &n, first, now, &mut step);
+                        }
                     }
                     Err(error) => {
                         let why = format!("malformed election notification: {error}");

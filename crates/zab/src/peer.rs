@@ -1,5 +1,6 @@
 //! The entry point of the crate: routes inputs to the current role and moves between roles.
 
+mod exclusion;
 mod extensions;
 mod monitor;
 mod sessions;
@@ -91,6 +92,8 @@ pub struct Peer {
     failures: u32,
     /// The earliest time for the next election.
     not_before: u64,
+    /// Whether this server stays out of all elections. See [`exclusion`].
+    has_withdrawn: bool,
 }
 
 impl Peer {
@@ -119,6 +122,7 @@ impl Peer {
             monitor: Monitor::default(),
             failures: 0,
             not_before: now,
+            has_withdrawn: false,
         };
         match error {
             Some(error) => peer.core.fatal(error),
@@ -177,6 +181,7 @@ impl Peer {
         let role = match &self.state {
             State::Leading(leader) => Some(leader.next_timeout()),
             State::Learning(learner) => learner.next_timeout(&self.core),
+            State::Draining(_) if self.has_withdrawn => None,
             // While a disk operation is in flight, its completion resumes the transition. A timer
             // that has already expired would make the driver spin.
             State::Draining(_) if self.core.store.may_vote() => Some(self.not_before),
@@ -298,6 +303,7 @@ impl Peer {
             State::Leading(_) | State::Stopped => false,
         };
         match (port, &mut self.state) {
+            _ if self.has_withdrawn => core.out.close(conn),
             (Port::Election, State::Draining(NextRole::Stop)) => core.out.close(conn),
             (Port::Election, _) => core.elections.accepted(conn, core.now, &mut core.out),
             (Port::Quorum, State::Leading(leader)) => leader.accept(conn, core),
@@ -339,8 +345,10 @@ impl Peer {
     }
 
     fn received(&mut self, conn: ConnId, bytes: &[u8]) {
+        let is_serving = self.is_serving();
         let core = &mut self.core;
         if core.elections.owns(conn) {
+            core.elections.conflicts.serving_epoch = is_serving.then(|| core.store.current_epoch());
             let events = core
                 .elections
                 .received(conn, bytes, core.now, &mut core.out);
@@ -429,9 +437,12 @@ impl Peer {
         loop {
             if let Some(next) = self.core.next_role.take() {
                 self.leave(next);
+            } else if self.must_withdraw() {
+                self.withdraw();
             } else if let State::Draining(next) = self.state
                 && self.core.store.may_vote()
-                && (next != NextRole::Look || self.core.now >= self.not_before)
+                && (next != NextRole::Look
+                    || self.core.now >= self.not_before && !self.has_withdrawn)
             {
                 self.drained(next);
             } else if let Some(event) = self.core.events.pop_front() {

@@ -62,11 +62,19 @@ impl Leader {
         {
             return;
         }
+        // A voter that would win the election has data from another history, not just a promise.
+        let position = (self.epoch(), self.last_proposed);
+        if !core.elections.conflicts.votes_at_most(sid, position) {
+            self.voters_ahead.remove(&sid);
+            return;
+        }
         if accepted > self.epoch() + MAX_EPOCHS_AHEAD {
             if self.implausible.insert(sid) {
                 let what = format!(
                     "server {sid} claims to have promised epoch {accepted}, but the current epoch is \
-                     {}: failed elections cannot explain the gap, so this server remains the leader",
+                     {}: failed elections cannot explain the gap, so this server remains the leader; if \
+                     server {sid} was restored separately, stop it, move its version-2 directories away, and \
+                     start it again",
                     self.epoch()
                 );
                 core.report_peer(conn, Some(sid), what);

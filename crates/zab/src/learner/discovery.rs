@@ -4,6 +4,7 @@ use zooid_proto::quorum::{
     EXTENDED_PROTOCOL_VERSION, FAST_FAILOVER_PROTOCOL_VERSION, LearnerInfo, LearnerPacket,
     PROTOCOL_VERSION,
 };
+use zooid_proto::zxid;
 
 use super::{Learner, State};
 use crate::core::{NextRole, PeerContext};
@@ -46,6 +47,13 @@ impl Learner {
         // This server has promised to reject older epochs. The quorum of a newer leader may depend
         // on that promise.
         if epoch < accepted {
+            // A vote carries the leader's new epoch only once that is established.
+            if self.vote.epoch == epoch && !self.observer {
+                let own = core.store.current_epoch();
+                core.elections
+                    .conflicts
+                    .on_refused_leader(own, epoch, core.now);
+            }
             let why = format!(
                 "the leader has epoch {epoch}, but this server has accepted epoch {accepted}"
             );
@@ -76,6 +84,17 @@ impl Learner {
         true
     }
 
+    /// Whether this server holds an unused restore, and the leader was not elected with the same.
+    fn has_separate_restore(&self, core: &PeerContext) -> bool {
+        let end = core.store.end();
+        let is_unused =
+            core.restored_zxid == Some(end) && core.store.current_epoch() == core.startup_epoch;
+        // Java votes with the restore's own epoch, so only its zxid can be compared.
+        let is_same = self.vote.zxid == end
+            && (self.vote.epoch == core.startup_epoch || !self.leader_has_extensions);
+        is_unused && !is_same
+    }
+
     /// Sends ACKEPOCH. The leader counts it toward its quorum only if it carries `currentEpoch`,
     /// which requires the `promise`.
     fn send_ack_epoch(&mut self, promise: Option<Durable<i64>>, core: &mut PeerContext) {
@@ -85,6 +104,10 @@ impl Learner {
         // whose histories the leader has compared with its own.
         let last_zxid = if std::mem::take(&mut core.want_snapshot) {
             -1
+        } else if self.has_separate_restore(core) {
+            // The restore skipped this epoch, so the leader finds no common point and sends a
+            // snapshot. This server has acknowledged nothing, and may count toward the quorum.
+            zxid::make(core.startup_epoch - 1, 1)
         } else {
             core.store.position()
         };

@@ -80,12 +80,13 @@ impl Peer {
         (has_changed || detector.needs_update(self.core.now)) && self.is_monitored()
     }
 
-    /// A server that is about to exit has closed its election connections.
+    /// A server that is about to exit, or has withdrawn, has closed its election connections.
     pub(super) fn is_monitored(&self) -> bool {
-        !matches!(self.state, State::Stopped | State::Draining(NextRole::Stop))
+        !self.has_withdrawn
+            && !matches!(self.state, State::Stopped | State::Draining(NextRole::Stop))
     }
 
-    fn is_serving(&self) -> bool {
+    pub(super) fn is_serving(&self) -> bool {
         match &self.state {
             State::Leading(leader) => leader.is_established(),
             State::Learning(learner) => learner.is_up_to_date(),

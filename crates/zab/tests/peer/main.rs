@@ -5,6 +5,7 @@ mod detection;
 mod detector_mutations;
 mod ensemble;
 mod following;
+mod foreign;
 mod hand_over;
 mod harness;
 mod leading;

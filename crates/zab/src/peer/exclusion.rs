@@ -1,0 +1,55 @@
+//! Withdraws a voter whose data belongs to another history than that of the serving quorum.
+//!
+//! Its later epoch would win the next election and replace the quorum's data. It cannot tell which
+//! history the operator wants, so it keeps its data and contacts no member until it is restarted.
+
+use tracing::error;
+
+use super::Peer;
+use crate::core::NextRole;
+use crate::java::JavaQuirk;
+
+impl Peer {
+    pub(super) fn must_withdraw(&self) -> bool {
+        let (core, elections) = (&self.core, &self.core.elections);
+        if self.has_withdrawn || self.is_serving() || !self.is_monitored() {
+            return false;
+        }
+        // Every heartbeat was sent after this server started. In its own history, a quorum had
+        // rejected all earlier epochs by then, and that quorum intersects any other.
+        let serves_earlier_epoch = |sid| {
+            let standing = elections.detector.report(sid).map(|report| report.standing);
+            standing.is_some_and(|it| it.serving && it.epoch < core.startup_epoch)
+        };
+        core.committed.is_voter(core.params.sid)
+            && !core.model.has(JavaQuirk::KeepsEpochDespiteVoterAhead)
+            && (elections.conflicts.is_self_foreign() || elections.is_quorum(serves_earlier_epoch))
+    }
+
+    pub(super) fn withdraw(&mut self) {
+        let core = &mut self.core;
+        error!(
+            sid = core.params.sid,
+            epoch = core.store.current_epoch(),
+            zxid = format_args!("0x{:x}", core.store.end()),
+            "this member stays out of the ensemble: a quorum is serving in an earlier epoch, so its data is from \
+             another history, such as an old volume or a separate restore; to join with the quorum's data, stop \
+             this member, move version-2 out of its dataDir and dataLogDir, and start it again"
+        );
+        self.has_withdrawn = true;
+        self.monitor.is_isolated = core.fast_failover;
+        core.events.clear();
+        core.elections.withdraw(core.now, &mut core.out);
+        core.leave(NextRole::Look, "this member has withdrawn from elections");
+    }
+
+    /// Declares that the state is a restored backup that has never been part of a quorum. Call it
+    /// before the first input.
+    ///
+    /// Separate restores choose different epochs, so this server's last zxid may mean something else
+    /// to its leader, and it requests a snapshot. The recovered `current_epoch` should be the lowest
+    /// that any restore of the backup can choose, so that every member that has served outvotes it.
+    pub fn mark_unused_restore(&mut self) {
+        self.core.restored_zxid = Some(self.core.store.end());
+    }
+}
