@@ -271,7 +271,8 @@ impl Member {
         // Reads must not be served from a tree that the disk is about to replace.
         let may = wants && self.role == Role::Looking && self.rebuilding.is_none();
         let grace_ms = READ_ONLY_GRACE_MS.max(settings.tick_time_ms.into());
-        may.then_some(self.leaderless_since_ms + grace_ms)
+        // Read-only mode disconnects all clients, so fast detection must not bring it forward.
+        may.then(|| self.leaderless_since_ms.max(self.sync_deadline_ms()) + grace_ms)
     }
 
     /// Returns the next effect for the driver. After `None`, every committed transaction is applied

@@ -13,10 +13,8 @@ use std::sync::atomic::Ordering;
 use zooid_zab::mutations::{PeerSafeguard, without};
 use zooid_zab::{ConnId, DiskOp, Input, Notice, Proposal, Role, Sid};
 
-/// How often a member that holds clients checks whether it is isolated, ms.
-const HOLD_CHECK_INTERVAL_MS: i64 = 50;
-
-/// The longest hold, ms. It bounds the age of reads in local sessions, which have no lease.
+/// The longest hold, ms, unless `syncLimit` is longer. It bounds the age of reads in local sessions,
+/// which have no lease.
 const HOLD_TIMEOUT_MS: i64 = 10_000;
 
 /// The size limit of the deferred transactions, in bytes.
@@ -62,8 +60,8 @@ enum Route {
 
 /// An election during which clients stay connected.
 struct Hold {
-    since_ms: i64,
-    checked_ms: i64,
+    /// When the clients are released, monotonic ms.
+    deadline_ms: i64,
     /// Transactions that the peer has applied, but that a leader may still truncate.
     unconfirmed: Vec<Proposal>,
     unconfirmed_bytes: usize,
@@ -87,8 +85,8 @@ impl FailoverState {
     }
 
     pub(super) fn next_tick_ms(&self) -> i64 {
-        let check = (self.hold.as_ref()).map(|hold| hold.checked_ms + HOLD_CHECK_INTERVAL_MS);
-        check.or(self.drain_deadline_ms).unwrap_or(i64::MAX)
+        let release = self.hold.as_ref().map(|hold| hold.deadline_ms);
+        release.or(self.drain_deadline_ms).unwrap_or(i64::MAX)
     }
 }
 
@@ -113,8 +111,7 @@ impl Member {
         }
         self.core.begin_hold();
         self.failover.hold = Some(Hold {
-            since_ms: now.mono_ms,
-            checked_ms: now.mono_ms,
+            deadline_ms: (now.mono_ms + HOLD_TIMEOUT_MS).max(self.sync_deadline_ms()),
             unconfirmed: Vec::new(),
             unconfirmed_bytes: 0,
         });
@@ -167,15 +164,16 @@ impl Member {
         }
     }
 
+    /// The time until which a member without fast failover would still serve in the last term.
+    pub(super) fn sync_deadline_ms(&self) -> i64 {
+        (self.peer.sync_deadline_ms()).map_or(i64::MIN, |ms| ms as i64)
+    }
+
+    /// Ends a hold that has timed out. Isolation alone releases no client: the other members may be no
+    /// better off, and each lease closes its connection before that session can expire.
     pub(super) fn tick_hold(&mut self, now: ClockReading) {
-        let Some(hold) = &mut self.failover.hold else {
-            return;
-        };
-        hold.checked_ms = now.mono_ms;
-        if now.mono_ms >= hold.since_ms + HOLD_TIMEOUT_MS {
-            self.release_clients("the election takes too long", now);
-        } else if self.peer.is_isolated() {
-            self.release_clients("this server cannot reach a leader or a quorum", now);
+        if (self.failover.hold.as_ref()).is_some_and(|hold| now.mono_ms >= hold.deadline_ms) {
+            self.release_clients("no leader was found in time", now);
         }
     }
 

@@ -193,17 +193,6 @@ fn held_clients_do_not_see_an_uncommitted_write() {
 }
 
 #[test]
-fn an_isolated_member_releases_its_clients() {
-    let mut world = World::new(&global_sessions());
-    let (client, _) = world.client(0, NEW);
-    world.isolate(0);
-    world.pass(500);
-    assert!(!world.is_closed(client));
-    world.pass(1_500);
-    assert!(world.is_closed(client));
-}
-
-#[test]
 fn clients_are_kept_only_between_leaders_with_fast_failover() {
     // Member 2 leads first, and member 1 next.
     for (is_fast, is_kept) in [

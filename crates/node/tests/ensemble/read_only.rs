@@ -28,9 +28,10 @@ fn a_member_that_is_cut_off_answers_reads() {
     world.isolate(at);
     // Read-only mode starts only after a grace period, which most elections do not outlast.
     world.pass(1000);
-    assert!(world.is_closed(writer));
     assert!(world.connect(at, READ_ONLY).is_none());
-    world.pass(20_000);
+    world.pass(1000);
+    assert!(world.is_closed(writer));
+    world.pass(19_000);
     assert!(world.shared(at).is_read_only());
     let zxid = world.zxid(at);
     let back = |hello: Hello| Hello {

@@ -39,8 +39,9 @@ impl Peer {
         self.core.fast_failover
     }
 
-    /// Whether this server has no leader and no prospect of one, so that its clients are better off
-    /// on another member. That is the case once it has been out of contact with both a leader and a
+    /// Whether this server has no leader and no prospect of one.
+    ///
+    /// That is the case once it has been out of contact with both a leader and a
     /// quorum, or has not served while others did, for two suspicion timeouts (normally 1 s). It
     /// ends when the server serves again, and requires [`Peer::enable_fast_failover`].
     pub fn is_isolated(&self) -> bool {

@@ -70,6 +70,8 @@ pub(super) struct Monitor {
     was_serving: bool,
     /// Stays set until the member serves again.
     pub(super) is_isolated: bool,
+    /// If suspicion ended the last serving role, when `syncLimit` would have, in the driver's time.
+    pub(super) sync_deadline: Option<u64>,
 }
 
 impl Peer {
@@ -105,6 +107,15 @@ impl Peer {
             State::Learning(learner) => monitor.watch_learner(learner, core),
             _ => None,
         };
+        if is_serving && core.next_role.is_some() {
+            // A leader whose followers have disconnected does not wait for `syncLimit`.
+            let contact = match &self.state {
+                State::Leading(leader) => leader.quorum_contact_ms(core),
+                State::Learning(learner) => learner.last_received(),
+                _ => None,
+            };
+            monitor.sync_deadline = contact.map(|at| at + core.ticks(core.params.sync_limit));
+        }
         let detector = &core.elections.detector;
         let now = detector.timing.now();
         if !is_serving {
@@ -165,6 +176,7 @@ impl Peer {
         }
         if is_serving && !monitor.was_serving {
             (monitor.is_isolated, monitor.excluded) = (false, Condition::default());
+            monitor.sync_deadline = None;
         }
         monitor.was_serving = is_serving;
         monitor.disk.sample(&core.store, now);

@@ -86,4 +86,10 @@ impl Peer {
             _ => None,
         }
     }
+
+    /// If suspicion ended the last serving role early, the time (ms) until which that role would have
+    /// lasted without fast failover.
+    pub fn sync_deadline_ms(&self) -> Option<u64> {
+        self.monitor.sync_deadline
+    }
 }

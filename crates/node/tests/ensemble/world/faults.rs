@@ -68,6 +68,13 @@ impl World {
         self.cut.insert(at);
     }
 
+    /// Ends [`World::silence`]. The member's connections have lost packets, so they are reset.
+    pub(crate) fn reconnect(&mut self, at: MemberIndex) {
+        self.isolate(at);
+        self.silent.remove(&at);
+        self.heal();
+    }
+
     /// Advances time without running any member, as when their host is paused.
     pub(crate) fn pause_all(&mut self, ms: i64) {
         self.now.mono_ms += ms;
