@@ -66,6 +66,7 @@ pub struct ServerCore {
     /// The requests that arrived since an election began. It is `Some` until the outcome of the
     /// earlier ones is known.
     held: Option<Vec<CoreRequest>>,
+    recent_holds: hold::RecentHolds,
     leases: leases::LeaseRenewals,
     ended_sessions: local_sessions::EndedSessions,
     prep: PrepProcessor,
@@ -112,6 +113,7 @@ impl ServerCore {
             confirmations: 0,
             quorum_contact_ms: now.mono_ms,
             held: None,
+            recent_holds: hold::RecentHolds::default(),
             leases: leases::LeaseRenewals::default(),
             ended_sessions: local_sessions::EndedSessions::default(),
             prep,

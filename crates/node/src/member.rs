@@ -164,7 +164,7 @@ impl Member {
         }
         if matches!(input, Input::Dialed { .. }) {
             let holds_clients =
-                self.core.is_holding() && !self.shared.sessions.connected().is_empty();
+                self.core.is_holding() && !self.core.connected_sessions().is_empty();
             self.peer.set_holds_clients(holds_clients);
         }
         if matches!(input, Input::Stop) {

@@ -10,7 +10,11 @@ use super::learner::{WaitReason, WaitingRequest};
 use super::replies::{PendingReply, ReplyTarget};
 use super::{LogAppend, ServerCore, UnloggedReply};
 use crate::conn::CoreRequest;
+use crate::link::ConnHandle;
 use crate::service::ServingMode;
+use crate::sessions::Session;
+use crate::time::ClockReading;
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use zooid_proto::txn::{TxnHeader, kind};
 use zooid_proto::{Jute, OpCode, Reader};
@@ -18,12 +22,34 @@ use zooid_proto::{Jute, OpCode, Reader};
 /// The session of the barrier that ends a hold. No client has it.
 const NO_SESSION: i64 = 0;
 
+/// How often a request is submitted again. It may be the very reason why the link to the leader breaks.
+const MAX_RESENDS: usize = 2;
+
+/// When the latest holds began, oldest first, monotonic ms. A request that predates all of them has
+/// used up its resends.
+#[derive(Default)]
+pub(super) struct RecentHolds([Option<i64>; MAX_RESENDS + 1]);
+
+impl RecentHolds {
+    fn record(&mut self, now: ClockReading) {
+        self.0.rotate_left(1);
+        self.0[MAX_RESENDS] = Some(now.mono_ms);
+    }
+
+    fn may_resend(&self, request: &PendingReply) -> bool {
+        Some(request.received_ms) > self.0[0]
+    }
+}
+
 impl ServerCore {
     /// Ends the term but keeps its connections. Reads continue while their leases last, and all other
     /// requests wait for [`ServerCore::end_hold`] or [`ServerCore::stop_serving`].
-    pub(crate) fn begin_hold(&mut self) {
+    pub(crate) fn begin_hold(&mut self, now: ClockReading) {
         self.end_term();
-        self.held.get_or_insert_default();
+        if self.held.is_none() {
+            self.held = Some(Vec::new());
+            self.recent_holds.record(now);
+        }
         self.leases.abandon_in_flight();
         // Handshakes are not held: their clients are not connected yet, and try another server.
         let revalidations = std::mem::take(&mut self.leader_requests.revalidations);
@@ -142,11 +168,23 @@ impl ServerCore {
         !self.leader_requests.waiting.is_empty()
     }
 
+    /// The sessions that have a connection on this server which may still submit requests.
+    pub(crate) fn connected_sessions(&self) -> Vec<Arc<Session>> {
+        let mut sessions = self.shared.sessions.all();
+        sessions.retain(|session| session.link().is_some_and(|link| self.is_open(&link)));
+        sessions
+    }
+
+    /// A waiting request keeps the handle of its connection alive after the socket has closed.
+    fn is_open(&self, link: &ConnHandle) -> bool {
+        !link.is_fenced() && self.shared.links.read().contains_key(&link.id)
+    }
+
     /// Ends the hold, once every earlier request that will ever commit is applied. Returns the
     /// requests that the caller must submit, in order.
     pub(crate) fn end_hold(&mut self) -> Vec<CoreRequest> {
         self.advance_all();
-        let connected = self.shared.sessions.connected();
+        let connected = self.connected_sessions();
         let tree = self.shared.tree.read();
         for session in connected.iter().filter(|session| !session.is_local()) {
             // A connected session is missing from the tree only if its upgrade did not commit.
@@ -156,9 +194,12 @@ impl ServerCore {
             }
         }
         drop(tree);
-        let mut requests = Vec::new();
+        let (mut requests, mut resent) = (Vec::new(), 0);
         let waiting = std::mem::take(&mut self.leader_requests.waiting);
-        for WaitingRequest { work, .. } in waiting.into_values().flatten() {
+        let mut waiting: Vec<_> = waiting.into_values().collect();
+        // An oversized request breaks the link again, and must not take other sessions' with it.
+        waiting.sort_by_cached_key(|all| all.iter().map(WaitingRequest::write_bytes).max());
+        for WaitingRequest { work, .. } in waiting.into_iter().flatten() {
             let request = match work {
                 WaitReason::Transaction(_, ReplyTarget::Write { request, .. }) => request,
                 // An upgrade is repeated by the write that needs it.
@@ -175,12 +216,31 @@ impl ServerCore {
                     }
                 },
             };
+            if self.is_open(&request.link) && !self.recent_holds.may_resend(&request) {
+                tracing::warn!(
+                    session = format_args!("0x{:x}", request.session.id),
+                    op = ?request.op,
+                    bytes = request.body.len(),
+                    attempts = MAX_RESENDS + 1,
+                    "connection closed: the link to the leader was lost each time its request was sent; \
+                     if the request is large, check that all members have the same jute.maxbuffer"
+                );
+                self.disconnect(request.link.clone());
+            }
+            resent += u64::from(self.is_open(&request.link));
             requests.push(self.revert_admission(request));
         }
         let stats = &self.shared.ensemble.failover;
         (stats.connections_kept).fetch_add(connected.len() as u64, Ordering::Relaxed);
-        (stats.requests_resubmitted).fetch_add(requests.len() as u64, Ordering::Relaxed);
+        (stats.requests_resubmitted).fetch_add(resent, Ordering::Relaxed);
         requests.extend(self.held.take().unwrap_or_default());
+        for request in &requests {
+            if let CoreRequest::Write(request) = request
+                && !self.is_open(&request.link)
+            {
+                request.link.fence();
+            }
+        }
         requests
     }
 
@@ -195,6 +255,15 @@ impl ServerCore {
             sessions.track_expiry(request.session.clone());
         }
         CoreRequest::Write(request.request)
+    }
+}
+
+impl WaitingRequest {
+    fn write_bytes(&self) -> usize {
+        match &self.work {
+            WaitReason::Transaction(_, ReplyTarget::Write { request, .. }) => request.body.len(),
+            _ => 0,
+        }
     }
 }
 

@@ -136,7 +136,7 @@ impl ServerCore {
         let reporting = service == ServingMode::Learner || self.has_fast_failover();
         let sessions = &self.shared.sessions;
         let kept = match self.held {
-            Some(_) => sessions.connected(),
+            Some(_) => self.connected_sessions(),
             None => Vec::new(),
         };
         sessions.begin_term_with(&kept, stored, reporting, now);

@@ -109,7 +109,7 @@ impl Member {
         if !self.core.has_fast_failover() || self.stopping {
             return self.core.stop_serving();
         }
-        self.core.begin_hold();
+        self.core.begin_hold(now);
         self.failover.hold = Some(Hold {
             deadline_ms: (now.mono_ms + HOLD_TIMEOUT_MS).max(self.sync_deadline_ms()),
             unconfirmed: Vec::new(),
@@ -193,7 +193,7 @@ impl Member {
     }
 
     fn disconnect_held(&mut self, reason: &str) {
-        let connections = self.shared.sessions.connected().len() as u64;
+        let connections = self.core.connected_sessions().len() as u64;
         if connections > 0 {
             tracing::info!(
                 connections,

@@ -17,13 +17,6 @@ impl Sessions {
         self.has_leases.store(has_leases, Ordering::Relaxed);
     }
 
-    /// The sessions that have a connection on this server which may still submit requests.
-    pub(crate) fn connected(&self) -> Vec<Arc<Session>> {
-        let mut sessions = self.all();
-        sessions.retain(|session| session.link().is_some_and(|link| !link.is_fenced()));
-        sessions
-    }
-
     /// On a leader, extends a session for the member `from`. Returns `false` if it is ending.
     pub(crate) fn renew(
         &self,

@@ -2,8 +2,12 @@
 
 use crate::failover::{codes, exists, global_sessions, sync};
 use crate::world::{Hello, NEW, World, create, settings};
+use std::sync::atomic::Ordering;
+use zooid_node::Settings;
 use zooid_proto::ErrorCode::{NoNode, Ok};
+use zooid_proto::client::SetDataRequest;
 use zooid_proto::client::create_mode::{EPHEMERAL, PERSISTENT};
+use zooid_proto::ops::Request;
 
 const LONG: Hello = Hello {
     timeout_ms: 20_000,
@@ -41,4 +45,46 @@ fn an_isolated_member_releases_its_clients_after_ten_seconds() {
     world.until_all_serve();
     let (reader, _) = world.client(0, NEW);
     assert_eq!(codes(&mut world, reader, &[exists("/a", false)]), [NoNode]);
+}
+
+#[test]
+fn a_request_that_breaks_the_link_costs_only_its_own_connection() {
+    let mut world = World::new(&Settings {
+        max_frame_bytes: 8 << 20,
+        ..global_sessions()
+    });
+    let [sender, other] = [0, 0].map(|at| world.client(at, LONG).0);
+    let oversized = Request::SetData(SetDataRequest {
+        path: Some("/".into()),
+        data: Some(vec![0; 3 << 20].into()),
+        version: -1,
+    });
+    world.stop_after(0);
+    world.ask(sender, &[oversized]);
+    world.ask(other, &[create("/a", PERSISTENT)]);
+    // The limit ends the test if the request is resent forever.
+    world.stop_after(2_000);
+    world.pass(1_000);
+    assert!(world.is_closed(sender));
+    assert_eq!(codes(&mut world, other, &[sync()]), [Ok; 2]);
+    let stats = &world.shared(0).ensemble.failover;
+    assert_eq!(stats.requests_resubmitted.load(Ordering::Relaxed), 3);
+    assert_eq!(world.shared(0).outstanding.load(Ordering::Relaxed), 0);
+}
+
+#[test]
+fn nothing_is_resent_for_a_closed_connection() {
+    let mut world = World::new(&global_sessions());
+    let (client, _) = world.client(0, LONG);
+    world.stop_after(0);
+    world.ask(client, &[create("/sent", PERSISTENT)]);
+    world.fail(0, false);
+    world.ask(client, &[create("/held", PERSISTENT)]);
+    world.close_socket(client);
+    world.heal();
+    world.until_all_serve();
+    let (reader, _) = world.client(0, NEW);
+    let reads = [exists("/sent", false), exists("/held", false)];
+    assert_eq!(codes(&mut world, reader, &reads), [NoNode; 2]);
+    assert_eq!(world.shared(0).outstanding.load(Ordering::Relaxed), 0);
 }

@@ -1,6 +1,6 @@
 //! Injects failures that interrupt the ensemble at a chosen packet, or that no member is told of.
 
-use super::{Event, MemberIndex, World};
+use super::{ClientId, Event, MemberIndex, World};
 
 impl World {
     /// Delivers only `packets` more packets, until the next failure.
@@ -73,6 +73,12 @@ impl World {
         self.isolate(at);
         self.silent.remove(&at);
         self.heal();
+    }
+
+    /// Closes a client's socket, without closing its session.
+    pub(crate) fn close_socket(&mut self, client: ClientId) {
+        self.clients[client].ended = Some(super::CloseReason::Now);
+        self.drive(client);
     }
 
     /// Advances time without running any member, as when their host is paused.
