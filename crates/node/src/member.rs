@@ -240,6 +240,7 @@ impl Member {
     fn report_activity(&mut self, now: ClockReading) {
         self.reported_ms = now.mono_ms;
         if self.core.has_fast_failover() {
+            self.update_lease_waiver(now);
             return self.core.renew_active(now);
         }
         for session in self.shared.sessions.take_active() {
@@ -513,6 +514,7 @@ impl Member {
                 self.write_config(now);
                 let has_fast_failover = self.peer.leader_has_fast_failover();
                 self.shared.sessions.set_has_leases(has_fast_failover);
+                self.update_lease_waiver(now);
                 if self.shared.has_linearizable_reads() && !has_fast_failover {
                     tracing::warn!(
                         "reads may be stale despite linearizableReads: the leader does not have fastFailover"

@@ -28,6 +28,8 @@ pub struct Sessions {
     reporting: AtomicBool,
     /// Whether replies need a valid [`Lease`].
     has_leases: AtomicBool,
+    /// See [`Sessions::are_leases_waived`].
+    are_leases_waived: AtomicBool,
     /// Sessions that were active since the last report.
     active: Mutex<Vec<Arc<Session>>>,
     /// The number of local sessions.
@@ -66,6 +68,7 @@ impl Sessions {
             fresh: Mutex::default(),
             reporting: AtomicBool::new(false),
             has_leases: AtomicBool::new(false),
+            are_leases_waived: AtomicBool::new(false),
             active: Mutex::default(),
             locals: AtomicUsize::new(0),
         }

@@ -48,6 +48,7 @@ impl Conn {
     fn is_leased(&self, session: &Session, now: ClockReading) -> bool {
         !self.shared.sessions.has_leases()
             || session.lease.is_valid(now.mono_ms)
+            || self.shared.sessions.are_leases_waived()
             || without(PeerSafeguard::RepliesNeedLease)
     }
 

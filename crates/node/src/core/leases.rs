@@ -186,7 +186,8 @@ impl ServerCore {
     /// Disconnects the clients whose sessions may soon expire. Some clients trust an open connection
     /// for as long as they keep sending.
     pub(super) fn close_unconfirmed(&mut self, now: ClockReading) {
-        if without(PeerSafeguard::LeaseTimeoutCloses) {
+        if self.shared.sessions.are_leases_waived() || without(PeerSafeguard::LeaseTimeoutCloses) {
+            self.leases.next_timeout_ms = None;
             return;
         }
         let (mut next_ms, mut overdue) = (i64::MAX, Vec::new());

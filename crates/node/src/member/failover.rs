@@ -169,6 +169,16 @@ impl Member {
         (self.peer.sync_deadline_ms()).map_or(i64::MIN, |ms| ms as i64)
     }
 
+    /// Waives the leases for as long as this member would serve without fast failover, unless a silent
+    /// leader is replaced quickly.
+    pub(super) fn update_lease_waiver(&self, now: ClockReading) {
+        let sessions = &self.shared.sessions;
+        sessions.set_leases_waived(match self.failover.hold {
+            None => !self.peer.has_fast_detection(),
+            Some(_) => sessions.are_leases_waived() && now.mono_ms < self.sync_deadline_ms(),
+        });
+    }
+
     /// Ends a hold that has timed out. Isolation alone releases no client: the other members may be no
     /// better off, and each lease closes its connection before that session can expire.
     pub(super) fn tick_hold(&mut self, now: ClockReading) {

@@ -17,6 +17,16 @@ impl Sessions {
         self.has_leases.store(has_leases, Ordering::Relaxed);
     }
 
+    /// Whether leases are renewed but not enforced. Where only `syncLimit` replaces a frozen leader,
+    /// they would stop all replies for so long that clients give up their sessions.
+    pub(crate) fn are_leases_waived(&self) -> bool {
+        self.are_leases_waived.load(Ordering::Relaxed)
+    }
+
+    pub(crate) fn set_leases_waived(&self, are_waived: bool) {
+        self.are_leases_waived.store(are_waived, Ordering::Relaxed);
+    }
+
     /// On a leader, extends a session for the member `from`. Returns `false` if it is ending.
     pub(crate) fn renew(
         &self,

@@ -88,3 +88,19 @@ fn nothing_is_resent_for_a_closed_connection() {
     assert_eq!(codes(&mut world, reader, &reads), [NoNode; 2]);
     assert_eq!(world.shared(0).outstanding.load(Ordering::Relaxed), 0);
 }
+
+#[test]
+fn reads_continue_where_only_sync_limit_replaces_a_frozen_leader() {
+    let mut world = World::mixed(&global_sessions(), ["participant"; 3], [false, true, true]);
+    let timeout_ms = 2_000;
+    let (client, _) = world.client(1, Hello { timeout_ms, ..NEW });
+    world.silence(2);
+    for _ in 0..8 {
+        world.pass(500);
+        assert_eq!(codes(&mut world, client, &[exists("/", false)]), [Ok]);
+    }
+    // Without a new leader, the client is disconnected after syncLimit.
+    world.silence(0);
+    world.pass(2_000);
+    assert!(world.is_closed(client));
+}

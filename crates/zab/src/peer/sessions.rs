@@ -92,4 +92,18 @@ impl Peer {
     pub fn sync_deadline_ms(&self) -> Option<u64> {
         self.monitor.sync_deadline
     }
+
+    /// Whether the leader is replaced before `syncLimit` if it falls silent. That is not the case with
+    /// an oracle, or if it takes the agreement of a voter without fast failover.
+    pub fn has_fast_detection(&self) -> bool {
+        let leader = match &self.state {
+            State::Learning(learner) => learner.leader(),
+            _ => self.core.params.sid,
+        };
+        let elections = &self.core.elections;
+        let has_heartbeats = |sid| !elections.detector.lacks_heartbeats(sid);
+        elections.sends_heartbeats()
+            && (elections.voters().iter().copied().all(has_heartbeats)
+                || elections.is_quorum(|sid| sid != leader && has_heartbeats(sid)))
+    }
 }
