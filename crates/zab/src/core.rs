@@ -76,6 +76,9 @@ pub(crate) struct PeerContext {
     pub(crate) announces_extensions: bool,
     /// See [`Peer::enable_fast_failover`](crate::Peer::enable_fast_failover).
     pub(crate) fast_failover: bool,
+    /// See [`Peer::fast_failover_since`](crate::Peer::fast_failover_since). It is set together with
+    /// `currentEpoch`. No established epoch lies between that and an epoch that this server leads.
+    pub(crate) fast_failover_since: i64,
     /// The highest epoch for which this server has stepped down. Its next epoch will be higher.
     pub(crate) yielded_epoch: i64,
     /// `currentEpoch` when the server started.
@@ -106,6 +109,7 @@ impl PeerContext {
         PeerContext {
             out: Outbox::new(params.seed),
             packet_buffer: Vec::new(),
+            fast_failover_since: store.current_epoch() + 1,
             params,
             now,
             startup_epoch: store.current_epoch(),

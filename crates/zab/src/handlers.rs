@@ -16,8 +16,9 @@ use crate::handler::{LearnerHandler, Stage};
 use crate::history::SyncPlan;
 use crate::io::{ConnId, Sid};
 use crate::java::JavaQuirk;
+use crate::leader_info;
 use crate::mutations::{DetectorSafeguard, PeerSafeguard, without};
-use crate::relay::{self, OBSERVER_JOINED, REQUEST_ORIGIN};
+use crate::relay::{OBSERVER_JOINED, REQUEST_ORIGIN};
 use crate::renewal;
 use crate::status::LeaderMeasurement;
 
@@ -142,7 +143,8 @@ impl LearnerHandlers {
             if handler.stage == Stage::AwaitingEpoch {
                 handler.stage = Stage::AwaitingAckEpoch;
                 if tracks_observers {
-                    let bytes = relay::announcement(epoch, protocol_version);
+                    let since = has_fast_failover.then_some(core.fast_failover_since);
+                    let bytes = leader_info::encode(epoch, protocol_version, since);
                     core.out.send_coalesced(conn, bytes.into());
                     continue;
                 }

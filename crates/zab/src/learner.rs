@@ -23,9 +23,10 @@ use crate::core::{NextRole, PeerContext};
 use crate::election::Vote;
 use crate::handlers::{LearnerHandlers, LearnerMaster};
 use crate::io::{ConnId, Effect, Role, Sid};
+use crate::leader_info;
 use crate::mutations::{PeerSafeguard, without};
 use crate::quorum::QuorumVerifier;
-use crate::relay::{self, OBSERVER_REVOKED};
+use crate::relay::OBSERVER_REVOKED;
 use crate::status::ZabState;
 use crate::store::PendingWrite;
 use forwarding::ForwardingState;
@@ -103,6 +104,8 @@ pub(crate) struct Learner {
     has_fast_failover: bool,
     /// Whether the leader tells apart the observers behind a master, and any master in between helps it.
     leader_tracks_observers: bool,
+    /// See [`leader_info`].
+    fast_failover_since: Option<i64>,
     state: State,
     upstream: Upstream,
     /// The last zxid of the snapshot received from the leader, or `i64::MIN` if there was none.
@@ -126,6 +129,7 @@ impl Learner {
             leader_has_extensions: false,
             has_fast_failover: false,
             leader_tracks_observers: false,
+            fast_failover_since: None,
             state: State::AwaitingLeaderInfo,
             upstream: Upstream::new(vote.leader, observer, core),
             snapshot_zxid: i64::MIN,
@@ -228,7 +232,8 @@ impl Learner {
             }
             if packet.kind == LEADER_INFO && matches!(self.state, State::AwaitingLeaderInfo) {
                 self.leader_tracks_observers =
-                    core.announces_extensions && relay::is_announced(&packet);
+                    core.announces_extensions && leader_info::tracks_observers(&packet);
+                self.fast_failover_since = leader_info::fast_failover_since(&packet);
             }
             let packet = match LeaderPacket::read(packet) {
                 Ok(packet) => packet,

@@ -23,6 +23,7 @@ pub mod java;
 #[cfg(not(feature = "mutations"))]
 mod java;
 mod leader;
+mod leader_info;
 mod learner;
 mod master_rotation;
 #[cfg_attr(not(feature = "mutations"), doc(hidden))]

@@ -8,8 +8,14 @@ pub(crate) fn encode(kind: i32, sessions: &[Touch]) -> Vec<u8> {
     for session in sessions {
         session.write(&mut Writer::for_network(&mut body));
     }
+    encode_packet(kind, 0, body)
+}
+
+/// Encodes a packet that the released packet types cannot express.
+pub(crate) fn encode_packet(kind: i32, zxid: i64, body: Vec<u8>) -> Vec<u8> {
     let packet = QuorumPacket {
         kind,
+        zxid,
         data: Some(body.into()),
         ..QuorumPacket::default()
     };

@@ -237,9 +237,14 @@ impl Member {
             self.release_clients("the new leader does not have fast failover", now);
         } else if matches!(role, Role::Leading { .. }) && !self.shared.settings.leader_serves {
             self.release_clients("this server leads, and leaderServes is off", now);
-        } else if epoch > before.epoch + 1 && !without(PeerSafeguard::MissedEpochDisconnects) {
+        } else if self.peer.fast_failover_since() > before.epoch + 1
+            && !without(PeerSafeguard::MissedEpochDisconnects)
+        {
             // The leader of an epoch in between may have moved sessions without logging it.
-            self.release_clients("this server may have missed an epoch", now);
+            self.release_clients(
+                "this server may have missed a leader without fast failover",
+                now,
+            );
         } else if is_same_epoch && (route != before.route || route == Route::Untracked) {
             // The previous route may still deliver requests, and the leader would accept them.
             self.release_clients("this observer has lost its master", now);

@@ -104,3 +104,21 @@ fn reads_continue_where_only_sync_limit_replaces_a_frozen_leader() {
     world.pass(2_000);
     assert!(world.is_closed(client));
 }
+
+#[test]
+fn a_member_that_has_missed_an_epoch_keeps_its_clients() {
+    let mut world = World::new(&global_sessions());
+    let (client, _) = world.client(0, LONG);
+    world.isolate(0);
+    assert_eq!(codes(&mut world, client, &[create("/a", PERSISTENT)]), []);
+    for (from, to) in [(2, 1), (1, 2)] {
+        let successor = Some(to as i64 + 1);
+        let transfer = world.operate(from, |it, now| it.transfer_leadership(successor, now));
+        assert!(transfer.is_ok());
+        world.pass(1_000);
+        assert_eq!(world.leader(), Some(to));
+    }
+    world.heal();
+    world.until_all_serve();
+    assert_eq!(codes(&mut world, client, &[]), [Ok]);
+}

@@ -245,6 +245,10 @@ impl Learner {
             return core.leave(NextRole::Look, why);
         }
         stats.to = core.store.end();
+        core.fast_failover_since = match self.has_fast_failover {
+            true => self.fast_failover_since.unwrap_or(self.epoch),
+            false => self.epoch + 1,
+        };
         // The whole initial history is already queued for the disk, which works in order. A durable
         // `currentEpoch` therefore implies a durable history.
         let write = core.store.enter_epoch(self.epoch, &mut core.out);

@@ -106,4 +106,10 @@ impl Peer {
             && (elections.voters().iter().copied().all(has_heartbeats)
                 || elections.is_quorum(|sid| sid != leader && has_heartbeats(sid)))
     }
+
+    /// The first epoch since which every established leader is known to have had fast failover, and so
+    /// to have logged the moves of sessions.
+    pub fn fast_failover_since(&self) -> i64 {
+        self.core.fast_failover_since
+    }
 }

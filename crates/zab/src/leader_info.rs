@@ -1,0 +1,33 @@
+//! Encodes the fields that Zooid adds to LEADERINFO: flags and, with fast failover, an epoch.
+//!
+//! That field is the first epoch since which every established leader has had fast failover. Java
+//! and earlier releases read only the protocol version before it.
+
+use zooid_proto::Reader;
+use zooid_proto::quorum::{QuorumPacket, kind};
+use zooid_proto::zxid::make;
+
+use crate::renewal::encode_packet;
+
+/// Announces the packets of [`relay`](crate::relay). A version could not, because every later version
+/// implies fast failover.
+const TRACKS_OBSERVERS: i32 = 1;
+
+pub(crate) fn encode(epoch: i64, version: i32, fast_failover_since: Option<i64>) -> Vec<u8> {
+    let mut body = [version, TRACKS_OBSERVERS].map(i32::to_be_bytes).concat();
+    body.extend(fast_failover_since.into_iter().flat_map(i64::to_be_bytes));
+    encode_packet(kind::LEADER_INFO, make(epoch, 0), body)
+}
+
+pub(crate) fn tracks_observers(packet: &QuorumPacket<'_>) -> bool {
+    (field_at(4, packet).i32()).is_ok_and(|flags| flags & TRACKS_OBSERVERS != 0)
+}
+
+pub(crate) fn fast_failover_since(packet: &QuorumPacket<'_>) -> Option<i64> {
+    field_at(8, packet).i64().ok()
+}
+
+fn field_at<'a>(offset: usize, packet: &'a QuorumPacket<'_>) -> Reader<'a> {
+    let body = packet.data.as_deref().unwrap_or_default();
+    Reader::new(body.get(offset..).unwrap_or_default())
+}
