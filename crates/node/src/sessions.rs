@@ -139,6 +139,7 @@ impl Sessions {
     }
 
     /// Like [`Sessions::begin_term`], but the sessions in `kept` remain too, with their connections.
+    /// The local ones among them also keep their expiry times.
     pub(crate) fn begin_term_with(
         &self,
         kept: &[Arc<Session>],
@@ -159,7 +160,9 @@ impl Sessions {
             session.state.lock().owner = SessionOwner::Nobody;
             session.bucket_ms.store(i64::MAX, Ordering::Relaxed);
             session.proposed(0);
-            self.extend(session, session.timeout_ms(), now);
+            if !session.is_local() {
+                self.extend(session, session.timeout_ms(), now);
+            }
             table.sessions.insert(session.id, session.clone());
             self.fresh.lock().push(session.clone());
         }

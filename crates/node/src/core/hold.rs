@@ -36,6 +36,10 @@ impl RecentHolds {
         self.0[MAX_RESENDS] = Some(now.mono_ms);
     }
 
+    fn latest(&self) -> Option<i64> {
+        self.0[MAX_RESENDS]
+    }
+
     fn may_resend(&self, request: &PendingReply) -> bool {
         Some(request.received_ms) > self.0[0]
     }
@@ -171,8 +175,25 @@ impl ServerCore {
     /// The sessions that have a connection on this server which may still submit requests.
     pub(crate) fn connected_sessions(&self) -> Vec<Arc<Session>> {
         let mut sessions = self.shared.sessions.all();
-        sessions.retain(|session| session.link().is_some_and(|link| self.is_open(&link)));
+        sessions.retain(|session| self.is_connected(session));
         sessions
+    }
+
+    /// The sessions that continue in the next term if clients are held. Those include every local
+    /// session, whose client could not reconnect during the hold and so gets that time back.
+    pub(super) fn kept_sessions(&self, now: ClockReading) -> Vec<Arc<Session>> {
+        let Some(since_ms) = self.recent_holds.latest().filter(|_| self.is_holding()) else {
+            return Vec::new();
+        };
+        let sessions = &self.shared.sessions;
+        sessions.postpone_expiry(now.mono_ms - since_ms, now);
+        let mut kept = sessions.all();
+        kept.retain(|session| session.is_local() || self.is_connected(session));
+        kept
+    }
+
+    fn is_connected(&self, session: &Session) -> bool {
+        session.link().is_some_and(|link| self.is_open(&link))
     }
 
     /// A waiting request keeps the handle of its connection alive after the socket has closed.

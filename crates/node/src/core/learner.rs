@@ -135,10 +135,7 @@ impl ServerCore {
         let stored = tree.sessions().iter().map(|(id, ms)| (*id, *ms));
         let reporting = service == ServingMode::Learner || self.has_fast_failover();
         let sessions = &self.shared.sessions;
-        let kept = match self.held {
-            Some(_) => self.connected_sessions(),
-            None => Vec::new(),
-        };
+        let kept = self.kept_sessions(now);
         sessions.begin_term_with(&kept, stored, reporting, now);
         drop(tree);
         self.restart_renewals(kept, now);

@@ -23,6 +23,8 @@ pub(super) struct LeaseRenewals {
     unconfirmed: BTreeMap<i64, UnconfirmedActivity>,
     /// The sessions for the next renewal. Other unconfirmed ones wait for the periodic report.
     due: BTreeSet<i64>,
+    /// Idle sessions that a new term has yet to report. They get no new lease.
+    idle: Vec<Touch>,
     /// When the renewal in flight was sent, monotonic ms, and its sessions.
     in_flight: Option<(i64, Vec<Touch>)>,
     next_timeout_ms: Option<i64>,
@@ -83,12 +85,24 @@ impl ServerCore {
     }
 
     /// Starts a term with the sessions that were `kept` from the previous one. All of them are
-    /// reported, because the leader knows only the timeout with which a session was created.
+    /// reported, because the leader knows only the timeout with which a session was created. An idle
+    /// one is reported with the rest of its timeout: only its client's activity may extend it.
     pub(super) fn restart_renewals(&mut self, kept: Vec<Arc<Session>>, now: ClockReading) {
         let mut before = std::mem::take(&mut self.leases).unconfirmed;
         for session in kept.into_iter().filter(|session| !session.is_local()) {
-            (self.leases.unconfirmed).extend(before.remove_entry(&session.id));
-            self.leases.record(session, now);
+            let activity = before.remove_entry(&session.id);
+            if activity.is_some() || !session.lease.covers_activity() {
+                self.leases.unconfirmed.extend(activity);
+                self.leases.record(session, now);
+                continue;
+            }
+            let idle_ms = now.mono_ms - session.lease.confirmed_ms();
+            if let Ok(timeout_ms @ 1..) = (i64::from(session.timeout_ms()) - idle_ms).try_into() {
+                self.leases.idle.push(Touch {
+                    session_id: session.id,
+                    timeout_ms,
+                });
+            }
         }
     }
 
@@ -109,8 +123,10 @@ impl ServerCore {
                 });
             }
         }
-        if !sessions.is_empty() {
+        if !sessions.is_empty() || !leases.idle.is_empty() {
             leases.in_flight = Some((now.mono_ms, sessions.clone()));
+            let idle = (MAX_SESSIONS_PER_RENEWAL - sessions.len()).min(leases.idle.len());
+            sessions.extend(leases.idle.drain(..idle));
             (self.leader_requests.requests).push(LeaderRequest::Renew(sessions));
         }
     }

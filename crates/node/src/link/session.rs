@@ -13,7 +13,7 @@ pub struct Session {
     /// The session ID.
     pub id: i64,
     pub(crate) timeout_ms: AtomicI32,
-    /// Monotonic time at which it expires unless touched, ms; a multiple of a tick.
+    /// Monotonic time at which it expires unless touched, ms. Activity sets a multiple of a tick.
     pub(crate) expires_at_ms: AtomicI64,
     /// The bucket in which [`SessionExpiryQueue`] tracks the session. Entries in other buckets are stale.
     pub(crate) bucket_ms: AtomicI64,

@@ -49,7 +49,6 @@ impl Sessions {
 
     /// Delays the expiry of every session by `delay_ms`, up to its full timeout.
     pub(crate) fn postpone_expiry(&self, delay_ms: i64, now: ClockReading) {
-        let delay_ms = (delay_ms + self.tick_ms - 1) / self.tick_ms * self.tick_ms;
         for session in self.table.read().sessions.values() {
             let latest = self.expiry(session.timeout_ms(), now);
             let expires = latest.min(session.expires_at_ms() + delay_ms);

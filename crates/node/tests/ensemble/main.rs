@@ -2,6 +2,7 @@
 //! complete immediately, and a manual clock.
 
 mod disturbances;
+mod expiry;
 mod failover;
 mod feed;
 mod keeper;
