@@ -3,6 +3,7 @@
 
 mod apply;
 mod counters;
+mod deadlines;
 mod hold;
 mod leader;
 mod learner;
@@ -42,6 +43,7 @@ use resume::PendingHandshake;
 use std::collections::VecDeque;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use zooid_proto::quorum::Touch;
 use zooid_proto::{ErrorCode, OpCode, Reader};
 use zooid_tree::TriggeredEvent;
 use zooid_zab::Peer;
@@ -68,6 +70,8 @@ pub struct ServerCore {
     held: Option<Vec<CoreRequest>>,
     recent_holds: hold::RecentHolds,
     leases: leases::LeaseRenewals,
+    /// On a leader, the changes of session deadlines that the peer has yet to replicate.
+    deadline_changes: Vec<Touch>,
     ended_sessions: local_sessions::EndedSessions,
     prep: PrepProcessor,
     expiry: SessionExpiryQueue,
@@ -115,6 +119,7 @@ impl ServerCore {
             held: None,
             recent_holds: hold::RecentHolds::default(),
             leases: leases::LeaseRenewals::default(),
+            deadline_changes: Vec::new(),
             ended_sessions: local_sessions::EndedSessions::default(),
             prep,
             expiry: SessionExpiryQueue::default(),
@@ -457,6 +462,7 @@ impl ServerCore {
 
     /// Prepares the createSession transaction of a global session.
     fn opening(&mut self, session: &Session, now: ClockReading) -> LogAppend {
+        self.extend_deadline(session.id, session.timeout_ms());
         let tree = self.shared.tree.read();
         let settings = &self.shared.settings;
         self.prep

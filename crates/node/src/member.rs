@@ -332,6 +332,7 @@ impl Member {
             return;
         }
         let now_ms = now.mono_ms as u64;
+        self.flush_deadlines();
         for made in self.core.take_leader_outputs() {
             let input = match made {
                 LeaderOutput::Proposal(append) => {
@@ -521,7 +522,10 @@ impl Member {
                     );
                 }
                 match role {
-                    Role::Leading { epoch, .. } => self.core.lead(epoch, now),
+                    Role::Leading { epoch, .. } => {
+                        self.core.lead(epoch, now);
+                        (self.core).inherit_deadlines(&self.peer.session_deadlines(), now);
+                    }
                     _ => {
                         // Set before the role is published, so that no request sees the previous
                         // leader's capabilities.

@@ -85,6 +85,8 @@ pub mod kind {
     pub const RENEW_SESSIONS: i32 = 1002;
     /// Zooid only: the oldest RENEW_SESSIONS is confirmed, except for the sessions in the body.
     pub const SESSIONS_RENEWED: i32 = 1003;
+    /// Zooid only: the latest times at which sessions expire, for the next leader.
+    pub const SESSION_DEADLINES: i32 = 1004;
 
     /// Returns the name that Java logs for a packet type, or `UNKNOWN`.
     pub fn name(kind: i32) -> &'static str {

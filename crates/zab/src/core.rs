@@ -8,6 +8,7 @@ use zooid_proto::members::Role as MemberRole;
 use zooid_proto::quorum::{LeaderPacket, LearnerPacket, Limits};
 
 use crate::boot::PeerSettings;
+use crate::deadlines::DeadlineTable;
 use crate::election::{ElectionEvent, Elections, Vote};
 use crate::io::{ConnId, Effect, Port, Proposal, Sid};
 use crate::java::ImplementationModel;
@@ -79,6 +80,9 @@ pub(crate) struct PeerContext {
     /// See [`Peer::fast_failover_since`](crate::Peer::fast_failover_since). It is set together with
     /// `currentEpoch`. No established epoch lies between that and an epoch that this server leads.
     pub(crate) fast_failover_since: i64,
+    /// `None` if this server may have confirmed a lease that it has no record of: after a restart, as
+    /// an observer, or under a leader that sends no deadlines.
+    pub(crate) deadlines: Option<DeadlineTable>,
     /// The highest epoch for which this server has stepped down. Its next epoch will be higher.
     pub(crate) yielded_epoch: i64,
     /// `currentEpoch` when the server started.
@@ -128,6 +132,7 @@ impl PeerContext {
             yield_deadline: None,
             announces_extensions: false,
             fast_failover: false,
+            deadlines: None,
             yielded_epoch: 0,
             masters: MasterRotation::default(),
             model: ImplementationModel::default(),

@@ -8,6 +8,7 @@ use zooid_proto::quorum::{ForwardedRequest, Limits, PacketDecoder, kind};
 use zooid_proto::records::Id;
 
 use crate::core::PeerContext;
+use crate::deadlines::{DeadlineReceiver, DeadlineTable};
 use crate::io::{Effect, LearnerRequest, Sid, SyncReport};
 
 /// The most bytes that a learner may send before it is identified. Its first packet has about 50.
@@ -67,6 +68,10 @@ pub(crate) struct LearnerHandler {
     pub(crate) acked: i64,
     /// The last confirmation round that the learner has answered.
     pub(crate) answered_round: i64,
+    /// `Some` if the learner keeps session deadlines, which it shows by sending its own.
+    pub(crate) deadline_receiver: Option<DeadlineReceiver>,
+    /// The learner's session deadlines, until discovery ends.
+    pub(crate) deadlines: Option<DeadlineTable>,
     /// The start time and the report of the synchronisation in progress.
     pub(crate) sync: Option<(u64, SyncReport)>,
     /// The number of packets received since the learner was identified.
@@ -90,6 +95,8 @@ impl LearnerHandler {
             early_ack: None,
             acked: 0,
             answered_round: 0,
+            deadline_receiver: None,
+            deadlines: None,
             sync: None,
             received: 0,
             requests: 0,

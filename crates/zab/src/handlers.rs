@@ -7,7 +7,7 @@ use tracing::{debug, info};
 use zooid_proto::quorum::{
     EXTENDED_PROTOCOL_VERSION, FAST_FAILOVER_PROTOCOL_VERSION, ForwardedRequest, LeaderPacket,
     LearnerInfo, LearnerPacket, PROTOCOL_VERSION, PacketDecoder, Touch,
-    kind::{RENEW_SESSIONS, REQUEST_LEADERSHIP},
+    kind::{RENEW_SESSIONS, REQUEST_LEADERSHIP, SESSION_DEADLINES},
 };
 use zooid_proto::zxid::make;
 
@@ -396,6 +396,13 @@ pub(crate) trait LearnerMaster {
             if packet.kind == REQUEST_ORIGIN && handler.stage == Stage::UpToDate {
                 let observer = (packet.zxid != handler.sid).then_some(packet.zxid);
                 self.on_request_origin(conn, observer);
+                continue;
+            }
+            if packet.kind == SESSION_DEADLINES && handler.stage == Stage::AwaitingAckEpoch {
+                let receiver = handler.deadline_receiver.get_or_insert_default();
+                if let Err(error) = receiver.receive(&packet, &mut handler.deadlines, core.now) {
+                    return self.reject(conn, error, core);
+                }
                 continue;
             }
             match LearnerPacket::read(packet) {

@@ -1,6 +1,7 @@
 //! The leader's side of discovery, synchronisation and broadcast.
 
 mod confirmations;
+mod deadlines;
 mod observer_routes;
 mod step_down;
 mod supervision;
@@ -233,6 +234,7 @@ impl Leader {
         // history. The leader's history therefore contains every committed transaction.
         self.phase = Phase::Synchronizing;
         self.deadline = core.now + core.ticks(core.params.init_limit);
+        self.inherit_deadlines(core);
         // The first leader with reconfiguration enabled assigns a version to the static
         // configuration (ZOOKEEPER-1783).
         if core.last_seen().version() == 0 {
@@ -263,6 +265,7 @@ impl Leader {
     /// is skipped or sent twice.
     fn synchronize(&mut self, conn: ConnId, position: i64, core: &mut PeerContext) {
         let epoch = self.epoch();
+        self.send_deadlines(conn, core);
         if let Err(why) = self.handlers.start_sync(conn, position, epoch, core) {
             return self.reject(conn, why, core);
         }
@@ -630,6 +633,8 @@ impl Leader {
             );
             return;
         }
+        // This corrects the clock of a follower that was paused.
+        self.change_deadlines(Vec::new(), core);
         self.handlers.ping(self.last_proposed, core);
     }
 

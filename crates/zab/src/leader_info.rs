@@ -1,7 +1,8 @@
 //! Encodes the fields that Zooid adds to LEADERINFO: flags and, with fast failover, an epoch.
 //!
-//! That field is the first epoch since which every established leader has had fast failover. Java
-//! and earlier releases read only the protocol version before it.
+//! That epoch is the first since which every established leader has had fast failover. Java
+//! and earlier releases read only the protocol version before it. Its presence also announces that
+//! the leader keeps [session deadlines](crate::deadlines).
 
 use zooid_proto::Reader;
 use zooid_proto::quorum::{QuorumPacket, kind};

@@ -15,11 +15,14 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 
 use tracing::{debug, info};
-use zooid_proto::quorum::kind::{DESIGNATE_LEADER, LEADER_INFO, SESSIONS_RENEWED};
+use zooid_proto::quorum::kind::{
+    DESIGNATE_LEADER, LEADER_INFO, SESSION_DEADLINES, SESSIONS_RENEWED,
+};
 use zooid_proto::quorum::{LeaderPacket, PacketDecoder};
 
 use crate::cause::ElectionCause;
 use crate::core::{NextRole, PeerContext};
+use crate::deadlines::DeadlineReceiver;
 use crate::election::Vote;
 use crate::handlers::{LearnerHandlers, LearnerMaster};
 use crate::io::{ConnId, Effect, Role, Sid};
@@ -106,6 +109,7 @@ pub(crate) struct Learner {
     leader_tracks_observers: bool,
     /// See [`leader_info`].
     fast_failover_since: Option<i64>,
+    deadline_receiver: DeadlineReceiver,
     state: State,
     upstream: Upstream,
     /// The last zxid of the snapshot received from the leader, or `i64::MIN` if there was none.
@@ -130,6 +134,7 @@ impl Learner {
             has_fast_failover: false,
             leader_tracks_observers: false,
             fast_failover_since: None,
+            deadline_receiver: DeadlineReceiver::default(),
             state: State::AwaitingLeaderInfo,
             upstream: Upstream::new(vote.leader, observer, core),
             snapshot_zxid: i64::MIN,
@@ -224,6 +229,13 @@ impl Learner {
             }
             if packet.kind == SESSIONS_RENEWED {
                 self.on_renewal_reply(&packet, core);
+                continue;
+            }
+            if packet.kind == SESSION_DEADLINES {
+                let receiver = &mut self.deadline_receiver;
+                if let Err(error) = receiver.receive(&packet, &mut core.deadlines, core.now) {
+                    core.leave(NextRole::Look, format!("the leader sent {error}"));
+                }
                 continue;
             }
             if packet.kind == OBSERVER_REVOKED {

@@ -10,6 +10,7 @@ mod cause;
 mod compat;
 mod connection_manager;
 mod core;
+mod deadlines;
 mod detector;
 mod election;
 #[cfg(test)]

@@ -100,6 +100,7 @@ impl ServerCore {
                 if service == ServingMode::Leader && self.shared.settings.local_sessions {
                     self.ended_sessions.insert(session);
                 }
+                self.remove_deadline(session);
                 let session = self.shared.sessions.remove(session);
                 if let Some(link) = session.and_then(|session| session.link()) {
                     // After the reply: a client that closed its own session already has

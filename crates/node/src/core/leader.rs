@@ -47,10 +47,11 @@ impl ServerCore {
         self.shared.set_service(ServingMode::Leader);
     }
 
-    /// Whether [`ServerCore::take_leader_outputs`] or [`ServerCore::take_leader_requests`] has output.
+    /// Whether there are proposals, syncs, deadlines or requests for the peer.
     pub(crate) fn has_peer_output(&self) -> bool {
         !self.appends.is_empty()
             || !self.learner_syncs.is_empty()
+            || !self.deadline_changes.is_empty()
             || self.leader_requests.has_requests()
     }
 
@@ -204,6 +205,7 @@ impl ServerCore {
         let is_valid = self.shared.service() == ServingMode::Leader
             && sessions.revalidate(session, timeout_ms, learner, now, woken);
         if is_valid && self.has_fast_failover() {
+            self.extend_deadline(session, timeout_ms);
             self.log_move(session, ReplyTarget::NoClient, now);
         }
         is_valid
@@ -217,6 +219,7 @@ impl ServerCore {
         now: ClockReading,
     ) {
         self.grant_lease(&session, session.timeout_ms(), now.mono_ms);
+        self.extend_deadline(session.id, session.timeout_ms());
         self.log_move(session.id, ReplyTarget::Open { handshake, session }, now);
     }
 
@@ -277,9 +280,10 @@ impl ServerCore {
     }
 
     /// Extends a session for which a learner reported client activity.
-    pub(crate) fn touched(&self, session: i64, timeout_ms: i32, now: ClockReading) {
+    pub(crate) fn touched(&mut self, session: i64, timeout_ms: i32, now: ClockReading) {
         if let Some(session) = self.shared.sessions.get(session) {
             self.shared.sessions.extend(&session, timeout_ms, now);
+            self.extend_deadline(session.id, timeout_ms);
         }
     }
 }

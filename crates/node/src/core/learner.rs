@@ -131,7 +131,8 @@ impl ServerCore {
         let tree = self.shared.tree.read();
         crate::closed::warn_if_closed(&tree);
         // The tree is the authority on which sessions exist. Each one gets a full timeout again,
-        // because its client could not send heartbeats during the election.
+        // because its client could not send heartbeats during the election. With fast failover,
+        // `inherit_deadlines` then shortens those of clients that were silent before it.
         let stored = tree.sessions().iter().map(|(id, ms)| (*id, *ms));
         let reporting = service == ServingMode::Learner || self.has_fast_failover();
         let sessions = &self.shared.sessions;
@@ -156,6 +157,7 @@ impl ServerCore {
         self.leader_requests.syncs.clear();
         self.appends.clear();
         self.learner_syncs.clear();
+        self.deadline_changes.clear();
         self.confirmations = 0;
         self.measured = 0;
     }

@@ -133,7 +133,7 @@ impl ServerCore {
 
     /// On a leader, extends sessions for the member on `conn`. Returns those that are ending.
     pub(crate) fn extend_sessions(
-        &self,
+        &mut self,
         conn: ConnId,
         mut sessions: Vec<Touch>,
         now: ClockReading,
@@ -143,8 +143,14 @@ impl ServerCore {
             learner => SessionOwner::Learner(learner.0),
         };
         if self.shared.service() == ServingMode::Leader {
-            let table = &self.shared.sessions;
-            sessions.retain(|it| !table.renew(it.session_id, it.timeout_ms, from, now));
+            sessions.retain(|it| {
+                let is_renewed =
+                    (self.shared.sessions).renew(it.session_id, it.timeout_ms, from, now);
+                if is_renewed {
+                    self.extend_deadline(it.session_id, it.timeout_ms);
+                }
+                !is_renewed
+            });
         }
         sessions
     }

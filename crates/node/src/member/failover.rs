@@ -274,6 +274,13 @@ impl Member {
         }
     }
 
+    /// Replicates the changed session deadlines. They must precede whatever confirms their leases.
+    pub(super) fn flush_deadlines(&mut self) {
+        if let Some(changes) = self.core.take_deadline_changes() {
+            self.peer.change_session_deadlines(changes);
+        }
+    }
+
     pub(super) fn on_notice(&mut self, notice: Notice, now: ClockReading) {
         match notice {
             Notice::LearnerJoined { conn, sid } if self.core.has_fast_failover() => {
@@ -288,6 +295,7 @@ impl Member {
             }
             Notice::RenewalRequested { conn, sessions } => {
                 let rejected = self.core.extend_sessions(conn, sessions, now);
+                self.flush_deadlines();
                 self.peer.confirm_renewal(conn, rejected);
             }
             Notice::Renewed { rejected } => self.core.renewed(&rejected, now),

@@ -1,6 +1,6 @@
 //! Only a client's activity extends its session, however unsteady the ensemble is.
 
-use crate::failover::{codes, global_sessions};
+use crate::failover::{codes, exists, global_sessions};
 use crate::world::{ClientId, Hello, MemberIndex, NEW, World, create, settings};
 use zooid_proto::ErrorCode::Ok;
 use zooid_proto::client::create_mode::EPHEMERAL;
@@ -64,4 +64,72 @@ fn a_local_session_keeps_its_expiry_time_when_its_member_rejoins() {
         let ms = lifetime_ms(&mut world, 2_000, is_alive, rejoin);
         assert!((6_000..=7_300).contains(&ms), "{ms} ms");
     }
+}
+
+/// Makes the other one of members 1 and 2 the leader.
+fn transfer(world: &mut World) {
+    let from = world.leader().expect("there is a leader");
+    let to = Some(4 - from as i64);
+    let transfer = world.operate(from, |it, now| it.transfer_leadership(to, now));
+    assert!(transfer.is_ok());
+    assert_eq!(world.leader(), Some(3 - from));
+}
+
+fn replace_leader(world: &mut World) {
+    let leader = world.leader().expect("there is a leader");
+    world.isolate(leader);
+    world.until_replaced(leader);
+    world.heal();
+    world.until_all_serve();
+}
+
+#[test]
+fn elections_do_not_restart_the_timeout_of_a_dead_client() {
+    for at in 0..3 {
+        let mut world = World::new(&global_sessions());
+        take_lock(&mut world, at);
+        let since_ms = world.now.mono_ms;
+        let ms = lifetime_ms(&mut world, 2_000, is_locked, replace_leader);
+        assert!(ms <= 9_000, "{ms} ms");
+        assert!(world.now.mono_ms - since_ms >= 6_000);
+    }
+}
+
+#[test]
+fn a_client_that_died_with_its_member_expires_although_every_term_is_short() {
+    let mut world = World::new(&global_sessions());
+    take_lock(&mut world, 0);
+    world.isolate(0);
+    let ms = lifetime_ms(&mut world, 300, is_locked, transfer);
+    assert!((6_000..=10_000).contains(&ms), "{ms} ms");
+}
+
+#[test]
+fn a_live_client_has_a_full_timeout_after_a_long_outage() {
+    let mut world = World::new(&global_sessions());
+    take_lock(&mut world, 0);
+    world.pass(2_000);
+    (0..3).for_each(|at| world.silence(at));
+    world.pass(60_000);
+    (0..3).for_each(|at| world.reconnect(at));
+    while world.leader().is_none() {
+        world.pass(10);
+    }
+    let ms = lifetime_ms(&mut world, 100, is_locked, |_| {});
+    assert!((6_000..=7_000).contains(&ms), "{ms} ms");
+}
+
+#[test]
+fn a_new_leader_honours_the_renewals_that_it_has_missed() {
+    let mut world = World::new(&global_sessions());
+    let (client, _) = take_lock(&mut world, 2);
+    world.pass(5_500);
+    world.isolate(1);
+    assert_eq!(codes(&mut world, client, &[exists("/", false)]), [Ok]);
+    world.heal();
+    world.isolate(2);
+    world.until_replaced(2);
+    assert_eq!(world.leader(), Some(1));
+    let ms = lifetime_ms(&mut world, 100, is_locked, |_| {});
+    assert!((6_000..=7_000).contains(&ms), "{ms} ms");
 }

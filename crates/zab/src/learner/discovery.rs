@@ -8,6 +8,7 @@ use zooid_proto::zxid;
 
 use super::{Learner, State};
 use crate::core::{NextRole, PeerContext};
+use crate::deadlines::encode_copy;
 use crate::mutations::{PeerSafeguard, without};
 use crate::store::{Durable, PendingWrite};
 use crate::sync::HOLDING_LEARNER_VERSION;
@@ -99,6 +100,13 @@ impl Learner {
     /// which requires the `promise`.
     fn send_ack_epoch(&mut self, promise: Option<Durable<i64>>, core: &mut PeerContext) {
         self.state = State::AwaitingSync;
+        // This server now confirms no lease of an earlier leader, so its table is final.
+        if self.has_fast_failover && self.fast_failover_since.is_some() && !self.observer {
+            let bytes = encode_copy(core.deadlines.as_ref());
+            self.upstream.send_bytes(bytes, core);
+        } else {
+            core.deadlines = None;
+        }
         let current = i32::try_from(core.store.current_epoch()).unwrap_or(i32::MAX);
         // Position -1 makes the leader send a snapshot. It also keeps this server out of the quorum
         // whose histories the leader has compared with its own.

@@ -14,6 +14,9 @@ use crate::mutations::{DetectorSafeguard, PeerSafeguard, without};
 /// A member is isolated after this many suspicion timeouts.
 const ISOLATION_TIMEOUTS: u64 = 2;
 
+/// After this silence of the leader or its quorum, time no longer counts against session deadlines.
+const MAX_SERVING_SILENCE_MS: u64 = 250;
+
 /// A suspicion was false if contact returns within this many timeouts after the role has ended.
 const FALSE_SUSPICION_TIMEOUTS: u64 = 4;
 
@@ -122,6 +125,14 @@ impl Peer {
             let has_master = matches!(&self.state, State::Learning(learner)
                 if !detector.is_silent_for(learner.master(), ISOLATION_TIMEOUTS));
             monitor.watch_outage(has_master, core);
+        }
+        if let Some(deadlines) = &mut core.deadlines {
+            let is_heard = |sid| detector.silence_ms(sid) < MAX_SERVING_SILENCE_MS;
+            let has_contact = match leader.filter(|_| is_serving) {
+                Some(sid) if sid == core.params.sid => core.elections.is_quorum(is_heard),
+                leader => leader.is_some_and(is_heard),
+            };
+            deadlines.advance(core.now, has_contact);
         }
         let report = Report {
             standing: Standing {

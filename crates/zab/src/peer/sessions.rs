@@ -112,4 +112,18 @@ impl Peer {
     pub fn fast_failover_since(&self) -> i64 {
         self.core.fast_failover_since
     }
+
+    /// The sessions that leaders have recorded with [`Peer::change_session_deadlines`], each with the
+    /// time that it has left, in the order of their IDs. Outages do not count against that time.
+    pub fn session_deadlines(&self) -> Vec<Touch> {
+        (self.core.deadlines.as_ref()).map_or_else(Vec::new, |table| table.remaining())
+    }
+
+    /// Leader only: tells later leaders to keep each session for at least the given time. A negative
+    /// time removes the session. Call it before the proposal or the confirmation that grants a lease.
+    pub fn change_session_deadlines(&mut self, changes: Vec<Touch>) {
+        if let State::Leading(leader) = &self.state {
+            leader.change_deadlines(changes, &mut self.core);
+        }
+    }
 }

@@ -3,6 +3,7 @@
 
 use std::collections::VecDeque;
 
+use zooid_proto::quorum::kind::SESSION_DEADLINES;
 use zooid_proto::quorum::{LeaderPacket, LearnerPacket, Limits, PacketDecoder};
 use zooid_proto::zxid::{counter, epoch};
 
@@ -172,6 +173,14 @@ impl QuorumConnState {
                 }
                 Ok(PacketSummary::Other)
             }
+            LearnerPacket::Other {
+                kind: SESSION_DEADLINES,
+            } => {
+                let is_expected = self.epoch.is_some() && self.position.is_none();
+                require(is_expected, "I10: not between LEADERINFO and ACKEPOCH")?;
+                self.extension(0)?;
+                self.extension(1)
+            }
             LearnerPacket::Other { kind } if kind >= FIRST_EXTENSION_TYPE => {
                 require(self.new_leader_acked, "I10: not synchronised yet")?;
                 self.extension(0)
@@ -292,6 +301,13 @@ impl QuorumConnState {
             LeaderPacket::Sync => {
                 require(self.up_to_date, "I10: not synchronised")?;
                 Ok(PacketSummary::Other)
+            }
+            LeaderPacket::Other {
+                kind: SESSION_DEADLINES,
+            } => {
+                require(self.position.is_some(), "I10: no ACKEPOCH before")?;
+                self.extension(0)?;
+                self.extension(1)
             }
             LeaderPacket::Other { kind } if kind >= FIRST_EXTENSION_TYPE => {
                 require(self.sync.is_some(), "I10: before the synchronisation")?;
