@@ -183,3 +183,13 @@ fn a_closing_client_gets_no_event_without_a_lease() {
     assert!(!world.is_closed(client));
     assert_eq!(world.frames(client).len(), 0);
 }
+
+#[test]
+fn a_follower_of_three_renews_in_one_round_trip() {
+    let mut world = World::new(&global_sessions());
+    let (client, _) = world.client(0, SHORT);
+    world.isolate(1);
+    world.pass(1_000);
+    world.stop_after(2);
+    assert_eq!(codes(&mut world, client, &[exists("/", false)]), [Ok]);
+}

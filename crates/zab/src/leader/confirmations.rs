@@ -106,9 +106,18 @@ impl Leader {
         if self.phase != Phase::Broadcast {
             return;
         }
+        let conn = conn.direct();
+        // A lease counts from the time of the request, when its sender still followed this leader. The
+        // sender also records the new deadlines before it reads the answer.
+        let sender = self.handlers.get(conn).map(|learner| learner.sid);
+        if self.is_quorum_with(|learner| Some(learner.sid) == sender, core)
+            && self.confirmations.renewals.iter().all(|it| it.conn != conn)
+        {
+            return self.answer_renewal(conn, rejected, core);
+        }
         let round = (self.confirmations).required_round(PeerSafeguard::RenewalNeedsQuorum, core);
         self.confirmations.renewals.push_back(PendingRenewal {
-            conn: conn.direct(),
+            conn,
             round,
             rejected,
         });
@@ -192,12 +201,16 @@ impl Leader {
             && let Some(PendingRenewal { conn, rejected, .. }) =
                 self.confirmations.renewals.pop_front()
         {
-            if conn == ConnId::LOCAL {
-                core.out.notify(Notice::Renewed { rejected });
-            } else if self.handlers.is_up_to_date(conn) {
-                let bytes = renewal::encode(SESSIONS_RENEWED, &rejected);
-                core.out.send_coalesced(conn, bytes.into());
-            }
+            self.answer_renewal(conn, rejected, core);
+        }
+    }
+
+    fn answer_renewal(&self, conn: ConnId, rejected: Vec<Touch>, core: &mut PeerContext) {
+        if conn == ConnId::LOCAL {
+            core.out.notify(Notice::Renewed { rejected });
+        } else if self.handlers.is_up_to_date(conn) {
+            let bytes = renewal::encode(SESSIONS_RENEWED, &rejected);
+            core.out.send_coalesced(conn, bytes.into());
         }
     }
 
