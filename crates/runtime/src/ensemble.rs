@@ -9,6 +9,7 @@ pub mod oracle;
 pub mod remarks;
 pub mod roles;
 pub mod sasl;
+mod send_queue;
 pub mod unreached;
 
 use crate::clock::Clock;

@@ -79,8 +79,16 @@ pub struct PeerConnInfo {
 /// What the writer of a connection does, in order.
 pub(crate) enum SendJob {
     Bytes(Vec<u8>),
+    /// Quorum packets, of which the first `written` bytes are sent. The writer may reorder the rest.
+    Packets {
+        bytes: Vec<u8>,
+        written: usize,
+    },
     Snapshot(Box<OutgoingSnapshot>),
-    Log { after: i64, upto: i64 },
+    Log {
+        after: i64,
+        upto: i64,
+    },
     Close,
 }
 
@@ -128,17 +136,19 @@ impl PeerConnHandle {
         if self.buffered.is_empty() {
             return;
         }
-        let mut bytes = std::mem::take(&mut self.buffered);
+        let (mut bytes, mut written) = (std::mem::take(&mut self.buffered), 0);
         if self.backlog.jobs.load(Ordering::Acquire) == 0
             && let Ok(mut to) = self.to.try_lock()
         {
             // On an error, the writer hits the same error and handles it.
-            let written = to.try_write(&bytes).unwrap_or(0);
-            bytes.drain(..written);
+            written = to.try_write(&bytes).unwrap_or(0);
         }
-        if !bytes.is_empty() {
-            self.backlog.bytes.fetch_add(bytes.len(), Ordering::Relaxed);
-            self.enqueue(SendJob::Bytes(bytes));
+        if written < bytes.len() {
+            (self.backlog.bytes).fetch_add(bytes.len() - written, Ordering::Relaxed);
+            self.enqueue(match self.info.port {
+                Port::Election => SendJob::Bytes(bytes.split_off(written)),
+                Port::Quorum | Port::ObserverMaster => SendJob::Packets { bytes, written },
+            });
         }
     }
 

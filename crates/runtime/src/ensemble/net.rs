@@ -3,6 +3,7 @@
 //! core can process.
 
 use super::entrance::{PeerAuthenticator, PendingHandshakes};
+use super::send_queue::{SendQueue, WRITE_BATCH_BYTES};
 #[doc(hidden)]
 pub use crate::compat::ensemble_net::*;
 use crate::inbox::{DialError, MemberInput, PeerEvent, RejectedConnection};
@@ -27,9 +28,6 @@ use zooid_zab::{ConnId, Port, Sid};
 
 /// The maximum input per connection that is queued for the core, in bytes.
 const UNREAD_BYTES: usize = 4 << 20;
-
-/// The approximate number of bytes coalesced into one write.
-const WRITE_BATCH_BYTES: usize = 256 << 10;
 
 /// The maximum output queued for a peer that does not read, if memory allows. A snapshot in
 /// transfer does not count, but transactions committed during the transfer do.
@@ -246,14 +244,19 @@ impl PeerNetwork {
         backlog: &SendBacklog,
         fed: &AtomicU64,
     ) -> io::Result<()> {
-        let mut out = Vec::new();
+        let (mut out, mut queue) = (Vec::new(), SendQueue::default());
         while let Some(job) = inbox.recv().await {
             let to = &mut *to.lock().await;
-            let mut taken = 0;
-            let mut job = Some(job);
-            while let Some(now) = job.take() {
-                taken += 1;
-                match now {
+            let mut taken = 1;
+            queue.push(job);
+            loop {
+                while let Ok(job) = inbox.try_recv() {
+                    taken += 1;
+                    queue.push(job);
+                }
+                let Some(job) = queue.pop() else { break };
+                match job {
+                    SendJob::Packets { .. } => unreachable!("the queue splits packets"),
                     SendJob::Bytes(bytes) => {
                         backlog.bytes.fetch_sub(bytes.len(), Ordering::Relaxed);
                         if out.is_empty() {
@@ -261,13 +264,12 @@ impl PeerNetwork {
                         } else {
                             out.extend_from_slice(&bytes);
                         }
-                        if out.len() < WRITE_BATCH_BYTES {
-                            job = inbox.try_recv().ok();
+                        if out.len() >= WRITE_BATCH_BYTES {
+                            flush(to, &mut out).await?;
                         }
-                        continue;
                     }
                     SendJob::Snapshot(mut outgoing) => {
-                        // Jobs are written strictly in order. Proposals queued during the transfer
+                        // Nothing overtakes a snapshot. Proposals queued during the transfer
                         // wait behind it, so the learner receives them after the state that they
                         // apply to.
                         flush(to, &mut out).await?;
@@ -364,6 +366,9 @@ fn prepare(stream: &TcpStream, port: Port, keep_alive: bool, reachability: Optio
     // A leader and its learners exchange pings and detect silence themselves.
     if port == Port::Election {
         crate::platform::set_ack_timeout(&socket, reachability.unwrap_or(VOTE_ACK_TIMEOUT));
+    } else {
+        // A renewal cannot overtake what the kernel has accepted.
+        crate::platform::limit_unsent_bytes(&socket, WRITE_BATCH_BYTES as u32);
     }
 }
 
