@@ -404,6 +404,10 @@ impl Learner {
         }
     }
 
+    pub(crate) fn leader_epoch(&self) -> Option<i64> {
+        (self.progress() != ZabState::Discovery).then_some(self.epoch)
+    }
+
     pub(crate) fn is_up_to_date(&self) -> bool {
         matches!(self.state, State::Broadcast(_))
     }

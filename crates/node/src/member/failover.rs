@@ -125,8 +125,16 @@ impl Member {
         };
         hold.unconfirmed_bytes += proposal.bytes.len();
         hold.unconfirmed.push(proposal);
-        if hold.unconfirmed_bytes > MAX_UNCONFIRMED_BYTES {
-            self.release_clients("this server is too far behind the leader", now);
+        if hold.unconfirmed_bytes <= MAX_UNCONFIRMED_BYTES {
+            return;
+        }
+        if self.peer.leader_epoch() != Some(self.failover.term.epoch) {
+            return self.release_clients("this server is too far behind the leader", now);
+        }
+        // The leader of the last term is established, so the history that it sends is committed.
+        hold.unconfirmed_bytes = 0;
+        for proposal in std::mem::take(&mut hold.unconfirmed) {
+            self.apply(proposal, now);
         }
     }
 

@@ -126,4 +126,12 @@ impl Peer {
             leader.change_deadlines(changes, &mut self.core);
         }
     }
+
+    /// On a learner whose synchronisation has begun, the epoch of its leader.
+    pub fn leader_epoch(&self) -> Option<i64> {
+        match &self.state {
+            State::Learning(learner) => learner.leader_epoch(),
+            _ => None,
+        }
+    }
 }
