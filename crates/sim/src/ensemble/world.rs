@@ -10,8 +10,7 @@ mod server;
 mod stats;
 mod tls;
 
-use std::cmp::Reverse;
-use std::collections::{BTreeMap, BinaryHeap};
+use std::collections::BTreeMap;
 
 use super::check::committed::{CommittedState, RequestId};
 use super::check::epochs::EpochChecker;
@@ -30,10 +29,11 @@ use clients::Client;
 use net::Net;
 use server::{Server, led_epoch};
 use zooid_proto::members::Membership;
+use zooid_proto::random::GOLDEN_GAMMA;
 use zooid_zab::{Input, Port, Proposal, Role};
 
 /// A scheduled event.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Event {
     /// A connection reaches its destination.
     DialArrives(LinkId),
@@ -119,7 +119,9 @@ pub struct Simulation {
     pub(super) plan: Plan,
     profile: Profile,
     pub(super) now_us: u64,
-    queue: BinaryHeap<Reverse<(u64, u64, Event)>>,
+    /// The events and their times, the next one last. Most new events are due before all but a few
+    /// others, which makes this faster than a heap.
+    queue: Vec<(u64, Event)>,
     next: u64,
     counter: u64,
     servers: Vec<Server>,
@@ -197,7 +199,7 @@ impl Simulation {
         };
         let mut world = Simulation {
             now_us: 0,
-            queue: BinaryHeap::new(),
+            queue: Vec::new(),
             next: 0,
             counter: 0,
             servers: (0..servers)
@@ -263,12 +265,13 @@ impl Simulation {
 
     /// Processes the next event. Returns `false` when the run is over.
     pub fn step(&mut self) -> bool {
-        let Some(Reverse((at, n, event))) = self.queue.pop() else {
+        let Some((at, event)) = self.queue.pop() else {
             return false;
         };
         self.now_us = at;
-        self.trace = hash(self.trace, at, self.event_sum(event));
-        if n > MAX_EVENTS {
+        self.trace =
+            (self.trace.rotate_left(23) ^ at ^ self.event_sum(event)).wrapping_mul(GOLDEN_GAMMA);
+        if self.next > MAX_EVENTS {
             self.fail("L1: the event loop does not terminate".into());
         }
         self.dispatch(event);
@@ -280,7 +283,8 @@ impl Simulation {
     }
 
     fn dispatch(&mut self, event: Event) {
-        if let Some(s) = self.handling_server(event)
+        if self.servers.iter().any(|server| server.paused > 0)
+            && let Some(s) = self.handling_server(event)
             && self.servers[s].paused > 0
         {
             self.servers[s].backlog.push(event);
@@ -364,15 +368,17 @@ impl Simulation {
             Event::Sockets(s, life) => (19, s as u64, life),
             Event::Transfer => (20, 0, 0),
         };
-        hash(kind, a, b) ^ self.stats.effects
+        kind << 56 ^ a << 40 ^ b << 16 ^ self.stats.effects
     }
 
     /// Schedules an event at an absolute time.
     fn at(&mut self, at_us: u64, event: Event) {
         self.next += 1;
         let at_us = at_us.max(self.now_us);
-        // The sequence number breaks ties, so simultaneous events run in scheduling order.
-        self.queue.push(Reverse((at_us, self.next, event)));
+        // Simultaneous events run in scheduling order.
+        let later = self.queue.iter().rposition(|(at, _)| *at > at_us);
+        self.queue
+            .insert(later.map_or(0, |index| index + 1), (at_us, event));
     }
 
     /// Schedules an event after a delay.

@@ -2,6 +2,7 @@
 //! (I11), commits (I12), acknowledgements (I13), and direction and role (I14).
 
 use std::collections::VecDeque;
+use std::fmt::Display;
 
 use zooid_proto::quorum::kind::SESSION_DEADLINES;
 use zooid_proto::quorum::{LeaderPacket, LearnerPacket, Limits, PacketDecoder};
@@ -196,7 +197,7 @@ impl QuorumConnState {
         if !self.new_leader_acked {
             require(
                 zxid == new_leader,
-                &format!("I13: {zxid:x} acknowledged instead of NEWLEADER {new_leader:x}"),
+                format_args!("I13: {zxid:x} acknowledged instead of NEWLEADER {new_leader:x}"),
             )?;
             self.new_leader_acked = true;
             return Ok(PacketSummary::AckHistory(epoch(zxid)));
@@ -213,7 +214,7 @@ impl QuorumConnState {
         };
         require(
             next == Some(zxid),
-            &format!(
+            format_args!(
                 "I13: zxid {zxid:x} was acknowledged after {:x}; the next proposal is {next:x?}",
                 self.acked
             ),
@@ -335,7 +336,7 @@ impl QuorumConnState {
         if sync == SyncMode::Trunc {
             require(
                 zxid < position,
-                &format!("I11: invalid TRUNC to zxid {zxid:x} for a learner at {position:x}"),
+                format_args!("I11: invalid TRUNC to zxid {zxid:x} for a learner at {position:x}"),
             )?;
         }
         Ok(PacketSummary::Syncs(
@@ -349,7 +350,7 @@ impl QuorumConnState {
         require(self.sync.is_some(), "I10: not synchronised")?;
         require(
             follows(self.proposed, zxid),
-            &format!("I11: {zxid:x} behind {:x}", self.proposed),
+            format_args!("I11: {zxid:x} behind {:x}", self.proposed),
         )?;
         self.proposed = zxid;
         Ok(())
@@ -364,7 +365,7 @@ impl QuorumConnState {
         let head = self.pending.pop_front();
         require(
             head == Some(zxid),
-            &format!(
+            format_args!(
                 "I12: zxid {zxid:x} was committed out of order; the next proposal is {head:x?}"
             ),
         )?;
@@ -373,6 +374,6 @@ impl QuorumConnState {
     }
 }
 
-fn require(holds: bool, what: &str) -> Result<(), String> {
-    if holds { Ok(()) } else { Err(what.to_owned()) }
+fn require(holds: bool, what: impl Display) -> Result<(), String> {
+    if holds { Ok(()) } else { Err(what.to_string()) }
 }

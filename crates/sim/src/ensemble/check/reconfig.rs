@@ -18,6 +18,17 @@ pub struct ConfigHistory {
     read: BTreeMap<String, Membership>,
 }
 
+/// The configuration that a transaction proposes, if it is a reconfig.
+pub(crate) fn proposed_config(txn: &Proposal) -> Option<String> {
+    if TxnHeader::read(&mut Reader::new(&txn.bytes)).ok()?.kind != kind::RECONFIG {
+        return None;
+    }
+    match LogEntry::decode(&txn.bytes).ok()?.txn {
+        Txn::Reconfig(set) => Some(String::from_utf8_lossy(&set.data?).into_owned()),
+        _ => None,
+    }
+}
+
 impl ConfigHistory {
     /// Forgets a server's active version, because it restarts with the configuration on its disk.
     pub fn starts(&mut self, server: usize) {
@@ -31,29 +42,23 @@ impl ConfigHistory {
 
     /// The configurations in each of which a quorum must have `txn` before it commits.
     pub fn needed(&mut self, in_force: &str, txn: &Proposal) -> Vec<Membership> {
-        let mut texts = vec![in_force.to_owned()];
-        let header = TxnHeader::read(&mut Reader::new(&txn.bytes));
-        if header.is_ok_and(|header| header.kind == kind::RECONFIG)
-            && let Ok(LogEntry {
-                txn: Txn::Reconfig(set),
-                ..
-            }) = LogEntry::decode(&txn.bytes)
-        {
-            texts.extend(
-                set.data
-                    .map(|data| String::from_utf8_lossy(&data).into_owned()),
-            );
-        }
-        texts.iter().map(|text| self.read(text)).collect()
+        let proposed = proposed_config(txn);
+        let texts = [in_force].into_iter().chain(proposed.as_deref());
+        texts.map(|text| self.read(text)).collect()
     }
 
     /// Parses a membership, with caching.
     pub fn read(&mut self, text: &str) -> Membership {
+        self.parsed(text).clone()
+    }
+
+    /// Like [`ConfigHistory::read`], without a copy.
+    pub(crate) fn parsed(&mut self, text: &str) -> &Membership {
         if !self.read.contains_key(text) {
             let members = Membership::parse(text, true).unwrap_or_default();
             self.read.insert(text.to_owned(), members);
         }
-        self.read[text].clone()
+        &self.read[text]
     }
 
     /// Records and checks that a server activated a configuration.

@@ -128,8 +128,10 @@ impl Simulation {
             }
             let servers = &self.servers;
             let said = |id: i64| Some(servers.get(id as usize - 1)?.disk.said);
-            for members in self.configurations.needed(&process.config, txn) {
-                check::commit::on_a_quorum(&members, chain, &self.histories, said)?;
+            let proposed = check::reconfig::proposed_config(txn);
+            for text in [&process.config].into_iter().chain(&proposed) {
+                let members = self.configurations.parsed(text);
+                check::commit::on_a_quorum(members, chain, &self.histories, said)?;
             }
         }
         Ok(())

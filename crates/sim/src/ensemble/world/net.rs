@@ -266,8 +266,7 @@ impl Simulation {
                 }
             }
         }
-        pieces.push(rest);
-        for piece in pieces {
+        for piece in pieces.into_iter().chain([rest]) {
             let mut delay = self.delay_us(from, to, dice.any());
             if dice.once_in(stalls) && !self.calm {
                 delay += dice.below(self.plan.tick_ms * 1500);
