@@ -303,6 +303,22 @@ impl Plan {
             .unwrap_or(MemberImplementation::Zooid)
     }
 
+    /// Whether any server imitates Java.
+    pub(crate) fn has_java(&self) -> bool {
+        self.kinds.iter().any(|kind| kind.is_java())
+    }
+
+    /// Whether a Java voter may be an observer master. Java does not track which of a master's
+    /// servers owns a session, so it accepts a late write from a connection that the client has left.
+    pub(crate) fn has_java_masters(&self) -> bool {
+        let voters = if self.reconfig {
+            self.servers()
+        } else {
+            self.voters
+        };
+        self.masters && (0..voters).any(|s| self.kind(s).is_java())
+    }
+
     /// Caps network and disk latency well below `syncLimit`. Otherwise no learner could stay in
     /// sync.
     fn cap_latencies(&mut self) {

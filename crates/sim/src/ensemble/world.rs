@@ -218,7 +218,7 @@ impl Simulation {
             histories: Histories::default(),
             order: OrderChecker::default(),
             epochs: EpochChecker::default(),
-            sessions: SessionChecker::new(plan.masters),
+            sessions: SessionChecker::new(plan.has_java_masters()),
             configurations: ConfigHistory::default(),
             committed: CommittedState::default(),
             uncommitted: BTreeMap::new(),
@@ -647,8 +647,10 @@ impl Simulation {
             .all(|(s, server)| {
                 match server.role() {
                     Some(Role::Leading { serving, .. }) => serving && s == leader,
-                    // The follower that this observer is connected to tracks the current leader.
-                    Some(Role::Observing { serving, .. }) if self.plan.masters => serving,
+                    // Behind a master, an observer reports the leader of its last election.
+                    Some(Role::Observing { serving, epoch, .. }) if self.plan.masters => {
+                        serving && Some(epoch) == self.servers[leader].leads_in()
+                    }
                     Some(
                         Role::Following {
                             leader: follows,
@@ -719,7 +721,7 @@ impl Simulation {
     /// has made progress.
     fn end(&mut self) {
         self.stats.time_us += self.now_us;
-        if self.plan.kinds.iter().any(|kind| kind.is_java()) {
+        if self.plan.has_java() {
             self.count_coverage("a run with members of Java");
             self.stats.mixed_us += self.now_us;
         }

@@ -40,6 +40,11 @@ impl EpochChecker {
         Ok(())
     }
 
+    /// The server that leads an epoch.
+    pub(crate) fn leader(&self, epoch: i64) -> Option<usize> {
+        Some(self.leaders.get(&epoch)?.0)
+    }
+
     /// Records the initial history of an epoch.
     pub fn begins_with(&mut self, epoch: i64, chain: HistoryId) {
         self.initial.entry(epoch).or_insert(chain);

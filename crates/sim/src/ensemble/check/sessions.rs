@@ -24,10 +24,9 @@ pub struct SessionChecker {
     last_write: BTreeMap<i64, RequestPosition>,
     /// The newest request of each session that was answered.
     last_reply: BTreeMap<i64, RequestPosition>,
-    /// Whether observers connect through followers. The leader sees all observers of one follower
-    /// as one owner, so a write left at one of them may be ordered after a later write at another.
-    /// Java behaves the same way.
-    shared_owners: bool,
+    /// Whether observers may connect through a Java follower, which passes on a write left at one
+    /// of them after a later write at another.
+    has_java_masters: bool,
 }
 
 /// A request's position in the order of its session, and in that of the ensemble.
@@ -38,10 +37,10 @@ struct RequestPosition {
 }
 
 impl SessionChecker {
-    /// `shared_owners` is set if observers connect through followers.
-    pub fn new(shared_owners: bool) -> SessionChecker {
+    /// `has_java_masters` is set if observers may connect through a Java follower.
+    pub fn new(has_java_masters: bool) -> SessionChecker {
         SessionChecker {
-            shared_owners,
+            has_java_masters,
             ..SessionChecker::default()
         }
     }
@@ -64,7 +63,7 @@ impl SessionChecker {
             .last_write
             .insert(session, RequestPosition { xid: cxid, zxid });
         let last = last.map(|last| last.xid);
-        if self.shared_owners {
+        if self.has_java_masters {
             return Ok(());
         }
         if last.is_some_and(|last| last >= cxid) {
@@ -90,7 +89,7 @@ impl SessionChecker {
             return Ok(());
         };
         // A deposed leader that has not noticed yet answers from its own epoch, as in Java.
-        let is_comparable = !self.shared_owners && epoch(write.zxid) == epoch(reply.zxid);
+        let is_comparable = !self.has_java_masters && epoch(write.zxid) == epoch(reply.zxid);
         if is_comparable && write.xid < reply.xid && write.zxid > reply.zxid {
             return Err(format!(
                 "S2: request {} of session {session:x} was answered at {:x}, before its request {} took effect at {:x}",

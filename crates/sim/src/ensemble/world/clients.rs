@@ -289,11 +289,8 @@ impl Simulation {
             return;
         };
         let client = &mut self.clients[c];
-        // Behind an observer master, a late write can be taken for a new one with its xid. That
-        // limitation of the protocol is in `docs/zab.md`. No run with fast failover has shown it.
-        let may_reuse_xids =
-            !self.plan.masters || self.profile.has_fast_failover_everywhere(&self.plan);
-        if client.library == ClientLibrary::Kazoo && may_reuse_xids {
+        // Behind a Java master, a late write can be taken for a new one with its xid.
+        if client.library == ClientLibrary::Kazoo && !self.plan.has_java_masters() {
             client.xid = 0;
         }
         let timeout_ms = match self.profile.renegotiates {

@@ -261,7 +261,8 @@ impl Simulation {
             Role::Leading { epoch, .. } => (epoch, has_it(s)),
             // An observer does not know which leader its master follows.
             Role::Observing { epoch, .. } if self.plan.masters => {
-                (epoch, self.profile.has_fast_failover_everywhere(&self.plan))
+                let path = [Some(s), self.net.master_of(s), self.epochs.leader(epoch)];
+                (epoch, path.into_iter().all(|s| s.is_some_and(has_it)))
             }
             Role::Following { leader, epoch, .. } | Role::Observing { leader, epoch, .. } => {
                 (epoch, has_it(s) && has_it(leader as usize - 1))

@@ -92,6 +92,14 @@ impl Net {
         Some(self.links.get(&link)?.servers[1 - side])
     }
 
+    /// The leader or observer master that a learner is connected to.
+    pub(super) fn master_of(&self, s: usize) -> Option<usize> {
+        let is_upstream = |link: &&Link| {
+            link.port != Port::Election && link.servers[0] == s && link.ends[0].is_some()
+        };
+        Some(self.links.values().rfind(is_upstream)?.servers[1])
+    }
+
     /// The connections between two servers, or all connections of `one` if `other` is `None`.
     pub(super) fn between(&self, one: usize, other: Option<usize>) -> Vec<LinkId> {
         let between = |link: &Link| {

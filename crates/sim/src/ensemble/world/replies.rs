@@ -209,9 +209,7 @@ impl Simulation {
         // Without fast failover, a deposed leader may resume a session that has written through its
         // successor.
         let is_current = reply.has_fast_failover || epoch(zxid) >= self.clients[c].write_epoch;
-        // Where observers share a master, the leader cannot tell a session's old connection from its
-        // new one.
-        let is_strict = is_current && !self.plan.masters;
+        let is_strict = is_current && !self.plan.has_java_masters();
         (self.committed).check_read_position(reply.session, id, zxid, is_strict)?;
         let connection = self.connection(c);
         if watch && node.is_some() {
