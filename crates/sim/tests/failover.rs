@@ -51,6 +51,9 @@ scenarios! {
     watches_fire_across_elections
     reads_keep_their_place_between_pipelined_writes
     local_sessions_are_upgraded_during_elections
+    nodes_are_swept_during_elections
+    a_request_breaks_the_link_to_the_leader
+    a_client_moves_behind_an_observer_master
     members_with_and_without_fast_failover
     the_membership_changes_while_clients_are_held
     the_power_fails_while_a_voter_is_added

@@ -59,6 +59,7 @@ impl FailoverScenario {
         (profile.fast_failover, profile.local_sessions) = (ALL_SERVERS, false);
         (profile.pipeline, profile.churn, profile.writers) = (12, 300, usize::MAX);
         profile.transfers.clear();
+        profile.oversized_requests.clear();
         let mut setup = Setup {
             plan,
             profile,
@@ -158,6 +159,7 @@ impl Setup {
         let profile = &mut self.profile;
         (profile.churn, profile.renegotiates) = (0, false);
         profile.thread_delay_us = profile.thread_delay_us.min(200);
+        profile.client_delay_us = profile.client_delay_us.min(300);
         profile.session_timeout_ms = Some(10_000);
         profile.max_write_gap_us = Some(max_write_gap_us);
         profile.forbids_expiry = true;
@@ -394,6 +396,36 @@ pub const FAILOVER_SCENARIOS: &[FailoverScenario] = &[
             setup.plan.masters = setup.dice.once_in(2);
             (setup.profile.local_sessions, setup.profile.churn) = (true, 20);
             setup.random_faults(&[KILL, KILL_AT, RESET, ISOLATE, CUT], 16);
+        },
+    },
+    FailoverScenario {
+        name: "nodes_are_swept_during_elections",
+        marks: &[KEPT, "a swept TTL node", "a swept container"],
+        shape: |setup| {
+            setup.profile.sweep_interval_ms = 50;
+            setup.random_faults(&[KILL, PAUSE, SLOW_DISK], 12);
+        },
+    },
+    FailoverScenario {
+        name: "a_request_breaks_the_link_to_the_leader",
+        marks: &[KEPT_IN_EPOCH, "an oversized request"],
+        shape: |setup| {
+            setup.synchronize_from_log();
+            setup.plan.observers = setup.dice.below(2) as usize;
+            (setup.plan.masters, setup.plan.think_us) = (setup.dice.once_in(2), 200 * MS);
+            setup.every(2 * SECOND, |setup, at_us| {
+                setup.profile.oversized_requests.push(at_us);
+            });
+        },
+    },
+    FailoverScenario {
+        name: "a_client_moves_behind_an_observer_master",
+        marks: &["an observer goes to a follower", "an abandoned connection"],
+        shape: |setup| {
+            (setup.plan.observers, setup.plan.masters) = (3, true);
+            setup.profile.fast_failover = setup.dice.of(&[0, ALL_SERVERS, ALL_SERVERS]);
+            setup.profile.churn = 4;
+            setup.random_faults(&[SLOW_LINK, MUTE, CUT], 16);
         },
     },
     FailoverScenario {

@@ -36,6 +36,12 @@ pub struct Profile {
     pub max_write_gap_us: Option<u64>,
     /// Whether any session expiry fails the run.
     pub forbids_expiry: bool,
+    /// The maximum delay between a client and its server in each direction, µs.
+    pub(crate) client_delay_us: u64,
+    /// `znode.container.checkIntervalMs`
+    pub(crate) sweep_interval_ms: i64,
+    /// The times at which a client sends a request that exceeds the members' packet limit, µs.
+    pub(crate) oversized_requests: Vec<u64>,
 }
 
 /// The value of [`Profile::fast_failover`] that selects every server.
@@ -67,6 +73,11 @@ impl Profile {
             writers: dice.of(&[usize::MAX, usize::MAX, 2]),
             max_write_gap_us: None,
             forbids_expiry: false,
+            client_delay_us: dice.of(&[0, 0, 500, 40_000]),
+            sweep_interval_ms: plan.tick_ms as i64 * dice.of(&[1, 5, 30]),
+            oversized_requests: (0..dice.of(&[0, 0, 1, 4]))
+                .map(|_| dice.below(plan.storm_us))
+                .collect(),
         }
     }
 
@@ -86,7 +97,8 @@ impl fmt::Display for Profile {
         write!(
             f,
             "fast failover {:#b}, local sessions {}, linearizable reads {}, pipeline {}, churn {}, \
-             renegotiation {}, thread delay {} us, transfers at {:?} us",
+             renegotiation {}, thread delay {} us, transfers at {:?} us, client delay {} us, \
+             sweep every {} ms, oversized requests at {:?} us",
             self.fast_failover & 0x1ff,
             self.local_sessions,
             self.linearizable_reads,
@@ -94,7 +106,10 @@ impl fmt::Display for Profile {
             self.churn,
             self.renegotiates,
             self.thread_delay_us,
-            self.transfers
+            self.transfers,
+            self.client_delay_us,
+            self.sweep_interval_ms,
+            self.oversized_requests
         )
     }
 }

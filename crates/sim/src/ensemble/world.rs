@@ -61,6 +61,10 @@ enum Event {
     ClientTimer(usize),
     /// The client connections of one incarnation of a server run.
     Sockets(usize, u64),
+    /// Frames or a close reach a client.
+    Delivery(usize),
+    /// A client sends a request that exceeds the packet limit.
+    OversizedRequest,
     /// An operator moves the leadership.
     Transfer,
     /// The fault phase ends.
@@ -255,6 +259,9 @@ impl Simulation {
         for at_us in world.profile.transfers.clone() {
             world.at(at_us, Event::Transfer);
         }
+        for at_us in world.profile.oversized_requests.clone() {
+            world.at(at_us, Event::OversizedRequest);
+        }
         let calm = world.plan.storm_us;
         world.at(calm, Event::Calm);
         let end = calm + world.plan.calm_us;
@@ -317,6 +324,8 @@ impl Simulation {
             Event::FaultEnds(n) => self.end_fault(n),
             Event::Client(c) => self.client(c),
             Event::ClientTimer(c) => self.client_timer(c),
+            Event::Delivery(c) => self.deliver_to_client(c),
+            Event::OversizedRequest => self.send_oversized_request(),
             Event::Transfer => self.transfer_leadership(),
             Event::Calm => self.calm(),
             Event::Quiet => self.requests_ended = true,
@@ -367,6 +376,8 @@ impl Simulation {
             Event::ClientTimer(c) => (18, c as u64, 0),
             Event::Sockets(s, life) => (19, s as u64, life),
             Event::Transfer => (20, 0, 0),
+            Event::Delivery(c) => (21, c as u64, 0),
+            Event::OversizedRequest => (22, 0, 0),
         };
         kind << 56 ^ a << 40 ^ b << 16 ^ self.stats.effects
     }

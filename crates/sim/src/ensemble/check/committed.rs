@@ -5,20 +5,33 @@
 //! - C3: a read returns the committed state at its zxid.
 //! - C4: a read reflects all earlier writes of its session, and none of the later ones.
 //! - C5: no reply or event shows a zxid that is not committed.
+//! - C7: a read or a write is refused exactly if the ACL at its zxid excludes its user.
 //!
 //! Clients reuse xids, so a write is identified by a [`RequestId`] at the start of its data.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use zooid_proto::client::event;
-use zooid_proto::txn::{LogEntry, Txn};
+use zooid_proto::txn::{LogEntry, Txn, TxnHeader};
 use zooid_proto::zxid::{counter, epoch};
+
+use super::access::{User, parse_acl};
+use super::sweep::SweepChecker;
 
 /// Identifies a request within a run. A later request has a greater ID.
 pub(crate) type RequestId = u32;
 
 /// The nodes that clients read and watch.
 pub(crate) const KEYS: [&str; 6] = ["/k0", "/k1", "/k2", "/k3", "/k4", "/k5"];
+
+/// The key whose ACL clients change.
+pub(crate) const ACL_KEY: usize = 3;
+
+/// The key that is usually a TTL node.
+pub(crate) const TTL_KEY: usize = 4;
+
+/// The key that is usually a container.
+pub(crate) const CONTAINER_KEY: usize = 5;
 
 /// The index of a path in [`KEYS`].
 pub(crate) fn key_of(path: &str) -> Option<usize> {
@@ -45,6 +58,8 @@ pub(crate) struct KeyChange {
     pub(crate) key: usize,
     /// The type of the watch event.
     pub(crate) event: i32,
+    /// The owner of the node, which decides who receives the event.
+    pub(crate) owner: User,
 }
 
 /// What a write did, according to its transaction or to its reply.
@@ -75,6 +90,7 @@ pub(crate) struct SessionRecord {
     pub(crate) closed: Option<i64>,
     /// Whether that transaction was an expiry.
     pub(crate) is_expired: bool,
+    user: User,
     /// The zxid of each write that took effect.
     writes: BTreeMap<RequestId, i64>,
     /// The newest read that must reflect all earlier writes, even those of another epoch.
@@ -91,6 +107,9 @@ pub(crate) struct CommittedState {
     changes: Vec<KeyChange>,
     sessions: BTreeMap<i64, SessionRecord>,
     rejected: BTreeSet<RequestId>,
+    /// The owner of [`ACL_KEY`] after each change of its ACL, in zxid order.
+    owners: Vec<(i64, User)>,
+    sweep: SweepChecker,
 }
 
 impl CommittedState {
@@ -108,6 +127,47 @@ impl CommittedState {
         self.sessions.get(&id)
     }
 
+    /// Records the user of a session's client.
+    pub(crate) fn authenticate(&mut self, session: i64, user: User) {
+        self.sessions.entry(session).or_default().user = user;
+    }
+
+    /// The owner of a key at `zxid`. For a deleted node, that is its last owner.
+    pub(crate) fn owner(&self, key: usize, zxid: i64) -> User {
+        match key {
+            ACL_KEY => value_at(&self.owners, zxid),
+            _ => User::Anonymous,
+        }
+    }
+
+    /// The content of a key at `zxid`.
+    pub(crate) fn node(&self, key: usize, zxid: i64) -> Option<NodeState> {
+        value_at(&self.versions[key], zxid)
+    }
+
+    /// Checks whether a session's request for a key was rightly refused or admitted.
+    pub(crate) fn check_access(
+        &self,
+        session: i64,
+        key: usize,
+        zxid: i64,
+        is_refused: bool,
+    ) -> Result<(), String> {
+        let user = self
+            .session(session)
+            .map(|one| one.user)
+            .unwrap_or_default();
+        let owner = self.node(key, zxid).map(|_| self.owner(key, zxid));
+        if owner.is_some_and(|owner| !user.may_access(owner)) == is_refused {
+            return Ok(());
+        }
+        let outcome = if is_refused { "refused" } else { "granted" };
+        Err(format!(
+            "C7: {user:?} was {outcome} access to {} at {zxid:x}, when its owner was {owner:?}",
+            KEYS[key]
+        ))
+    }
+
     /// Records that an epoch is established, which makes its initial zxid visible to clients.
     pub(crate) fn establish(&mut self, epoch: i64) {
         self.epochs.insert(epoch);
@@ -121,10 +181,13 @@ impl CommittedState {
             Txn::Error { err } => WriteResult::Failed(*err),
             Txn::Multi(txns) if txns.iter().any(is_error) => WriteResult::MultiFailed,
             Txn::Multi(txns) => {
-                let writers = txns.iter().map(|txn| self.apply(zxid, txn));
-                WriteResult::Applied(writers.fold(None, Option::or))
+                let mut writer = None;
+                for txn in txns {
+                    writer = writer.or(self.apply(&entry.header, txn)?);
+                }
+                WriteResult::Applied(writer)
             }
-            txn => WriteResult::Applied(self.apply(zxid, txn)),
+            txn => WriteResult::Applied(self.apply(&entry.header, txn)?),
         };
         let xid = entry.header.cxid;
         let txn = CommittedTxn {
@@ -170,24 +233,56 @@ impl CommittedState {
     }
 
     /// Applies one operation to the model, and returns the ID in its data.
-    fn apply(&mut self, zxid: i64, txn: &Txn<'_>) -> Option<RequestId> {
+    fn apply(&mut self, header: &TxnHeader, txn: &Txn<'_>) -> Result<Option<RequestId>, String> {
+        let zxid = header.zxid;
+        self.sweep.apply(txn, header.time_ms)?;
         let (event, data, version) = match txn {
             Txn::Create(create) => (event::CREATED, create.data.as_deref(), 0),
             Txn::SetData(set) => (event::DATA_CHANGED, set.data.as_deref(), set.version),
-            Txn::Delete(_) => (event::DELETED, None, 0),
-            _ => return None,
+            Txn::CreateTtl(create) => (event::CREATED, create.data.as_deref(), 0),
+            Txn::CreateContainer(create) => (event::CREATED, create.data.as_deref(), 0),
+            Txn::Delete(_) | Txn::DeleteContainer(_) => (event::DELETED, None, 0),
+            Txn::SetAcl(set) => {
+                let (owner, writer) = parse_acl(set.acl.as_deref().unwrap_or_default());
+                self.owners.push((zxid, owner));
+                return Ok(writer);
+            }
+            _ => return Ok(None),
         };
         let writer = writer_of(data);
         if let Some(key) = txn.path().and_then(key_of) {
+            match (key, event) {
+                (ACL_KEY, event::CREATED) => self.owners.push((zxid, User::Anonymous)),
+                (ACL_KEY, event::DATA_CHANGED) => {
+                    self.check_access(header.client_id, key, zxid, false)?
+                }
+                _ => {}
+            }
             let state = NodeState {
                 writer,
                 version,
                 mzxid: zxid,
             };
             self.versions[key].push((zxid, (event != event::DELETED).then_some(state)));
-            self.changes.push(KeyChange { zxid, key, event });
+            let owner = self.owner(key, zxid);
+            self.changes.push(KeyChange {
+                zxid,
+                key,
+                event,
+                owner,
+            });
         }
-        writer
+        let parent = txn.path().and_then(|path| key_of(path.rsplit_once('/')?.0));
+        if let Some(key) = parent.filter(|_| event != event::DATA_CHANGED) {
+            let (event, owner) = (event::CHILDREN_CHANGED, self.owner(key, zxid));
+            self.changes.push(KeyChange {
+                zxid,
+                key,
+                event,
+                owner,
+            });
+        }
+        Ok(writer)
     }
 
     /// Checks the zxid of any frame that a client receives.
@@ -238,9 +333,7 @@ impl CommittedState {
         zxid: i64,
         found: Option<NodeState>,
     ) -> Result<(), String> {
-        let versions = &self.versions[key];
-        let visible = &versions[..versions.partition_point(|(at, _)| *at <= zxid)];
-        let expected = visible.last().and_then(|(_, state)| *state);
+        let expected = self.node(key, zxid);
         if found == expected {
             return Ok(());
         }
@@ -278,10 +371,16 @@ impl CommittedState {
     }
 }
 
+/// The last value up to `zxid` in a list that is in zxid order.
+fn value_at<T: Copy + Default>(values: &[(i64, T)], zxid: i64) -> T {
+    let visible = &values[..values.partition_point(|(at, _)| *at <= zxid)];
+    visible.last().map(|(_, value)| *value).unwrap_or_default()
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
-    use zooid_proto::txn::{SetDataTxn, TxnHeader, kind};
+    use zooid_proto::txn::{SetDataTxn, kind};
 
     const SESSION: i64 = 7;
 
@@ -325,6 +424,22 @@ mod tests {
         assert_eq!(state.check_write(10, 1, reply(10)), Ok(()));
         assert!(state.check_write(11, 1, reply(11)).is_err());
         assert!(state.check_visible(2).is_err());
+    }
+
+    #[test]
+    fn access_must_match_the_acl_at_its_zxid() {
+        let mut state = CommittedState::default();
+        let node = NodeState {
+            writer: None,
+            version: 0,
+            mzxid: 1,
+        };
+        state.versions[ACL_KEY].push((1, Some(node)));
+        state.owners.push((2, parse_acl(&User::Alice.acl(9)).0));
+        state.authenticate(SESSION, User::Bob);
+        assert!(state.check_access(SESSION, ACL_KEY, 1, true).is_err());
+        assert!(state.check_access(SESSION, ACL_KEY, 2, false).is_err());
+        assert_eq!(state.check_access(SESSION, ACL_KEY, 2, true), Ok(()));
     }
 
     #[test]

@@ -1,5 +1,6 @@
 //! The invariants, numbered as in the protocol specification.
 
+pub(crate) mod access;
 pub mod clients;
 pub mod commit;
 pub(crate) mod committed;
@@ -10,4 +11,5 @@ pub mod packets;
 pub mod quorum;
 pub mod reconfig;
 pub mod sessions;
+pub(crate) mod sweep;
 pub(crate) mod watches;

@@ -10,6 +10,7 @@ use zooid_proto::{Jute, OpCode, Writer};
 use super::connections::SocketId;
 use super::{Event, Simulation};
 use crate::dice::{SimRng, hash};
+use crate::ensemble::check::access::User;
 use crate::ensemble::check::clients::StateAtRequest;
 use crate::ensemble::check::committed::RequestId;
 use crate::ensemble::check::watches::{Watch, WatchChecker};
@@ -26,13 +27,17 @@ pub(super) enum ClientLibrary {
     /// Pings every T/3, and gives up like Java.
     Go,
     /// Pings after slightly less than T/3 without sending, and gives up after as long without
-    /// traffic if a ping is unanswered. Restarts its xids on each connection.
+    /// traffic if a ping is unanswered. Restarts its xids on each connection, and restores no
+    /// watches.
     Kazoo,
 }
 
 /// One client.
 pub(super) struct Client {
     pub(super) library: ClientLibrary,
+    pub(super) user: User,
+    /// The watches of earlier connections that it has yet to restore.
+    pub(super) lost_watches: Vec<Watch>,
     pub(super) session: Option<(i64, [u8; 16])>,
     /// The session timeout that it normally requests.
     timeout_ms: i32,
@@ -72,6 +77,18 @@ pub(super) struct Connection {
     pub(super) received_us: u64,
     sent_us: u64,
     pinged_us: u64,
+    /// What the server has sent and the client has not received, oldest first.
+    pub(super) in_transit: VecDeque<Delivery>,
+}
+
+/// The output of one turn of a server's connection.
+pub(super) struct Delivery {
+    pub(super) due_us: u64,
+    pub(super) frames: Vec<u8>,
+    /// The server's most recent term when it sent the frames.
+    pub(super) term: ServerTerm,
+    /// Whether the server has closed the connection after the frames.
+    pub(super) closes: bool,
 }
 
 /// A period in which a server serves under one leader.
@@ -104,12 +121,14 @@ pub(super) enum RequestKind {
     /// A setData of this key.
     Set(usize),
     Multi,
+    SetAcl,
     Close,
     Reconfig,
     Sync,
     /// A getData of this key, and whether it sets a watch.
     Read(usize, bool),
     AddWatch(Watch),
+    SetWatches,
 }
 
 impl RequestKind {
@@ -117,7 +136,7 @@ impl RequestKind {
     pub(super) fn changes_data(self) -> bool {
         matches!(
             self,
-            RequestKind::Create | RequestKind::Set(_) | RequestKind::Multi
+            RequestKind::Create | RequestKind::Set(_) | RequestKind::Multi | RequestKind::SetAcl
         )
     }
 }
@@ -139,12 +158,19 @@ impl Client {
         let long = plan.think_us / 1000 * 4;
         let timeout_ms = (plan.tick_ms * 10 + if c.is_multiple_of(2) { long } else { 0 }) as i32;
         let first = hash(plan.seed, CLIENT, u64::MAX) % 4;
+        let library = match [Java, Kazoo, C, Go][((first + c) % 4) as usize] {
+            Kazoo if c == 0 && plan.reconfig => Java,
+            library => library,
+        };
+        // A reconfig has no room for a request ID, so it needs a client with unique xids.
+        let reconfigures = plan.reconfig && library != Kazoo && c.is_multiple_of(2);
         Client {
-            library: match [Java, Kazoo, C, Go][((first + c) % 4) as usize] {
-                // Reconfigs need a client with unique xids.
-                Kazoo if c == 0 && plan.reconfig => Java,
-                library => library,
+            library,
+            user: match reconfigures {
+                true => User::Super,
+                false => [User::Alice, User::Anonymous, User::Bob][c as usize % 3],
             },
+            lost_watches: Vec::new(),
             session: None,
             timeout_ms: profile.session_timeout_ms.unwrap_or(timeout_ms),
             xid: 0,
@@ -257,6 +283,9 @@ impl Simulation {
         if dice.once_in(2) && c < self.profile.writers {
             self.queue_set(c, 0, -1);
         }
+        if !self.calm && dice.once_in(16) {
+            return self.end_client(c, true);
+        }
         let tick_us = self.plan.tick_ms * 1000;
         if how < 11 || self.calm {
             self.flush_client(c);
@@ -279,6 +308,16 @@ impl Simulation {
             // Without a pause the last write is still undecided when the session is resumed.
             self.connect(c, dice);
         }
+    }
+
+    /// Ends a client's process, and leaves its session to expire. If `is_silent`, its host has lost
+    /// power and never closes the socket. A new process takes its place.
+    pub(super) fn end_client(&mut self, c: usize, is_silent: bool) {
+        if is_silent {
+            self.count_coverage("a client that died silently");
+        }
+        self.disconnect(c, 0, if is_silent { u64::MAX } else { 0 });
+        self.clients[c].session = None;
     }
 
     fn connect(&mut self, c: usize, dice: &mut SimRng) {
@@ -313,7 +352,8 @@ impl Simulation {
             committed_at_connect: self.committed.last_zxid(),
             term: None,
             pending: VecDeque::new(),
-            watches: WatchChecker::default(),
+            watches: WatchChecker::new(client.user),
+            in_transit: VecDeque::new(),
             has_open_ping: false,
             received_us: self.now_us,
             sent_us: self.now_us,
@@ -325,7 +365,8 @@ impl Simulation {
                 s + 1
             )
         });
-        self.write_to_server(s, socket, &frame(|to| request.write(to)));
+        let delay_us = self.client_delay_us(c);
+        self.write_to_server(s, socket, &frame(|to| request.write(to)), delay_us);
         self.flush_client(c);
     }
 
@@ -354,8 +395,12 @@ impl Simulation {
         };
         self.requests = id;
         self.stats.writes += u64::from(kind.changes_data());
-        client.xid += 1;
-        let xid = client.xid;
+        let xid = if kind == RequestKind::SetWatches {
+            xid::SET_WATCHES
+        } else {
+            client.xid += 1;
+            client.xid
+        };
         let process = self.servers[connection.server].process.as_ref();
         let term = process.map(|process| process.term).unwrap_or_default();
         if kind.changes_data() {
@@ -377,7 +422,13 @@ impl Simulation {
         self.send_frame(c, xid, op, request);
     }
 
-    fn send_frame<'r>(&mut self, c: usize, xid: i32, op: OpCode, request: &impl Jute<'r>) {
+    pub(super) fn send_frame<'r>(
+        &mut self,
+        c: usize,
+        xid: i32,
+        op: OpCode,
+        request: &impl Jute<'r>,
+    ) {
         let connection = self.clients[c].connection.as_mut();
         let connection = connection.expect("the client is connected");
         connection.sent_us = self.now_us;
@@ -386,7 +437,21 @@ impl Simulation {
             RequestHeader { xid, op: op.code() }.write(to);
             request.write(to);
         });
-        self.write_to_server(s, socket, &bytes);
+        let delay_us = self.client_delay_us(c);
+        self.write_to_server(s, socket, &bytes, delay_us);
+    }
+
+    /// The delay of bytes that are sent now, to or from a client. Leases allow T/12 for delivery and
+    /// clock drift, and the simulated drift uses most of that.
+    pub(super) fn client_delay_us(&self, c: usize) -> u64 {
+        let max_us = self
+            .profile
+            .client_delay_us
+            .min(self.clients[c].timeout_ms as u64 * 10);
+        match max_us {
+            0 => 0,
+            _ => 1 + hash(self.plan.seed ^ CLIENT, self.now_us, c as u64) % max_us,
+        }
     }
 
     /// Lets the server read what a client has queued.
@@ -464,6 +529,9 @@ impl Simulation {
         let Some(connection) = client.connection.take() else {
             return;
         };
+        if client.library != ClientLibrary::Kazoo {
+            client.lost_watches.extend(connection.watches.watches());
+        }
         let mut pending = connection.pending.iter();
         client.is_in_doubt |= pending.any(|request| request.kind.changes_data());
         self.stats.unknown += connection.pending.len() as u64;

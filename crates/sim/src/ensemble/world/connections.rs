@@ -82,24 +82,33 @@ impl Simulation {
     }
 
     /// Puts a client's bytes into its socket. They are lost if the server has lost power.
-    pub(super) fn write_to_server(&mut self, s: usize, id: SocketId, bytes: &[u8]) {
-        if let Some(socket) = self.socket(s, id) {
-            socket.unread.extend_from_slice(bytes);
+    pub(super) fn write_to_server(&mut self, s: usize, id: SocketId, bytes: &[u8], delay_us: u64) {
+        let readable_us = self.now_us + delay_us;
+        let Some(socket) = self.socket(s, id) else {
+            return;
+        };
+        // Later bytes arrive together with those in transit.
+        let is_first = socket.unread.is_empty();
+        socket.unread.extend_from_slice(bytes);
+        if is_first && delay_us > 0 {
+            socket.readable_us = readable_us;
+            self.at(readable_us, Event::Sockets(s, self.servers[s].incarnation));
         }
     }
 
     /// Detaches the client from a connection. The bytes that the server has not read arrive after
-    /// `delay_us`, and the close arrives `linger_us` after them.
+    /// `delay_us`, and the close arrives `linger_us` after them, or never if that is `u64::MAX`.
     pub(super) fn leave_socket(&mut self, s: usize, id: SocketId, delay_us: u64, linger_us: u64) {
         let readable_us = self.now_us + delay_us;
         let Some(socket) = self.socket(s, id) else {
             return;
         };
         socket.client = None;
-        (socket.readable_us, socket.closed_us) = (readable_us, readable_us + linger_us);
+        (socket.readable_us, socket.closed_us) =
+            (readable_us, readable_us.saturating_add(linger_us));
         let event = Event::Sockets(s, self.servers[s].incarnation);
         self.at(readable_us, event);
-        if linger_us > 0 {
+        if (1..u64::MAX).contains(&linger_us) {
             self.at(readable_us + linger_us, event);
         }
     }
@@ -207,17 +216,17 @@ impl Simulation {
             }
             DriverAction::Close(_) => false,
             DriverAction::Prove | DriverAction::Word(_) => {
-                unreachable!("simulated clients send no credentials and no four-letter words")
+                unreachable!(
+                    "simulated clients use no slow authentication and no four-letter words"
+                )
             }
         };
         if !is_open {
             process.sockets.remove(index);
         }
-        if let Some(c) = client {
-            self.client_receives(c, &output);
-            if !is_open {
-                self.connection_lost(c, "the server closed it");
-            }
+        let term = process.term;
+        if let Some(c) = client.filter(|_| !output.is_empty() || !is_open) {
+            self.send_to_client(c, output, term, !is_open);
         }
         is_open
     }

@@ -16,7 +16,7 @@ use super::requests::FILLER;
 use super::server::serving;
 use crate::dice::hash;
 use crate::ensemble::check;
-use crate::ensemble::check::committed::WriteResult;
+use crate::ensemble::check::committed::{TTL_KEY, WriteResult, key_of};
 use crate::ensemble::check::packets::{PacketSummary, SyncMode};
 use crate::ensemble::history::{EMPTY, HistoryId};
 use crate::ensemble::plan::DriverGuarantee;
@@ -181,6 +181,10 @@ impl Simulation {
             Txn::Error { err } if refusals.iter().any(|code| code.code() == err) => {
                 self.count_coverage("a refused write");
             }
+            Txn::DeleteContainer(delete) => self.count_coverage(match key_of(&delete.path) {
+                Some(TTL_KEY) => "a swept TTL node",
+                _ => "a swept container",
+            }),
             Txn::Create(create) => self.is_filled |= create.path == FILLER,
             _ => {}
         }

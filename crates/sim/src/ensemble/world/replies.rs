@@ -18,8 +18,10 @@ use zooid_proto::records::Stat;
 use zooid_proto::zxid::epoch;
 use zooid_proto::{ErrorCode, Jute, Reader};
 
-use super::Simulation;
-use super::clients::{ClientLibrary, Connection, PendingRequest, RequestKind, ServerTerm};
+use super::clients::{
+    ClientLibrary, Connection, Delivery, PendingRequest, RequestKind, ServerTerm,
+};
+use super::{Event, Simulation};
 use crate::ensemble::check::clients as check;
 use crate::ensemble::check::committed::{
     CommittedTxn, KeyChange, NodeState, WriteResult, key_of, writer_of,
@@ -44,12 +46,49 @@ fn undecodable(error: impl Display) -> String {
 }
 
 impl Simulation {
-    /// Processes the frames that a client has received.
-    pub(super) fn client_receives(&mut self, c: usize, mut frames: &[u8]) {
+    /// Sends a server's frames to a client, and then its close if `closes`.
+    pub(super) fn send_to_client(
+        &mut self,
+        c: usize,
+        frames: Vec<u8>,
+        term: ServerTerm,
+        closes: bool,
+    ) {
+        let delay_us = self.client_delay_us(c);
+        let due_us = self.now_us + delay_us;
+        self.connection(c).in_transit.push_back(Delivery {
+            due_us,
+            frames,
+            term,
+            closes,
+        });
+        match delay_us {
+            0 => self.deliver_to_client(c),
+            _ => self.at(due_us, Event::Delivery(c)),
+        }
+    }
+
+    /// Passes the deliveries that are due to a client, in the order in which they were sent.
+    pub(super) fn deliver_to_client(&mut self, c: usize) {
+        while let Some(connection) = &mut self.clients[c].connection
+            && connection
+                .in_transit
+                .front()
+                .is_some_and(|next| next.due_us <= self.now_us)
+            && let Some(delivery) = connection.in_transit.pop_front()
+        {
+            self.client_receives(c, &delivery.frames, delivery.term);
+            if delivery.closes {
+                self.connection_lost(c, "the server closed it");
+            }
+        }
+    }
+
+    fn client_receives(&mut self, c: usize, mut frames: &[u8], term: ServerTerm) {
         while let Some((length, rest)) = frames.split_first_chunk() {
             let (frame, rest) = rest.split_at(u32::from_be_bytes(*length) as usize);
             frames = rest;
-            let checked = self.receive_frame(c, Reader::new(frame));
+            let checked = self.receive_frame(c, Reader::new(frame), term);
             if let Err(error) = checked.and_then(|()| self.check_trust(c)) {
                 return self.fail(format!("client {c}: {error}"));
             }
@@ -62,26 +101,57 @@ impl Simulation {
         connection.expect("the client is connected")
     }
 
-    fn receive_frame(&mut self, c: usize, mut body: Reader<'_>) -> Result<(), String> {
+    fn receive_frame(
+        &mut self,
+        c: usize,
+        mut body: Reader<'_>,
+        term: ServerTerm,
+    ) -> Result<(), String> {
         let client = &mut self.clients[c];
         let connection = client.connection.as_mut().expect("the client is connected");
         connection.received_us = self.now_us;
         let server = connection.server;
-        let process = self.servers[server].process.as_ref();
-        let term = process.expect("the server is running").term;
         let Some(first_term) = connection.term else {
             let response = ConnectResponse::read(&mut body).map_err(undecodable)?;
             return self.receive_handshake(c, &response, term);
         };
         let header = ReplyHeader::read(&mut body).map_err(undecodable)?;
+        let restores = connection
+            .pending
+            .front()
+            .is_some_and(|next| next.kind == RequestKind::SetWatches);
+        if header.xid == xid::NOTIFICATION && restores {
+            let event = WatcherEvent::read(&mut body).map_err(undecodable)?;
+            let key = event.path.as_deref().and_then(key_of);
+            connection.watches.replay(
+                key.ok_or("W2: an event for a node without a watch")?,
+                event.kind,
+            );
+            self.count_coverage("a restored watch that fired at once");
+            return Ok(());
+        }
+        if header.xid == xid::AUTH {
+            return match header.err {
+                0 => Ok(()),
+                err => Err(format!("C7: authentication failed with {err}")),
+            };
+        }
         self.committed.check_visible(header.zxid)?;
         let (changes, zxid) = (self.committed.changes(), header.zxid);
         if header.xid == xid::NOTIFICATION {
             let event = WatcherEvent::read(&mut body).map_err(undecodable)?;
             // A recursive watch also reports nodes that the model does not track.
             if let Some(key) = event.path.as_deref().and_then(key_of) {
-                let event = event.kind;
-                (connection.watches).event(changes, KeyChange { zxid, key, event })?;
+                let (event, owner) = (event.kind, self.committed.owner(key, zxid));
+                (connection.watches).event(
+                    changes,
+                    KeyChange {
+                        zxid,
+                        key,
+                        event,
+                        owner,
+                    },
+                )?;
                 self.count_coverage(match term == first_term {
                     true => "a watch event",
                     false => "a watch event after an election",
@@ -130,7 +200,17 @@ impl Simulation {
                 self.connection(c).watches.add(watch);
                 Ok(())
             }
-            RequestKind::AddWatch(_) => Err(format!("addWatch failed with {}", header.err)),
+            RequestKind::SetWatches if header.err == 0 => {
+                let client = &mut self.clients[c];
+                let lost = std::mem::take(&mut client.lost_watches);
+                let connection = client.connection.as_mut().expect("the client is connected");
+                connection
+                    .watches
+                    .restore(&lost, &self.committed, seen, zxid)
+            }
+            RequestKind::AddWatch(_) | RequestKind::SetWatches => {
+                Err(format!("{:?} failed with {}", request.kind, header.err))
+            }
             _ => self.receive_write_reply(c, reply, term),
         }
     }
@@ -150,8 +230,15 @@ impl Simulation {
         let session = (id != 0).then_some((id, response.password));
         let requested = std::mem::replace(&mut client.session, session);
         let is_in_doubt = std::mem::take(&mut client.is_in_doubt);
+        if requested != session {
+            client.lost_watches.clear();
+        }
+        if id != 0 {
+            self.committed.authenticate(id, client.user);
+            self.queue_preamble(c);
+        }
         let Some((requested, _)) = requested else {
-            client.answered += 1;
+            self.clients[c].answered += 1;
             self.count_coverage("a session that began");
             return match id {
                 0 => Err("a new session was refused".into()),
@@ -193,6 +280,7 @@ impl Simulation {
         self.stats.reads += 1;
         self.clients[c].answered += u64::from(c >= self.profile.writers);
         let (id, zxid) = (reply.request.id, reply.header.zxid);
+        let is_refused = self.check_access(&reply, key)?;
         let node = match reply.header.err {
             0 => {
                 let node = GetDataResponse::read(&mut reply.body).map_err(undecodable)?;
@@ -202,10 +290,12 @@ impl Simulation {
                     mzxid: node.stat.mzxid,
                 })
             }
-            err if err == ErrorCode::NoNode.code() => None,
+            err if is_refused || err == ErrorCode::NoNode.code() => None,
             err => return Err(format!("read {id} failed with {err}")),
         };
-        self.committed.check_node(key, zxid, node)?;
+        if !is_refused {
+            self.committed.check_node(key, zxid, node)?;
+        }
         // Without fast failover, a deposed leader may resume a session that has written through its
         // successor.
         let is_current = reply.has_fast_failover || epoch(zxid) >= self.clients[c].write_epoch;
@@ -224,6 +314,20 @@ impl Simulation {
             check_linearizable(&reply)?;
         }
         Ok(())
+    }
+
+    /// C7. Returns whether the ACL has refused the request.
+    fn check_access(&mut self, reply: &Reply<'_>, key: usize) -> Result<bool, String> {
+        let ReplyHeader { err, zxid, .. } = reply.header;
+        let is_refused = err == ErrorCode::NoAuth.code();
+        if is_refused {
+            self.count_coverage("a request that an ACL refused");
+        }
+        if is_refused || err == 0 {
+            self.committed
+                .check_access(reply.session, key, zxid, is_refused)?;
+        }
+        Ok(is_refused)
     }
 
     fn receive_sync(&mut self, c: usize, reply: &Reply<'_>) -> Result<(), String> {
@@ -293,6 +397,9 @@ impl Simulation {
             result,
         };
         self.committed.check_write(id, zxid, txn)?;
+        if let RequestKind::Set(key) = request.kind {
+            self.check_access(&reply, key)?;
+        }
         if request.kind == RequestKind::Reconfig && header.err != 0 {
             self.count_coverage("a refused reconfiguration");
         }

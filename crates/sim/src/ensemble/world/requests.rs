@@ -2,16 +2,18 @@
 
 use zooid_proto::OpCode;
 use zooid_proto::client::{
-    AddWatchRequest, CheckVersionRequest, CreateRequest, DeleteRequest, GetDataRequest, MultiOp,
-    MultiRequest, ReconfigRequest, SetDataRequest, SyncRequest, create_mode,
+    AddWatchRequest, AuthPacket, CheckVersionRequest, CreateRequest, CreateTtlRequest,
+    DeleteRequest, GetDataRequest, MultiOp, MultiRequest, ReconfigRequest, SetAclRequest,
+    SetDataRequest, SetWatches2, SyncRequest, create_mode, xid,
 };
 use zooid_proto::members::{Membership, Role};
 use zooid_proto::records::{Acl, perms};
 
 use super::Simulation;
-use super::clients::{Client, ClientLibrary, RequestKind};
+use super::clients::{Client, RequestKind};
 use crate::dice::SimRng;
-use crate::ensemble::check::committed::KEYS;
+use crate::ensemble::check::access::User;
+use crate::ensemble::check::committed::{ACL_KEY, CONTAINER_KEY, KEYS, TTL_KEY};
 use crate::ensemble::check::watches::Watch;
 
 /// A node whose data makes snapshots larger.
@@ -19,6 +21,9 @@ pub(super) const FILLER: &str = "/filler";
 
 /// A version that no node reaches, so that a write which expects it fails.
 const WRONG_VERSION: i32 = i32::MAX;
+
+/// The maximum size of a large write that is within the packet limit, in bytes.
+const MAX_LARGE_BYTES: u64 = 12 << 10;
 
 impl Simulation {
     /// Queues one request of the workload.
@@ -31,7 +36,7 @@ impl Simulation {
         let path = Some(KEYS[key].into());
         // A client without a write in flight is the one that a cut-off server can still answer.
         let choice = match writes {
-            true => dice.below(32),
+            true => dice.below(36),
             false if c.is_multiple_of(2) => 6 + dice.below(12),
             false => 10 + dice.below(8),
         };
@@ -64,10 +69,86 @@ impl Simulation {
                 let request = AddWatchRequest { path, mode };
                 self.queue_request(c, RequestKind::AddWatch(watch), OpCode::AddWatch, &request);
             }
+            18..=21 if key == TTL_KEY && !dice.once_in(8) => self.queue_create_ttl(c, dice),
+            18..=21 if key == CONTAINER_KEY && !dice.once_in(8) => {
+                self.queue_create(c, KEYS[key], 0, create_mode::CONTAINER)
+            }
             18..=21 => self.queue_create(c, KEYS[key], 0, create_mode::PERSISTENT),
             22 => self.queue_set(c, key, WRONG_VERSION),
+            23 => {
+                let owner = dice.of(&[User::Anonymous, User::Alice, User::Bob]);
+                let request = SetAclRequest {
+                    path: Some(KEYS[ACL_KEY].into()),
+                    acl: Some(owner.acl(self.next_request_id())),
+                    version: -1,
+                };
+                self.queue_request(c, RequestKind::SetAcl, OpCode::SetAcl, &request);
+            }
+            24..=26 => {
+                let child = format!("{}/child", KEYS[dice.of(&[TTL_KEY, CONTAINER_KEY])]);
+                if choice == 24 {
+                    return self.queue_create(c, &child, 0, create_mode::PERSISTENT);
+                }
+                let path = Some(child.into());
+                self.queue_multi(c, MultiOp::Delete(DeleteRequest { path, version: -1 }), "/");
+            }
+            27 if dice.once_in(8) => {
+                self.count_coverage("a large write");
+                self.queue_padded_set(c, key, -1, dice.below(MAX_LARGE_BYTES) as usize);
+            }
             _ => self.queue_set(c, key, -1),
         }
+    }
+
+    /// Has a client send a request that its member accepts and the leader does not, as during a
+    /// rolling change of `jute.maxbuffer`. Its version is wrong, so no leader logs its data.
+    pub(super) fn send_oversized_request(&mut self) {
+        let dice = &mut SimRng::new(self.plan.seed, self.now_us);
+        let c = dice.below(self.clients.len() as u64) as usize;
+        if !self.clients[c].can_send() {
+            return;
+        }
+        self.count_coverage("an oversized request");
+        self.log_event(|| format!("client {c} exceeds the packet limit"));
+        self.queue_padded_set(c, 0, WRONG_VERSION, self.max_packet());
+        match dice.below(4) {
+            0 => self.end_client(c, false),
+            1 => self.end_client(c, true),
+            _ => self.flush_client(c),
+        }
+    }
+
+    /// Queues what a library sends first on each connection: its credentials and its watches.
+    pub(super) fn queue_preamble(&mut self, c: usize) {
+        if let Some(credentials) = self.clients[c].user.credentials() {
+            let packet = AuthPacket {
+                kind: 0,
+                scheme: Some("digest".into()),
+                auth: Some(credentials.as_bytes().into()),
+            };
+            self.send_frame(c, xid::AUTH, OpCode::Auth, &packet);
+        }
+        let client = &self.clients[c];
+        if client.lost_watches.is_empty() {
+            return;
+        }
+        let (mut data, mut persistent, mut recursive) = (Vec::new(), Vec::new(), Vec::new());
+        for watch in &client.lost_watches {
+            match *watch {
+                Watch::OneShot(key) => data.push(Some(KEYS[key].into())),
+                Watch::Persistent(key) => persistent.push(Some(KEYS[key].into())),
+                Watch::Recursive => recursive.push(Some("/".into())),
+            }
+        }
+        let request = SetWatches2 {
+            relative_zxid: client.last_zxid_seen,
+            data: Some(data),
+            exist: Some(Vec::new()),
+            child: Some(Vec::new()),
+            persistent: Some(persistent),
+            recursive: Some(recursive),
+        };
+        self.queue_request(c, RequestKind::SetWatches, OpCode::SetWatches2, &request);
     }
 
     /// The data of the next write: its ID, followed by `padding` bytes.
@@ -86,7 +167,15 @@ impl Simulation {
     }
 
     pub(super) fn queue_set(&mut self, c: usize, key: usize, version: i32) {
-        let request = self.set_request(KEYS[key], version);
+        self.queue_padded_set(c, key, version, 0);
+    }
+
+    fn queue_padded_set(&mut self, c: usize, key: usize, version: i32, padding: usize) {
+        let request = SetDataRequest {
+            path: Some(KEYS[key].into()),
+            data: Some(self.next_data(padding).into()),
+            version,
+        };
         self.queue_request(c, RequestKind::Set(key), OpCode::SetData, &request);
     }
 
@@ -103,7 +192,23 @@ impl Simulation {
             acl: Some(vec![Acl::new(perms::ALL, "world", "anyone")]),
             flags,
         };
-        self.queue_request(c, RequestKind::Create, OpCode::Create, &request);
+        let op = match flags {
+            create_mode::CONTAINER => OpCode::CreateContainer,
+            _ => OpCode::Create,
+        };
+        self.queue_request(c, RequestKind::Create, op, &request);
+    }
+
+    fn queue_create_ttl(&mut self, c: usize, dice: &mut SimRng) {
+        let request = CreateTtlRequest {
+            path: Some(KEYS[TTL_KEY].into()),
+            data: Some(self.next_data(0).into()),
+            acl: Some(vec![Acl::new(perms::ALL, "world", "anyone")]),
+            flags: create_mode::PERSISTENT_WITH_TTL,
+            // Near the time between two writes of the node, so that they race with the sweep.
+            ttl_ms: 1 + dice.below(self.plan.think_us / 500) as i64,
+        };
+        self.queue_request(c, RequestKind::Create, OpCode::CreateTtl, &request);
     }
 
     pub(super) fn queue_read(&mut self, c: usize, key: usize, watch: bool) {
@@ -114,8 +219,7 @@ impl Simulation {
 
     /// Has a client submit a reconfig that removes a member, adds it back, or changes its role.
     pub(super) fn reconfigure(&mut self, choice: u64) {
-        // A reconfig has no room for a request ID, so its xid must identify it.
-        let is_able = |client: &Client| client.can_send() && client.library != ClientLibrary::Kazoo;
+        let is_able = |client: &Client| client.can_send() && client.user == User::Super;
         let leader = self.servers.iter().find(|server| server.leads());
         let leader = leader.and_then(|leader| leader.process.as_ref());
         let (Some(c), Some(leader)) = (self.clients.iter().position(is_able), leader) else {

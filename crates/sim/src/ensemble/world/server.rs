@@ -22,6 +22,7 @@ use super::connections::ServerSocket;
 use super::{Event, Simulation};
 use crate::dice::hash;
 use crate::ensemble::check;
+use crate::ensemble::check::access::User;
 use crate::ensemble::disk::{Disk, OpenStorage, PendingDiskOp};
 use crate::ensemble::durable_state::DurableState;
 use crate::ensemble::history::HistoryId;
@@ -203,11 +204,11 @@ impl Simulation {
             max_session_timeout_ms: i32::MAX,
             server_id: s as u8 + 1,
             reconfig: self.plan.reconfig,
-            // Clients also submit reconfigs, which would otherwise need an ACL.
-            skip_acl: true,
+            super_digest: User::Super.digest(),
+            extended_types: true,
             local_sessions: self.profile.local_sessions,
             local_sessions_upgrading: self.profile.local_sessions,
-            container_check_interval_ms: 0,
+            container_check_interval_ms: self.profile.sweep_interval_ms,
             ..Settings::default()
         }
     }
@@ -325,6 +326,11 @@ impl Simulation {
         self.pump(s);
     }
 
+    /// The members' packet limit, in bytes. It is small, so that exceeding it is cheap.
+    pub(super) fn max_packet(&self) -> usize {
+        self.plan.filler + (16 << 10)
+    }
+
     fn params(&self, s: usize, seed: u64) -> PeerSettings {
         PeerSettings {
             tick_ms: self.plan.tick_ms,
@@ -340,6 +346,7 @@ impl Simulation {
                 true => LogSyncPolicy::Always,
                 false => LogSyncPolicy::Usual,
             },
+            max_packet: self.max_packet(),
             seed,
             ..PeerSettings::of(s as i64 + 1)
         }

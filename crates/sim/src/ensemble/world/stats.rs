@@ -54,6 +54,13 @@ const REQUIRED_COVERAGE: &[&str] = &[
     "a client that gave up on a silent server",
     "a local session that was upgraded",
     "a leadership transfer",
+    "a swept TTL node",
+    "a swept container",
+    "a request that an ACL refused",
+    "a restored watch that fired at once",
+    "a large write",
+    "an oversized request",
+    "a client that died silently",
 ];
 
 /// Additional events to cover when Java members are available.
