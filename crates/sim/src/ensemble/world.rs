@@ -2,10 +2,12 @@
 
 mod clients;
 mod connections;
+mod expiry;
 mod invariants;
 mod net;
 mod replies;
 mod requests;
+mod resends;
 mod server;
 mod stats;
 mod tls;
@@ -26,7 +28,9 @@ use super::profile::Profile;
 pub use crate::compat::ensemble_world::*;
 use crate::dice::hash;
 use clients::Client;
+use expiry::ExpiryChecker;
 use net::Net;
+use resends::SentWrites;
 use server::{Server, led_epoch};
 use zooid_proto::members::Membership;
 use zooid_proto::random::GOLDEN_GAMMA;
@@ -65,6 +69,8 @@ enum Event {
     Delivery(usize),
     /// A client sends a request that exceeds the packet limit.
     OversizedRequest,
+    /// The sessions without a client are checked.
+    ExpirySample,
     /// An operator moves the leadership.
     Transfer,
     /// The fault phase ends.
@@ -137,6 +143,8 @@ pub struct Simulation {
     pub(super) sessions: SessionChecker,
     pub(super) configurations: ConfigHistory,
     committed: CommittedState,
+    expiry: ExpiryChecker,
+    sent_writes: SentWrites,
     /// The broadcast transactions that are not committed, by zxid.
     uncommitted: BTreeMap<i64, Proposal>,
     /// The ID of the newest client request.
@@ -225,6 +233,8 @@ impl Simulation {
             sessions: SessionChecker::new(plan.has_java_masters()),
             configurations: ConfigHistory::default(),
             committed: CommittedState::default(),
+            expiry: ExpiryChecker::default(),
+            sent_writes: SentWrites::default(),
             uncommitted: BTreeMap::new(),
             requests: 0,
             reconfig_requests: BTreeMap::new(),
@@ -326,6 +336,7 @@ impl Simulation {
             Event::ClientTimer(c) => self.client_timer(c),
             Event::Delivery(c) => self.deliver_to_client(c),
             Event::OversizedRequest => self.send_oversized_request(),
+            Event::ExpirySample => self.sample_expiry(),
             Event::Transfer => self.transfer_leadership(),
             Event::Calm => self.calm(),
             Event::Quiet => self.requests_ended = true,
@@ -378,6 +389,7 @@ impl Simulation {
             Event::Transfer => (20, 0, 0),
             Event::Delivery(c) => (21, c as u64, 0),
             Event::OversizedRequest => (22, 0, 0),
+            Event::ExpirySample => (23, 0, 0),
         };
         kind << 56 ^ a << 40 ^ b << 16 ^ self.stats.effects
     }
@@ -452,6 +464,7 @@ impl Simulation {
     pub(super) fn leadership_changes(&mut self, old: Role, new: Role) {
         if led_epoch(old) != led_epoch(new) {
             self.leadership_changes += 1;
+            self.expiry.interrupt();
         }
         self.newest_epoch = self.newest_epoch.max(led_epoch(new).unwrap_or(0));
     }
@@ -479,6 +492,7 @@ impl Simulation {
         };
         self.log_event(|| format!("fault {n}: {name} {:?} -> {}", fault.kind, s + 1));
         self.stats.faults[number] += 1;
+        self.expiry.interrupt();
         let others = |s| (0..servers).filter(move |other| *other != s);
         let mut targets = vec![s];
         let faulty_until_us = &mut self.servers[s].faulty_until_us;

@@ -11,6 +11,7 @@ use zooid_proto::zxid::{counter, epoch};
 use super::order::follows;
 #[doc(hidden)]
 pub use crate::compat::ensemble_check_packets::*;
+use crate::ensemble::history::digest;
 use crate::ensemble::plan::MemberImplementation;
 
 /// The protocol state of one quorum connection, tracked as each packet is sent.
@@ -36,6 +37,8 @@ pub struct QuorumConnState {
     up_to_date: bool,
     acked: i64,
     revalidations: u64,
+    /// The session and the body digest of each forwarded request, until the caller takes them.
+    pub(crate) forwarded: Vec<(i64, u64)>,
 }
 
 /// How a learner is synchronized.
@@ -169,8 +172,12 @@ impl QuorumConnState {
             | LearnerPacket::Revalidate(_)
             | LearnerPacket::Request(_) => {
                 require(self.new_leader_acked, "I10: not synchronised yet")?;
-                if matches!(packet, LearnerPacket::Revalidate(_)) {
-                    self.revalidations += 1;
+                match packet {
+                    LearnerPacket::Revalidate(_) => self.revalidations += 1,
+                    LearnerPacket::Request(request) => self
+                        .forwarded
+                        .push((request.session_id, digest(&request.body))),
+                    _ => {}
                 }
                 Ok(PacketSummary::Other)
             }

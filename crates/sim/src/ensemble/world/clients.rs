@@ -415,6 +415,11 @@ impl Simulation {
             committed: self.committed.last_zxid(),
             term,
         });
+        if kind.changes_data() {
+            let body = &frame(|to| request.write(to))[4..];
+            self.sent_writes
+                .record(id, body, connection.server, connection.socket);
+        }
         if let (RequestKind::Reconfig, Some((session, _))) = (kind, client.session) {
             self.reconfig_requests.insert((session, xid), id);
         }
@@ -534,9 +539,20 @@ impl Simulation {
         }
         let mut pending = connection.pending.iter();
         client.is_in_doubt |= pending.any(|request| request.kind.changes_data());
+        let session = client.session.map(|(id, _)| id);
+        if let Some(id) = session {
+            self.expiry.touch(id, connection.timeout_ms);
+        }
+        self.watch_expiry();
         self.stats.unknown += connection.pending.len() as u64;
         self.log_event(|| format!("client {c} disconnects, {delay_us} + {linger_us} us late"));
-        self.leave_socket(connection.server, connection.socket, delay_us, linger_us);
+        self.leave_socket(
+            connection.server,
+            connection.socket,
+            session,
+            delay_us,
+            linger_us,
+        );
     }
 
     /// Whether a kazoo client is still sending to a frozen member. It has no read timeout while it

@@ -16,6 +16,8 @@ pub(super) struct ServerSocket {
     id: SocketId,
     /// The client that reads the replies, until it leaves.
     client: Option<usize>,
+    /// The session that the client had when it left.
+    session: Option<i64>,
     conn: Conn,
     is_woken: Arc<AtomicBool>,
     /// Bytes that the driver has not read from the socket.
@@ -65,6 +67,7 @@ impl Simulation {
         process.sockets.push(ServerSocket {
             id,
             client: Some(c),
+            session: None,
             conn: Conn::new(shared.clone(), link),
             is_woken,
             unread: Vec::new(),
@@ -76,7 +79,20 @@ impl Simulation {
         Some(id)
     }
 
-    fn socket(&mut self, s: usize, id: SocketId) -> Option<&mut ServerSocket> {
+    /// Whether a server has yet to process bytes from a connection that a session's client has left.
+    pub(super) fn has_unread_input(&self, session: i64) -> bool {
+        let processes = self
+            .servers
+            .iter()
+            .filter_map(|server| server.process.as_ref());
+        processes
+            .flat_map(|process| &process.sockets)
+            .any(|socket| {
+                socket.session == Some(session) && socket.unread.len() + socket.input.len() > 0
+            })
+    }
+
+    pub(super) fn socket(&mut self, s: usize, id: SocketId) -> Option<&mut ServerSocket> {
         let sockets = &mut self.servers[s].process.as_mut()?.sockets;
         sockets.iter_mut().find(|socket| socket.id == id)
     }
@@ -98,12 +114,19 @@ impl Simulation {
 
     /// Detaches the client from a connection. The bytes that the server has not read arrive after
     /// `delay_us`, and the close arrives `linger_us` after them, or never if that is `u64::MAX`.
-    pub(super) fn leave_socket(&mut self, s: usize, id: SocketId, delay_us: u64, linger_us: u64) {
+    pub(super) fn leave_socket(
+        &mut self,
+        s: usize,
+        id: SocketId,
+        session: Option<i64>,
+        delay_us: u64,
+        linger_us: u64,
+    ) {
         let readable_us = self.now_us + delay_us;
         let Some(socket) = self.socket(s, id) else {
             return;
         };
-        socket.client = None;
+        (socket.client, socket.session) = (None, session);
         (socket.readable_us, socket.closed_us) =
             (readable_us, readable_us.saturating_add(linger_us));
         let event = Event::Sockets(s, self.servers[s].incarnation);

@@ -150,6 +150,10 @@ impl Simulation {
         });
         self.stats.delivered += 1;
         let result = self.committed.commit(&entry)?;
+        self.expiry.commit(&entry);
+        if matches!(entry.txn, Txn::CreateSession { .. }) {
+            self.watch_expiry();
+        }
         let request = match (&entry.txn, result) {
             (Txn::CloseSession { .. }, _) => Some(0),
             (Txn::Reconfig(_), _) => self.reconfig_requests.get(&(session, header.cxid)).copied(),
@@ -237,6 +241,7 @@ impl Simulation {
                 self.order.established(epoch, chain, &self.histories)?;
                 self.check_epoch_on_quorum(s, epoch)?;
                 self.committed.establish(epoch);
+                self.expiry.establish(epoch);
                 let first = make(epoch, 0);
                 self.histories.begins_epoch(first, chain);
                 let process = self.process(s);
@@ -447,12 +452,19 @@ impl Simulation {
                 return self.fail(format!("server {} violated the quorum protocol on side {side} of a connection: {error}", s + 1));
             }
         };
+        let forwarded = std::mem::take(&mut connection.checker.forwarded);
         if let (None, Some((sid, accepted))) = (known, connection.checker.learner_info())
             && let Some(leader) = self.servers[other.0].process.as_mut()
         {
             leader.learner_epochs.insert(sid, accepted);
             if matches!(leader.role, Role::Leading { serving: true, epoch } if accepted > epoch) {
                 self.count_coverage("a learner that has promised itself to a later epoch");
+            }
+        }
+        for (session, body_digest) in forwarded {
+            self.expiry.touch(session, 0);
+            if let Err(error) = self.check_forward(s, body_digest) {
+                return self.fail(format!("server {}: {error}", s + 1));
             }
         }
         for said in said {
@@ -474,6 +486,9 @@ impl Simulation {
         other: (usize, u64),
         master: bool,
     ) -> Result<(), String> {
+        if let PacketSummary::AckEpoch(epoch, _) = said {
+            self.joins_epoch(s, epoch);
+        }
         let disk = &self.servers[s].disk;
         match said {
             PacketSummary::LeaderInfo(epoch) if !master => {
@@ -504,6 +519,7 @@ impl Simulation {
                 let chain = self.histories.upto(logged, make(epoch, 0));
                 self.epochs.leads(epoch, me)?;
                 self.epochs.begins_with(epoch, chain);
+                self.joins_epoch(s, epoch);
             }
             PacketSummary::UpToDate(_) => self.count_coverage("UPTODATE"),
             PacketSummary::Proposal { initial: true, .. } => {

@@ -467,6 +467,27 @@ impl Simulation {
         }
     }
 
+    /// The learners whose link to a leader or master is blocked, stalled or half open.
+    pub(super) fn delayed_learners(&self) -> Vec<usize> {
+        let prompt = self.now_us..=self.now_us + self.plan.latency_us.1;
+        let is_delayed = |link: &Link, side: usize| {
+            let mut segments = link.pipes[side].segments.iter();
+            link.ends[side].is_some()
+                && (link.ends[1 - side].is_none()
+                    || !self.net.open(link.servers[1 - side], link.servers[side])
+                    || segments.any(|(at, _)| !prompt.contains(at)))
+        };
+        let links = self
+            .net
+            .links
+            .values()
+            .filter(|link| link.port != Port::Election && link.accepted);
+        links
+            .filter(|link| is_delayed(link, 0) || is_delayed(link, 1))
+            .map(|link| link.servers[0])
+            .collect()
+    }
+
     fn delay_us(&self, from: usize, to: usize, choice: u64) -> u64 {
         let (shortest, longest) = self.plan.latency_us;
         let delay = shortest + choice % (longest - shortest + 1);

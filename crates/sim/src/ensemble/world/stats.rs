@@ -59,6 +59,7 @@ const REQUIRED_COVERAGE: &[&str] = &[
     "a request that an ACL refused",
     "a restored watch that fired at once",
     "a large write",
+    "a resent write",
     "an oversized request",
     "a client that died silently",
 ];
