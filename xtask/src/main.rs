@@ -45,8 +45,10 @@ cargo xtask fuzz [TARGET...] [--for TIME] [--replay FILE]
     --for 10m         runs each target for this duration (s, m, h) with a random seed
     --replay FILE     runs one target on one input
 
-cargo xtask sim [--for TIME] [--seed N] [--threads N] [--java none|some|mixed|only]
+cargo xtask sim [defaults] [--for TIME | --hours N] [--seed N] [--threads N] [--java none|some|mixed|only]
     simulates ensembles under fault injection, with seeds that the tests do not use
+    defaults          uses only Zooid members with the shipped settings
+    --hours N         runs N ensemble-hours, and continues past failing seeds
     --run N           replays one run and prints its trace (--tail LINES)
     --shrink N        reduces a failing run to the faults that cause the failure
 

@@ -8,13 +8,19 @@ use crate::repo;
 
 /// Builds and runs the simulator, and returns true if it found no failure. Accepts `--for 8h --seed N --threads N`;
 /// `--run N`, `--shrink N` and `--tail N` for a single run; and `--java` for Java members.
+/// A leading `defaults` selects only the shipped defaults, and `--hours N` limits the simulated time.
 pub(crate) fn sim(words: &[&str]) -> Result<bool> {
+    let (command, words) = match words {
+        ["defaults", rest @ ..] => ("defaults", rest),
+        _ => ("ensemble", words),
+    };
     let mut arguments = Vec::new();
     for pair in words.chunks(2) {
         match *pair {
             ["--for", time] => {
                 arguments.extend(["--for".to_owned(), seconds(time)?.to_string()]);
             }
+            ["--hours", hours] => arguments.extend(["--hours".to_owned(), hours.to_owned()]),
             [
                 name @ ("--seed" | "--threads" | "--run" | "--shrink" | "--tail" | "--java"),
                 value,
@@ -31,7 +37,7 @@ pub(crate) fn sim(words: &[&str]) -> Result<bool> {
     let status = Command::new("cargo")
         .args(["run", "--quiet", "--release", "--package", "zooid-sim"])
         .args(["--features", "mutations"])
-        .args(["--example", "simulator", "--", "ensemble"])
+        .args(["--example", "simulator", "--", command])
         .args(arguments)
         .current_dir(repo())
         .status()

@@ -1,5 +1,5 @@
-//! The simulator: `simulator ensemble`, `failover`, `mutations` and `crash-points`, each with the
-//! options that its file describes. One program, since linking each of them takes a minute.
+//! The simulator. Each command's module describes its options. They share one program, because
+//! linking takes a minute.
 
 mod crash_points;
 mod ensemble;
@@ -15,12 +15,13 @@ static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
 fn main() -> ExitCode {
     let mut args = std::env::args().skip(1);
     match args.next().as_deref() {
-        Some("ensemble") => ensemble::main(args),
+        Some("ensemble") => ensemble::main(args, false),
+        Some("defaults") => ensemble::main(args, true),
         Some("failover") => failover::main(args),
         Some("mutations") => mutations::main(args),
         Some("crash-points") => crash_points::main(args),
         _ => {
-            eprintln!("simulator ensemble|failover|mutations|crash-points");
+            eprintln!("simulator ensemble|defaults|failover|mutations|crash-points");
             ExitCode::from(2)
         }
     }

@@ -2,6 +2,7 @@
 //! independently, so removing one does not change the others.
 
 use std::fmt;
+use zooid_zab::PeerSettings;
 #[cfg(feature = "mutations")]
 use zooid_zab::mutations::PeerSafeguard as Peer;
 
@@ -213,12 +214,67 @@ pub struct Plan {
 
 const SHAPE: u64 = 0x5AFE;
 const FAULTS: u64 = 0xFA17;
+const DEFAULTS: u64 = 0xDEFA;
 const JAVA: u64 = 0x1A7A;
 const MASTERS: u64 = 0x0B5E;
 
 impl Plan {
-    /// The plan of a seed.
+    /// The plan of a seed. Three seeds in five use the shipped defaults.
     pub fn of(seed: u64) -> Plan {
+        match hash(seed, DEFAULTS, 0) % 5 {
+            0..3 => Plan::defaults_for(seed, &[2, 5, 10, 20]),
+            _ => Plan::varied(seed),
+        }
+    }
+
+    /// The plan of a seed for an hour of faults on Zooid members with the shipped defaults.
+    pub fn with_defaults(seed: u64) -> Plan {
+        Plan::defaults_for(seed, &[60])
+    }
+
+    fn defaults_for(seed: u64, minutes: &[u64]) -> Plan {
+        let dice = &mut SimRng::new(seed, DEFAULTS);
+        let (minutes, shipped) = (dice.of(minutes), PeerSettings::of(1));
+        let mut plan = Plan {
+            voters: if dice.once_in(12) { 5 } else { 3 },
+            observers: usize::from(dice.once_in(8)),
+            groups: None,
+            tick_ms: shipped.tick_ms,
+            init_limit: shipped.init_limit,
+            sync_limit: shipped.sync_limit,
+            history_entries: shipped.history_entries,
+            from_log: false,
+            stalls: dice.of(&[1000, 20_000, 1_000_000]),
+            cuts: dice.of(&[20, 1_000_000]),
+            clients: dice.of(&[3, 4, 6]),
+            think_us: dice.of(&[200_000, 1_000_000]) * minutes,
+            storm_us: minutes * 60_000_000,
+            calm_us: 120_000_000,
+            reconfig: false,
+            snapshot_every: dice.of(&[40, 400, 100_000]),
+            kinds: Vec::new(),
+            masters: false,
+            ..Plan::varied(seed)
+        };
+        plan.clocks.resize(plan.servers(), 0);
+        let count = (dice.of(&[1, 2, 6]) * minutes).min(150);
+        plan.faults = choose(&plan, dice.any() | dice.any(), count);
+        plan
+    }
+
+    /// Whether all members are Zooid, with the shipped settings for replication.
+    pub(crate) fn has_defaults(&self) -> bool {
+        let shipped = PeerSettings::of(1);
+        self.tick_ms == shipped.tick_ms
+            && self.init_limit == shipped.init_limit
+            && self.sync_limit == shipped.sync_limit
+            && self.history_entries == shipped.history_entries
+            && self.groups.is_none()
+            && !(self.from_log || self.reconfig || self.masters || self.has_java())
+    }
+
+    /// The plan of a seed that also selects the settings.
+    fn varied(seed: u64) -> Plan {
         let dice = &mut SimRng::new(seed, SHAPE);
         let voters = dice.of(&[3, 3, 3, 3, 5, 5, 7]);
         let observers = dice.of(&[0, 0, 0, 1, 2]);
@@ -270,7 +326,7 @@ impl Plan {
         };
         plan.cap_latencies();
         plan.faults = faults(&plan, minutes);
-        // One run in three has a mixed ensemble.
+        // One of these runs in three has a mixed ensemble.
         if cfg!(feature = "mutations") && hash(seed, JAVA, 0).is_multiple_of(3) {
             plan.mix(JavaMemberMix::All);
         }
@@ -332,7 +388,7 @@ impl Plan {
     /// Generates a short run that focuses on some kinds of faults. `shape` adjusts the plan, and
     /// `count` faults are drawn from `kinds`.
     pub fn themed(seed: u64, kinds: &[usize], count: u64, shape: impl Fn(&mut Plan)) -> Plan {
-        let mut plan = Plan::of(seed);
+        let mut plan = Plan::varied(seed);
         plan.voters = 3;
         plan.observers = 0;
         plan.groups = None;

@@ -2,6 +2,8 @@
 
 use std::fmt;
 
+use zooid_node::Settings;
+
 use super::plan::Plan;
 use crate::dice::SimRng;
 
@@ -42,19 +44,40 @@ pub struct Profile {
     pub(crate) sweep_interval_ms: i64,
     /// The times at which a client sends a request that exceeds the members' packet limit, µs.
     pub(crate) oversized_requests: Vec<u64>,
+    /// Whether clients cut their think time short around each fault, so that it meets requests.
+    pub(crate) is_busy_at_faults: bool,
 }
 
 /// The value of [`Profile::fast_failover`] that selects every server.
 pub const ALL_SERVERS: u64 = u64::MAX;
 
 const PROFILE: u64 = 0x9F0F;
+const TIMEOUT: u64 = 0x7107;
 
-/// Runs longer than this mostly go without fast failover: its heartbeats would dominate their cost.
+/// With other settings than the defaults, runs longer than this mostly go without fast failover,
+/// whose heartbeats would dominate their cost.
 const LONG_RUN_US: u64 = 20 * 60_000_000;
 
 impl Profile {
-    /// The profile that a plan's seed selects.
+    /// The profile that a plan's seed selects. It keeps the shipped defaults if the plan does.
     pub fn of(plan: &Plan) -> Profile {
+        let varied = Profile::varied(plan);
+        if !plan.has_defaults() {
+            return varied;
+        }
+        let dice = &mut SimRng::new(plan.seed, TIMEOUT);
+        Profile {
+            fast_failover: ALL_SERVERS,
+            local_sessions: false,
+            linearizable_reads: false,
+            session_timeout_ms: Some(dice.of(&[4_000, 6_000, 10_000, 18_000, 30_000, 40_000])),
+            sweep_interval_ms: Settings::default().container_check_interval_ms,
+            is_busy_at_faults: true,
+            ..varied
+        }
+    }
+
+    fn varied(plan: &Plan) -> Profile {
         let dice = &mut SimRng::new(plan.seed, PROFILE);
         let some = dice.any() | dice.any();
         let fast_failover = dice.of(&[0, some, ALL_SERVERS, ALL_SERVERS, ALL_SERVERS]);
@@ -73,6 +96,7 @@ impl Profile {
             writers: dice.of(&[usize::MAX, usize::MAX, 2]),
             max_write_gap_us: None,
             forbids_expiry: false,
+            is_busy_at_faults: false,
             client_delay_us: dice.of(&[0, 0, 500, 40_000]),
             sweep_interval_ms: plan.tick_ms as i64 * dice.of(&[1, 5, 30]),
             oversized_requests: (0..dice.of(&[0, 0, 1, 4]))

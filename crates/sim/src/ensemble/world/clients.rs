@@ -269,7 +269,24 @@ impl Simulation {
         // Once the faults have ended, every client must be active, whatever its think time.
         let lively = 1 + self.plan.calm_us / 40;
         wait = wait.min(self.plan.storm_us.saturating_sub(now) + lively);
+        if self.profile.is_busy_at_faults {
+            wait = wait.min(self.wait_for_fault(dice));
+        }
         self.after(wait, Event::Client(c));
+    }
+
+    /// The time until an instant just before the next fault, or else during the recovery from it.
+    fn wait_for_fault(&self, dice: &mut SimRng) -> u64 {
+        let write_us =
+            2 * self.plan.latency_us.1 + self.plan.disk_us.1 + self.profile.client_delay_us;
+        let faults = &self.plan.faults;
+        let next = faults.partition_point(|fault| fault.at_us <= self.now_us + write_us);
+        faults
+            .get(next)
+            .map_or(u64::MAX, |fault| match dice.once_in(3) {
+                true => fault.at_us - self.now_us + dice.below(self.plan.tick_ms * 500),
+                false => fault.at_us - self.now_us - dice.below(write_us),
+            })
     }
 
     /// Ends a client's connection or its session, in one of the ways that applications and networks

@@ -332,11 +332,15 @@ impl Simulation {
     }
 
     fn params(&self, s: usize, seed: u64) -> PeerSettings {
+        let shipped = PeerSettings::of(s as i64 + 1);
         PeerSettings {
             tick_ms: self.plan.tick_ms,
             init_limit: self.plan.init_limit,
             sync_limit: self.plan.sync_limit,
-            max_notification_ms: 5000,
+            max_notification_ms: match self.plan.has_defaults() {
+                true => shipped.max_notification_ms,
+                false => 5000,
+            },
             reconfig: self.plan.reconfig,
             observer: s >= self.plan.voters,
             observer_logs: self.plan.observers_log,
@@ -348,7 +352,7 @@ impl Simulation {
             },
             max_packet: self.max_packet(),
             seed,
-            ..PeerSettings::of(s as i64 + 1)
+            ..shipped
         }
     }
 
