@@ -2,6 +2,7 @@
 //! the one that it targets. `docs/simulation.md` lists the invariants.
 
 use zooid_sim::ensemble::failover::{FAILOVER_SCENARIOS, failover_scenario};
+use zooid_sim::ensemble::parity::DISTURBANCES;
 use zooid_sim::ensemble::world::SimulationStats;
 
 /// The seeds that always run. Later ones follow until the scenario's events are covered.
@@ -64,6 +65,19 @@ scenarios! {
     clients_do_not_notice_a_cut_off_leader
     clients_do_not_notice_a_leader_that_cannot_send
     clients_do_not_notice_a_leader_that_cannot_receive
+}
+
+#[test]
+fn fast_failover_makes_no_disturbance_worse() {
+    const PARITY_SEEDS: u64 = 8;
+    for disturbance in DISTURBANCES {
+        for seed in 1..=PARITY_SEEDS {
+            if let Some(why) = disturbance.run(seed, false).failure {
+                let name = disturbance.name();
+                panic!("{why}\nrepeat it: simulator parity --only {name} --run {seed}");
+            }
+        }
+    }
 }
 
 #[cfg(feature = "mutations")]

@@ -5,6 +5,7 @@ mod crash_points;
 mod ensemble;
 mod failover;
 mod mutations;
+mod parity;
 
 use std::process::ExitCode;
 
@@ -18,10 +19,11 @@ fn main() -> ExitCode {
         Some("ensemble") => ensemble::main(args, false),
         Some("defaults") => ensemble::main(args, true),
         Some("failover") => failover::main(args),
+        Some("parity") => parity::main(args),
         Some("mutations") => mutations::main(args),
         Some("crash-points") => crash_points::main(args),
         _ => {
-            eprintln!("simulator ensemble|defaults|failover|mutations|crash-points");
+            eprintln!("simulator ensemble|defaults|failover|parity|mutations|crash-points");
             ExitCode::from(2)
         }
     }

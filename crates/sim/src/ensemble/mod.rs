@@ -8,12 +8,14 @@
 //! - [`check`]: the invariants
 //! - [`run`]: runs a plan, and shrinks a failing one
 //! - [`scenarios`] and [`failover`]: runs that target one rule of the protocol or of fast failover
+//! - [`parity`]: compares a run with the same run without fast failover
 
 pub mod check;
 pub mod disk;
 mod durable_state;
 pub mod failover;
 pub mod history;
+pub mod parity;
 pub mod plan;
 pub mod profile;
 pub mod run;

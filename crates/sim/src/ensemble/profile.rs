@@ -46,6 +46,10 @@ pub struct Profile {
     pub(crate) oversized_requests: Vec<u64>,
     /// Whether clients cut their think time short around each fault, so that it meets requests.
     pub(crate) is_busy_at_faults: bool,
+    /// When all clients die silently, µs.
+    pub(crate) clients_die_us: Option<u64>,
+    /// What a slow disk adds to each operation, µs. By default, that is up to four ticks.
+    pub(crate) slow_disk_us: Option<u64>,
 }
 
 /// The value of [`Profile::fast_failover`] that selects every server.
@@ -97,6 +101,8 @@ impl Profile {
             max_write_gap_us: None,
             forbids_expiry: false,
             is_busy_at_faults: false,
+            clients_die_us: None,
+            slow_disk_us: None,
             client_delay_us: dice.of(&[0, 0, 500, 40_000]),
             sweep_interval_ms: plan.tick_ms as i64 * dice.of(&[1, 5, 30]),
             oversized_requests: (0..dice.of(&[0, 0, 1, 4]))

@@ -9,6 +9,7 @@ use super::plan::Plan;
 #[cfg(feature = "mutations")]
 use super::plan::Safeguard;
 use super::profile::Profile;
+use super::world::incidents::Incidents;
 use super::world::{Simulation, SimulationStats};
 
 /// A failed run.
@@ -44,6 +45,11 @@ pub fn run(plan: &Plan, story: bool) -> Outcome {
 
 /// Runs a plan to its end, with the safeguard in [`Plan::without`] disabled.
 pub fn run_with(plan: &Plan, profile: &Profile, story: bool) -> Outcome {
+    run_recorded(plan, profile, story).0
+}
+
+/// Like [`run_with`], and also returns what the clients have lost.
+pub(super) fn run_recorded(plan: &Plan, profile: &Profile, story: bool) -> (Outcome, Incidents) {
     let mut world = Simulation::with_profile(plan.clone(), profile.clone(), story);
     #[cfg(feature = "mutations")]
     match plan.without {
@@ -65,12 +71,13 @@ pub fn run_with(plan: &Plan, profile: &Profile, story: bool) -> Outcome {
         }
         world.failure.get_or_insert(why);
     }
-    Outcome {
+    let outcome = Outcome {
         tally: world.stats,
         failure: world.failure,
         trace: world.trace,
         story: world.event_log.unwrap_or_default(),
-    }
+    };
+    (outcome, world.incidents)
 }
 
 /// Removes faults for as long as the run still fails in the same way, using at most `runs`

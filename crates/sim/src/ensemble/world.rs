@@ -3,6 +3,7 @@
 mod clients;
 mod connections;
 mod expiry;
+pub(super) mod incidents;
 mod invariants;
 mod net;
 mod replies;
@@ -29,6 +30,7 @@ pub use crate::compat::ensemble_world::*;
 use crate::dice::hash;
 use clients::Client;
 use expiry::ExpiryChecker;
+use incidents::Incidents;
 use net::Net;
 use resends::SentWrites;
 use server::{Server, led_epoch};
@@ -71,6 +73,8 @@ enum Event {
     OversizedRequest,
     /// The sessions without a client are checked.
     ExpirySample,
+    /// The hosts of the clients lose power.
+    ClientsDie,
     /// An operator moves the leadership.
     Transfer,
     /// The fault phase ends.
@@ -143,6 +147,7 @@ pub struct Simulation {
     pub(super) sessions: SessionChecker,
     pub(super) configurations: ConfigHistory,
     committed: CommittedState,
+    pub(super) incidents: Incidents,
     expiry: ExpiryChecker,
     sent_writes: SentWrites,
     /// The broadcast transactions that are not committed, by zxid.
@@ -233,6 +238,7 @@ impl Simulation {
             sessions: SessionChecker::new(plan.has_java_masters()),
             configurations: ConfigHistory::default(),
             committed: CommittedState::default(),
+            incidents: Incidents::default(),
             expiry: ExpiryChecker::default(),
             sent_writes: SentWrites::default(),
             uncommitted: BTreeMap::new(),
@@ -271,6 +277,9 @@ impl Simulation {
         }
         for at_us in world.profile.oversized_requests.clone() {
             world.at(at_us, Event::OversizedRequest);
+        }
+        if let Some(at_us) = world.profile.clients_die_us {
+            world.at(at_us, Event::ClientsDie);
         }
         let calm = world.plan.storm_us;
         world.at(calm, Event::Calm);
@@ -337,6 +346,7 @@ impl Simulation {
             Event::Delivery(c) => self.deliver_to_client(c),
             Event::OversizedRequest => self.send_oversized_request(),
             Event::ExpirySample => self.sample_expiry(),
+            Event::ClientsDie => self.kill_clients(),
             Event::Transfer => self.transfer_leadership(),
             Event::Calm => self.calm(),
             Event::Quiet => self.requests_ended = true,
@@ -390,6 +400,7 @@ impl Simulation {
             Event::Delivery(c) => (21, c as u64, 0),
             Event::OversizedRequest => (22, 0, 0),
             Event::ExpirySample => (23, 0, 0),
+            Event::ClientsDie => (24, 0, 0),
         };
         kind << 56 ^ a << 40 ^ b << 16 ^ self.stats.effects
     }

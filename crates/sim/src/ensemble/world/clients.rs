@@ -535,6 +535,9 @@ impl Simulation {
         let had_session = connection.term.is_some() && client.session.is_some();
         self.log_event(|| format!("client {c} loses its connection to {}: {why}", s + 1));
         let is_healthy = self.servers[s].faulty_until_us <= self.now_us;
+        if had_session {
+            self.record_disconnect(c);
+        }
         if had_session && is_healthy && self.profile.max_write_gap_us.is_some() {
             self.fail(format!(
                 "A1: client {c} lost its connection to the healthy server {}: {why}",

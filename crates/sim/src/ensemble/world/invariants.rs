@@ -168,6 +168,7 @@ impl Simulation {
         match entry.txn {
             Txn::CloseSession { .. } if header.cxid == 0 => {
                 self.count_coverage("a session that expired");
+                self.incidents.record_expiry(session, self.now_us);
                 if self.profile.forbids_expiry && !self.is_stuck_on_frozen_member(session) {
                     return Err(format!(
                         "A3: session {session:x} of a healthy client expired at {zxid:x}"

@@ -247,6 +247,7 @@ impl Simulation {
         };
         if id == 0 {
             self.count_coverage("a session that had gone");
+            self.incidents.expiries.push(self.now_us);
             // A local session is unknown to other members until its upgrade is committed.
             let is_live = self.committed.session(requested).is_some_and(|record| {
                 let is_global = record

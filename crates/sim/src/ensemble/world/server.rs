@@ -678,7 +678,8 @@ impl Simulation {
         let choice = hash(self.plan.seed ^ DISK, s as u64, server.disk_ops);
         let mut latency = quick + choice % (slow - quick + 1);
         if server.slow_disk > 0 {
-            latency += (choice >> 20) % (self.plan.tick_ms * 4_000);
+            let random_us = (choice >> 20) % (self.plan.tick_ms * 4_000);
+            latency += self.profile.slow_disk_us.unwrap_or(random_us);
         }
         let kind = match op {
             DiskOp::Truncate { .. } => "TRUNC on disk",
