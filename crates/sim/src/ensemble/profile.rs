@@ -3,7 +3,9 @@
 use std::fmt;
 
 use zooid_node::Settings;
+use zooid_proto::members::Membership;
 
+use super::check::quorum::is_quorum;
 use super::plan::Plan;
 use crate::dice::SimRng;
 
@@ -114,6 +116,20 @@ impl Profile {
     /// Whether server `s` has fast failover.
     pub fn has_fast_failover(&self, plan: &Plan, s: usize) -> bool {
         self.fast_failover >> s & 1 == 1 && !plan.kind(s).is_java()
+    }
+
+    /// Whether fast detection can replace any leader, which is when members must enforce leases.
+    pub(crate) fn enforces_leases(&self, plan: &Plan) -> bool {
+        if plan.reconfig {
+            return self.has_fast_failover_everywhere(plan);
+        }
+        let members =
+            Membership::parse(&plan.members(), false).expect("the plan has valid members");
+        (1..=plan.voters as i64).all(|leader| {
+            is_quorum(&members, |id| {
+                id != leader && self.has_fast_failover(plan, id as usize - 1)
+            })
+        }) || self.has_fast_failover_everywhere(plan)
     }
 
     /// Whether every server has fast failover.

@@ -448,7 +448,10 @@ impl Simulation {
             && server.paused == 0
             && server.resumed_us <= connection.received_us;
         let trusts = silent_us < trust_us || client.library == ClientLibrary::Kazoo && has_run;
-        if trusts && connection.term.is_some_and(|term| term.has_fast_failover) {
+        if trusts
+            && connection.term.is_some_and(|term| term.has_fast_failover)
+            && self.profile.enforces_leases(&self.plan)
+        {
             return Err(format!(
                 "F1: session {session:x} has expired, but its {:?} client is connected to server {}, which sent a frame {silent_us} us ago; 2T/3 is {trust_us} us",
                 client.library,
