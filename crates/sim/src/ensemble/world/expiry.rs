@@ -10,6 +10,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use zooid_proto::txn::{LogEntry, Txn, TxnHeader};
 use zooid_proto::zxid::make;
 use zooid_proto::{Jute, Reader};
+use zooid_zab::Role;
 
 use super::server::serving;
 use super::{Event, Simulation};
@@ -97,9 +98,13 @@ impl ExpiryChecker {
 }
 
 impl Simulation {
-    /// Records that a server takes part in establishing `epoch`.
-    pub(super) fn joins_epoch(&mut self, s: usize, epoch: i64) {
-        if !self.process(s).term.has_fast_failover {
+    /// Records that a server takes part in establishing `epoch` under `leader`.
+    pub(super) fn joins_epoch(&mut self, s: usize, leader: usize, epoch: i64) {
+        let has_fast_failover = self.profile.has_fast_failover(&self.plan, leader);
+        let process = self.process(s);
+        let observes = matches!(process.role, Role::Observing { .. });
+        process.knows_silences &= has_fast_failover && !observes;
+        if !process.knows_silences && (!observes || self.would_vote(s)) {
             self.expiry.uninformed_epochs.insert(epoch);
         }
     }

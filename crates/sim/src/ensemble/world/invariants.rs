@@ -278,6 +278,8 @@ impl Simulation {
                 (epoch, has_it(s) && has_it(leader as usize - 1))
             }
         };
+        self.process(s).knows_silences =
+            has_fast_failover && !matches!(role, Role::Observing { .. });
         let term = &mut self.process(s).term;
         *term = ServerTerm {
             number: term.number + 1,
@@ -488,7 +490,7 @@ impl Simulation {
         master: bool,
     ) -> Result<(), String> {
         if let PacketSummary::AckEpoch(epoch, _) = said {
-            self.joins_epoch(s, epoch);
+            self.joins_epoch(s, other.0, epoch);
         }
         let disk = &self.servers[s].disk;
         match said {
@@ -520,7 +522,7 @@ impl Simulation {
                 let chain = self.histories.upto(logged, make(epoch, 0));
                 self.epochs.leads(epoch, me)?;
                 self.epochs.begins_with(epoch, chain);
-                self.joins_epoch(s, epoch);
+                self.joins_epoch(s, s, epoch);
             }
             PacketSummary::UpToDate(_) => self.count_coverage("UPTODATE"),
             PacketSummary::Proposal { initial: true, .. } => {
@@ -560,7 +562,7 @@ impl Simulation {
 
     /// Whether a server is a voter in its proposed configuration, for which a leader counts its
     /// ACK.
-    fn would_vote(&self, s: usize) -> bool {
+    pub(super) fn would_vote(&self, s: usize) -> bool {
         let next = self.servers[s].disk.next_config.as_deref();
         let list = next.and_then(|text| Membership::parse(text, true).ok());
         let own = list.and_then(|list| list.members.get(&(s as i64 + 1)).map(|own| own.role));

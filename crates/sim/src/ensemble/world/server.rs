@@ -70,6 +70,8 @@ pub(super) struct Process {
     pub(super) has_sockets_event: bool,
     /// The current term, or else the most recent one.
     pub(super) term: ServerTerm,
+    /// Whether it has served as a voter with fast failover, and joined no other kind of term since.
+    pub(super) knows_silences: bool,
     pub(super) role: Role,
     wake_us: Option<u64>,
     incoming: Option<Box<IncomingSnapshot<'static>>>,
@@ -311,6 +313,7 @@ impl Simulation {
             submissions: Vec::new(),
             has_sockets_event: false,
             term: ServerTerm::default(),
+            knows_silences: false,
             role: Role::Looking,
             wake_us: None,
             incoming: None,
