@@ -434,10 +434,6 @@ impl Simulation {
 
     /// Checks the packets that a server sends on a quorum port.
     pub(super) fn check_sent_packets(&mut self, s: usize, link: LinkId, side: usize, bytes: &[u8]) {
-        let (now_life, other) = (
-            (s, self.servers[s].incarnation),
-            self.remote_incarnation(link, side),
-        );
         let kind = self.plan.kind(s);
         let Some(connection) = self.net.link(link) else {
             return;
@@ -447,6 +443,8 @@ impl Simulation {
             return;
         }
         self.stats.packets += 1;
+        let [now_life, other] =
+            [s, connection.servers[1 - side]].map(|s| (s, self.servers[s].incarnation));
         let master = connection.port == Port::ObserverMaster;
         let known = connection.checker.learner_info();
         let said = match connection.checker.sends(side, bytes, kind) {
@@ -567,10 +565,5 @@ impl Simulation {
         let list = next.and_then(|text| Membership::parse(text, true).ok());
         let own = list.and_then(|list| list.members.get(&(s as i64 + 1)).map(|own| own.role));
         own == Some(MemberRole::Participant)
-    }
-
-    fn remote_incarnation(&self, link: LinkId, side: usize) -> (usize, u64) {
-        let other = self.net.other(link, side).unwrap_or_default();
-        (other, self.servers[other].incarnation)
     }
 }

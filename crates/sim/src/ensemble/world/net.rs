@@ -241,6 +241,9 @@ impl Simulation {
 
     /// Sends a member's output, encrypting it if TLS is enabled.
     pub(super) fn send(&mut self, id: LinkId, side: usize, bytes: Vec<u8>) {
+        if self.plan.tls.is_none() {
+            return self.transmit(id, side, bytes);
+        }
         let tls_endpoints = self
             .net
             .link(id)

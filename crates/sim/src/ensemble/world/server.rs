@@ -73,7 +73,8 @@ pub(super) struct Process {
     /// Whether it has served as a voter with fast failover, and joined no other kind of term since.
     pub(super) knows_silences: bool,
     pub(super) role: Role,
-    wake_us: Option<u64>,
+    /// The pending timer: its time, µs, and the reading of the member's clock that it is for, ms.
+    wake: Option<(u64, i64)>,
     incoming: Option<Box<IncomingSnapshot<'static>>>,
     /// The history that its tree was built from.
     pub(super) applied: HistoryId,
@@ -315,7 +316,7 @@ impl Simulation {
             term: ServerTerm::default(),
             knows_silences: false,
             role: Role::Looking,
-            wake_us: None,
+            wake: None,
             incoming: None,
             applied: chain,
             position,
@@ -424,7 +425,7 @@ impl Simulation {
         let Some(process) = self.servers[s].process.as_mut() else {
             return;
         };
-        if process.wake_us.take_if(|wake| *wake == at_us).is_some() {
+        if process.wake.take_if(|(wake, _)| *wake == at_us).is_some() {
             if now.mono_ms >= process.member.next_tick_ms(now) {
                 process.member.tick(now);
             }
@@ -473,15 +474,22 @@ impl Simulation {
         let Some(process) = self.servers[s].process.as_ref() else {
             return;
         };
-        let due = self.at_clock(s, process.member.next_tick_ms(now) as u64);
+        let tick_ms = process.member.next_tick_ms(now);
+        if process
+            .wake
+            .is_some_and(|(_, pending_ms)| pending_ms == tick_ms)
+        {
+            return;
+        }
+        let due = self.at_clock(s, tick_ms as u64);
         let due = due.max(self.now_us + 1);
         let process = self.servers[s]
             .process
             .as_mut()
             .expect("the server is running");
         // If an earlier timer is pending, it reschedules when it fires.
-        if process.wake_us.is_none_or(|wake| due < wake) {
-            process.wake_us = Some(due);
+        if process.wake.is_none_or(|(wake, _)| due < wake) {
+            process.wake = Some((due, tick_ms));
             self.at(due, Event::Wake(s, due));
         }
     }

@@ -47,6 +47,9 @@ impl Simulation {
 
     /// Decrypts received bytes if TLS is enabled, and returns the plaintext.
     pub(super) fn decipher(&mut self, id: LinkId, side: usize, bytes: Vec<u8>) -> Vec<u8> {
+        if self.plan.tls.is_none() {
+            return bytes;
+        }
         let Some(link) = self.net.link(id) else {
             return Vec::new();
         };
