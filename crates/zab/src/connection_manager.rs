@@ -9,7 +9,7 @@
 //! Frames for an open connection go straight to the driver. Without a connection, only the newest
 //! frame is queued.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
 use zooid_proto::vote::{ElectionAddress, FrameDecoder, InitialMessage, MAX_HELLO_ADDRESSES};
@@ -119,7 +119,7 @@ pub(crate) struct ConnectionManager {
     electing: bool,
     conns: BTreeMap<ConnId, ElectionConnState>,
     remotes: BTreeMap<Sid, RemotePeer>,
-    events: Vec<ElectionConnEvent>,
+    events: VecDeque<ElectionConnEvent>,
 }
 
 impl ConnectionManager {
@@ -137,7 +137,7 @@ impl ConnectionManager {
             electing: false,
             conns: BTreeMap::new(),
             remotes: BTreeMap::new(),
-            events: Vec::new(),
+            events: VecDeque::new(),
         }
     }
 
@@ -270,7 +270,7 @@ impl ConnectionManager {
         {
             self.conns.remove(&conn);
             out.close(conn);
-            self.events.push(ElectionConnEvent::Down(sid));
+            self.events.push_back(ElectionConnEvent::Down(sid));
             self.restart_dial(sid, now, out);
             self.remove_idle_non_member(sid);
         }
@@ -344,7 +344,7 @@ impl ConnectionManager {
         // This was a callback request. It is repeated after the backoff if no callback arrives.
         self.conns.remove(&conn);
         out.close(conn);
-        self.events.push(ElectionConnEvent::Awaited(sid));
+        self.events.push_back(ElectionConnEvent::Awaited(sid));
         self.back_off(sid, now, out);
     }
 
@@ -379,12 +379,12 @@ impl ConnectionManager {
                 let remote = self.remotes.entry(sid).or_default();
                 remote.dialing = None;
                 remote.failures = remote.failures.saturating_add(1);
-                self.events.push(ElectionConnEvent::Down(sid));
+                self.events.push_back(ElectionConnEvent::Down(sid));
                 self.back_off(sid, now, out);
             }
             Some(ElectionConnState::Link { sid, .. }) => {
                 self.unlink(sid, now, out);
-                self.events.push(ElectionConnEvent::Down(sid));
+                self.events.push_back(ElectionConnEvent::Down(sid));
             }
         }
         true
@@ -392,13 +392,10 @@ impl ConnectionManager {
 
     /// When [`ConnectionManager::tick`] is next due.
     pub(crate) fn next_timeout(&self) -> Option<u64> {
-        let greetings = self.conns.values().filter_map(|conn| match conn {
+        let silent = self.conns.values().filter_map(|conn| match conn {
             ElectionConnState::Greeting { since, .. } => {
                 Some(since.saturating_add(self.greeting_timeout_ms))
             }
-            _ => None,
-        });
-        let non_members = self.conns.values().filter_map(|conn| match conn {
             ElectionConnState::Link {
                 sid,
                 has_received: false,
@@ -414,10 +411,13 @@ impl ConnectionManager {
             .iter()
             .filter(|&(&sid, remote)| self.needs_dial(sid, remote))
             .map(|(_, remote)| remote.dial_at);
-        greetings.chain(non_members).chain(dials).min()
+        silent.chain(dials).min()
     }
 
     pub(crate) fn tick(&mut self, now: u64, out: &mut Outbox) {
+        if self.next_timeout().is_none_or(|at| now < at) {
+            return;
+        }
         let silent: Vec<ConnId> = self
             .conns
             .iter()
@@ -437,9 +437,9 @@ impl ConnectionManager {
         self.dial_all(now, out);
     }
 
-    /// Returns the pending events, oldest first.
-    pub(crate) fn take_events(&mut self) -> Vec<ElectionConnEvent> {
-        std::mem::take(&mut self.events)
+    /// Takes the oldest pending event.
+    pub(crate) fn next_event(&mut self) -> Option<ElectionConnEvent> {
+        self.events.pop_front()
     }
 
     fn on_hello(
@@ -490,7 +490,7 @@ impl ConnectionManager {
         }
         remote.wants_callback = true;
         remote.dial_at = now;
-        self.events.push(ElectionConnEvent::Awaited(sid));
+        self.events.push_back(ElectionConnEvent::Awaited(sid));
         self.dial(sid, now, out);
     }
 
@@ -526,7 +526,7 @@ impl ConnectionManager {
                 has_received,
             },
         );
-        self.events.push(ElectionConnEvent::Up(sid));
+        self.events.push_back(ElectionConnEvent::Up(sid));
         self.read_frames(conn, now, out);
     }
 
@@ -552,7 +552,7 @@ impl ConnectionManager {
                     let first = !std::mem::replace(has_received, true);
                     let body = body.to_vec();
                     self.events
-                        .push(ElectionConnEvent::Frame { sid, first, body });
+                        .push_back(ElectionConnEvent::Frame { sid, first, body });
                 }
                 Err(error) => break Some(error),
             }
@@ -694,7 +694,7 @@ impl ConnectionManager {
         if let Some((conn, _)) = link {
             self.reject(conn, Some(sid), why, out);
             self.unlink(sid, now, out);
-            self.events.push(ElectionConnEvent::Down(sid));
+            self.events.push_back(ElectionConnEvent::Down(sid));
         }
     }
 

@@ -4,7 +4,7 @@
 mod conflicts;
 mod heartbeats;
 
-use std::collections::{BTreeSet, VecDeque};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use zooid_proto::vote::{Notification, PeerState};
@@ -253,13 +253,12 @@ impl Elections {
 
     fn process_link_events(&mut self, now: u64, out: &mut Outbox) -> Vec<ElectionEvent> {
         let mut all = Vec::new();
-        // Handling an event can close a link, which queues another event.
-        let mut events = VecDeque::from(self.links.take_events());
         let detects = self.detector.is_enabled();
         if detects {
             self.detector.timing.advance(now);
         }
-        while let Some(event) = events.pop_front() {
+        // Handling an event can close a link, which queues another event.
+        while let Some(event) = self.links.next_event() {
             let mut step = ElectionOutput::default();
             match event {
                 ElectionConnEvent::Up(sid) => {
@@ -284,6 +283,7 @@ impl Elections {
                     if self.sends_heartbeats && is_heartbeat(&body) =>
                 {
                     self.on_heartbeat(sid, &body, now, out);
+                    continue;
                 }
                 ElectionConnEvent::Frame { sid, first, body } => match Notification::read(&body) {
                     Ok(n) => {
@@ -306,7 +306,6 @@ impl Elections {
                 },
             }
             all.extend(self.flush(step, now, out));
-            events.extend(self.links.take_events());
         }
         all
     }
