@@ -131,7 +131,7 @@ impl FrameTranslator {
         Ok(body as usize)
     }
 
-    /// Appends one complete reply or event in the client's form.
+    /// Appends a reply or event, or its first part, in the client's form.
     pub(crate) fn reply(&mut self, frame: &[u8], out: &mut Vec<u8>) {
         if !self.wide_xids {
             return out.extend_from_slice(frame);

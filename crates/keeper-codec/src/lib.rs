@@ -116,8 +116,11 @@ impl Codec {
                 // Each frame starts a new block, as in Keeper. A client that polls the socket
                 // between replies would not notice a second reply in a block it has already read.
                 reply.clear();
-                translator.reply(frame, &mut reply);
+                // Only the header changes, so the rest of a large reply is not copied.
+                let (head, rest) = frame.split_at(frame.len().min(block::BLOCK_BYTES));
+                translator.reply(head, &mut reply);
                 block::write(&reply, out);
+                block::write(rest, out);
             } else {
                 translator.reply(frame, out);
             }

@@ -226,6 +226,8 @@ pub struct Conn {
     auth_result: Option<Box<AuthResult>>,
     /// Set under memory pressure: large replies are deferred.
     defer_large_replies: bool,
+    /// See [`Conn::set_defer_bulk_replies`].
+    defer_bulk_replies: bool,
     /// Whether a read was deferred and is waiting for memory.
     has_deferred_reply: bool,
     /// Whether the next request was deferred before. Handling it again does not show that the
@@ -310,6 +312,7 @@ impl Conn {
             auth_request: None,
             auth_result: None,
             defer_large_replies: false,
+            defer_bulk_replies: false,
             has_deferred_reply: false,
             is_deferred: false,
             linearized_bytes: 0,
@@ -333,6 +336,13 @@ impl Conn {
     /// [`Conn::has_deferred_reply`] returns `true`.
     pub fn set_defer_large_replies(&mut self, defer_large_replies: bool) {
         self.defer_large_replies = defer_large_replies;
+    }
+
+    /// Like [`Conn::set_defer_large_replies`], for the replies to ClickHouse that exceed
+    /// `multiRead.maxResponseBytes`. Each may take the whole memory budget, so a driver allows them
+    /// for one connection at a time.
+    pub fn set_defer_bulk_replies(&mut self, defer_bulk_replies: bool) {
+        self.defer_bulk_replies = defer_bulk_replies;
     }
 
     /// Whether the last call of [`Conn::receive`] deferred a large reply. Clears the flag.

@@ -5,6 +5,7 @@
 
 pub(crate) mod multi;
 
+use crate::link::ConnHandle;
 use crate::shared::ServerState;
 use std::borrow::Cow;
 use zooid_proto::keeper::{
@@ -12,6 +13,10 @@ use zooid_proto::keeper::{
     MAX_REQUEST_SIZE,
 };
 use zooid_proto::paging;
+
+/// Divides `waitingBytes.all` to give the request limit of a Keeper connection. The result is half
+/// of the budget for requests, so one request never excludes all others.
+const REQUEST_LIMIT_DIVISOR: u64 = 8;
 
 /// The variant of the client protocol that a connection speaks.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -52,6 +57,13 @@ pub fn features(shared: &ServerState) -> Features {
     Feature::ALL.iter().copied().filter(is_offered).collect()
 }
 
+/// Returns the size limit of a frame in [`Dialect::Keeper`]. ClickHouse's multiReads grow with its
+/// data and never reach the log, so memory bounds them, and `jute.maxbuffer` only other requests.
+pub(crate) fn max_request_bytes(shared: &ServerState, link: &ConnHandle) -> i32 {
+    let bytes = link.account().limits().all_bytes / REQUEST_LIMIT_DIVISOR;
+    (i32::try_from(bytes).unwrap_or(i32::MAX)).max(shared.settings.max_frame_bytes)
+}
+
 /// Whether reading `path` enables the extensions for a connection.
 pub(crate) fn is_discovery(path: &str) -> bool {
     matches!(path, FEATURE_FLAGS | API_VERSION)
@@ -59,13 +71,17 @@ pub(crate) fn is_discovery(path: &str) -> bool {
 
 /// Returns the data of a virtual node. These nodes are not in the tree, because Java members would
 /// serve stored ones too, without implementing what they announce.
-pub(crate) fn virtual_node<'s>(shared: &'s ServerState, path: &str) -> Option<Cow<'s, [u8]>> {
+pub(crate) fn virtual_node<'s>(
+    shared: &'s ServerState,
+    max_frame_bytes: i32,
+    path: &str,
+) -> Option<Cow<'s, [u8]>> {
     let decimal = |number: i32| number.to_string().into_bytes().into();
     match path {
         FEATURE_FLAGS => Some(features(shared).to_bytes().to_vec().into()),
         paging::FEATURES => Some(paging::LIST_PAGE_FEATURE.as_bytes().into()),
         API_VERSION => Some(decimal(CURRENT_API_VERSION)),
-        MAX_REQUEST_SIZE => Some(decimal(shared.settings.max_frame_bytes)),
+        MAX_REQUEST_SIZE => Some(decimal(max_frame_bytes)),
         AVAILABILITY_ZONE => Some(shared.availability_zone.get()?.as_bytes().into()),
         _ => None,
     }

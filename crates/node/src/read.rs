@@ -363,9 +363,12 @@ impl ReadContext<'_> {
 
     /// The size limit of a reply that covers many nodes. In a small container, the memory budget
     /// for all replies is the tighter limit.
-    fn reply_budget(&self) -> usize {
-        let all_replies = usize::try_from(self.link.account().limits().all_bytes);
-        (self.settings.multi_read_max_bytes).min(all_replies.unwrap_or(usize::MAX))
+    pub(crate) fn reply_budget(&self) -> usize {
+        (self.settings.multi_read_max_bytes).min(self.memory_budget())
+    }
+
+    fn memory_budget(&self) -> usize {
+        usize::try_from(self.link.account().limits().all_bytes).unwrap_or(usize::MAX)
     }
 
     /// Restores a reconnecting client's watches. A watch that missed a change fires immediately,

@@ -1,16 +1,26 @@
 //! Selects a connection's protocol dialect, and maps Keeper's operations to the ordinary ones that
 //! determine their route, order and statistics.
 
-use super::Conn;
+use super::{Conn, FrameResult, ReceiveContext};
 use crate::keeper::{self, Dialect, multi};
 use crate::read::ReadContext;
 use crate::reply;
-use crate::shared::ServerState;
-use zooid_proto::client::{GetDataRequest, GetDataResponse};
+use crate::time::ClockReading;
+use std::sync::atomic::Ordering;
+use zooid_proto::client::{GetDataRequest, GetDataResponse, RequestHeader};
 use zooid_proto::keeper::op;
 use zooid_proto::paging;
 use zooid_proto::records::Stat;
 use zooid_proto::{ErrorCode, Jute, OpCode, Reader, Writer};
+
+/// The outcome of [`Conn::answer_extension`].
+pub(super) enum ExtensionReply {
+    /// The request is an ordinary read, and has not been answered.
+    NotAnExtension,
+    Answered,
+    /// The output must be discarded, and the request repeated when bulk replies are allowed.
+    Deferred,
+}
 
 impl Conn {
     /// Returns the operation as which a request is dispatched, and its new body if it is a write
@@ -50,63 +60,115 @@ impl Conn {
             _ => (standard, None),
         }
     }
-}
 
-/// Answers a read that differs from ZooKeeper's in this dialect, and returns whether it did. `code`
-/// is the opcode on the wire, and `op` what [`Conn::translate`] mapped it to.
-#[inline(never)]
-pub(super) fn answer_extension(
-    (shared, dialect): (&ServerState, Dialect),
-    reading: &ReadContext<'_>,
-    (op, code): (OpCode, i32),
-    (xid, body): (i32, &[u8]),
-    out: &mut Vec<u8>,
-) -> bool {
-    let zxid = reading.tree.last_processed_zxid();
-    if op.code() != code {
-        reply::reply(out, xid, zxid, |out| reading.extension(code, body, out));
-        return true;
-    }
-    match (dialect, op) {
-        (Dialect::Keeper, OpCode::MultiRead) => {
-            reply::reply(out, xid, zxid, |out| reading.keeper_multi_read(body, out));
-            true
+    /// Rejects a request that exceeds `jute.maxbuffer` but not the announced limit. The connection
+    /// stays open, because all tables of a ClickHouse server share its session.
+    #[cold]
+    pub(super) fn reject_oversized(
+        &self,
+        header: &RequestHeader,
+        length: usize,
+        batch: &mut ReceiveContext<'_>,
+    ) -> FrameResult {
+        if !batch.has_lease {
+            return self.await_lease(batch);
         }
-        // A copy of Keeper's tree contains its flags as stored nodes, which must not reach
-        // ClickHouse.
-        (Dialect::Keeper, OpCode::GetData) => {
-            let start = out.len();
-            answer_virtual_node(shared, (xid, zxid), body, start, out).is_some()
+        // Replies follow the order of requests.
+        if self.unanswered > 0 {
+            return FrameResult::Blocked;
         }
-        _ => false,
+        if self.shared.may_log_rejection(batch.now) {
+            tracing::warn!(
+                peer = %self.link.peer,
+                length,
+                limit = self.shared.settings.max_frame_bytes,
+                "request rejected: its length exceeds jute.maxbuffer"
+            );
+        }
+        self.touch(batch.now);
+        let zxid = self.link.counters.last_zxid.load(Ordering::Relaxed);
+        reply::header(batch.out, header.xid, zxid.max(0), ErrorCode::BadArguments);
+        self.sent();
+        FrameResult::Done
     }
-}
 
-/// If a getData names a virtual node, replaces the output from `start` on with its reply, and
-/// returns whether the read enables the extensions. A virtual node has no ACL and fires no watch.
-#[inline(never)]
-pub(super) fn answer_virtual_node(
-    shared: &ServerState,
-    (xid, zxid): (i32, i64),
-    body: &[u8],
-    start: usize,
-    out: &mut Vec<u8>,
-) -> Option<bool> {
-    let path = get_data(body)?.path?;
-    let data = keeper::virtual_node(shared, &path)?;
-    let response = GetDataResponse {
-        stat: Stat {
-            data_length: i32::try_from(data.len()).ok()?,
-            ..Stat::default()
-        },
-        data: Some(data),
-    };
-    out.truncate(start);
-    reply::reply(out, xid, zxid, |out| -> Result<(), ErrorCode> {
-        response.write(&mut Writer::for_network(out));
-        Ok(())
-    });
-    Some(keeper::is_discovery(&path) || path == paging::FEATURES)
+    /// Answers a read if it differs from ZooKeeper's in this dialect. `code` is the opcode on the
+    /// wire, and `op` what [`Conn::translate`] mapped it to.
+    #[inline(never)]
+    pub(super) fn answer_extension(
+        &self,
+        reading: &ReadContext<'_>,
+        (op, code): (OpCode, i32),
+        (xid, body): (i32, &[u8]),
+        now: ClockReading,
+        out: &mut Vec<u8>,
+    ) -> ExtensionReply {
+        let zxid = reading.tree.last_processed_zxid();
+        let is_keeper = self.dialect == Dialect::Keeper;
+        let limit = match is_keeper && !self.defer_bulk_replies {
+            true => reading.bulk_reply_budget(body.len()),
+            false => reading.reply_budget(),
+        };
+        let result = match op {
+            _ if op.code() != code => reply::reply(out, xid, zxid, |out| {
+                reading.extension(code, body, limit, out)
+            }),
+            OpCode::MultiRead if is_keeper => reply::reply(out, xid, zxid, |out| {
+                reading.keeper_multi_read(body, limit, out)
+            }),
+            // A copy of Keeper's tree contains its flags as stored nodes, which must not reach
+            // ClickHouse.
+            OpCode::GetData if is_keeper => {
+                match self.answer_virtual_node((xid, zxid), body, out.len(), out) {
+                    Some(_) => ErrorCode::Ok,
+                    None => return ExtensionReply::NotAnExtension,
+                }
+            }
+            _ => return ExtensionReply::NotAnExtension,
+        };
+        // For a check or a page, this error means an invalid argument instead.
+        let has_limit = op != OpCode::Exists && code != paging::LIST_PAGE;
+        if is_keeper && has_limit && result == ErrorCode::BadArguments {
+            if self.defer_bulk_replies {
+                return ExtensionReply::Deferred;
+            }
+            if self.shared.may_log_rejection(now) {
+                tracing::warn!(
+                    peer = %self.link.peer,
+                    limit,
+                    "read rejected: the reply is too large (waitingBytes.all, multiRead.maxResponseBytes)"
+                );
+            }
+        }
+        ExtensionReply::Answered
+    }
+
+    /// If a getData names a virtual node, replaces the output from `start` on with its reply, and
+    /// returns whether the read enables the extensions. A virtual node has no ACL and fires no watch.
+    #[inline(never)]
+    pub(super) fn answer_virtual_node(
+        &self,
+        (xid, zxid): (i32, i64),
+        body: &[u8],
+        start: usize,
+        out: &mut Vec<u8>,
+    ) -> Option<bool> {
+        let path = get_data(body)?.path?;
+        let data = keeper::virtual_node(&self.shared, self.max_frame_bytes(), &path)?;
+        let response = GetDataResponse {
+            stat: Stat {
+                data_length: i32::try_from(data.len()).ok()?,
+                ..Stat::default()
+            },
+            data: Some(data),
+        };
+        out.truncate(start);
+        reply::reply(out, xid, zxid, |out| -> Result<(), ErrorCode> {
+            response.write(&mut Writer::for_network(out));
+            Ok(())
+        });
+        Some(keeper::is_discovery(&path) || path == paging::FEATURES)
+    }
 }
 
 fn get_data(body: &[u8]) -> Option<GetDataRequest<'_>> {

@@ -1,6 +1,7 @@
 //! Splits the input into frames, and detects a four-letter word in place of the first frame.
 
 use super::{CloseReason, Conn, DriverAction, State};
+use crate::keeper::{self, Dialect};
 use zooid_proto::words::is_word;
 
 impl Conn {
@@ -14,12 +15,21 @@ impl Conn {
             return Err(DriverAction::Word(*head));
         }
         let length = i32::from_be_bytes(*head);
-        if length <= 0 || length > self.shared.settings.max_frame_bytes {
+        if length <= 0 || length > self.max_frame_bytes() {
             return Err(DriverAction::Close(CloseReason::NotAFrame {
                 length,
                 established,
             }));
         }
         Ok(rest.get(..length as usize))
+    }
+
+    /// The size above which a frame closes the connection.
+    #[inline]
+    pub(super) fn max_frame_bytes(&self) -> i32 {
+        match self.dialect {
+            Dialect::Keeper => keeper::max_request_bytes(&self.shared, &self.link),
+            _ => self.shared.settings.max_frame_bytes,
+        }
     }
 }

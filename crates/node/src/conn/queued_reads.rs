@@ -88,7 +88,7 @@ impl Conn {
             return true;
         }
         // Only the connection can answer for a virtual node, because that may change its dialect.
-        if keeper::virtual_node(batch.shared, &path).is_some() {
+        if keeper::virtual_node(batch.shared, self.max_frame_bytes(), &path).is_some() {
             return false;
         }
         let tree = batch.tree.as_ref().expect("the batch holds the tree lock");

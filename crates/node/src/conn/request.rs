@@ -1,7 +1,7 @@
 //! Dispatches the requests of an open session: writes go to the core, and reads are answered from
 //! the tree.
 
-use super::dialect::{answer_extension, answer_virtual_node};
+use super::dialect::ExtensionReply;
 use super::queued_reads::{BlockedRead, is_queueable};
 use super::sampled::SampledRead;
 use super::{
@@ -36,6 +36,14 @@ impl Conn {
         // Only the container sweep may delete containers. From a client, the opcode is
         // unimplemented.
         let op = OpCode::from_i32(header.op).filter(|op| *op != OpCode::DeleteContainer);
+        let is_keeper = self.dialect == Dialect::Keeper;
+        let is_bulk_read = is_keeper && op == Some(OpCode::MultiRead);
+        if is_keeper
+            && !is_bulk_read
+            && frame.len() > batch.shared.settings.max_frame_bytes as usize
+        {
+            return self.reject_oversized(&header, frame.len(), batch);
+        }
         match op {
             Some(OpCode::Auth | OpCode::Sasl) if !batch.has_lease => {
                 return self.await_lease(batch);
@@ -59,7 +67,7 @@ impl Conn {
         }
         // The core derives the same number from the body that it receives.
         let large_bytes = self.large_bytes(RequestHeader::MIN_BYTES + body.len());
-        if large_bytes > 0 {
+        if large_bytes > 0 && !is_bulk_read {
             let shared = batch.shared;
             let in_flight = shared.large_request_bytes.load(Ordering::Relaxed);
             if in_flight + large_bytes > shared.settings.large_request_max_bytes {
@@ -242,8 +250,12 @@ impl Conn {
         };
         let before = batch.out.len();
         let is_extension = self.dialect != Dialect::ZooKeeper && {
-            let (server, codes) = ((shared, self.dialect), (op, header.op));
-            answer_extension(server, &reading, codes, (xid, body), batch.out)
+            let codes = (op, header.op);
+            match self.answer_extension(&reading, codes, (xid, body), batch.now, batch.out) {
+                ExtensionReply::NotAnExtension => false,
+                ExtensionReply::Answered => true,
+                ExtensionReply::Deferred => return self.defer_reply(before, batch),
+            }
         };
         // Outside Keeper's dialect, a stored node takes precedence over a virtual one.
         if !is_extension
@@ -251,7 +263,7 @@ impl Conn {
             && op == OpCode::GetData
         {
             let ids = (xid, tree.last_processed_zxid());
-            if answer_virtual_node(shared, ids, body, before, batch.out) == Some(true) {
+            if self.answer_virtual_node(ids, body, before, batch.out) == Some(true) {
                 self.dialect = Dialect::Extended;
             }
         }

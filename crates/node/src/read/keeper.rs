@@ -8,16 +8,15 @@ use std::collections::VecDeque;
 use zooid_proto::client::{CheckVersionRequest, MultiHeader};
 use zooid_proto::keeper::{
     CheckStatRequest, ListFilter, ListWithStatAndDataRequest, MULTI_END, Operation, ReadOp,
-    SubtreeRequest, decode_multi, op, stat_matches,
+    SubtreeRequest, op, stat_matches,
 };
 use zooid_proto::paging::LIST_PAGE;
 use zooid_proto::records::{Stat, perms};
 use zooid_proto::{ErrorCode, Jute, OpCode, Reader, Str, Writer, path};
 use zooid_tree::{EphemeralType, Mode, NodeRef};
 
-/// The lowest limit on the operations of a multiRead. It is ClickHouse's batch size
-/// (`keeper_multiread_batch_size`).
-const MIN_MULTI_READ_OPS: usize = 10_000;
+/// An upper bound on the size of a result without data or names, per byte of its operation.
+const MAX_RESULT_GROWTH: usize = 7;
 
 /// Keeps the length of a reply within 31 bits if the configured limits do not.
 const MAX_REPLY_BYTES: usize = 1 << 30;
@@ -52,11 +51,23 @@ impl Output<'_> {
 }
 
 impl ReadContext<'_> {
-    /// Answers an extension that is a request of its own.
+    /// Returns the size limit of a bulk reply to a request of `request_bytes`.
+    ///
+    /// ClickHouse reads in one request what it reads node by node from ZooKeeper, and has no
+    /// fallback. The limit therefore admits the whole tree, but not many copies of a large node.
+    pub(crate) fn bulk_reply_budget(&self, request_bytes: usize) -> usize {
+        let stored = usize::try_from(self.tree.approximate_data_size()).unwrap_or(0);
+        let stats = self.tree.node_count() * (2 * LENGTH_BYTES + STAT_BYTES);
+        let allowance = stored + stats + request_bytes * MAX_RESULT_GROWTH;
+        (self.reply_budget().saturating_add(allowance)).min(self.memory_budget())
+    }
+
+    /// Answers an extension that is a request of its own, in at most `limit` bytes.
     pub(crate) fn extension(
         &self,
         code: i32,
         body: &[u8],
+        limit: usize,
         out: &mut Vec<u8>,
     ) -> Result<(), ErrorCode> {
         let from = &mut Reader::of_request(body);
@@ -82,7 +93,7 @@ impl ReadContext<'_> {
             }
             _ => {
                 let op = ReadOp::read(code, from).map_err(|_| ErrorCode::MarshallingError)?;
-                self.measured(out, |output| self.run(&op, output))
+                Self::measured(limit, out, |output| self.run(&op, output))
             }
         }
     }
@@ -92,26 +103,32 @@ impl ReadContext<'_> {
     pub(crate) fn keeper_multi_read(
         &self,
         body: &[u8],
+        limit: usize,
         out: &mut Vec<u8>,
     ) -> Result<(), ErrorCode> {
-        let ops: Vec<ReadOp<'_>> = decode_multi(body).map_err(|_| ErrorCode::MarshallingError)?;
-        if ops.len() > self.settings.multi_read_max_ops.max(MIN_MULTI_READ_OPS) {
-            return Err(ErrorCode::BadArguments);
-        }
-        self.measured(out, |output| {
-            output.charge((ops.len() + 1) * MULTI_HEADER_BYTES)?;
-            ops.iter().try_for_each(|op| self.run_part(op, output))
+        // Each pass decodes the operations again, because a list of them could outgrow the request.
+        Self::measured(limit, out, |output| {
+            let from = &mut Reader::of_request(body);
+            loop {
+                output.charge(MULTI_HEADER_BYTES)?;
+                let header: MultiHeader = read(from)?;
+                if header.done {
+                    return Ok(());
+                }
+                let op = ReadOp::read(header.op, from).map_err(|_| ErrorCode::MarshallingError)?;
+                self.run_part(&op, output)?;
+            }
         })?;
         MULTI_END.write(&mut Writer::for_network(out));
         Ok(())
     }
 
     fn measured(
-        &self,
+        limit: usize,
         out: &mut Vec<u8>,
         pass: impl Fn(&mut Output<'_>) -> Result<(), ErrorCode>,
     ) -> Result<(), ErrorCode> {
-        let limit = self.reply_budget().min(MAX_REPLY_BYTES);
+        let limit = limit.min(MAX_REPLY_BYTES);
         let mut first = Output::Measure { bytes: 0, limit };
         pass(&mut first)?;
         if let Output::Measure { bytes, .. } = first {

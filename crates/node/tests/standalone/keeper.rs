@@ -119,7 +119,7 @@ fn virtual_nodes_ignore_the_root_acl_and_are_not_in_the_tree() {
     let digest = it.world.shared.tree.read().digest();
     assert_eq!(data(&it.ok(&get(FEATURE_FLAGS))), [0xff, 0xfe]);
     assert_eq!(data(&it.ok(&get(API_VERSION))), b"2");
-    assert_eq!(data(&it.ok(&get(MAX_REQUEST_SIZE))), b"1048575");
+    assert_eq!(data(&it.ok(&get(MAX_REQUEST_SIZE))), b"134217728");
     assert_eq!(it.err(&get(AVAILABILITY_ZONE)), ErrorCode::NoNode);
     it.world.shared.availability_zone.set("b".into()).unwrap();
     assert_eq!(data(&it.ok(&get(AVAILABILITY_ZONE))), b"b");

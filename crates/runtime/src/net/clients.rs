@@ -293,6 +293,7 @@ async fn drive(
         }
         let (is_brief, turn) = share.begin();
         conn.set_defer_large_replies(is_brief);
+        conn.set_defer_bulk_replies(turn.is_none());
         // Events are delivered even while the connection's requests wait for memory.
         let arrived: &[u8] = if share.is_waiting() { &[] } else { &input };
         let progress = conn.receive(arrived, now, &mut output, &mut submit);

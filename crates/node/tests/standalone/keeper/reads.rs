@@ -4,7 +4,7 @@ use super::requests::{RawRequest, create, delete, node, path, single};
 use super::{Fixture, get, get_op};
 use crate::driver::{World, set};
 use zooid_node::Settings;
-use zooid_proto::ErrorCode::{BadArguments, MarshallingError, NoAuth, NoNode};
+use zooid_proto::ErrorCode::{self, BadArguments, MarshallingError, NoAuth, NoNode};
 use zooid_proto::client::{
     CreateTtlRequest, ExistsRequest, GetChildren2Request, GetChildren2Response, GetChildrenRequest,
     GetChildrenResponse, MultiHeader, MultiOp, create_mode, event,
@@ -163,12 +163,45 @@ fn only_exists_watches_a_missing_node() {
 }
 
 #[test]
-fn multi_read_accepts_the_batch_size_of_clickhouse() {
-    let mut it = Fixture::new(&["/a"]);
-    let reply = it.ok(&multi_read(&vec![get_op("/a", false); 10_000]));
-    assert_eq!(reply.len(), 10_000 * (9 + 4 + 2 + 68) + 9);
-    let too_many = multi_read(&vec![get_op("/a", false); 10_001]);
-    assert_eq!(it.err(&too_many), BadArguments);
+fn the_memory_budget_bounds_a_multi_read_request() {
+    let mut settings = World::settings();
+    settings.client_limits.all_bytes = 16 << 20;
+    settings.multi_read_max_ops = 1000;
+    (
+        settings.large_request_threshold,
+        settings.large_request_max_bytes,
+    ) = (1000, 1000);
+    let mut it = Fixture::with(settings, &["/a"]);
+    let reply = it.ok(&multi_read(&vec![get_op("/a", false); 100_000]));
+    assert_eq!(reply.len(), 100_000 * (9 + 4 + 2 + 68) + 9);
+    let (ordinary, _) = it.world.connect(30_000);
+    for (client, length) in [(it.client, (2_i32 << 20) + 1), (ordinary, 1 << 20)] {
+        it.world.bytes(client, &length.to_be_bytes());
+        assert!(it.world.ended(client).is_some(), "{length}");
+    }
+}
+
+#[test]
+fn a_reply_may_hold_the_whole_tree_if_memory_allows() {
+    for (all_bytes, expected) in [(1 << 20, ErrorCode::Ok), (9000, BadArguments)] {
+        let mut settings = World::settings();
+        settings.client_limits.all_bytes = all_bytes;
+        settings.multi_read_max_bytes = 1;
+        let mut it = Fixture::with(settings, &["/a"]);
+        let paths: Vec<_> = (0..100).map(|number| format!("/a/{number:0100}")).collect();
+        for at in &paths {
+            it.ok(&single(&create(at, 0)));
+        }
+        let gets: Vec<_> = paths.iter().map(|at| get_op(at, false)).collect();
+        assert_eq!(it.err(&multi_read(&gets)), expected);
+        for list in [
+            filtered("/a", ListFilter::All, false),
+            with_data("/a", ListFilter::All, (true, true)),
+            recursive("/a", u32::MAX),
+        ] {
+            assert_eq!(it.err(&single(&list)), expected, "{list:?}");
+        }
+    }
 }
 
 #[test]
@@ -190,6 +223,10 @@ fn an_oversized_reply_is_refused_and_registers_no_watch() {
     };
     let long = format!("/a/{}", "n".repeat(400));
     let mut it = Fixture::with(settings, &["/a", &long]);
+    // The setting applies unchanged to a client that is not ClickHouse.
+    it.client = it.world.connect(30_000).0;
+    it.ok(&get("/"));
+    it.ok(&get(FEATURE_FLAGS));
     let lists = [
         with_data("/a", ListFilter::All, (true, true)),
         recursive("/a", 9),

@@ -314,6 +314,25 @@ fn try_remove_is_silent_unless_it_is_forbidden() {
 }
 
 #[test]
+fn an_oversized_write_is_rejected_in_order_and_not_logged() {
+    let mut it = Fixture::new(&["/a"]);
+    let logged = it.world.log.len();
+    let oversized = set_data("/a", &vec![7; 1 << 20]);
+    for request in [
+        single(&create("/b", 0)),
+        single(&oversized),
+        multi(&[oversized]),
+        single(&delete("/b")),
+    ] {
+        it.send(it.client, &request);
+    }
+    it.world.sync();
+    let codes: Vec<_> = it.world.frames(it.client).iter().map(Frame::err).collect();
+    assert_eq!(codes, [OK, BadArguments, BadArguments, OK]);
+    assert_eq!(it.world.log.len(), logged + 2);
+}
+
+#[test]
 fn a_truncated_extension_is_a_marshalling_error() {
     let mut it = Fixture::new(&["/a"]);
     for op in [
