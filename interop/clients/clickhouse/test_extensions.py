@@ -245,3 +245,13 @@ def test_java_leader_gets_no_extension(ensemble):
 @on_observed("jz+z")
 def test_java_observer_master_gets_no_extension(ensemble):
     same((offered(ensemble.voters[-1]), offered(ensemble.observers[0])), (WITH_WRITES, WITHOUT_WRITES))
+
+
+def test_existing_ancestors_need_no_permission(folder):
+    with Server(folder, "z") as server:
+        session, _ = connect(server)
+        session.create("/own")
+        session.call(wire.SET_ACL, wire.set_acl("/", [(1, "world", "anyone")]))
+        paths = ["/own", "/own/table"]
+        same(multi(session, [(CREATE_IF_NOT_EXISTS, wire.create(path)) for path in paths]), paths)
+        same(code_of(session, CREATE_IF_NOT_EXISTS, wire.create("/other")), -102, "a new node below the root")

@@ -128,18 +128,21 @@ impl<'w> PrepContext<'w> {
         request: CreateRequest<'b>,
     ) -> Result<Txn<'b>, ErrorCode> {
         let path = self.checked_path(request.path.clone())?;
+        let is_sequential = create_mode::is_sequential(request.flags);
+        // ClickHouse sends this for every ancestor of a path, including those above its own subtree
+        // that it does not try to create on ZooKeeper. Any client can find out that a node exists.
+        if !is_sequential && self.existing(&path).is_ok() {
+            return Ok(no_effect(path));
+        }
         let parent = self.existing(path::parent(&path).unwrap_or("/"))?;
         self.allowed(&parent, perms::CREATE)?;
         if self.is_ephemeral(&parent) {
             return Err(ErrorCode::NoChildrenForEphemerals);
         }
-        if create_mode::is_sequential(request.flags) {
+        if is_sequential {
             return Err(ErrorCode::BadArguments);
         }
-        match self.existing(&path) {
-            Ok(_) => Ok(no_effect(path)),
-            Err(_) => self.part(MultiOp::Create(request)),
-        }
+        self.part(MultiOp::Create(request))
     }
 
     fn remove_recursive<'b>(
