@@ -115,8 +115,8 @@ keys! {
     }
     "Request pipeline and throttling" {
         GlobalOutstandingLimit, "globalOutstandingLimit", Property, Int, "1000", "requests", Honoured, "Maximum number of requests in flight. Above it, the server stops reading from connections.";
-        MultiReadMaxOps, "multiRead.maxOps", Property, Int, "1000", "operations; 0 or less: no limit", Honoured, "Maximum number of operations in a multiRead. Larger requests fail with error -8, as in ZooKeeper 3.9.7 and later.";
-        MultiReadMaxResponseBytes, "multiRead.maxResponseBytes", Property, Long, "67108864", "bytes; 0 or less: no limit", Honoured, "Maximum size of the data and names that a multiRead returns. Larger requests fail with error -8, as in ZooKeeper 3.9.7 and later. Zooid also applies it to getEphemerals, and caps it at waitingBytes.all.";
+        MultiReadMaxOps, "multiRead.maxOps", Property, Int, "0", "operations; 0 or less: no limit", Honoured, "Maximum number of operations in a multiRead, except from ClickHouse. Larger requests fail with error -8. ZooKeeper 3.9.5 has no limit, and 3.9.7 defaults to 1000.";
+        MultiReadMaxResponseBytes, "multiRead.maxResponseBytes", Property, Long, "67108864", "bytes; 0 or less: no limit", Honoured, "Maximum size of the data and names that a multiRead returns. Larger requests fail with error -8, as in ZooKeeper 3.9.7 and later. Zooid also applies it to getEphemerals, and caps it at waitingBytes.all. Replies to ClickHouse may exceed it by the size of the tree.";
         LargeRequestMaxBytes, "largeRequestMaxBytes", Property, Int, "104857600", "bytes, at least 1", Honoured, "Maximum total size of large requests in flight.";
         LargeRequestThreshold, "largeRequestThreshold", Property, Int, "-1", "bytes; -1: off", Honoured, "Size threshold for large requests.";
         RequestThrottleMaxRequests, "request_throttle_max_requests", Property, Int, "0", "requests; 0: off", NoEffect(BACK_PRESSURE), "Maximum number of requests in the pipeline.";

@@ -117,7 +117,7 @@ fn a_start_without_anything_has_the_defaults_of_apache_zookeeper() {
         outstanding_limit: 1000,
         large_request_threshold: -1,
         large_request_max_bytes: 100 << 20,
-        multi_read_max_ops: 1000,
+        multi_read_max_ops: usize::MAX,
         multi_read_max_bytes: 64 << 20,
         throttled_op_wait_ms: 0,
         slow_request_ms: 1000,

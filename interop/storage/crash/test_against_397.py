@@ -70,7 +70,7 @@ def test_multi_read_limits(folder: str) -> None:
     requests = [(wire.CREATE, wire.create("/a", bytes(100))), (wire.CREATE, wire.create("/a/" + "n" * 96))]
     requests += [reads(wire.GET, "/missing", count) for count in (1000, 1001)]
     requests += [reads(op, "/a", count) for op in (wire.GET, get_children) for count in (10, 11)]
-    compare(both(folder, properties="-Dzookeeper.multiRead.maxResponseBytes=1000"), requests)
+    compare(both(folder, properties="-Dzookeeper.multiRead.maxResponseBytes=1000 -Dzookeeper.multiRead.maxOps=1000"), requests)
 
 
 def logs_in(server: Server, authorization_id: str | None) -> bool:

@@ -105,7 +105,7 @@ def test_multi_read_of_a_gigabyte(server):
     client = server.client()
     client.create("/large", bytes(1_000_000))
     cap_memory(server)
-    for path, count, code in (("/large", 1000, -8), ("/large", 68, -8), ("/large", 67, 0), ("/", 1001, -8)):
+    for path, count, code in (("/large", 1000, -8), ("/large", 68, -8), ("/large", 67, 0), ("/", 1001, 0)):
         body = wire.multi([(wire.GET, wire.reading(path))] * count)
         same(code_of(client, MULTI_READ, body), code, "%d reads of %s" % (count, path))
 

@@ -192,8 +192,8 @@ fn data_of(path: &'static str) -> MultiOp<'static> {
 }
 
 #[test]
-fn a_multi_read_has_a_thousand_operations_at_most() {
-    let mut world = World::new(World::settings());
+fn the_operations_of_a_multi_read_can_be_limited() {
+    let mut world = limited(|settings| settings.multi_read_max_ops = 1000);
     let (client, _) = world.connect(10_000);
     for (count, expected) in [(1000, ErrorCode::Ok), (1001, ErrorCode::BadArguments)] {
         world.send(client, &multi_read(vec![data_of("/"); count]));
