@@ -55,15 +55,17 @@ impl ClientUsage {
     ///
     /// The connection has `waiting` unsent bytes, of which `more` were just added. `of_address` is
     /// the total for its address. `is_full` means that the server-wide budget is exhausted.
+    /// `is_caught_up` exempts the connection from its own limit.
     pub(crate) fn exceeded_limit(
         &self,
         waiting: usize,
         more: i64,
         of_address: i64,
         is_full: bool,
+        is_caught_up: bool,
     ) -> Option<ExceededLimit> {
         let limits = &self.limits;
-        if waiting as u64 > limits.session_bytes {
+        if waiting as u64 > limits.session_bytes && !is_caught_up {
             return Some(ExceededLimit {
                 key: "waitingBytes.session",
                 limit: limits.session_bytes,

@@ -46,6 +46,8 @@ pub struct ConnHandle {
     pending: AtomicBool,
     /// See [`ConnHandle::is_fenced`].
     fenced: AtomicBool,
+    /// See [`ConnHandle::set_caught_up`].
+    caught_up: AtomicBool,
     identities: RwLock<Arc<[Id<'static>]>>,
     /// The remaining server-wide budget for unsent output, in bytes.
     budget: Arc<AtomicI64>,
@@ -295,6 +297,7 @@ impl ConnHandle {
             mailbox: Mutex::default(),
             pending: AtomicBool::new(false),
             fenced: AtomicBool::new(false),
+            caught_up: AtomicBool::new(false),
             identities: RwLock::new(Arc::from([crate::auth::ip_identity(peer.ip())])),
             budget: Arc::new(AtomicI64::new(MAX_WAITING_BYTES_IN_ALL)),
             account: Arc::default(),
@@ -374,9 +377,10 @@ impl ConnHandle {
         let more = bytes as i64 - before as i64;
         let budget = self.budget.fetch_sub(more, Ordering::Relaxed) - more;
         let of_address = self.account.add(more);
-        let reached = self
-            .account
-            .exceeded_limit(bytes, more, of_address, budget < 0);
+        let is_caught_up = self.caught_up.load(Ordering::Relaxed);
+        let reached =
+            self.account
+                .exceeded_limit(bytes, more, of_address, budget < 0, is_caught_up);
         if let Some(reached) = reached {
             let _ = self.exceeded_limit.set(reached);
         }
@@ -393,6 +397,13 @@ impl ConnHandle {
         let waits = self.pending.load(Ordering::Relaxed);
         self.pending.store(true, Ordering::Release);
         !waits || mailbox.close.is_some()
+    }
+
+    /// Records whether the socket has accepted all collected output. While it has, a full mailbox
+    /// shows a burst of events and not a slow client, so `waitingBytes.session` does not apply. The
+    /// limits per address and in total always do.
+    pub fn set_caught_up(&self, is_caught_up: bool) {
+        self.caught_up.store(is_caught_up, Ordering::Relaxed);
     }
 
     /// Returns `bytes` to the server-wide budget and to the address's account.

@@ -24,6 +24,10 @@ use zooid_proto::{ErrorCode, Jute, OpClass, OpCode, Reader};
 /// The bytes that precede a request's body: length, xid and opcode.
 const REQUEST_HEADER_BYTES: usize = 12;
 
+/// The weight of the bytes in flight when a multi is admitted. A reply to a multi is up to 3.5 times
+/// as large as the request, and the replies to all admitted requests must fit in the mailbox.
+const MULTI_WEIGHT: u64 = 5;
+
 impl Conn {
     pub(super) fn request(&mut self, frame: &[u8], batch: &mut ReceiveContext<'_>) -> FrameResult {
         let State::Open(session) = &self.state else {
@@ -123,8 +127,9 @@ impl Conn {
         };
         let shared = batch.shared;
         let limit = shared.settings.outstanding_limit;
+        let weight = if op == OpCode::Multi { MULTI_WEIGHT } else { 1 };
         let too_many = shared.outstanding.load(Ordering::Relaxed) > limit
-            || self.link.account().must_wait(self.in_flight_bytes);
+            || self.link.account().must_wait(self.in_flight_bytes * weight);
         // Backpressure applies only to a connection with a write in flight, whose reply will wake
         // it. Every connection can therefore make progress.
         if too_many && self.unanswered > 0 {

@@ -4,8 +4,8 @@ use crate::driver::{Frame, World, create, exists, get, set};
 use zooid_node::{CloseReason, Settings};
 use zooid_proto::ErrorCode;
 use zooid_proto::client::{
-    GetChildrenRequest, GetDataRequest, GetEphemeralsRequest, MultiOp, MultiRequest, SetWatches2,
-    create_mode,
+    GetChildrenRequest, GetDataRequest, GetEphemeralsRequest, MultiOp, MultiRequest,
+    SetDataRequest, SetWatches2, create_mode,
 };
 use zooid_proto::ops::Request;
 
@@ -128,6 +128,22 @@ fn requests_without_an_answer_are_bounded_in_bytes() {
     assert_eq!(answers.len(), 9);
     world.send(client, &get("/a", false));
     assert_eq!(world.frames(client)[0].data().unwrap(), data);
+}
+
+#[test]
+fn the_replies_to_pipelined_multis_fit_in_the_mailbox() {
+    let mut world = limited(|settings| settings.client_limits.session_bytes = 16_000);
+    let (client, _) = world.connect(10_000);
+    let op = MultiOp::SetData(SetDataRequest {
+        path: Some("/".into()),
+        data: None,
+        version: -1,
+    });
+    let multi = Request::Multi(MultiRequest { ops: vec![op; 45] });
+    world.send_all(client, &vec![multi; 30]);
+    world.sync();
+    assert_eq!(world.ended(client), None);
+    assert_eq!(world.frames(client).len(), 30);
 }
 
 #[test]

@@ -198,6 +198,7 @@ async fn serve(
     let link = link.at_secure_port(door == PortSecurity::Secure);
     let link = link.with_memory_budget(shared.waiting_room.clone());
     let link = Arc::new(link.with_account(account));
+    link.set_caught_up(true);
     // Registered before the first request is read, so the core can deliver events to this
     // connection and close it when the term ends.
     shared.links.write().insert(link.id, link.clone());
@@ -459,6 +460,7 @@ async fn send(
     let held = budget.hold(bytes);
     drop(turn);
     share.leave_line();
+    conn.link().set_caught_up(false);
     let mut pace = TransferProgress::for_reply(output.len());
     let mut deadline = tokio::time::Instant::now() + CLOSE_TIMEOUT;
     let mut woken = false;
@@ -498,6 +500,7 @@ async fn send(
             }
         }
     }
+    conn.link().set_caught_up(true);
     // The next wait must not miss this wake-up.
     if woken {
         notify.notify_one();
