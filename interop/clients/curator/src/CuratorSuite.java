@@ -22,6 +22,7 @@ final class CuratorSuite {
         Values.add(suite, main);
         Caches.add(suite, main);
         Discovery.add(suite, main);
+        ClientRaces.add(suite, main);
         System.exit(suite.run(6));
     }
 }
