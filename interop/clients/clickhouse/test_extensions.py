@@ -14,6 +14,7 @@ from harness.server import ZOOID, Server
 from quorum.observers.masters import with_observer_masters
 
 CHECK_NOT_EXISTS, CREATE_IF_NOT_EXISTS, REMOVE_RECURSIVE, CHECK_STAT, TRY_REMOVE = range(501, 506)
+MULTI_READ = 22
 WITH_WRITES, WITHOUT_WRITES = "fff6", "c5b6"
 KEEPER_WORDS = {"4lw.commands.whitelist": "*, csnp, rqld, ydld"}
 
@@ -255,3 +256,17 @@ def test_existing_ancestors_need_no_permission(folder):
         paths = ["/own", "/own/table"]
         same(multi(session, [(CREATE_IF_NOT_EXISTS, wire.create(path)) for path in paths]), paths)
         same(code_of(session, CREATE_IF_NOT_EXISTS, wire.create("/other")), -102, "a new node below the root")
+
+
+def test_multi_read_of_a_deduplication_window(folder):
+    """Sends the request of a restarted replica's cleanup thread, which exceeds both ordinary size limits."""
+    with Server(folder, "z", properties=["-Dzookeeper.multiRead.maxResponseBytes=100000"]) as server:
+        session, _ = connect(server)
+        paths = [f"/{number:0110}" for number in range(10_500)]
+        for start in range(0, len(paths), 3500):
+            multi(session, [(wire.CREATE, wire.create(path)) for path in paths[start:start + 3500]])
+        reply = session.call(MULTI_READ, wire.multi([(wire.EXISTS, wire.reading(path)) for path in paths]))
+        same({reply.take(9 + wire.STAT.size)[:9] for _ in paths}, {struct.pack(">i?i", wire.EXISTS, False, 0)})
+        session.create("/large", bytes(1_000_000))
+        same(code_of(session, MULTI_READ, wire.multi([(wire.GET, wire.reading("/large"))] * 100)), -8, "copies of one node")
+        eventually(lambda: "the reply is too large" in server.log(), "the rejection is logged")

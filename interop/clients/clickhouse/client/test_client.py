@@ -156,8 +156,10 @@ def test_oversized_request(ensemble):
     with ClickHouse(ensemble) as clickhouse:
         clickhouse.create_map("big")
         error = clickhouse.error_of("INSERT INTO big SELECT number, repeat('x', 600000) FROM numbers(2)")
-        require("1048575" in (error or "") and " 1200" in error, f"the error lacks the limit or the size: {error}")
+        require("Bad arguments" in (error or ""), f"an unexpected result: {error}")
+        eventually(lambda: any("exceeds jute.maxbuffer" in it.log() for it in ensemble.members), "the rejection is logged")
         clickhouse("INSERT INTO big SELECT 1, repeat('x', 600000)")
+        same(clickhouse.log().count("Connected to ZooKeeper"), 1, "connections")
         clickhouse("DROP TABLE big SYNC")
 
 
