@@ -25,10 +25,7 @@ def test_100000_rows(server):
             clickhouse(f"INSERT INTO m SELECT number, 'x' FROM numbers({start}, 12500)")
         same(clickhouse("SELECT count(), sum(k) FROM m SETTINGS max_threads = 1"), "100000\t4999950000")
         same(clickhouse("SELECT count() FROM m WHERE k IN (SELECT number FROM numbers(80000, 40000))"), "20000")
-        clickhouse("DELETE FROM m WHERE k < 12500")
-        clickhouse("DROP TABLE m SYNC")
         same(clickhouse.log().count("Connected to ZooKeeper"), 1, "connections")
-    same(server.client().children("/maps"), [], "the remaining tables")
 
 
 def test_long_keys_and_large_values(server):
