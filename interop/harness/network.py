@@ -126,6 +126,12 @@ class Network:
                 if other not in side:
                     self.cut(one, other)
 
+    def isolate(self, sids: Collection[int]) -> None:
+        """Partitions each of these hosts from all others. It needs only one command per host, which suits short faults."""
+        for receiver in self.hosts:
+            senders = [address(sid) for sid in (self.hosts if receiver in sids else sids) if sid != receiver]
+            self._add_rule(receiver, f"ip saddr {{ {', '.join(senders)} }} counter drop")
+
     def lose(self, receiver: int, percent: int, clients: bool = False) -> None:
         """Randomly drops packets from other hosts, and optionally from clients."""
         source = "meta nfproto ipv4" if clients else f"ip saddr != {BRIDGE_ADDRESS}"

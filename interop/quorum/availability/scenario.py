@@ -36,7 +36,7 @@ def prepare_network() -> None:
     network.prepare()
     network.create_bridge()
     # Java looks up its own host name and the names of its servers.
-    hosts = {f"member-{sid}": [network.address(sid)] for sid in (1, 2, 3)}
+    hosts = {f"member-{sid}": [network.address(sid)] for sid in range(1, 6)}
     network.set_hosts({"localhost": ["127.0.0.1"], socket.gethostname(): ["127.0.0.1"], **hosts})
     network.set_name_servers()
 
