@@ -519,7 +519,7 @@ pub(crate) const PARTS: &[Part] = &[
         true,
         &["python3", "java", "mvn", "go"],
     ),
-    // A member that gets no CPU for a second releases its clients, which this suite forbids.
+    // A member that gets no CPU for seconds cannot renew the short sessions of this suite.
     exclusive(
         "availability",
         "five client libraries across leader failures; stale reads, leases, upgrade and rollback",

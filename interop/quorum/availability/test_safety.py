@@ -37,10 +37,10 @@ def test_isolated_member_serves_no_stale_read(folder, role, settings, requests):
         for request in requests:
             reader.send(*request)
         isolated.resume()
-        with pytest.raises(wire.Gone, match="closed|reset"):
-            while (reply := reader.receive()).xid == wire.PINGED:
-                pass
-            pytest.fail(f"{isolated!r} replied without a quorum, with code {reply.code}")
+        eventually(lambda: isolated.mode() is None, f"{isolated!r} notices that it has no quorum")
+        cluster.network.heal()
+        replies = (reply for reply in iter(reader.receive, None) if reply.xid != wire.PINGED)
+        same([next(replies) for _ in requests][-1].buffer(), b"new", f"the value that {isolated!r} returns")
 
 
 def test_plain_reads_are_linearizable_with_the_setting(folder, seed):
