@@ -214,7 +214,9 @@ DISTURBANCES = {
     "missed-epoch": Disturbance(
         "one of five voters is cut off while the leader pauses twice for 2 s", miss_two_leader_pauses, kinds="zzzzz", clients_on=(1,)
     ),
-    "java-observer": Disturbance("the leader of a Java observer pauses for 3 s", pause_leader, kinds="zzz+j", clients_on=(4,)),
+    "java-observer": Disturbance(
+        "the leader of a Java observer pauses for 3 s", pause_leader, kinds="zzz+j", clients_on=(4,), may_disconnect=True
+    ),
     "mixed-freeze": Disturbance(
         "the leader freezes, and the other follower is Java",
         freeze_leader,

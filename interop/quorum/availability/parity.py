@@ -57,7 +57,8 @@ def cells(outcome: Outcome | None) -> list[str]:
         return ["n/a"] * (len(COLUMNS) - 1) + [""]
     held_s = outcome.lock_held_s
     lock = "" if held_s is None else f"{held_s:.0f}" if held_s < LOCK_WAIT_S else f"over {LOCK_WAIT_S}"
-    return [str(len(outcome.disconnected)), str(len(outcome.expired)), f"{outcome.longest_read_ms / 1000:.1f}", str(outcome.elections), lock]
+    longest_read = f"{outcome.longest_read_ms / 1000:.1f}"
+    return [str(len(outcome.disconnected)), str(len(outcome.expired)), longest_read, str(outcome.elections), lock]
 
 
 def table_line(row: str, outcomes: list[Outcome | None]) -> str:

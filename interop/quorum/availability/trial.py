@@ -41,6 +41,7 @@ class Disturbance:
     settings: Settings = field(default_factory=dict)
     setup: Callable[[Server], object] | None = None
     may_disconnect: bool = False
+    """The outage exceeds a third of the session timeout, or the election involves a Java member."""
     is_zooid_only: bool = False
     is_exclusive: bool = False
     """It depends on the CPU or the disk, so no other disturbance may run at the same time."""
