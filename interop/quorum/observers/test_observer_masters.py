@@ -81,6 +81,26 @@ def test_sessions_are_tracked_through_the_master(ensemble):
     watcher.close()
 
 
+def test_a_write_does_not_follow_its_session(ensemble):
+    """A session moves between an observer and its master, and its previous connection still writes."""
+    for observer in ensemble.observers:
+        for is_to_master in (False, True):
+            master = master_of(ensemble, observer)
+            if master.is_java:
+                continue
+            first, second = (observer, master) if is_to_master else (master, observer)
+            old = first.client()
+            new = second.client(session=(old.id, old.password))
+            path = f"/late-{old.id:x}"
+            with pytest.raises(wire.Gone):
+                old.create(path)
+            new.create(path)
+            old.drop()
+            new.close()
+    ensemble.wait_ready()
+    same_trees(ensemble)
+
+
 def sync_of(ensemble, observer, sizes):
     """How the master that the observer is with now brought it up."""
     master = master_of(ensemble, observer)
