@@ -87,6 +87,14 @@ pub mod kind {
     pub const SESSIONS_RENEWED: i32 = 1003;
     /// Zooid only: the latest times at which sessions expire, for the next leader.
     pub const SESSION_DEADLINES: i32 = 1004;
+    /// Zooid only: the observer whose ID is in the zxid field has connected to this master.
+    pub const OBSERVER_JOINED: i32 = 1010;
+    /// Zooid only: a master's following REQUEST and REVALIDATE packets come from the server whose ID
+    /// is in the zxid field. RENEW_SESSIONS may overtake them, and names its origin in that field itself.
+    pub const REQUEST_ORIGIN: i32 = 1011;
+    /// Zooid only: the leader discards the writes of the observer whose ID is in the zxid field, so this
+    /// master must disconnect it.
+    pub const OBSERVER_REVOKED: i32 = 1012;
 
     /// Returns the name that Java logs for a packet type, or `UNKNOWN`.
     pub fn name(kind: i32) -> &'static str {

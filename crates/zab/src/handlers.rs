@@ -287,8 +287,14 @@ pub(crate) trait LearnerMaster {
     /// Handles the zxid that a PING reply echoes. Only a leader acts on it.
     fn on_ping_reply(&mut self, _conn: ConnId, _zxid: i64, _core: &mut PeerContext) {}
 
-    /// Handles RENEW_SESSIONS.
-    fn on_renewal(&mut self, conn: ConnId, sessions: Vec<Touch>, core: &mut PeerContext);
+    /// Handles RENEW_SESSIONS. `observer` is its origin if it comes from a master that names origins.
+    fn on_renewal(
+        &mut self,
+        conn: ConnId,
+        observer: Option<Sid>,
+        sessions: Vec<Touch>,
+        core: &mut PeerContext,
+    );
 
     /// Handles REVALIDATE for a reconnecting client.
     fn on_revalidate(&mut self, conn: ConnId, touch: Touch, core: &mut PeerContext);
@@ -383,8 +389,9 @@ pub(crate) trait LearnerMaster {
                 handler.received += 1;
             }
             if packet.kind == RENEW_SESSIONS && handler.stage == Stage::UpToDate {
+                let observer = (packet.zxid != handler.sid).then_some(packet.zxid);
                 match renewal::decode(&packet) {
-                    Ok(sessions) => self.on_renewal(conn, sessions, core),
+                    Ok(sessions) => self.on_renewal(conn, observer, sessions, core),
                     Err(error) => return self.reject(conn, error, core),
                 }
                 continue;

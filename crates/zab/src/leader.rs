@@ -849,9 +849,15 @@ impl LearnerMaster for Leader {
         self.count_round_reply(conn, zxid, core);
     }
 
-    fn on_renewal(&mut self, conn: ConnId, sessions: Vec<Touch>, core: &mut PeerContext) {
+    fn on_renewal(
+        &mut self,
+        conn: ConnId,
+        observer: Option<Sid>,
+        sessions: Vec<Touch>,
+        core: &mut PeerContext,
+    ) {
         // A master matches answers by position, so a revoked route gets one too.
-        let origin = self.observer_routes.origin(conn);
+        let origin = self.observer_routes.resolve(conn, observer);
         let (conn, sessions) = origin.map_or((conn, Vec::new()), |origin| (origin, sessions));
         core.out.notify(Notice::RenewalRequested { conn, sessions });
     }

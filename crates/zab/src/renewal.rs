@@ -4,11 +4,16 @@ use zooid_proto::quorum::{QuorumPacket, Touch};
 use zooid_proto::{Jute, Reader, Writer};
 
 pub(crate) fn encode(kind: i32, sessions: &[Touch]) -> Vec<u8> {
+    encode_from(kind, 0, sessions)
+}
+
+/// Like [`encode`], with the ID of the server that asks in the zxid field.
+pub(crate) fn encode_from(kind: i32, origin: i64, sessions: &[Touch]) -> Vec<u8> {
     let mut body = Vec::new();
     for session in sessions {
         session.write(&mut Writer::for_network(&mut body));
     }
-    encode_packet(kind, 0, body)
+    encode_packet(kind, origin, body)
 }
 
 /// Encodes a packet that the released packet types cannot express.

@@ -4,7 +4,7 @@ use crate::failover::{codes, exists, global_sessions, pipeline_survives_in, sync
 use crate::world::{Hello, Kind, MemberIndex, NEW, World, create, settings};
 use zooid_node::Settings;
 use zooid_proto::ErrorCode::{NoNode, NodeExists, Ok};
-use zooid_proto::client::create_mode::{EPHEMERAL, PERSISTENT};
+use zooid_proto::client::create_mode::{EPHEMERAL, PERSISTENT, PERSISTENT_SEQUENTIAL};
 
 const VOTER: &str = "participant";
 const MASTER_PORT: u16 = 2191;
@@ -143,8 +143,13 @@ fn observers_do_not_wait_for_a_frozen_leader() {
     let clients: Vec<_> = (3..9).map(|at| world.client(at, NEW).0).collect();
     world.freeze(world.leader().expect("all members serve"));
     world.pass(900);
+    assert!((3..9).all(|at| world.shared(at).is_running()));
     for client in clients {
         assert_eq!(codes(&mut world, client, &[sync()]), [Ok]);
+        // A renewal tells the new leader which member owns the session.
+        world.pass(300);
+        let write = create("/n", PERSISTENT_SEQUENTIAL);
+        assert_eq!(codes(&mut world, client, &[write]), [Ok]);
     }
 }
 

@@ -28,6 +28,7 @@ impl Priority {
             // A confirmation round.
             kind::PING if packet.zxid < 0 => Priority::Urgent,
             kind::REQUEST
+            | kind::REQUEST_ORIGIN
             | kind::PROPOSAL
             | kind::ACK
             | kind::COMMIT
@@ -150,6 +151,8 @@ mod tests {
             UP_TO_DATE,
             COMMIT_AND_ACTIVATE,
             DESIGNATE_LEADER,
+            OBSERVER_JOINED,
+            OBSERVER_REVOKED,
         ] {
             let sent = stream(&[PROPOSAL, barrier, INFORM], 0, &[COMMIT, PING]);
             assert_eq!(sent, packets(&[PROPOSAL, barrier, PING, INFORM, COMMIT]));

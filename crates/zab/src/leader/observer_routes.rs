@@ -14,9 +14,8 @@ use crate::relay::{self, OBSERVER_REVOKED};
 #[derive(Debug, Default)]
 pub(super) struct ObserverRoutes {
     routes: BTreeMap<Sid, Route>,
-    /// The observer whose requests each master is forwarding. A master without an entry forwards its
-    /// own.
-    origins: BTreeMap<ConnId, Sid>,
+    /// The masters, each with the observer whose requests it is forwarding, or `None` for its own.
+    origins: BTreeMap<ConnId, Option<Sid>>,
 }
 
 #[derive(Debug)]
@@ -32,6 +31,7 @@ impl ObserverRoutes {
     /// The master lets the observer serve only after this has happened. A delayed packet of an earlier
     /// master can therefore cost a reconnection, but no write follows it.
     pub(super) fn join(&mut self, master: ConnId, sid: Sid, core: &mut PeerContext) {
+        self.origins.entry(master).or_default();
         let number = self.routes.len() + 1;
         if number >= ConnId::MAX_RELAYED && !self.routes.contains_key(&sid) {
             return revoke(master, sid, core);
@@ -49,18 +49,21 @@ impl ObserverRoutes {
 
     /// Records the observer, if any, from which the next requests on `master` come.
     pub(super) fn set_origin(&mut self, master: ConnId, observer: Option<Sid>) {
-        match observer {
-            Some(sid) => self.origins.insert(master, sid),
-            None => self.origins.remove(&master),
-        };
+        self.origins.insert(master, observer);
     }
 
     /// The learner from which a request on `conn` comes, or `None` if its route is revoked.
     pub(super) fn origin(&self, conn: ConnId) -> Option<ConnId> {
-        let Some(sid) = self.origins.get(&conn) else {
+        self.resolve(conn, self.origins.get(&conn).copied().flatten())
+    }
+
+    /// Like [`ObserverRoutes::origin`], for a packet that names its origin. Only a master that has
+    /// registered an observer is known to do so.
+    pub(super) fn resolve(&self, conn: ConnId, observer: Option<Sid>) -> Option<ConnId> {
+        let Some(sid) = observer.filter(|_| self.origins.contains_key(&conn)) else {
             return Some(conn);
         };
-        let route = self.routes.get(sid)?;
+        let route = self.routes.get(&sid)?;
         (route.master == Some(conn)).then(|| conn.relayed(route.number))
     }
 

@@ -108,12 +108,16 @@ impl Learner {
             && self.leader_tracks_observers
         {
             forwarding.origin = origin;
-            let sid = match origin {
-                RequestOrigin::Local => core.params.sid,
-                RequestOrigin::Observer(conn) => self.observers.handler_mut(conn).sid,
-            };
+            let sid = self.sid_of(origin, core);
             self.upstream
                 .send_bytes(relay::encode(REQUEST_ORIGIN, sid), core);
+        }
+    }
+
+    fn sid_of(&mut self, origin: RequestOrigin, core: &PeerContext) -> Sid {
+        match origin {
+            RequestOrigin::Local => core.params.sid,
+            RequestOrigin::Observer(conn) => self.observers.handler_mut(conn).sid,
         }
     }
 
@@ -272,12 +276,11 @@ impl Learner {
         origin: RequestOrigin,
         core: &mut PeerContext,
     ) {
-        self.send_origin(origin, core);
         if let State::Broadcast(forwarding) = &mut self.state
             && self.has_fast_failover
         {
             forwarding.renewals.push_back(origin);
-            let bytes = renewal::encode(RENEW_SESSIONS, sessions);
+            let bytes = renewal::encode_from(RENEW_SESSIONS, self.sid_of(origin, core), sessions);
             self.upstream.send_bytes(bytes, core);
         }
     }

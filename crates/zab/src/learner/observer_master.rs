@@ -175,7 +175,13 @@ impl LearnerMaster for Learner {
         self.touch(touch.session_id, touch.timeout_ms);
     }
 
-    fn on_renewal(&mut self, conn: ConnId, sessions: Vec<Touch>, core: &mut PeerContext) {
+    fn on_renewal(
+        &mut self,
+        conn: ConnId,
+        _: Option<Sid>,
+        sessions: Vec<Touch>,
+        core: &mut PeerContext,
+    ) {
         self.send_renewal(&sessions, RequestOrigin::Observer(conn), core);
     }
 
