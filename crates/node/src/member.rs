@@ -163,9 +163,7 @@ impl Member {
             self.measure.persisted(&self.shared, token, now);
         }
         if matches!(input, Input::Dialed { .. }) {
-            let holds_clients =
-                self.core.is_holding() && !self.core.connected_sessions().is_empty();
-            self.peer.set_holds_clients(holds_clients);
+            self.report_clients();
         }
         if matches!(input, Input::Stop) {
             self.stopping = true;
@@ -232,8 +230,15 @@ impl Member {
         if now.mono_ms - self.reported_ms >= self.report_interval_ms() {
             self.report_activity(now);
         }
+        self.report_clients();
         self.peer.handle(Input::Tick, now_ms);
         self.tick_hold(now);
+    }
+
+    /// Tells the peer whether clients are held, or will be if the term ends.
+    fn report_clients(&mut self) {
+        let holds_clients = self.core.has_fast_failover() && !self.shared.links.read().is_empty();
+        self.peer.set_holds_clients(holds_clients);
     }
 
     /// Tells the leader which sessions have been active.

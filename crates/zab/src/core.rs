@@ -64,7 +64,7 @@ pub(crate) struct PeerContext {
     /// Set when a leader's transactions did not fit the local history. The next ACKEPOCH then
     /// requests a snapshot.
     pub(crate) want_snapshot: bool,
-    /// Whether clients are connected that a snapshot would disconnect.
+    /// Whether clients stay connected while this server finds a leader.
     pub(crate) holds_clients: bool,
     /// Whether the oracle currently allows this server to decide alone.
     pub(crate) oracle_grant: bool,
@@ -231,6 +231,15 @@ impl PeerContext {
             LeaderPacket::Proposal { .. } | LeaderPacket::Commit { .. }
         );
         self.send_packet(conns, is_batched, |bytes| packet.encode(bytes));
+    }
+
+    /// A random delay below `limit_ms` before an observer reconnects. Held clients cannot wait long.
+    pub(crate) fn observer_delay_ms(&mut self, limit_ms: u64) -> u64 {
+        const MAX_HOLDING_DELAY_MS: u64 = 200;
+        self.out.random(match self.holds_clients {
+            true => limit_ms.min(MAX_HOLDING_DELAY_MS),
+            false => limit_ms,
+        })
     }
 
     pub(crate) fn send_to_leader(&mut self, conn: ConnId, packet: &LearnerPacket<'_>) {

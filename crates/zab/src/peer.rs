@@ -503,7 +503,7 @@ impl Peer {
             self.failures += u32::from(!served);
             let delay_ms = self.core.params.observer_election_delay_ms;
             if delay_ms > 0 && matches!(&self.state, State::Learning(it) if it.is_observing()) {
-                self.not_before += self.core.out.random(delay_ms);
+                self.not_before += self.core.observer_delay_ms(delay_ms);
             }
             self.looking_since = self.core.now;
             self.core.out.push(Effect::Role(Role::Looking));

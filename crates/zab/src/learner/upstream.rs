@@ -96,7 +96,7 @@ impl Upstream {
             }
         };
         if jittered && core.params.reconnect_delay_ms > 0 {
-            let jitter_ms = core.out.random(core.params.reconnect_delay_ms);
+            let jitter_ms = core.observer_delay_ms(core.params.reconnect_delay_ms);
             self.connect_deadline += jitter_ms;
             delay_ms += jitter_ms;
         }

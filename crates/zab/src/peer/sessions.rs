@@ -26,8 +26,8 @@ impl Peer {
         }
     }
 
-    /// Sets whether clients are connected that a snapshot would disconnect. If so, the next connection
-    /// to a leader asks for the missing transactions, even if a snapshot is cheaper.
+    /// Sets whether clients stay connected while this server finds a leader. If so, it shortens an
+    /// observer's random delays, and asks for the missing transactions even if a snapshot is cheaper.
     pub fn set_holds_clients(&mut self, holds_clients: bool) {
         self.core.holds_clients = holds_clients;
     }

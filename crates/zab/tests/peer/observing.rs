@@ -397,6 +397,20 @@ fn observer_rotates_through_masters_with_a_delay_per_pass() {
     assert_eq!(harness.take(conn), bare(info));
 }
 
+#[test]
+fn an_observer_that_holds_clients_shortens_its_delays() {
+    let mut world = World::with(3, 1, |params| {
+        params.reconnect_delay_ms = 60_000;
+        params.observer_election_delay_ms = 60_000;
+    });
+    world.start_all();
+    let leader = world.settle(200_000);
+    let observer = world.servers.get_mut(&4).unwrap().peer.as_mut().unwrap();
+    observer.set_holds_clients(true);
+    world.crash(leader);
+    world.settle(2_000);
+}
+
 /// The observer's last connection attempt to a master, and that master's ID.
 fn dialed(harness: &Harness) -> (ConnId, Sid) {
     let dials = harness.done.iter().rev();
