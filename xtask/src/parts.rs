@@ -507,6 +507,12 @@ pub(crate) const PARTS: &[Part] = &[
         &["python3", "java", "mvn", "go", "tmux"],
     ),
     suite(
+        "chains",
+        "generated certificate chains and CRLs: the same refusals and acceptances as Java",
+        false,
+        PYTHON_AND_JAVA,
+    ),
+    suite(
         "kerberos",
         "authentication with a real KDC, MIT's client, and Java clients and servers",
         false,

@@ -9,21 +9,12 @@ use std::ptr::{self, NonNull};
 
 use aws_lc_sys as ffi;
 
-/// Maximum number of intermediate CAs in a path, as in webpki.
-const MAX_INTERMEDIATES: c_int = 6;
-
-/// Errors that do not apply to the trust anchor. Java and webpki check neither its validity period nor its
-/// revocation status, and the caller has already decided that it is a CA.
-const IGNORED_FOR_ANCHOR: [c_int; 9] = [
+/// Errors that do not apply to the trust anchor. Java does not check its validity period, and the caller has already
+/// decided that it is a CA.
+const IGNORED_FOR_ANCHOR: [c_int; 3] = [
     ffi::X509_V_ERR_CERT_HAS_EXPIRED,
     ffi::X509_V_ERR_CERT_NOT_YET_VALID,
     ffi::X509_V_ERR_INVALID_CA,
-    ffi::X509_V_ERR_UNABLE_TO_GET_CRL,
-    ffi::X509_V_ERR_UNABLE_TO_GET_CRL_ISSUER,
-    ffi::X509_V_ERR_DIFFERENT_CRL_SCOPE,
-    ffi::X509_V_ERR_CRL_SIGNATURE_FAILURE,
-    ffi::X509_V_ERR_CRL_HAS_EXPIRED,
-    ffi::X509_V_ERR_CERT_REVOKED,
 ];
 
 /// One reference to an AWS-LC object, released on drop.
@@ -85,19 +76,77 @@ unsafe fn parse<T>(
 pub(crate) struct Certificate(OwnedPtr<ffi::X509>);
 
 impl Certificate {
-    pub(crate) fn parse(der: &[u8]) -> Option<Certificate> {
-        // SAFETY: the two functions belong together.
-        unsafe { parse(der, ffi::d2i_X509, ffi::X509_free) }.map(Certificate)
+    /// Parses a certificate, and replaces the extensions that validation sees. The signature is still verified over
+    /// the original bytes, which AWS-LC retains.
+    pub(crate) fn with_extensions(der: &[u8], extensions: &[Vec<u8>]) -> Option<Certificate> {
+        // SAFETY: each parser belongs to its `free`. The certificate is not shared yet. A deleted extension is ours to
+        // free, and an added one is copied.
+        unsafe {
+            let certificate = parse(der, ffi::d2i_X509, ffi::X509_free)?;
+            let raw = certificate.as_ptr();
+            for index in (0..ffi::X509_get_ext_count(raw)).rev() {
+                ffi::X509_EXTENSION_free(ffi::X509_delete_ext(raw, index));
+            }
+            for encoded in extensions {
+                let extension = parse(encoded, ffi::d2i_X509_EXTENSION, ffi::X509_EXTENSION_free)?;
+                if ffi::X509_add_ext(raw, extension.as_ptr(), -1) != 1 {
+                    return None;
+                }
+            }
+            Some(Certificate(certificate))
+        }
+    }
+
+    /// Treats each email address in the subject as an `IA5String`. Some tools use another string type, which AWS-LC
+    /// would refuse below any name constraint.
+    pub(crate) fn normalize_emails(self) -> Certificate {
+        // SAFETY: we own the certificate, and with it each entry and its value. All string types have one layout.
+        unsafe {
+            let subject = ffi::X509_get_subject_name(self.0.as_ptr());
+            for index in 0..ffi::X509_NAME_entry_count(subject) {
+                let entry = ffi::X509_NAME_get_entry(subject, index);
+                if ffi::OBJ_obj2nid(ffi::X509_NAME_ENTRY_get_object(entry))
+                    == ffi::NID_pkcs9_emailAddress
+                {
+                    (*ffi::X509_NAME_ENTRY_get_data(entry)).type_ = ffi::V_ASN1_IA5STRING;
+                }
+            }
+        }
+        self
+    }
+
+    pub(crate) fn is_signed_by(&self, issuer: &Certificate) -> bool {
+        let _errors = ErrorQueueGuard;
+        // SAFETY: both objects are live, and the key is borrowed from `issuer`.
+        unsafe {
+            let key = ffi::X509_get0_pubkey(issuer.0.as_ptr());
+            !key.is_null() && ffi::X509_verify(self.0.as_ptr(), key) == 1
+        }
     }
 }
 
 /// A parsed certificate revocation list.
+#[derive(Debug)]
 pub(crate) struct Crl(OwnedPtr<ffi::X509_CRL>);
+
+// SAFETY: it is only read after parsing, as when the threads of a program share it through an `X509_STORE`.
+unsafe impl Send for Crl {}
+// SAFETY: as above.
+unsafe impl Sync for Crl {}
 
 impl Crl {
     pub(crate) fn parse(der: &[u8]) -> Option<Crl> {
         // SAFETY: the two functions belong together.
         unsafe { parse(der, ffi::d2i_X509_CRL, ffi::X509_CRL_free) }.map(Crl)
+    }
+
+    pub(crate) fn is_signed_by(&self, issuer: &Certificate) -> bool {
+        let _errors = ErrorQueueGuard;
+        // SAFETY: both objects are live, and the key is borrowed from `issuer`.
+        unsafe {
+            let key = ffi::X509_get0_pubkey(issuer.0.as_ptr());
+            !key.is_null() && ffi::X509_CRL_verify(self.0.as_ptr(), key) == 1
+        }
     }
 }
 
@@ -106,7 +155,7 @@ impl Crl {
 pub(crate) struct ValidationFailure {
     /// One of the `X509_V_ERR_` constants.
     pub(crate) code: c_int,
-    /// Index of the offending certificate in the presented chain. `None`: the trust anchor, or no certificate.
+    /// Index of the offending certificate in the path. `None`: the trust anchor, or no certificate.
     pub(crate) certificate: Option<usize>,
 }
 
@@ -124,27 +173,16 @@ impl ValidationFailure {
     }
 }
 
-/// One trust anchor, with the CRLs that apply below it.
-#[derive(Debug)]
+/// One trust anchor.
 pub(crate) struct TrustAnchorStore(OwnedPtr<ffi::X509_STORE>);
 
-// SAFETY: the store is not configured after `new`. AWS-LC supports concurrent verifications with one store: it locks
-// the store and the objects in it, and counts references atomically.
-unsafe impl Send for TrustAnchorStore {}
-// SAFETY: as above.
-unsafe impl Sync for TrustAnchorStore {}
-
 impl TrustAnchorStore {
-    /// If there are `crls`, they must cover every certificate below the anchor.
-    pub(crate) fn new(certificate: &Certificate, crls: &[Crl]) -> Option<TrustAnchorStore> {
+    pub(crate) fn new(certificate: &Certificate) -> Option<TrustAnchorStore> {
         let _errors = ErrorQueueGuard;
         // With a partial chain the anchor need not be self-signed.
-        let mut flags = ffi::X509_V_FLAG_PARTIAL_CHAIN
+        let flags = ffi::X509_V_FLAG_PARTIAL_CHAIN
             | ffi::X509_V_FLAG_TRUSTED_FIRST
             | ffi::X509_V_FLAG_POLICY_CHECK;
-        if !crls.is_empty() {
-            flags |= ffi::X509_V_FLAG_CRL_CHECK | ffi::X509_V_FLAG_CRL_CHECK_ALL;
-        }
         let flags = c_ulong::try_from(flags).ok()?;
         // SAFETY: all pointers are live, and the store takes its own references to what is added.
         unsafe {
@@ -157,20 +195,19 @@ impl TrustAnchorStore {
             let is_ready = ffi::X509_STORE_set_flags(raw, flags) == 1
                 && ffi::X509_VERIFY_PARAM_add0_policy(ffi::X509_STORE_get0_param(raw), any_policy)
                     == 1
-                && ffi::X509_STORE_set_depth(raw, MAX_INTERMEDIATES) == 1
-                && ffi::X509_STORE_add_cert(raw, certificate.0.as_ptr()) == 1
-                && (crls.iter()).all(|crl| ffi::X509_STORE_add_crl(raw, crl.0.as_ptr()) == 1);
+                && ffi::X509_STORE_add_cert(raw, certificate.0.as_ptr()) == 1;
             is_ready.then_some(TrustAnchorStore(store))
         }
     }
 
-    /// Validates a path from `presented[0]` to this anchor at `time`, in Unix seconds. Returns the indices of the
-    /// certificates below the anchor. Key usage, host names and algorithm strength are left to the caller.
+    /// Validates exactly the path `presented`, leaf first, below this anchor at `time`, in Unix seconds. With
+    /// `checks_common_name`, name constraints also apply to the leaf's common name if that contains a dot.
     pub(crate) fn verify(
         &self,
         presented: &[Certificate],
         time: i64,
-    ) -> Result<Vec<usize>, ValidationFailure> {
+        checks_common_name: bool,
+    ) -> Result<(), ValidationFailure> {
         let _errors = ErrorQueueGuard;
         let (leaf, intermediates) = presented.split_first().ok_or(ValidationFailure::INTERNAL)?;
         let index = |x509: *mut ffi::X509| presented.iter().position(|one| one.0.as_ptr() == x509);
@@ -193,6 +230,10 @@ impl TrustAnchorStore {
                 return Err(ValidationFailure::INTERNAL);
             }
             ffi::X509_STORE_CTX_set_time_posix(raw, 0, time);
+            if !checks_common_name {
+                let flags = ffi::X509_CHECK_FLAG_NEVER_CHECK_SUBJECT.unsigned_abs();
+                ffi::X509_VERIFY_PARAM_set_hostflags(ffi::X509_STORE_CTX_get0_param(raw), flags);
+            }
             if ffi::X509_verify_cert(raw) != 1 {
                 return Err(ValidationFailure {
                     code: ffi::X509_STORE_CTX_get_error(raw),
@@ -204,7 +245,8 @@ impl TrustAnchorStore {
             let indices =
                 below_anchor.map(|depth| index(ffi::OPENSSL_sk_value(path, depth).cast()));
             indices
-                .collect::<Option<_>>()
+                .eq((0..presented.len()).map(Some))
+                .then_some(())
                 .ok_or(ValidationFailure::INTERNAL)
         }
     }

@@ -3,26 +3,24 @@
 use std::net::IpAddr;
 
 use rustls::pki_types::CertificateDer;
-use x509_cert::Version;
 use x509_cert::der::Decode;
 use x509_cert::der::asn1::ObjectIdentifier;
-use x509_cert::ext::pkix::name::GeneralName;
-use x509_cert::ext::pkix::{ExtendedKeyUsage, KeyUsage, SubjectAltName};
-use x509_cert::name::Name;
-use x509_cert::time::Time;
+use x509_cert::time::{Time, Validity};
 
-use crate::der::{self, BIT_STRING};
+use crate::der::Value;
+use crate::distinguished_name::common_name;
+use crate::extensions::{
+    ALTERNATIVE_NAMES, DIGITAL_SIGNATURE, DNS_NAME, EXTENDED_KEY_USAGE, IP_ADDRESS, NETSCAPE_TYPE,
+};
 use crate::raw_certificate::RawCertificateFields;
 use crate::subject::name;
 
 /// The maximum number of characters shown of a name, which an untrusted peer may have chosen.
 const MAX_DISPLAY_CHARS: usize = 200;
 
-const COMMON_NAME: ObjectIdentifier = ObjectIdentifier::new_unwrap("2.5.4.3");
 const SERVER_AUTH: ObjectIdentifier = ObjectIdentifier::new_unwrap("1.3.6.1.5.5.7.3.1");
 const CLIENT_AUTH: ObjectIdentifier = ObjectIdentifier::new_unwrap("1.3.6.1.5.5.7.3.2");
 const ANY_USE: ObjectIdentifier = ObjectIdentifier::new_unwrap("2.5.29.37.0");
-const NETSCAPE_TYPE: ObjectIdentifier = ObjectIdentifier::new_unwrap("2.16.840.1.113730.1.1");
 
 /// The end of a connection that presents a certificate.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -53,44 +51,32 @@ pub(crate) struct CertificateInfo {
     uses: Option<Vec<ObjectIdentifier>>,
     /// Whether the key usage, if there is one, includes `digitalSignature`.
     may_sign: bool,
-    /// The first byte of `nsCertType`.
-    netscape_type: Option<u8>,
+    /// The first byte of `nsCertType`. All bits are set if there is none.
+    netscape_type: u8,
 }
 
 impl CertificateInfo {
     /// Parses a certificate. Returns `None` if it is malformed.
     pub(crate) fn of(certificate: &CertificateDer<'_>) -> Option<CertificateInfo> {
-        let parsed = x509_cert::Certificate::from_der(certificate).ok()?;
         let parts = RawCertificateFields::read(certificate)?;
-        let body = parsed.tbs_certificate();
-        let other_names = match body.get_extension::<SubjectAltName>() {
-            Ok(found) => found.map_or(Vec::new(), |(_, names)| names.0),
-            Err(_) => return None,
-        };
-        let uses = match body.get_extension::<ExtendedKeyUsage>() {
-            Ok(found) => found.map(|(_, uses)| uses.0),
-            Err(_) => return None,
-        };
-        let key_usage = body.get_extension::<KeyUsage>();
-        let mut extensions = body.extensions().into_iter().flatten();
-        let netscape = extensions.find(|extension| extension.extn_id == NETSCAPE_TYPE);
-        let netscape_type = netscape.map(|extension| {
-            let bits = der::enter(&mut extension.extn_value.as_bytes(), BIT_STRING);
-            bits.and_then(|bits| bits.get(1).copied()).unwrap_or(0)
-        });
+        let extensions = parts.extensions()?;
+        let validity: Validity = Validity::from_der(parts.validity).ok()?;
+        let other_names = extensions.elements(ALTERNATIVE_NAMES)?;
+        let uses = extensions.elements(EXTENDED_KEY_USAGE)?.into_iter();
+        let uses = uses.filter_map(|id| ObjectIdentifier::from_bytes(id.body).ok());
         Some(CertificateInfo {
             subject: sanitize_for_log(&name(parts.subject)?),
             issuer: sanitize_for_log(&name(parts.issuer)?),
-            from: body.validity().not_before,
-            until: body.validity().not_after,
+            from: validity.not_before,
+            until: validity.not_after,
             hosts: other_names.iter().filter_map(host).collect(),
             addresses: other_names.iter().filter_map(address).collect(),
-            common_name: common_name(body.subject()),
-            is_version_1: body.version() == Version::V1,
-            uses,
-            may_sign: key_usage
-                .is_ok_and(|found| found.is_none_or(|(_, usage)| usage.digital_signature())),
-            netscape_type,
+            common_name: common_name(parts.subject)
+                .and_then(|name| String::from_utf8(name.body.to_vec()).ok()),
+            is_version_1: parts.version == 1,
+            uses: extensions.get(EXTENDED_KEY_USAGE).map(|_| uses.collect()),
+            may_sign: extensions.allows_usage(DIGITAL_SIGNATURE),
+            netscape_type: extensions.bits(NETSCAPE_TYPE),
         })
     }
 
@@ -112,7 +98,7 @@ impl CertificateInfo {
         };
         if !self.may_sign {
             Err("its key usage lacks digitalSignature: reissue it with that usage".to_owned())
-        } else if self.netscape_type.is_some_and(|bits| bits & bit == 0) {
+        } else if self.netscape_type & bit == 0 {
             Err(format!(
                 "its nsCertType lacks {name}: reissue it without that extension"
             ))
@@ -155,28 +141,15 @@ fn covers(name: &str, host: &str) -> bool {
     behind.contains('.') && found.is_some_and(|letters| !letters.contains('.'))
 }
 
-fn host(name: &GeneralName) -> Option<String> {
-    match name {
-        GeneralName::DnsName(name) => Some(name.as_str().to_owned()),
-        _ => None,
-    }
+fn host(name: &Value<'_>) -> Option<String> {
+    (name.tag == DNS_NAME).then(|| String::from_utf8_lossy(name.body).into_owned())
 }
 
-fn address(name: &GeneralName) -> Option<IpAddr> {
-    let GeneralName::IpAddress(octets) = name else {
-        return None;
-    };
-    let octets = octets.as_bytes();
+fn address(name: &Value<'_>) -> Option<IpAddr> {
+    let octets = (name.tag == IP_ADDRESS).then_some(name.body)?;
     let v4 = <[u8; 4]>::try_from(octets).map(IpAddr::from);
     v4.or_else(|_| <[u8; 16]>::try_from(octets).map(IpAddr::from))
         .ok()
-}
-
-fn common_name(subject: &Name) -> Option<String> {
-    let names = subject.iter().filter(|part| part.oid == COMMON_NAME);
-    let last = names.last()?;
-    let text = std::str::from_utf8(last.value.value()).ok()?;
-    Some(text.to_owned())
 }
 
 /// Sanitizes untrusted text for logging by replacing control characters and truncating it.

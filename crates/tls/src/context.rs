@@ -284,7 +284,7 @@ impl Context {
     fn trust(&self, material: &KeyMaterial) -> Result<Arc<TrustStore>, TlsError> {
         let system = || {
             let authorities = files::read_system()?;
-            trust(&self.0.settings, &self.0.choice, authorities)
+            trust(&self.0.settings, &authorities)
         };
         match &material.trust {
             Some(trust) => Ok(trust.clone()),
@@ -334,7 +334,7 @@ fn read(settings: &Settings, choice: &CryptoPolicy) -> Result<KeyMaterial, TlsEr
     let trusted = match &settings.trust {
         Some(file) => {
             let certificates = stores::read_trust(file).map_err(TlsError::Trust)?;
-            Some(trust(settings, choice, certificates)?)
+            Some(trust(settings, &certificates)?)
         }
         None if settings.keys.is_some() && settings.client_auth != ClientAuth::None => {
             return Err(TlsError::Settings(format!(
@@ -355,9 +355,8 @@ fn read(settings: &Settings, choice: &CryptoPolicy) -> Result<KeyMaterial, TlsEr
 
 fn trust(
     settings: &Settings,
-    choice: &CryptoPolicy,
-    certificates: Vec<CertificateDer<'static>>,
+    certificates: &[CertificateDer<'_>],
 ) -> Result<Arc<TrustStore>, TlsError> {
     let revoked = files::read_revoked(&settings.crl_files)?;
-    TrustStore::new(certificates, &revoked, &choice.provider).map(Arc::new)
+    TrustStore::new(certificates, &revoked).map(Arc::new)
 }

@@ -1,5 +1,6 @@
 //! Reads and writes the subset of DER that certificates and keys use.
 
+pub(crate) const BOOLEAN: u8 = 0x01;
 pub(crate) const INTEGER: u8 = 0x02;
 pub(crate) const BIT_STRING: u8 = 0x03;
 pub(crate) const OCTET_STRING: u8 = 0x04;
@@ -54,6 +55,26 @@ pub(crate) fn enter<'a>(bytes: &mut &'a [u8], tag: u8) -> Option<&'a [u8]> {
     next(bytes)
         .filter(|value| value.tag == tag)
         .map(|value| value.body)
+}
+
+/// Splits `bytes` into consecutive values.
+pub(crate) fn values(mut bytes: &[u8]) -> Option<Vec<Value<'_>>> {
+    std::iter::from_fn(|| (!bytes.is_empty()).then(|| next(&mut bytes))).collect()
+}
+
+/// Returns the elements of an encoded sequence.
+pub(crate) fn sequence(mut encoded: &[u8]) -> Option<Vec<Value<'_>>> {
+    values(enter(&mut encoded, SEQUENCE)?)
+}
+
+/// Returns the content of the first of `fields` that has this tag.
+pub(crate) fn field<'a>(fields: &[Value<'a>], tag: u8) -> Option<&'a [u8]> {
+    fields.iter().find(|one| one.tag == tag).map(|one| one.body)
+}
+
+/// Reads a boolean field whose default is false.
+pub(crate) fn is_true(fields: &[Value<'_>], tag: u8) -> bool {
+    field(fields, tag).is_some_and(|body| body.iter().any(|byte| *byte != 0))
 }
 
 /// Encodes a value whose content is the concatenation of `parts`.

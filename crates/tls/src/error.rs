@@ -1,5 +1,9 @@
 //! Defines the errors of TLS configuration.
 
+use std::sync::Arc;
+
+use rustls::{CertificateError, OtherError};
+
 use crate::StoreError;
 
 /// An error in the TLS settings or their files. The message is one line and includes the remedy.
@@ -17,4 +21,13 @@ pub enum TlsError {
     /// The settings are invalid or inconsistent.
     #[error("{0}")]
     Settings(String),
+}
+
+/// A reason to reject a chain for which rustls has no variant, as a phrase for the log.
+#[derive(Debug, thiserror::Error)]
+#[error("{0}")]
+struct Rejection(String);
+
+pub(crate) fn rejection(reason: String) -> rustls::Error {
+    CertificateError::Other(OtherError(Arc::new(Rejection(reason)))).into()
 }

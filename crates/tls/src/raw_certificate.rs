@@ -7,17 +7,27 @@ use x509_cert::der::Decode;
 use x509_cert::time::Validity;
 
 use crate::der::{self, FIRST, SEQUENCE};
+use crate::extensions::Extensions;
+
+/// The tag of the field `extensions`.
+const EXTENSIONS: u8 = 0xa3;
 
 /// The fields of a certificate, each in its original DER encoding.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct RawCertificateFields<'a> {
+    /// 1, 2 or 3.
+    pub(crate) version: u8,
+    /// The content octets of the serial number.
+    pub(crate) serial: &'a [u8],
     pub(crate) signature_algorithm: &'a [u8],
     pub(crate) issuer: &'a [u8],
     /// The validity period.
-    validity: &'a [u8],
+    pub(crate) validity: &'a [u8],
     pub(crate) subject: &'a [u8],
     /// The public key with its algorithm.
     pub(crate) key: &'a [u8],
+    /// The fields after the key.
+    optional: &'a [u8],
 }
 
 impl<'a> RawCertificateFields<'a> {
@@ -26,21 +36,34 @@ impl<'a> RawCertificateFields<'a> {
         let mut outer = der::enter(&mut certificate, SEQUENCE)?;
         let mut fields = der::enter(&mut outer, SEQUENCE)?;
         // Version 1 omits the version field.
-        if fields.first() == Some(&FIRST) {
-            der::next(&mut fields)?;
-        }
-        let _serial = der::next(&mut fields)?;
+        let version = match fields.first() {
+            Some(&FIRST) => der::next(&mut fields)?.body.last()?.saturating_add(1),
+            _ => 1,
+        };
+        let serial = der::next(&mut fields)?.body;
         let signature_algorithm = der::next(&mut fields)?.encoded;
         let mut part = || {
             let value = der::next(&mut fields)?;
             (value.tag == SEQUENCE).then_some(value.encoded)
         };
         Some(RawCertificateFields {
+            version,
+            serial,
             signature_algorithm,
             issuer: part()?,
             validity: part()?,
             subject: part()?,
             key: part()?,
+            optional: fields,
+        })
+    }
+
+    /// Returns `None` if an extension is repeated, or is critical and malformed.
+    pub(crate) fn extensions(&self) -> Option<Extensions<'a>> {
+        let extensions = Extensions::read(&der::values(self.optional)?, EXTENSIONS);
+        extensions.filter(|all| {
+            all.iter()
+                .all(|one| !one.is_critical || one.has_expected_type())
         })
     }
 }

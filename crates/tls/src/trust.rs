@@ -1,158 +1,68 @@
-//! Verifies the peer's certificate.
-//!
-//! webpki validates the chain, and [`crate::pkix`] handles the forms that webpki does not support.
-//! This module adds ZooKeeper's rules: a leaf may be trusted directly, client host names can be
-//! verified, and the common name may serve as a host name.
+//! Verifies the peer's certificate for rustls: [`crate::pkix`] validates the chain, and this module the host name.
 
-use crate::certificate::strip_ipv6_decoration;
 use std::sync::{Arc, OnceLock};
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use rustls::client::WebPkiServerVerifier;
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
-use rustls::crypto::CryptoProvider;
 use rustls::pki_types::{CertificateDer, CertificateRevocationListDer, ServerName, UnixTime};
 use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
-use rustls::server::{VerifierBuilderError, WebPkiClientVerifier};
-use rustls::{
-    CertRevocationListError, CertificateError, DigitallySignedStruct, DistinguishedName, Error,
-    RootCertStore, SignatureScheme,
-};
-use x509_cert::Version;
-use x509_cert::der::Decode;
-use x509_cert::ext::pkix::{BasicConstraints, KeyUsage};
+use rustls::{CertificateError, DigitallySignedStruct, DistinguishedName, Error, SignatureScheme};
 
-use crate::certificate::{CertificateInfo, Role};
-use crate::pkix::{Validator, rejection};
+use crate::certificate::{CertificateInfo, Role, strip_ipv6_decoration};
+use crate::error::rejection;
+use crate::java_rules::name_violation;
+use crate::name_constraints::NameConstraints;
+use crate::path::PathCertificate;
+use crate::pkix::Validator;
+use crate::revocation::RevocationLists;
 use crate::signature::HandshakeVerifier;
-use crate::{ClientAuth, TlsError};
-use crate::{failure_message, strength};
+use crate::{ClientAuth, TlsError, failure_message};
 
 /// A loaded trust store.
 #[derive(Debug)]
 pub(crate) struct TrustStore {
-    certificates: Vec<CertificateDer<'static>>,
     /// The subjects of all trusted certificates, sent to clients to help them select a certificate.
     subjects: Vec<DistinguishedName>,
-    /// `None` if no trusted certificate is a CA.
-    authorities: Option<CaVerifiers>,
-    pkix: Validator,
-}
-
-/// The rustls verifiers for the trusted CAs.
-#[derive(Debug)]
-struct CaVerifiers {
-    servers: Arc<WebPkiServerVerifier>,
-    clients: Arc<dyn ClientCertVerifier>,
+    /// The subjects of those that are not CAs, for messages.
+    leaves: Vec<String>,
+    validator: Validator,
 }
 
 impl TrustStore {
     /// Trusts `certificates` and the chains that they issue. As in Java, if `revoked` is not empty,
     /// an unexpired CRL must cover every certificate below the trust anchor.
     pub(crate) fn new(
-        certificates: Vec<CertificateDer<'static>>,
-        revoked: &[CertificateRevocationListDer<'static>],
-        provider: &Arc<CryptoProvider>,
+        certificates: &[CertificateDer<'_>],
+        revoked: &[CertificateRevocationListDer<'_>],
     ) -> Result<TrustStore, TlsError> {
-        let mut all = RootCertStore::empty();
-        let (_, left_out) = all.add_parsable_certificates(certificates.iter().cloned());
-        if left_out > 0 {
+        let trusted: Vec<_> = certificates
+            .iter()
+            .filter_map(PathCertificate::read)
+            .collect();
+        if trusted.len() < certificates.len() {
             tracing::warn!(
-                count = left_out,
+                count = certificates.len() - trusted.len(),
                 "ignoring unreadable certificates in the trust store"
             );
         }
-        if all.is_empty() {
-            return Err(unusable(VerifierBuilderError::NoRootAnchors));
+        if trusted.is_empty() {
+            return Err(TlsError::Settings(
+                "none of the trusted certificates can be read".to_owned(),
+            ));
         }
-        let mut roots = RootCertStore::empty();
-        let issuers: Vec<_> = certificates
-            .iter()
-            .filter(|one| is_ca(one))
-            .cloned()
-            .collect();
-        roots.add_parsable_certificates(issuers.iter().cloned());
-        let authorities = match roots.is_empty() {
-            true => None,
-            false => Some(CaVerifiers::new(roots, revoked, provider).map_err(unusable)?),
-        };
+        let subjects = trusted.iter().map(|one| one.fields.subject.to_vec().into());
+        let leaves = trusted.iter().filter(|one| !one.can_be_anchor());
         Ok(TrustStore {
-            certificates,
-            subjects: all.subjects(),
-            authorities,
-            pkix: Validator::new(issuers, revoked.to_vec()),
+            subjects: subjects.collect(),
+            leaves: leaves.map(PathCertificate::name).collect(),
+            validator: Validator::new(&trusted, RevocationLists::read(revoked)?),
         })
     }
 
     /// Returns the subject of a trusted certificate that issued one of `facts` but is not a CA.
-    fn no_authority(&self, facts: &[CertificateInfo]) -> Option<String> {
-        let others = self.certificates.iter().filter(|one| !is_ca(one));
-        let mut subjects = others
-            .filter_map(CertificateInfo::of)
-            .map(|known| known.subject);
-        subjects.find(|subject| {
+    fn no_authority(&self, facts: &[CertificateInfo]) -> Option<&String> {
+        self.leaves.iter().find(|&subject| {
             (facts.iter()).any(|one| one.issuer == *subject && one.subject != *subject)
         })
-    }
-
-    /// Whether this exact certificate is in the trust store, so that it needs no issuer.
-    fn has(&self, certificate: &CertificateDer<'_>) -> bool {
-        (self.certificates.iter()).any(|known| known.as_ref() == certificate.as_ref())
-    }
-}
-
-impl CaVerifiers {
-    fn new(
-        roots: RootCertStore,
-        revoked: &[CertificateRevocationListDer<'static>],
-        provider: &Arc<CryptoProvider>,
-    ) -> Result<CaVerifiers, VerifierBuilderError> {
-        let roots = Arc::new(roots);
-        let servers = WebPkiServerVerifier::builder_with_provider(roots.clone(), provider.clone())
-            .with_crls(revoked.iter().cloned())
-            .enforce_revocation_expiration();
-        let clients = WebPkiClientVerifier::builder_with_provider(roots, provider.clone())
-            .with_crls(revoked.iter().cloned())
-            .enforce_revocation_expiration();
-        Ok(CaVerifiers {
-            servers: servers.build()?,
-            clients: clients.build()?,
-        })
-    }
-}
-
-/// Whether a trusted certificate is a CA. webpki does not check this for trust anchors, so a client
-/// whose leaf is in the store could otherwise issue certificates for any name. Versions 1 and 2
-/// have no basic constraints, and Java treats them as CAs.
-fn is_ca(certificate: &CertificateDer<'_>) -> bool {
-    let Ok(parsed) = x509_cert::Certificate::from_der(certificate) else {
-        return false;
-    };
-    let body = parsed.tbs_certificate();
-    let is_authority = match body.get_extension::<BasicConstraints>() {
-        Ok(found) => found.is_some_and(|(_, constraints)| constraints.ca),
-        Err(_) => false,
-    };
-    let may_sign = match body.get_extension::<KeyUsage>() {
-        Ok(found) => found.is_none_or(|(_, usage)| usage.key_cert_sign()),
-        Err(_) => false,
-    };
-    body.version() != Version::V3 || is_authority && may_sign
-}
-
-fn unusable(error: VerifierBuilderError) -> TlsError {
-    match error {
-        VerifierBuilderError::InvalidCrl(CertRevocationListError::UnsupportedCrlVersion) => {
-            TlsError::Revoked(
-                "the certificate revocation list has version 1: set crlnumber in the configuration of openssl ca, \
-                 and regenerate it"
-                    .to_owned(),
-            )
-        }
-        VerifierBuilderError::InvalidCrl(error) => TlsError::Revoked(format!(
-            "the certificate revocation list cannot be used: {error:?}"
-        )),
-        _ => TlsError::Settings("none of the trusted certificates can be read".to_owned()),
     }
 }
 
@@ -177,55 +87,25 @@ pub(crate) struct PeerVerifier {
 }
 
 impl PeerVerifier {
-    /// Completes the verification of a certificate. `chain` is the result of webpki's path
-    /// validation.
-    fn finish_verification(
+    fn verify(
         &self,
         certificate: &CertificateDer<'_>,
         others: &[CertificateDer<'_>],
-        chain: Result<(), Error>,
-        is_server: bool,
+        role: Role,
         now: UnixTime,
     ) -> Result<(), Error> {
-        let facts = CertificateInfo::of(certificate);
-        let role = if is_server {
-            Role::Server
-        } else {
-            Role::Client
-        };
         let trust = self.trust.as_ref().ok_or(CertificateError::UnknownIssuer)?;
-        let chain = match chain {
-            // `check_name` verifies host names below.
-            Err(Error::InvalidCertificate(CertificateError::NotValidForNameContext { .. })) => {
-                Ok(())
-            }
-            Err(error) if !is_final(&error) => {
-                let all: Vec<_> = std::iter::once(certificate).chain(others).collect();
-                trust.pkix.verify(&all, role, now)
-            }
-            chain => chain,
-        };
-        // webpki ignores the key usage of a leaf. Java does not let a client authenticate with a key for encryption only.
-        let chain = match (chain, &facts) {
-            (Ok(()), Some(facts)) if !is_server => facts.check_key_usage(role).map_err(rejection),
-            (chain, _) => chain,
-        };
-        let chain = match (chain, &facts) {
-            (Err(error), Some(facts)) if !is_revoked(&error) && trust.has(certificate) => {
-                is_usable(facts, role, now)
-            }
-            (chain, _) => chain,
-        };
-        // webpki would only notice a weak leaf key later, as a wrong handshake signature.
-        let strong = || strength::weak_key(certificate).map_or(Ok(()), |why| Err(rejection(why)));
-        let chain = chain.and_then(|()| strong());
-        let done = chain.and_then(|()| self.check_name(facts.as_ref()));
+        let chain: Vec<_> = std::iter::once(certificate).chain(others).collect();
+        let leaf = CertificateInfo::of(certificate).ok_or(CertificateError::BadEncoding.into());
+        let done = leaf.and_then(|leaf| {
+            let constraints = trust.validator.verify(&leaf, &chain, role, now)?;
+            self.check_name(&leaf, &constraints)
+        });
         done.inspect_err(|error| {
-            let all = std::iter::once(certificate).chain(others);
-            let all: Vec<_> = all.map(|one| one.clone().into_owned()).collect();
+            let all: Vec<_> = chain.iter().map(|&one| one.clone().into_owned()).collect();
             let facts: Vec<CertificateInfo> = all.iter().map_while(CertificateInfo::of).collect();
             let names = self.names.as_deref().unwrap_or_default();
-            let mut why = failure_message::refused(error, &facts, names, is_server);
+            let mut why = failure_message::refused(error, &facts, names, role == Role::Server);
             if let Some(issuer) = trust.no_authority(&facts) {
                 why += &format!("; {issuer} is trusted, but not as a CA: it does not have CA:TRUE");
             }
@@ -234,50 +114,26 @@ impl PeerVerifier {
         })
     }
 
-    fn check_name(&self, facts: Option<&CertificateInfo>) -> Result<(), Error> {
+    /// The host itself must meet the constraints, because a common name or a wildcard can match a host that the CA
+    /// may not certify.
+    fn check_name(
+        &self,
+        leaf: &CertificateInfo,
+        constraints: &[NameConstraints],
+    ) -> Result<(), Error> {
         let Some(names) = &self.names else {
             return Ok(());
         };
-        let facts = facts.ok_or(CertificateError::BadEncoding)?;
-        if (names.iter())
-            .any(|name| facts.matches_host(strip_ipv6_decoration(name), self.common_names))
-        {
-            return Ok(());
+        let mut error = CertificateError::NotValidForName.into();
+        let hosts = names.iter().map(|name| strip_ipv6_decoration(name));
+        for host in hosts.filter(|host| leaf.matches_host(host, self.common_names)) {
+            if constraints.iter().all(|one| one.permits_host(host)) {
+                return Ok(());
+            }
+            error = rejection(name_violation(&format!("the host {host}")));
         }
-        Err(CertificateError::NotValidForName.into())
+        Err(error)
     }
-}
-
-fn is_revoked(error: &Error) -> bool {
-    matches!(error, Error::InvalidCertificate(CertificateError::Revoked))
-}
-
-/// Whether an error of webpki also holds under RFC 5280, so that no second validation may override it.
-fn is_final(error: &Error) -> bool {
-    matches!(
-        error,
-        Error::InvalidCertificate(
-            CertificateError::Revoked
-                | CertificateError::UnknownRevocationStatus
-                | CertificateError::ExpiredRevocationList
-                | CertificateError::ExpiredRevocationListContext { .. }
-        )
-    )
-}
-
-/// Checks the validity period and extended key usage of a directly trusted certificate.
-fn is_usable(facts: &CertificateInfo, role: Role, now: UnixTime) -> Result<(), Error> {
-    let time: SystemTime = UNIX_EPOCH + Duration::from_secs(now.as_secs());
-    let problem = if time > facts.until.to_system_time() {
-        CertificateError::Expired
-    } else if time < facts.from.to_system_time() {
-        CertificateError::NotValidYet
-    } else if !facts.is_for(role) {
-        CertificateError::InvalidPurpose
-    } else {
-        return Ok(());
-    };
-    Err(problem.into())
 }
 
 impl ServerCertVerifier for PeerVerifier {
@@ -285,21 +141,14 @@ impl ServerCertVerifier for PeerVerifier {
         &self,
         end_entity: &CertificateDer<'_>,
         intermediates: &[CertificateDer<'_>],
-        server_name: &ServerName<'_>,
-        ocsp_response: &[u8],
+        _server_name: &ServerName<'_>,
+        _ocsp_response: &[u8],
         now: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
         if self.is_unverified {
             return Ok(ServerCertVerified::assertion());
         }
-        let trust = self.trust.as_ref().ok_or(CertificateError::UnknownIssuer)?;
-        let chain = match &trust.authorities {
-            None => Err(CertificateError::UnknownIssuer.into()),
-            Some(known) => (known.servers)
-                .verify_server_cert(end_entity, intermediates, server_name, ocsp_response, now)
-                .map(|_| ()),
-        };
-        self.finish_verification(end_entity, intermediates, chain, true, now)?;
+        self.verify(end_entity, intermediates, Role::Server, now)?;
         Ok(ServerCertVerified::assertion())
     }
 
@@ -345,14 +194,7 @@ impl ClientCertVerifier for PeerVerifier {
         intermediates: &[CertificateDer<'_>],
         now: UnixTime,
     ) -> Result<ClientCertVerified, Error> {
-        let trust = self.trust.as_ref().ok_or(CertificateError::UnknownIssuer)?;
-        let chain = match &trust.authorities {
-            None => Err(CertificateError::UnknownIssuer.into()),
-            Some(known) => (known.clients)
-                .verify_client_cert(end_entity, intermediates, now)
-                .map(|_| ()),
-        };
-        self.finish_verification(end_entity, intermediates, chain, false, now)?;
+        self.verify(end_entity, intermediates, Role::Client, now)?;
         Ok(ClientCertVerified::assertion())
     }
 

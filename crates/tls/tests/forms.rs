@@ -1,4 +1,4 @@
-//! Certificate forms that Java accepts and webpki does not, in both roles. `testdata/certificates/make` creates them.
+//! Certificate forms that Java accepts and the Web PKI profile does not, in both roles. `testdata/certificates/make` creates them.
 
 mod support;
 

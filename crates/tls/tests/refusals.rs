@@ -403,6 +403,51 @@ fn a_trusted_certificate_can_be_an_issuer_only_if_it_is_a_ca() {
     }
 }
 
+/// A member presents its certificate in both roles. `interop/auth/chains` has many more cases, without handshakes.
+#[test]
+fn name_constraints_apply_to_the_common_name() {
+    let root = Authority::new("Test CA");
+    let mut params = named("Team CA", &[]);
+    params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
+    params.name_constraints = Some(rcgen::NameConstraints {
+        permitted_subtrees: vec![rcgen::GeneralSubtree::DnsName("team.example".to_owned())],
+        excluded_subtrees: Vec::new(),
+    });
+    let team =
+        CertifiedIssuer::signed_by(params, KeyPair::generate().unwrap(), &root.issuer).unwrap();
+    let verifier = Settings {
+        common_names: true,
+        ..good(&root)
+    };
+    for host in ["localhost", "zk1.corp.example", "zk1.team.example"] {
+        let key = KeyPair::generate().unwrap();
+        let leaf = named(host, &[]).signed_by(&key, &team).unwrap();
+        let holder = Settings {
+            keys: Some(root.write(&(key.serialize_pem() + &leaf.pem() + &team.pem()))),
+            ..verifier.clone()
+        };
+        let as_server = refusals(holder.clone(), verifier.clone(), host).1;
+        let as_client = refusals(verifier.clone(), holder, "zk1.example").0;
+        for error in [as_server, as_client] {
+            let is_violation = error.map(|error| error.contains("violates the name constraints"));
+            assert_eq!(
+                is_violation,
+                (host != "zk1.team.example").then_some(true),
+                "{host}"
+            );
+        }
+    }
+}
+
+#[test]
+fn a_key_store_may_hold_the_previous_ca_of_the_same_name() {
+    let (old, new) = (Authority::new("Test CA"), Authority::new("Test CA"));
+    let mut own = good(&new);
+    let entry = fs::read_to_string(own.keys.unwrap().location).unwrap();
+    own.keys = Some(new.write(&(entry + &old.issuer.pem() + &new.issuer.pem())));
+    assert_eq!(refusals(own.clone(), own, "zk1.example"), (None, None));
+}
+
 #[test]
 fn revoked() {
     let authority = Authority::new("Test CA");

@@ -6,6 +6,7 @@ use rustls::pki_types::CertificateDer;
 
 use super::{KeyEntry, StoreErrorKind, UnmatchedKey};
 use crate::algorithm::PublicKey;
+use crate::awslc::Certificate;
 use crate::raw_certificate::RawCertificateFields;
 use crate::signature::signing_key;
 
@@ -53,13 +54,22 @@ fn sort<'a>(
 ) -> Vec<CertificateDer<'static>> {
     let mut sorted = vec![leaf];
     let mut at = 0;
-    while let Some((below, _)) = sorted.get(at) {
+    while let Some((below, issued)) = sorted.get(at) {
         let issuer = below.issuer;
         // A cross-signed CA has several certificates with the same subject.
         let above = left.extract_if(.., |(parts, _)| parts.subject == issuer);
-        let above: Vec<_> = above.collect();
+        let mut above: Vec<_> = above.collect();
+        // Peers validate the chain in this order, so a rotated CA with the same name must not come first.
+        above.sort_by_cached_key(|(_, ca)| !is_signed_by(issued, ca));
         sorted.extend(above);
         at += 1;
     }
     sorted.into_iter().map(|(_, whole)| whole.clone()).collect()
+}
+
+fn is_signed_by(certificate: &[u8], issuer: &[u8]) -> bool {
+    let parse = |der| Certificate::with_extensions(der, &[]);
+    parse(certificate)
+        .zip(parse(issuer))
+        .is_some_and(|(certificate, issuer)| certificate.is_signed_by(&issuer))
 }

@@ -1,0 +1,1 @@
+"""Certificate chain validation, compared with Java."""
