@@ -81,12 +81,13 @@ impl Context {
         // `seen` stays locked until the swap, so concurrent reloads cannot install older
         // material over newer material.
         *seen = now;
-        Some(read(&self.0.settings, &self.0.choice).map(|material| {
+        Some(read(&self.0.settings, &self.0.choice).map(|mut material| {
             let mut current = self
                 .0
                 .material
                 .write()
                 .unwrap_or_else(|broken| broken.into_inner());
+            material.keys = Arc::new(material.keys.with_fallback(&current.keys));
             *current = Arc::new(material);
             ReloadResult { files }
         }))

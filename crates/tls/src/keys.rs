@@ -18,13 +18,15 @@ use crate::{StoreError, StoreFile, TlsError, signature, strength};
 pub(crate) struct Keys(Vec<Entry>);
 
 /// A private key with its certificate chain.
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub(crate) struct Entry {
     pub(crate) certified: Arc<CertifiedKey>,
     /// `None`: the leaf does not parse, which is for the peer to reject.
     pub(crate) leaf: Option<CertificateInfo>,
     /// When the first certificate of the chain expires.
     expires: Option<SystemTime>,
+    /// Whether it is from the previous version of the file.
+    is_fallback: bool,
 }
 
 /// What the peer asks for. An empty field accepts everything.
@@ -56,11 +58,35 @@ impl Keys {
             entries.push(Entry {
                 leaf: entry.chain.first().and_then(CertificateInfo::of),
                 expires: ends.map(|(_, until)| until).min(),
+                is_fallback: false,
                 // The store has already matched the key with the leaf.
                 certified: Arc::new(CertifiedKey::new(entry.chain, key)),
             });
         }
         Ok(Keys(entries))
+    }
+
+    /// Adds the valid entries of `previous` if all of these begin in the future. The validity period then decides
+    /// when a certificate that was installed early takes over.
+    pub(crate) fn with_fallback(&self, previous: &Keys) -> Keys {
+        let now = SystemTime::now();
+        let is_early = |entry: &Entry| {
+            (entry.leaf.as_ref()).is_some_and(|leaf| now < leaf.from.to_system_time())
+        };
+        let mut entries = self.0.clone();
+        if entries.iter().all(is_early) {
+            entries.extend(
+                previous
+                    .0
+                    .iter()
+                    .filter(|one| one.is_valid(now))
+                    .map(|one| Entry {
+                        is_fallback: true,
+                        ..one.clone()
+                    }),
+            );
+        }
+        Keys(entries)
     }
 
     pub(crate) fn is_empty(&self) -> bool {
@@ -83,7 +109,9 @@ impl Keys {
                 let chosen = best(peers.clone(), role, &CertificateCriteria::default());
                 chosen.is_some_and(|chosen| std::ptr::eq(chosen, *entry))
             };
-            entry.is_valid(now) || is_chosen(Role::Server) || is_chosen(Role::Client)
+            entry.is_valid(now) && !entry.is_fallback
+                || is_chosen(Role::Server)
+                || is_chosen(Role::Client)
         };
         let used = self.0.iter().filter(is_used);
         used.filter_map(|entry| entry.expires).min()
@@ -97,11 +125,15 @@ impl Keys {
 /// The first entry with the least serious mismatch. Even an unsuitable entry is presented, because the error of the
 /// peer then names the problem.
 fn best<'a>(
-    entries: impl Iterator<Item = &'a Entry>,
+    entries: impl Iterator<Item = &'a Entry> + Clone,
     role: Role,
     request: &CertificateCriteria<'_>,
 ) -> Option<&'a Entry> {
     let now = SystemTime::now();
+    let is_replaced = entries
+        .clone()
+        .any(|one| !one.is_fallback && one.is_valid(now));
+    let entries = entries.filter(|one| !(one.is_fallback && is_replaced));
     entries.min_by_key(|entry| {
         let leaf = entry.leaf.as_ref();
         let key = &entry.certified.key;

@@ -144,3 +144,21 @@ fn trust_changes_too() {
     assert!(server.reload().unwrap().is_ok());
     assert!(!is_welcome());
 }
+
+#[test]
+fn a_certificate_that_is_installed_early_does_not_replace_a_valid_one() {
+    let authority = Authority::new("Test CA");
+    let file = authority.path("keys.pem");
+    let install = |name, from| {
+        let mut params = named(name, &["zk1.example"]);
+        params.not_before = date_time_ymd(from, 1, 1);
+        fs::rename(authority.issue(&params).unwrap().location, &file).unwrap();
+    };
+    install("old", 2020);
+    let server = serve(&file);
+    for (from, expected) in [(2999, "CN=old"), (2998, "CN=old"), (2021, "CN=new")] {
+        install("new", from);
+        server.reload().unwrap().unwrap();
+        assert_eq!(shown(&server, &authority), expected);
+    }
+}
