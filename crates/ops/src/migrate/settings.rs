@@ -5,6 +5,7 @@ use std::path::Path;
 use zooid_config::{
     Config, ConfigSources, StoreConfig, TlsConfig, WarningSeverity, examine, exposure,
 };
+use zooid_proto::address::is_wildcard;
 use zooid_runtime::security::{self, TlsContexts};
 use zooid_tls::{Context, TlsError};
 
@@ -63,11 +64,38 @@ fn risks(config: &Config) -> Vec<String> {
     let mut risks = Vec::from_iter(security::weak_certificates(config));
     if let Ok(security) = TlsContexts::load(config) {
         risks.extend(security.danger());
+        if risks.is_empty() {
+            risks.extend(refused_member_certificate(config, &security));
+        }
     }
     if !config.settings.digest {
         risks.push("digest.enabled=false: members' data cannot be compared".to_owned());
     }
     risks
+}
+
+/// Java does not verify the host names of members by default, so a working ensemble can have certificates for other
+/// names. The ID of this member may be unknown here, so the host of any member passes.
+fn refused_member_certificate(config: &Config, security: &TlsContexts) -> Option<String> {
+    let tls = &config.ensemble.as_ref()?.tls.as_ref()?.tls;
+    let context = security
+        .members
+        .as_ref()
+        .filter(|_| tls.check_server_name)?;
+    let chain = context.server_chain();
+    let members = config.membership.as_ref()?.members.values();
+    let mut refusal = None;
+    for address in members.flat_map(|member| &member.addresses) {
+        if is_wildcard(&address.host) {
+            return None;
+        }
+        refusal.get_or_insert(context.verify_chain(&chain, Some(&address.host)).err()?);
+    }
+    Some(format!(
+        "Zooid members with this trust store reject the quorum certificate for every host in the membership: {}; \
+         ssl.quorum.hostnameVerification=false disables the check of host names",
+        refusal?
+    ))
 }
 
 /// Loads the key stores and trust stores of every port. One that is readable here and rejected stops the start.
@@ -177,7 +205,8 @@ mod tests {
         let key = rcgen::KeyPair::generate().unwrap();
         let with = |names: &[&str], more: &str| {
             let names: Vec<String> = names.iter().map(|&name| name.to_owned()).collect();
-            let own = rcgen::CertificateParams::new(names).unwrap();
+            let mut own = rcgen::CertificateParams::new(names).unwrap();
+            own.distinguished_name.push(rcgen::DnType::CommonName, "b");
             let own = own.self_signed(&key).unwrap();
             std::fs::write(&file, key.serialize_pem() + &own.pem()).unwrap();
             let file = file.display();
@@ -197,7 +226,16 @@ mod tests {
             "{only:?}"
         );
         assert_eq!(with(&[], "ssl.quorum.commonNames=true\n"), []);
-        assert_eq!(with(&["zk1"], ""), []);
+        assert_eq!(with(&["b"], ""), []);
+        let issues = with(&["zookeeper"], "");
+        assert!(
+            matches!(&issues[..], [only] if only.text.contains("is for zookeeper, not for a")),
+            "{issues:?}"
+        );
+        assert_eq!(
+            with(&["zookeeper"], "ssl.quorum.hostnameVerification=false\n"),
+            []
+        );
     }
 
     #[test]
