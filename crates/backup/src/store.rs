@@ -15,6 +15,7 @@ use bytes::Bytes;
 use futures_util::{StreamExt, stream};
 use object_store::aws::{AmazonS3Builder, AmazonS3ConfigKey, Checksum};
 use object_store::azure::{AzureConfigKey, MicrosoftAzureBuilder};
+use object_store::client::{HttpClient, HttpConnector, ReqwestConnector};
 use object_store::gcp::{GoogleCloudStorageBuilder, GoogleConfigKey};
 use object_store::list::PaginatedListStore;
 use object_store::multipart::{MultipartStore, PartId};
@@ -496,6 +497,26 @@ impl Drop for ObjectUpload {
     }
 }
 
+/// Creates the HTTP clients of all providers.
+#[derive(Debug)]
+struct Connector;
+
+impl HttpConnector for Connector {
+    fn connect(&self, options: &ClientOptions) -> object_store::Result<HttpClient> {
+        let connector = ReqwestConnector::default();
+        let allows_http = options
+            .get_config_value(&ClientConfigKey::AllowHttp)
+            .is_some_and(|value| value != "false");
+        match connector.connect(options) {
+            // reqwest demands the system's CAs even if it never uses TLS. Without them, every HTTPS request fails.
+            Err(_) if allows_http => {
+                connector.connect(&options.clone().with_no_system_certificates(true))
+            }
+            built => built,
+        }
+    }
+}
+
 fn retry() -> RetryConfig {
     RetryConfig {
         max_retries: 5,
@@ -529,6 +550,7 @@ fn s3(place: &str, profile: StoreClientOptions) -> object_store::Result<StoreCli
     if profile.checksums {
         builder = builder.with_checksum_algorithm(Checksum::SHA256);
     }
+    let builder = builder.with_http_connector(Connector);
     Ok(builder.with_url(place).with_retry(retry()).build()?.into())
 }
 
@@ -565,6 +587,7 @@ fn google(place: &str, profile: StoreClientOptions) -> object_store::Result<Stor
     if is_plain(builder.get_config_value(&GoogleConfigKey::BaseUrl)) {
         builder = builder.with_config(GoogleConfigKey::Client(ClientConfigKey::AllowHttp), "true");
     }
+    let builder = builder.with_http_connector(Connector);
     Ok(builder.with_url(place).with_retry(retry()).build()?.into())
 }
 
@@ -576,6 +599,7 @@ fn azure(place: &str, profile: StoreClientOptions) -> object_store::Result<Store
     if is_plain(builder.get_config_value(&AzureConfigKey::Endpoint)) {
         builder = builder.with_allow_http(true);
     }
+    let builder = builder.with_http_connector(Connector);
     Ok(builder.with_url(place).with_retry(retry()).build()?.into())
 }
 

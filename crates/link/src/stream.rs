@@ -6,7 +6,7 @@ use anyhow::{Context as _, bail};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use reqwest::header::{ACCEPT, AUTHORIZATION, HeaderValue};
-use reqwest::{Certificate, Client, Identity, Response, StatusCode, Url};
+use reqwest::{Client, Identity, Response, StatusCode, Url};
 use serde_json::Value;
 use tokio::task::JoinHandle;
 use zooid_proto::Secret;
@@ -439,23 +439,34 @@ fn disconnect(data: &str) -> DisconnectReason {
 /// Builds an HTTP client for the members.
 ///
 /// # Errors
-/// A certificate is invalid.
+/// A certificate is invalid, or a member uses HTTPS and no CA is available.
 pub fn client(members: &SourceEndpoints) -> anyhow::Result<Client> {
-    let mut client = Client::builder()
-        .no_proxy()
-        .connect_timeout(CONNECT_TIMEOUT)
-        .read_timeout(READ_TIMEOUT);
+    let builder = || {
+        Client::builder()
+            .no_proxy()
+            .connect_timeout(CONNECT_TIMEOUT)
+            .read_timeout(READ_TIMEOUT)
+    };
     if let Some(pem) = &members.tls_ca {
-        let all =
-            Certificate::from_pem_bundle(pem).context("the CA file has no valid certificate")?;
-        client = client.tls_certs_only(all);
+        let tls = zooid_tls::https_client_config(pem, members.cert.as_deref())?;
+        return Ok(builder().tls_backend_preconfigured(tls).build()?);
     }
+    let mut client = builder();
     if let Some(pem) = &members.cert {
         let own = Identity::from_pem(pem)
             .context("the client certificate file must hold a certificate and its key")?;
         client = client.identity(own);
     }
-    Ok(client.build()?)
+    let is_plain = |server: &String| address(server).is_ok_and(|url| url.scheme() == "http");
+    match client.build() {
+        // reqwest demands the system's CAs even if it never uses TLS. Without them, a redirect to HTTPS fails.
+        Err(_) if members.servers.iter().all(is_plain) => {
+            Ok(builder().tls_certs_only([]).build()?)
+        }
+        built => built.context(
+            "cannot set up HTTPS with the system's CAs: install ca-certificates, or name a CA file",
+        ),
+    }
 }
 
 /// Parses `host`, `host:port` or a URL into the URL of the change stream.

@@ -161,7 +161,9 @@ const LAYERS: &[Layer] = &[
         tests_use: &["test"],
         ..layer(
             "link",
-            &["client", "http", "model", "proto", "recipes", "subtree"],
+            &[
+                "client", "http", "model", "proto", "recipes", "subtree", "tls",
+            ],
         )
     },
     layer("kafka", &["client", "link", "model", "options"]),
