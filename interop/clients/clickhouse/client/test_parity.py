@@ -23,6 +23,9 @@ def test_100000_rows(server):
         # An insert is one multi, which must fit in jute.maxbuffer on both servers.
         for start in range(0, 100_000, 12_500):
             clickhouse(f"INSERT INTO m SELECT number, 'x' FROM numbers({start}, 12500)")
+        if server.is_java:
+            # On a busy machine, ClickHouse drops the session while a default block of single reads is in flight.
+            clickhouse("SET max_block_size = 2000")
         same(clickhouse("SELECT count(), sum(k) FROM m SETTINGS max_threads = 1"), "100000\t4999950000")
         same(clickhouse("SELECT count() FROM m WHERE k IN (SELECT number FROM numbers(80000, 40000))"), "20000")
         same(clickhouse.log().count("Connected to ZooKeeper"), 1, "connections")
