@@ -1,7 +1,7 @@
 """Compares what Java, Go and kazoo clients see on Zooid and on Apache ZooKeeper during short disturbances.
 
 It prints a Markdown table, and fails if Zooid breaks a guarantee of docs/availability.md. It needs root, and takes about
-six minutes. Run it on an idle machine with a release build.
+seven minutes. Run it on an idle machine with a release build.
 """
 
 import argparse
