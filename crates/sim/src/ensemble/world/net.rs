@@ -39,6 +39,7 @@ pub(super) struct Link {
     key: u64,
     pipes: [Pipe; 2],
     accepted: bool,
+    lost_syns: u32,
     /// The TLS state of both sides, once a TLS connection is accepted.
     pub(super) tls_endpoints: Option<[TlsEndpoint; 2]>,
     /// The protocol checker for a quorum connection.
@@ -67,6 +68,9 @@ pub(super) struct Net {
 }
 
 const NETWORK: u64 = 0x3A4;
+
+/// The time until the first retransmission of a SYN, which doubles each time, µs.
+const SYN_TIMEOUT_US: u64 = 1_000_000;
 
 impl Net {
     pub(super) fn new(servers: usize) -> Net {
@@ -148,6 +152,7 @@ impl Simulation {
             key,
             pipes: Default::default(),
             accepted: false,
+            lost_syns: 0,
             tls_endpoints: None,
             checker: QuorumConnState::default(),
         };
@@ -166,7 +171,11 @@ impl Simulation {
         let ([from, to], key) = (link.servers, link.key);
         let open = self.net.open(from, to) && self.net.open(to, from);
         if !open || !self.servers[to].powered {
-            // The attempt gets no answer and times out.
+            // The kernel retransmits the SYN until the attempt times out.
+            let link = self.net.links.get_mut(&id).expect("the link exists");
+            link.lost_syns += 1;
+            let wait_us = SYN_TIMEOUT_US << (link.lost_syns - 1);
+            self.after(wait_us, Event::DialArrives(id));
             self.count_coverage("a dial without an answer");
             return;
         }
