@@ -17,8 +17,9 @@ use crate::mutations::{PeerSafeguard, without};
 use crate::notice::Notice;
 use crate::renewal;
 
-/// The rounds of one leader, and the answers that wait for them. One round is in flight at a time,
-/// so all requests that arrive during it share the next.
+/// The rounds of one leader, and the answers that wait for them. Syncs and handshakes that arrive
+/// during a round share the next. A renewal starts its own at once, because its lease is already
+/// running and its sender has only one in flight.
 #[derive(Debug, Default)]
 pub(super) struct Confirmations {
     started: i64,
@@ -69,6 +70,7 @@ impl Confirmations {
     fn needs_another_round(&self) -> bool {
         let ordered = self.ordered.back().map(|answer| answer.round);
         let renewal = self.renewals.back().map(|renewal| renewal.round);
+        let ordered = ordered.filter(|_| self.confirmed == self.started);
         ordered.max(renewal) > Some(self.started)
     }
 }
@@ -146,14 +148,14 @@ impl Leader {
 
     /// Counts a PING reply. A periodic PING has a zxid, which matches no round.
     pub(super) fn count_round_reply(&mut self, conn: ConnId, zxid: i64, core: &mut PeerContext) {
-        let round = self.confirmations.started;
-        if zxid == -round {
-            self.handlers.handler_mut(conn).answered_round = round;
+        if (-self.confirmations.started..0).contains(&zxid) {
+            let answered = &mut self.handlers.handler_mut(conn).answered_round;
+            *answered = (*answered).max(-zxid);
             self.advance_rounds(core);
         }
     }
 
-    /// Includes a learner that has just become up to date in the round in flight.
+    /// Includes a learner that has just become up to date in the newest round.
     pub(super) fn repeat_round_for(&mut self, conn: ConnId, core: &mut PeerContext) {
         let round = self.confirmations.started;
         if self.confirmations.confirmed < round {
@@ -165,12 +167,16 @@ impl Leader {
     pub(super) fn advance_rounds(&mut self, core: &mut PeerContext) {
         while core.next_role.is_none() {
             let round = self.confirmations.started;
-            let has_answered = |learner: &LearnerHandler| learner.answered_round == round;
-            if self.confirmations.confirmed < round && self.is_quorum_with(has_answered, core) {
-                self.confirmations.confirmed = round;
+            let is_confirmed = |&round: &i64| {
+                round > self.confirmations.confirmed
+                    && self.is_quorum_with(|learner| learner.answered_round >= round, core)
+            };
+            let answered = self.handlers.values().map(|learner| learner.answered_round);
+            if let Some(newest) = answered.chain([round]).filter(is_confirmed).max() {
+                self.confirmations.confirmed = newest;
             }
             self.answer_confirmed(core);
-            if self.confirmations.confirmed < round || !self.confirmations.needs_another_round() {
+            if !self.confirmations.needs_another_round() {
                 return;
             }
             self.confirmations.started += 1;
