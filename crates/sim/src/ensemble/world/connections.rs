@@ -223,6 +223,7 @@ impl Simulation {
         let submissions = &mut process.submissions;
         let progress = (socket.conn).receive(&socket.input, now, &mut output, submissions);
         progress.woken.iter().for_each(|link| link.wake());
+        (socket.conn).log_slow_reads(&socket.input, now, || now.mono_ms);
         socket.input.drain(..progress.consumed);
         socket.is_blocked = progress.next == DriverAction::Wait;
         let client = socket.client;
