@@ -21,8 +21,9 @@ const SECOND: u64 = 1_000_000;
 /// The time by which all clients are connected.
 const STARTUP_US: u64 = 10 * SECOND;
 
-/// The time that the members may take to serve again after an outage.
-const RECOVERY_US: u64 = SECOND;
+/// The time that the members may take to serve again after an outage: the second between two SYN
+/// packets, and an election.
+const RECOVERY_US: u64 = 1250 * MS;
 
 const PARITY: u64 = 0x9A21;
 
@@ -176,7 +177,7 @@ impl Setup {
         if let Some(lost) = default
             .disconnects
             .iter()
-            .find(|lost| !self.is_required(lost))
+            .find(|lost| !lost.follows_stale_handshake && !self.is_required(lost))
         {
             return Err(format!(
                 "P1: no guarantee required client {} to lose server {} at {} ms; {} disconnects, and {} without fast failover; {context}",

@@ -55,6 +55,10 @@ pub(super) struct Client {
     away_until_us: u64,
     /// When its next [`Event::ClientTimer`] fires, µs.
     timer_us: Option<u64>,
+    /// When it takes its next step, µs. An [`Event::Client`] for another time is obsolete.
+    step_us: Option<u64>,
+    /// Whether it has given up on a handshake since it last lost an established connection.
+    pub(super) has_stale_handshake: bool,
     steps: u64,
     /// Writes and syncs that were answered, and the reads of a client that does not write.
     pub(super) answered: u64,
@@ -182,6 +186,8 @@ impl Client {
             away_until_us: 0,
             timer_us: None,
             steps: 0,
+            step_us: None,
+            has_stale_handshake: false,
             answered: 0,
         }
     }
@@ -237,6 +243,9 @@ impl Simulation {
     pub(super) fn client(&mut self, c: usize) {
         let now = self.now_us;
         let client = &mut self.clients[c];
+        if client.step_us.is_some_and(|at| at != now) {
+            return;
+        }
         client.steps += 1;
         let choice = hash(hash(self.plan.seed, CLIENT, c as u64), 0, client.steps);
         let dice = &mut SimRng::new(choice, 1);
@@ -272,7 +281,12 @@ impl Simulation {
         if self.profile.is_busy_at_faults {
             wait = wait.min(self.wait_for_fault(dice));
         }
-        self.after(wait, Event::Client(c));
+        self.schedule_step(c, now + wait);
+    }
+
+    fn schedule_step(&mut self, c: usize, at_us: u64) {
+        self.clients[c].step_us = Some(at_us);
+        self.at(at_us, Event::Client(c));
     }
 
     /// The time until an instant just before the next fault, or else during the recovery from it.
@@ -510,6 +524,11 @@ impl Simulation {
         match self.client_deadlines(c) {
             Some((_, give_up_us)) if give_up_us <= now => {
                 self.count_coverage("a client that gave up on a silent server");
+                let client = &mut self.clients[c];
+                client.has_stale_handshake |= client
+                    .connection
+                    .as_ref()
+                    .is_some_and(|open| open.term.is_none());
                 self.connection_lost(c, "the server was silent");
             }
             Some((ping_us, _)) if ping_us <= now => {
@@ -545,6 +564,13 @@ impl Simulation {
             ));
         }
         self.disconnect(c, 0, 0);
+        // The library reconnects by itself, however long the application thinks.
+        let backoff_us =
+            hash(self.plan.seed ^ CLIENT, c as u64, self.now_us) % (self.plan.tick_ms * 500);
+        let at_us = self.now_us + 1 + backoff_us;
+        if self.clients[c].step_us > Some(at_us) {
+            self.schedule_step(c, at_us);
+        }
     }
 
     /// Drops a client's connection, which leaves the outcome of its pending requests unknown. See

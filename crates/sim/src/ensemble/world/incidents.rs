@@ -25,6 +25,9 @@ pub(crate) struct Disconnect {
     pub(crate) is_global: bool,
     /// Whether no reply was possible: the server was paused, or a request needed the leader.
     pub(crate) is_blocked: bool,
+    /// Whether the client had given up on an earlier handshake. A server that processes it late takes
+    /// the session from the newer connection, with or without fast failover.
+    pub(crate) follows_stale_handshake: bool,
 }
 
 impl Incidents {
@@ -42,6 +45,7 @@ impl Simulation {
     }
 
     pub(super) fn record_disconnect(&mut self, c: usize) {
+        let follows_stale_handshake = std::mem::take(&mut self.clients[c].has_stale_handshake);
         let connection = self.clients[c]
             .connection
             .as_ref()
@@ -51,6 +55,7 @@ impl Simulation {
         self.incidents.disconnects.push(Disconnect {
             at_us: self.now_us,
             client: c,
+            follows_stale_handshake,
             server: connection.server,
             is_faulty: server.faulty_until_us > self.now_us,
             is_global: self.global_session(c).is_some(),
