@@ -80,6 +80,21 @@ fn fast_failover_makes_no_disturbance_worse() {
     }
 }
 
+/// Seeds that need an immediate round for a renewal, and a SYN in every second of an outage.
+#[test]
+fn recovery_is_fast_enough_for_short_sessions() {
+    for (name, seed) in [
+        ("all_members_are_throttled", 3),
+        ("an_observer_is_cut_off", 29),
+    ] {
+        let disturbance = DISTURBANCES.iter().find(|one| one.name() == name);
+        let outcome = disturbance
+            .expect("the disturbance exists")
+            .run(seed, false);
+        assert_eq!(outcome.failure, None, "{name}, seed {seed}");
+    }
+}
+
 #[cfg(feature = "mutations")]
 #[test]
 fn every_missing_safeguard_is_detected() {

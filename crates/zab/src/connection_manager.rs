@@ -25,9 +25,13 @@ const REDIAL_BACKOFF_MS: (u64, u64) = (20, 500);
 /// The maximum delay before a redial while this server is not looking.
 const IDLE_REDIAL_INTERVAL_MS: u64 = 2000;
 
-/// The first connect timeout. It doubles with each failure, up to the configured one. Starting low
+/// The first connect timeout. It doubles as failures repeat, up to the configured one. Starting low
 /// avoids waiting out an attempt whose packets were lost in a partition that has since healed.
 const INITIAL_CONNECT_TIMEOUT_MS: u64 = 1000;
+
+/// The number of attempts with each longer connect timeout. A kernel retransmits a SYN after 1 s and
+/// then after 3 s, so attempts of 2 s probe the network every second while clients are held.
+const ATTEMPTS_PER_TIMEOUT: u32 = 5;
 
 /// How long to wait for a server with a higher ID to connect before requesting a callback.
 /// Otherwise two servers that start together would replace their first connection at once.
@@ -660,8 +664,8 @@ impl ConnectionManager {
         if addresses.is_empty() {
             return self.back_off(sid, now, out);
         }
-        let timeout_ms =
-            (INITIAL_CONNECT_TIMEOUT_MS << remote.failures.min(8)).min(self.connect_timeout_ms);
+        let doublings = remote.failures.div_ceil(ATTEMPTS_PER_TIMEOUT).min(8);
+        let timeout_ms = (INITIAL_CONNECT_TIMEOUT_MS << doublings).min(self.connect_timeout_ms);
         let conn = out.dial(sid, Port::Election, addresses, timeout_ms);
         self.conns.insert(conn, ElectionConnState::Dialing(sid));
         self.remotes.entry(sid).or_default().dialing = Some((conn, now));
