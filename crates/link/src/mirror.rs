@@ -5,13 +5,14 @@
 //! later ones, and each change is applied exactly once and in order.
 //!
 //! - `translate`: changes to writes; `batch`: writes and their expected versions
-//! - `pipeline`: sending and recovery; `conflict`: rejected multis
+//! - `pipeline`: sending and recovery; `conflict`, `decision`: rejected multis
 //! - `full_sync`: makes the target equal to a scan of the source, which `staging` holds
 //! - [`compare`], [`digest`]: compare the target with a scan
 
 mod batch;
 pub mod compare;
 mod conflict;
+mod decision;
 pub mod digest;
 mod full_sync;
 mod pipeline;
@@ -41,6 +42,7 @@ use crate::session::{ensemble_id, has_transient_cause, link_path};
 use crate::status;
 use crate::trust::TrustedIdentities;
 use batch::{Batch, MAX_CACHED_NODES, WrittenVersions};
+use decision::ConflictKind;
 pub use full_sync::{MassDeletionError, SourceTree};
 use pipeline::InFlightMulti;
 
@@ -410,7 +412,8 @@ impl Target {
     }
 
     /// Counts a conflict in `batch`, and logs it.
-    fn conflict(&mut self, batch: &mut Batch, kind: &'static str, path: &str) {
+    fn conflict(&mut self, batch: &mut Batch, kind: ConflictKind, path: &str) {
+        let kind = kind.word();
         *batch.conflicts.entry(kind).or_default() += 1;
         self.conflicts += 1;
         let winner = match self.options.conflicts {

@@ -11,44 +11,11 @@ use zooid_subtree::delete_all;
 
 use super::Target;
 use super::batch::{Action, Batch, FOREIGN, MAX_CACHED_NODES, Write};
+use super::decision::{Existing, Policy, Resolution, TargetNode, decide};
 use crate::change::NodeLifetime;
 use crate::node::{Node, OWNER, owner_path};
 use crate::options::{ConflictPolicy, EphemeralPolicy};
 use crate::session::is_transient;
-
-/// A target node, as the preceding writes of the multi leave it.
-#[derive(Debug, Clone)]
-struct TargetNode {
-    data: Option<Vec<u8>>,
-    /// `None` if this multi creates the node.
-    version: Option<i32>,
-    children: i32,
-    is_ephemeral: bool,
-    /// Set once a write of this multi has been resolved in favour of the source.
-    is_resolved: bool,
-    /// Set if another client's version is kept.
-    is_foreign: bool,
-}
-
-impl TargetNode {
-    /// Returns a node that this multi creates.
-    fn new(data: Option<Vec<u8>>) -> TargetNode {
-        TargetNode {
-            data,
-            version: None,
-            children: 0,
-            is_ephemeral: false,
-            is_resolved: true,
-            is_foreign: false,
-        }
-    }
-
-    /// Returns whether another client has written to the node.
-    fn is_foreign(&self, write: &Write) -> bool {
-        self.is_foreign
-            || !self.is_resolved && write.version.is_some() && write.version != self.version
-    }
-}
 
 /// The affected nodes; `None` for a missing one.
 type Nodes = HashMap<String, Option<TargetNode>>;
@@ -64,11 +31,14 @@ impl Target {
             self.versions
                 .record(path, node.as_ref().and_then(|node| node.version));
         }
-        // A replayed change may already be in effect, or superseded.
-        let is_replay = self.replay_until != 0;
-        let overwrites = self.options.conflicts == ConflictPolicy::Overwrite;
+        let policy = Policy {
+            overwrites: self.options.conflicts == ConflictPolicy::Overwrite,
+            is_replay: self.replay_until != 0,
+            skips_unknown_nodes: self.source.is_none()
+                && self.options.ephemerals == EphemeralPolicy::Leave,
+        };
         let writes = std::mem::take(&mut batch.writes);
-        for mut write in writes {
+        for write in writes {
             let path = write.path.clone();
             let needs = match write.action {
                 Action::Create { .. } => parent(&path),
@@ -82,146 +52,99 @@ impl Target {
             {
                 continue;
             }
-            let existing = nodes.get(&path).cloned().flatten();
-            let parent_node = parent(&path)
-                .and_then(|parent_node| nodes.get(parent_node))
-                .cloned()
-                .flatten();
-            let is_foreign = existing
-                .as_ref()
-                .is_some_and(|existing| existing.is_foreign(&write));
-            // A node that the full sync left to the target is not overwritten by replayed changes either.
-            let is_kept = write.version == Some(FOREIGN)
-                || existing.as_ref().is_some_and(|one| one.is_foreign);
-            let wins = overwrites || is_replay && !is_kept;
-            let (kind, applies) = match (&mut write.action, existing) {
-                (Action::Create { data, acl, .. }, Some(mut existing)) => {
-                    let list = self.client.get_acl(&path).await;
-                    let list = list.ok().map(|(list, _)| list);
-                    let is_same_list = list.as_ref() == Some(acl);
-                    if existing.data == *data && is_same_list {
-                        existing.is_resolved = true;
-                        nodes.insert(path, Some(existing));
-                        continue;
-                    }
-                    if wins {
-                        if !is_same_list {
-                            self.client.set_acl(&path, acl, None).await.ok();
-                        }
-                        (existing.data, existing.is_resolved) = (data.clone(), true);
-                        let data = data.take();
-                        write.action = Action::Set { data, acl: None };
-                        nodes.insert(path.clone(), Some(existing));
-                    }
-                    ("exists", wins)
-                }
-                (Action::Create { data, acl, .. }, None) => {
-                    let can_create = parent_node
-                        .as_ref()
-                        .is_some_and(|parent_node| !parent_node.is_ephemeral);
-                    if !can_create && !is_replay && wins && parent_node.is_none() {
-                        ancestors(&mut nodes, &mut batch.writes, &path, acl);
-                    }
-                    if can_create || (wins && !is_replay && parent_node.is_none()) {
-                        nodes.insert(path.clone(), Some(TargetNode::new(data.clone())));
-                    }
-                    if can_create {
-                        batch.writes.push(write);
-                        continue;
-                    }
-                    ("missing", wins && !is_replay && parent_node.is_none())
-                }
-                (Action::Set { data, .. }, Some(mut existing)) => {
-                    if is_foreign && existing.data == *data {
-                        existing.is_resolved = true;
-                        nodes.insert(path, Some(existing));
-                        continue;
-                    }
-                    if !is_foreign || wins {
-                        (existing.data, existing.is_resolved) = (data.clone(), true);
-                        nodes.insert(path.clone(), Some(existing));
-                    }
-                    if !is_foreign {
-                        batch.writes.push(write);
-                        continue;
-                    }
-                    ("changed", wins)
-                }
-                // Most likely a skipped ephemeral node that was created before this instance started.
-                (Action::Set { acl: None, .. }, None)
-                    if write.version.is_none()
-                        && self.source.is_none()
-                        && self.options.ephemerals == EphemeralPolicy::Leave =>
-                {
-                    continue;
-                }
-                (Action::Set { data, acl }, None) => {
-                    let list = match (acl.take(), parent(&path)) {
-                        (Some(list), _) => Some(list),
-                        (None, Some(parent_node)) => self
-                            .client
-                            .get_acl(parent_node)
-                            .await
-                            .ok()
-                            .map(|(list, _)| list),
-                        _ => None,
-                    };
-                    let can_create = wins && !is_replay && parent_node.is_some();
-                    if let Some(acl) = list.filter(|_| can_create) {
-                        nodes.insert(path.clone(), Some(TargetNode::new(data.clone())));
-                        let (data, mode) = (data.take(), CreateMode::Persistent);
-                        write.action = Action::Create { data, acl, mode };
-                        ("missing", true)
-                    } else {
-                        ("missing", false)
-                    }
-                }
-                (Action::Delete, None) => continue,
-                (Action::Delete, Some(existing)) => {
-                    let names = self.remaining_children(&path, &existing, &nodes).await;
-                    let has_owner =
-                        self.options.ephemerals == EphemeralPolicy::Keep && names == [OWNER];
-                    if has_owner {
-                        let owner = owner_path(&path);
-                        batch.writes.push(Write::new(owner, Action::Delete));
-                    }
-                    let has_more = !names.is_empty() && !has_owner;
-                    // In a replay, the children belong to a later incarnation of the node or to another client.
-                    let wins = if has_more { overwrites } else { wins };
-                    if has_more && wins {
-                        for name in &names {
-                            remove(&self.client, &format!("{path}/{name}")).await?;
-                        }
-                    }
-                    if wins || !(has_more || is_foreign) {
-                        nodes.insert(path.clone(), None);
-                    }
-                    match (has_more, is_foreign) {
-                        (false, false) => {
-                            batch.writes.push(write);
-                            continue;
-                        }
-                        (true, _) => ("children", wins),
-                        (false, true) => ("changed", wins),
-                    }
-                }
-                (Action::Acl(_), _) => continue,
-            };
-            if !is_replay {
+            let existing = self.read_existing(&write, &nodes).await;
+            let (resolution, conflict) = decide(&write, &existing, policy);
+            self.resolve(write, resolution, existing, &mut nodes, &mut batch.writes)
+                .await?;
+            if let Some(kind) = conflict {
                 self.conflict(&mut batch, kind, &path);
-            }
-            if applies {
-                batch.writes.push(write);
-            } else if let Some(Some(existing)) = nodes.get_mut(&path)
-                && (!is_replay || is_kept)
-                // Children alone do not make a node another client's: a full sync may still delete it.
-                && (kind != "children" || is_foreign)
-            {
-                existing.is_foreign = true;
-                self.versions.record(&path, Some(FOREIGN));
             }
         }
         Ok(batch)
+    }
+
+    /// Reads the rest of what the decision on a write depends on.
+    async fn read_existing(&mut self, write: &Write, nodes: &Nodes) -> Existing {
+        let path = &write.path;
+        let node_at = |path: &str| nodes.get(path).cloned().flatten();
+        let mut existing = Existing {
+            node: node_at(path),
+            parent: parent(path).and_then(node_at),
+            ..Existing::default()
+        };
+        match (&write.action, &mut existing.node) {
+            (Action::Create { .. }, Some(node)) => {
+                node.acl = self.client.get_acl(path).await.ok().map(|(acl, _)| acl);
+            }
+            (Action::Set { acl: None, .. }, None) => {
+                if let Some((path, node)) = parent(path).zip(existing.parent.as_mut()) {
+                    node.acl = self.client.get_acl(path).await.ok().map(|(acl, _)| acl);
+                }
+            }
+            (Action::Delete, Some(node)) => {
+                let names = self.remaining_children(path, node, nodes).await;
+                match self.options.ephemerals == EphemeralPolicy::Keep && names == [OWNER] {
+                    true => existing.has_owner = true,
+                    false => existing.children = names,
+                }
+            }
+            _ => {}
+        }
+        existing
+    }
+
+    /// Appends the writes that carry out a resolution.
+    async fn resolve(
+        &mut self,
+        write: Write,
+        resolution: Resolution,
+        existing: Existing,
+        nodes: &mut Nodes,
+        writes: &mut Vec<Write>,
+    ) -> anyhow::Result<()> {
+        let path = write.path.clone();
+        if existing.has_owner {
+            writes.push(Write::new(owner_path(&path), Action::Delete));
+        }
+        let action = match (resolution, write.action) {
+            (Resolution::Skip, _) => return Ok(()),
+            (Resolution::Adopt, _) => {
+                if let Some(Some(node)) = nodes.get_mut(&path) {
+                    node.is_resolved = true;
+                }
+                return Ok(());
+            }
+            (Resolution::Keep, _) => {
+                if let Some(Some(node)) = nodes.get_mut(&path) {
+                    node.is_foreign = true;
+                }
+                self.versions.record(&path, Some(FOREIGN));
+                return Ok(());
+            }
+            (Resolution::Apply, action) => {
+                for name in &existing.children {
+                    remove(&self.client, &format!("{path}/{name}")).await?;
+                }
+                action
+            }
+            (Resolution::CreateAncestors, Action::Create { data, acl, mode }) => {
+                ancestors(nodes, writes, &path, &acl);
+                Action::Create { data, acl, mode }
+            }
+            (Resolution::Recreate, Action::Set { data, acl }) => {
+                let acl = acl.or_else(|| existing.parent?.acl).unwrap_or_default();
+                let mode = CreateMode::Persistent;
+                Action::Create { data, acl, mode }
+            }
+            (Resolution::SetData, Action::Create { data, .. }) => Action::Set { data, acl: None },
+            (Resolution::SetDataAndAcl, Action::Create { data, acl, .. }) => {
+                self.client.set_acl(&path, &acl, None).await.ok();
+                Action::Set { data, acl: None }
+            }
+            _ => unreachable!("{resolution:?} does not fit the write to {path}"),
+        };
+        push(nodes, writes, Write { action, ..write });
+        Ok(())
     }
 
     /// Recreates containers and TTL nodes that the target has deleted before the source. Returns `false` if the
@@ -247,8 +170,7 @@ impl Target {
                 .map(|(_, node)| node)
                 .or_else(|| self.expiring.get(part));
             if let Some(node) = node {
-                nodes.insert(part.to_owned(), Some(TargetNode::new(node.data.clone())));
-                writes.push(Write::create(part.to_owned(), node.clone()));
+                push(nodes, writes, Write::create(part.to_owned(), node.clone()));
             }
         }
         Ok(true)
@@ -311,6 +233,26 @@ impl Target {
     }
 }
 
+/// Appends a write, and records its effect for the decisions that follow.
+fn push(nodes: &mut Nodes, writes: &mut Vec<Write>, write: Write) {
+    match (&write.action, nodes.entry(write.path.clone()).or_default()) {
+        (Action::Create { data, acl, .. }, node) => {
+            *node = Some(TargetNode {
+                data: data.clone(),
+                acl: Some(acl.clone()),
+                is_resolved: true,
+                ..TargetNode::default()
+            });
+        }
+        (Action::Set { data, .. }, Some(node)) => {
+            (node.data, node.is_resolved) = (data.clone(), true)
+        }
+        (Action::Delete, node) => *node = None,
+        _ => {}
+    }
+    writes.push(write);
+}
+
 /// Creates the missing ancestors of `path` with its ACL.
 fn ancestors(nodes: &mut Nodes, writes: &mut Vec<Write>, path: &str, acl: &[Acl<'static>]) {
     let ends = path.match_indices('/').skip(1).map(|(at, _)| at);
@@ -324,8 +266,7 @@ fn ancestors(nodes: &mut Nodes, writes: &mut Vec<Write>, path: &str, acl: &[Acl<
             acl: acl.to_vec(),
             mode: CreateMode::Persistent,
         };
-        writes.push(Write::new(part.to_owned(), action));
-        nodes.insert(part.to_owned(), Some(TargetNode::new(None)));
+        push(nodes, writes, Write::new(part.to_owned(), action));
     }
 }
 
@@ -361,8 +302,7 @@ async fn read_affected(client: &Client, writes: &[Write]) -> anyhow::Result<Opti
                     version: Some(stat.version),
                     children: stat.num_children,
                     is_ephemeral: stat.ephemeral_owner != 0,
-                    is_resolved: false,
-                    is_foreign: false,
+                    ..TargetNode::default()
                 };
                 nodes.insert(path, Some(existing));
             }

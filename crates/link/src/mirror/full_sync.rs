@@ -15,6 +15,7 @@ use zooid_subtree::{ensure_path, read_node};
 
 use super::Target;
 use super::batch::{Action, Batch, FOREIGN, Write};
+use super::decision::ConflictKind;
 use super::staging::StagedNodes;
 use crate::change::{Change, NodeLifetime};
 use crate::counters::{STAT_ONLY, SourceCounters};
@@ -180,7 +181,7 @@ impl Target {
             self.versions.record(&difference.path, version);
         }
         for difference in foreign.iter().filter(|it| it.what != DifferenceKind::Extra) {
-            self.conflict(&mut start, "exists", &difference.path);
+            self.conflict(&mut start, ConflictKind::Exists, &difference.path);
             self.versions.record(&difference.path, Some(FOREIGN));
         }
         let write_count = tree.nodes.count_missing() + differences.len();

@@ -13,6 +13,7 @@ use zooid_proto::reserved::CLOSED;
 use zooid_subtree::MAX_BATCH_BYTES;
 
 use super::batch::{Action, Batch, FOREIGN, MAX_CONNECTION_LOSSES, MAX_OPS, Write};
+use super::decision::ConflictKind;
 use super::{SupersededError, Target};
 use crate::clock::now_ms;
 use crate::fence;
@@ -371,7 +372,7 @@ impl Target {
             let error = match self.client.get_acl(path).await {
                 Ok((current, _)) if current == acl => return Ok(()),
                 Ok((_, stat)) if expected.is_some_and(|version| version != stat.version) => {
-                    self.conflict(last, "changed", path);
+                    self.conflict(last, ConflictKind::Changed, path);
                     self.versions.record(path, Some(FOREIGN));
                     return Ok(());
                 }
