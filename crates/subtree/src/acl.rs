@@ -65,9 +65,70 @@ pub fn same(a: &[Acl<'_>], b: &[Acl<'_>]) -> bool {
     a.len() == b.len() && a.iter().zip(b).all(same_entry)
 }
 
+/// Returns `old` with READ limited to those whom `new` grants it too, or `None` if that excludes nobody.
+///
+/// No transaction can replace both the data and the ACL of a node. Writing the data first shows it to the old readers.
+/// Writing the ACL first shows the old data to the new readers, and may forbid the write. A writer therefore sets this
+/// ACL, then the data, then `new`, and stops at the first failure.
+pub fn transitional<'a>(old: &[Acl<'a>], new: &[Acl<'a>]) -> Option<Vec<Acl<'a>>> {
+    let reads = |entry: &Acl<'a>| entry.perms & perms::READ != 0;
+    let grants_read = |acl: &[Acl<'a>], who: &Acl<'a>| {
+        let mut readers = acl.iter().filter(|entry| reads(entry));
+        readers.any(|entry| {
+            entry.id == who.id || (entry.id.scheme(), entry.id.name()) == ("world", "anyone")
+        })
+    };
+    let mut acl = old.to_vec();
+    for entry in acl.iter_mut().filter(|entry| !grants_read(new, entry)) {
+        entry.perms &= !perms::READ;
+    }
+    if acl == old || same(old, new) {
+        return None;
+    }
+    for entry in new {
+        if reads(entry) && grants_read(old, entry) && !grants_read(&acl, entry) {
+            acl.push(Acl {
+                perms: perms::READ,
+                id: entry.id.clone(),
+            });
+        }
+    }
+    Some(acl)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_transitional_acl_has_only_common_readers() {
+        for (old, new, expected) in [
+            (
+                "world:anyone:rwa",
+                "sasl:a:cr",
+                Some("world:anyone:wa,sasl:a:r"),
+            ),
+            (
+                "sasl:a:rwa,sasl:b:rw",
+                "sasl:a:r,sasl:c:r",
+                Some("sasl:a:rwa,sasl:b:w"),
+            ),
+            (
+                "world:anyone:rwa",
+                "world:anyone:w",
+                Some("world:anyone:wa"),
+            ),
+            ("sasl:a:rwa", "world:anyone:r", None),
+            ("digest:a:x:rw", "digest:a:hash:rw", None),
+        ] {
+            let found = transitional(&parse(old).unwrap(), &parse(new).unwrap());
+            assert_eq!(
+                found.map(|acl| format(&acl)).as_deref(),
+                expected,
+                "{old} {new}"
+            );
+        }
+    }
 
     #[test]
     fn certificate_subjects_may_contain_commas() {

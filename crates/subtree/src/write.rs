@@ -232,6 +232,23 @@ impl<T> BatchWriter<T> {
         Ok(())
     }
 
+    /// Sends writes one at a time, and drops those that follow a failed one.
+    pub(crate) async fn send_dependent(&mut self, writes: Vec<(Write, T)>) -> Result<(), Error> {
+        self.flush().await?;
+        for (write, tag) in writes {
+            self.push(write, tag).await?;
+            self.flush().await?;
+            if self
+                .outcomes
+                .last()
+                .is_none_or(|last| last.status != Status::Applied)
+            {
+                break;
+            }
+        }
+        Ok(())
+    }
+
     /// Sends the batch.
     ///
     /// # Errors

@@ -1,11 +1,16 @@
 //! Writes a restore plan to a live ensemble, and continues after individual rejections.
 
+use std::collections::HashMap;
 use std::time::Duration;
 
 use anyhow::bail;
 use zooid_client::{Acl, Client, CreateMode, ErrorCode, acl, perms};
 use zooid_proto::path::parent;
-use zooid_subtree::{BatchWriter, CompletedWrite, Status, Write};
+use zooid_subtree::acl::transitional;
+use zooid_subtree::{
+    BatchWriter, CompletedWrite, MAX_IN_FLIGHT, NodeReadResult, ReadFields, Status, Write,
+    read_nodes,
+};
 use zooid_tree::{EphemeralType, NodeRef, Tree};
 
 use super::plan::{Plan, Step};
@@ -24,9 +29,17 @@ pub(super) async fn apply(
         client,
         writer: BatchWriter::new(client),
         acl_updates: Vec::new(),
+        acl_versions: HashMap::new(),
         reporter,
     };
+    let updates = Vec::from_iter(plan.steps.iter().filter(|step| changes_data_and_acl(step)));
+    for steps in updates.chunks(MAX_IN_FLIGHT) {
+        applier.restrict_readers(tree, steps).await?;
+    }
     for step in &plan.steps {
+        if changes_data_and_acl(step) && !applier.acl_versions.contains_key(&*step.path) {
+            continue;
+        }
         match first_write(tree, step) {
             Some(write) => applier.send(Some((write, step))).await?,
             None => applier.acl_updates.push(step),
@@ -35,10 +48,11 @@ pub(super) async fn apply(
     applier.send(None).await?;
     // ACLs come last, because a restored ACL may deny this client the other writes.
     for step in std::mem::take(&mut applier.acl_updates) {
+        let version = applier.acl_versions.get(&*step.path).copied();
         let write = Write::SetAcl {
             path: step.path.clone(),
             acl: acl_of(tree, node_of(tree, step)),
-            version: Some(step.versions.1),
+            version: version.or(Some(step.versions.1)),
         };
         applier.send(Some((write, step))).await?;
     }
@@ -50,10 +64,43 @@ struct Applier<'a, 'r> {
     writer: BatchWriter<&'a Step>,
     /// Updates of which only the ACL remains to be written.
     acl_updates: Vec<&'a Step>,
+    /// The ACL version of each node that changes both data and ACL, once it is safe to write its data.
+    acl_versions: HashMap<&'a str, i32>,
     reporter: &'a mut Reporter<'r>,
 }
 
 impl<'a> Applier<'a, '_> {
+    /// Sets the [`transitional`] ACL where a node has readers that must not see its restored data.
+    async fn restrict_readers(&mut self, tree: &Tree, steps: &[&'a Step]) -> anyhow::Result<()> {
+        let paths: Vec<String> = steps.iter().map(|step| step.path.clone()).collect();
+        let fields = ReadFields {
+            data: false,
+            acl: true,
+            children: false,
+        };
+        for (&step, live) in steps
+            .iter()
+            .zip(read_nodes(self.client, paths, fields).await?)
+        {
+            let Some(NodeReadResult::Node(live)) = live else {
+                self.reporter
+                    .skipped(&step.path, &SkipReason::ConcurrentWrite);
+                continue;
+            };
+            if (live.stat.version, live.stat.aversion) != step.versions {
+                self.reporter
+                    .skipped(&step.path, &SkipReason::ConcurrentWrite);
+            } else if let Some(acl) = transitional(&live.acl, &acl_of(tree, node_of(tree, step))) {
+                let (path, version) = (live.path, Some(step.versions.1));
+                self.send(Some((Write::SetAcl { path, acl, version }, step)))
+                    .await?;
+            } else {
+                self.acl_versions.insert(&step.path, step.versions.1);
+            }
+        }
+        self.send(None).await
+    }
+
     /// Queues a write, or flushes the queue if there is none. Reports the writes that completed.
     async fn send(&mut self, write: Option<(Write, &'a Step)>) -> anyhow::Result<()> {
         let result = match write {
@@ -70,6 +117,13 @@ impl<'a> Applier<'a, '_> {
             match (status, &write, &step.change) {
                 (Status::Applied, Write::SetData { .. }, Change::Update { acl: true, .. }) => {
                     self.acl_updates.push(step)
+                }
+                (Status::Applied, Write::SetAcl { .. }, _)
+                    if changes_data_and_acl(step)
+                        && !self.acl_versions.contains_key(&*step.path) =>
+                {
+                    self.acl_versions
+                        .insert(&step.path, step.versions.1.wrapping_add(1));
                 }
                 (Status::Applied, ..) => self.reporter.changed(&step.path, &step.change),
                 (Status::Blocked, ..) => self.reporter.summary.blocked += 1,
@@ -88,6 +142,16 @@ impl<'a> Applier<'a, '_> {
         }
         Ok(())
     }
+}
+
+fn changes_data_and_acl(step: &Step) -> bool {
+    matches!(
+        step.change,
+        Change::Update {
+            data: Some(_),
+            acl: true
+        }
+    )
 }
 
 /// Returns the write for a step, or `None` if the step changes only an ACL.

@@ -233,19 +233,27 @@ impl Copier<'_> {
                 .tracker
                 .problem(Problem::Conflict { path, data_differs });
         }
-        if let Some(acl) = acl {
-            let (path, version) = (path.clone(), Some(node.stat.aversion));
-            let write = Write::SetAcl { path, acl, version };
-            self.writer.push(write, !data_differs).await?;
-        }
-        if let Some(data) = data {
-            let version = Some(node.stat.version);
-            let write = Write::SetData {
-                path,
-                data,
-                version,
-            };
-            self.writer.push(write, true).await?;
+        let set_acl = |acl, earlier: bool| Write::SetAcl {
+            path: path.clone(),
+            acl,
+            version: Some(node.stat.aversion.wrapping_add(earlier.into())),
+        };
+        let set_data = |data| Write::SetData {
+            path: path.clone(),
+            data,
+            version: Some(node.stat.version),
+        };
+        match (data, acl) {
+            (Some(data), Some(acl)) => {
+                let first = acl::transitional(&node.acl, &acl);
+                let last = set_acl(acl, first.is_some());
+                let mut writes = Vec::from_iter(first.map(|acl| (set_acl(acl, false), false)));
+                writes.extend([(set_data(data), false), (last, true)]);
+                self.writer.send_dependent(writes).await?;
+            }
+            (Some(data), None) => self.writer.push(set_data(data), true).await?,
+            (None, Some(acl)) => self.writer.push(set_acl(acl, false), true).await?,
+            (None, None) => {}
         }
         Ok(())
     }
