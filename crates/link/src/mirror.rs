@@ -6,9 +6,11 @@
 //!
 //! - `translate`: changes to writes; `batch`: writes and their expected versions
 //! - `pipeline`: sending and recovery; `conflict`, `decision`: rejected multis
+//! - `acl_check`: keeps data out of nodes that an earlier conflict left with another ACL
 //! - `full_sync`: makes the target equal to a scan of the source, which `staging` holds
 //! - [`compare`], [`digest`]: compare the target with a scan
 
+mod acl_check;
 mod batch;
 pub mod compare;
 mod conflict;
@@ -41,6 +43,7 @@ use crate::nodes::SourceNodeClient;
 use crate::session::{ensemble_id, has_transient_cause, link_path};
 use crate::status;
 use crate::trust::TrustedIdentities;
+use acl_check::UnverifiedAcls;
 use batch::{Batch, MAX_CACHED_NODES, WrittenVersions};
 use decision::ConflictKind;
 pub use full_sync::{MassDeletionError, SourceTree};
@@ -73,6 +76,7 @@ pub struct Target {
     replay_until: i64,
     in_flight: VecDeque<InFlightMulti>,
     versions: WrittenVersions,
+    unverified: UnverifiedAcls,
     /// Hashes the target paths in the sets below.
     hasher: RandomState,
     ephemerals: HashSet<u64>,
@@ -187,6 +191,7 @@ impl Target {
             ..problems
         };
         target.replay_until = state.until;
+        target.unverified.has_earlier_conflicts = !state.conflicts.is_empty();
         (target.next, target.stored) = (state.clone(), state);
         Ok(target)
     }
@@ -218,6 +223,7 @@ impl Target {
             replay_until: 0,
             in_flight: VecDeque::new(),
             versions: WrittenVersions::default(),
+            unverified: UnverifiedAcls::default(),
             hasher: RandomState::new(),
             ephemerals: HashSet::new(),
             expiring: HashMap::new(),
@@ -334,6 +340,7 @@ impl Target {
         for change in changes {
             self.translate(change, &mut writes)?;
         }
+        let writes = self.verify_acls(writes).await?;
         let mut origins = origins.to_vec();
         if !self.options.from.is_empty() && !origins.contains(&self.options.from) {
             origins.push(self.options.from.clone());
@@ -412,14 +419,11 @@ impl Target {
     }
 
     /// Counts a conflict in `batch`, and logs it.
-    fn conflict(&mut self, batch: &mut Batch, kind: ConflictKind, path: &str) {
+    fn conflict(&mut self, batch: &mut Batch, kind: ConflictKind, path: &str, source_wins: bool) {
         let kind = kind.word();
         *batch.conflicts.entry(kind).or_default() += 1;
         self.conflicts += 1;
-        let winner = match self.options.conflicts {
-            ConflictPolicy::Refuse => "target",
-            ConflictPolicy::Overwrite => "source",
-        };
+        let winner = if source_wins { "source" } else { "target" };
         let total = self.conflicts;
         if total <= MAX_LOGGED_CONFLICTS || total.is_power_of_two() {
             tracing::warn!(kind, ?path, winner, total, "conflict");

@@ -220,7 +220,10 @@ async fn the_conflict_policy_picks_the_winner() {
         let changes = vec![
             change(Kind::Create, "/a/made", "made"),
             change(Kind::Set, "/a/set", "set"),
-            change(Kind::Set, "/a/gone", "again"),
+            Change {
+                acl: Some(acl::open().to_vec()),
+                ..change(Kind::Set, "/a/gone", "again")
+            },
             change(Kind::Delete, "/a/full", ""),
             change(Kind::Create, "/a/other", "other"),
         ];
@@ -697,4 +700,130 @@ async fn a_replay_preserves_foreign_nodes() {
             "{path}"
         );
     }
+}
+
+const KEY: &str = "/x/b/key";
+
+fn private() -> Vec<Acl<'static>> {
+    vec![Acl::new(perms::ALL, "ip", "127.0.0.1")]
+}
+
+fn restricted(kind: Kind, data: &str) -> Change {
+    Change {
+        acl: Some(private()),
+        ..change(kind, "/a/key", data)
+    }
+}
+
+async fn replicate(target: &mut Target, change: Change) -> anyhow::Result<()> {
+    target.apply(vec![change], &[], json!("0x1")).await?;
+    target.flush().await
+}
+
+/// Returns a link whose target has another client's node at [`KEY`], with these permissions for everyone.
+async fn with_foreign_key(server: &Server, conflicts: ConflictPolicy, perms: i32) -> Target {
+    let mut target = target(server, conflicts).await;
+    let root = vec![change(Kind::State, "/a", "")];
+    target.copy(root, json!("0x0"), 0).await.unwrap();
+    let acl = [Acl::new(perms, "world", "anyone")];
+    let created = target
+        .client()
+        .create(KEY, b"theirs", &acl, CreateMode::Persistent);
+    created.await.unwrap();
+    target
+}
+
+/// Sends restricted data for [`KEY`] by `send`, with and without the permission to set its ACL.
+async fn check_acl_comes_with_data(
+    conflicts: ConflictPolicy,
+    send: impl AsyncFn(&Server, Target) -> anyhow::Result<()>,
+) {
+    for perms in [perms::READ | perms::WRITE, perms::ALL] {
+        let server = Server::start().await;
+        let result = send(&server, with_foreign_key(&server, conflicts, perms).await).await;
+        let client = server.client().await;
+        let found = data(&client, KEY).await.unwrap();
+        if perms == perms::ALL {
+            result.unwrap();
+            assert_eq!(found, "secret");
+            assert_eq!(client.get_acl(KEY).await.unwrap().0, private());
+        } else {
+            assert_eq!(found, "theirs");
+            let error = result.unwrap_err().to_string();
+            assert!(error.contains(KEY) && error.contains("withheld"), "{error}");
+        }
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_create_withholds_data_whose_acl_cannot_be_set() {
+    check_acl_comes_with_data(ConflictPolicy::Overwrite, async |server, mut first| {
+        let create = restricted(Kind::Create, "secret");
+        if replicate(&mut first, create.clone()).await.is_ok() {
+            return Ok(());
+        }
+        replicate(&mut target(server, ConflictPolicy::Overwrite).await, create).await
+    })
+    .await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_full_sync_withholds_data_whose_acl_cannot_be_set() {
+    check_acl_comes_with_data(ConflictPolicy::Overwrite, async |_, mut target| {
+        let tree = vec![
+            change(Kind::State, "/a", ""),
+            restricted(Kind::State, "secret"),
+        ];
+        target.copy(tree, json!("0x1"), 0).await
+    })
+    .await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_restarted_link_withholds_data_whose_acl_cannot_be_set() {
+    check_acl_comes_with_data(ConflictPolicy::Refuse, async |server, mut first| {
+        replicate(&mut first, restricted(Kind::Create, "")).await?;
+        let mut second = target(server, ConflictPolicy::Refuse).await;
+        replicate(&mut second, restricted(Kind::Set, "secret")).await
+    })
+    .await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_kept_node_with_an_open_acl_stays_kept() {
+    let server = Server::start().await;
+    let mut target = with_foreign_key(&server, ConflictPolicy::Refuse, perms::ALL).await;
+    for change in [
+        restricted(Kind::Create, ""),
+        change(Kind::Create, "/a/key/missing/child", ""),
+        restricted(Kind::Set, "theirs"),
+    ] {
+        replicate(&mut target, change).await.unwrap();
+        replicate(&mut target, restricted(Kind::Set, "secret"))
+            .await
+            .unwrap();
+        assert_eq!(data(target.client(), KEY).await.unwrap(), "theirs");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn data_is_not_written_under_the_acl_of_a_parent_or_child() {
+    let server = Server::start().await;
+    let mut target = with_foreign_key(&server, ConflictPolicy::Overwrite, perms::ALL).await;
+    let client = server.client().await;
+    replicate(&mut target, restricted(Kind::Create, ""))
+        .await
+        .unwrap();
+    client.delete(KEY, None).await.unwrap();
+    replicate(&mut target, change(Kind::Set, "/a/key", "secret"))
+        .await
+        .unwrap();
+    assert_eq!(data(&client, KEY).await, None);
+    for change in [
+        change(Kind::Create, "/a/key/open", ""),
+        restricted(Kind::Set, "secret"),
+    ] {
+        replicate(&mut target, change).await.unwrap();
+    }
+    assert_eq!(client.get_acl(KEY).await.unwrap().0, private());
 }

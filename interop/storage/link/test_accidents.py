@@ -249,3 +249,26 @@ def test_nodes_that_become_unreadable_are_reported(folder):
     is_reported("/up/sec")
     link.kill()
     pair.end()
+
+
+def test_overwritten_nodes_get_the_acl_of_the_source(folder):
+    """A `set` event has no ACL, so the link must look it up."""
+    pair = Pair(folder, "--conflicts", "overwrite")
+    names = ("missing", "replaced", "forgotten")
+    for name in names:
+        pair.here.create(f"/app/{name}", b"", SECRET)
+    pair.carry("created")
+    for name in names:
+        pair.there.delete(f"/copy/{name}")
+        if name != "missing":
+            pair.there.create(f"/copy/{name}")
+            pair.there.set(f"/copy/{name}", b"theirs")
+        if name == "forgotten":
+            pair.link.stop()
+            pair.link.start()
+        pair.here.set(f"/app/{name}", b"secret")
+        pair.carry(f"after-{name}")
+        same(pair.there.get(f"/copy/{name}"), b"secret", name)
+        acl = pair.there.call(wire.GET_ACL, wire.buffer(f"/copy/{name}"))
+        same([(acl.int(), acl.text(), acl.text()) for _ in range(acl.int())], SECRET, name)
+    pair.end()

@@ -41,12 +41,22 @@ pub(crate) enum Action {
     },
     Set {
         data: Option<Vec<u8>>,
-        /// Used to recreate the node if it is missing.
+        /// The ACL that the data belongs under, if it is known.
         acl: Option<Vec<Acl<'static>>>,
     },
     Delete,
     /// Sent separately, because a multi cannot contain it.
-    Acl(Vec<Acl<'static>>),
+    Acl(Vec<Acl<'static>>, AclStep),
+}
+
+/// The purpose of an ACL write.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum AclStep {
+    /// Changes only the ACL.
+    Alone,
+    /// Sets the [transitional ACL](zooid_subtree::acl::transitional), which also proves the permission to set ACLs.
+    BeforeData,
+    AfterData,
 }
 
 impl Write {
@@ -68,6 +78,27 @@ impl Write {
         Write::new(path, Action::Create { data, acl, mode })
     }
 
+    /// Returns the writes that replace the data and the ACL of a node, without disclosing its old or new data.
+    pub(crate) fn data_and_acl(
+        path: &str,
+        data: Option<Vec<u8>>,
+        acl: Vec<Acl<'static>>,
+    ) -> [Write; 3] {
+        [
+            Action::Acl(acl.clone(), AclStep::BeforeData),
+            Action::Set {
+                data,
+                acl: Some(acl.clone()),
+            },
+            Action::Acl(acl, AclStep::AfterData),
+        ]
+        .map(|action| Write::new(path.to_owned(), action))
+    }
+
+    pub(crate) fn is_acl(&self) -> bool {
+        matches!(self.action, Action::Acl(..))
+    }
+
     pub(crate) fn bytes(&self) -> usize {
         let ids = |list: &[Acl<'_>]| -> usize {
             list.iter()
@@ -78,7 +109,7 @@ impl Write {
             Action::Create { data, acl, .. } => data.as_ref().map_or(0, Vec::len) + ids(acl),
             Action::Set { data, .. } => data.as_ref().map_or(0, Vec::len),
             Action::Delete => 0,
-            Action::Acl(list) => ids(list),
+            Action::Acl(list, _) => ids(list),
         };
         self.path.len() + OP_BYTES + more
     }
@@ -90,7 +121,7 @@ impl Write {
             }
             Action::Set { data, .. } => Op::set(&self.path, data.as_deref(), self.version),
             Action::Delete => Op::delete(&self.path, self.version),
-            Action::Acl(_) => unreachable!("an ACL change is never part of a multi"),
+            Action::Acl(..) => unreachable!("an ACL change is never part of a multi"),
         }
     }
 }
@@ -198,7 +229,7 @@ impl WrittenVersions {
                     }
                 }
                 Action::Delete => write.version = self.all.remove(&key),
-                Action::Acl(_) => {}
+                Action::Acl(..) => {}
             }
         }
     }
@@ -206,7 +237,7 @@ impl WrittenVersions {
     /// Reverts [`WrittenVersions::expect`] for writes that were not applied.
     pub(crate) fn undo(&mut self, writes: &[Write]) {
         for write in writes.iter().rev() {
-            if !matches!(write.action, Action::Acl(_)) {
+            if !write.is_acl() {
                 self.record(&write.path, write.version);
             }
         }

@@ -27,9 +27,10 @@ impl Target {
         let Some(mut nodes) = read_affected(&self.client, &batch.writes).await? else {
             return Ok(batch);
         };
-        for (path, node) in &nodes {
+        // Not those of ancestors: that would make another client's node the link's own.
+        for Write { path, .. } in &batch.writes {
             self.versions
-                .record(path, node.as_ref().and_then(|node| node.version));
+                .record(path, nodes[path].as_ref().and_then(|node| node.version));
         }
         let policy = Policy {
             overwrites: self.options.conflicts == ConflictPolicy::Overwrite,
@@ -38,7 +39,7 @@ impl Target {
                 && self.options.ephemerals == EphemeralPolicy::Leave,
         };
         let writes = std::mem::take(&mut batch.writes);
-        for write in writes {
+        for mut write in writes {
             let path = write.path.clone();
             let needs = match write.action {
                 Action::Create { .. } => parent(&path),
@@ -52,19 +53,25 @@ impl Target {
             {
                 continue;
             }
-            let existing = self.read_existing(&write, &nodes).await;
+            let existing = self.read_existing(&mut write, &nodes, policy).await?;
             let (resolution, conflict) = decide(&write, &existing, policy);
             self.resolve(write, resolution, existing, &mut nodes, &mut batch.writes)
                 .await?;
             if let Some(kind) = conflict {
-                self.conflict(&mut batch, kind, &path);
+                let source_wins = !matches!(resolution, Resolution::Keep | Resolution::Skip);
+                self.conflict(&mut batch, kind, &path, source_wins);
             }
         }
         Ok(batch)
     }
 
     /// Reads the rest of what the decision on a write depends on.
-    async fn read_existing(&mut self, write: &Write, nodes: &Nodes) -> Existing {
+    async fn read_existing(
+        &mut self,
+        write: &mut Write,
+        nodes: &Nodes,
+        policy: Policy,
+    ) -> anyhow::Result<Existing> {
         let path = &write.path;
         let node_at = |path: &str| nodes.get(path).cloned().flatten();
         let mut existing = Existing {
@@ -72,17 +79,33 @@ impl Target {
             parent: parent(path).and_then(node_at),
             ..Existing::default()
         };
-        match (&write.action, &mut existing.node) {
-            (Action::Create { .. }, Some(node)) => {
-                node.acl = self.client.get_acl(path).await.ok().map(|(acl, _)| acl);
+        let is_foreign = existing
+            .node
+            .as_ref()
+            .is_some_and(|node| node.is_foreign(write));
+        let may_win = policy.overwrites || policy.is_replay;
+        match (&mut write.action, &mut existing.node) {
+            (Action::Create { .. }, Some(node)) if node.acl.is_none() => {
+                node.acl = self.target_acl(path).await?
             }
-            (Action::Set { acl: None, .. }, None) => {
-                if let Some((path, node)) = parent(path).zip(existing.parent.as_mut()) {
-                    node.acl = self.client.get_acl(path).await.ok().map(|(acl, _)| acl);
+            // A link never changes the ACL of the root.
+            (Action::Set { data, acl }, Some(node))
+                if is_foreign && path != "/" && (may_win || node.data == *data) =>
+            {
+                node.acl = self.target_acl(path).await?;
+                if acl.is_none() {
+                    *acl = self.source_acl(path).await?;
+                    existing.is_gone_from_source = acl.is_none() && self.source.is_some();
                 }
             }
+            (
+                Action::Set {
+                    acl: acl @ None, ..
+                },
+                None,
+            ) if policy.overwrites && !policy.is_replay => *acl = self.source_acl(path).await?,
             (Action::Delete, Some(node)) => {
-                let names = self.remaining_children(path, node, nodes).await;
+                let names = self.remaining_children(path, node, nodes).await?;
                 match self.options.ephemerals == EphemeralPolicy::Keep && names == [OWNER] {
                     true => existing.has_owner = true,
                     false => existing.children = names,
@@ -90,7 +113,7 @@ impl Target {
             }
             _ => {}
         }
-        existing
+        Ok(existing)
     }
 
     /// Appends the writes that carry out a resolution.
@@ -128,18 +151,35 @@ impl Target {
                 action
             }
             (Resolution::CreateAncestors, Action::Create { data, acl, mode }) => {
-                ancestors(nodes, writes, &path, &acl);
+                self.create_parents(nodes, writes, &path, &acl).await?;
                 Action::Create { data, acl, mode }
             }
-            (Resolution::Recreate, Action::Set { data, acl }) => {
-                let acl = acl.or_else(|| existing.parent?.acl).unwrap_or_default();
+            (
+                Resolution::Recreate,
+                Action::Set {
+                    data,
+                    acl: Some(acl),
+                },
+            ) => {
                 let mode = CreateMode::Persistent;
                 Action::Create { data, acl, mode }
             }
-            (Resolution::SetData, Action::Create { data, .. }) => Action::Set { data, acl: None },
-            (Resolution::SetDataAndAcl, Action::Create { data, acl, .. }) => {
-                self.client.set_acl(&path, &acl, None).await.ok();
-                Action::Set { data, acl: None }
+            (Resolution::SetData, Action::Create { data, acl, .. }) => Action::Set {
+                data,
+                acl: Some(acl),
+            },
+            (
+                Resolution::SetDataAndAcl,
+                Action::Create { data, acl, .. }
+                | Action::Set {
+                    data,
+                    acl: Some(acl),
+                },
+            ) => {
+                for write in Write::data_and_acl(&path, data, acl) {
+                    push(nodes, writes, write);
+                }
+                return Ok(());
             }
             _ => unreachable!("{resolution:?} does not fit the write to {path}"),
         };
@@ -218,18 +258,50 @@ impl Target {
 
     /// Returns the children that the preceding writes do not delete.
     async fn remaining_children(
-        &self,
+        &mut self,
         path: &str,
         existing: &TargetNode,
         nodes: &Nodes,
-    ) -> Vec<String> {
+    ) -> anyhow::Result<Vec<String>> {
         if existing.children == 0 {
-            return Vec::new();
+            return Ok(Vec::new());
         }
-        let names = self.client.get_children(path).await;
-        let mut names = names.map(|(names, _)| names).unwrap_or_default();
+        let mut names = loop {
+            match self.client.get_children(path).await {
+                Ok((names, _)) => break names,
+                Err(error) if error.is_no_node() => break Vec::new(),
+                Err(error) => self.await_retry(path, error).await?,
+            }
+        };
         names.retain(|name| !matches!(nodes.get(&format!("{path}/{name}")), Some(None)));
-        names
+        Ok(names)
+    }
+
+    /// Creates the missing ancestors of `path`, with the source's ACL or else with `fallback`.
+    async fn create_parents(
+        &mut self,
+        nodes: &mut Nodes,
+        writes: &mut Vec<Write>,
+        path: &str,
+        fallback: &[Acl<'static>],
+    ) -> anyhow::Result<()> {
+        for (end, _) in path.match_indices('/').skip(1) {
+            let part = &path[..end];
+            if matches!(nodes.get(part), Some(Some(_))) {
+                continue;
+            }
+            let acl = self.source_acl(part).await?.unwrap_or_else(|| {
+                self.unverified.suspects.insert(self.hasher.hash_one(part));
+                fallback.to_vec()
+            });
+            let (data, mode) = (None, CreateMode::Persistent);
+            push(
+                nodes,
+                writes,
+                Write::new(part.to_owned(), Action::Create { data, acl, mode }),
+            );
+        }
+        Ok(())
     }
 }
 
@@ -247,27 +319,11 @@ fn push(nodes: &mut Nodes, writes: &mut Vec<Write>, write: Write) {
         (Action::Set { data, .. }, Some(node)) => {
             (node.data, node.is_resolved) = (data.clone(), true)
         }
+        (Action::Acl(acl, _), Some(node)) => node.acl = Some(acl.clone()),
         (Action::Delete, node) => *node = None,
         _ => {}
     }
     writes.push(write);
-}
-
-/// Creates the missing ancestors of `path` with its ACL.
-fn ancestors(nodes: &mut Nodes, writes: &mut Vec<Write>, path: &str, acl: &[Acl<'static>]) {
-    let ends = path.match_indices('/').skip(1).map(|(at, _)| at);
-    for end in ends {
-        let part = &path[..end];
-        if matches!(nodes.get(part), Some(Some(_))) {
-            continue;
-        }
-        let action = Action::Create {
-            data: None,
-            acl: acl.to_vec(),
-            mode: CreateMode::Persistent,
-        };
-        push(nodes, writes, Write::new(part.to_owned(), action));
-    }
 }
 
 /// Reads the nodes of `writes`, and the ancestors of those that are created or set. Returns `None` if the

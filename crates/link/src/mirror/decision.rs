@@ -1,6 +1,7 @@
 //! Decides, without I/O, what becomes of each write of a rejected multi.
 
 use zooid_client::Acl;
+use zooid_subtree::acl::transitional;
 
 use super::batch::{Action, FOREIGN, Write};
 
@@ -37,6 +38,8 @@ pub(super) struct Existing {
     pub(super) children: Vec<String>,
     /// For a delete: whether the only child names the owner of a copied ephemeral node.
     pub(super) has_owner: bool,
+    /// For a set: whether the source has since deleted or hidden the node, and with it its ACL.
+    pub(super) is_gone_from_source: bool,
 }
 
 #[derive(Debug, Clone, Copy)]
@@ -116,8 +119,18 @@ pub(super) fn decide(
             _ => (Skip, Missing),
         },
         (Action::Set { .. }, Some(_)) if !is_foreign => return (Apply, None),
-        (Action::Set { data, .. }, Some(node)) if node.data == *data => return (Adopt, None),
-        (Action::Set { .. }, Some(_)) => (if wins { Apply } else { Keep }, Changed),
+        (Action::Set { .. }, Some(_)) if existing.is_gone_from_source => (Keep, Changed),
+        (Action::Set { data, acl }, Some(node)) => {
+            let acls = node.acl.as_ref().zip(acl.as_ref());
+            let has_other_readers =
+                acls.is_some_and(|(current, wanted)| transitional(current, wanted).is_some());
+            match has_other_readers {
+                false if node.data == *data => return (Adopt, None),
+                _ if !wins => (Keep, Changed),
+                false => (Apply, Changed),
+                true => (SetDataAndAcl, Changed),
+            }
+        }
         // Most likely a skipped ephemeral node that was created before this instance started.
         (Action::Set { acl: None, .. }, None)
             if write.version.is_none() && policy.skips_unknown_nodes =>
@@ -125,9 +138,7 @@ pub(super) fn decide(
             return (Skip, None);
         }
         (Action::Set { acl, .. }, None) => match &existing.parent {
-            Some(parent) if may_create && (acl.is_some() || parent.acl.is_some()) => {
-                (Recreate, Missing)
-            }
+            Some(_) if may_create && acl.is_some() => (Recreate, Missing),
             _ => (Skip, Missing),
         },
         (Action::Delete, Some(_)) if existing.children.is_empty() => match is_foreign {
@@ -203,7 +214,9 @@ mod tests {
             (set("new", Some(open), Some(0)), leaf(), Some(Changed), [Keep, Apply, Apply, Apply]),
             (set("new", Some(open), Some(FOREIGN)), leaf(), Some(Changed), [Keep, Apply, Keep, Apply]),
             (set("new", None, None), below(false), None, [Skip; 4]),
-            (set("new", None, Some(0)), below(false), Some(Missing), [Skip, Recreate, Skip, Skip]),
+            (set("old", Some(private), Some(FOREIGN)), leaf(), Some(Changed), [Keep, SetDataAndAcl, Keep, SetDataAndAcl]),
+            (set("new", None, Some(0)), Existing { is_gone_from_source: true, ..leaf() }, Some(Changed), [Keep; 4]),
+            (set("new", None, Some(0)), below(false), Some(Missing), [Skip; 4]),
             (set("new", Some(private), None), below(false), Some(Missing), [Skip, Recreate, Skip, Skip]),
             (set("new", Some(private), None), orphan(), Some(Missing), [Skip; 4]),
             (delete(1), below(false), None, [Skip; 4]),

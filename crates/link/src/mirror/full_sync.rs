@@ -14,7 +14,7 @@ use zooid_proto::zxid::epoch;
 use zooid_subtree::{ensure_path, read_node};
 
 use super::Target;
-use super::batch::{Action, Batch, FOREIGN, Write};
+use super::batch::{AclStep, Action, Batch, FOREIGN, Write};
 use super::decision::ConflictKind;
 use super::staging::StagedNodes;
 use crate::change::{Change, NodeLifetime};
@@ -181,7 +181,7 @@ impl Target {
             self.versions.record(&difference.path, version);
         }
         for difference in foreign.iter().filter(|it| it.what != DifferenceKind::Extra) {
-            self.conflict(&mut start, ConflictKind::Exists, &difference.path);
+            self.conflict(&mut start, ConflictKind::Exists, &difference.path, false);
             self.versions.record(&difference.path, Some(FOREIGN));
         }
         let write_count = tree.nodes.count_missing() + differences.len();
@@ -376,13 +376,25 @@ impl Target {
 /// ACLs change last, because a new ACL may forbid the other writes.
 fn writes(nodes: &StagedNodes, differences: Vec<Difference>) -> impl Iterator<Item = Write> {
     let (mut deletes, mut updates) = (Vec::new(), Vec::new());
-    for Difference { path, what, .. } in differences {
+    let mut differences = differences.into_iter().peekable();
+    while let Some(Difference { path, what, .. }) = differences.next() {
+        let both_differ = differences
+            .next_if(|next| next.path == path && next.what != what)
+            .is_some();
         let action = match (what, nodes.get(&path)) {
+            (_, Some(node)) if both_differ => {
+                updates.extend(Write::data_and_acl(
+                    &path,
+                    node.data.map(Vec::from),
+                    node.acl.to_vec(),
+                ));
+                continue;
+            }
             (DifferenceKind::Data(_), Some(node)) => Action::Set {
                 data: node.data.map(Vec::from),
                 acl: None,
             },
-            (DifferenceKind::Acl, Some(node)) => Action::Acl(node.acl.to_vec()),
+            (DifferenceKind::Acl, Some(node)) => Action::Acl(node.acl.to_vec(), AclStep::Alone),
             _ => {
                 deletes.push(path);
                 continue;

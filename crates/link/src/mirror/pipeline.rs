@@ -11,8 +11,9 @@ use zooid_model::id::{HexId, parse_id};
 use zooid_model::link::{Record, State, cursor_text, cursor_zxid};
 use zooid_proto::reserved::CLOSED;
 use zooid_subtree::MAX_BATCH_BYTES;
+use zooid_subtree::acl::transitional;
 
-use super::batch::{Action, Batch, FOREIGN, MAX_CONNECTION_LOSSES, MAX_OPS, Write};
+use super::batch::{AclStep, Action, Batch, FOREIGN, MAX_CONNECTION_LOSSES, MAX_OPS, Write};
 use super::decision::ConflictKind;
 use super::{SupersededError, Target};
 use crate::clock::now_ms;
@@ -107,13 +108,14 @@ impl Target {
         for write in writes {
             let size = write.bytes();
             let is_full = batch.writes.len() >= MAX_OPS || bytes + size > MAX_BATCH_BYTES;
-            if !batch.writes.is_empty() && (is_full || matches!(write.action, Action::Acl(_))) {
+            if !batch.writes.is_empty() && (is_full || write.is_acl()) {
                 let full = std::mem::replace(&mut batch, empty.clone());
                 self.send(full).await?;
                 bytes = 0;
             }
-            if let Action::Acl(acl) = &write.action {
-                self.set_acl(&write.path, acl, &empty, &mut last).await?;
+            if let Action::Acl(acl, step) = &write.action {
+                self.set_acl(&write.path, acl, *step, &empty, &mut last)
+                    .await?;
                 continue;
             }
             bytes += size;
@@ -235,8 +237,13 @@ impl Target {
         // Only the first unapplied multi failed for a reason of its own.
         let mut unapplied = unapplied.into_iter().map(|(response, _)| response);
         if let Some(failed) = unapplied.next() {
-            for batch in self.retry_batches(failed.batch, failed.result).await? {
-                self.submit(batch).await;
+            for mut batch in self.retry_batches(failed.batch, failed.result).await? {
+                if batch.writes.iter().any(Write::is_acl) {
+                    // Nothing is in flight, so these writes still precede the remaining multis.
+                    Box::pin(self.write(std::mem::take(&mut batch.writes), batch)).await?;
+                } else {
+                    self.submit(batch).await;
+                }
             }
         }
         for response in unapplied {
@@ -358,6 +365,7 @@ impl Target {
         &mut self,
         path: &str,
         acl: &[Acl<'static>],
+        step: AclStep,
         empty: &Batch,
         last: &mut Batch,
     ) -> anyhow::Result<()> {
@@ -372,15 +380,30 @@ impl Target {
             let error = match self.client.get_acl(path).await {
                 Ok((current, _)) if current == acl => return Ok(()),
                 Ok((_, stat)) if expected.is_some_and(|version| version != stat.version) => {
-                    self.conflict(last, ConflictKind::Changed, path);
+                    self.conflict(last, ConflictKind::Changed, path, false);
                     self.versions.record(path, Some(FOREIGN));
                     return Ok(());
                 }
-                Ok((_, stat)) => {
+                Ok((current, stat)) => {
                     self.submit(empty.clone()).await;
                     self.flush().await?;
+                    let restricted = transitional(&current, acl);
+                    // A replayed create can find a later ACL of the source, which the link may not change.
+                    let is_optional =
+                        self.replay_until != 0 && step != AclStep::Alone && restricted.is_none();
+                    let acl = match step {
+                        AclStep::BeforeData => restricted.as_deref().unwrap_or(&current),
+                        AclStep::Alone | AclStep::AfterData => acl,
+                    };
                     match self.client.set_acl(path, acl, Some(stat.aversion)).await {
                         Ok(_) => return Ok(()),
+                        Err(error) if is_optional && error.code() == Some(ErrorCode::NoAuth) => {
+                            tracing::warn!(
+                                ?path,
+                                "no permission to replay an ACL, keeping the target's, which has no additional readers"
+                            );
+                            return Ok(());
+                        }
                         Err(error) => error,
                     }
                 }
@@ -394,6 +417,11 @@ impl Target {
                     self.pass_fence(path, fenced).await?;
                 }
                 _ if is_transient(&error) => _ = self.read().await?,
+                code if step == AclStep::BeforeData => {
+                    let reason =
+                        format!("its ACL cannot be set ({error}), so its data was withheld");
+                    return Err(rejection(path, code, &reason));
+                }
                 code => return Err(rejection(path, code, &error.to_string())),
             }
         }

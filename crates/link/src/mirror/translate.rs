@@ -5,7 +5,7 @@ use std::hash::BuildHasher as _;
 use zooid_proto::path::parent;
 
 use super::Target;
-use super::batch::{Action, Write};
+use super::batch::{AclStep, Action, Write};
 use crate::change::{Change, Kind, NodeLifetime};
 use crate::node::{Node, ReplicaNodes, owner_path};
 use crate::options::EphemeralPolicy;
@@ -70,7 +70,7 @@ impl Target {
                 if let Some(node) = self.expiring.get_mut(&path) {
                     node.acl.clone_from(&acl);
                 }
-                writes.push(Write::new(path, Action::Acl(acl)));
+                writes.push(Write::new(path, Action::Acl(acl, AclStep::Alone)));
             }
             Kind::Delete => {
                 self.expiring.remove(&path);
