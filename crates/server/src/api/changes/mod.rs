@@ -247,20 +247,21 @@ async fn changes(
     };
     let ring = streams.rings[usize::from(with_tree)].clone();
     let replaced = api.server.shared.feed.snapshots();
-    // The initial zxid of an epoch names no transaction, so no cursor would reach it.
-    let committed = feed::committed(&api.server.shared).filter(|zxid| counter(*zxid) != 0);
+    let committed = feed::committed(&api.server.shared).unwrap_or(0);
     let opened = async {
         let guard = match from {
             StartPosition::Cursor(cursor) => {
                 // Not on the file threads: a slow backup must not delay readers that are served from memory.
                 let server = api.server.clone();
                 spawn_blocking(move || check_ancestry(&server, cursor.zxid)).await??;
-                ring.join(SourceStart::Recent).await?
+                ring.join(SourceStart::Recent, committed).await?
             }
             StartPosition::Oldest | StartPosition::Later(_) => {
-                ring.join(SourceStart::Recent).await?
+                ring.join(SourceStart::Recent, committed).await?
             }
-            StartPosition::Now | StartPosition::State => ring.join(SourceStart::Now).await?,
+            StartPosition::Now => ring.join(SourceStart::Now, committed).await?,
+            // The scan checks the tree's own ACLs, and no earlier change follows it.
+            StartPosition::State => ring.join(SourceStart::Now, 0).await?,
         };
         let begin = match from {
             StartPosition::Now | StartPosition::State => None,
@@ -305,7 +306,12 @@ async fn changes(
         subscription,
         cursor,
         state,
-        shown: committed.unwrap_or(0),
+        // The initial zxid of an epoch names no transaction, so no cursor would reach it.
+        shown: if counter(committed) == 0 {
+            0
+        } else {
+            committed
+        },
         catch_up,
         out,
         client: Arc::new(Client(control.as_ref().map(RequestControl::socket))),

@@ -124,8 +124,10 @@ impl Reader {
             if self.is_restored() {
                 return Err(StreamError::Diverged(self.cursor.zxid).into());
             }
+            let mut index = None;
             let page = match next {
-                RingPoll::Page(page) => {
+                RingPoll::Page(page, now) => {
+                    index = Some(now);
                     self.catch_up = None;
                     Some(page)
                 }
@@ -158,7 +160,7 @@ impl Reader {
             if page.bypasses(self.cursor) {
                 return Err(StreamError::Diverged(self.cursor.zxid).into());
             }
-            let Some(now) = self.ring.now() else {
+            let Some(now) = index.or_else(|| self.ring.now()) else {
                 // The source has moved past this unsent page, so it must be reopened.
                 self.catch_up = None;
                 continue;

@@ -37,7 +37,8 @@ const BATCH_INTERVAL: Duration = Duration::from_millis(8);
 
 /// What a reader does next.
 pub(super) enum RingPoll {
-    Page(Arc<ChangePage>),
+    /// A page, and the index that knows the later ACLs.
+    Page(Arc<ChangePage>, Arc<RwLock<AclIndex>>),
     /// The reader has caught up.
     Wait,
     /// The changes after its cursor are not in memory.
@@ -65,6 +66,10 @@ struct RingState {
     is_closed: bool,
     is_running: bool,
     live: Option<Buffer>,
+    /// The number of barriers that readers have requested, and how many of them preceded a read to the end of the feed.
+    barriers_requested: u64,
+    barriers_passed: u64,
+    waker: Option<ChannelWake>,
     /// Why the thread has ended.
     error: Option<String>,
 }
@@ -74,6 +79,8 @@ struct Buffer {
     pages: VecDeque<Arc<ChangePage>>,
     begin: i64,
     head: i64,
+    /// The feed's count of state replacements when the source was opened.
+    replaced: u64,
     /// The index after the last page.
     now: Arc<RwLock<AclIndex>>,
 }
@@ -105,13 +112,18 @@ impl PageRing {
         self.state.lock().is_closed = true;
     }
 
-    /// Registers a reader and waits until the ring has caught up. If the thread is not running, it starts at `begin`.
+    /// Registers a reader and waits until the ring has indexed the transactions up to `committed`. If the thread is not
+    /// running, it starts at `begin`.
+    ///
+    /// The index trails the tree by a batch. Without the wait, it could authorize a reader with a replaced ACL.
     pub(super) async fn join(
         self: &Arc<PageRing>,
         begin: SourceStart,
+        committed: i64,
     ) -> Result<ReaderGuard, StreamError> {
         let mut updates = self.updates.subscribe();
-        let guard = {
+        let replaced = self.server.shared.feed.snapshots();
+        let (guard, barrier) = {
             let mut state = self.state.lock();
             state.readers += 1;
             if !state.is_running {
@@ -124,12 +136,20 @@ impl PageRing {
                     .spawn(move || ring.run(begin));
                 state.is_running = started.is_ok();
             }
-            ReaderGuard(self.clone())
+            state.barriers_requested += 1;
+            if let Some(waker) = &state.waker {
+                waker.wake();
+            }
+            (ReaderGuard(self.clone()), state.barriers_requested)
         };
         loop {
             {
                 let state = self.state.lock();
-                if state.live.is_some() {
+                // No page reaches the initial zxid of an epoch, so only the barrier ends a wait for it.
+                if let Some(live) = &state.live
+                    && live.replaced >= replaced
+                    && (live.head >= committed || state.barriers_passed >= barrier)
+                {
                     return Ok(guard);
                 }
                 if !state.is_running {
@@ -149,6 +169,7 @@ impl PageRing {
         let _guard = PanicGuard(self);
         let error = loop {
             let (updates, woken) = sync_channel(1);
+            self.state.lock().waker = Some(ChannelWake(updates.clone()));
             let wake = Box::new(ChannelWake(updates));
             match PageSource::open(&self.server, begin, self.with_tree, wake) {
                 Ok(source) => match self.publish(source, &woken) {
@@ -190,10 +211,12 @@ impl PageRing {
             pages: VecDeque::new(),
             begin: source.position,
             head: source.position,
+            replaced: source.replaced,
             now: source.index.clone(),
         });
         let (mut checked, mut round) = (Instant::now(), Instant::now());
         loop {
+            let barrier = self.state.lock().barriers_requested;
             let page = source.page(&self.used_bytes)?;
             let is_last = page.is_none();
             let mut state = self.state.lock();
@@ -207,6 +230,8 @@ impl PageRing {
             if is_ready {
                 state.live = live.take();
             }
+            let passes_barrier =
+                is_last && std::mem::replace(&mut state.barriers_passed, barrier) < barrier;
             if checked.elapsed() > IDLE_CHECK_INTERVAL {
                 checked = Instant::now();
                 let is_over = |left: Instant| left.elapsed() > LINGER_TIMEOUT || state.is_closed;
@@ -225,7 +250,7 @@ impl PageRing {
             {
                 restrictions.prune(begin);
             }
-            if is_ready || is_live && !is_last {
+            if is_ready || passes_barrier || is_live && !is_last {
                 self.notify();
             }
             if is_last && woken.recv_timeout(IDLE_CHECK_INTERVAL).is_ok() && is_live {
@@ -271,7 +296,9 @@ impl PageRing {
             return RingPoll::Lagging;
         }
         let read = live.pages.partition_point(|page| page.upto <= after);
-        (live.pages.get(read)).map_or(RingPoll::Wait, |page| RingPoll::Page(page.clone()))
+        (live.pages.get(read)).map_or(RingPoll::Wait, |page| {
+            RingPoll::Page(page.clone(), live.now.clone())
+        })
     }
 }
 
@@ -312,6 +339,38 @@ impl ConnWaker for ChannelWake {
 mod tests {
     use super::*;
     use crate::admin::testing::server;
+    use std::pin::pin;
+    use std::task::{Context, Waker};
+    use zooid_store::snapshot::SnapshotMeta;
+
+    #[test]
+    fn a_reader_joins_only_once_the_index_is_current() {
+        let ring = PageRing::new(server(&[]), false);
+        let empty = AclIndex::load(&ring.server.shared.settings, 0, false, |_| {
+            Ok(SnapshotMeta::default())
+        });
+        // The test takes the place of the thread.
+        ring.state.lock().is_running = true;
+        ring.state.lock().live = Some(Buffer {
+            pages: VecDeque::new(),
+            begin: 0,
+            head: 4,
+            replaced: 0,
+            now: Arc::new(RwLock::new(empty.unwrap().0)),
+        });
+        let context = &mut Context::from_waker(Waker::noop());
+        let mut after_write = pin!(ring.join(SourceStart::Now, 5));
+        let mut after_election = pin!(ring.join(SourceStart::Now, 1 << 32));
+        assert!(after_write.as_mut().poll(context).is_pending());
+        ring.state.lock().live.as_mut().unwrap().head = 5;
+        ring.notify();
+        assert!(after_write.poll(context).is_ready());
+        ring.state.lock().barriers_passed = 1;
+        assert!(after_election.as_mut().poll(context).is_pending());
+        ring.state.lock().barriers_passed = 2;
+        ring.notify();
+        assert!(after_election.poll(context).is_ready());
+    }
 
     #[test]
     fn a_panic_of_the_thread_ends_all_streams() {

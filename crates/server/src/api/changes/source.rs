@@ -151,7 +151,7 @@ pub(super) struct PageSource {
     server: Arc<Server>,
     log: LogCursor,
     /// The feed's count of state replacements when this source was opened.
-    replaced: u64,
+    pub(super) replaced: u64,
     /// The index after the last page.
     pub(super) index: Arc<RwLock<AclIndex>>,
     /// The last transaction of the last page.

@@ -238,3 +238,32 @@ async fn a_browser_may_use_a_configured_host_name() {
     }
     server.stop().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_new_stream_is_authorized_with_every_acknowledged_acl() {
+    let dir = tempfile::tempdir().unwrap();
+    let server = TestServer::start(dir.path(), 77, PLAIN_PORT).await;
+    let client = server.owner(None).await;
+    // Each reader delays the ring's batches, which makes its index lag further.
+    let mut readers = Vec::new();
+    for _ in 0..100 {
+        let mut reader = TcpStream::connect(server.http).await.unwrap();
+        let request = b"GET /v1/changes?before=true&prefix=/idle HTTP/1.0\r\n\r\n";
+        reader.write_all(request).await.unwrap();
+        reader.readable().await.unwrap();
+        readers.push(reader);
+    }
+    for round in 0..10 {
+        let (path, last) = (format!("/a{round}"), format!("{LAST_NODE}{round}"));
+        create(&client, &path, "SECRET", &open()).await;
+        create(&client, &last, "", &open()).await;
+        let target = format!("/v1/changes?from=0x1&before=true&prefix={path}&prefix={last}");
+        assert!(server.get(&target, "").await.contains("SECRET"));
+        client.set_acl(&path, &private(), None).await.unwrap();
+        let events = server.get(&target, "").await;
+        assert!(!events.contains("SECRET"), "{events}");
+    }
+    drop(readers);
+    client.close().await;
+    server.stop().await;
+}
