@@ -15,10 +15,10 @@ mod write;
 
 use super::problem::Problem;
 use super::{ApiState, whoami};
-use axum::Router;
 use axum::body::{Body, to_bytes};
 use axum::http::StatusCode;
 use axum::routing::{MethodRouter, get, post};
+use axum::{Extension, Router};
 use std::sync::Arc;
 use zooid_http::axum;
 use zooid_proto::{JuteError, text};
@@ -33,9 +33,10 @@ pub(super) fn routes() -> Router<Arc<ApiState>> {
         ("/v1/children", get(children::get)),
         ("/v1/acl", get(acl::get).put(acl::put)),
     ];
+    let budget = Arc::new(multi::MultiBudget::new());
     let all = Router::new()
         .route("/v1/whoami", get(whoami::whoami))
-        .route("/v1/multi", post(multi::post));
+        .route("/v1/multi", post(multi::post).layer(Extension(budget)));
     routes.into_iter().fold(all, with_subpaths)
 }
 

@@ -7,13 +7,17 @@ use super::{acl, bad, text_body};
 use crate::api::context::{RequestContext, check};
 use crate::api::problem::Problem;
 use crate::api::response::json;
+use crate::memory;
+use axum::Extension;
 use axum::body::Body;
 use axum::http::StatusCode;
 use axum::response::Response;
 use serde::Deserializer;
 use serde::de::{Error as _, SeqAccess, Visitor};
 use std::fmt;
-use zooid_http::axum;
+use std::sync::Arc;
+use tokio::sync::{Semaphore, SemaphorePermit};
+use zooid_http::{BYTES_PER_REQUEST, axum};
 use zooid_model::api::nodes::{MultiResults, Operation, OperationKind, OperationResult};
 use zooid_model::units::seconds;
 use zooid_proto::OpCode;
@@ -21,19 +25,48 @@ use zooid_proto::client::{
     CheckVersionRequest, DeleteRequest, MultiOp, MultiRequest, SetDataRequest,
 };
 
-/// Operations in one request. Each costs about 1 KiB on its way through the server, and all are applied under one tree lock.
-const MAX_OPERATIONS: usize = 10_000;
+/// The memory that a byte of the body can take. An operation of 32 bytes costs up to 2 KiB on its way through the server.
+const MEMORY_PER_BODY_BYTE: usize = 64;
 
-pub(super) async fn post(context: RequestContext, sent: Body) -> Result<Response, Problem> {
+/// The memory for the multis that exceed the budget of an HTTP request.
+const MAX_LARGE_MULTI_BYTES: usize = 128 << 20;
+
+/// Queues large multis until there is memory for them.
+pub(super) struct MultiBudget {
+    available: Semaphore,
+    bytes: usize,
+}
+
+impl MultiBudget {
+    pub(super) fn new() -> MultiBudget {
+        let bytes = memory::at_most(MAX_LARGE_MULTI_BYTES, 16);
+        MultiBudget {
+            available: Semaphore::new(bytes),
+            bytes,
+        }
+    }
+
+    /// A multi that exceeds the whole budget runs alone.
+    async fn reserve(&self, body_bytes: usize) -> Option<SemaphorePermit<'_>> {
+        let bytes = body_bytes
+            .saturating_mul(MEMORY_PER_BODY_BYTE)
+            .checked_sub(BYTES_PER_REQUEST)?;
+        let permit = self.available.acquire_many(bytes.min(self.bytes) as u32);
+        Some(permit.await.expect("the semaphore is never closed"))
+    }
+}
+
+pub(super) async fn post(
+    context: RequestContext,
+    Extension(budget): Extension<Arc<MultiBudget>>,
+    sent: Body,
+) -> Result<Response, Problem> {
     context.query(&[])?;
     Preconditions::of(&context.headers)?.without_target("use \"version\" in an operation")?;
-    let ops = parse(&text_body(&context.api, sent).await?).map_err(bad)?;
-    if ops.len() > MAX_OPERATIONS {
-        let why = format!(
-            "a multi has at most {MAX_OPERATIONS} operations, and nothing was done: split it"
-        );
-        return Err(Problem::new(StatusCode::PAYLOAD_TOO_LARGE, why));
-    }
+    let body = text_body(&context.api, sent).await?;
+    let _permit = budget.reserve(body.len()).await;
+    let ops = parse(&body).map_err(bad)?;
+    drop(body);
     let request = MultiRequest { ops };
     let answer = context.submit(OpCode::Multi, &request).await?;
     let mut results = Vec::with_capacity(request.ops.len());
@@ -157,6 +190,21 @@ fn to_request(op: Operation) -> Result<MultiOp<'static>, String> {
 mod tests {
     use super::*;
     use serde_json::{Value, json};
+
+    #[tokio::test]
+    async fn only_large_multis_wait_for_memory() {
+        let budget = MultiBudget::new();
+        let largest = budget.reserve(usize::MAX).await;
+        assert!(budget.reserve(1000).await.is_none());
+        let mut large = std::pin::pin!(budget.reserve(1 << 20));
+        assert!(
+            tokio::time::timeout(std::time::Duration::ZERO, &mut large)
+                .await
+                .is_err()
+        );
+        drop(largest);
+        assert!(large.await.is_some());
+    }
 
     #[test]
     fn a_set_without_data_is_a_mistake() {

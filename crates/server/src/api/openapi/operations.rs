@@ -155,7 +155,7 @@ fn nodes(document: &mut Document) {
     document.add(Delete, path, delete);
 
     let operations = body(JSON, array_of(document.schema::<Operation>()));
-    let multi = operation("Apply up to 10,000 operations atomically")
+    let multi = operation("Apply several operations atomically")
         .request_body(Some(operations.required(Some(Required::True)).build()))
         .response("200", document.json::<MultiResults>("All operations were applied"));
     document.add(Post, "/v1/multi", multi);

@@ -196,3 +196,18 @@ async fn the_ensemble_scope_adds_the_clients_of_members_that_publish_them() {
         server.stop().await;
     }
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn only_its_size_limits_a_multi() {
+    let dir = tempfile::tempdir().unwrap();
+    let server = TestServer::start(dir.path(), 149, PLAIN_PORT).await;
+    server.owner(None).await.close().await;
+    let creates = (0..10_001).map(|name| format!(r#"{{"op":"create","path":"/{name}"}}"#));
+    let body = format!("[{}]", creates.collect::<Vec<_>>().join(","));
+    assert_eq!(
+        write(&server, "POST", "/v1/multi", &body).await,
+        (200, String::new())
+    );
+    server.get("/v1/nodes/10000", "").await;
+    server.stop().await;
+}
