@@ -40,6 +40,7 @@ use rustix::system::uname;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
+use tokio::sync::{Mutex, MutexGuard};
 use tokio::task::spawn_blocking;
 use transfer::{CallerInfo, SnapshotTransfers};
 use zooid_config::{AdminHttps, Config};
@@ -126,6 +127,7 @@ pub(crate) fn router(server: Arc<Server>) -> Router {
     let api = api::router(server.clone());
     let admin = Arc::new(AdminState {
         transfers: SnapshotTransfers::new(&server.config.admin),
+        listings: ListingThrottle::default(),
         refused: RejectionLogLimiter::default(),
         server,
     });
@@ -147,6 +149,7 @@ pub(crate) fn router(server: Arc<Server>) -> Router {
 struct AdminState {
     server: Arc<Server>,
     transfers: SnapshotTransfers,
+    listings: ListingThrottle,
     /// Rate-limits log lines about unauthorized callers.
     refused: RejectionLogLimiter,
 }
@@ -229,16 +232,22 @@ async fn command(State(admin): State<Arc<AdminState>>, request: Request) -> Resp
         return refusal(StatusCode::FORBIDDEN, name, why);
     }
     let (entries, word) = (listing::entries(&admin.server, command.word), command.word);
-    if entries > MAX_ENTRIES {
+    let max_entries = memory::at_most(usize::MAX, 16) / ENTRY_BYTES;
+    if entries > max_entries {
         let why = format!(
-            "{entries} entries exceed the HTTP limit of {MAX_ENTRIES}, because listing them blocks writes: use \
+            "{entries} entries exceed the {max_entries} that this server has memory for over HTTP: use \
              the four-letter word {word} (4lw.commands.whitelist)"
         );
         return refusal(StatusCode::SERVICE_UNAVAILABLE, name, &why);
     }
-    if listing::paths_exceed(&admin.server, word, MAX_PATH_BYTES) {
+    let _permit = match entries > LARGE_LISTING_ENTRIES {
+        true => Some(admin.listings.wait().await),
+        false => None,
+    };
+    let max_bytes = memory::at_most(MAX_PATH_BYTES, 64);
+    if listing::paths_exceed(&admin.server, word, max_bytes) {
         let why = format!(
-            "the paths exceed the {MAX_PATH_BYTES} bytes that HTTP shows: use the four-letter word {word} \
+            "the paths exceed the {max_bytes} bytes that HTTP shows: use the four-letter word {word} \
              (4lw.commands.whitelist)"
         );
         return refusal(StatusCode::SERVICE_UNAVAILABLE, name, &why);
@@ -278,12 +287,40 @@ async fn authorize(
 const ALLOWED: [(HeaderName, HeaderValue); 1] =
     [(ALLOW, HeaderValue::from_static("GET, HEAD, POST, OPTIONS"))];
 
-/// The maximum number of watches or ephemeral nodes in a response. They are copied under locks that
-/// block writes, and these commands need no authorization.
-const MAX_ENTRIES: usize = 50_000;
+/// The memory of a watch or ephemeral node in a response, excluding its path.
+const ENTRY_BYTES: usize = 256;
 
-/// The total length of the paths in such an answer.
-const MAX_PATH_BYTES: usize = 8 << 20;
+/// The total length of the paths in such a response.
+const MAX_PATH_BYTES: usize = 64 << 20;
+
+/// Longer listings wait for the [`ListingThrottle`].
+const LARGE_LISTING_ENTRIES: usize = 50_000;
+
+/// The minimum pause between two of them.
+const LARGE_LISTING_INTERVAL: Duration = Duration::from_secs(1);
+
+/// Spaces out large listings. They are copied under locks that block writes, and need no authorization.
+#[derive(Default)]
+struct ListingThrottle(Mutex<Option<Instant>>);
+
+/// Records the end of a listing when it is dropped.
+struct ListingPermit<'a>(MutexGuard<'a, Option<Instant>>);
+
+impl ListingThrottle {
+    async fn wait(&self) -> ListingPermit<'_> {
+        let last_end = self.0.lock().await;
+        if let Some(end) = *last_end {
+            tokio::time::sleep(LARGE_LISTING_INTERVAL.saturating_sub(end.elapsed())).await;
+        }
+        ListingPermit(last_end)
+    }
+}
+
+impl Drop for ListingPermit<'_> {
+    fn drop(&mut self) {
+        *self.0 = Some(Instant::now());
+    }
+}
 
 /// Runs a command without blocking other requests.
 async fn run(server: &Arc<Server>, command: &'static Command, query: Option<&str>) -> Response {

@@ -1,6 +1,6 @@
 //! Tests the HTTP routes against a server without client sockets.
 
-use super::{MAX_ENTRIES, router};
+use super::{LARGE_LISTING_ENTRIES, LARGE_LISTING_INTERVAL, router};
 use crate::admin::testing::{server, server_with};
 use crate::log_level::{self, LogLevel};
 use crate::state::Server;
@@ -258,35 +258,32 @@ async fn methods_and_foreign_pages() {
 }
 
 #[tokio::test]
-async fn oversized_listings_are_rejected_over_http() {
+async fn large_listings_are_served_with_a_pause_between_them() {
     let server = server(&["srvr"]);
-    let watch = |paths: std::ops::Range<usize>| {
+    for path in 0..=LARGE_LISTING_ENTRIES {
         let mut watches = server.shared.watches.lock();
-        for path in paths {
-            watches.add(1, &format!("/{path}"), Mode::StdData);
-        }
-    };
-    watch(0..MAX_ENTRIES);
-    let names = ["watches", "wchp"];
-    for name in names {
-        let path = format!("/commands/{name}");
-        assert_eq!(ask(&server, &path, with(&[])).await.0, StatusCode::OK);
+        watches.add(1, &format!("/{path}"), Mode::StdData);
     }
-    watch(MAX_ENTRIES..MAX_ENTRIES + 1);
-    for name in names {
-        let (status, text) = ask(&server, &format!("/commands/{name}"), with(&[])).await;
-        assert_eq!(status, StatusCode::SERVICE_UNAVAILABLE);
-        assert!(text.contains("4lw.commands.whitelist"), "{text}");
+    let (mut router, started) = (router(server), std::time::Instant::now());
+    for path in ["/commands/watches", "/commands/wchp"] {
+        let caller = Caller {
+            address: ([127, 0, 0, 1], 9).into(),
+            has_tls: false,
+            identities: Arc::new([]),
+            foreign: None,
+        };
+        let request = Request::get(path).extension(caller).body(Body::empty());
+        let reply = router.call(request.unwrap()).await.unwrap();
+        assert_eq!(reply.status(), StatusCode::OK);
     }
-    let summary = ask(&server, "/commands/watch_summary", with(&[])).await;
-    assert_eq!(summary.0, StatusCode::OK);
+    assert!(started.elapsed() >= LARGE_LISTING_INTERVAL);
 }
 
 #[tokio::test]
 async fn a_few_very_long_watched_paths_are_not_copied() {
     let server = server(&["srvr"]);
     let path = format!("/{}", "a".repeat(1 << 20));
-    for connection in 0..9 {
+    for connection in 0..65 {
         let mut watches = server.shared.watches.lock();
         watches.add(connection, &path, Mode::StdData);
     }

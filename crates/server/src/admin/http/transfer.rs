@@ -314,6 +314,7 @@ mod tests {
     fn admin() -> AdminState {
         let server = server(&["srvr"]);
         AdminState {
+            listings: Default::default(),
             transfers: SnapshotTransfers::new(&server.config.admin),
             refused: RejectionLogLimiter::default(),
             server,
