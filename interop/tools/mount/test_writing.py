@@ -130,6 +130,30 @@ def test_a_killed_writer_changes_nothing(mount: Mount) -> None:
         same((mount.shell("cat a"), mount.get("a")), ("old", (b"old", 0)), f"after {number!r}")
 
 
+@server_independent
+def test_a_writer_outside_the_pid_namespace_fails_visibly(mount: Mount) -> None:
+    mount.create("a", b"old")
+    mount.shell("mount -t tmpfs none . && mount --make-shared .")
+    sidecar = ["unshare", "--pid", "--fork", "--kill-child", "--mount-proc", "--propagation", "unchanged"]
+    mount.launch([*sidecar, *mount.command("--write")], stdout=subprocess.DEVNULL)
+    try:
+        eventually(lambda: "watching for changes" in mount.log(), mount.log_tail)
+        (mount.outside / "new").write_text("new")
+        for script in ("echo x > a", "echo x >> a", ": > a", "echo x > b", "sed -i s/o/x/ a", "mv a b",
+                       "cp -f $OUTSIDE/new a", "install $OUTSIDE/new a"):
+            require("Operation not permitted" in mount.shell(script, succeeds=False), script)
+        with fails(errno.EPERM):
+            os.truncate(mount / "a", 1)
+        same((mount.shell("cat a"), mount.get("a"), mount.children()), ("old", (b"old", 0), ["a"]))
+        eventually(lambda: "shareProcessNamespace" in mount.log(), "the log names the remedy")
+        mount.shell(f"nsenter --pid=/proc/{mount.child.pid}/ns/pid_for_children sh -c 'echo x > a'")
+        same(mount.get("a"), (b"x\n", 1))
+    finally:
+        while mount.is_mounted():
+            subprocess.run(["umount", "--lazy", mount.directory], check=True)
+        mount.wait()
+
+
 def test_a_missing_permission_fails_the_open(mount: Mount) -> None:
     read_only = [(READ, "world", "anyone"), *CREATOR]
     mount.create("a", b"old", read_only)

@@ -141,8 +141,11 @@ impl fuser::Filesystem for FuseHandler {
     ) {
         let mut filesystem = self.filesystem.lock();
         let resized = match (size, handle) {
-            (Some(size), Some(handle)) => filesystem.resize(handle, size),
-            (Some(size), None) => filesystem.truncate(inode, size, Process::of(request.pid())),
+            (Some(size), Some(handle)) => filesystem
+                .check_writer(handle, request.pid())
+                .and_then(|()| filesystem.resize(handle, size)),
+            (Some(size), None) => Process::writer(request.pid())
+                .and_then(|process| filesystem.truncate(inode, size, process)),
             (None, _) => Ok(()),
         };
         reply_attr(
@@ -169,8 +172,10 @@ impl fuser::Filesystem for FuseHandler {
     }
 
     fn unlink(&self, request: &Request, parent: INodeNo, name: &OsStr, reply: ReplyEmpty) {
-        let process = Process::of(request.pid());
-        reply_empty(reply, self.filesystem.lock().unlink(parent, name, process));
+        // `cp -f` and `install` delete a file that an invisible process could not create again.
+        let unlinked = Process::writer(request.pid())
+            .and_then(|process| self.filesystem.lock().unlink(parent, name, process));
+        reply_empty(reply, unlinked);
     }
 
     fn rmdir(&self, _: &Request, parent: INodeNo, name: &OsStr, reply: ReplyEmpty) {
@@ -188,12 +193,9 @@ impl fuser::Filesystem for FuseHandler {
         _: Option<Owner>,
         reply: ReplyEmpty,
     ) {
-        let (from, to, process) = (
-            (parent, name),
-            (new_parent, new_name),
-            Process::of(request.pid()),
-        );
-        let renamed = self.filesystem.lock().rename(from, to, flags, process);
+        let (from, to) = ((parent, name), (new_parent, new_name));
+        let renamed = Process::writer(request.pid())
+            .and_then(|process| self.filesystem.lock().rename(from, to, flags, process));
         reply_empty(reply, renamed.map(|inode| self.refresh(inode)));
     }
 
@@ -209,12 +211,12 @@ impl fuser::Filesystem for FuseHandler {
         _: Owner,
         reply: ReplyCreate,
     ) {
-        let process = Process::of(request.pid());
-        match self
-            .filesystem
-            .lock()
-            .create(parent, name, flags, mode, process)
-        {
+        let created = Process::writer(request.pid()).and_then(|process| {
+            self.filesystem
+                .lock()
+                .create(parent, name, flags, mode, process)
+        });
+        match created {
             Ok((new, handle)) => reply.created(&new.ttl, &new.attr, GENERATION, handle, OPEN_FLAGS),
             Err(error) => reply.error(error),
         }
@@ -228,8 +230,12 @@ impl fuser::Filesystem for FuseHandler {
         _kill_suid_gid: bool,
         reply: ReplyOpen,
     ) {
-        let process = Process::of(request.pid());
-        let opened = self.filesystem.lock().open(inode, flags.0, process);
+        let process = match flags.0 & libc::O_ACCMODE {
+            libc::O_RDONLY => Ok(Process::of(request.pid())),
+            _ => Process::writer(request.pid()).map(Some),
+        };
+        let opened =
+            process.and_then(|process| self.filesystem.lock().open(inode, flags.0, process));
         self.refresh(inode);
         match opened {
             Ok(handle) => reply.opened(handle, OPEN_FLAGS),
@@ -256,7 +262,7 @@ impl fuser::Filesystem for FuseHandler {
 
     fn write(
         &self,
-        _: &Request,
+        request: &Request,
         _: INodeNo,
         handle: FileHandle,
         offset: u64,
@@ -268,7 +274,9 @@ impl fuser::Filesystem for FuseHandler {
     ) {
         // The kernel derives an append's offset from a size that may be another version's.
         let offset = (flags.0 & libc::O_APPEND == 0).then_some(offset);
-        match self.filesystem.lock().write(handle, offset, data, owner) {
+        let mut filesystem = self.filesystem.lock();
+        let checked = filesystem.check_writer(handle, request.pid());
+        match checked.and_then(|()| filesystem.write(handle, offset, data, owner)) {
             Ok(()) => reply.written(data.len() as u32),
             Err(error) => reply.error(error),
         }

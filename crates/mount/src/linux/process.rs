@@ -1,7 +1,9 @@
 //! Identifies the process behind a request, and remembers what it read.
 
 use std::collections::HashMap;
+use std::sync::LazyLock;
 
+use fuser::Errno;
 use zooid_client::Stat;
 
 /// The number of reads in one generation of [`ReadHistory`].
@@ -23,12 +25,32 @@ fn field<'a>(status: &'a str, name: &str) -> Option<&'a str> {
     fields.find_map(|(key, value)| (key == name).then_some(value.trim()))
 }
 
+/// Whether `/proc` belongs to this PID namespace. Otherwise the IDs in requests name other processes there.
+static HAS_OWN_PROC: LazyLock<bool> = LazyLock::new(|| {
+    let own = std::process::id().to_string();
+    std::fs::read_link("/proc/self").is_ok_and(|link| link.as_os_str() == own.as_str())
+});
+
 impl Process {
-    /// Returns the process of a thread. The kernel's requests carry thread IDs.
-    pub(crate) fn of(thread: u32) -> Process {
-        let status = status(thread);
-        let id = field(&status, "Tgid").and_then(|id| id.parse().ok());
-        Process(id.unwrap_or(thread))
+    /// Returns the process of a thread, if the mount can see it. The kernel's requests carry thread IDs, and 0 for
+    /// every thread outside the mount's PID namespace.
+    pub(crate) fn of(thread: u32) -> Option<Process> {
+        let status = HAS_OWN_PROC.then(|| status(thread))?;
+        field(&status, "Tgid")?.parse().ok().map(Process)
+    }
+
+    /// Like [`Process::of`], for a request that changes a file.
+    ///
+    /// The `close` of an invisible process looks the same as its death. Waiting for an `fsync` instead would silently
+    /// lose a shell redirection, so the request is refused.
+    pub(crate) fn writer(thread: u32) -> Result<Process, Errno> {
+        Process::of(thread).ok_or_else(|| {
+            tracing::warn!(
+                "write refused: the writer is not visible in /proc, so its death would save a partial file; run the \
+                 mount in the writer's PID namespace (in Kubernetes, shareProcessNamespace: true)"
+            );
+            Errno::EPERM
+        })
     }
 
     pub(crate) fn has_exited(self) -> bool {

@@ -41,7 +41,7 @@ impl FileSystem {
         let number = self.inodes.insert(&file, content);
         self.backups.extend(backup.map(|backup| (number, backup)));
         // Even a read-only open creates the file, which takes a save.
-        let handle = self.open(number, libc::O_RDWR, process)?;
+        let handle = self.open(number, libc::O_RDWR, Some(process))?;
         if !is_vim_probe(&file, flags) {
             self.resize(handle, 0)?;
         }
@@ -238,7 +238,7 @@ impl FileSystem {
                 let saved = self.save_as(&from, &to, local, replaced, process);
                 let snapshot = saved.inspect_err(|error| self.log_failed_save(&to, *error))?;
                 self.backups.remove(&number);
-                self.record_save(&to, snapshot.stat, process);
+                self.record_save(&to, snapshot.stat, Some(process));
                 self.reopen(number, snapshot)
             }
         };

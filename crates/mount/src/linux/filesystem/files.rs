@@ -20,7 +20,7 @@ impl FileSystem {
         &mut self,
         number: INodeNo,
         flags: i32,
-        process: Process,
+        process: Option<Process>,
     ) -> Result<FileHandle, Errno> {
         let is_writer = flags & libc::O_ACCMODE != libc::O_RDONLY;
         let inode = self.inodes.get(number)?;
@@ -32,7 +32,7 @@ impl FileSystem {
                 let file = inode.file.clone();
                 let snapshot = self.pin(number, is_writer, process);
                 if is_writer {
-                    self.last_denied = snapshot.is_err().then_some((process, file));
+                    self.last_denied = process.zip(snapshot.is_err().then_some(file));
                 }
                 let snapshot = snapshot?;
                 (snapshot.data, Some(Precondition::Unchanged(snapshot.stat)))
@@ -61,7 +61,7 @@ impl FileSystem {
         &mut self,
         number: INodeNo,
         is_writer: bool,
-        process: Process,
+        process: Option<Process>,
     ) -> Result<Snapshot, Errno> {
         let inode = self.inodes.get(number)?;
         let (file, node) = (inode.file.clone(), self.node(&inode.file));
@@ -80,13 +80,17 @@ impl FileSystem {
             // After a failed save, Vim writes its backup over the file. That must not revert the
             // change that caused the conflict.
             let has_backup = self.inodes.local_data(&format!("{file}~")).is_some();
-            let read = self.reads.get(process, &file).filter(|_| has_backup);
+            let read = process
+                .filter(|_| has_backup)
+                .and_then(|process| self.reads.get(process, &file));
             if read.is_some_and(|read| read.mzxid != snapshot.stat.mzxid) {
                 return Err(Errno::ESTALE);
             }
             self.remote
                 .check_permission(&node, &Precondition::Unchanged(snapshot.stat))?;
-        } else if self.settings.writable {
+        } else if self.settings.writable
+            && let Some(process) = process
+        {
             self.reads.insert(process, &file, snapshot.stat);
         }
         let pinned = Some(snapshot.clone());
@@ -110,6 +114,13 @@ impl FileSystem {
         let data = self.contents(handle)?;
         let start = offset.min(data.len() as u64) as usize;
         Ok(&data[start..data.len().min(start + size as usize)])
+    }
+
+    /// Fails the open file if its descriptor has reached a writer that the mount cannot see.
+    pub(crate) fn check_writer(&mut self, handle: FileHandle, thread: u32) -> Result<(), Errno> {
+        let open = self.open_file(handle)?;
+        Process::writer(thread).inspect_err(|error| open.state = SaveState::Failed(*error))?;
+        Ok(())
     }
 
     /// Writes at `offset`, or at the end if it is `None`.
@@ -181,7 +192,7 @@ impl FileSystem {
         size: u64,
         process: Process,
     ) -> Result<(), Errno> {
-        let handle = self.open(number, libc::O_WRONLY, process)?;
+        let handle = self.open(number, libc::O_WRONLY, Some(process))?;
         let resized = self.resize(handle, size);
         resized.and(self.release(handle))
     }
@@ -200,7 +211,17 @@ impl FileSystem {
             SaveState::Emptied => false,
             SaveState::Written(owners) => owners.contains(&Some(owner)) || owners.contains(&None),
         };
-        if was_killed(thread) && (is_author || Process::of(thread) == open.opener) {
+        let process = Process::of(thread);
+        if process.is_none() {
+            // An invisible process has only inherited the descriptor, unless it was still visible when it wrote.
+            return match &open.state {
+                SaveState::Written(owners) if owners.contains(&Some(owner)) => {
+                    self.check_writer(handle, thread)
+                }
+                _ => Ok(()),
+            };
+        }
+        if was_killed(thread) && (is_author || process == open.opener) {
             open.state = SaveState::Failed(Errno::ECANCELED);
             let number = open.inode;
             let path = self.node(&self.inodes.get(number)?.file);
@@ -246,13 +267,15 @@ impl FileSystem {
         }
     }
 
-    pub(super) fn record_save(&mut self, file: &str, stat: Stat, process: Process) {
+    pub(super) fn record_save(&mut self, file: &str, stat: Stat, process: Option<Process>) {
         let backup = self.inodes.find(&format!("{file}~"));
         if let Some(backup) = backup.and_then(|(number, _)| self.backups.get_mut(&number)) {
             backup.renamed = None;
         }
         self.last_denied.take_if(|(_, denied)| denied == file);
-        self.reads.advance(process, file, stat);
+        if let Some(process) = process {
+            self.reads.advance(process, file, stat);
+        }
         if is_data_file(file) {
             self.directories
                 .insert(directory_of(file).to_owned(), stat.czxid);

@@ -4,6 +4,7 @@ use fuser::{Errno, FileHandle};
 
 use super::state::{FileSystem, SaveState};
 use crate::linux::inodes::Content;
+use crate::linux::process::Process;
 
 /// The state of the FUSE connection when the mount ends.
 #[derive(Clone, Copy)]
@@ -48,7 +49,7 @@ impl FileSystem {
             // The writer's `close` would have saved what it wrote, so it was interrupted.
             _ if matches!(open.state, SaveState::Written(_)) => false,
             Ending::Drained => true,
-            Ending::External => open.opener.has_exited(),
+            Ending::External => open.opener.is_some_and(Process::has_exited),
             Ending::Busy => false,
         };
         let is_saved = if is_closed {

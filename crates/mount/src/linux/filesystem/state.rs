@@ -43,7 +43,8 @@ pub(super) struct OpenFile {
     pub(super) precondition: Option<Precondition>,
     pub(super) is_writer: bool,
     pub(super) state: SaveState,
-    pub(super) opener: Process,
+    /// `None` for a reader that the mount cannot see.
+    pub(super) opener: Option<Process>,
 }
 
 /// An editor's copy of a node, which becomes a node if the editor leaves it behind.
