@@ -304,17 +304,24 @@ impl Stats {
         ] {
             summary.reset();
         }
-        events.last_response.0.store(-1, Ordering::Relaxed);
         for stripe in &self.stripes {
-            stripe.received.store(0, Ordering::Relaxed);
             stripe.received_bytes.store(0, Ordering::Relaxed);
             stripe.reads.store(0, Ordering::Relaxed);
+            stripe.reply_bytes.store(0, Ordering::Relaxed);
+        }
+        self.reset_server_stats();
+    }
+
+    /// Resets only packet counts, latencies and response sizes, which Java keeps in `ServerStats`.
+    pub fn reset_server_stats(&self) {
+        self.events.last_response.0.store(-1, Ordering::Relaxed);
+        for stripe in &self.stripes {
+            stripe.received.store(0, Ordering::Relaxed);
             stripe.sent.store(0, Ordering::Relaxed);
             stripe.latency_sum_ms.store(0, Ordering::Relaxed);
             stripe.latency_count.store(0, Ordering::Relaxed);
             stripe.latency_min_plus_1.store(0, Ordering::Relaxed);
             stripe.latency_max_ms.store(0, Ordering::Relaxed);
-            stripe.reply_bytes.store(0, Ordering::Relaxed);
             stripe.response_min_plus_1.store(0, Ordering::Relaxed);
             stripe.response_max.store(0, Ordering::Relaxed);
         }

@@ -6,12 +6,12 @@ import pytest
 
 from harness import wire
 from harness.ensemble import Ensemble
-from harness.expect import Failure, eventually, note, require, same
+from harness.expect import DEADLINE_S, Failure, eventually, free_port, note, require, same
 from harness.plugin import zooid_only
 from harness.server import AGAINST_JAVA, KIND, HttpReply, Server
 
 from .compare import Reviewed, compare
-from .ensembles import ROLES, Kinds, command, http, masks, prepare, role_of, standalone
+from .ensembles import PROMETHEUS, ROLES, Kinds, command, http, masks, prepare, role_of, standalone
 
 pytestmark = pytest.mark.java
 
@@ -260,3 +260,13 @@ def test_known_command_differences_still_exist(kinds: Kinds, folder: str) -> Non
             test_commands(kinds, role)
         test_commands_without_a_quorum(folder)
     REVIEWED.require_all_met()
+
+
+def test_srst_keeps_the_counters_of_the_prometheus_provider(folder: str) -> None:
+    provider = {**PROMETHEUS, "metricsProvider.httpHost": "127.0.0.1", "metricsProvider.httpPort": (port := free_port())}
+    with Server(folder, settings=provider) as server:
+        server.client().close()
+        server.word_timeout_s = DEADLINE_S
+        same(server.word("srst"), "Server stats reset.\n")
+        lines = server.request("GET", "/metrics", port=port).text.splitlines()
+        require("connection_request_count 1.0" in lines, "\n".join(lines))

@@ -32,7 +32,7 @@ metricsProvider.httpPort=7000
 - `metricsProvider.totalNames=true` selects the 3.10 names, where counters end in `_total`. Apache ZooKeeper ignores this setting.
 - If port 7000 is in use, the server logs that and starts anyway.
 - As in 3.9.5, port 7000 has no TLS. The HTTP port [supports it](admin.md#tls).
-- `srst` resets the counters, except for the new metrics. Prometheus treats that as a restart.
+- `srst` resets the counters, except for the new metrics. With the Prometheus provider, it resets only the latency, packet and size gauges.
 
 ## New metrics
 

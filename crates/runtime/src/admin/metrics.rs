@@ -11,7 +11,7 @@ pub use crate::compat::admin_metrics::*;
 use crate::state::{MemberState, Server};
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
-use zooid_config::MetricsConfig;
+use zooid_config::{MetricsConfig, MetricsProvider};
 use zooid_node::ClockReading;
 use zooid_node::stats::{Summary, SummaryView, Totals};
 use zooid_proto::path::QUOTA;
@@ -163,8 +163,12 @@ fn summary(name: &str, view: &SummaryView, out: &mut Fields) {
 
 /// Resets counters and summaries. Gauges are unaffected.
 pub fn reset(server: &Server) {
-    server.shared.stats.reset();
     server.shared.proposal_sizes.reset();
+    // A periodic `srst` would otherwise hide the events since the last scrape from every alert.
+    if server.config.metrics.provider == MetricsProvider::Prometheus {
+        return server.shared.stats.reset_server_stats();
+    }
+    server.shared.stats.reset();
     server.shared.ensemble.reset();
     server.shared.load_ms.reset();
     server.shared.digest_mismatches.store(0, Ordering::Relaxed);
