@@ -422,7 +422,10 @@ impl EnsembleEngine {
                 }
                 Effect::SnapshotAbort => self.incoming = None,
                 // The consensus layer logs the reason for the change.
-                Effect::Role(_) => self.show(true),
+                Effect::Role(role) => {
+                    self.ports.set_leading(matches!(role, Role::Leading { .. }));
+                    self.show(true);
+                }
                 Effect::Config(text) => {
                     tracing::info!(members = text, "membership is active");
                     match Membership::parse(&text, true) {

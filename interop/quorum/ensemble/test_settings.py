@@ -181,6 +181,20 @@ def test_election_port_in_use(ensemble):
     ensemble.wait_ready()
 
 
+@on("zzz")
+def test_members_on_one_host_share_a_quorum_port(ensemble):
+    for member in ensemble.members:
+        member.quorum_port = ensemble.members[0].quorum_port
+    ensemble.start()
+    leader = ensemble.wait_ready()
+    write(leader, "/a", b"one")
+    leader.stop()
+    ensemble.wait_ready()
+    ensemble.start(leader)
+    ensemble.wait_ready()
+    same(leader.read("/a"), b"one", "the data on the former leader")
+
+
 @on("zzz", "jjz")
 def test_force_snapshot_sync(ensemble):
     """`forceSnapshotSync`: a member that is one transaction behind gets the state."""

@@ -26,6 +26,8 @@ pub struct MemberListeners {
     /// The next ID for an accepted connection.
     next: Arc<AtomicUsize>,
     open: BTreeMap<ListenAddress, AbortHandle>,
+    membership: Membership,
+    is_leading: bool,
     /// The client address according to the membership.
     client: ClientAddress,
     moves: UnboundedSender<ClientAddress>,
@@ -46,7 +48,7 @@ pub async fn bind(
     loop {
         made += 1;
         let mut taken = Vec::new();
-        for place in listen_addresses(membership, settings) {
+        for place in listen_addresses(membership, settings, false) {
             if bound.contains_key(&place) {
                 continue;
             }
@@ -93,11 +95,13 @@ impl MemberListeners {
             settings: ensemble.clone(),
             next: Arc::default(),
             open: BTreeMap::new(),
+            membership: membership.clone(),
+            is_leading: false,
             client,
             moves,
         };
         ports.update_known_hosts(membership);
-        for place in listen_addresses(membership, ensemble) {
+        for place in listen_addresses(membership, ensemble, false) {
             let bound = bound.remove(&place);
             ports.accept(place, bound, ensemble.bind_attempts);
         }
@@ -146,7 +150,22 @@ impl MemberListeners {
             // The send fails only when the server is shutting down.
             let _ = self.moves.send(client.clone());
         }
-        let places = listen_addresses(membership, &self.settings);
+        self.membership = membership.clone();
+        self.update_listeners();
+    }
+
+    /// Binds or releases a quorum port that this member shares with another.
+    pub(crate) fn set_leading(&mut self, is_leading: bool) {
+        let addresses = |is_leading| listen_addresses(&self.membership, &self.settings, is_leading);
+        let has_changed = addresses(is_leading) != addresses(self.is_leading);
+        self.is_leading = is_leading;
+        if has_changed {
+            self.update_listeners();
+        }
+    }
+
+    fn update_listeners(&mut self) {
+        let places = listen_addresses(&self.membership, &self.settings, self.is_leading);
         self.open.retain(|place, accepting| {
             let stays = places.contains(place);
             if !stays {
@@ -196,12 +215,25 @@ pub fn other_hosts(membership: &Membership, own: Sid) -> BTreeMap<Sid, Vec<Strin
     hosts.collect()
 }
 
-fn listen_addresses(membership: &Membership, settings: &EnsembleConfig) -> Vec<ListenAddress> {
+fn listen_addresses(
+    membership: &Membership,
+    settings: &EnsembleConfig,
+    is_leading: bool,
+) -> Vec<ListenAddress> {
     let own = membership.members.get(&settings.sid);
     let mut places = Vec::new();
     for address in own.map_or(&[][..], |own| &own.addresses) {
         let host = (!settings.listen_on_all).then(|| address.host.clone());
-        places.push((Port::Quorum, host.clone(), address.quorum_port));
+        // Java binds the quorum port only to lead, so members on one host may have the same one.
+        let others = membership
+            .members
+            .values()
+            .filter(|it| it.id != settings.sid);
+        let is_shared = (others.flat_map(|it| &it.addresses))
+            .any(|it| it.host == address.host && it.quorum_port == address.quorum_port);
+        if is_leading || !is_shared {
+            places.push((Port::Quorum, host.clone(), address.quorum_port));
+        }
         places.push((Port::Election, host.clone(), address.election_port));
         let votes = own.is_some_and(|own| own.role == Role::Participant);
         if votes && settings.observer_master_port != 0 {
