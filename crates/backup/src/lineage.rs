@@ -163,6 +163,24 @@ impl Lineage {
         &self.forks
     }
 
+    /// Returns the fork of a restore whose state, which ends at `last_zxid`, no server has changed.
+    pub fn unused_restore(&self, last_zxid: i64) -> Option<TimelineFork> {
+        let fork = self
+            .forks
+            .last()
+            .filter(|fork| fork.epoch == epoch(last_zxid))?;
+        let mut snapshots = restored_files(self.dirs.data_dir());
+        snapshots.retain(|name| zxid_of(name, SNAPSHOT).is_some());
+        let is_at_restored_state = snapshots
+            .iter()
+            .any(|name| zxid_of(name, SNAPSHOT) == Some(last_zxid));
+        // A leader's snapshot can have the same zxid, but it replaces the older snapshots too.
+        let is_in_place = snapshots
+            .iter()
+            .all(|name| self.dirs.snap_dir().join(name).exists());
+        (is_at_restored_state && is_in_place).then_some(*fork)
+    }
+
     /// Returns whether a zxid lies in a range that a fork abandoned.
     pub fn is_abandoned(&self, zxid: i64) -> bool {
         let mut forks = self.forks.iter();

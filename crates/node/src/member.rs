@@ -104,6 +104,11 @@ impl Member {
         member
     }
 
+    /// See [`Peer::mark_unused_restore`].
+    pub fn mark_unused_restore(&mut self) {
+        self.peer.mark_unused_restore();
+    }
+
     /// The current role.
     pub fn role(&self) -> Role {
         self.role

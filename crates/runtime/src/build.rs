@@ -226,6 +226,8 @@ impl CoreDependencies<'_> {
         let seed = RandomState::new().hash_one(1);
         let mut boot = ensemble::boot(config, member, epochs, own.tail, self.last_zxid, seed);
         boot.may_have_lost_data |= own.has_lost_data;
+        let restore_epoch = crate::open::unused_restore_epoch(dirs, self.last_zxid, epochs.current);
+        boot.current_epoch = restore_epoch.unwrap_or(epochs.current);
         let net = PeerNetwork {
             core: own.inbox.clone(),
             shared: self.shared.clone(),
@@ -278,6 +280,9 @@ impl CoreDependencies<'_> {
             false => Member::without_fast_failover(self.shared.clone(), boot, clock.now()),
         };
         member.set_failure_timeout(config.failure_timeout_ms());
+        if restore_epoch.is_some() {
+            member.mark_unused_restore();
+        }
         let runner = EnsembleEngine::new(member, self.shared, net, disk, ports, *clock, own.inputs);
         let seen = runner.member_state();
         Ok((

@@ -15,6 +15,7 @@ use crate::{logins, purge, space};
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::{Duration, Instant};
+use zooid_backup::lineage::Lineage;
 use zooid_config::Config;
 use zooid_node::disk::{SnapshotFormat, load_epochs, resolve_epochs};
 use zooid_node::recover::{CommittedLogTail, RecoveredTree, Recovery, RecoveryProgress};
@@ -226,6 +227,23 @@ fn check_restore_finished(dirs: &DataDirs, files: &dyn FileSystem) -> Result<(),
         dirs.data_dir().display(),
         path.display()
     ))))
+}
+
+/// Returns the epoch to vote with, if this member holds a restore that has never been in a quorum.
+///
+/// A restore takes its epoch from the clock, so a member that was restored later would outvote the
+/// others and erase their writes. It votes with the lowest epoch that any restore of this point can
+/// choose instead. That is safe, because it has acknowledged nothing.
+pub(crate) fn unused_restore_epoch(
+    dirs: &DataDirs,
+    last_zxid: i64,
+    current_epoch: i64,
+) -> Option<i64> {
+    let lineage = Lineage::read(dirs)
+        .inspect_err(|error| tracing::warn!(%error, "cannot read the record of earlier restores"));
+    let fork = lineage.ok()?.unused_restore(last_zxid)?;
+    let lowest = zooid_proto::zxid::epoch(fork.last_zxid) + zooid_backup::RENEWED_EPOCHS;
+    (current_epoch == fork.epoch && lowest < fork.epoch).then_some(lowest)
 }
 
 /// The directories of a configuration.

@@ -27,9 +27,9 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Restore a backup into an empty data directory, or into a running ensemble.
 ///
-/// For a new ensemble, run it on every member before starting any, with the same --at and each member's --myid. This
-/// expires all client sessions. Never start restored data alongside members that kept theirs: the ensemble would roll
-/// back and lose the later writes.
+/// For a new ensemble, run it on one member, copy the directories to the others and correct each myid. This expires
+/// all client sessions. Never start restored data alongside members that kept theirs: the ensemble could roll back and
+/// lose the later writes.
 ///
 /// With --into, it writes the differences as ordinary transactions; see --path and --dry-run.
 ///

@@ -28,7 +28,9 @@ pub(super) fn restored(restored: &DirectoryRestoreResult, options: &DirectoryOpt
     let timeline = point.timeline.as_deref().unwrap_or_default();
     let next = match options.server_id {
         Some(_) => format!(
-            "Before you start it, restore each other member with --timeline {timeline} --at {:#x} and its own --myid",
+            "Before you start it, copy its dataDir and dataLogDir to each other member and correct myid there. If all \
+             members run Zooid, you can instead restore each other member with --timeline {timeline} --at {:#x} and \
+             its own --myid",
             point.zxid.0
         ),
         None => "Start a standalone server on it".to_owned(),
