@@ -36,6 +36,7 @@ impl TxnFingerprint {
         let Some(mut reader) = open(&log.path)? else {
             return Ok(None);
         };
+        reader.seek(dirs, zxid.saturating_sub(1))?;
         while advance(&mut reader)? {
             if let Some(entry) = reader.entry().filter(|entry| entry.zxid >= zxid) {
                 return Ok(TxnFingerprint::of(entry.payload).filter(|_| entry.zxid == zxid));
@@ -63,6 +64,7 @@ pub fn last_before(dirs: &DataDirs, limit: i64) -> Result<Option<i64>, StoreErro
         let Some(mut reader) = open(&log.path)? else {
             continue;
         };
+        reader.seek(dirs, limit - 1)?;
         let mut last = None;
         while advance(&mut reader)? && reader.last_zxid() < Some(limit) {
             last = reader.last_zxid();

@@ -7,11 +7,11 @@ use std::sync::Arc;
 use zooid_backup::{BackupLogItem, History as Backup};
 use zooid_proto::zxid::follows;
 use zooid_store::log_reader::LogReader;
-use zooid_store::{OsFileSystem, StoreError};
+use zooid_store::{DataDirs, OsFileSystem, StoreError};
 
 use crate::storage::{MAX_ENTRY_BYTES, ReadError, Snapshot, Storage};
 
-/// A local log file, or a log segment in the backup.
+/// A local log file or its part between two index marks, or a log segment in the backup.
 #[derive(Debug)]
 pub struct Segment {
     after: i64,
@@ -21,7 +21,7 @@ pub struct Segment {
 #[derive(Debug)]
 enum SegmentOrigin {
     /// A file, and the zxids of the snapshots.
-    Local(PathBuf, Arc<[i64]>),
+    Local(DataDirs, PathBuf, Arc<[i64]>),
     Backup(Backup),
 }
 
@@ -35,7 +35,7 @@ pub enum SegmentItem<'e> {
 }
 
 impl Storage {
-    /// Returns the local log files, newest first.
+    /// Returns the local segments, newest first.
     pub fn local_segments(&self) -> Result<Vec<Segment>, ReadError> {
         let Some(dirs) = self.dirs() else {
             return Ok(Vec::new());
@@ -43,11 +43,15 @@ impl Storage {
         let logs = dirs.logs(&OsFileSystem)?;
         let snapshots: Arc<[i64]> = self.snapshots()?.iter().map(Snapshot::zxid).collect();
         let logs = logs.into_iter().rev().filter(|log| log.len > 0);
-        let segments = logs.map(|log| Segment {
-            after: log.zxid - 1,
-            origin: SegmentOrigin::Local(log.path, snapshots.clone()),
-        });
-        Ok(segments.collect())
+        let mut segments = Vec::new();
+        for log in logs {
+            let marks = dirs.log_marks(&log).into_iter().rev().map(|mark| mark.zxid);
+            segments.extend(marks.chain([log.zxid]).map(|first| Segment {
+                after: first - 1,
+                origin: SegmentOrigin::Local(dirs.clone(), log.path.clone(), snapshots.clone()),
+            }));
+        }
+        Ok(segments)
     }
 
     /// Returns the segments in the backup, newest first.
@@ -74,8 +78,8 @@ impl Segment {
     /// Visits the transactions up to and including `upto`. If the segment ends earlier, the rest is a gap.
     pub fn read(&self, upto: i64, visit: &mut dyn FnMut(SegmentItem<'_>)) -> Result<(), ReadError> {
         let mut last = self.after;
-        let (path, snapshots) = match &self.origin {
-            SegmentOrigin::Local(path, snapshots) => (path, snapshots),
+        let (dirs, path, snapshots) = match &self.origin {
+            SegmentOrigin::Local(dirs, path, snapshots) => (dirs, path, snapshots),
             SegmentOrigin::Backup(backup) => {
                 let mut segments = backup.segments();
                 loop {
@@ -109,6 +113,7 @@ impl Segment {
         };
         let mut next = upto + 1;
         if let Some(mut reader) = reader {
+            reader.seek(dirs, self.after + 1)?;
             while let Some(entry) = reader.next_entry()? {
                 if entry.zxid > upto {
                     next = entry.zxid;

@@ -224,7 +224,7 @@ fn is_logged(dirs: &DataDirs, zxid: i64) -> Result<bool, StoreError> {
     Ok(matches!(found, Some(LogRangeItem::Transaction { .. })))
 }
 
-/// Returns, for each non-empty log file, the preceding zxid and the time of its first transaction.
+/// Returns, for each local segment, the preceding zxid and the time of its first transaction.
 fn segment_starts(dirs: &DataDirs) -> Result<Vec<(i64, i64)>, StoreError> {
     let mut all = Vec::new();
     for log in dirs.logs(&OsFileSystem)?.iter().filter(|log| log.len > 0) {
@@ -235,6 +235,11 @@ fn segment_starts(dirs: &DataDirs) -> Result<Vec<(i64, i64)>, StoreError> {
                 payload_time(first.payload).unwrap_or_default(),
             ));
         }
+        all.extend(
+            dirs.log_marks(log)
+                .iter()
+                .map(|mark| (mark.zxid - 1, mark.time_ms)),
+        );
     }
     Ok(all)
 }

@@ -320,6 +320,7 @@ impl CoreDependencies<'_> {
         };
         let (files, dir) = (self.setup.files.clone(), self.setup.dirs.log_dir());
         let mut writer = LogWriter::new(files, &dir, options, Some(self.last_zxid));
+        writer.enable_index(&self.setup.dirs);
         if platform::overwrites_in_place(&dir) {
             writer.enable_zero_fill(ZERO_FILL_WARMUP_BATCHES);
         }

@@ -5,6 +5,7 @@ pub use crate::compat::layout::*;
 use crate::epochs;
 use crate::error::{IoContext, StoreError};
 use crate::files::{DirectoryEntry, FileSystem, Lock, LockError, UNFINISHED};
+use crate::log_index::{LogIndex, LogMark};
 use std::io::ErrorKind::{NotFound, PermissionDenied};
 use std::path::{Path, PathBuf};
 
@@ -24,6 +25,7 @@ const VERSION_DIR: &str = "version-2";
 pub struct DataDirs {
     data: PathBuf,
     log: PathBuf,
+    pub(crate) index: LogIndex,
 }
 
 /// Exclusive locks on the directories, released on drop.
@@ -50,7 +52,16 @@ impl DataDirs {
     pub fn new(data_dir: impl Into<PathBuf>, data_log_dir: Option<PathBuf>) -> DataDirs {
         let data = data_dir.into();
         let log = data_log_dir.unwrap_or_else(|| data.clone());
-        DataDirs { data, log }
+        DataDirs {
+            data,
+            log,
+            index: LogIndex::default(),
+        }
+    }
+
+    /// Returns the known starting points inside a log, in order. Clones of this value share them.
+    pub fn log_marks(&self, log: &ZxidFile) -> Vec<LogMark> {
+        self.index.marks(&log.path, log.len)
     }
 
     /// Returns the enclosing data directory if `dir` is a `version-2` directory. Only the name is

@@ -8,10 +8,11 @@
 pub use crate::compat::log::*;
 use crate::error::{EntryError, IoContext, StoreError};
 use crate::files::{File, FileSystem, unfinished};
-use crate::layout::log_name;
+use crate::layout::{DataDirs, log_name};
 pub use crate::log_format::{
     END_BYTE, ENTRY_HEADER_BYTES, HEADER_LEN, MAGIC, TXN_HEADER_BYTES, payload_zxid,
 };
+use crate::log_index::{LogIndex, MARK_INTERVAL_BYTES};
 use crate::log_reader::LogReader;
 use crate::zero_fill::ZeroFill;
 use std::io::ErrorKind;
@@ -102,6 +103,7 @@ pub struct LogWriter {
     closed: Vec<ClosedLog>,
     poisoned: bool,
     zero_fill: Option<ZeroFill>,
+    index: LogIndex,
 }
 
 #[derive(Debug)]
@@ -119,6 +121,8 @@ struct OpenLog {
     /// [`LogWriter::fill_ahead`] writes no zeros before this offset.
     filled: u64,
     has_unsynced_zeros: bool,
+    /// The offset from which the next index mark is due.
+    next_mark: u64,
 }
 
 impl Default for LogBatch {
@@ -250,7 +254,13 @@ impl LogWriter {
             closed: Vec::new(),
             poisoned: false,
             zero_fill: None,
+            index: LogIndex::default(),
         }
+    }
+
+    /// Records [marks](DataDirs::log_marks) for the readers of `dirs`.
+    pub fn enable_index(&mut self, dirs: &DataDirs) {
+        self.index = dirs.index.clone();
     }
 
     /// Enables [`LogWriter::fill_ahead`] once `warmup_batches` batches have been written. It pays
@@ -413,6 +423,11 @@ impl LogWriter {
             .file
             .write_at(bytes, current.end)
             .on("write to", &current.path)?;
+        if current.end >= current.next_mark {
+            current.next_mark =
+                self.index
+                    .record(&current.path, current.end, &bytes[ENTRY_HEADER_BYTES..]);
+        }
         current.end += len;
         current.last_zxid = last;
         current.padded = current.padded.max(current.end);
@@ -446,6 +461,7 @@ impl LogWriter {
     fn create(&self, first_zxid: i64) -> Result<OpenLog, StoreError> {
         let path = self.dir.join(log_name(first_zxid));
         self.check_replaceable(&path)?;
+        self.index.forget(&path);
         let temp_path = unfinished(&path);
         let mut file = self.files.create(&temp_path).on("create", &temp_path)?;
         file.write_at(&header(), 0).on("write to", &temp_path)?;
@@ -475,6 +491,7 @@ impl LogWriter {
             padded: HEADER_LEN,
             filled: 0,
             has_unsynced_zeros: false,
+            next_mark: MARK_INTERVAL_BYTES,
         })
     }
 

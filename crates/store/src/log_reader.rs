@@ -2,9 +2,11 @@
 
 use crate::error::{CorruptLog, CorruptionKind, IoContext, StoreError};
 use crate::files::{File, FileSystem};
+use crate::layout::DataDirs;
 use crate::log_format::{
     END_BYTE, ENTRY_HEADER_BYTES, HEADER_LEN, MAGIC, TXN_HEADER_BYTES, payload_zxid,
 };
+use crate::log_index::{LogIndex, MARK_INTERVAL_BYTES};
 use std::ops::Range;
 use std::path::{Path, PathBuf};
 
@@ -64,6 +66,8 @@ pub struct LogReader {
     buf: Vec<u8>,
     /// Offset of `buf[0]` in the file.
     buf_at: u64,
+    /// The index that this reader extends, and the offset from which its next mark is due.
+    index: Option<(LogIndex, u64)>,
 }
 
 #[derive(Debug)]
@@ -109,6 +113,7 @@ impl LogReader {
             entry: None,
             buf: Vec::new(),
             buf_at: 0,
+            index: None,
         };
         let have = reader.fill(HEADER_LEN as usize)?;
         if have < HEADER_LEN as usize {
@@ -136,6 +141,21 @@ impl LogReader {
         self.buf_at = offset;
         self.entry = None;
         self.end = None;
+    }
+
+    /// Skips ahead to the last [mark](DataDirs::log_marks) at or before `zxid`, if there is one. From
+    /// now on the reader adds marks for later readers.
+    pub fn seek(&mut self, dirs: &DataDirs, zxid: i64) -> Result<(), StoreError> {
+        self.index = Some((dirs.index.clone(), MARK_INTERVAL_BYTES));
+        let marks = dirs.index.marks(&self.path, self.len);
+        // Another program may have replaced the file since the mark was recorded.
+        if let Some(mark) = marks.iter().rfind(|mark| mark.zxid <= zxid)
+            && mark.offset > self.at
+            && self.intact_zxid_at(mark.offset, self.max_payload)? == Some(mark.zxid)
+        {
+            self.skip_to(mark.offset);
+        }
+        Ok(())
     }
 
     /// Returns the file header: magic number, version (4 bytes) and dbid (8 bytes).
@@ -190,6 +210,11 @@ impl LogReader {
         let Some(zxid) = payload_zxid(&self.buf[payload.clone()]) else {
             return Err(self.corrupt(None, CorruptionKind::TooShort(len)));
         };
+        if let Some((index, next_mark)) = &mut self.index
+            && self.at >= *next_mark
+        {
+            *next_mark = index.record(&self.path, self.at, &self.buf[payload.clone()]);
+        }
         self.entry = Some(CurrentEntry {
             offset: self.at,
             zxid,

@@ -217,6 +217,7 @@ pub fn recover(
         from,
         options.max_payload,
     )
+    .with_index(dirs)
     .with_max_unsynced(options.max_unsynced);
     // The scan consumes its list of files, so the list is copied before the replay.
     let mut sources: Vec<PathBuf> = scan.pending().map(Path::to_path_buf).collect();

@@ -3,7 +3,7 @@
 
 use crate::error::{CorruptLog, CorruptionKind, StoreError};
 use crate::files::FileSystem;
-use crate::layout::ZxidFile;
+use crate::layout::{DataDirs, ZxidFile};
 use crate::log::MAX_UNSYNCED;
 use crate::log_reader::{EndReason, LogEnd, LogEntry, LogReader};
 use std::collections::VecDeque;
@@ -31,6 +31,7 @@ pub struct LogScan<'f> {
     stats: ScanStats,
     /// The length of the entries that `stats.entries` counts.
     entry_bytes: u64,
+    indexed: Option<&'f DataDirs>,
 }
 
 /// Statistics of a scan.
@@ -126,6 +127,7 @@ impl<'f> LogScan<'f> {
             end: None,
             stats: ScanStats::default(),
             entry_bytes: 0,
+            indexed: None,
         }
     }
 
@@ -136,6 +138,12 @@ impl<'f> LogScan<'f> {
             max_unsynced,
             ..self
         }
+    }
+
+    /// Uses and extends the [marks](DataDirs::log_marks) of `dirs`.
+    pub fn with_index(mut self, dirs: &'f DataDirs) -> LogScan<'f> {
+        self.indexed = Some(dirs);
+        self
     }
 
     /// Returns the files that remain to be read, oldest first.
@@ -245,7 +253,11 @@ impl<'f> LogScan<'f> {
             self.check_tail()?;
             return Ok(false);
         };
-        self.reader = Some(LogReader::open(self.files, &next.path, self.max_payload)?);
+        let mut reader = LogReader::open(self.files, &next.path, self.max_payload)?;
+        if let Some(dirs) = self.indexed {
+            reader.seek(dirs, self.from.saturating_sub(1))?;
+        }
+        self.reader = Some(reader);
         self.stats.files += 1;
         Ok(true)
     }

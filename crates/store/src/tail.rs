@@ -17,6 +17,7 @@ use zooid_proto::zxid::{counter, follows};
 /// A reader for the transactions in a zxid range.
 #[derive(Debug)]
 pub struct LogRangeReader {
+    dirs: DataDirs,
     logs: VecDeque<ZxidFile>,
     reader: Option<LogReader>,
     /// The last transaction that was read or reported missing.
@@ -68,6 +69,7 @@ impl LogRangeReader {
         // snapshot's zxid.
         let snapshots = dirs.snapshots(files)?;
         Ok(LogRangeReader {
+            dirs: dirs.clone(),
             logs,
             reader: None,
             position: after,
@@ -94,6 +96,7 @@ impl LogRangeReader {
         let found = reader.advance().is_ok_and(|found| found);
         if found && reader.last_zxid() == Some(place.zxid) {
             self.anchored |= place.zxid == self.position;
+            reader.seek(&self.dirs, self.position)?;
             self.reader = Some(reader);
             self.logs.pop_front();
         }
@@ -186,7 +189,10 @@ impl LogRangeReader {
                 return Ok(false);
             };
             self.reader = match LogReader::open(files, &next.path, i32::MAX as usize) {
-                Ok(reader) => Some(reader),
+                Ok(mut reader) => {
+                    reader.seek(&self.dirs, self.position)?;
+                    Some(reader)
+                }
                 // A purge removed the file after the directory was listed.
                 Err(StoreError::Io { source, .. }) if source.kind() == NotFound => None,
                 Err(error) => return Err(error),
@@ -317,6 +323,34 @@ mod tests {
         assert_eq!(next(&other, 3), (false, 4));
         let other = LogPosition { zxid: 2, ..place };
         assert_eq!(next(&other, 3), (false, 4));
+    }
+
+    #[test]
+    fn a_reader_skips_to_the_marks_of_the_writer_or_an_earlier_reader() {
+        let (files, written) = logs(&[]);
+        let options = LogOptions {
+            pre_alloc: 0,
+            ..LogOptions::default()
+        };
+        let mut log = LogWriter::new(Arc::new(files.clone()), written.log_dir(), options, None);
+        log.enable_index(&written);
+        for zxid in 1..=10i64 {
+            let (mut batch, mut payload) = (LogBatch::default(), vec![1; 1 << 20]);
+            payload[12..20].copy_from_slice(&zxid.to_be_bytes());
+            batch.push(&payload).unwrap();
+            log.write(&batch).unwrap();
+        }
+        let scanned = DataDirs::new("/data", None);
+        assert_eq!(read(&files, &scanned, 7, 9), [(8, 8), (9, 9)]);
+        assert_eq!(read(&files, &written, 7, 9), [(8, 8), (9, 9)]);
+        // From here on, a scan from the start fails.
+        let mut file = files.open_write(log.current_file().unwrap()).unwrap();
+        file.write_at(b"damage", 100).unwrap();
+        for dirs in [&written, &scanned] {
+            assert_eq!(read(&files, dirs, 9, 10), [(10, 10)]);
+        }
+        file.set_len(8 << 20).unwrap();
+        assert_eq!(written.log_marks(&written.logs(&files).unwrap()[0]), []);
     }
 
     #[test]

@@ -393,7 +393,8 @@ fn read_log(
     mut send: impl FnMut(Vec<u8>) -> bool,
 ) -> Result<(), StoreError> {
     let logs = dirs.logs(files)?;
-    let mut scan = LogScan::new(files, logs, after + 1, Some(after), i32::MAX as usize);
+    let mut scan =
+        LogScan::new(files, logs, after + 1, Some(after), i32::MAX as usize).with_index(dirs);
     let mut part = Vec::new();
     let mut last = after;
     while last < upto && scan.advance()? {

@@ -11,7 +11,7 @@ use zooid_node::feed;
 use zooid_proto::zxid::{counter, epoch};
 use zooid_store::layout::ZxidFile;
 use zooid_store::log_reader::LogReader;
-use zooid_store::{OsFileSystem, StoreError};
+use zooid_store::{DataDirs, OsFileSystem, StoreError};
 use zooid_zab::Role;
 
 /// The maximum number of epochs in a response.
@@ -68,7 +68,7 @@ impl EpochCache {
                     break;
                 }
                 _ => {
-                    let found = epoch_starts(log, last)?;
+                    let found = epoch_starts(&server.dirs, log, last)?;
                     known.insert(log.zxid, (newest(last), found.clone()));
                     found
                 }
@@ -91,7 +91,7 @@ fn newest(last: i64) -> i64 {
 }
 
 /// The first transaction of each epoch in a file, up to the last that is committed.
-fn epoch_starts(log: &ZxidFile, last: i64) -> Result<Vec<EpochStart>, StoreError> {
+fn epoch_starts(dirs: &DataDirs, log: &ZxidFile, last: i64) -> Result<Vec<EpochStart>, StoreError> {
     let mut reader = LogReader::open(&OsFileSystem, &log.path, ANY_LENGTH)?;
     let mut found: Vec<EpochStart> = Vec::new();
     while let Some(entry) = reader.next_entry()? {
@@ -106,6 +106,8 @@ fn epoch_starts(log: &ZxidFile, last: i64) -> Result<Vec<EpochStart>, StoreError
             if epoch(entry.zxid) >= newest(last) {
                 break;
             }
+            let end_of_epoch = entry.zxid | i64::from(u32::MAX);
+            reader.seek(dirs, end_of_epoch)?;
         }
     }
     Ok(found)
