@@ -49,8 +49,7 @@ impl TxnFingerprint {
 /// Returns a transaction's Unix time in milliseconds, or `None` if the payload is too short for a
 /// header.
 pub fn payload_time(payload: &[u8]) -> Option<i64> {
-    let bytes = payload.get(20..28)?;
-    Some(i64::from_be_bytes(bytes.try_into().ok()?))
+    zooid_store::log::payload_time(payload)
 }
 
 /// Returns the last zxid below `limit` in a local log.

@@ -8,6 +8,12 @@ use zooid_store::recover::{RecoveryBase, RecoveryResult};
 /// A snapshot up to this size takes about a second, even while clients are writing.
 const MAX_CHEAP_SNAPSHOT_BYTES: u64 = 64 << 20;
 
+/// Cleanup jobs keep as few as three log files, so a restart must not need more.
+const MAX_NEEDED_LOGS: usize = 3;
+
+/// Cleanup jobs also delete by age, so no snapshot is postponed once the last one is this old.
+const MAX_POSTPONEMENT_MS: i64 = 3_600_000;
+
 /// The size of the last complete snapshot and of the log after it. Snapshot sizes are those before
 /// compression, which determine the cost of writing and loading one.
 #[derive(Debug, Default)]
@@ -25,6 +31,10 @@ struct BacklogState {
     snapshots_in_progress: usize,
     /// The transactions and bytes that the last recovery replayed, until a snapshot begins.
     replayed: (u64, u64),
+    /// The last zxid of each closed log file that has entries after the last complete snapshot.
+    closed_logs: Vec<i64>,
+    /// The Unix time of the last complete snapshot, if the driver reports it.
+    snapshot_time_ms: Option<i64>,
 }
 
 /// Marks a snapshot as in progress until it is dropped.
@@ -46,6 +56,33 @@ impl LogBacklog {
             recovered.log.entries,
             recovered.replayed_bytes(),
         );
+        self.state.lock().closed_logs = recovered.replayed_logs().to_vec();
+    }
+
+    /// Records when the last complete snapshot was written, in Unix milliseconds.
+    pub fn record_snapshot_time(&self, time_ms: i64) {
+        self.state.lock().snapshot_time_ms = Some(time_ms);
+    }
+
+    /// Whether the last snapshot is too old for the next one to be postponed.
+    pub fn is_snapshot_old(&self, now_ms: i64) -> bool {
+        let written_ms = self.state.lock().snapshot_time_ms;
+        written_ms.is_some_and(|ms| now_ms.saturating_sub(ms) >= MAX_POSTPONEMENT_MS)
+    }
+
+    pub(crate) fn record_closed_log(&self, last_zxid: i64) {
+        self.state.lock().closed_logs.push(last_zxid);
+    }
+
+    /// Records that a restart no longer needs the log files that end at or before `zxid`.
+    pub(crate) fn release_logs(&self, zxid: i64) {
+        self.state.lock().closed_logs.retain(|&last| last > zxid);
+    }
+
+    /// How many log files, including an open one, can follow the closed ones before a cleanup job
+    /// could delete one that a restart needs.
+    pub fn spare_logs(&self) -> usize {
+        MAX_NEEDED_LOGS.saturating_sub(self.state.lock().closed_logs.len())
     }
 
     pub(crate) fn reset(&self, snapshot_bytes: u64, transactions: u64, log_bytes: u64) {

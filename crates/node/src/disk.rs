@@ -58,6 +58,8 @@ pub struct Disk {
     written: Option<DiskOpId>,
     /// Whether a sync has completed since the last check for a log roll.
     synced: bool,
+    /// Set when a restart or a truncation has begun a log file without a snapshot.
+    has_extra_log: bool,
     events: VecDeque<DiskStepResult>,
 }
 
@@ -105,6 +107,7 @@ impl Disk {
             queue: VecDeque::new(),
             written: None,
             synced: false,
+            has_extra_log: true,
             events: VecDeque::new(),
         }
     }
@@ -149,7 +152,7 @@ impl Disk {
         // The log rolls only here: the batch is synced and its completion already reported, so
         // closing the file does not delay the acknowledgement.
         if std::mem::take(&mut self.synced) {
-            let due = self.log.complete_batch(self.shared.is_running())?;
+            let due = self.complete_batch()?;
             self.record_closed_logs();
             self.events
                 .extend(due.then_some(DiskStepResult::SnapshotDue));
@@ -182,8 +185,26 @@ impl Disk {
         Ok(self.events.pop_front())
     }
 
+    /// Rolls the log if it is time to, and returns whether a snapshot is due.
+    ///
+    /// Without room for another log file, the snapshot is taken without a roll. Failed or skipped
+    /// snapshots therefore add no files, and one that succeeds makes room for the next restart.
+    fn complete_batch(&mut self) -> Result<bool, StoreError> {
+        let (backlog, is_serving) = (&self.shared.backlog, self.shared.is_running());
+        let may_roll = backlog.spare_logs() > 1;
+        let mut is_due = self.log.complete_batch(is_serving, may_roll)?;
+        if self.has_extra_log && is_serving && !backlog.is_snapshot_in_progress() {
+            self.has_extra_log = false;
+            is_due |= backlog.spare_logs() <= 1;
+        }
+        Ok(is_due)
+    }
+
     fn record_closed_logs(&mut self) {
         let closed = self.log.take_closed();
+        for log in &closed {
+            self.shared.backlog.record_closed_log(log.last_zxid);
+        }
         if let Some(last) = closed.last() {
             self.shared.feed.log_closed(last.last_zxid);
         }
@@ -235,6 +256,8 @@ impl Disk {
         // Abort snapshots in progress first: they may contain the transactions being removed.
         self.shared.supersede();
         self.log.restart_after(zxid)?;
+        self.record_closed_logs();
+        self.has_extra_log = true;
         // Planning changes no file, so the data is intact if the truncation turns out to be
         // impossible.
         let plan = match TruncationPlan::plan(&*self.files, &self.dirs, zxid, i32::MAX as usize) {
@@ -360,6 +383,8 @@ impl Disk {
         let taken = self.snapshot()?;
         self.log.restart_after(zxid)?;
         self.remove_all_except(&taken.path)?;
+        self.record_closed_logs();
+        self.shared.backlog.release_logs(i64::MAX);
         self.events.push_back(DiskStepResult::Replaced(taken));
         Ok(())
     }

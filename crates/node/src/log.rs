@@ -8,7 +8,7 @@ pub use crate::compat::log::*;
 use std::sync::Arc;
 use zooid_proto::random::{GOLDEN_GAMMA, mix};
 use zooid_store::StoreError;
-use zooid_store::log::{ClosedLog, LogBatch, LogWriter};
+use zooid_store::log::{ClosedLog, LogBatch, LogWriter, payload_time};
 
 /// The transaction log of one server. For each batch, call [`Log::push`] until the input is
 /// exhausted or [`Log::is_full`], then [`Log::write`], [`Log::sync`] and [`Log::roll_if_due`].
@@ -42,6 +42,9 @@ impl Log {
         for append in appends {
             self.batch.push(&append.payload)?;
             self.last_zxid = Some(append.zxid);
+            if let Some(time_ms) = payload_time(&append.payload) {
+                self.rule.now_ms = time_ms;
+            }
         }
         Ok(())
     }
@@ -79,16 +82,21 @@ impl Log {
     /// Completes the batch and returns whether a snapshot is due. If so, the log rolls over to a
     /// new file.
     pub fn roll_if_due(&mut self) -> Result<bool, StoreError> {
-        self.complete_batch(true)
+        self.complete_batch(true, true)
     }
 
-    /// Like [`Log::roll_if_due`]. A server takes no snapshot unless it `is_serving`.
-    pub(crate) fn complete_batch(&mut self, is_serving: bool) -> Result<bool, StoreError> {
-        let action = self.rule.decide(is_serving);
-        if action != LogAction::Continue {
+    /// Like [`Log::roll_if_due`]. A server takes no snapshot unless it `is_serving`, and continues in
+    /// the same file unless it `may_roll`.
+    pub(crate) fn complete_batch(
+        &mut self,
+        is_serving: bool,
+        may_roll: bool,
+    ) -> Result<bool, StoreError> {
+        let is_due = self.rule.decide(is_serving);
+        if is_due && may_roll {
             self.writer.roll()?;
         }
-        Ok(action == LogAction::RollAndSnapshot)
+        Ok(is_due)
     }
 
     /// Prepares space for the next batches. See [`LogWriter::fill_ahead`].
@@ -127,7 +135,8 @@ pub struct SnapshotPolicy {
     transactions: u64,
     /// Their length, which may span several log files.
     bytes: u64,
-    transactions_since_roll: u64,
+    /// The time of the last transaction.
+    now_ms: i64,
     random_count: u64,
     random_size: u64,
     /// The log size that makes a snapshot due, in percent of the last snapshot's size.
@@ -136,14 +145,6 @@ pub struct SnapshotPolicy {
 
 /// The highest value of [`SnapshotPolicy::growth_percent`]. It bounds the replay at a restart.
 const MAX_GROWTH_PERCENT: u64 = 200;
-
-/// What follows a synced batch.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum LogAction {
-    Continue,
-    Roll,
-    RollAndSnapshot,
-}
 
 impl SnapshotPolicy {
     /// Creates a rule from the limits on transactions and log bytes. Each server needs a different
@@ -157,7 +158,7 @@ impl SnapshotPolicy {
             draws: 0,
             transactions: 0,
             bytes: 0,
-            transactions_since_roll: 0,
+            now_ms: 0,
             random_count: 0,
             random_size: 0,
             growth_percent: 0,
@@ -170,8 +171,7 @@ impl SnapshotPolicy {
     /// the last snapshot. The cost of snapshots per transaction is then independent of the size of
     /// the tree. The size limit still applies, and the log replayed at startup counts.
     ///
-    /// The log still rolls after `snap_count` transactions, because readers scan a file from its
-    /// start.
+    /// Nothing is postponed once the last snapshot [is old](LogBacklog::is_snapshot_old).
     pub fn proportional(mut self, backlog: Arc<LogBacklog>) -> SnapshotPolicy {
         (self.transactions, self.bytes) = backlog.replayed();
         self.backlog = Some(backlog);
@@ -201,42 +201,37 @@ impl SnapshotPolicy {
     /// of the current log file.
     pub fn is_due(&mut self, transactions: u64, log_bytes: u64) -> bool {
         self.record(transactions, log_bytes.saturating_sub(self.bytes));
-        self.decide(true) == LogAction::RollAndSnapshot
+        self.decide(true)
     }
 
     fn record(&mut self, transactions: u64, bytes: u64) {
         self.transactions += transactions;
-        self.transactions_since_roll += transactions;
         self.bytes += bytes;
     }
 
-    fn decide(&mut self, is_serving: bool) -> LogAction {
+    fn decide(&mut self, is_serving: bool) -> bool {
         let by_count = self.transactions > self.snap_count / 2 + self.random_count;
         let by_size = self
             .size_limit_bytes
             .is_some_and(|limit| self.bytes > limit / 2 + self.random_size);
         let is_due = match &self.backlog {
-            None => by_count || by_size,
+            None => (by_count || by_size) && is_serving,
             // A snapshot that cannot start now stays due. Only a complete snapshot reduces the
             // backlog, so a failed one is retried as soon as the count allows.
             Some(backlog) => {
                 let threshold = || backlog.snapshot_bytes() * self.growth_percent / 100;
-                (by_size || by_count && backlog.log_bytes() >= threshold())
+                let is_justified =
+                    || backlog.log_bytes() >= threshold() || backlog.is_snapshot_old(self.now_ms);
+                (by_size || by_count && is_justified())
                     && is_serving
                     && !backlog.is_snapshot_in_progress()
             }
         };
         if is_due {
             (self.transactions, self.bytes) = (0, 0);
-            self.transactions_since_roll = 0;
             self.draw();
-            LogAction::RollAndSnapshot
-        } else if self.transactions_since_roll >= self.snap_count {
-            self.transactions_since_roll = 0;
-            LogAction::Roll
-        } else {
-            LogAction::Continue
         }
+        is_due
     }
 }
 
@@ -280,7 +275,7 @@ mod tests {
         SnapshotPolicy::new(COUNT, limit, seed).proportional(backlog)
     }
 
-    fn log_one(policy: &mut SnapshotPolicy, is_serving: bool) -> LogAction {
+    fn log_one(policy: &mut SnapshotPolicy, is_serving: bool) -> bool {
         if let Some(backlog) = &policy.backlog {
             backlog.record_logged(TXN_BYTES);
         }
@@ -290,7 +285,7 @@ mod tests {
 
     /// Logs transactions until a snapshot is due, and returns their number.
     fn until_snapshot(policy: &mut SnapshotPolicy) -> u64 {
-        let due = (1..100_000).find(|_| log_one(policy, true) == LogAction::RollAndSnapshot);
+        let due = (1..100_000).find(|_| log_one(policy, true));
         due.expect("a snapshot becomes due")
     }
 
@@ -329,12 +324,14 @@ mod tests {
     }
 
     #[test]
-    fn the_log_rolls_by_count_between_snapshots() {
-        let mut policy = recovered(10_000, 0, None, 1);
-        let rolls: Vec<u64> = (1..=350)
-            .filter(|_| log_one(&mut policy, true) == LogAction::Roll)
-            .collect();
-        assert_eq!(rolls, [100, 200, 300]);
+    fn a_snapshot_is_postponed_for_at_most_an_hour() {
+        let mut policy = recovered(10_000, COUNT, None, 1);
+        policy.backlog.as_ref().unwrap().record_snapshot_time(0);
+        policy.now_ms = 3_599_999;
+        assert!(!log_one(&mut policy, true));
+        policy.now_ms += 1;
+        assert!(log_one(&mut policy, true));
+        assert!(!log_one(&mut policy, true), "the count still applies");
     }
 
     #[test]
@@ -361,11 +358,11 @@ mod tests {
     #[test]
     fn a_snapshot_that_cannot_start_stays_due() {
         let mut policy = recovered(10_000, 2000, None, 1);
-        assert_eq!(log_one(&mut policy, false), LogAction::Continue);
+        assert!(!log_one(&mut policy, false));
         let other = policy.backlog.as_ref().unwrap().begin_snapshot();
-        assert_eq!(log_one(&mut policy, true), LogAction::Continue);
+        assert!(!log_one(&mut policy, true));
         drop(other);
-        assert_eq!(log_one(&mut policy, true), LogAction::RollAndSnapshot);
+        assert!(log_one(&mut policy, true));
     }
 
     #[test]

@@ -104,6 +104,7 @@ impl SnapshotTask {
         drop(walk);
         let finish = || {
             let file = self.writer.finish(digest, last_zxid)?;
+            shared.backlog.release_logs(file.zxid);
             self.pending.complete(self.node_bytes);
             Ok(file)
         };

@@ -120,6 +120,9 @@ pub async fn open(setup: &StartupContext) -> Result<OpenedStorage, StartError> {
         format.compression,
         format.last_zxid_section,
     ));
+    if let RecoveryBase::Snapshot { file, .. } = &recovered.base {
+        snapshots.record_time(file);
+    }
     if was_full.is_some() {
         ensure_free_space(setup).await?;
     }
@@ -144,9 +147,16 @@ pub async fn open(setup: &StartupContext) -> Result<OpenedStorage, StartError> {
         // No transaction records the removal of the orphaned ephemeral nodes. A tree replayed from
         // the previous snapshot would not match later digests.
         snapshots.take()?;
+    } else if config.ensemble.is_none() && shared.backlog.spare_logs() == 0 {
+        // The first write begins one log file too many, so this snapshot cannot wait.
+        if let Err(error) = snapshots.take() {
+            tracing::error!(%error, "cannot write a snapshot");
+        }
     } else if recovered.log.entries > 0
         && config.ensemble.is_none()
-        && (config.has_snap_count() || shared.backlog.justifies_startup_snapshot())
+        && (config.has_snap_count()
+            || shared.backlog.justifies_startup_snapshot()
+            || shared.backlog.is_snapshot_old(clock.now().wall_ms))
     {
         // Standalone only: the tail of a member's log may be uncommitted and later truncated.
         snapshots.start_in_background();

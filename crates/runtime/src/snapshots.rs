@@ -70,7 +70,17 @@ impl Snapshotter {
 
     /// Records a snapshot that the log thread has written.
     pub fn record_written(&self, file: ZxidFile) {
+        self.record_time(&file);
         self.written.lock().push(file);
+    }
+
+    /// Reports the age of the newest snapshot as a cleanup job sees it.
+    pub(crate) fn record_time(&self, file: &ZxidFile) {
+        if let Ok(Some(meta)) = self.files.stat(&file.path) {
+            self.shared
+                .backlog
+                .record_snapshot_time(meta.modified_s.saturating_mul(1000));
+        }
     }
 
     /// Starts a thread that takes a snapshot, unless one is running.

@@ -10,7 +10,7 @@ use crate::error::{EntryError, IoContext, StoreError};
 use crate::files::{File, FileSystem, unfinished};
 use crate::layout::{DataDirs, log_name};
 pub use crate::log_format::{
-    END_BYTE, ENTRY_HEADER_BYTES, HEADER_LEN, MAGIC, TXN_HEADER_BYTES, payload_zxid,
+    END_BYTE, ENTRY_HEADER_BYTES, HEADER_LEN, MAGIC, TXN_HEADER_BYTES, payload_time, payload_zxid,
 };
 use crate::log_index::{LogIndex, MARK_INTERVAL_BYTES};
 use crate::log_reader::LogReader;

@@ -20,3 +20,9 @@ pub fn payload_zxid(payload: &[u8]) -> Option<i64> {
     let bytes = payload.get(..TXN_HEADER_BYTES)?.get(12..20)?;
     Some(i64::from_be_bytes(bytes.try_into().ok()?))
 }
+
+/// Returns a transaction's Unix time in milliseconds, or `None` if the payload is too short.
+#[inline]
+pub fn payload_time(payload: &[u8]) -> Option<i64> {
+    Some(i64::from_be_bytes(*payload.get(20..)?.first_chunk()?))
+}

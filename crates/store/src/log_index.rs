@@ -9,7 +9,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use zooid_proto::zxid::counter;
 
-use crate::log_format::{TXN_HEADER_BYTES, payload_zxid};
+use crate::log_format::{payload_time, payload_zxid};
 
 /// The distance between marks, which is about 100,000 small transactions.
 pub(crate) const MARK_INTERVAL_BYTES: u64 = 8 << 20;
@@ -39,13 +39,10 @@ impl LogIndex {
     /// Marks the entry at `offset`, and returns the offset from which the next mark is due.
     pub(crate) fn record(&self, path: &Path, offset: u64, payload: &[u8]) -> u64 {
         let zxid = payload_zxid(payload).filter(|&zxid| counter(zxid) > 1);
-        let time = payload
-            .get(20..TXN_HEADER_BYTES)
-            .and_then(<[u8]>::first_chunk);
-        let (Some(zxid), Some(time)) = (zxid, time) else {
+        let (Some(zxid), Some(time_ms)) = (zxid, payload_time(payload)) else {
             return offset;
         };
-        let (interval, time_ms) = (offset / MARK_INTERVAL_BYTES, i64::from_be_bytes(*time));
+        let interval = offset / MARK_INTERVAL_BYTES;
         let mut marks = self.lock();
         marks.entry((path.to_owned(), interval)).or_insert(LogMark {
             zxid,

@@ -141,6 +141,7 @@ pub struct RecoveryResult {
     /// Warnings to report to the operator.
     pub warnings: Vec<Warning>,
     replayed_bytes: u64,
+    replayed_logs: Vec<i64>,
     /// Files that the state was read from.
     sources: Vec<PathBuf>,
     /// The last log that has entries, and the byte range in it that may be unsynced.
@@ -239,6 +240,7 @@ pub fn recover(
         let from = end.offset.saturating_sub(MAX_UNSYNCED).min(end.last_entry);
         (end.file.clone(), from..end.offset)
     });
+    let replayed_logs = std::mem::take(&mut scan.file_ends);
     drop(scan);
     gather_warnings(
         &mut warnings,
@@ -256,6 +258,7 @@ pub fn recover(
         empty_log,
         warnings,
         replayed_bytes,
+        replayed_logs,
         sources,
         unsynced,
     })
@@ -265,6 +268,11 @@ impl RecoveryResult {
     /// Returns the length on disk of the log entries that were replayed.
     pub fn replayed_bytes(&self) -> u64 {
         self.replayed_bytes
+    }
+
+    /// Returns the last zxid of each log file from which entries were replayed.
+    pub fn replayed_logs(&self) -> &[i64] {
+        &self.replayed_logs
     }
 
     /// Makes the directory match the recovered state: truncates unacknowledged writes and makes

@@ -45,7 +45,7 @@ def test_snapshot_waits_for_the_log_to_outgrow_the_last_one(folder):
     require(all(reply.code == 0 for reply in replies), "a set was refused")
     counted = last_zxid(server)
     client.set("/a", b"2")
-    same(len([zxid for zxid in zxids(folder, "log") if zxid > before[-1]]), 2, "log files after the default count")
+    same(len([zxid for zxid in zxids(folder, "log") if zxid > before[-1]]), 1, "log files after the default count")
 
     for _ in range(2 * TREE_MB):
         client.set("/a", LARGE)
