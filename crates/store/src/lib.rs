@@ -20,6 +20,7 @@
 
 mod atomic_file;
 mod compat;
+mod cut_entries;
 pub mod epochs;
 pub mod error;
 pub mod files;

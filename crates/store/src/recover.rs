@@ -3,6 +3,7 @@
 
 #[doc(hidden)]
 pub use crate::compat::recover::*;
+use crate::cut_entries;
 use crate::error::{CorruptLog, CorruptionKind, IoContext, StoreError};
 use crate::files::FileSystem;
 use crate::layout::{DataDirs, ZxidFile};
@@ -300,6 +301,9 @@ impl RecoveryResult {
     /// the entries of the next run, or refuse to start.
     fn repair(&self, files: &dyn FileSystem, dirs: &DataDirs) -> Result<(), StoreError> {
         if let Some(torn) = &self.torn_tail {
+            if torn.entry_behind.is_some() {
+                cut_entries::save(files, dirs, torn)?;
+            }
             let mut file = files.open_write(&torn.file).on("open", &torn.file)?;
             file.set_len(torn.offset).on("cut", &torn.file)?;
             file.sync_data().on("sync", &torn.file)?;
@@ -575,7 +579,16 @@ impl fmt::Display for Warning {
                 if let Some(zxid) = torn.last_zxid {
                     write!(f, " behind zxid {zxid:#x}")?;
                 }
-                f.write_str("; it was never acknowledged and is left out")
+                match torn.entry_behind {
+                    None => f.write_str("; it was never acknowledged and is left out"),
+                    Some(zxid) => write!(
+                        f,
+                        "; intact entries from zxid {zxid:#x} follow and are left out: unless the machine crashed, \
+                         the disk has lost acknowledged writes; a start saves these entries as {}N in dataLogDir, \
+                         which `zooid txnlog` reads",
+                        cut_entries::PREFIX
+                    ),
+                }
             }
             Warning::EmptyLog(file) => {
                 write!(f, "log {} is empty, the server crashed before writing to it", file.display())
