@@ -26,6 +26,7 @@ pub struct Recovery<'p> {
     /// The maximum number of nodes and bytes in the tree.
     limits: (u64, i64),
     is_too_large: bool,
+    tolerates_mismatch: bool,
     tail: CommittedLogTail,
     progress: Box<dyn FnMut(RecoveryProgress<'_>) + Send + 'p>,
 }
@@ -194,6 +195,7 @@ impl<'p> Recovery<'p> {
             bytes: 0,
             limits: (u64::MAX, i64::MAX),
             is_too_large: false,
+            tolerates_mismatch: false,
             tail: CommittedLogTail::default(),
             progress: Box::new(progress),
         }
@@ -227,9 +229,16 @@ impl<'p> Recovery<'p> {
         };
     }
 
+    /// Reports a digest mismatch that lasts to the end of the log instead of failing. An ensemble
+    /// member logs its leader's digests, so a diverged leader would otherwise keep every correct
+    /// member from starting.
+    pub fn tolerate_digest_mismatch(&mut self) {
+        self.tolerates_mismatch = true;
+    }
+
     /// Returns the tree once the store has finished. Ephemeral nodes whose session is not in the
     /// session table are removed, as a standalone server does at startup.
-    pub fn finish(self) -> Result<RecoveredTree, RecoveryError> {
+    pub fn finish(mut self) -> Result<RecoveredTree, RecoveryError> {
         let State::Replaying(mut tree) = self.state else {
             unreachable!("the store ends a snapshot before it is done");
         };
@@ -246,6 +255,14 @@ impl<'p> Recovery<'p> {
             .find(|owner| (**owner as u64) >> 56 == 0xFF);
         if let Some(owner) = ttl_owner.filter(|_| !self.options.extended_types) {
             return Err(RecoveryError::TtlNodes { owner: *owner });
+        }
+        if let Some(mismatch) = self.digests.unresolved.take_if(|_| self.tolerates_mismatch) {
+            tracing::error!(
+                file = %mismatch.file.display(),
+                zxid = format_args!("0x{:x}", mismatch.zxid),
+                "digest mismatch: this member's data differs from that of the leader that wrote the transaction; \
+                 either can be wrong, so compare the members with `zooid doctor` before you remove any data"
+            );
         }
         // Verify digests before removing orphans, which changes the tree without a transaction.
         let (mismatches, digest_log) = self.digests.verify(&tree)?;
