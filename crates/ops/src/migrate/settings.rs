@@ -47,6 +47,14 @@ pub fn check_settings(mut sources: ConfigSources) -> Vec<SettingIssue> {
     let mut issues: Vec<SettingIssue> = problems.chain(warnings).collect();
     if let Some(config) = &examined.config {
         issues.extend(stores(config));
+        issues.extend((!config.purge.interval_is_set).then(|| SettingIssue {
+            severity: Severity::Note,
+            text: format!(
+                "autopurge.purgeInterval is not set: from its first start, Zooid deletes all but the newest {} \
+                 snapshots and their logs; set it to 0 if you keep or archive older files",
+                config.purge.retain
+            ),
+        }));
         issues.extend(risks(config).into_iter().map(|text| SettingIssue {
             severity: Severity::Danger,
             text,
@@ -144,7 +152,8 @@ mod tests {
         let file = dir.path().join("zoo.cfg");
         let text = format!(
             "dataDir=/var/lib/zk-not-here\nclientPort=2181\ninitLimit=10\nsyncLimit=5\n\
-             server.1=a:1:2\nserver.2=b:1:2\nserver.3=c:1:2\nadmin.enableServer=false\n{more}"
+             server.1=a:1:2\nserver.2=b:1:2\nserver.3=c:1:2\nadmin.enableServer=false\n{more}\n\
+             autopurge.purgeInterval=1\n"
         );
         std::fs::write(&file, text).unwrap();
         check_settings(ConfigSources {
@@ -260,6 +269,18 @@ mod tests {
             issues
                 .iter()
                 .any(|one| one.text.contains("jvm.pause.monitor")),
+            "{issues:?}"
+        );
+    }
+
+    #[test]
+    fn the_default_purge_is_announced() {
+        let issues = check_settings(ConfigSources {
+            data_dir: Some("/var/lib/zk-not-here".into()),
+            ..ConfigSources::default()
+        });
+        assert!(
+            issues.iter().any(|one| one.text.contains("purgeInterval")),
             "{issues:?}"
         );
     }
