@@ -1,0 +1,68 @@
+"""Cleanup jobs and repairs at startup remove nothing that is still needed."""
+
+import subprocess
+from pathlib import Path
+
+from harness.ensemble import Ensemble
+from harness.expect import eventually, same
+from harness.server import AGAINST_JAVA, ZOOID
+
+from .servers import contains, serve
+
+__test__ = not AGAINST_JAVA
+
+
+def files(server, kind):
+    """Paths by zxid, oldest first."""
+    return dict(sorted((int(path.suffix[1:], 16), path) for path in Path(server.data, "version-2").glob(kind + ".*")))
+
+
+def keep_newest_three(server):
+    for kind in ("log", "snapshot"):
+        for path in list(files(server, kind).values())[:-3]:
+            path.unlink(missing_ok=True)
+
+
+def test_restarts_of_a_member_do_not_multiply_its_logs(folder):
+    with Ensemble("zzz", folder, {"snapCount": None}) as ensemble:
+        member = ensemble.members[0]
+        for number in range(6):
+            member.client().create(f"/n{number}", b"kept")
+            eventually(lambda: sum(zxid > max(files(member, "snapshot")) for zxid in files(member, "log")) < 3, "a snapshot")
+            member.stop()
+            keep_newest_three(member)
+            ensemble.start(member)
+            ensemble.wait_ready()
+        same([member.read(f"/n{number}") for number in range(6)], [b"kept"] * 6)
+
+
+def test_failing_snapshots_do_not_multiply_the_logs(folder):
+    server = serve("z", folder, "snapCount=10")
+    obstacles = [Path(server.data, "version-2", f"zooid-unfinished.snapshot.{zxid:x}") for zxid in range(100)]
+    for path in obstacles:
+        path.mkdir()
+    client = server.client()
+    for number in range(60):
+        client.create(f"/n{number}", b"kept")
+    server.kill()
+    same((len(files(server, "snapshot")), len(files(server, "log"))), (1, 3), "snapshots and logs")
+    for path in obstacles:
+        path.rmdir()
+    server = serve("z", folder)
+    same(len(files(server, "snapshot")), 2, "snapshots before the fourth log begins")
+    same(server.read("/n0"), b"kept")
+
+
+def test_entries_after_a_zeroed_sector_are_saved(folder):
+    server = serve("z", folder, "preAllocSize=64")
+    client = server.client()
+    for number in range(100):
+        client.create(f"/n{number}")
+    server.kill()
+    with files(server, "log")[1].open("r+b") as log:
+        for offset in (2048, 8192):
+            log.seek(offset)
+            log.write(bytes(512))
+    server = serve("z", folder)
+    saved = subprocess.run([ZOOID, "txnlog", Path(server.data, "zooid-truncated.1")], capture_output=True, text=True, check=True)
+    contains(saved.stdout, "/n40", "/n99")
