@@ -5,7 +5,7 @@ from pathlib import Path
 
 from harness.ensemble import Ensemble
 from harness.expect import eventually, same
-from harness.server import AGAINST_JAVA, ZOOID
+from harness.server import AGAINST_JAVA, ZOOID, Server
 
 from .servers import contains, serve
 
@@ -66,3 +66,20 @@ def test_entries_after_a_zeroed_sector_are_saved(folder):
     server = serve("z", folder)
     saved = subprocess.run([ZOOID, "txnlog", Path(server.data, "zooid-truncated.1")], capture_output=True, text=True, check=True)
     contains(saved.stdout, "/n40", "/n99")
+
+
+def test_history_is_complete_across_the_index_marks_of_a_long_log(folder):
+    with Server(folder, "z", {"forceSync": "no"}, admin=True) as server:
+        client = server.client()
+        client.create("/a", b"0")
+        client.create("/large")
+        for number in range(1, 11):
+            client.set("/large", bytes(1_000_000))
+            client.set("/a", b"%d" % number)
+        values, query = [], "?limit=2"
+        while query:
+            page = server.request("GET", "/v1/history/a" + query).json
+            same(page.get("trouble"), None)
+            values += [int(change["data"]) for change in page["changes"]]
+            query = page.get("next") and "?limit=2&before=" + page["next"]
+        same(values, list(range(10, -1, -1)))
