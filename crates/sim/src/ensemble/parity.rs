@@ -188,7 +188,9 @@ impl Setup {
                 baseline.disconnects.len()
             ));
         }
-        if default.expiries.len() > baseline.expiries.len() {
+        // A local session cannot move, so it ends with a disconnect that the fault has forced.
+        let local = default.disconnects.iter().filter(|lost| !lost.is_global);
+        if default.expiries.len() > baseline.expiries.len() + local.count() {
             return Err(format!(
                 "P2: live clients lost their sessions at {:?} us, and without fast failover at {:?} us; {context}",
                 default.expiries, baseline.expiries
