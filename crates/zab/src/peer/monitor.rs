@@ -311,6 +311,18 @@ impl Monitor {
         let (leader, master) = (learner.leader(), learner.master());
         let (own, elections) = (core.params.sid, &core.elections);
         let standing = |sid| elections.detector.report(sid).map(|report| report.standing);
+        // An observer can miss that its candidate has lost, and would dial it until the timeout.
+        let follows_another = |it: Standing| {
+            it.serving && it.leader != Some(leader) && it.epoch > core.store.current_epoch()
+        };
+        if learner.is_observing()
+            && core.params.observer_master_port == 0
+            && standing(leader).is_some_and(follows_another)
+        {
+            let why = format!("server {leader} follows another leader");
+            core.leave_for(ElectionCause::LeaderDisconnected, NextRole::Look, why);
+            return None;
+        }
         if core.hand_over_deadline.is_some() && elections.sends_heartbeats() {
             let follows =
                 |sid| standing(sid).is_some_and(|it| it.serving && it.leader == Some(leader));
