@@ -80,12 +80,13 @@ fn fast_failover_makes_no_disturbance_worse() {
     }
 }
 
-/// Seeds that need an immediate round for a renewal, a SYN in every second of an outage, and an
+/// Seeds that need a renewal and its round at once, a SYN in every second of an outage, and an
 /// observer that leaves a defeated candidate.
 #[test]
 fn recovery_is_fast_enough_for_short_sessions() {
     for (name, seed) in [
         ("all_members_are_throttled", 3),
+        ("all_members_are_throttled", 23),
         ("an_observer_is_cut_off", 29),
         ("all_links_drop_packets", 53),
     ] {

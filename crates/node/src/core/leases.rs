@@ -6,7 +6,7 @@ use super::learner::LeaderRequest;
 use crate::service::ServingMode;
 use crate::sessions::{Session, SessionOwner};
 use crate::time::ClockReading;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use zooid_proto::quorum::Touch;
@@ -16,8 +16,12 @@ use zooid_zab::mutations::{PeerSafeguard, without};
 /// The maximum number of sessions in one renewal, which keeps it below the smallest packet limit.
 const MAX_SESSIONS_PER_RENEWAL: usize = 50_000;
 
-/// The client activity that the leader has yet to confirm. One renewal is in flight at a time, and
-/// all sessions that need one meanwhile share the next.
+/// The maximum number of renewals in flight. Only a connection that waits for its lease starts a
+/// second one, because on a slow member it cannot afford two round trips.
+const MAX_RENEWALS_IN_FLIGHT: usize = 32;
+
+/// The client activity that the leader has yet to confirm. The sessions that cannot be sent at once
+/// share the next renewal.
 #[derive(Default)]
 pub(super) struct LeaseRenewals {
     unconfirmed: BTreeMap<i64, UnconfirmedActivity>,
@@ -25,16 +29,16 @@ pub(super) struct LeaseRenewals {
     due: BTreeSet<i64>,
     /// Idle sessions that a new term has yet to report. They get no new lease.
     idle: Vec<Touch>,
-    /// When the renewal in flight was sent, monotonic ms, and its sessions.
-    in_flight: Option<(i64, Vec<Touch>)>,
+    /// When each renewal in flight was sent, monotonic ms, and its sessions. The oldest is first.
+    in_flight: VecDeque<(i64, Vec<Touch>)>,
     next_timeout_ms: Option<i64>,
 }
 
 struct UnconfirmedActivity {
     session: Arc<Session>,
     since_ms: i64,
-    /// Whether all of the activity precedes the renewal in flight.
-    is_reported: bool,
+    /// When the renewal that follows all of the activity was sent, if there is one.
+    reported_ms: Option<i64>,
 }
 
 impl LeaseRenewals {
@@ -43,9 +47,9 @@ impl LeaseRenewals {
         self.next_timeout_ms
     }
 
-    /// Forgets the renewal in flight, whose leader is gone.
+    /// Forgets the renewals in flight, whose leader is gone.
     pub(super) fn abandon_in_flight(&mut self) {
-        self.in_flight = None;
+        self.in_flight.clear();
     }
 
     fn record(&mut self, session: Arc<Session>, now: ClockReading) {
@@ -53,9 +57,9 @@ impl LeaseRenewals {
         let activity = activity.or_insert_with(|| UnconfirmedActivity {
             session: session.clone(),
             since_ms: now.mono_ms,
-            is_reported: false,
+            reported_ms: None,
         });
-        activity.is_reported = false;
+        activity.reported_ms = None;
     }
 }
 
@@ -81,7 +85,9 @@ impl ServerCore {
             }
         }
         self.leases.due = self.leases.unconfirmed.keys().copied().collect();
-        self.send_renewal(now);
+        if self.leases.in_flight.is_empty() {
+            self.send_renewal(now);
+        }
     }
 
     /// Starts a term with the sessions that were `kept` from the previous one. All of them are
@@ -108,7 +114,9 @@ impl ServerCore {
 
     fn send_renewal(&mut self, now: ClockReading) {
         let leases = &mut self.leases;
-        if leases.in_flight.is_some() || self.shared.service() == ServingMode::Nothing {
+        if leases.in_flight.len() >= MAX_RENEWALS_IN_FLIGHT
+            || self.shared.service() == ServingMode::Nothing
+        {
             return;
         }
         let mut sessions = Vec::new();
@@ -116,7 +124,7 @@ impl ServerCore {
             && let Some(session_id) = leases.due.pop_first()
         {
             if let Some(activity) = leases.unconfirmed.get_mut(&session_id) {
-                activity.is_reported = true;
+                activity.reported_ms = Some(now.mono_ms);
                 sessions.push(Touch {
                     session_id,
                     timeout_ms: activity.session.timeout_ms(),
@@ -124,7 +132,7 @@ impl ServerCore {
             }
         }
         if !sessions.is_empty() || !leases.idle.is_empty() {
-            leases.in_flight = Some((now.mono_ms, sessions.clone()));
+            leases.in_flight.push_back((now.mono_ms, sessions.clone()));
             let idle = (MAX_SESSIONS_PER_RENEWAL - sessions.len()).min(leases.idle.len());
             sessions.extend(leases.idle.drain(..idle));
             (self.leader_requests.requests).push(LeaderRequest::Renew(sessions));
@@ -155,9 +163,9 @@ impl ServerCore {
         sessions
     }
 
-    /// Grants the leases of the renewal in flight, except for the `rejected` sessions.
+    /// Grants the leases of the oldest renewal in flight, except for the `rejected` sessions.
     pub(crate) fn renewed(&mut self, rejected: &[Touch], now: ClockReading) {
-        let Some((sent_ms, sessions)) = self.leases.in_flight.take() else {
+        let Some((sent_ms, sessions)) = self.leases.in_flight.pop_front() else {
             return;
         };
         let rejected: BTreeSet<i64> = rejected.iter().map(|it| it.session_id).collect();
@@ -182,7 +190,7 @@ impl ServerCore {
             }
             // A connection that waits for a write does not read its client's pings.
             let is_waiting = session.waiting.load(Ordering::Relaxed) > 0;
-            let is_settled = is_renewed && activity.is_reported && !is_waiting;
+            let is_settled = is_renewed && activity.reported_ms == Some(sent_ms) && !is_waiting;
             if !is_settled && !session.is_local() && self.shared.sessions.holds(&session) {
                 self.leases.unconfirmed.insert(session_id, activity);
             }

@@ -9,7 +9,7 @@ use super::connections::SocketId;
 use crate::ensemble::check::committed::RequestId;
 use crate::ensemble::history::digest;
 
-const MAX_RESENDS: u32 = 3;
+const MAX_RESENDS: u32 = 2;
 
 struct SentWrite {
     id: RequestId,
