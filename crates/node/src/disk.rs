@@ -294,10 +294,6 @@ impl Disk {
         // Transactions cannot be undone in memory, so the tree is rebuilt from the remaining files,
         // exactly as a restart would rebuild it.
         let mut recovery = Recovery::new(&self.shared.settings, |_| {});
-        // A mismatch that this member already runs with must not stop it now.
-        if self.shared.digest_mismatches.load(Ordering::Relaxed) > 0 {
-            recovery.tolerate_digest_mismatch();
-        }
         let options = RecoverOptions {
             max_payload: i32::MAX as usize,
             ..RecoverOptions::default()

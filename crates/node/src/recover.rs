@@ -26,7 +26,6 @@ pub struct Recovery<'p> {
     /// The maximum number of nodes and bytes in the tree.
     limits: (u64, i64),
     is_too_large: bool,
-    tolerates_mismatch: bool,
     tail: CommittedLogTail,
     progress: Box<dyn FnMut(RecoveryProgress<'_>) + Send + 'p>,
 }
@@ -158,8 +157,9 @@ pub enum RecoveryError {
     #[error(
         "log {file} does not match the data tree: the digest in the entry at offset {offset} (zxid 0x{zxid:x}) is \
          {expected:#x}, the tree's digest is {found:#x}, and no later digest matches, so the recovered data \
-         differs from what was served; restore the directory from a backup, or, in an ensemble, empty it so that \
-         the server resynchronises from the leader; to serve the data as it is, start once with \
+         differs from what was served; in an ensemble, the leader that wrote the entry may be the wrong one, so \
+         keep a copy and check the other members' data before you let this one resynchronise from an empty \
+         directory; otherwise restore the directory from a backup; to serve the data as it is, start once with \
          -Dzookeeper.digest.enabled=false",
         file = .0.file.display(), offset = .0.offset, zxid = .0.zxid, expected = .0.expected,
         found = .0.found
@@ -195,7 +195,6 @@ impl<'p> Recovery<'p> {
             bytes: 0,
             limits: (u64::MAX, i64::MAX),
             is_too_large: false,
-            tolerates_mismatch: false,
             tail: CommittedLogTail::default(),
             progress: Box::new(progress),
         }
@@ -229,16 +228,9 @@ impl<'p> Recovery<'p> {
         };
     }
 
-    /// Reports a digest mismatch that lasts to the end of the log instead of failing. An ensemble
-    /// member logs its leader's digests, so a diverged leader would otherwise keep every correct
-    /// member from starting.
-    pub fn tolerate_digest_mismatch(&mut self) {
-        self.tolerates_mismatch = true;
-    }
-
     /// Returns the tree once the store has finished. Ephemeral nodes whose session is not in the
     /// session table are removed, as a standalone server does at startup.
-    pub fn finish(mut self) -> Result<RecoveredTree, RecoveryError> {
+    pub fn finish(self) -> Result<RecoveredTree, RecoveryError> {
         let State::Replaying(mut tree) = self.state else {
             unreachable!("the store ends a snapshot before it is done");
         };
@@ -255,14 +247,6 @@ impl<'p> Recovery<'p> {
             .find(|owner| (**owner as u64) >> 56 == 0xFF);
         if let Some(owner) = ttl_owner.filter(|_| !self.options.extended_types) {
             return Err(RecoveryError::TtlNodes { owner: *owner });
-        }
-        if let Some(mismatch) = self.digests.unresolved.take_if(|_| self.tolerates_mismatch) {
-            tracing::error!(
-                file = %mismatch.file.display(),
-                zxid = format_args!("0x{:x}", mismatch.zxid),
-                "digest mismatch: this member's data differs from that of the leader that wrote the transaction; \
-                 either can be wrong, so compare the members with `zooid doctor` before you remove any data"
-            );
         }
         // Verify digests before removing orphans, which changes the tree without a transaction.
         let (mismatches, digest_log) = self.digests.verify(&tree)?;

@@ -127,10 +127,10 @@ pub enum Warning {
     /// Recovery found crash damage or skipped a file.
     #[error("{0}{repair}", repair = repair_note(.0))]
     Recovery(StoreWarning),
-    /// Some logged digests do not match the tree. Later ones do, or the server is an ensemble member.
+    /// Some logged digests do not match the tree, but later ones do.
     #[error(
         "{count} digests in the log do not match the tree, the first at offset {offset} of {} \
-         (zxid {zxid:#x})", .file.display()
+         (zxid {zxid:#x}); later ones match", .file.display()
     )]
     LogDigests {
         /// Number of mismatches.
@@ -397,9 +397,6 @@ fn simulate_startup(
     }
     let options = zooid_runtime::open::recover_options(config);
     let mut recovery = Recovery::new(&config.settings, |_| {});
-    if config.ensemble.is_some() {
-        recovery.tolerate_digest_mismatch();
-    }
     let RecoveryResult {
         base,
         log,

@@ -384,9 +384,6 @@ async fn read(
                 ),
             }
         });
-        if is_member {
-            recovery.tolerate_digest_mismatch();
-        }
         if let Some(entries) = keep {
             recovery.retain_tail(entries, ensemble::history_bytes());
         }
@@ -429,7 +426,7 @@ fn log_recovery(recovered: &RecoveryResult, tree: &RecoveredTree, took: Duration
             file = %first.file.display(),
             offset = first.offset,
             zxid = format_args!("0x{:x}", first.zxid),
-            "some digests in the log did not match the tree"
+            "some digests in the log did not match the tree; later ones did"
         );
     }
     if let Some(zxid) = tree.mismatches.snapshot {

@@ -3,7 +3,9 @@
 import hashlib
 import os
 import shutil
+import struct
 import subprocess
+import zlib
 
 from harness import wire
 from harness.expect import DEADLINE_S, eventually, require, same
@@ -11,6 +13,8 @@ from harness.plugin import on
 from harness.server import ZOOID
 
 from .role_log import verify_role_changes
+
+TAMPERED = b"what an operator wrote", b"what somebody wrote in"
 
 
 def files(member, prefix):
@@ -60,6 +64,35 @@ def a_hole(member):
     return [logs[-1], "missing", "restore"]
 
 
+def entries(log):
+    """(offset, payload) of each."""
+    with open(log, "rb") as file:
+        data = file.read()
+    at = 16
+    while at + 12 <= len(data):
+        length = struct.unpack(">i", data[at + 8:at + 12])[0]
+        if length <= 0:
+            return
+        yield at, data[at + 12:at + 12 + length]
+        at += 12 + length + 1
+
+
+def another_digest(member):
+    """The last transaction says something else, with a checksum that fits."""
+    found = [(log, at, payload) for log in files(member, "log.") for at, payload in entries(log) if TAMPERED[0] in payload]
+    require(found, "the transaction in the logs of %r" % member)
+    log, at, payload = found[-1]
+    for snapshot in files(member, "snapshot."):
+        # The transaction must be one that is replayed.
+        if int(snapshot.rpartition(".")[2], 16) >= int(log.rpartition(".")[2], 16):
+            os.remove(snapshot)
+    payload = payload.replace(*TAMPERED)
+    with open(log, "r+b") as file:
+        file.seek(at)
+        file.write(struct.pack(">qi", zlib.adler32(payload), len(payload)) + payload)
+    return [member.data, "digest", "zookeeper.digest.enabled=false"]
+
+
 def sums(folder):
     found = {}
     for place, _, names in os.walk(folder):
@@ -84,12 +117,13 @@ def test_inconsistent_data_prevents_startup(ensemble):
         client.pipeline([(wire.SET, wire.set_data(path, b"%d" % at)) for at in range(100)])
         return sum(int(log.rpartition(".")[2], 16) > begin for log in files(member, "log.")) > 2
     eventually(several_logs, "several logs of %r" % member)
+    client.set(path, TAMPERED[0])
     ensemble.wait_in_sync()
     # No later transaction of another session on this member.
     member.stop()
     whole = member.data + ".whole"
     shutil.copytree(member.data, whole)
-    for damage in (promised_less, other_epochs, no_epoch, a_hole):
+    for damage in (promised_less, other_epochs, no_epoch, a_hole, another_digest):
         expected = damage(member)
         before = sums(member.data)
         done = subprocess.run([ZOOID, "serve", "--config", member.config], stdin=subprocess.DEVNULL,
