@@ -49,6 +49,7 @@ enum DiskJobKind {
     /// A member's transactions, with their tokens.
     Proposals(Vec<(DiskOpId, Proposal)>),
     Op(DiskOpId, DiskOp, Option<Box<IncomingSnapshot<'static>>>),
+    Snapshot,
 }
 
 /// Writes the configuration files of a member.
@@ -184,6 +185,11 @@ impl DiskThread {
         self.send(DiskJobKind::Op(token, op, incoming));
     }
 
+    /// Starts a snapshot in the background, if the server still serves.
+    pub(crate) fn request_snapshot(&self) {
+        self.send(DiskJobKind::Snapshot);
+    }
+
     fn send(&self, work: DiskJobKind) {
         let queued = Instant::now();
         // If the thread has exited, it has already reported the error to the core.
@@ -239,7 +245,7 @@ impl Worker {
             DiskJobKind::Appends(appends) => appends.len() as u64,
             DiskJobKind::Proposals(proposals) => proposals.len() as u64,
             DiskJobKind::Op(_, DiskOp::Append(_), _) => 1,
-            DiskJobKind::Op(..) => 0,
+            DiskJobKind::Op(..) | DiskJobKind::Snapshot => 0,
         };
         if count > 0 {
             let waited = ms(queued.elapsed());
@@ -260,6 +266,13 @@ impl Worker {
                 }
             }
             DiskJobKind::Op(token, op, incoming) => self.parts.disk.enqueue(token, op, incoming),
+            DiskJobKind::Snapshot => self.start_snapshot(),
+        }
+    }
+
+    fn start_snapshot(&self) {
+        if self.parts.shared.is_running() {
+            self.parts.snapshots.start_in_background();
         }
     }
 
@@ -298,9 +311,7 @@ impl Worker {
                 return Ok(true);
             }
             DiskStepResult::SnapshotDue => {
-                if self.parts.shared.is_running() {
-                    self.parts.snapshots.start_in_background();
-                }
+                self.start_snapshot();
                 return Ok(true);
             }
             DiskStepResult::Replaced(snapshot) => {

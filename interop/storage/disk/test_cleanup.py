@@ -36,6 +36,21 @@ def test_restarts_of_a_member_do_not_multiply_its_logs(folder):
         same([member.read(f"/n{number}") for number in range(6)], [b"kept"] * 6)
 
 
+def test_an_idle_member_takes_a_snapshot_if_it_needs_three_logs(folder):
+    with Ensemble("zzz", folder, {"snapCount": None}) as ensemble:
+        member = ensemble.members[0]
+        for number in range(3):
+            client = member.client()
+            client.create(f"/n{number}")
+            client.close()
+            member.stop()
+            for path in list(files(member, "snapshot").values())[1:]:
+                path.unlink()
+            ensemble.start(member)
+            ensemble.wait_ready()
+        eventually(lambda: len(files(member, "snapshot")) > 1, "a snapshot without a further write")
+
+
 def test_failing_snapshots_do_not_multiply_the_logs(folder):
     server = serve("z", folder, "snapCount=10")
     obstacles = [Path(server.data, "version-2", f"zooid-unfinished.snapshot.{zxid:x}") for zxid in range(100)]
