@@ -307,7 +307,7 @@ fn failed_member(
         (ProbeFailure::NotServing, _) if quorum.is_available => (
             Level::Blocker,
             "is running but has not joined the quorum".to_owned(),
-            "wait for it to synchronise; if it does not, check its log",
+            "wait for it to synchronise; if it does not, check its log before you restart any member",
         ),
         (ProbeFailure::NotServing, _) => (
             Level::Blocker,

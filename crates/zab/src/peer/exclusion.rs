@@ -34,7 +34,8 @@ impl Peer {
             zxid = format_args!("0x{:x}", core.store.end()),
             "this member stays out of the ensemble: a quorum is serving in an earlier epoch, so its data is from \
              another history, such as an old volume or a separate restore; to join with the quorum's data, stop \
-             this member, move version-2 out of its dataDir and dataLogDir, and start it again"
+             this member, move version-2 out of its dataDir and dataLogDir, and start it again; do that before you \
+             restart any other member, because without a serving quorum this data would win the election"
         );
         self.has_withdrawn = true;
         self.monitor.is_isolated = core.fast_failover;
