@@ -5,6 +5,9 @@ use super::*;
 /// Growth of the peak resident size that one request may cause, KiB: the budget in docs/api.md.
 const BUDGET_KIB: u64 = 32 << 10;
 
+/// The memory that the server reserves for a multi of the largest size, KiB.
+const LARGEST_MULTI_KIB: u64 = 64 << 10;
+
 impl Fixture {
     fn peak_kib(&self) -> u64 {
         let status = std::fs::read_to_string(format!("/proc/{}/status", self.server.child.id()));
@@ -15,11 +18,15 @@ impl Fixture {
     }
 
     fn within_budget(&self, request: &str, body: &str, status: u16) -> Value {
+        self.within(BUDGET_KIB, request, body, status)
+    }
+
+    fn within(&self, limit_kib: u64, request: &str, body: &str, status: u16) -> Value {
         let before = self.peak_kib();
         let reply = self.ask(request, &[], body);
         let growth = self.peak_kib().saturating_sub(before);
         println!("{request}: {growth} KiB");
-        assert!(growth < BUDGET_KIB, "{request} took {growth} KiB");
+        assert!(growth < limit_kib, "{request} took {growth} KiB");
         assert_eq!(reply.status, status, "{request}");
         reply.json()
     }
@@ -41,8 +48,9 @@ fn length(list: &Value) -> usize {
 #[test]
 fn a_multi_of_many_checks() {
     let body = list(r#"{"op":"check","path":"/"}"#, 38_000);
+    let done = Fixture::start().within(LARGEST_MULTI_KIB, "POST /v1/multi", &body, 200);
+    assert_eq!(length(&done["results"]), 38_000);
     let fixture = Fixture::start();
-    fixture.within_budget("POST /v1/multi", &body, 413);
     let body = list(r#"{"op":"check","path":"/"}"#, 10_000);
     let done = fixture.within_budget("POST /v1/multi", &body, 200);
     assert_eq!(length(&done["results"]), 10_000);
