@@ -58,8 +58,12 @@ impl Conn {
         let session = match &self.state {
             State::Open(_) | State::Leaving(_) if batch.has_lease => return false,
             // An event needs no renewal while the client is idle. Otherwise events alone would keep
-            // the session of a dead client alive.
-            State::Open(session) if self.unanswered == 0 && session.lease.covers_activity() => None,
+            // the session of a dead client alive. Once the session may have expired, for example while this
+            // server was frozen, events wait for the renewal that the client's next request causes.
+            State::Open(session) if self.unanswered == 0 && session.lease.covers_activity() => {
+                return session.lease.may_have_expired(batch.now.mono_ms)
+                    && self.link.peek(|mailbox| mailbox.close.is_none());
+            }
             // A client trusts its session until closeSession is answered.
             State::Open(session) | State::Leaving(Some(session)) => Some(session.clone()),
             State::Opening => (self.link.peek(|mailbox| mailbox.established.clone()))

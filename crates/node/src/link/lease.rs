@@ -50,6 +50,13 @@ impl Lease {
         self.active_ms.load(Ordering::Relaxed) <= self.confirmed_ms()
     }
 
+    /// Whether c + T has passed, so that a leader may have expired the session.
+    pub(crate) fn may_have_expired(&self, now_ms: i64) -> bool {
+        let confirmed_ms = self.confirmed_ms();
+        let quarter_ms = self.valid_until_ms.load(Ordering::Relaxed) - confirmed_ms;
+        now_ms - confirmed_ms > quarter_ms.saturating_mul(4)
+    }
+
     /// When to disconnect a client whose activity has been unconfirmed since `since_ms`. That is
     /// c + 2T/3, but a client that was silent for longer still gets T/4 for its renewal.
     pub(crate) fn disconnect_ms(&self, since_ms: i64) -> i64 {

@@ -193,3 +193,17 @@ fn a_follower_of_three_renews_in_one_round_trip() {
     world.stop_after(2);
     assert_eq!(codes(&mut world, client, &[exists("/", false)]), [Ok]);
 }
+
+#[test]
+fn a_member_that_was_frozen_beyond_the_timeout_sends_no_event() {
+    let mut world = World::new(&global_sessions());
+    let (client, _) = world.client(0, SHORT);
+    let link = world.shared(0).links.read().values().next().cloned();
+    world.silence(0);
+    world.pause_all(2_100);
+    let link = link.expect("the client is connected");
+    link.post(|mailbox| mailbox.frames.extend([0, 0, 0, 1, 7]));
+    link.wake();
+    world.pass(0);
+    assert_eq!(world.frames(client).len(), 0);
+}
