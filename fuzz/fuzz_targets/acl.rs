@@ -3,6 +3,7 @@
 #![no_main]
 
 // Included by path, so that the fuzzer does not build the client and its TLS library.
+#[allow(dead_code, reason = "this target uses only the text form")]
 #[path = "../../crates/subtree/src/acl.rs"]
 #[allow(unreachable_pub)]
 mod text;
