@@ -94,7 +94,7 @@ def run_child(items: list[pytest.Item], mark: pytest.Mark) -> Iterator[pytest.Te
     command += ["-p", "no:terminal", "-o", "addopts=-p harness.plugin -p harness.namespaces -p no:cacheprovider -s"]
     for option in ("seed", "rounds"):
         command += [] if (value := config.getoption(option)) is None else [f"--{option}={value}"]
-    command += ["--keep"] if config.getoption("keep") else []
+    command += [f"--{flag}" for flag in ("keep", "sample") if config.getoption(flag)]
     command += [item.nodeid for item in items]
     # Downloads need the host's network.
     install(items[0].path)

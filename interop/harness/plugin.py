@@ -34,6 +34,7 @@ def pytest_addoption(parser: pytest.Parser) -> None:
     group = parser.getgroup("zooid")
     group.addoption("--seed", type=int, help="the seed of randomised tests (default: 1 in CI, otherwise random)")
     group.addoption("--rounds", type=int, help="the number of rounds, faults or changes of randomised tests")
+    group.addoption("--sample", action="store_true", help="omit the tests marked `full`, and use smaller counts")
     group.addoption("--keep", action="store_true", help="keep the temporary directories")
 
 
@@ -56,8 +57,11 @@ def pytest_unconfigure() -> None:
 
 
 @pytest.hookimpl(tryfirst=True)
-def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
-    """Adds implied markers, and makes the tests of a file that share an ensemble adjacent."""
+def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
+    """Selects the sample, adds implied markers, and makes the tests of a file that share an ensemble adjacent."""
+    if config.getoption("sample"):
+        config.hook.pytest_deselected(items=[item for item in items if item.get_closest_marker("full")])
+        items[:] = [item for item in items if not item.get_closest_marker("full")]
     order: dict[Hashable, int] = {}
 
     def position(item: pytest.Item) -> tuple[int, int]:
@@ -214,6 +218,17 @@ def rounds(request: pytest.FixtureRequest) -> int | None:
     return rounds
 
 
+@pytest.fixture(scope="session")
+def sampled(pytestconfig: pytest.Config) -> bool:
+    """The value of `--sample`, with which a test uses smaller counts."""
+    return bool(pytestconfig.getoption("sample"))
+
+
+def full(*values: object) -> Any:
+    """A parameter of `parametrize` that `--sample` omits."""
+    return pytest.param(*values, marks=pytest.mark.full)
+
+
 class SharedResource:
     """Holds the one expensive resource that consecutive tests of a file share."""
 
@@ -282,12 +297,16 @@ def java_mark(kinds: str) -> list[pytest.MarkDecorator]:
     return [pytest.mark.java] if set(kinds) - set("z+") else []
 
 
-def on(*kinds: str, against_java: str | None = "jjj", settings: Settings | None = None, **options: Any) -> Any:
+def on(*kinds: Any, against_java: str | None = "jjj", settings: Settings | None = None, **options: Any) -> Any:
     """Runs a test with the fixture `ensemble` for each of `kinds`, or for each word of `against_java` if SERVER=java.
 
+    `--sample` omits a layout that is written as `full("jjz")`.
     The option `factory` is a function that replaces the constructor of `Ensemble`."""
     chosen = (against_java or "").split() if AGAINST_JAVA else kinds
-    specs = [pytest.param(EnsembleSpec(one, settings, **options), id=one, marks=java_mark(one)) for one in chosen]
+    specs = []
+    for one in chosen:
+        layout, marks = (one, ()) if isinstance(one, str) else (one.values[0], one.marks)
+        specs.append(pytest.param(EnsembleSpec(layout, settings, **options), id=layout, marks=[*marks, *java_mark(layout)]))
     return pytest.mark.parametrize("ensemble", specs, indirect=True)
 
 

@@ -46,6 +46,23 @@ def test_each_outcome_has_a_line(folder, options, isolated):
     assert any(line.startswith("FAIL fails: AssertionError: assert 1 == 2 at test_b.py:") for line in lines)
 
 
+@pytest.mark.parametrize("isolated", [False, pytest.param(True, marks=pytest.mark.root)], ids=["host", "namespaces"])
+def test_a_sample_omits_only_what_is_marked(folder, isolated):
+    text = ISOLATED * isolated + """
+import pytest
+from harness.plugin import full, on
+@pytest.fixture
+def ensemble(): pass
+@on("z", full("zz"))
+def test_layout(ensemble, sampled): print("sampled:", sampled)
+@pytest.mark.full
+def test_long(): pass
+"""
+    sample, everything = (set(run(folder, *options, test_a=text)[1][:-1]) for options in (["--sample"], []))
+    assert sample - {"ok isolated", ""} == {"ok layout[z]", "sampled: True"}
+    assert everything - sample == {"ok layout[zz]", "ok long", "sampled: False"}
+
+
 @pytest.mark.root
 def test_a_child_that_exits_fails_its_remaining_tests(folder):
     code, lines = run(folder, test_a=ISOLATED + "def test_exits(): os._exit(0)\ndef test_later(): pass")
