@@ -1,7 +1,10 @@
 """Assertions, polling, ports and log notes."""
 
+import fcntl
+import itertools
 import os
-import subprocess
+import random
+import socket
 import sys
 import time
 import traceback
@@ -9,7 +12,11 @@ from collections.abc import Callable
 from typing import TypeVar
 
 HERE = os.path.dirname(os.path.abspath(__file__))
-SERVER_SH = os.path.join(HERE, "server.sh")
+
+PORTS = range(10_000, 24_000)
+"""Below the ports of outgoing connections, and those that the crates' tests, zooid-test and zooid.testing pick."""
+LAST_PORT_FILE = f"/tmp/zooid-ports-{os.getuid()}"
+"""Shared by all checkouts of a user. It is not in TMPDIR, because each suite has its own."""
 
 DEADLINE_S = 120
 """The polling timeout. It is long because a machine that stalls for seconds must not fail a test."""
@@ -56,8 +63,27 @@ def eventually(condition: Callable[[], T], what: What, deadline_s: float = DEADL
 
 def free_ports(count: int) -> list[int]:
     """Reserves ports that no other suite gets, so that a stopped server can restart on them."""
-    printed = subprocess.check_output([os.path.join(HERE, "ports.sh"), str(count)])
-    return [int(port) for port in printed.split()]
+    with open(LAST_PORT_FILE, "a+") as file:
+        fcntl.flock(file, fcntl.LOCK_EX)
+        file.seek(0)
+        last = file.read().strip()
+        # Round robin: a port is reused only after all others.
+        start = int(last) + 1 - PORTS.start if last.isdigit() else random.SystemRandom().randrange(len(PORTS))
+        ports = list(itertools.islice(filter(is_free, itertools.chain(PORTS[start:], PORTS[:start])), count))
+        require(len(ports) == count, f"there are fewer than {count} free ports in {PORTS}")
+        file.truncate(0)
+        print(ports[-1] if ports else last, file=file)
+    return ports
+
+
+def is_free(port: int) -> bool:
+    with socket.socket() as probe:
+        probe.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+        try:
+            probe.bind(("", port))
+        except OSError:
+            return False
+    return True
 
 
 def free_port() -> int:
