@@ -22,6 +22,8 @@ from .ensemble import Ensemble
 from .expect import describe, note
 from .server import AGAINST_JAVA, INTEROP_OUT, ZOOID, Server, Settings
 
+pytest_plugins = ["harness.program"]
+
 T = TypeVar("T")
 
 LOG_LINES = 25
@@ -35,7 +37,7 @@ def pytest_addoption(parser: pytest.Parser) -> None:
     group.addoption("--seed", type=int, help="the seed of randomised tests (default: 1 in CI, otherwise random)")
     group.addoption("--rounds", type=int, help="the number of rounds, faults or changes of randomised tests")
     group.addoption("--sample", action="store_true", help="omit the tests marked `full`, and use smaller counts")
-    group.addoption("--keep", action="store_true", help="keep the temporary directories")
+    group.addoption("--keep", action="store_true", default=bool(os.environ.get("KEEP")), help="keep the temporary directories")
 
 
 def pytest_configure(config: pytest.Config) -> None:
@@ -103,6 +105,7 @@ class ResultLines:
     def __init__(self, config: pytest.Config) -> None:
         self.config = config
         self.passed = self.failed = 0
+        self.has_subtests: set[str] = set()
 
     @pytest.hookimpl(wrapper=True)
     def pytest_report_teststatus(self) -> Generator[None, Any, Any]:
@@ -111,13 +114,20 @@ class ResultLines:
 
     def pytest_runtest_logreport(self, report: pytest.TestReport) -> None:
         name = report.nodeid.partition("::")[2].removeprefix("test_")
+        duration = f" ({report.duration:.1f} s)"
+        if isinstance(report, pytest.SubtestReport):
+            self.has_subtests.add(report.nodeid)
+            name, duration = report.context.msg or name, ""
+        elif report.nodeid in self.has_subtests and (report.passed or str(report.longrepr).startswith("contains ")):
+            # It only repeats their outcome, as in "contains 1 failed subtest".
+            return
         if report.failed:
             self.fail(name, dict(report.user_properties).get("cause", report.longreprtext))
         elif report.skipped:
             self.skip(name, report)
         elif report.when == "call":
             self.passed += 1
-            print(f"ok {name} ({report.duration:.1f} s)", flush=True)
+            print(f"ok {name}{duration}", flush=True)
 
     def pytest_collectreport(self, report: pytest.CollectReport) -> None:
         if report.failed:
