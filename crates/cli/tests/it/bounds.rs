@@ -8,23 +8,14 @@ use std::process::{Command, Output, Stdio};
 use serde_json::{Value, json};
 use socket2::{Domain, Socket, Type};
 
-#[path = "bounds/commands.rs"]
 mod commands;
-#[path = "bounds/conditions.rs"]
 mod conditions;
-#[path = "bounds/memory.rs"]
 mod memory;
-#[path = "support/server.rs"]
-#[allow(dead_code, reason = "each test binary uses a part of it")]
-mod server;
-#[path = "bounds/text_files.rs"]
 mod text_files;
-#[path = "bounds/tools.rs"]
 mod tools;
-#[path = "bounds/wrong_target.rs"]
 mod wrong_target;
 
-use server::{Server, WAIT_TIMEOUT};
+use crate::server::{self, Server, WAIT_TIMEOUT};
 
 /// `ulimit -d` of the server, KiB.
 const MEMORY_CAP_KIB: usize = 512 << 10;

@@ -1,19 +1,15 @@
 //! End-to-end TLS tests: the container probes, and members with wildcard addresses.
 
-#[allow(dead_code, reason = "each test program uses a part")]
-#[path = "support/server.rs"]
-mod server;
-
 use std::fs;
 use std::path::Path;
 use std::process::Command;
 use std::time::{Duration, Instant};
 
+use crate::server::{self, Server, WAIT_TIMEOUT};
 use rcgen::{
     BasicConstraints, CertificateParams, CertifiedIssuer, DnType, ExtendedKeyUsagePurpose, IsCa,
     KeyPair,
 };
-use server::{Server, WAIT_TIMEOUT};
 use zooid_ports::free_ports;
 
 type Authority = CertifiedIssuer<'static, KeyPair>;

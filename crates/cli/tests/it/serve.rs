@@ -9,30 +9,18 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Output, Stdio};
 use std::time::{Duration, Instant};
 
-#[path = "serve/addresses.rs"]
 mod addresses;
-#[path = "serve/configuration.rs"]
 mod configuration;
-#[path = "serve/java_options.rs"]
 mod java_options;
-#[path = "serve/logging.rs"]
 mod logging;
-#[path = "serve/operators.rs"]
 mod operators;
-#[path = "serve/outputs.rs"]
 mod outputs;
-#[path = "serve/preflight.rs"]
 mod preflight;
-#[path = "support/server.rs"]
-mod server;
-#[path = "serve/signals.rs"]
 mod signals;
-#[path = "serve/tls.rs"]
 mod tls;
-#[path = "serve/vulnerabilities.rs"]
 mod vulnerabilities;
 
-use server::{Server, WAIT_TIMEOUT};
+use crate::server::{self, Server, WAIT_TIMEOUT};
 
 impl Server {
     /// Starts the binary and waits until it serves.

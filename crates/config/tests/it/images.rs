@@ -6,7 +6,7 @@ use zooid_config::container::{Image, fill_page, read_variables, render_variables
 use zooid_config::{Config, ConfigSources};
 use zooid_sasl::jaas::Jaas;
 
-const ROWS: &str = include_str!("data/images.txt");
+const ROWS: &str = include_str!("../data/images.txt");
 
 /// The variables for which Zooid differs deliberately, with the reason.
 const DIFFERENT: &[(&str, &str)] = &[(
@@ -297,7 +297,7 @@ fn a_container_without_a_file_has_a_complete_configuration() {
     assert!(config.initial_text.contains("server.1=a:1:2;2181\n"));
 }
 
-/// `UPDATE_DOCS=1 cargo test -p zooid-config --test images` writes the tables.
+/// `UPDATE_DOCS=1 cargo test -p zooid-config --test it images::` writes the tables.
 #[test]
 fn the_tables_of_the_manual_are_fresh() {
     let path = std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs/containers.md");
@@ -306,7 +306,7 @@ fn the_tables_of_the_manual_are_fresh() {
     if std::env::var_os("UPDATE_DOCS").is_some() {
         return std::fs::write(&path, fresh).unwrap();
     }
-    let update = "run UPDATE_DOCS=1 cargo test -p zooid-config --test images";
+    let update = "run UPDATE_DOCS=1 cargo test -p zooid-config --test it images::";
     assert!(
         page == fresh,
         "docs/containers.md is not what the table of variables says; {update}"

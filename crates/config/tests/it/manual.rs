@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-/// `UPDATE_DOCS=1 cargo test -p zooid-config --test manual` writes the page.
+/// `UPDATE_DOCS=1 cargo test -p zooid-config --test it manual::` writes the page.
 #[test]
 fn the_page_of_the_manual_is_fresh() {
     let page = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs/configuration.md");
@@ -16,6 +16,6 @@ fn the_page_of_the_manual_is_fresh() {
     assert!(
         written == made,
         "docs/configuration.md is not what the table of keys says; run \
-         UPDATE_DOCS=1 cargo test -p zooid-config --test manual"
+         UPDATE_DOCS=1 cargo test -p zooid-config --test it manual::"
     );
 }

@@ -7,7 +7,7 @@ use zooid_config::properties;
 
 /// One line per case, all in hexadecimal: the bytes of a file, then `key=value` pairs in UTF-8, or
 /// the word `malformed`.
-const ANSWERS: &str = include_str!("data/java-properties.txt");
+const ANSWERS: &str = include_str!("../data/java-properties.txt");
 
 #[test]
 fn section_2_files_are_read_as_java_reads_them() {

@@ -11,8 +11,6 @@ mod leases;
 mod local;
 mod measures;
 mod observer_masters;
-#[path = "../support/pipeline_model.rs"]
-mod pipeline_model;
 mod queued_reads;
 mod random;
 mod read_only;
@@ -20,5 +18,3 @@ mod resume;
 mod rights;
 mod sweep;
 mod world;
-#[path = "../support/writes.rs"]
-mod writes;

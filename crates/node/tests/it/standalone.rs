@@ -11,8 +11,6 @@ mod keeper;
 mod malformed;
 mod order;
 mod oversized;
-#[path = "../support/pipeline_model.rs"]
-mod pipeline_model;
 mod queued_reads;
 mod random;
 mod resume;
@@ -20,5 +18,3 @@ mod rights;
 mod sessions;
 mod slow;
 mod workload;
-#[path = "../support/writes.rs"]
-mod writes;

@@ -1,12 +1,10 @@
 //! Contains each Rust example of `docs/recipes.md` and runs it against a server.
 
 #[allow(dead_code, reason = "nothing goes wrong here, so there is no proxy")]
-mod lab;
-
 use std::error::Error;
 use std::sync::OnceLock;
 
-use lab::{DEADLINE, Lab};
+use crate::lab::{DEADLINE, Lab};
 use tokio::time::timeout;
 use zooid_client::{Client, CreateMode, acl};
 use zooid_recipes::{
@@ -146,7 +144,7 @@ fn the_manual_has_what_runs_here() {
         lines.collect::<Vec<_>>().join("\n")
     };
     let here = unindented(include_str!("manual.rs"));
-    let manual = include_str!("../../../docs/recipes.md");
+    let manual = include_str!("../../../../docs/recipes.md");
     let blocks: Vec<&str> = manual
         .split("\n```rust\n")
         .skip(1)

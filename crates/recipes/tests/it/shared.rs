@@ -1,12 +1,10 @@
 //! Tests the shared-state recipes on a real server, with lost replies, session expiry and deleted
 //! nodes.
 
-mod lab;
-
 use std::collections::BTreeSet;
 use std::time::{Duration, SystemTime};
 
-use lab::{DEADLINE, Lab, expire, until};
+use crate::lab::{DEADLINE, Lab, expire, until};
 use tokio::time::timeout;
 use zooid_client::{Client, CreateMode, ErrorCode, acl};
 use zooid_recipes::*;

@@ -2,7 +2,7 @@
 //! server without sockets, over a network that drops, disconnects, delays and stalls. A seed
 //! determines the entire run.
 //!
-//! `SEED=7 cargo test -p zooid-recipes --test simulated mutex` replays one run and prints its log.
+//! `SEED=7 cargo test -p zooid-recipes --test it mutex` replays one run and prints its log.
 //! `SEEDS=100000` increases the number of runs. To add a recipe, write a case like those in `held`
 //! for [`sweep`], and one like those in `steps` for [`sweep_steps`].
 

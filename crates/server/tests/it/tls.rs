@@ -1,6 +1,6 @@
 //! Tests a real server's TLS ports: which clients are admitted, and how rejections are logged.
 
-#[path = "../../tls/tests/support/mod.rs"]
+#[path = "../../../tls/tests/it/support.rs"]
 mod support;
 
 use std::io;

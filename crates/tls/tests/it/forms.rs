@@ -1,18 +1,16 @@
 //! Certificate forms that Java accepts and the Web PKI profile does not, in both roles. `testdata/certificates/make` creates them.
 
-mod support;
-
 use std::fs;
 use std::path::Path;
 use std::sync::Arc;
 
+use crate::support::{Authority, Dice, End, load, named, refusals, shake};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use rustls::client::ResolvesClientCert;
 use rustls::pki_types::pem::PemObject;
 use rustls::sign::{CertifiedKey, Signer, SigningKey};
 use rustls::{ClientConfig, ClientConnection, RootCertStore, SignatureAlgorithm, SignatureScheme};
-use support::{Authority, Dice, End, load, named, refusals, shake};
 use zooid_tls::{CertificateDer, Context, Settings, weak_certificates};
 
 const HOST: &str = "zk1.example";

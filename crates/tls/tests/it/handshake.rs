@@ -1,8 +1,6 @@
 //! Tests successful handshakes and the data exchanged after them.
 
-mod support;
-
-use support::{Authority, Dice, End, load, named, shake};
+use crate::support::{Authority, Dice, End, load, named, shake};
 use zooid_proto::records::Id;
 use zooid_tls::{ClientAuth, Context, Settings};
 

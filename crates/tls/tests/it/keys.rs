@@ -1,11 +1,9 @@
 //! Tests which entry of a key store is presented.
 
-mod support;
-
 use std::time::SystemTime;
 
+use crate::support::{Authority, load, named, refusals};
 use rcgen::{CertificateParams, ExtendedKeyUsagePurpose, KeyPair, date_time_ymd};
-use support::{Authority, load, named, refusals};
 use zooid_tls::Settings;
 
 const HOST: &str = "zk1.example";

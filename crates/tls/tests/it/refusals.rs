@@ -1,15 +1,13 @@
 //! Tests that both peers report a failed handshake in one line that names the cause.
 
-mod support;
-
 use std::fs;
 
+use crate::support::{Authority, Dice, End, load, named, refusals, shake};
 use rcgen::{
     BasicConstraints, CertificateParams, CertificateRevocationListParams, CertifiedIssuer, DnType,
     ExtendedKeyUsagePurpose, IsCa, KeyIdMethod, KeyPair, KeyUsagePurpose, RevokedCertParams,
     SerialNumber, date_time_ymd,
 };
-use support::{Authority, Dice, End, load, named, refusals, shake};
 use zooid_tls::{ClientAuth, Context, Settings, StoreFile};
 
 fn server(authority: &Authority, params: &CertificateParams) -> Settings {

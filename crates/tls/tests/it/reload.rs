@@ -1,14 +1,12 @@
 //! Tests reloading TLS files while connections are in use.
 
-mod support;
-
 use std::fs;
 use std::os::unix::fs::symlink;
 use std::path::Path;
 use std::time::{Duration, UNIX_EPOCH};
 
+use crate::support::{Authority, Dice, End, load, named, shake, store};
 use rcgen::{KeyPair, date_time_ymd};
-use support::{Authority, Dice, End, load, named, shake, store};
 use zooid_tls::{ClientAuth, Context, Settings};
 
 /// Returns the common name that the server presents to a client that trusts `authority`.

@@ -1,5 +1,5 @@
 //! Provides test certificates and in-memory TLS endpoints.
-#![allow(dead_code, reason = "each test program uses a part")]
+#![allow(dead_code, reason = "the tests of `zooid-server` use only a part")]
 
 use std::fs;
 use std::path::{Path, PathBuf};

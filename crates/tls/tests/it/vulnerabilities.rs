@@ -1,14 +1,12 @@
 //! Tests for TLS bugs of Apache ZooKeeper and similar servers, listed in `docs/past-bugs.md`.
 
-mod support;
-
 use std::io::{Read, Write};
 use std::sync::Arc;
 
+use crate::support::{Authority, Dice, End, load, named, refusals, shake};
 use rustls::crypto::aws_lc_rs;
 use rustls::pki_types::ServerName;
 use rustls::{ClientConfig, ClientConnection, RootCertStore};
-use support::{Authority, Dice, End, load, named, refusals, shake};
 use zooid_tls::{ClientAuth, Settings};
 
 /// The owner of an address controls its reverse DNS record.

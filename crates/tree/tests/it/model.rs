@@ -1,11 +1,9 @@
 //! Compares the tree with a simple model under random transactions, including replay, incremental
 //! snapshots and Java's fuzzy snapshots.
 
-mod support;
-
+use crate::support::*;
 use proptest::prelude::*;
 use std::collections::{BTreeMap, BTreeSet};
-use support::*;
 use zooid_proto::Reader;
 use zooid_proto::records::Acl;
 use zooid_proto::txn::Txn;

@@ -1,9 +1,7 @@
 //! Tests individual rules, each with a minimal case. The numbers refer to the client protocol
 //! checklist.
 
-mod support;
-
-use support::*;
+use crate::support::*;
 use zooid_proto::records::{Acl, StatPersisted};
 use zooid_proto::txn::Txn;
 use zooid_tree::owner::{CONTAINER_OWNER, ttl_owner};

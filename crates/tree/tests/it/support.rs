@@ -1,6 +1,5 @@
 //! A reference model of the tree: a map from path to node with explicit replay rules and no derived
 //! state.
-#![allow(dead_code, unreachable_pub, reason = "each test uses a part")]
 
 use std::collections::{BTreeMap, BTreeSet};
 use zooid_proto::records::{Acl, Stat, StatPersisted};
@@ -10,32 +9,32 @@ use zooid_proto::txn::{
 };
 use zooid_tree::{ChangeKind, QuotaStats, Tree, TreeOptions, node_digest};
 
-pub const OPTIONS: TreeOptions = TreeOptions {
+pub(crate) const OPTIONS: TreeOptions = TreeOptions {
     digest_enabled: true,
     extended_types: true,
     emulate353: false,
 };
 
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct ModelNode {
-    pub data: Option<Vec<u8>>,
+pub(crate) struct ModelNode {
+    pub(crate) data: Option<Vec<u8>>,
     /// `None` is the open ACL.
-    pub acl: Option<Vec<Acl<'static>>>,
-    pub stat: StatPersisted,
+    pub(crate) acl: Option<Vec<Acl<'static>>>,
+    pub(crate) stat: StatPersisted,
 }
 
 #[derive(Debug, Clone, Default)]
-pub struct Model {
+pub(crate) struct Model {
     /// The root is "".
-    pub nodes: BTreeMap<String, ModelNode>,
-    pub sessions: BTreeMap<i64, i32>,
-    pub quotas: BTreeSet<String>,
-    pub last_zxid: i64,
-    pub changes: Vec<(ChangeKind, String, i64)>,
+    pub(crate) nodes: BTreeMap<String, ModelNode>,
+    pub(crate) sessions: BTreeMap<i64, i32>,
+    pub(crate) quotas: BTreeSet<String>,
+    pub(crate) last_zxid: i64,
+    pub(crate) changes: Vec<(ChangeKind, String, i64)>,
 }
 
 impl Model {
-    pub fn new() -> Model {
+    pub(crate) fn new() -> Model {
         let mut model = Model::default();
         for path in ["", "/zookeeper", "/zookeeper/quota", "/zookeeper/config"] {
             let config = path == "/zookeeper/config";
@@ -54,7 +53,7 @@ impl Model {
         model
     }
 
-    pub fn children(&self, path: &str) -> BTreeSet<String> {
+    pub(crate) fn children(&self, path: &str) -> BTreeSet<String> {
         let below = format!("{path}/");
         let paths = self.nodes.keys().filter_map(|p| p.strip_prefix(&below));
         paths
@@ -63,7 +62,7 @@ impl Model {
             .collect()
     }
 
-    pub fn stat(&self, path: &str) -> Stat {
+    pub(crate) fn stat(&self, path: &str) -> Stat {
         let node = &self.nodes[path];
         let children = self.children(path).len() as i32;
         Stat {
@@ -85,7 +84,7 @@ impl Model {
         }
     }
 
-    pub fn digest(&self) -> i64 {
+    pub(crate) fn digest(&self) -> i64 {
         let digests = self
             .nodes
             .iter()
@@ -93,7 +92,7 @@ impl Model {
         digests.fold(0u64, u64::wrapping_add) as i64
     }
 
-    pub fn owned(&self, session: i64) -> BTreeSet<String> {
+    pub(crate) fn owned(&self, session: i64) -> BTreeSet<String> {
         let nodes = self.nodes.iter();
         nodes
             .filter(|(_, node)| node.stat.ephemeral_owner == session)
@@ -101,7 +100,7 @@ impl Model {
             .collect()
     }
 
-    pub fn apply(&mut self, header: &TxnHeader, txn: &Txn<'_>) -> i32 {
+    pub(crate) fn apply(&mut self, header: &TxnHeader, txn: &Txn<'_>) -> i32 {
         self.changes.clear();
         let err = self.part(header, txn);
         self.last_zxid = self.last_zxid.max(header.zxid);
@@ -337,7 +336,7 @@ impl Model {
     }
 
     /// Asserts that everything visible to readers matches.
-    pub fn assert_equals(&self, tree: &Tree) {
+    pub(crate) fn assert_equals(&self, tree: &Tree) {
         for (path, node) in &self.nodes {
             let path = &**path;
             let found = tree
@@ -400,11 +399,11 @@ impl Model {
 }
 
 /// Returns whether `owner` is a session, rather than 0 or a container or TTL marker.
-pub fn is_session(owner: i64) -> bool {
+pub(crate) fn is_session(owner: i64) -> bool {
     owner > 0
 }
 
-pub fn parent(path: &str) -> &str {
+pub(crate) fn parent(path: &str) -> &str {
     path.rsplit_once('/').map_or("", |(dir, _)| dir)
 }
 
@@ -418,7 +417,7 @@ fn owned_acl(acl: &Option<Vec<Acl<'_>>>) -> Option<Vec<Acl<'static>>> {
     )
 }
 
-pub fn header(zxid: i64, session: i64, txn: &Txn<'_>) -> TxnHeader {
+pub(crate) fn header(zxid: i64, session: i64, txn: &Txn<'_>) -> TxnHeader {
     TxnHeader {
         client_id: session,
         cxid: 1,
@@ -428,15 +427,15 @@ pub fn header(zxid: i64, session: i64, txn: &Txn<'_>) -> TxnHeader {
     }
 }
 
-pub fn create(path: &str, data: Option<&[u8]>, ephemeral: bool) -> Txn<'static> {
+pub(crate) fn create(path: &str, data: Option<&[u8]>, ephemeral: bool) -> Txn<'static> {
     create_with(path, data, ephemeral, Some(open_acl()), -1)
 }
 
-pub fn open_acl() -> Vec<Acl<'static>> {
+pub(crate) fn open_acl() -> Vec<Acl<'static>> {
     vec![Acl::new(31, "world", "anyone")]
 }
 
-pub fn create_with(
+pub(crate) fn create_with(
     path: &str,
     data: Option<&[u8]>,
     ephemeral: bool,
@@ -452,7 +451,7 @@ pub fn create_with(
     })
 }
 
-pub fn container(path: &str, parent_cversion: i32) -> Txn<'static> {
+pub(crate) fn container(path: &str, parent_cversion: i32) -> Txn<'static> {
     Txn::CreateContainer(CreateContainerTxn {
         path: path.to_owned().into(),
         data: None,
@@ -461,7 +460,7 @@ pub fn container(path: &str, parent_cversion: i32) -> Txn<'static> {
     })
 }
 
-pub fn ttl(path: &str, ttl_ms: i64, parent_cversion: i32) -> Txn<'static> {
+pub(crate) fn ttl(path: &str, ttl_ms: i64, parent_cversion: i32) -> Txn<'static> {
     Txn::CreateTtl(CreateTtlTxn {
         path: path.to_owned().into(),
         data: Some(b"ttl"[..].into()),
@@ -471,13 +470,13 @@ pub fn ttl(path: &str, ttl_ms: i64, parent_cversion: i32) -> Txn<'static> {
     })
 }
 
-pub fn delete(path: &str) -> Txn<'static> {
+pub(crate) fn delete(path: &str) -> Txn<'static> {
     Txn::Delete(DeleteTxn {
         path: path.to_owned().into(),
     })
 }
 
-pub fn set(path: &str, data: Option<&[u8]>, version: i32) -> Txn<'static> {
+pub(crate) fn set(path: &str, data: Option<&[u8]>, version: i32) -> Txn<'static> {
     Txn::SetData(SetDataTxn {
         path: path.to_owned().into(),
         data: data.map(|data| data.to_vec().into()),
@@ -485,7 +484,7 @@ pub fn set(path: &str, data: Option<&[u8]>, version: i32) -> Txn<'static> {
     })
 }
 
-pub fn set_acl(path: &str, acl: Vec<Acl<'static>>, version: i32) -> Txn<'static> {
+pub(crate) fn set_acl(path: &str, acl: Vec<Acl<'static>>, version: i32) -> Txn<'static> {
     Txn::SetAcl(SetAclTxn {
         path: path.to_owned().into(),
         acl: Some(acl),
@@ -493,7 +492,7 @@ pub fn set_acl(path: &str, acl: Vec<Acl<'static>>, version: i32) -> Txn<'static>
     })
 }
 
-pub fn check(path: &str) -> Txn<'static> {
+pub(crate) fn check(path: &str) -> Txn<'static> {
     Txn::Check(CheckVersionTxn {
         path: path.to_owned().into(),
         version: 1,
@@ -502,7 +501,7 @@ pub fn check(path: &str) -> Txn<'static> {
 
 impl Model {
     /// Like [`Model::assert_equals`], for trees whose quota usage was computed at a different time.
-    pub fn assert_equals_but_quotas(&self, tree: &Tree) {
+    pub(crate) fn assert_equals_but_quotas(&self, tree: &Tree) {
         assert!(self.quotas.is_empty() && !tree.has_quotas());
         self.assert_equals(tree);
     }

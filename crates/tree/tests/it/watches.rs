@@ -3,11 +3,9 @@
 //!
 //! The numbers refer to the client protocol checklist.
 
-mod support;
-
+use crate::support::*;
 use proptest::prelude::*;
 use std::collections::{BTreeMap, BTreeSet};
-use support::*;
 use zooid_proto::client::event::{CHILDREN_CHANGED, CREATED, DATA_CHANGED, DELETED};
 use zooid_proto::records::Acl;
 use zooid_proto::txn::Txn;
@@ -355,7 +353,7 @@ fn c86_c87_events_carry_the_acl_to_check() {
     assert_eq!(lists(&mut w, &delete("/a")), [(DELETED, secret)]);
     // A one-time watch is consumed even if its event is filtered out.
     w.watches.add(2, "/x", Mode::StdData);
-    w.run(&support::create("/x", None, false));
+    w.run(&crate::support::create("/x", None, false));
     assert!(!w.watches.contains(2, "/x", WatchType::Data));
 }
 

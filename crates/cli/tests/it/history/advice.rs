@@ -4,7 +4,7 @@ use std::fs;
 
 use zooid_client::CreateMode::Persistent;
 
-use crate::fixture::{Fixture, Output, create};
+use crate::history::fixture::{Fixture, Output, create};
 
 #[track_caller]
 fn succeeds(fixture: &Fixture, line: &str) -> Output {

@@ -6,7 +6,7 @@ use serde_json::Value;
 use zooid_client::CreateMode::{Container, Ephemeral, Persistent};
 use zooid_client::{Acl, Op, acl};
 
-use crate::fixture::{Fixture, create, items, text};
+use crate::history::fixture::{Fixture, create, items, text};
 
 /// A change as `path zxid kind data`.
 fn line(path: &str, change: &Value, kind: &str, data: &Value) -> String {

@@ -7,7 +7,7 @@ use serde_json::Value;
 use zooid_client::Acl;
 use zooid_client::CreateMode::{Ephemeral, Persistent};
 
-use crate::fixture::{Fixture, create, items, text};
+use crate::history::fixture::{Fixture, create, items, text};
 
 const BACKUP: &str = "backup.place=backup\nbackup.intervalInSeconds=1";
 

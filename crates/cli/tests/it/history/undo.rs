@@ -3,7 +3,7 @@
 use zooid_client::CreateMode::{Ephemeral, Persistent, PersistentSequential};
 use zooid_client::{Client, Op, acl};
 
-use crate::fixture::{Fixture, Output, create};
+use crate::history::fixture::{Fixture, Output, create};
 
 /// Deletes nodes in one transaction, and returns its zxid.
 async fn delete(client: &Client, paths: &[&str]) -> i64 {

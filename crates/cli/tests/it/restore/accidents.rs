@@ -10,10 +10,10 @@ use zooid_client::{Client, CreateMode, Options, SessionState, acl};
 use zooid_http::client::Request;
 use zooid_store::{DataDirs, OsFileSystem};
 
-use crate::backups::{back_up, back_up_as, restore};
+use crate::restore::backups::{back_up, back_up_as, restore};
+use crate::restore::servers::{Server, assert_says, run, zooid};
+use crate::restore::sites::{command, run_quoted};
 use crate::server::WAIT_TIMEOUT;
-use crate::servers::{Server, assert_says, run, zooid};
-use crate::sites::{command, run_quoted};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 

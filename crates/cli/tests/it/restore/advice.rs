@@ -2,10 +2,10 @@
 
 use std::fs;
 
-use crate::accidents::{expect, put, take_backup};
-use crate::members::Ensemble;
-use crate::servers::assert_says;
-use crate::sites::{AS_SUPER, SUPER_DIGEST, Site, command, run_quoted};
+use crate::restore::accidents::{expect, put, take_backup};
+use crate::restore::members::Ensemble;
+use crate::restore::servers::assert_says;
+use crate::restore::sites::{AS_SUPER, SUPER_DIGEST, Site, command, run_quoted};
 
 #[tokio::test]
 async fn the_membership_is_changed_with_reconfig() {

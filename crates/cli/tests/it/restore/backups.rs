@@ -6,7 +6,7 @@ use zooid_backup::{Archive, EncryptionKeys, LogSegment, Timeline};
 use zooid_store::log_reader::LogReader;
 use zooid_store::{DataDirs, OsFileSystem};
 
-use crate::servers::{run, zooid};
+use crate::restore::servers::{run, zooid};
 
 /// Stores the snapshots and the log of a stopped server as one timeline.
 pub(crate) async fn back_up(data: &Path, location: &Path) {

@@ -5,9 +5,9 @@ use std::time::Duration;
 
 use zooid_client::{Client, CreateMode, acl};
 
-use crate::backups::{back_up, restore};
-use crate::members::Ensemble;
-use crate::servers::{Server, assert_says, connect, run, zooid};
+use crate::restore::backups::{back_up, restore};
+use crate::restore::members::Ensemble;
+use crate::restore::servers::{Server, assert_says, connect, run, zooid};
 
 async fn put(client: &Client, path: &str) -> i64 {
     let (open, mode) = (acl::open(), CreateMode::Persistent);

@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use zooid_client::{Acl, Client, CreateMode, Op, acl, perms};
 
-use crate::door::{Door, GET_DATA, MULTI, Then};
-use crate::servers::{Server, assert_says, copy, run, zooid};
+use crate::restore::door::{Door, GET_DATA, MULTI, Then};
+use crate::restore::servers::{Server, assert_says, copy, run, zooid};
 
 const TTL: &str = "-Dzookeeper.extendedTypesEnabled=true";
 /// The hash of `bob:secret`.

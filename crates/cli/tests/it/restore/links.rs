@@ -5,12 +5,12 @@ use std::fs;
 use serde_json::{Value, json};
 use zooid_client::{Acl, Client, acl, perms};
 
-use crate::accidents::{expect, has, put, take_backup};
-use crate::backups::restore;
-use crate::members::Ensemble;
+use crate::restore::accidents::{expect, has, put, take_backup};
+use crate::restore::backups::restore;
+use crate::restore::members::Ensemble;
+use crate::restore::servers::{Server, assert_says, copy};
+use crate::restore::sites::{AS_SUPER, Link, Site, command, run_quoted};
 use crate::server::WAIT_TIMEOUT;
-use crate::servers::{Server, assert_says, copy};
-use crate::sites::{AS_SUPER, Link, Site, command, run_quoted};
 
 const RECORD: &str = "/zooid/links/standby/source";
 const CLONE_ERROR: &str = "may be a clone";

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 
 use zooid_ports::free_ports;
 
-use crate::servers::{Server, zooid};
+use crate::restore::servers::{Server, zooid};
 
 /// Members on free ports, with their directories.
 pub(crate) struct Ensemble {

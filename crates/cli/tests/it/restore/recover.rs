@@ -4,8 +4,8 @@ use std::fs;
 
 use zooid_client::{Client, CreateMode, acl};
 
-use crate::members::Ensemble;
-use crate::servers::{Server, assert_says, connect, copy, run, zooid};
+use crate::restore::members::Ensemble;
+use crate::restore::servers::{Server, assert_says, connect, copy, run, zooid};
 
 fn recover(ensemble: &Ensemble, id: usize, words: &[&str]) -> (Option<i32>, String) {
     run(zooid()

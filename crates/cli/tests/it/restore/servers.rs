@@ -5,8 +5,8 @@ use std::process::{Command, Output, Stdio};
 
 use zooid_client::{Client, Options};
 
-use super::server::WAIT_TIMEOUT;
-pub(crate) use super::server::{Server, zooid};
+use crate::server::WAIT_TIMEOUT;
+pub(crate) use crate::server::{Server, zooid};
 
 /// Runs a command to completion, and returns its exit code and its combined stdout and stderr.
 pub(crate) fn run(command: &mut Command) -> (Option<i32>, String) {

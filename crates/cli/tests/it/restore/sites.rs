@@ -7,8 +7,8 @@ use std::time::{Duration, Instant};
 
 use rustix::process::{Pid, Signal, kill_process};
 
+use crate::restore::servers::{Server, run, zooid};
 use crate::server::WAIT_TIMEOUT;
-use crate::servers::{Server, run, zooid};
 
 /// The option that authenticates as the super user of every site.
 pub(crate) const AS_SUPER: &str = "--auth digest:super:secret";

@@ -1,7 +1,7 @@
 //! Fast failover costs no client its connection in a disturbance that it would otherwise survive.
 
-use crate::failover::{codes, exists, global_sessions, sync};
-use crate::world::{Hello, NEW, World, create, settings};
+use crate::ensemble::failover::{codes, exists, global_sessions, sync};
+use crate::ensemble::world::{Hello, NEW, World, create, settings};
 use std::sync::atomic::Ordering;
 use zooid_node::Settings;
 use zooid_proto::ErrorCode::{NoNode, Ok};

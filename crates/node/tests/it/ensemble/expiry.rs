@@ -1,7 +1,7 @@
 //! Only a client's activity extends its session, however unsteady the ensemble is.
 
-use crate::failover::{codes, exists, global_sessions};
-use crate::world::{ClientId, Hello, MemberIndex, NEW, World, create, settings};
+use crate::ensemble::failover::{codes, exists, global_sessions};
+use crate::ensemble::world::{ClientId, Hello, MemberIndex, NEW, World, create, settings};
 use zooid_proto::ErrorCode::Ok;
 use zooid_proto::client::create_mode::EPHEMERAL;
 

@@ -1,10 +1,9 @@
 //! Keeper's write extensions through learners, and leadership transfer.
 
-#[path = "../support/keeper.rs"]
-mod requests;
-
-use crate::world::{ClientId, MemberIndex, NEW, World, settings};
-use requests::{create, delete, multi, node, path, remove_recursive, results, single};
+use crate::ensemble::world::{ClientId, MemberIndex, NEW, World, settings};
+use crate::support::keeper::{
+    create, delete, multi, node, path, remove_recursive, results, single,
+};
 use zooid_node::Settings;
 use zooid_proto::client::GetDataRequest;
 use zooid_proto::client::create_mode::{EPHEMERAL, PERSISTENT_SEQUENTIAL};

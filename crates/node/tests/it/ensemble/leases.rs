@@ -1,8 +1,8 @@
 //! A member confirms with a quorum what it lets a client believe: that its view is current, and that
 //! its session is alive.
 
-use crate::failover::{codes, exists, global_sessions, sync};
-use crate::world::{Hello, NEW, World, create};
+use crate::ensemble::failover::{codes, exists, global_sessions, sync};
+use crate::ensemble::world::{Hello, NEW, World, create};
 use std::sync::atomic::Ordering;
 use zooid_node::Settings;
 use zooid_proto::ErrorCode::{NoNode, Ok};

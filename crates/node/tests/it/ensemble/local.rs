@@ -1,6 +1,6 @@
 //! Local sessions and their upgrade to global sessions.
 
-use crate::world::{Hello, NEW, World, create, settings};
+use crate::ensemble::world::{Hello, NEW, World, create, settings};
 use std::sync::atomic::Ordering;
 use zooid_node::Settings;
 use zooid_proto::ErrorCode;

@@ -1,6 +1,6 @@
 //! The metrics that ensemble members record.
 
-use crate::world::{NEW, World, create, settings};
+use crate::ensemble::world::{NEW, World, create, settings};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use tracing::span::{Attributes, Id, Record};
@@ -62,7 +62,7 @@ fn leaders_and_learners_count_proposals_and_commits() {
     }
     let moved = world.client((leader + 1) % 3, NEW);
     world.ask(moved.0, &[create("/e", 1)]);
-    let back = crate::world::Hello {
+    let back = crate::ensemble::world::Hello {
         session: moved.1,
         ..NEW
     };

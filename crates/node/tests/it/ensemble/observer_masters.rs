@@ -1,7 +1,7 @@
 //! Sessions keep their order and their connections behind an observer master.
 
-use crate::failover::{codes, exists, global_sessions, pipeline_survives_in, sync};
-use crate::world::{Hello, Kind, MemberIndex, NEW, World, create, settings};
+use crate::ensemble::failover::{codes, exists, global_sessions, pipeline_survives_in, sync};
+use crate::ensemble::world::{Hello, Kind, MemberIndex, NEW, World, create, settings};
 use zooid_node::Settings;
 use zooid_proto::ErrorCode::{NoNode, NodeExists, Ok};
 use zooid_proto::client::create_mode::{EPHEMERAL, PERSISTENT, PERSISTENT_SEQUENTIAL};

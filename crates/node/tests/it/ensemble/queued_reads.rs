@@ -1,7 +1,7 @@
 //! Reads between pipelined writes on a leader, a follower and an observer.
 
-use crate::pipeline_model::{self, PARENT, SessionHistory, random_pipeline};
-use crate::world::{ClientId, NEW, World, create, settings};
+use crate::ensemble::world::{ClientId, NEW, World, create, settings};
+use crate::support::pipeline_model::{self, PARENT, SessionHistory, random_pipeline};
 use std::sync::atomic::Ordering;
 use zooid_node::Settings;
 use zooid_proto::ErrorCode;

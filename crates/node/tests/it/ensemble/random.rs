@@ -1,8 +1,8 @@
 //! Randomized test in which clients connect, disconnect and move during partitions. Acknowledged
 //! writes must survive, ephemeral nodes must end with their sessions, and counters must balance.
 
-use crate::feed::{self, FeedReader};
-use crate::world::{ClientId, Hello, World, create, settings};
+use crate::ensemble::feed::{self, FeedReader};
+use crate::ensemble::world::{ClientId, Hello, World, create, settings};
 use std::sync::atomic::Ordering;
 use zooid_node::Settings;
 use zooid_proto::ErrorCode;

@@ -1,8 +1,8 @@
 //! A resumed session reads its own earlier writes, whichever members it wrote through and reconnects to.
 //! These members have no fast failover, and so use the barrier; `failover` tests the logged move.
 
-use crate::world::{Hello, NEW, World, create, settings};
-use crate::writes::every_kind_of_write;
+use crate::ensemble::world::{Hello, NEW, World, create, settings};
+use crate::support::writes::every_kind_of_write;
 use zooid_node::Settings;
 use zooid_proto::client::create_mode::PERSISTENT;
 use zooid_proto::client::{ExistsRequest, SyncRequest};

@@ -1,6 +1,6 @@
 //! Per-client resource limits, and the errors that a client gets when it exceeds them.
 
-use crate::driver::{Frame, World, create, exists, get, set};
+use crate::standalone::driver::{Frame, World, create, exists, get, set};
 use zooid_node::{CloseReason, Settings};
 use zooid_proto::ErrorCode;
 use zooid_proto::client::{

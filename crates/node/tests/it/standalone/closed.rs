@@ -1,6 +1,6 @@
 //! Write fencing of subtrees through the node `/zooid/closed`.
 
-use crate::driver::{Frame, OPTIONS, PeerId, World, create, delete, get, set};
+use crate::standalone::driver::{Frame, OPTIONS, PeerId, World, create, delete, get, set};
 use zooid_node::auth::digest_of;
 use zooid_node::{DigestAlgorithm, Settings};
 use zooid_proto::ErrorCode::{self, NotReadOnly, Ok};

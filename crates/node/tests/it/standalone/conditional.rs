@@ -1,6 +1,6 @@
 //! Writes that require the `czxid` of their node.
 
-use crate::driver::{World, create, delete, exists, set};
+use crate::standalone::driver::{World, create, delete, exists, set};
 use zooid_proto::client::{MultiOp, MultiRequest, SetAclRequest};
 use zooid_proto::ops::{CzxidGuardedWrite, Request};
 use zooid_proto::records::{Acl, perms};

@@ -1,6 +1,6 @@
 //! A parent whose child counter reaches its end.
 
-use crate::driver::{OPTIONS, World, create, delete};
+use crate::standalone::driver::{OPTIONS, World, create, delete};
 use zooid_proto::ErrorCode;
 use zooid_proto::client::create_mode::{PERSISTENT, PERSISTENT_SEQUENTIAL};
 use zooid_proto::records::StatPersisted;

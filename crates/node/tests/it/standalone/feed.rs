@@ -1,6 +1,6 @@
 //! The change feed of a standalone server, read live and from the log.
 
-use crate::driver::{PeerId, World, create, set};
+use crate::standalone::driver::{PeerId, World, create, set};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use zooid_node::ConnWaker;

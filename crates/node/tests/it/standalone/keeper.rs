@@ -1,12 +1,10 @@
 //! ClickHouse Keeper's extensions: discovery here, the operations in the submodules.
 
 mod reads;
-#[path = "../support/keeper.rs"]
-mod requests;
 mod writes;
 
-use crate::driver::{Frame, PeerId, World};
-use requests::{RawRequest, create, multi, node, path, remove_recursive, single};
+use crate::standalone::driver::{Frame, PeerId, World};
+use crate::support::keeper::{RawRequest, create, multi, node, path, remove_recursive, single};
 use zooid_node::Settings;
 use zooid_proto::client::{CreateRequest, GetDataRequest, MultiOp};
 use zooid_proto::keeper::{

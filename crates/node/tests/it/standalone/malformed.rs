@@ -1,8 +1,8 @@
 //! Malformed input must produce an error reply or a close, never a panic, and the result must not
 //! depend on how the bytes are split.
 
-use crate::driver::{Frame, World, create, frame, get, handshake, set};
-use crate::random::{Random, with_seeds};
+use crate::standalone::driver::{Frame, World, create, frame, get, handshake, set};
+use crate::standalone::random::{Random, with_seeds};
 use zooid_node::{CloseReason, Settings};
 use zooid_proto::ErrorCode;
 use zooid_proto::OpCode;

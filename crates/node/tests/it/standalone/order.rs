@@ -1,7 +1,9 @@
 //! Ordering guarantees: durability precedes replies and events, events precede replies, and a
 //! session's writes precede its later reads.
 
-use crate::driver::{Frame, PeerId, World, create, delete, exists, get, handshake, set};
+use crate::standalone::driver::{
+    Frame, PeerId, World, create, delete, exists, get, handshake, set,
+};
 use zooid_node::CloseReason;
 use zooid_proto::ErrorCode;
 use zooid_proto::client::{Empty, GetChildrenRequest, MultiOp, MultiRequest, event};
@@ -210,8 +212,8 @@ fn pipelined_requests_are_answered_in_order() {
 fn requests_may_arrive_byte_by_byte() {
     let (mut world, one, _) = two_clients();
     let mut bytes = Vec::new();
-    crate::driver::frame(&mut bytes, 1, &create("/a", b"1", create_mode::PERSISTENT));
-    crate::driver::frame(&mut bytes, 2, &get("/a", false));
+    crate::standalone::driver::frame(&mut bytes, 1, &create("/a", b"1", create_mode::PERSISTENT));
+    crate::standalone::driver::frame(&mut bytes, 2, &get("/a", false));
     for byte in bytes {
         world.bytes(one, &[byte]);
     }

@@ -1,7 +1,7 @@
 //! A transaction too large for Java to read back must never reach the log (ZOOKEEPER-4306). It
 //! would be acknowledged and then fail every restart.
 
-use crate::driver::{Frame, World, create, exists};
+use crate::standalone::driver::{Frame, World, create, exists};
 use zooid_node::Settings;
 use zooid_proto::ErrorCode;
 use zooid_proto::client::{AuthPacket, CreateRequest, Empty, MultiOp, MultiRequest, create_mode};

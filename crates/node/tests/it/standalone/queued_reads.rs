@@ -1,9 +1,9 @@
 //! Reads between pipelined writes: they do not hold back the later writes, they see the state at
 //! their position, and they keep the limits of the reads that a connection answers itself.
 
-use crate::driver::{Frame, PeerId, World, create, exists, frame, get, set};
-use crate::pipeline_model::{self, PARENT, SessionHistory, random_pipeline};
-use crate::random::with_seeds;
+use crate::standalone::driver::{Frame, PeerId, World, create, exists, frame, get, set};
+use crate::standalone::random::with_seeds;
+use crate::support::pipeline_model::{self, PARENT, SessionHistory, random_pipeline};
 use std::sync::atomic::Ordering;
 use zooid_node::Settings;
 use zooid_proto::client::create_mode::PERSISTENT;

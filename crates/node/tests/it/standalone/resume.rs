@@ -1,7 +1,7 @@
 //! A resumed session reads its own earlier writes, and its old connection can add none.
 
-use crate::driver::{Frame, PeerId, World, create, exists, get, handshake};
-use crate::writes::every_kind_of_write;
+use crate::standalone::driver::{Frame, PeerId, World, create, exists, get, handshake};
+use crate::support::writes::every_kind_of_write;
 use zooid_proto::ErrorCode;
 use zooid_proto::client::{ConnectResponse, SyncRequest, create_mode};
 use zooid_proto::ops::Request;

@@ -1,7 +1,7 @@
 //! Authentication and authorization, including regression tests for vulnerabilities in Apache
 //! ZooKeeper.
 
-use crate::driver::{Frame, PeerId, World, create, exists, get, handshake, set};
+use crate::standalone::driver::{Frame, PeerId, World, create, exists, get, handshake, set};
 use std::sync::Arc;
 use zooid_node::auth::{certified, digest_of, sasl::SaslAcceptorFactory};
 use zooid_node::link::MAX_IDENTITIES;
@@ -448,9 +448,13 @@ fn cve_2024_23944_watches_tell_nothing_of_hidden_nodes() {
     ask(
         &mut world,
         ann,
-        &crate::driver::delete("/open/hidden/below"),
+        &crate::standalone::driver::delete("/open/hidden/below"),
     );
-    ask(&mut world, ann, &crate::driver::delete("/open/hidden"));
+    ask(
+        &mut world,
+        ann,
+        &crate::standalone::driver::delete("/open/hidden"),
+    );
     assert_eq!(world.frames(anonymous), []);
     ask(
         &mut world,

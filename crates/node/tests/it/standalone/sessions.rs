@@ -1,6 +1,6 @@
 //! Time-dependent behaviour: session expiry, the sweep of container and TTL nodes, and restarts.
 
-use crate::driver::{Frame, World, create, exists, get, set};
+use crate::standalone::driver::{Frame, World, create, exists, get, set};
 use std::sync::atomic::Ordering;
 use zooid_node::{CloseReason, Settings};
 use zooid_proto::ErrorCode;
@@ -250,7 +250,7 @@ fn used_containers_and_old_nodes_are_swept() {
     for path in ["/used/child", "/in-use/child"] {
         world.send(client, &create(path, b"", create_mode::PERSISTENT));
     }
-    world.send(client, &crate::driver::delete("/used/child"));
+    world.send(client, &crate::standalone::driver::delete("/used/child"));
     world.sync();
     world.send(client, &exists("/used", true));
     world.frames(client);
@@ -293,7 +293,7 @@ fn a_child_comes_too_late_for_a_container_that_is_being_swept() {
     };
     world.send(client, &Request::CreateContainer(container));
     world.send(client, &create("/c/child", b"", create_mode::PERSISTENT));
-    world.send(client, &crate::driver::delete("/c/child"));
+    world.send(client, &crate::standalone::driver::delete("/c/child"));
     world.sync();
     world.pass(11_000);
     assert_eq!(world.writing().len(), 1);
@@ -312,7 +312,7 @@ fn closing_a_session_spares_a_node_recreated_by_another() {
     let (second, response) = world.connect(60_000);
     world.send(first, &create("/lock", b"", create_mode::EPHEMERAL));
     world.sync();
-    world.send(first, &crate::driver::delete("/lock"));
+    world.send(first, &crate::standalone::driver::delete("/lock"));
     world.send(second, &create("/lock", b"", create_mode::EPHEMERAL));
     world.send(first, &create("/own", b"", create_mode::EPHEMERAL));
     world.send(first, &set("/own", b"more"));

@@ -1,6 +1,6 @@
 //! The warnings about slow requests.
 
-use crate::driver::{World, create, get, set};
+use crate::standalone::driver::{World, create, get, set};
 use std::fmt::{Debug, Write as _};
 use std::sync::{Arc, Mutex};
 use tracing::field::{Field, Visit};

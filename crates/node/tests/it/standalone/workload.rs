@@ -1,8 +1,8 @@
 //! Randomized clients on a disk of random speed. Every logged digest must match the tree, and
 //! replaying the log must produce the tree that clients saw.
 
-use crate::driver::{Frame, PeerId, World};
-use crate::random::{Random, with_seeds};
+use crate::standalone::driver::{Frame, PeerId, World};
+use crate::standalone::random::{Random, with_seeds};
 use std::sync::atomic::Ordering;
 use zooid_node::{CloseReason, Settings};
 use zooid_proto::ErrorCode;
@@ -137,7 +137,7 @@ impl Run {
         assert_eq!(outstanding, 0, "requests are outstanding without a client");
         let mut zxid = 0;
         let mut digests = 0;
-        let mut replayed = Tree::new(crate::driver::OPTIONS);
+        let mut replayed = Tree::new(crate::standalone::driver::OPTIONS);
         for payload in &self.world.log {
             let entry = LogEntry::decode(payload).expect("an entry");
             assert_eq!(entry.header.zxid, zxid + 1, "no number is left out");

@@ -13,9 +13,9 @@ use zooid_recipes::{
     RecipeOptions, Semaphore,
 };
 
-use crate::judge::{Judge, Share};
-use crate::world::{Dice, World};
-use crate::{sweep, sweep_steps};
+use crate::simulated::judge::{Judge, Share};
+use crate::simulated::world::{Dice, World};
+use crate::simulated::{sweep, sweep_steps};
 
 const PATH: &str = "/recipes/one";
 

@@ -7,7 +7,7 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use tokio::time::{Instant, sleep};
 
-use crate::world::World;
+use crate::simulated::world::World;
 
 /// How long a node may outlive its hold.
 const CLEAN: Duration = Duration::from_secs(120);

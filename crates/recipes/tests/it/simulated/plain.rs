@@ -11,9 +11,9 @@ use zooid_recipes::{
     NamingConvention, Queue, ReadWriteLock, RecipeOptions, Semaphore,
 };
 
-use crate::server::USED_UP;
-use crate::sweep;
-use crate::world::{DEAF, World};
+use crate::simulated::server::USED_UP;
+use crate::simulated::sweep;
+use crate::simulated::world::{DEAF, World};
 
 const PATH: &str = "/recipes/one";
 
@@ -316,7 +316,7 @@ fn numbers_that_are_nearly_used_up_are_refused() {
 #[test]
 fn a_queue_explains_an_exhausted_sequence_counter() {
     calm(|_, client, _| async move {
-        let queue = zooid_recipes::Queue::new(&client, crate::server::EXHAUSTED);
+        let queue = zooid_recipes::Queue::new(&client, crate::simulated::server::EXHAUSTED);
         let refused = queue.put("item").await.unwrap_err();
         assert!(matches!(refused, Error::UsedUp { .. }), "{refused}");
     });

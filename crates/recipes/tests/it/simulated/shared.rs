@@ -14,8 +14,8 @@ use zooid_recipes::{
     TreeCache,
 };
 
-use crate::sweep;
-use crate::world::{Dice, World};
+use crate::simulated::sweep;
+use crate::simulated::world::{Dice, World};
 
 const PATH: &str = "/recipes/one";
 

@@ -13,8 +13,8 @@ use zooid_recipes::{
     NamingConvention, Queue, QueueKind, RecipeOptions, Strategy, TreeCache,
 };
 
-use crate::sweep_steps;
-use crate::world::{TIMEOUT, World};
+use crate::simulated::sweep_steps;
+use crate::simulated::world::{TIMEOUT, World};
 
 const PATH: &str = "/recipes/one";
 const SECOND: Duration = Duration::from_secs(1);

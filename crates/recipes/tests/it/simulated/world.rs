@@ -14,7 +14,7 @@ use tokio::time::{Instant, sleep, sleep_until};
 use zooid_client::{Client, Dialer, Options, Security, SessionState};
 use zooid_node::Settings;
 
-use crate::server::Server;
+use crate::simulated::server::Server;
 
 /// The clients' session timeout. The server grants at least two ticks.
 pub(crate) const TIMEOUT: Duration = Duration::from_secs(6);
@@ -170,7 +170,7 @@ impl World {
         });
     }
 
-    /// Returns the current round of [`sweep_steps`](crate::sweep_steps).
+    /// Returns the current round of [`sweep_steps`](crate::simulated::sweep_steps).
     pub(crate) fn round(&self) -> u64 {
         self.seed / FAULTS / STEPS
     }

@@ -2,7 +2,7 @@
 
 mod matrix;
 mod requests;
-#[path = "../../../../tls/tests/support/mod.rs"]
+#[path = "../../../../tls/tests/it/support.rs"]
 mod support;
 mod visibility;
 

@@ -1,8 +1,8 @@
 //! Keeper's lists and its form of multiRead.
 
-use super::requests::{RawRequest, create, delete, node, path, single};
 use super::{Fixture, get, get_op};
-use crate::driver::{World, set};
+use crate::standalone::driver::{World, set};
+use crate::support::keeper::{RawRequest, create, delete, node, path, single};
 use zooid_node::Settings;
 use zooid_proto::ErrorCode::{self, BadArguments, MarshallingError, NoAuth, NoNode};
 use zooid_proto::client::{
@@ -127,7 +127,7 @@ fn each_result_equals_the_reply_to_the_single_request() {
     }
     expected.extend(encoded(&MULTI_END));
     assert_eq!(it.ok(&multi_read(&ops)), expected);
-    let with_write = super::requests::multi(&[delete("/a")]).1;
+    let with_write = crate::support::keeper::multi(&[delete("/a")]).1;
     assert_eq!(it.err(&(22, with_write)), MarshallingError);
 }
 

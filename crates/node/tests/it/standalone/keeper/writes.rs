@@ -1,8 +1,10 @@
 //! Keeper's checks and conditional writes, and the transactions that they become.
 
-use super::requests::{create, delete, multi, node, path, remove_recursive, results, single};
 use super::{Fixture, get_op};
-use crate::driver::{Frame, World, set};
+use crate::standalone::driver::{Frame, World, set};
+use crate::support::keeper::{
+    create, delete, multi, node, path, remove_recursive, results, single,
+};
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex};
 use zooid_node::Settings;
@@ -133,7 +135,7 @@ fn a_check_that_stands_alone_is_not_logged() {
         let check = WriteOp::Standard(MultiOp::Check(CheckVersionRequest { path, version }));
         assert_eq!(it.err(&single(&check)), code);
     }
-    assert_eq!(it.ok(&single(&not_exists("/b", -1))), []);
+    assert_eq!(it.ok(&single(&not_exists("/b", -1))), b"");
     assert_eq!(it.world.log.len(), logged);
 }
 

@@ -1,0 +1,11 @@
+//! The integration tests of `zooid-cli`.
+
+mod backup;
+mod bounds;
+mod certificates;
+mod history;
+mod passwd;
+mod restore;
+mod serve;
+mod server;
+mod tls;

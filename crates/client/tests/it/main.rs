@@ -1,0 +1,6 @@
+//! The integration tests of `zooid-client`.
+
+mod examples;
+mod released;
+mod secure;
+mod watch;

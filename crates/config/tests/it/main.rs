@@ -1,0 +1,14 @@
+//! The integration tests of `zooid-config`.
+
+mod backup;
+mod image_detection;
+mod images;
+mod java_answers;
+mod manual;
+mod members;
+mod members_sasl;
+mod people;
+mod properties;
+mod settings;
+mod tls;
+mod vulnerabilities;

@@ -1,0 +1,3 @@
+//! The integration tests of `zooid-dns`.
+
+mod answers;

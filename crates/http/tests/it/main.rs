@@ -1,0 +1,3 @@
+//! The integration tests of `zooid-http`.
+
+mod serve;

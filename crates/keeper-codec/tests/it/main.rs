@@ -1,0 +1,3 @@
+//! The integration tests of `zooid-keeper-codec`.
+
+mod codec;

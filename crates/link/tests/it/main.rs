@@ -1,0 +1,5 @@
+//! The integration tests of `zooid-link`.
+
+mod location;
+mod switchover;
+mod target;

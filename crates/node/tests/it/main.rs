@@ -1,0 +1,7 @@
+//! The integration tests of `zooid-node`.
+
+mod digests;
+mod ensemble;
+mod fixtures;
+mod standalone;
+mod support;

@@ -1,0 +1,6 @@
+//! The integration tests of `zooid-recipes`.
+
+mod lab;
+mod manual;
+mod shared;
+mod simulated;

@@ -1,0 +1,10 @@
+//! The integration tests of `zooid-sim`.
+
+mod crash_points;
+mod disk;
+mod ensemble;
+mod failover;
+mod past_bugs;
+mod replaced;
+mod rot;
+mod zero_fill;

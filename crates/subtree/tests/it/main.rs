@@ -1,0 +1,4 @@
+//! The integration tests of `zooid-subtree`.
+
+mod listing;
+mod server;
