@@ -15,7 +15,7 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpSocket, TcpStream};
 use tokio::sync::oneshot;
 use tokio::task::JoinHandle;
-use tracing::subscriber::DefaultGuard;
+use tracing::subscriber::{DefaultGuard, NoSubscriber};
 use zooid_client::{Client, ErrorCode, Options, Security};
 use zooid_config::{Config, ConfigSources};
 use zooid_server::net::wire::FilteredSocket;
@@ -77,6 +77,9 @@ impl Running {
         let writer = log.clone();
         let subscriber = tracing_subscriber::fmt().with_ansi(false);
         let subscriber = subscriber.with_writer(move || writer.clone()).finish();
+        // With a single subscriber, `tracing` disables a call site for all threads if a thread without one
+        // reaches it first. A global subscriber prevents that.
+        let _ = tracing::subscriber::set_global_default(NoSubscriber::new());
         let logs = tracing::subscriber::set_default(subscriber);
         let data = tempfile::tempdir().unwrap();
         let text = format!(

@@ -1,6 +1,7 @@
 //! The metrics that ensemble members record.
 
 use crate::ensemble::world::{NEW, World, create, settings};
+use crate::support::with_log;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use tracing::span::{Attributes, Id, Record};
@@ -112,7 +113,7 @@ fn a_slow_write_is_logged_after_the_tree_is_unlocked() {
         shared: world.shared(at).clone(),
         lines: lines.clone(),
     };
-    tracing::subscriber::with_default(log, || {
+    with_log(log, || {
         world.begin(client, &[create("/a", PERSISTENT)]);
         world.now.mono_ms += 11;
         world.pass(0);

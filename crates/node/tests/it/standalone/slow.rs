@@ -1,6 +1,7 @@
 //! The warnings about slow requests.
 
 use crate::standalone::driver::{World, create, get, set};
+use crate::support::with_log;
 use std::fmt::{Debug, Write as _};
 use std::sync::{Arc, Mutex};
 use tracing::field::{Field, Visit};
@@ -56,7 +57,7 @@ fn lines(requests: &[Request<'_>], ms: i64) -> Vec<String> {
     world.send(client, &create("/a", b"", PERSISTENT));
     world.sync();
     let log = Log::default();
-    tracing::subscriber::with_default(log.clone(), || {
+    with_log(log.clone(), || {
         world.send_all(client, requests);
         world.pass(ms);
         world.sync();
@@ -108,7 +109,7 @@ fn a_read_that_waits_for_memory_is_logged_with_that_cause() {
     world.send(client, &create("/long", &[7; 5000], PERSISTENT));
     world.sync();
     let log = Log::default();
-    tracing::subscriber::with_default(log.clone(), || {
+    with_log(log.clone(), || {
         world.be_brief(client, true);
         world.send(client, &get("/long", false));
         world.pass(1001);
