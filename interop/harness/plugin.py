@@ -38,6 +38,7 @@ def pytest_addoption(parser: pytest.Parser) -> None:
     group.addoption("--rounds", type=int, help="the number of rounds, faults or changes of randomised tests")
     group.addoption("--sample", action="store_true", help="omit the tests marked `full`, and use smaller counts")
     group.addoption("--keep", action="store_true", default=bool(os.environ.get("KEEP")), help="keep the temporary directories")
+    group.addoption("--no-server", action="store_true", help="do not require the zooid binary")
 
 
 def pytest_configure(config: pytest.Config) -> None:
@@ -49,7 +50,8 @@ def pytest_configure(config: pytest.Config) -> None:
 
 
 def pytest_sessionstart(session: pytest.Session) -> None:
-    if not (AGAINST_JAVA or session.config.option.collectonly or shutil.which(ZOOID)):
+    option = session.config.option
+    if not (AGAINST_JAVA or option.collectonly or option.no_server or shutil.which(ZOOID)):
         advice = "run `cargo xtask test build`, and set ZOOID=$PWD/target/checked/zooid"
         raise pytest.UsageError(f"there is no zooid binary at {ZOOID}: {advice}")
 

@@ -1,1 +1,1 @@
-"""The Python package: its types and its installation. `run` adds the tests of python/tests."""
+"""The Python package: its types and its installation. `__main__` adds the tests of python/tests."""

@@ -1,0 +1,1 @@
+"""Zooid compiles for macOS on Apple silicon. Nothing runs on a Mac."""

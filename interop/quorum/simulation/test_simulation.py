@@ -1,0 +1,19 @@
+"""The seeds are the same in each run. `cargo xtask sim --for 8h --seed N` tries others."""
+
+from os import getenv
+
+from .simulator import simulate
+
+
+def test_scenarios_pass_and_detect_each_removed_safeguard():
+    simulate("mutations", "--seeds", getenv("GUARD_SEEDS") or 2000)
+
+
+def test_random_faults(pytestconfig, rounds, sampled):
+    """After RUNS ensembles, later seeds follow until FOR seconds or UPTO runs are reached."""
+    runs = rounds or (100 if sampled else 2100)
+    seed = pytestconfig.getoption("seed")
+    simulate(
+        *("ensemble", "--runs", getenv("RUNS") or runs, "--for", getenv("FOR") or 0, "--upto", getenv("UPTO") or runs),
+        *("--seed", (getenv("SEED") or 1) if seed is None else seed, "--threads", getenv("THREADS") or 2),
+    )

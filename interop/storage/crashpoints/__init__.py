@@ -1,0 +1,1 @@
+"""A simulated server that crashes at every disk operation."""
