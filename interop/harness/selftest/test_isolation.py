@@ -1,5 +1,7 @@
 """Code that changes networks refuses to run on the host. All its effects are mocked, in case it does not."""
 
+import os
+import shutil
 import socket
 import subprocess
 from pathlib import Path
@@ -10,7 +12,7 @@ import pytest
 from harness import namespaces, network, resolver
 from harness.expect import Failure
 
-from .test_plugin import run
+from .test_plugin import INTEROP, run
 
 OPERATIONS = [
     network.prepare,
@@ -47,3 +49,20 @@ def test_child(pytestconfig): require_isolation(); assert file(pytestconfig).rea
     code, lines = run(folder, test_a=text % "1 / 0", test_b=text % 'file(config).write_text(namespace("net"))')
     assert (code, lines[-1]) == (1, "1 passed, 1 failed")
     assert any(line.startswith("FAIL child: ZeroDivisionError") for line in lines)
+
+
+@pytest.mark.root
+@pytest.mark.parametrize(("options", "is_isolated"), [([], True), (["--sample"], True), (["-m", "slow or not slow"], False)])
+def test_a_suite_has_its_own_ports_unless_it_may_download(folder, options, is_isolated):
+    suite = Path(folder, "interop/group/probe")
+    suite.mkdir(parents=True)
+    for name in ("run", "pytest.ini"):
+        shutil.copy(INTEROP / name, suite.parents[1])
+    Path(folder, "interop/harness").symlink_to(INTEROP / "harness")
+    with socket.create_server(("127.0.0.1", 0)) as taken:
+        address = taken.getsockname()
+        body = f"with socket.create_server({address}): socket.create_connection({address}).close()"
+        (suite / "test_a.py").write_text(f"import socket\ndef test_binds():\n    {body}")
+        command = [Path(folder, "interop/run"), "probe", *options]
+        done = subprocess.run(command, env=os.environ | {"PYTEST_ADDOPTS": ""}, capture_output=True, text=True, timeout=300)
+    assert ("ok binds" if is_isolated else "Address already in use") in done.stdout, done.stdout + done.stderr
