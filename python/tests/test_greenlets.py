@@ -117,7 +117,12 @@ patch, result = green.monkey_patch, green.greenthread.GreenThread.wait
 }
 
 # eventlet does not support fork.
-CASES = [(library, name) for library in LIBRARIES for name in PROGRAMS if library == "gevent" or "fork" not in name]
+CASES = [
+    pytest.param(library, name, marks=() if name == "contended lock" else pytest.mark.full)
+    for library in LIBRARIES
+    for name in PROGRAMS
+    if library == "gevent" or "fork" not in name
+]
 
 
 @pytest.mark.parametrize("patch", ["", "patch()"], ids=["plain", "monkey-patched"])

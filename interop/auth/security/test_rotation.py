@@ -127,6 +127,7 @@ def test_files_are_replaced_under_load(lab: Lab) -> None:
     note(changes(lab, "replaced", files, change))
 
 
+@pytest.mark.full
 def test_mounted_secret_is_swapped_under_load(lab: Lab) -> None:
     files = Files(lab.folder)
     files.mount(lab.server, lab.ca)

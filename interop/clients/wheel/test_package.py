@@ -44,9 +44,10 @@ def test_types() -> None:
 
 def first_page(folder: Path, *source: object, **environment: str) -> None:
     """Installs the package into an empty environment, and runs the first program of the manual."""
-    run(sys.executable, "-m", "venv", folder / "venv")
+    run(sys.executable, "-m", "venv", "--without-pip", folder / "venv")
     python = folder / "venv/bin/python"
-    run(python, "-m", "pip", "install", "--quiet", "--disable-pip-version-check", *source, cwd=folder, **environment)
+    pip = [sys.executable, "-m", "pip", "--python", python]
+    run(*pip, "install", "--quiet", "--disable-pip-version-check", *source, cwd=folder, **environment)
     page = re.search(r"^```python\n(.*?)^```$", (REPO / "docs/python.md").read_text(encoding="utf-8"), re.M | re.S)
     assert page is not None
     program = page[1].replace('"localhost:2181"', "server.address")

@@ -235,10 +235,12 @@ def test_server_accepts_the_settings(folder: str) -> None:
     require("warning" not in (done.stdout + done.stderr).lower(), lambda: done.stdout + done.stderr)
 
 
+@pytest.mark.full
 def test_api_server_starts(cluster: Cluster) -> None:
     same(cluster.raw("GET", "/readyz"), b"ok", "readiness")
 
 
+@pytest.mark.full
 def test_api_server_accepts_all_objects(cluster: Cluster) -> None:
     """All kinds of objects, with every value that adds something. An unknown field is an error."""
     for name in os.listdir(TYPES):
@@ -266,6 +268,7 @@ def test_api_server_accepts_all_objects(cluster: Cluster) -> None:
             cluster.call("POST", path, one)
 
 
+@pytest.mark.full
 def test_scaling_down_removes_members_first(cluster: Cluster) -> None:
     """Before the number goes down, those that go leave the list, the last one first."""
     path = "/apis/apps/v1/namespaces/default/statefulsets/zk"

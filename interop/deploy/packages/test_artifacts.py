@@ -15,6 +15,7 @@ pytestmark = zooid_only
 
 if not DIST:
 
+    @pytest.mark.full
     def test_packing_is_reproducible(artifacts, pytestconfig):
         sums = [Path(folder, "SHA256SUMS").read_text() for folder in (artifacts, pack(pytestconfig, "repeated"))]
         same(sums[1], sums[0], "checksums of a second run")

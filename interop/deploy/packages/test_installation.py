@@ -135,6 +135,7 @@ def test_image(packages: Packages) -> None:
     podman("pull", "docker-archive:" + packages.file("-image.tar"))
 
 
+@pytest.mark.full
 def test_volumes(packages: Packages) -> None:
     """Volumes, users and variables that were set up for other images."""
     podman = Podman(os.path.join(packages.base, "volumes"))
@@ -187,6 +188,7 @@ def test_volumes(packages: Packages) -> None:
 
 
 @pytest.mark.java
+@pytest.mark.full
 def test_compose(packages: Packages) -> None:
     """Three servers, and a broker that uses them."""
     with Project(os.path.join(packages.base, "compose"), packages.file("-image.tar")) as project:
@@ -208,6 +210,14 @@ def get(machine: Machine, path: str, *words: str) -> str:
     return machine.run("zooid", "cli", *words, "get", path).strip()
 
 
+def test_debian_package_unpacks(packages: Packages) -> None:
+    root = os.path.join(packages.base, "unpacked")
+    run(["dpkg-deb", "--extract", packages.file(".deb"), root])
+    require(os.path.isfile(root + SERVICE), "the configuration is not in the package")
+    require("--kafka" in run([root + "/usr/bin/zooid", "link", "to-kafka", "--help"]), "zooid-kafka is not in the package")
+
+
+@pytest.mark.full
 def test_debian_package(packages: Packages) -> None:
     """Its whole life on a machine of its own."""
     machine = Machine(packages.base)

@@ -89,6 +89,7 @@ def test_pip_installs_a_working_server(as_user, folder, wheel):
 
 
 @pytest.mark.parametrize("launcher", ["uvx --from", "pipx run --spec"], ids=["uvx", "pipx"])
+@pytest.mark.full
 def test_launcher_runs_the_binary(as_user, wheel, server, launcher):
     program, *options = launcher.split()
     command = ["zooid", "cli", "-server", server.connect_string, "create", "/launcher", program]

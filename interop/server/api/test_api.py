@@ -373,12 +373,13 @@ def test_requests_share_a_session(folder: str) -> None:
     client.stop()
 
 
-def test_responses_match_the_openapi_document(server: Server) -> None:
+def test_responses_match_the_openapi_document(server: Server, sampled: bool) -> None:
     """schemathesis asks what the document says, and compares the answers with it."""
     tool = os.path.join(os.path.dirname(sys.executable), "schemathesis")
+    amount = ["--phases=fuzzing", "--max-examples=3"] if sampled else ["--phases=coverage,fuzzing", "--max-examples=15"]
     # Whether a valid request succeeds depends on the tree, so a refusal is fine. A stream of changes has no end.
-    command = [tool, "run", f"http://{HERE}:{server.admin_port}/v1/openapi.json", "--seed=1", "--max-examples=15", "--no-color",
-               "--phases=coverage,fuzzing", "--request-timeout=20", "--continue-on-failure", "--warnings=off",
+    command = [tool, "run", f"http://{HERE}:{server.admin_port}/v1/openapi.json", "--seed=1", *amount, "--no-color",
+               "--request-timeout=20", "--continue-on-failure", "--warnings=off",
                "--exclude-checks=positive_data_acceptance", "--exclude-path=/v1/changes",
                "--suppress-health-check=all", "--generation-database=none"]
     done = subprocess.run(command, cwd=server.folder, text=True, stdout=subprocess.PIPE, stderr=subprocess.STDOUT)

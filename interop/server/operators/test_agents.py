@@ -116,6 +116,7 @@ def test_output_is_parsed_by(kinds: Kinds, parser: str) -> None:
                 raise AssertionError(f"{server!r}: {error!r}") from error
 
 
+@pytest.mark.full
 def test_telegraf_field_types(kinds: Kinds) -> None:
     """Each field keeps its type: a database refuses an integer where there was a text, and Telegraf takes 0.0 for a text."""
     equal = 0

@@ -159,6 +159,7 @@ def access(server: Server) -> list[str]:
 
 
 @zooid_only
+@pytest.mark.full
 def test_lost_member_is_reported_over_tls(folder: str) -> None:
     """Three voters, of which one ends while somebody looks."""
     certificates, port = certify(folder), free_port()
@@ -193,6 +194,7 @@ def test_lost_member_is_reported_over_tls(folder: str) -> None:
         member.kill()
 
 
+@pytest.mark.full
 def test_java_38_over_tls(folder: str) -> None:
     """The newest 3.8, which clients reach over TLS alone."""
     server = standalone(os.path.join(folder, "server"), "8")

@@ -9,6 +9,8 @@ import struct
 import subprocess
 from concurrent.futures import ThreadPoolExecutor
 
+import pytest
+
 from harness import wire
 from harness.expect import DEADLINE_S, eventually, require, same
 from harness.plugin import on, zooid_only
@@ -248,6 +250,7 @@ def test_without_fast_failover_the_voters_choose(ensemble):
 
 
 @on_members("zzz+z", CLASSIC)
+@pytest.mark.full
 def test_a_timeout_and_another_winner_are_failures(ensemble):
     leader, (via, winner) = ensemble.leader(), ensemble.followers()
     same(post(via, f"member={leader.sid}").status, 200, "a request that opens the HTTP session")

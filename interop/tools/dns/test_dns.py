@@ -177,6 +177,7 @@ def test_large_answers_fall_back_to_tcp(world: World) -> None:
     require("tc" in cut.flags and 20 < len(cut.data) < 30, f"an answer of 512 bytes: {cut}")
 
 
+@pytest.mark.full
 def test_churn_of_ten_thousand_services(world: World, seed: int) -> None:
     """Each address has the number of its service, so that an answer can be judged at any time."""
     server = create_server(world.folder / "many" / "server").start().wait_ready()

@@ -15,7 +15,8 @@ from .fixtures import Mount, create_server
 
 def pytest_generate_tests(metafunc: pytest.Metafunc) -> None:
     if "kind" in metafunc.fixturenames and not metafunc.definition.get_closest_marker("parametrize"):
-        metafunc.parametrize("kind", [pytest.param(kind, marks=java_mark(kind)) for kind in dict.fromkeys([KIND, "j"])])
+        marks = {"j": [pytest.mark.java, pytest.mark.full], KIND: java_mark(KIND)}
+        metafunc.parametrize("kind", [pytest.param(kind, marks=marks[kind]) for kind in dict.fromkeys([KIND, "j"])])
 
 
 @pytest.fixture(scope="module")

@@ -283,6 +283,7 @@ def test_data_is_not_altered(lab):
     lab.cli("get", "/a").ok("grün\n€\n")
 
 
+@pytest.mark.full
 def test_large_subtrees(lab):
     lines = ["create /t"]
     for a in range(30):
@@ -298,6 +299,7 @@ def test_large_subtrees(lab):
 
 
 @pytest.mark.java
+@pytest.mark.full
 def test_output_matches_zkcli(lab):
     """Each command runs by both, below a node of its own; what they say and return is the same."""
     lab.root = ""
@@ -311,6 +313,7 @@ def test_session_output_matches_zkcli(lab):
 
 
 @pytest.mark.java
+@pytest.mark.full
 def test_exit_codes_match_zkcli(lab):
     """The program itself, whose exit codes scripts look at."""
     for command, code in [("get /nope", 1), ("bogus", 127)]:

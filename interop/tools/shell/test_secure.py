@@ -170,6 +170,7 @@ def read_until(terminal: int, wanted: str | None) -> str:
 
 
 @against("j")
+@pytest.mark.full
 def test_client_properties_of_zkcli(secure: Secure) -> None:
     """zkCli.sh says the same with the same settings: words, a file of properties, a JAAS file."""
     jaas = f"-Djava.security.auth.login.config={secure.file('jaas.conf')}"
