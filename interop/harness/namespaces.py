@@ -6,6 +6,7 @@ The child is the first process of a PID namespace, so its networks, mounts and p
 
 from __future__ import annotations
 
+import contextlib
 import json
 import os
 import shutil
@@ -22,6 +23,7 @@ from .expect import describe, require
 from .plugin import install
 
 DEFAULT_OPTIONS = ("--mount", "--net")
+EXIT_TIMEOUT_S = 5
 REPORT_FD = "INTEROP_REPORT_FD"
 HOST_NAMESPACES = "INTEROP_HOST_NAMESPACES"
 PARENT_FOLDER = "INTEROP_PARENT_FOLDER"
@@ -109,7 +111,12 @@ def run_child(items: list[pytest.Item], mark: pytest.Mark) -> Iterator[pytest.Te
         os.close(writer)
         try:
             for line in pipe:
-                yield config.hook.pytest_report_from_serializable(config=config, data=json.loads(line))
+                report = config.hook.pytest_report_from_serializable(config=config, data=json.loads(line))
+                if (report.nodeid, report.when) == (items[-1].nodeid, "teardown"):
+                    # The suite's CPU time includes only children that exit by themselves.
+                    with contextlib.suppress(subprocess.TimeoutExpired):
+                        child.wait(EXIT_TIMEOUT_S)
+                yield report
         finally:
             child.kill()
 
