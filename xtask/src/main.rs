@@ -1,6 +1,6 @@
 //! Development commands. See `cargo xtask help`.
 //!
-//! `parts` lists what `test` runs, `run` executes one part, and `lanes` runs suites in parallel. `job` enforces
+//! `parts` lists what `test` runs, `run` executes one part, and `schedule` orders the parts. `job` enforces
 //! timeouts, `summary` parses logs, `tools` finds or installs programs, and `tidy` checks repository rules.
 
 mod bench;
@@ -12,6 +12,7 @@ mod job;
 mod lanes;
 mod parts;
 mod run;
+mod schedule;
 mod sim;
 mod summary;
 mod test;
@@ -28,8 +29,8 @@ cargo xtask test [PART...] [--list] [--full|--sample] [--against java] [--lanes 
     installs what the tests need and runs them: all parts, or the named ones.
     quick             only the crates' tests; needs just Rust and a C compiler
     --list            lists the parts
-    --full            runs every seed, round and layout; the default if parts are named
-    --sample          limits the longest suites to a sample; the default otherwise
+    --full            runs every test, seed and layout; the default if parts are named
+    --sample          limits each part to a sample; the default otherwise
     --against java    runs the suites of interop/ on Apache ZooKeeper instead, to validate
                       the suites themselves
     --lanes 1         number of suites to run in parallel (default 3)

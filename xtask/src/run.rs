@@ -1,7 +1,6 @@
 //! Runs one test part: installs its tools, runs its process and evaluates its log.
 
 mod binaries;
-mod sample;
 
 use std::ffi::OsStr;
 use std::fs::{self, File};
@@ -12,7 +11,7 @@ use std::time::Duration;
 use anyhow::{Context, Result};
 
 use crate::job::{self, Ended};
-use crate::parts::{BUILD, Kind, Part, Schedule};
+use crate::parts::{BUILD, Kind, Part, Stage};
 use crate::summary::{self, Tally};
 use crate::test::duration;
 use crate::{repo, target, tested, tidy, tools};
@@ -25,6 +24,15 @@ const MAX_LINE_WIDTH: usize = 300;
 const MAX_LISTED_FAILURES: usize = 40;
 /// Tags the processes of a suite, so that leaked ones can be found.
 const MARK: &str = "XTASK_SUITE";
+/// A script that runs its arguments, and then prints their CPU time.
+const TIMED: &str = r#""$@"; status=$?; times; exit $status"#;
+/// The programs that suites run.
+const PROGRAMS: [&str; 4] = [
+    "--examples",
+    "--bin=zooid",
+    "--bin=zooid-kafka",
+    "--bin=zooid-differential",
+];
 
 /// The outcome of a part, with the reason if it failed or was skipped.
 pub(crate) enum State {
@@ -33,13 +41,15 @@ pub(crate) enum State {
     Skipped(String),
 }
 
-/// How the suites run.
+/// How the parts run.
 #[derive(Clone, Copy)]
 pub(crate) struct SuiteOptions {
     /// The kind of server that they run on.
     pub(crate) server: &'static str,
-    /// Limits the longest suites to their sample.
+    /// Limits each part to its sample.
     pub(crate) is_sampled: bool,
+    /// The build includes the crates' tests, which keep all CPUs busy while the last crates compile.
+    pub(crate) builds_tests: bool,
 }
 
 /// Buffers the output of a part until it finishes, so that parallel parts do not interleave.
@@ -50,6 +60,8 @@ pub(crate) struct Output {
     pub(crate) failures: Vec<String>,
     /// The lines that name a skipped check.
     pub(crate) skips: Vec<String>,
+    /// The CPU time of the part's processes, including its install.
+    pub(crate) cpu: Duration,
 }
 
 impl Output {
@@ -62,6 +74,7 @@ impl Output {
         self.text.push_str(&other.text);
         self.failures.extend(other.failures);
         self.skips.extend(other.skips);
+        self.cpu += other.cpu;
     }
 }
 
@@ -79,16 +92,17 @@ fn log_path(name: &str) -> PathBuf {
 ///
 /// # Errors
 /// When the install cannot be started.
-pub(crate) fn prepare(part: &Part, output: &mut Output) -> Result<State> {
+pub(crate) fn prepare(part: &Part, options: SuiteOptions, output: &mut Output) -> Result<State> {
     // Name every missing tool, because a part may need both a package and root.
-    let missing: Vec<String> = (part.tools.iter())
+    let missing: Vec<String> = part
+        .tools()
         .filter_map(|tool| tools::provide(tool).err())
         .collect();
     if !missing.is_empty() {
         return Ok(State::Skipped(missing.join("; ")));
     }
-    if let Kind::Suite { .. } = part.kind {
-        return Ok(install(part, output)?.1);
+    if part.has_install() {
+        return install(part, options, output);
     }
     Ok(State::Passed)
 }
@@ -111,64 +125,55 @@ pub(crate) fn execute(
             };
             Ok((report.tally, state))
         }
-        Kind::Command(words) => finish(part, part.name, program(part, words), uncounted, output),
-        Kind::Checks(words) => finish(
-            part,
-            part.name,
-            program(part, words),
-            summary::of_suite,
-            output,
-        ),
-        Kind::Build(words) => finish(part, part.name, cargo(part, words), uncounted, output),
-        Kind::CargoTest(words) => {
-            let command = cargo(part, words);
-            finish(part, part.name, command, summary::of_cargo_test, output)
+        Kind::Command(words) => {
+            let command = command(options, words);
+            finish(part, part.name, command, uncounted, output)
         }
-        Kind::TestBinaries(words) => binaries::run(part, words, output),
+        Kind::Checks(words) => {
+            let command = command(options, words);
+            finish(part, part.name, command, summary::of_suite, output)
+        }
+        Kind::Build => {
+            let mut command = cargo(options, &["build"]);
+            command.args(PROGRAMS);
+            command.args(options.builds_tests.then_some("--tests"));
+            finish(part, part.name, command, uncounted, output)
+        }
+        Kind::Tests { packages, doctests } => {
+            binaries::run(part, options, packages, *doctests, output)
+        }
         Kind::Warnings(words) => {
-            let command = cargo(part, words);
+            let command = cargo(options, words);
             finish(part, part.name, command, summary::of_warnings, output)
         }
-        Kind::Install => install(part, output),
-        Kind::Suite { .. } => suite(part, options, output),
+        Kind::Install => Ok((Tally::default(), State::Passed)),
+        Kind::Suite => suite(part, options, output),
     }
 }
 
-/// Runs a suite's `install` script silently.
-pub(crate) fn download(part: &Part) {
-    if let Ok(log) = File::create(log_path(&format!("{}-download", part.name))) {
-        let limit = Duration::from_secs(part.timeout_s);
-        let _ = job::run(interop(part, &["--install"]), &log, limit, |_| ());
+fn install(part: &Part, options: SuiteOptions, output: &mut Output) -> Result<State> {
+    let mut command = interop(part, options, &["./run", "--install"]);
+    if std::env::var_os("JAVA_TOOL_OPTIONS").is_none() {
+        // Maven and javac run for seconds, so optimising compilation would cost more than it saves.
+        command.env("JAVA_TOOL_OPTIONS", "-XX:TieredStopAtLevel=1");
     }
-}
-
-fn install(part: &Part, output: &mut Output) -> Result<(Tally, State)> {
-    let (tally, state) = finish(
-        part,
-        &format!("{}-install", part.name),
-        interop(part, &["--install"]),
-        uncounted,
-        output,
-    )?;
-    Ok(match state {
-        State::Failed(why) => (tally, State::Failed(format!("its install {why}"))),
-        state => (tally, state),
+    let log = format!("{}-install", part.name);
+    Ok(match finish(part, &log, command, uncounted, output)?.1 {
+        State::Failed(why) => State::Failed(format!("its install {why}")),
+        state => state,
     })
 }
 
 fn suite(part: &Part, options: SuiteOptions, output: &mut Output) -> Result<(Tally, State)> {
     let mark = format!("{}.{}", part.name, std::process::id());
-    let mut command = interop(part, &[]);
-    command.env("SERVER", options.server).env(MARK, &mark);
-    for (variable, value) in sample::variables(part.name) {
-        if options.is_sampled && std::env::var_os(variable).is_none() {
-            output.line(&format!(
-                "       {}: sampled with {variable}={value}",
-                part.name
-            ));
-            command.env(variable, value);
-        }
-    }
+    let words: &[&str] = match part.stage {
+        // Unlike a nice process, an idle one yields its CPU as soon as a server wakes up.
+        Stage::Background if tools::is_there("chrt") => &["chrt", "--idle", "0", "./run"],
+        Stage::Background => &["nice", "-n", "19", "./run"],
+        _ => &["./run"],
+    };
+    let mut command = interop(part, options, words);
+    command.env(MARK, &mark);
     command.env("INTEROP_INSTALLED", part.name.replace('-', "_"));
     let outcome = finish(part, part.name, command, summary::of_suite, output);
     for process in job::end_marked(MARK, &mark) {
@@ -184,56 +189,38 @@ fn uncounted(_log: &str) -> Option<Tally> {
     Some(Tally::default())
 }
 
-/// Builds the command of a part. A background part runs at the lowest CPU priority.
-fn command(part: &Part, program: impl AsRef<OsStr>) -> Command {
-    let mut command = match part.schedule {
-        Schedule::Background => {
-            let mut nice = Command::new("nice");
-            nice.args(["-n", "19"]).arg(program);
-            nice
-        }
-        _ => Command::new(program),
-    };
-    command.env("RUSTC_WORKSPACE_WRAPPER", repo().join("xtask/compile.sh"));
-    if std::env::var_os("CC").is_none() {
-        // The cc crate prefers `HOST_CC`, so other crates do not use the wrapper.
-        command.env("CC", repo().join("xtask/cc.sh"));
-        command.env("HOST_CC", "cc");
-    }
+/// Builds a command with the environment that all parts share.
+fn command(options: SuiteOptions, words: &[impl AsRef<OsStr>]) -> Command {
+    let mut command = Command::new("sh");
     command
-}
-
-fn program(part: &Part, words: &[&str]) -> Command {
-    let mut command = command(part, words[0]);
-    command
-        .args(&words[1..])
+        .args(["-c", TIMED, "sh"])
+        .args(words)
         .current_dir(repo())
-        .env("PATH", tools::path());
+        .env("PATH", tools::path())
+        .env("RUSTC_WORKSPACE_WRAPPER", repo().join("xtask/compile.sh"))
+        .env_remove("INTEROP_SAMPLE")
+        .envs(options.is_sampled.then_some(("INTEROP_SAMPLE", "1")));
+    if std::env::var_os("CC").is_none() {
+        command.env("CC", repo().join("xtask/cc.sh"));
+    }
     command
 }
 
 /// Builds the cargo command for the build that all tests share.
-fn cargo(part: &Part, words: &[&str]) -> Command {
-    let mut command = program(part, &["cargo"]);
-    command.args(words).args(BUILD);
-    command
+fn cargo(options: SuiteOptions, words: &[&str]) -> Command {
+    command(options, &[&["cargo"], words, &BUILD].concat())
 }
 
-/// Builds the command that installs or runs a suite.
-fn interop(part: &Part, options: &[&str]) -> Command {
-    let dir = repo().join("interop");
-    let mut command = command(part, dir.join("run"));
+/// Builds the command that installs or runs a suite. `words` precede the suite's name.
+fn interop(part: &Part, options: SuiteOptions, words: &[&str]) -> Command {
+    let mut command = command(options, words);
     command
-        .args(options)
         .arg(part.name)
-        .current_dir(dir)
-        .env("PATH", tools::path())
+        .args(options.is_sampled.then_some("--sample"))
+        .current_dir(repo().join("interop"))
+        .env("SERVER", options.server)
         .env("ZOOID", tested())
         .env("INTEROP_OUT", target().join("interop"));
-    if std::env::var_os("MAVEN_OPTS").is_none() {
-        // Maven only downloads libraries, so optimising compilation would cost more than it saves.
-        command.env("MAVEN_OPTS", "-XX:TieredStopAtLevel=1 -XX:+UseSerialGC");
-    }
     command
 }
 
@@ -248,11 +235,10 @@ fn finish(
     let path = log_path(log_name);
     let log = File::create(&path).with_context(|| format!("cannot write {}", path.display()))?;
     let read = || String::from_utf8_lossy(&fs::read(&path).unwrap_or_default()).into_owned();
-    let name = command.get_program().to_string_lossy().into_owned();
     let ended = job::run(
         command,
         &log,
-        Duration::from_secs(part.timeout_s),
+        Duration::from_secs(part.timeout_s()),
         |elapsed| {
             let text = read();
             let last: String = text
@@ -265,12 +251,13 @@ fn finish(
             println!("       {}: {} ... {last}", part.name, duration(elapsed));
         },
     )
-    .with_context(|| format!("cannot start {name}"))?;
+    .with_context(|| format!("cannot start {log_name}"))?;
 
     let text = read();
+    output.cpu += summary::cpu_time(&text).unwrap_or_default();
     let tally = count(&text);
     let why = match (ended, tally) {
-        (Ended::TimedOut, _) => Some(format!("timed out after {} min", part.timeout_s / 60)),
+        (Ended::TimedOut, _) => Some(format!("timed out after {} min", part.timeout_s() / 60)),
         (Ended::With(status), _) if !status.success() => Some(format!("ended with {status}")),
         (Ended::With(_), None) => Some("printed no summary line".to_string()),
         (Ended::With(_), Some(tally)) if tally.failed > 0 => Some("has failures".to_string()),

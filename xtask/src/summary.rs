@@ -1,6 +1,7 @@
 //! Extracts totals, failed checks and skipped checks from test logs.
 
 use std::ops::AddAssign;
+use std::time::Duration;
 
 /// Check counts.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -49,6 +50,19 @@ pub(crate) fn of_cargo_test(log: &str) -> Option<Tally> {
         };
     }
     sum
+}
+
+/// Adds the user and system time in the last output of the shell's `times`: `1m2.5s 0m0.25s`.
+pub(crate) fn cpu_time(log: &str) -> Option<Duration> {
+    let parse = |time: &str| {
+        let (minutes, seconds) = time.strip_suffix('s')?.split_once('m')?;
+        let seconds = minutes.parse::<f64>().ok()? * 60.0 + seconds.parse::<f64>().ok()?;
+        Duration::try_from_secs_f64(seconds).ok()
+    };
+    log.lines().rev().find_map(|line| {
+        let (user, system) = line.split_once(' ')?;
+        Some(parse(user)? + parse(system)?)
+    })
 }
 
 /// Counts build warnings as failures.
@@ -136,6 +150,13 @@ mod tests {
             })
         );
         assert_eq!(of_cargo_test("error: could not compile"), None);
+    }
+
+    #[test]
+    fn cpu_time_is_that_of_the_children() {
+        let log = "ok a\n0m0.01s 0m0.00s\n1m2.500000s 0m0.250000s\n";
+        assert_eq!(cpu_time(log), Some(Duration::from_millis(62_750)));
+        assert_eq!(cpu_time("ok a\n"), None);
     }
 
     #[test]

@@ -1,15 +1,15 @@
-//! `cargo xtask test`: selects, schedules and reports the test parts.
+//! `cargo xtask test`: selects and reports the test parts.
 
 use std::collections::BTreeMap;
 use std::fs;
-use std::thread::{JoinHandle, ScopedJoinHandle};
+use std::sync::{Mutex, MutexGuard};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail};
 
-use crate::lanes;
-use crate::parts::{Kind, PARTS, Part, QUICK, Schedule};
+use crate::parts::{PARTS, Part, QUICK};
 use crate::run::{self, Output, State, SuiteOptions};
+use crate::schedule::{self, Steps};
 use crate::summary::Tally;
 use crate::tools;
 
@@ -44,6 +44,7 @@ struct Outcome {
     tally: Tally,
     state: State,
     took: Duration,
+    cpu: Duration,
     /// The failed checks, one per line.
     failures: Vec<String>,
     /// The skipped checks with their reasons, one per line.
@@ -61,7 +62,7 @@ pub(crate) fn test(arguments: &[&str]) -> Result<bool> {
                 "{:<width$} {} (at most {} min)",
                 part.name,
                 part.about,
-                part.timeout_s / 60
+                part.timeout_s() / 60
             );
         }
         return Ok(true);
@@ -69,85 +70,60 @@ pub(crate) fn test(arguments: &[&str]) -> Result<bool> {
     let logs = run::logs();
     fs::create_dir_all(&logs).with_context(|| format!("cannot create {}", logs.display()))?;
     let start = Instant::now();
-    let mut stages: [Vec<&Part>; 4] = Default::default();
-    for &part in &options.parts {
-        stages[stage(part) as usize].push(part);
-    }
-    let [first, crates, suites, mut background] = stages;
-    // Parts that call cargo go last: at the lowest priority they would hold its lock while installs wait.
-    background.sort_by_key(|part| !part.needs_server());
-    let is_exclusive = |prepared: &Prepared| prepared.part.schedule == Schedule::Exclusive;
-    let run = |prepared: Prepared| {
-        println!("       {}: {}", prepared.part.name, prepared.part.about);
-        run_prepared(prepared, &options)
+    let progress = Progress {
+        options: &options,
+        prepared: Mutex::default(),
+        outcomes: Mutex::default(),
     };
-    // Concurrent uses of apt would conflict, as would concurrent installs of one suite. So the first parts get their
-    // tools before the downloads start, and the later parts are prepared after the downloads end.
-    let first = first.into_iter().map(prepare).collect();
-    let crates: Vec<Prepared> = crates.into_iter().map(prepare).collect();
-    let mut downloads = Some(download_ahead([&suites[..], &background[..]].concat()));
-    let mut outcomes = lanes::run(options.lanes, first, is_exclusive, run);
-    let built = !outcomes.iter().any(|o| o.name == "build" && o.failed());
-    let mut install = |part: &'static Part| {
-        if let Some(downloads) = downloads.take() {
-            if !downloads.is_finished() {
-                println!("       waiting for downloads");
-            }
-            downloads
-                .join()
-                .expect("the thread of the downloads does not panic");
-        }
-        if !built && part.needs_server() {
-            return Prepared::failed(part, "there is no server to test");
-        }
-        println!("       {}: install", part.name);
-        prepare(part)
-    };
-    let run_serially = |parts: Vec<Prepared>| lanes::run(1, parts, is_exclusive, run);
-    std::thread::scope(|scope| {
-        // With one lane, everything runs sequentially.
-        let mut begin = |parts| match options.lanes {
-            0 | 1 => {
-                outcomes.extend(run_serially(parts));
-                None
-            }
-            _ => Some(scope.spawn(move || run_serially(parts))),
-        };
-        let crates = begin(crates);
-        let background = begin(background.into_iter().map(&mut install).collect());
-        let suites = suites.into_iter().map(&mut install).collect();
-        let end = |parts: Option<ScopedJoinHandle<Vec<Outcome>>>| {
-            let ended = parts.map(|parts| parts.join().expect("a part does not panic"));
-            ended.unwrap_or_default()
-        };
-        // A concurrent build would starve a suite of CPU.
-        outcomes.extend(end(crates));
-        outcomes.extend(lanes::run(options.lanes, suites, is_exclusive, run));
-        outcomes.extend(end(background));
-    });
+    schedule::run(&options.parts, options.lanes, &progress);
+    let mut outcomes = lock(&progress.outcomes);
+    outcomes.sort_by_key(|outcome| PARTS.iter().position(|part| part.name == outcome.name));
     print_table(&outcomes, start.elapsed());
     Ok(!outcomes.iter().any(Outcome::failed))
 }
 
-/// The phase in which a part runs.
-#[derive(Debug, PartialEq, Eq)]
-enum Stage {
-    /// Up to the build.
-    First,
-    /// The crate tests, which run while the later parts are installed.
-    Crates,
-    Suites,
-    /// In parallel with the last two phases.
-    Background,
+/// The parts that are installed, and those that have finished.
+struct Progress<'a> {
+    options: &'a Options,
+    prepared: Mutex<BTreeMap<&'static str, Prepared>>,
+    outcomes: Mutex<Vec<Outcome>>,
 }
 
-fn stage(part: &Part) -> Stage {
-    match part.kind {
-        _ if part.schedule == Schedule::Background => Stage::Background,
-        Kind::CargoTest(_) | Kind::TestBinaries(_) => Stage::Crates,
-        Kind::Install | Kind::Suite { .. } => Stage::Suites,
-        _ => Stage::First,
+impl Steps for Progress<'_> {
+    fn prefetch(&self, parts: &[&'static Part]) {
+        tools::provide_all(&parts.iter().flat_map(|part| part.tools()).collect());
+        for part in parts.iter().filter(|part| !part.installs_after_build) {
+            let prepared = prepare(part, self.options);
+            if matches!(prepared.state, State::Passed) {
+                lock(&self.prepared).insert(part.name, prepared);
+            }
+        }
     }
+
+    fn install(&self, part: &'static Part) {
+        let build_failed = lock(&self.outcomes)
+            .iter()
+            .any(|o| o.name == "build" && o.failed());
+        let prepared = if build_failed && part.needs_server() {
+            Prepared::failed(part, "there is no server to test")
+        } else if lock(&self.prepared).contains_key(part.name) {
+            return;
+        } else {
+            prepare(part, self.options)
+        };
+        lock(&self.prepared).insert(part.name, prepared);
+    }
+
+    fn run(&self, part: &'static Part) {
+        println!("       {}: {}", part.name, part.about);
+        let prepared = lock(&self.prepared).remove(part.name);
+        let outcome = run_prepared(prepared.expect("a part is installed first"), self.options);
+        lock(&self.outcomes).push(outcome);
+    }
+}
+
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().expect("no part runs under the lock")
 }
 
 impl Options {
@@ -158,6 +134,7 @@ impl Options {
             suites: SuiteOptions {
                 server: "zooid",
                 is_sampled: false,
+                builds_tests: false,
             },
             ci: std::env::var("CI").is_ok_and(|value| value == "true"),
             lanes: LANES,
@@ -194,6 +171,7 @@ impl Options {
         options.suites.is_sampled =
             is_sampled.unwrap_or(names.is_empty() && options.suites.server == "zooid");
         let named = |part: &Part| names.is_empty() || names.contains(&part.name);
+        options.suites.builds_tests = names.is_empty() || names.contains(&"unit");
         // A suite must not test a stale binary.
         let server = std::env::var_os("ZOOID").is_none()
             && PARTS.iter().any(|part| named(part) && part.needs_server());
@@ -221,25 +199,11 @@ impl Outcome {
     }
 }
 
-/// Installs the tools of these parts and runs their network-bound installs, while the first parts use the CPU. Each part
-/// repeats both steps and reports any failure.
-fn download_ahead(parts: Vec<&'static Part>) -> JoinHandle<()> {
-    std::thread::spawn(move || {
-        let needed = parts.iter().flat_map(|part| part.tools);
-        tools::provide_all(&needed.copied().collect());
-        for part in parts.into_iter().filter(|part| part.downloads()) {
-            if part.tools.iter().all(|tool| tools::is_there(tool)) {
-                run::download(part);
-            }
-        }
-    })
-}
-
-fn prepare(part: &'static Part) -> Prepared {
+fn prepare(part: &'static Part, options: &Options) -> Prepared {
     let start = Instant::now();
     let mut output = Output::default();
-    let state =
-        run::prepare(part, &mut output).unwrap_or_else(|error| State::Failed(format!("{error:#}")));
+    let state = run::prepare(part, options.suites, &mut output)
+        .unwrap_or_else(|error| State::Failed(format!("{error:#}")));
     Prepared {
         part,
         output,
@@ -295,6 +259,7 @@ fn run_prepared(prepared: Prepared, options: &Options) -> Outcome {
         tally,
         state,
         took: took + start.elapsed(),
+        cpu: output.cpu,
         failures: output.failures,
         skips: output.skips,
     };
@@ -326,8 +291,8 @@ fn describe(outcome: &Outcome) -> String {
 
 fn print_table(outcomes: &[Outcome], took: Duration) {
     println!(
-        "\n       {:<13}{:>8}{:>8}{:>8}{:>9}",
-        "part", "passed", "failed", "skipped", "time"
+        "\n       {:<21}{:>8}{:>8}{:>8}{:>9}{:>9}",
+        "part", "passed", "failed", "skipped", "time", "CPU"
     );
     let mut sum = Tally::default();
     for outcome in outcomes {
@@ -337,14 +302,16 @@ fn print_table(outcomes: &[Outcome], took: Duration) {
             skipped,
         } = outcome.tally;
         println!(
-            "{:<6} {:<13}{passed:>8}{failed:>8}{skipped:>8}{:>9}",
+            "{:<6} {:<21}{passed:>8}{failed:>8}{skipped:>8}{:>9}{:>9}",
             outcome.word(),
             outcome.name,
-            duration(outcome.took)
+            duration(outcome.took),
+            duration(outcome.cpu)
         );
         sum += outcome.tally;
     }
-    println!("{:<44}{:>9}", "", duration(took));
+    let cpu = outcomes.iter().map(|outcome| outcome.cpu).sum();
+    println!("{:<52}{:>9}{:>9}", "", duration(took), duration(cpu));
     for line in skipped(outcomes) {
         println!("{line}");
     }
@@ -412,27 +379,6 @@ mod tests {
     }
 
     #[test]
-    fn suites_follow_what_runs_alone_before_them() {
-        let first = PARTS.iter().take_while(|part| !part.needs_server());
-        let first: Vec<_> = first.map(|part| part.name).collect();
-        assert_eq!(first.first(), Some(&"tidy"));
-        assert!(first.contains(&"build"));
-        let suites = PARTS.iter().filter(|part| part.needs_server());
-        assert_eq!(first.len() + suites.count(), PARTS.len());
-    }
-
-    #[test]
-    fn the_build_comes_before_all_that_needs_it() {
-        let stage_of = |name| stage(PARTS.iter().find(|part| part.name == name).unwrap());
-        assert_eq!(stage_of("build"), Stage::First);
-        assert_eq!(stage_of("unit"), Stage::Crates);
-        assert_eq!(stage_of("oracle"), Stage::Suites);
-        assert_eq!(stage_of("simulation"), Stage::Background);
-        let first = PARTS.iter().filter(|part| stage(part) == Stage::First);
-        assert!(first.into_iter().all(|part| !part.needs_server()));
-    }
-
-    #[test]
     fn a_suite_without_a_server_has_failed() {
         let options = Options::parse(&["words"]).unwrap();
         let words = PARTS.iter().find(|part| part.name == "words").unwrap();
@@ -464,6 +410,7 @@ mod tests {
             tally: Tally::default(),
             state,
             took: Duration::ZERO,
+            cpu: Duration::ZERO,
             failures: Vec::new(),
             skips: skips.iter().map(ToString::to_string).collect(),
         };

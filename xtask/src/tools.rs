@@ -184,6 +184,11 @@ const TOOLS: &[Tool] = &[
             "namespaces need root: use a container or virtual machine in which you are root",
         ),
     },
+    Tool {
+        name: "chrt",
+        check: &["chrt", "--idle", "0", "true"],
+        source: Source::Debian("util-linux"),
+    },
     // The suite can install MinIO with micromamba.
     Tool {
         name: "minio",

@@ -3,14 +3,18 @@
 use std::fs;
 use std::num::NonZeroUsize;
 use std::path::{Path, PathBuf};
+use std::process::Command;
 
 use anyhow::{Context, Result, ensure};
 use serde_json::Value;
 
-use super::{Output, State, cargo, command, finish, log_path, logs, uncounted};
+use super::{Output, State, SuiteOptions, cargo, command, finish, log_path, logs, uncounted};
+use crate::lanes;
 use crate::parts::Part;
 use crate::summary::{self, Tally};
-use crate::{lanes, tools};
+
+/// Many tests wait for timers and servers, so one per CPU would leave CPUs idle.
+const MIN_TEST_THREADS: usize = 4;
 
 /// A compiled test target.
 #[derive(Debug, PartialEq, Eq)]
@@ -23,9 +27,16 @@ struct TestBinary {
 }
 
 /// Runs the tests that the Cargo arguments select. Each binary has a log in the part's directory.
-pub(super) fn run(part: &Part, words: &[&str], output: &mut Output) -> Result<(Tally, State)> {
+pub(super) fn run(
+    part: &Part,
+    options: SuiteOptions,
+    packages: &[&str],
+    doctests: bool,
+    output: &mut Output,
+) -> Result<(Tally, State)> {
     let build_log = format!("{}-build", part.name);
-    let mut build = cargo(part, words);
+    let mut build = cargo(options, &["test", "--tests"]);
+    build.args(packages);
     build.args(["--no-run", "--message-format=json-render-diagnostics"]);
     let (_, state) = finish(part, &build_log, build, uncounted, output)?;
     if let State::Failed(why) = state {
@@ -34,21 +45,31 @@ pub(super) fn run(part: &Part, words: &[&str], output: &mut Output) -> Result<(T
     let binaries = test_binaries(&fs::read_to_string(log_path(&build_log))?)?;
     fs::create_dir_all(logs().join(part.name))?;
 
-    let run_one = |binary: TestBinary| {
-        let mut command = command(part, &binary.executable);
+    let cpus = std::thread::available_parallelism().map_or(1, NonZeroUsize::get);
+    let mut jobs = Vec::new();
+    for binary in binaries {
+        let mut command = command(options, &[binary.executable]);
         command
             .current_dir(&binary.package)
-            .env("CARGO_MANIFEST_DIR", &binary.package)
-            .env("PATH", tools::path());
-        let log = format!("{}/{}", part.name, binary.name);
+            .env("CARGO_MANIFEST_DIR", &binary.package);
+        if std::env::var_os("RUST_TEST_THREADS").is_none() {
+            command.env("RUST_TEST_THREADS", cpus.max(MIN_TEST_THREADS).to_string());
+        }
+        jobs.push((binary.name, command));
+    }
+    if doctests {
+        let mut command = cargo(options, &["test", "--doc", "--no-fail-fast"]);
+        command.args(packages);
+        jobs.push(("doctests".to_owned(), command));
+    }
+    let run_one = |(name, command): (String, Command)| {
+        let log = format!("{}/{name}", part.name);
         let mut output = Output::default();
         finish(part, &log, command, summary::of_cargo_test, &mut output)
-            .map(|(tally, state)| (binary.name, tally, state, output))
+            .map(|(tally, state)| (name, tally, state, output))
     };
-    // Many tests wait for timers and servers, so one binary per CPU would leave CPUs idle.
-    let lanes = std::thread::available_parallelism().map_or(1, NonZeroUsize::get) + 1;
     let (mut sum, mut failures) = (Tally::default(), Vec::new());
-    for result in lanes::run(lanes, binaries, |_| false, run_one) {
+    for result in lanes::run(cpus, jobs, |_| false, run_one) {
         let (name, tally, state, of_binary) = result?;
         sum += tally;
         output.append(of_binary);
