@@ -280,7 +280,7 @@ def kept(file):
 
 
 def main():
-    words = argparse.ArgumentParser()
+    words = argparse.ArgumentParser(prog="interop/run failover")
     for part in PARTS:
         words.add_argument("--" + part, action="store_true", help="run only this part and any others that are named")
     words.add_argument("--tls", action="store_true", help="use quorum and client TLS for the fail-over measurement")
