@@ -377,6 +377,25 @@ pub(super) fn lints(metadata: &Value) -> Vec<String> {
     problems
 }
 
+/// A crate has at most one integration test binary, because each one links all its libraries again.
+pub(super) fn test_binaries(metadata: &Value) -> Vec<String> {
+    let mut problems = Vec::new();
+    for package in members(metadata) {
+        for target in list(package, "targets") {
+            if target["kind"][0] == "test"
+                && !text(target, "src_path").ends_with("/tests/it/main.rs")
+            {
+                problems.push(format!(
+                    "{}: the test {} is a separate binary; make it a module of tests/it/main.rs",
+                    manifest(package),
+                    text(target, "name")
+                ));
+            }
+        }
+    }
+    problems
+}
+
 fn find(name: &str) -> Option<&'static Layer> {
     LAYERS.iter().find(|layer| layer.name == name)
 }
@@ -419,6 +438,18 @@ mod tests {
             "name": name, "source": null, "manifest_path": "/none/Cargo.toml",
             "dependencies": [dependency],
         }]})
+    }
+
+    #[test]
+    fn a_second_test_binary_is_reported() {
+        let metadata = json!({"packages": [{"targets": [
+            {"kind": ["lib"], "name": "a", "src_path": "/a/src/lib.rs"},
+            {"kind": ["test"], "name": "it", "src_path": "/a/tests/it/main.rs"},
+            {"kind": ["test"], "name": "extra", "src_path": "/a/tests/extra.rs"},
+        ]}]});
+        let problems = test_binaries(&metadata);
+        assert_eq!(problems.len(), 1, "{problems:?}");
+        assert!(problems[0].contains("the test extra "), "{problems:?}");
     }
 
     #[test]

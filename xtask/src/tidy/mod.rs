@@ -30,6 +30,8 @@ pub(crate) fn check() -> Result<Report> {
         arrows::directions(&metadata),
         arrows::pure_crates(&metadata),
         arrows::lints(&metadata),
+        arrows::test_binaries(&metadata),
+        text::undeclared_tests(&files),
         text::blind(&files, arrows::blind_sources()),
         cycles::import_cycles(&files),
         cycles::command_imports(&files),

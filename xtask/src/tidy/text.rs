@@ -116,6 +116,29 @@ pub(super) fn foreign_hosts(files: &[File]) -> Vec<String> {
     })
 }
 
+/// Reports files below `tests/it` that their parent module does not declare. Cargo ignores such a file, so its tests
+/// would never run.
+pub(super) fn undeclared_tests(files: &[File]) -> Vec<String> {
+    let problem = |file: &File| {
+        let (package, module) = file
+            .path
+            .to_str()?
+            .strip_suffix(".rs")?
+            .split_once("/tests/it/")?;
+        let (parent, name) = module.rsplit_once('/').unwrap_or(("main", module));
+        let parent = format!("{package}/tests/it/{parent}.rs");
+        let declaration = format!("mod {name};");
+        let declares = |it: &File| it.path == Path::new(&parent) && it.text.contains(&declaration);
+        (module != "main" && !files.iter().any(declares)).then(|| {
+            format!(
+                "{}: never compiled; add `{declaration}` to {parent}",
+                file.path.display()
+            )
+        })
+    };
+    files.iter().filter_map(problem).collect()
+}
+
 /// Checks that the given crates do not read files or the environment. Their tests may, which `clippy.toml` cannot
 /// express.
 pub(super) fn blind(files: &[File], dirs: impl Iterator<Item = String>) -> Vec<String> {
@@ -281,5 +304,23 @@ mod tests {
             [""; 0]
         );
         assert_eq!(long_files(&file("a.rs", &"\n".repeat(MAX_LINES))).len(), 1);
+    }
+
+    #[test]
+    fn a_test_file_must_be_declared_by_its_parent() {
+        let files = [
+            ("main", "mod a; mod c;"),
+            ("a", "mod b;"),
+            ("a/b", ""),
+            ("a/c", ""),
+        ];
+        let files = files.map(|(name, text)| File {
+            path: format!("x/tests/it/{name}.rs").into(),
+            text: text.to_owned(),
+        });
+        assert_eq!(
+            undeclared_tests(&files),
+            ["x/tests/it/a/c.rs: never compiled; add `mod c;` to x/tests/it/a.rs"]
+        );
     }
 }
