@@ -4,5 +4,7 @@
 # cannot say: that would take five times as long, and tests spend their time in the libraries.
 case " $* " in
 *" --test "*) exec clippy-driver "$@" -Copt-level=0 -Ccodegen-units=4 ;;
+# libFuzzer refuses to run a program without any instrumentation.
+*" fuzz/fuzz_targets/"*) exec fuzz/instrument.sh "$@" ;;
 *) exec clippy-driver "$@" ;;
 esac

@@ -1,6 +1,9 @@
 //! Builds the targets in `fuzz/` with libFuzzer on the stable toolchain and runs them from the checked-in corpus.
 //!
 //! A test run has a fixed seed and execution count, so it is deterministic. A run with `--for` uses a random seed.
+//!
+//! Most of a test run is spent compiling the libraries again with coverage instrumentation. A sampled run
+//! (`INTEROP_SAMPLE=1`) links those of the other tests instead: it runs the whole corpus and fewer, unguided mutations.
 
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};
@@ -54,6 +57,9 @@ const MAX_LEN: &str = "-max_len=8192";
 /// The time limit per target in a test run, in seconds.
 const MAX_SECONDS: u32 = 60;
 
+/// A sampled run divides the number of executions by this.
+const SAMPLE_DIVISOR: u32 = 4;
+
 struct Wish {
     targets: Vec<&'static Target>,
     /// Seconds for each target.
@@ -70,7 +76,9 @@ pub(crate) fn fuzz(arguments: &[&str]) -> Result<bool> {
         }
     }
     let start = Instant::now();
-    build()?;
+    let is_sampled =
+        wish.for_s.is_none() && std::env::var("INTEROP_SAMPLE").is_ok_and(|it| it == "1");
+    build(is_sampled)?;
     println!("built in {}", duration(start.elapsed()));
     let bins = checked();
     if let (Some(file), [target]) = (&wish.replay, &wish.targets[..]) {
@@ -82,7 +90,7 @@ pub(crate) fn fuzz(arguments: &[&str]) -> Result<bool> {
     let lanes = std::thread::available_parallelism().map_or(1, usize::from);
     let fuzzed = |target: &Target| {
         let start = Instant::now();
-        let outcome = run(target, &bins, wish.for_s)?;
+        let outcome = run(target, &bins, wish.for_s, is_sampled)?;
         match &outcome {
             Ok(stats) => {
                 let took = duration(start.elapsed());
@@ -104,7 +112,12 @@ pub(crate) fn fuzz(arguments: &[&str]) -> Result<bool> {
 }
 
 /// Runs one target and returns its statistics or its failure.
-fn run(target: &Target, bins: &Path, for_s: Option<u64>) -> Result<Result<String, String>> {
+fn run(
+    target: &Target,
+    bins: &Path,
+    for_s: Option<u64>,
+    is_sampled: bool,
+) -> Result<Result<String, String>> {
     let name = target.name;
     let kept = repo().join("fuzz/corpus").join(name);
     let found = work_dir().join("corpus").join(name);
@@ -124,6 +137,12 @@ fn run(target: &Target, bins: &Path, for_s: Option<u64>) -> Result<Result<String
     command
         .args([MAX_LEN, "-rss_limit_mb=2048", "-print_final_stats=1"])
         .arg(format!("-artifact_prefix={}/", artifacts.display()));
+    let mut runs = target.runs;
+    if is_sampled {
+        runs /= SAMPLE_DIVISOR;
+        // Without coverage of the libraries, libFuzzer would discard most of the corpus as redundant.
+        command.arg("-keep_seed=1");
+    }
     match for_s {
         Some(seconds) => command
             .arg(format!("-max_total_time={seconds}"))
@@ -131,7 +150,7 @@ fn run(target: &Target, bins: &Path, for_s: Option<u64>) -> Result<Result<String
         // Compared values may be addresses, which differ between runs.
         None => command
             .args(["-seed=1", "-use_cmp=0", "-timeout=200"])
-            .arg(format!("-runs={}", target.runs))
+            .arg(format!("-runs={runs}"))
             .arg(format!("-max_total_time={MAX_SECONDS}")),
     };
     let status = command
@@ -184,12 +203,17 @@ fn stats(log: &str) -> Option<String> {
 
 /// Builds the targets, sharing compiled dependencies with the other tests. Clippy does the compilation, so a warning
 /// fails the build and no separate lint pass is needed.
-fn build() -> Result<()> {
+fn build(is_sampled: bool) -> Result<()> {
+    let wrapper = if is_sampled {
+        "xtask/compile.sh"
+    } else {
+        "fuzz/instrument.sh"
+    };
     let mut cargo = Command::new("cargo");
     cargo
         .arg("build")
         .args(BUILD)
-        .env("RUSTC_WORKSPACE_WRAPPER", repo().join("fuzz/instrument.sh"))
+        .env("RUSTC_WORKSPACE_WRAPPER", repo().join(wrapper))
         .current_dir(repo());
     for target in TARGETS {
         cargo.args(["--bin", target.name]);
