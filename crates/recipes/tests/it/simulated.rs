@@ -32,7 +32,7 @@ where
     if let Some(seed) = number("SEED") {
         return println!("{}", passing(seed, &case).log().join("\n"));
     }
-    for seed in 0..number("SEEDS").unwrap_or(seeds) {
+    for seed in (0..number("SEEDS").unwrap_or(seeds)).step_by(stride()) {
         passing(seed, &case);
     }
 }
@@ -51,7 +51,7 @@ where
     let mut rounds = 0..;
     while hurt < number("SEEDS").unwrap_or(1) {
         let round = rounds.next().expect("they have no end");
-        let steps = (0..STEPS).find(|step| {
+        let steps = (0..STEPS).step_by(stride()).find(|step| {
             let before = hurt;
             let first = (round * STEPS + step) * FAULTS;
             for seed in first..first + FAULTS {
@@ -65,6 +65,15 @@ where
         assert!(expired > 0, "no fault has cost a session");
     }
     println!("{name}: {hurt} seeds, {expired} lost the session, up to {longest} steps");
+}
+
+/// A sampled run of `cargo xtask test` takes every third seed and step.
+fn stride() -> usize {
+    if number("INTEROP_SAMPLE") == Some(1) {
+        3
+    } else {
+        1
+    }
 }
 
 fn number(name: &str) -> Option<u64> {
