@@ -39,9 +39,35 @@ jobs:
           path: target/dist
           if-no-files-found: error
 
+  test-dynamic:
+    needs: build
+    permissions:
+      contents: read
+    uses: ./.github/workflows/test.yml
+    with:
+      name: dynamic
+      artifact: dist
+      script: |
+        dpkg-deb --extract dist/zooid_*_amd64.deb shipped
+        ZOOID=shipped/usr/bin/zooid .ci/run crash differential ensemble
+
+  test-static:
+    needs: build
+    permissions:
+      contents: read
+    uses: ./.github/workflows/test.yml
+    with:
+      name: static
+      artifact: dist
+      # A static binary ignores LD_PRELOAD, which injects the disk errors.
+      script: |
+        tar --extract --file dist/zooid-*-amd64.tar.gz --one-top-level=shipped
+        export PYTEST_ADDOPTS=--deselect=storage/crash/test_disk_errors.py
+        ZOOID=shipped/bin/zooid .ci/run crash differential ensemble
+
   # Only this job can write to the repository, and it runs none of the project's code or dependencies.
   publish:
-    needs: build
+    needs: [test-dynamic, test-static]
     runs-on: ubuntu-24.04
     timeout-minutes: 15
     permissions:

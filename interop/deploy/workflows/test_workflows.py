@@ -1,5 +1,6 @@
-"""The workflows pass actionlint, and only the job that publishes a release can write to the repository."""
+"""The workflows pass actionlint and run the right tests, and only the job that publishes a release can write to the repository."""
 
+import re
 import subprocess
 from pathlib import Path
 
@@ -54,3 +55,36 @@ def test_only_the_publishing_job_can_write():
             assert isinstance(permissions, dict), f"{file.name}: {name} does not list its permissions"
             writers += [(file.name, name, scope) for scope, access in permissions.items() if access == "write"]
     assert writers == [("release.yml", "publish", "contents")]
+
+
+def load(name):
+    # The base loader keeps the key `on` a string.
+    return yaml.load((WORKFLOWS / name).read_text(), yaml.BaseLoader)
+
+
+def script(job):
+    assert job["uses"] == "./.github/workflows/test.yml" and "if" not in job
+    return job["with"]["script"]
+
+
+def test_a_release_is_published_only_after_both_binaries_pass():
+    jobs = load("release.yml")["jobs"]
+    assert "if" not in jobs["publish"]
+    for name, archive in zip(jobs["publish"]["needs"], [".deb", ".tar.gz"], strict=True):
+        assert (jobs[name]["needs"], jobs[name]["with"]["artifact"]) == ("build", "dist")
+        unpack, *_, test = script(jobs[name]).splitlines()
+        assert archive in unpack and unpack.endswith("shipped")
+        assert re.fullmatch(r"ZOOID=shipped/\S+ \.ci/run crash differential ensemble", test)
+
+
+def test_ci_runs_all_parts_with_cached_dependencies():
+    assert script(load("ci.yml")["jobs"]["test"]) == ".ci/run"
+    actions = {step.get("uses", "").partition("@")[0] for step in load("test.yml")["jobs"]["test"]["steps"]}
+    assert {"Swatinem/rust-cache", "actions/cache"} <= actions
+
+
+def test_the_full_run_and_the_simulator_are_scheduled():
+    workflow = load("nightly.yml")
+    assert workflow["on"]["schedule"]
+    assert script(workflow["jobs"]["full"]) == ".ci/run --full"
+    assert script(workflow["jobs"]["simulator"]).startswith("cargo xtask sim --for ")

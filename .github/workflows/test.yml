@@ -1,0 +1,85 @@
+# The test environment, which the other workflows share.
+name: Test
+
+on:
+  workflow_call:
+    inputs:
+      name:
+        description: Distinguishes the job's cache and logs
+        type: string
+        required: true
+      script:
+        description: The commands to run
+        type: string
+        required: true
+      artifact:
+        description: An artifact to download into dist/
+        type: string
+        default: ""
+
+permissions:
+  contents: read
+
+jobs:
+  test:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 150
+    # The suites need root on Debian, where xtask installs Java, Maven, Chromium and the other system packages.
+    container:
+      image: rust:1.95-bookworm
+      # --privileged: the suites create namespaces, mounts and containers.
+      # --init: reaps the servers that the suites kill.
+      # --volume: Podman cannot keep its overlay storage on the container's overlay file system.
+      options: --privileged --init --volume /tmp
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          persist-credentials: false
+      - name: Trust the checkout, which belongs to the runner's user
+        run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
+      # Debian 12's Go and Node.js are too old for the suites.
+      - uses: actions/setup-go@v6
+        with:
+          go-version: "1.26"
+          cache: false
+      - uses: actions/setup-node@v5
+        with:
+          node-version: 20
+      - uses: mamba-org/setup-micromamba@v2
+        with:
+          micromamba-binary-path: /usr/local/bin/micromamba
+          init-shell: none
+      - name: Cache compiled Rust dependencies
+        uses: Swatinem/rust-cache@v2
+        with:
+          key: ${{ inputs.name }}
+          save-if: ${{ github.ref == 'refs/heads/main' }}
+      - name: Cache the suites' downloads
+        uses: actions/cache@v4
+        with:
+          # Java ignores the HOME that the runner sets.
+          path: |
+            /root/.m2/repository
+            ~/.cache/go-build
+            ~/.cache/pip
+            ~/.npm
+            ~/go/pkg/mod
+          key: suites-${{ inputs.name }}-${{ hashFiles('interop/**/pom.xml', 'interop/**/go.sum', 'interop/**/requirements.txt', 'console/package-lock.json') }}
+          restore-keys: suites-
+      - if: inputs.artifact != ''
+        uses: actions/download-artifact@v5
+        with:
+          name: ${{ inputs.artifact }}
+          path: dist
+      - name: Run the tests
+        env:
+          SCRIPT: ${{ inputs.script }}
+        run: bash -euo pipefail -c "$SCRIPT"
+      - name: Upload the logs
+        if: failure()
+        uses: actions/upload-artifact@v4
+        with:
+          name: logs-${{ inputs.name }}
+          path: |
+            target/xtask/*.log
+            target/xtask/unit/*.log
