@@ -1,0 +1,1 @@
+"""Type checks of the suites' Python source."""
