@@ -16,6 +16,8 @@ OUT = Path(INTEROP_OUT, "macos")
 TARGET = "aarch64-apple-darwin"
 BINARY = ["-pzooid-cli"]
 LIBRARIES = ["-pzooid-client", "-pzooid-recipes", "-pzooid-test", "-pzooid-python"]
+SAMPLE = ["-pzooid-client", "-pzooid-kerberos"]
+"""Their dependencies are few. Those of the server take minutes to check."""
 ENVIRONMENT = {
     "PATH": f"{OUT}/zig/bin:{OUT}/conda/bin:{os.environ['PATH']}",
     "CARGO_TARGET_DIR": f"{OUT}/target",
@@ -54,8 +56,7 @@ def type_check(*selection):
 
 
 def test_compiles_without_optional_features(sampled):
-    """Most platform-specific code is in the runtime and its dependencies."""
-    type_check("--no-default-features", *(["-pzooid-runtime"] if sampled else BINARY + LIBRARIES))
+    type_check("--no-default-features", *(SAMPLE if sampled else BINARY + LIBRARIES))
 
 
 @pytest.mark.slow
