@@ -6,7 +6,8 @@ import os
 from collections.abc import Callable
 from typing import Any, Self
 
-from .expect import DEADLINE_S, eventually
+from .elections import ElectionMonitor, Member
+from .expect import DEADLINE_S, eventually, same
 from .server import Server, Settings
 
 TICK_MS = 500
@@ -46,6 +47,7 @@ class Ensemble:
         self.kinds, self.folder, self.dynamic = kinds, folder, dynamic
         self._settings, self._setup, self._options = {**SETTINGS, **(settings or {})}, setup, options
         self.members: list[Server] = []
+        self.elections = ElectionMonitor(self.members)
         voters, _, observers = kinds.partition("+")
         for index, kind in enumerate(voters + observers):
             self.add(kind, observer=index >= len(voters))
@@ -65,7 +67,7 @@ class Ensemble:
         """Creates a member with the next ID, without starting it."""
         sid = max((member.sid or 0 for member in self.members), default=0) + 1
         folder = os.path.join(self.folder, f"member-{sid}")
-        member = Server(folder, kind, self._settings, sid=sid, observer=observer, **self._options)
+        member = Member(self.elections, folder, kind, self._settings, sid=sid, observer=observer, **self._options)
         if self._setup:
             self._setup(member)
         self.members.append(member)
@@ -98,6 +100,7 @@ class Ensemble:
         # With equal data the highest ID wins, so the last voter is part of the first quorum.
         last = self.voters[-1]
         first = [last, *self.voters[: len(self.voters) // 2]]
+        elections = len(self.elections.unplanned())
         self.start(*first)
         eventually(
             lambda: all(member.alive() for member in first) and last.mode() == "leader",
@@ -105,7 +108,10 @@ class Ensemble:
         )
         if rest := [member for member in self.members if member not in first]:
             self.start(*rest)
-        return self.wait_ready()
+        leader = self.wait_ready()
+        if leader is not last and len(self.elections.unplanned()) > elections:
+            return self.restart_all()
+        return leader
 
     def end(self) -> None:
         for member in self.members:
@@ -132,6 +138,7 @@ class Ensemble:
 
         found = eventually(leader, lambda: f"all members serve: {self.state()}", deadline_s)
         assert found
+        self.elections.checkpoint()
         return found
 
     def synced(self, leader: Server) -> bool:
@@ -151,6 +158,9 @@ class Ensemble:
 
     def leader(self) -> Server:
         return self.wait_ready()
+
+    def term(self) -> Term:
+        return Term(self)
 
     def followers(self) -> list[Server]:
         leader = self.wait_ready()
@@ -180,19 +190,55 @@ class Ensemble:
                 member.purge()
         return self.begin()
 
+    def rejoin(self, learner: Server) -> list[str]:
+        """Starts a member, and returns the kinds of sync that it got from its first leader or observer master."""
+        offsets = {member: member.log_size() for member in self.running()}
+        self.start(learner)
+        self.wait_ready()
+
+        def syncs_by_sender() -> list[list[tuple[str, str]]]:
+            return [syncs for member, since in offsets.items() if (syncs := logged_syncs(member, learner, since))]
+
+        return [kind for _, kind in min(eventually(syncs_by_sender, f"a member logs the sync of {learner!r}"))]
+
+
+class Term:
+    """The time for which an ensemble's current leader leads."""
+
+    def __init__(self, ensemble: Ensemble) -> None:
+        self._ensemble, self.leader = ensemble, ensemble.leader()
+        self._elections = len(ensemble.elections.unplanned())
+
+    def was_interrupted(self) -> bool:
+        """Whether an unplanned election has happened since."""
+        return len(self._ensemble.elections.unplanned()) > self._elections
+
+    def require_same_leader(self) -> None:
+        """Waits until all members serve. Only an unplanned election may have replaced the leader."""
+        leader = self._ensemble.leader()
+        if not self.was_interrupted():
+            same(leader, self.leader, "the leader")
+
 
 JAVA_SYNC = {"DIFF": "Sending DIFF ", "SNAP": "Sending snapshot ", "TRUNC": "Sending TRUNC "}
 
 
 def sync_kinds(leader: Server, learner: Server, since: int = 0) -> list[str]:
     """The kinds of sync, in order, that the leader's log says were sent to the learner."""
-    found: list[str] = []
+    return [kind for _, kind in logged_syncs(leader, learner, since)]
+
+
+def logged_syncs(leader: Server, learner: Server, since: int) -> list[tuple[str, str]]:
+    """The time of day and the kind of each sync that the leader sent to the learner."""
+    found: list[tuple[str, str]] = []
     handlers: set[str | None] = set()
     for line in leader.log(since).splitlines():
         words = line.split()
+        # Only Zooid logs a date.
+        time = line.partition(" ")[0].rpartition("T")[2]
         if leader.kind == "z":
             if f"learner={learner.sid}" in words:
-                found += [word for word in words if word in JAVA_SYNC]
+                found += [(time, word) for word in words if word in JAVA_SYNC]
             continue
         # Only some lines of Java name the learner, so track its handler thread.
         thread = next((word for word in words if word.startswith("[LearnerHandler-")), None)
@@ -200,5 +246,5 @@ def sync_kinds(leader: Server, learner: Server, since: int = 0) -> list[str]:
             same_sid = f"sid: {learner.sid} " in line
             handlers = handlers | {thread} if same_sid else handlers - {thread}
         elif thread in handlers:
-            found += [kind for kind, text in JAVA_SYNC.items() if text in line]
+            found += [(time, kind) for kind, text in JAVA_SYNC.items() if text in line]
     return found

@@ -18,6 +18,7 @@ from typing import Any, TypeVar
 import pytest
 
 from . import process
+from .elections import unplanned_elections
 from .ensemble import Ensemble
 from .expect import describe, note
 from .server import AGAINST_JAVA, INTEROP_OUT, ZOOID, Server, Settings
@@ -89,8 +90,12 @@ def pytest_runtest_makereport(
     report = yield
     if report.failed:
         item.stash[FAILED] = True
+        prefix = ""
+        if elections := unplanned_elections():
+            prefix = f"[unplanned elections: {len(elections)}] "
+            report.sections.append(("unplanned elections", "\n".join(elections)))
         if call.excinfo:
-            report.user_properties.append(("cause", describe(call.excinfo.value)))
+            report.user_properties.append(("cause", prefix + describe(call.excinfo.value)))
         for one in list(process.LAUNCHED)[-MAX_LOGS:]:
             with contextlib.suppress(OSError):
                 lines = [line[:300] for line in one.log().splitlines()[-LOG_LINES:]]

@@ -186,7 +186,7 @@ def yield_leadership(ensemble):
 
 @on_observed("zzz+z")
 def test_words_move_leadership(ensemble):
-    first, observer = ensemble.voters[0], ensemble.observers[0]
+    first, observer = ensemble.followers()[0], ensemble.observers[0]
     require("an observer cannot lead" in ask(observer, "rqld"), "an observer asked to lead")
     require("not the leader" in ask(first, "ydld"), "a follower yielded")
     session, _ = connect(ensemble.voters[1])

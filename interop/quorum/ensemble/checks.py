@@ -7,6 +7,7 @@ import time
 from harness import wire
 from harness.expect import Failure, require, same
 from harness.wire import Session
+from storage.changes import logs
 
 NO_NODE = -101
 DIGEST_EVERY = 128
@@ -100,6 +101,15 @@ def is_logged(member, data):
                 if data in file.read():
                     return True
     return False
+
+
+def transactions_between(ensemble, before, after):
+    """The number of transactions after one zxid and up to another, even if an election restarted the counter."""
+    epoch_start = after >> 32 << 32
+    if before >= epoch_start:
+        return after - before
+    logged = logs.transactions(os.path.join(ensemble.leader().data, "version-2"))
+    return sum(before < zxid < epoch_start for zxid, _, _ in logged) + after - epoch_start
 
 
 def sync(member, client):

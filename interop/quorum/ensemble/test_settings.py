@@ -6,11 +6,10 @@ import socket
 import pytest
 
 from harness import wire
+from harness.elections import NOT_SERVING
 from harness.ensemble import SETTINGS, Ensemble
 from harness.expect import eventually, require, same
 from harness.plugin import on
-
-NOT_SERVING = "This ZooKeeper instance is not currently serving requests\n"
 
 
 @pytest.fixture
@@ -31,10 +30,15 @@ def syncs(leader):
     return eventually(told, "the syncs of two followers")
 
 
-def await_sync(leader, before, kind, what):
-    """One more of that kind, and none of the other."""
-    want = {**before, kind: before[kind] + 1}
-    eventually(lambda: syncs(leader) == want, lambda: "%s: syncs: %r, not %r" % (what, syncs(leader), want))
+def rejoins_by(ensemble, member, kind, what):
+    """The stopped member gets that kind of sync. The leader stays, and counts one more of that kind and none of the other."""
+    term = ensemble.term()
+    want = syncs(term.leader)
+    want[kind.lower() + "_count"] += 1
+    same(ensemble.rejoin(member)[:1], [kind], "%s: the sync" % (what,))
+    term.require_same_leader()
+    eventually(lambda: term.was_interrupted() or syncs(term.leader) == want,
+               lambda: "%s: syncs: %r, not %r" % (what, syncs(term.leader), want))
 
 
 def write(member, path, data=b""):
@@ -202,12 +206,9 @@ def test_force_snapshot_sync(ensemble):
         member.settings["forceSnapshotSync"] = "true"
     leader = ensemble.begin()
     behind = ensemble.followers()[0]
-    before = syncs(leader)
     behind.stop()
     write(leader, "/a", b"one")
-    behind.start(ensemble.members)
-    same(ensemble.wait_ready(), leader, "leader")
-    await_sync(leader, before, "snap_count", "forceSnapshotSync")
+    rejoins_by(ensemble, behind, "SNAP", "forceSnapshotSync")
     same(behind.read("/a"), b"one", "what it got")
 
 
@@ -215,16 +216,15 @@ def test_force_snapshot_sync(ensemble):
 def test_thresholds_for_snapshot_sync(ensemble):
     """`commitLogCount` and `snapshotSizeFactor` decide between transactions and state."""
     for settings, kind in [
-            ({"commitLogCount": "500"}, "snap_count"),
-            ({"commitLogCount": "1000"}, "diff_count"),
-            ({"commitLogCount": "500", "snapshotSizeFactor": "0"}, "diff_count"),
-            ({"commitLogCount": "1000", "snapshotSizeFactor": "-1"}, "diff_count"),
-            ({"commitLogCount": "500", "snapshotSizeFactor": "-1"}, "snap_count"),
-            ({}, "diff_count")]:
+            ({"commitLogCount": "500"}, "SNAP"),
+            ({"commitLogCount": "1000"}, "DIFF"),
+            ({"commitLogCount": "500", "snapshotSizeFactor": "0"}, "DIFF"),
+            ({"commitLogCount": "1000", "snapshotSizeFactor": "-1"}, "DIFF"),
+            ({"commitLogCount": "500", "snapshotSizeFactor": "-1"}, "SNAP"),
+            ({}, "DIFF")]:
         for member in ensemble.members:
             member.settings = {**SETTINGS, "autopurge.purgeInterval": "0", **settings}
         leader = ensemble.restart_all() if ensemble.running() else ensemble.begin()
-        before = syncs(leader)
         behind = ensemble.followers()[0]
         behind.stop()
         client = leader.client()
@@ -232,9 +232,7 @@ def test_thresholds_for_snapshot_sync(ensemble):
             client.create("/a")
         client.pipeline([(wire.SET, wire.set_data("/a", b"x"))] * 700)
         client.close()
-        behind.start(ensemble.members)
-        same(ensemble.wait_ready(), leader, "leader")
-        await_sync(leader, before, kind, settings)
+        rejoins_by(ensemble, behind, kind, settings)
         ensemble.wait_in_sync()
 
 

@@ -6,7 +6,6 @@ import time
 import pytest
 
 from harness import wire
-from harness.ensemble import sync_kinds
 from harness.expect import eventually, require, same
 from harness.plugin import on
 from quorum.ensemble import test_ensemble as replication
@@ -101,16 +100,6 @@ def test_a_write_does_not_follow_its_session(ensemble):
     same_trees(ensemble)
 
 
-def sync_of(ensemble, observer, sizes):
-    """How the master that the observer is with now brought it up."""
-    master = master_of(ensemble, observer)
-    return sync_kinds(master, observer, sizes[master])[-1:]
-
-
-def logs(ensemble):
-    return {member: member.log_size() for member in ensemble.voters}
-
-
 def test_diff_sync(ensemble):
     """An observer that was away gets what it lacks."""
     for observer in ensemble.observers:
@@ -119,10 +108,7 @@ def test_diff_sync(ensemble):
         leader = ensemble.wait_ready()
         fill(leader, "/without-%r" % observer, 20)
         ensemble.wait_in_sync()
-        sizes = logs(ensemble)
-        ensemble.start(observer)
-        ensemble.wait_ready()
-        same(sync_of(ensemble, observer, sizes), ["DIFF"], "how %r was brought up" % observer)
+        same(ensemble.rejoin(observer)[:1], ["DIFF"], "how %r was brought up" % observer)
     same_trees(ensemble)
 
 
@@ -133,10 +119,7 @@ def test_snap_sync(ensemble):
     for observer in ensemble.observers:
         observer.kill()
         observer.wipe()
-        sizes = logs(ensemble)
-        ensemble.start(observer)
-        ensemble.wait_ready()
-        same(sync_of(ensemble, observer, sizes), ["SNAP"], "how %r was brought up" % observer)
+        same(ensemble.rejoin(observer)[:1], ["SNAP"], "how %r was brought up" % observer)
     same_trees(ensemble)
 
 

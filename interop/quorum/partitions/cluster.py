@@ -134,5 +134,6 @@ def create_cluster(
                 file.write(f"{member.sid}\n")
 
         ensemble = Ensemble(kinds, folder, settings, setup=setup, ports=PORTS)
+        ensemble.elections.has_network_faults = True
         stack.callback(ensemble.end)
         yield Cluster(ensemble, network, links)

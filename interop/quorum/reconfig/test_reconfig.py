@@ -114,10 +114,15 @@ def test_member_joins(ensemble):
 
 
 def fourth_member(ensemble):
-    """Returns the member that joined, adding it if that test was not selected."""
+    """Returns the member that joined, as a follower. Adds it if that test was not selected."""
     if len(ensemble.members) == 3:
         test_member_joins(ensemble)
-    return ensemble.members[-1]
+    member = ensemble.members[-1]
+    if ensemble.elections.unplanned() and ensemble.leader() is member:
+        member.stop()
+        ensemble.wait_ready()
+        ensemble.rejoin(member)
+    return member
 
 
 @on_all
@@ -136,14 +141,14 @@ def test_new_member_counts_for_the_quorum(ensemble):
 def test_voter_becomes_an_observer_and_back(ensemble):
     """Roles change without an election for the others."""
     member = fourth_member(ensemble)
-    leader = ensemble.wait_ready()
+    term = ensemble.term()
     for role, mode in (("observer", "observer"), ("participant", "follower")):
-        with contextlib.closing(connect(leader)) as session:
+        with contextlib.closing(connect(term.leader)) as session:
             text, _ = reconfig(session, joining=member.line(role))
         eventually(lambda: member.mode() == mode, lambda: "%r becomes %s: %s" % (member, role, ensemble.state()))
         everywhere(ensemble, text)
         writes_through(member, "as-" + role)
-    same(ensemble.wait_ready(), leader, "the leader")
+    term.require_same_leader()
 
 
 @on_all
@@ -241,8 +246,8 @@ def everyone_may(ensemble):
 @on("zzz", factory=dynamic_ensemble)
 def test_shells(ensemble):
     everyone_may(ensemble)
-    through = ensemble.followers()[0]
-    leaving = [member for member in ensemble.followers() if member is not through][0]
+    # The lowest ID is the last to win an unplanned election.
+    leaving, through = ensemble.followers()
     all_three = ",".join(member.line() for member in ensemble.members)
     text = read_config(through)[0].decode()
     with tempfile.NamedTemporaryFile("w", suffix=".dynamic") as file:

@@ -2,7 +2,6 @@
 
 from harness import wire
 from harness.expect import eventually, require, same
-from harness.wire import Session
 
 NO_NODE, NOT_READ_ONLY, EPHEMERAL_ON_LOCAL, EXPIRED = -101, -119, -120, -112
 SHORT_MS = 4000
@@ -20,7 +19,7 @@ def error(function, *words):
 
 def attach(member, client, **more):
     """The session of a client, asked for from a member; its id is 0 when it is refused."""
-    return Session(member.port, client.timeout_ms or 10_000, session=(client.id, client.password), **more)
+    return member.client(client.timeout_ms or 10_000, session=(client.id, client.password), **more)
 
 
 def counted(member):

@@ -13,7 +13,7 @@ from harness.expect import DEADLINE_S, eventually, require, same
 from harness.plugin import on
 from harness.server import ORACLE
 from harness.wire import Session
-from quorum.ensemble.checks import no_session, sync
+from quorum.ensemble.checks import no_session, sync, transactions_between
 
 from .client import (EPHEMERAL_ON_LOCAL, EXPIRED, NO_NODE, NOT_READ_ONLY, SHORT_MS, attach, error, expect_counts, gone, level,
                      sets, wait_closed)
@@ -50,7 +50,7 @@ def test_local_sessions_write_no_transaction(ensemble):
         client.delete("/local-%d" % member.sid)
         client.close()
     expect_counts(ensemble.running(), {}, 0)
-    same(level(ensemble) - before, 3 * len(clients) + 1, "transactions: sessions make none")
+    same(transactions_between(ensemble, before, level(ensemble)), 3 * len(clients) + 1, "transactions: sessions make none")
 
 
 @with_upgrading
@@ -79,7 +79,7 @@ def test_local_session_expires(ensemble):
     expect_counts(ensemble.running(), {}, 0)
     for member, client in zip(ensemble.running(), silent):
         no_session(member, (client.id, client.password), "an expired local session on %r" % member)
-    same(level(ensemble) - before, 1, "transactions")
+    same(transactions_between(ensemble, before, level(ensemble)), 1, "transactions")
 
 
 @with_upgrading
@@ -93,7 +93,8 @@ def test_ephemeral_node_upgrades_the_session(ensemble):
         # "global" and then "upgrading", and misses both. Only Zooid members therefore get the requests in a pipeline.
         replies = client.pipeline(requests) if member.kind == "z" else [client.call(*request) for request in requests]
         same([reply.code for reply in replies], [0, 0, 0], "codes")
-        same([reply.zxid - before for reply in replies], [2, 3, 4], "transactions of a session on %r" % member)
+        counts = [transactions_between(ensemble, before, reply.zxid) for reply in replies]
+        same(counts, [2, 3, 4], "transactions of a session on %r" % member)
         same(client.exists("/up-a")["ephemeralOwner"], client.id, "the owner")
         expect_counts(ensemble.running(), {}, 1)
         other = others(ensemble, member)[0]
@@ -118,10 +119,12 @@ def test_multi_upgrades_the_session(ensemble):
         before = level(ensemble)
         client = member.client()
         persistent = wire.CREATE, wire.create("/multi-a")
-        same(client.call(wire.MULTI, wire.multi([persistent])).zxid - before, 1, "a multi without ephemeral nodes")
+        zxid = client.call(wire.MULTI, wire.multi([persistent])).zxid
+        same(transactions_between(ensemble, before, zxid), 1, "a multi without ephemeral nodes")
         expect_counts([member], {member: 1}, 0)
         parts = [(wire.DELETE, wire.versioned("/multi-a")), (wire.CREATE2, ephemeral("/multi-b")[1])]
-        same(client.call(wire.MULTI, wire.multi(parts)).zxid - before, 3, "one with an ephemeral node")
+        zxid = client.call(wire.MULTI, wire.multi(parts)).zxid
+        same(transactions_between(ensemble, before, zxid), 3, "one with an ephemeral node")
         expect_counts(ensemble.running(), {}, 1)
         client.close()
 
@@ -154,14 +157,13 @@ def test_upgraded_session_expires(ensemble):
 
 @with_upgrading
 def test_dump_lists_local_and_global_sessions(ensemble):
-    leader = ensemble.leader()
     for member in ensemble.running():
         here, upgraded = member.client(), member.client()
         upgraded.create("/dumped", flags=wire.EPHEMERAL)
         expect_counts(ensemble.running(), {member: 1}, 1)
         lines = member.word("dump").splitlines()
         same(sets(lines, "Local"), ["0x%x" % here.id], "local sessions of %r" % member)
-        if member is leader:
+        if member.mode() == "leader":
             same(sets(lines, "Global"), ["0x%x" % upgraded.id], "global sessions")
         else:
             at = lines.index("Global Sessions(1):")
@@ -218,7 +220,6 @@ def test_local_sessions_write_no_transaction_without_upgrading(ensemble):
 
 @without_upgrading
 def test_ephemeral_nodes_are_rejected_without_upgrading(ensemble):
-    leader = ensemble.leader()
     for member in ensemble.running():
         before = level(ensemble)
         client = member.client()
@@ -226,11 +227,12 @@ def test_ephemeral_nodes_are_rejected_without_upgrading(ensemble):
                     (wire.CREATE, wire.create("/no-", flags=wire.EPHEMERAL_SEQUENTIAL)), (wire.SET, wire.set_data("/", b""))]
         replies = client.pipeline(requests)
         same([reply.code for reply in replies], [EPHEMERAL_ON_LOCAL] * 3 + [0], "codes on %r" % member)
-        same([reply.zxid - before for reply in replies], [1, 2, 3, 4], "transactions: each of the errors is one")
+        counts = [transactions_between(ensemble, before, reply.zxid) for reply in replies]
+        same(counts, [1, 2, 3, 4], "transactions: each of the errors is one")
         # Only who makes the transaction puts the reason into a multi.
         reply = client.call(wire.MULTI, wire.multi([ephemeral("/no")]))
         reply.take(9)
-        same(reply.int(), EPHEMERAL_ON_LOCAL if member is leader else EXPIRED, "in a multi on %r" % member)
+        same(reply.int(), EPHEMERAL_ON_LOCAL if member.mode() == "leader" else EXPIRED, "in a multi on %r" % member)
         client.close()
         expect_counts(ensemble.running(), {}, 0)
 

@@ -4,6 +4,7 @@ import itertools
 
 from harness import wire
 from harness.expect import same
+from quorum.ensemble.checks import transactions_between
 
 from .test_transfer_leader import SETTINGS, SUPER, on_members
 
@@ -19,7 +20,8 @@ def closes_without_a_move(ensemble, vias):
         before = observer.call(wire.SET, wire.set_data("/", b"")).zxid
         reply = via.request("DELETE", f"/v1/sessions/{client.id:#x}", Authorization=f"digest {SUPER}")
         same(reply.status, 204, f"closing a session of {home!r} through {via!r}: {reply.text}")
-        same(observer.call(wire.SET, wire.set_data("/", b"")).zxid, before + 2, "the zxid after the close")
+        after = observer.call(wire.SET, wire.set_data("/", b"")).zxid
+        same(transactions_between(ensemble, before, after), 2, "the transactions of the close and one write")
         same(observer.exists("/held"), None, "the ephemeral node")
         client.drop()
         local.close()
