@@ -10,18 +10,17 @@ from .elections import ElectionMonitor, Member
 from .expect import DEADLINE_S, eventually, same
 from .server import Server, Settings
 
-TICK_MS = 500
-SYNC_LIMIT = 24
-"""In ticks. It is high so that Java members hold no election when the machine stalls for seconds."""
+TICK_MS = 2000
+SYNC_LIMIT = 5
 
 SETTINGS: Settings = {
+    # The values of the Helm chart. An ensemble's zoo.cfg has no default for the limits.
     "tickTime": TICK_MS,
-    "initLimit": 60,
+    "initLimit": 10,
     "syncLimit": SYNC_LIMIT,
-    # A busy machine can stall the leader alone for longer than the default.
-    "failureTimeoutMs": 2000,
-    "minSessionTimeout": 1000,
+    # The raw client sends no pings, so its sessions must outlast a test.
     "maxSessionTimeout": 600_000,
+    # Short tests also take snapshots and roll logs, and those logs stay small.
     "snapCount": 100,
     "preAllocSize": 64,
 }

@@ -17,7 +17,7 @@ pytestmark = pytest.mark.namespaces
 
 CLIENT, QUORUM, ELECTION = 2180, 2880, 3880
 """A member's ports are these plus its ID."""
-SETTINGS = dict.fromkeys(["clientPortAddress", "maxClientCnxns", "minSessionTimeout", "maxSessionTimeout", "snapCount"])
+SETTINGS = dict.fromkeys(["clientPortAddress", "maxClientCnxns", "maxSessionTimeout", "snapCount"])
 BLACKHOLE = {4: "10.99.0.%d", 6: "fd99::%d"}
 """Addresses 1 to 3 of each family silently drop all packets."""
 

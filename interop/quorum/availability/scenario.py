@@ -21,7 +21,6 @@ SETTINGS: Settings = {
     "tickTime": 500,
     "initLimit": 60,
     "syncLimit": 2 * SYNC_LIMIT_S,
-    "failureTimeoutMs": None,
     "snapCount": 10_000,
     "clientPortAddress": None,
     "4lw.commands.whitelist": "*,rqld,ydld",

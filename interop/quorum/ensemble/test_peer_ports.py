@@ -123,7 +123,7 @@ def settled(member):
     return member.log_size()
 
 
-HANDSHAKE_TICKS = 24
+HANDSHAKE_TICKS = 6
 """Ticks: how long a member may take to say who it is, on either port. A machine that stands still for less costs nobody its
 leader."""
 

@@ -6,9 +6,10 @@ from harness.ensemble import Ensemble
 from harness.server import Server, Settings
 
 SETTINGS: Settings = {
+    "tickTime": 500,
     "initLimit": 20,
     "syncLimit": 4,
-    **dict.fromkeys(("failureTimeoutMs", "minSessionTimeout", "maxSessionTimeout", "snapCount", "preAllocSize")),
+    **dict.fromkeys(("maxSessionTimeout", "snapCount", "preAllocSize")),
 }
 FLAGS = ("-Xmx512m", "-Dzookeeper.log.level=WARN")
 

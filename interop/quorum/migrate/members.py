@@ -14,7 +14,8 @@ from harness.server import ZOOID, Server
 
 HELPER = os.path.join(os.path.dirname(os.path.abspath(__file__)), "member.sh")
 
-SETTINGS = {**ENSEMBLE_SETTINGS, "syncLimit": 60, "snapCount": None}
+# A paused Java member must stay a follower while `zooid migrate check` times out on it.
+SETTINGS = {**ENSEMBLE_SETTINGS, "syncLimit": 15, "snapCount": None}
 
 
 def ask(host, port, word):

@@ -21,7 +21,8 @@ DISK_SIZE = "256m"
 FAKETIME = "/usr/lib/%s-linux-gnu/faketime/libfaketimeMT.so.1" % os.uname().machine
 
 # With a syncLimit of four seconds, members detect a fault while it lasts but tolerate a brief stall of the machine.
-SETTINGS = {"initLimit": 40, "syncLimit": 8, "maxSessionTimeout": 120_000, "snapCount": 1000, "clientPortAddress": None}
+SETTINGS = {"tickTime": 500, "initLimit": 40, "syncLimit": 8, "maxSessionTimeout": 120_000, "snapCount": 1000,
+            "clientPortAddress": None}
 
 
 def set_clock(member: Server, offset_s: int) -> str:

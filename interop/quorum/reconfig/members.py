@@ -21,7 +21,7 @@ RECONFIG_SETTINGS: Settings = {
     "reconfigEnabled": "true",
     "DigestAuthenticationProvider.superDigest": "super:" + base64.b64encode(hashlib.sha1(SUPER.encode()).digest()).decode(),
 }
-SETTINGS: Settings = {**RECONFIG_SETTINGS, "syncLimit": 20, "minSessionTimeout": None, "snapCount": None}
+SETTINGS: Settings = {**RECONFIG_SETTINGS, "snapCount": None}
 
 Stat = dict[str, int]
 

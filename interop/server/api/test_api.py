@@ -17,7 +17,7 @@ from typing import Any
 import pytest
 from kazoo.security import make_acl, make_digest_acl
 
-from harness.ensemble import Ensemble
+from harness.ensemble import TICK_MS, Ensemble
 from harness.expect import Failure, eventually, note, require, same
 from harness.server import Server
 
@@ -394,7 +394,8 @@ def test_ensemble_reads_its_writes_and_reports_quorum_loss(folder: str) -> None:
     def setup(member: Server) -> None:
         member.client_port_in_line = True
         audit_in_folder(member)
-    with Ensemble("zzz", folder, {**SETTINGS, "4lw.commands.whitelist": "srvr,mntr"}, setup=setup, admin=True) as ensemble:
+    settings = {**SETTINGS, "tickTime": TICK_MS, "4lw.commands.whitelist": "srvr,mntr"}
+    with Ensemble("zzz", folder, settings, setup=setup, admin=True) as ensemble:
         three = ensemble.members
         for member in three:
             wait_for_http(member)

@@ -6,7 +6,7 @@ from harness import wire
 from harness.expect import same
 from quorum.ensemble.checks import transactions_between
 
-from .test_transfer_leader import SETTINGS, SUPER, on_members
+from .test_transfer_leader import ACCESS, SUPER, on_members
 
 
 def closes_without_a_move(ensemble, vias):
@@ -28,11 +28,11 @@ def closes_without_a_move(ensemble, vias):
     observer.close()
 
 
-@on_members("zzz+z", SETTINGS)
+@on_members("zzz+z", ACCESS)
 def test_a_session_of_any_member_is_closed_through_any_member(ensemble):
     closes_without_a_move(ensemble, ensemble.members)
 
 
-@on_members("zjj", SETTINGS)
+@on_members("zjj", ACCESS)
 def test_a_session_of_a_java_member_is_closed(ensemble):
     closes_without_a_move(ensemble, ensemble.members[:1])

@@ -26,9 +26,9 @@ def digest(login):
     return login.partition(":")[0] + ":" + base64.b64encode(hashlib.sha1(login.encode()).digest()).decode()
 
 
-# The timeouts are long, so that a busy machine causes no election.
-SETTINGS = {"DigestAuthenticationProvider.superDigest": digest(SUPER), "4lw.commands.whitelist": "srvr,mntr",
-            "syncLimit": 240, "failureTimeoutMs": 120_000}
+ACCESS = {"DigestAuthenticationProvider.superDigest": digest(SUPER), "4lw.commands.whitelist": "srvr,mntr"}
+# These tests assert the cause and the winner of every election, also while a member is paused, so none may time out.
+SETTINGS = {**ACCESS, "syncLimit": 60, "failureTimeoutMs": 120_000}
 # Local sessions open while the leader is paused.
 CLASSIC = {**SETTINGS, "fastFailover": "false", "localSessionsEnabled": "true", "4lw.commands.whitelist": "*"}
 

@@ -165,7 +165,7 @@ def test_change_stream_is_complete_despite_a_stalled_disk(folder):
     def with_shim(member):
         member.environment = {"LD_PRELOAD": SHIM, "FAILING": trigger(member.folder)}
 
-    with Ensemble("zzz", folder, {"syncLimit": 240}, setup=with_shim, admin=True) as ensemble:
+    with Ensemble("zzz", folder, setup=with_shim, admin=True) as ensemble:
         leader, stalled = ensemble.leader(), ensemble.followers()[0]
         client = leader.client()
         client.create("/synced")

@@ -21,7 +21,7 @@ def main(rounds: str = "30") -> None:
     with tempfile.TemporaryDirectory() as base, ExitStack() as stack:
         ports = []
         for value in ("false", "true"):
-            settings = {**PRODUCTION, "fastFailover": value, "failureTimeoutMs": None}
+            settings = {**PRODUCTION, "fastFailover": value}
             ensemble = stack.enter_context(Ensemble("zzz", os.path.join(base, value), settings))
             leader = ensemble.wait_ready()
             ports.append(next(member.port for member in ensemble.members if member is not leader))
