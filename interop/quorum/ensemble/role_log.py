@@ -54,11 +54,11 @@ def syncs(member, kind, since):
 
 
 def both_tell(leader, learner, sizes, kind):
-    """Both sides tell the same of the last sync."""
+    """Both sides tell the same of the first sync since `sizes`."""
     eventually(lambda: syncs(learner, SYNCED, sizes[learner]) and syncs(leader, SENT, sizes[leader]),
                lambda: "%s of %r by %r is in the log of both" % (kind, learner, leader))
-    got = syncs(learner, SYNCED, sizes[learner])[-1]
-    sent = [one for one in syncs(leader, SENT, sizes[leader]) if one["learner"] == str(learner.sid)][-1]
+    got = syncs(learner, SYNCED, sizes[learner])[0]
+    sent = [one for one in syncs(leader, SENT, sizes[leader]) if one["learner"] == str(learner.sid)][0]
     same((got["kind"], got["leader"]), (kind, str(leader.sid)), "what %r tells" % learner)
     for what in ("kind", "back", "to", "bytes"):
         same(got[what], sent[what], "%s of a %s to %r, on both sides" % (what, kind, learner))

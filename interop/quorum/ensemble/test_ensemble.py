@@ -13,9 +13,9 @@ import time
 import pytest
 
 from harness import wire
-from harness.ensemble import SYNC_LIMIT, TICK_MS, sync_kinds
+from harness.ensemble import SYNC_LIMIT, TICK_MS, Ensemble
 from harness.expect import Failure, eventually, note, require, same
-from harness.plugin import on
+from harness.plugin import on, zooid_only
 from harness.process import pause_together
 from harness.server import ZOOID
 
@@ -767,6 +767,7 @@ def test_syncs_are_logged_on_both_sides(ensemble):
     require(int(sent["entries"]) >= 11 and int(sent["bytes"]) > 1000, "a DIFF of %r" % (sent.groupdict(),))
     same(int(sent["to"], 16), leader.zxid(), "the end of a DIFF")
     # SNAP: without the begin of the log.
+    fill(leader, path + "/for-snapshots", 250)
     ensemble.restart_all()
     leader = ensemble.restart_all(purged=True)
     away = ensemble.followers()[0]
@@ -776,9 +777,8 @@ def test_syncs_are_logged_on_both_sides(ensemble):
     sizes = sizes_of(ensemble)
     ensemble.start(away)
     ensemble.wait_ready()
-    kinds = sync_kinds(leader, away, sizes[leader])
-    sent = both_tell(leader, away, sizes, kinds[-1])
-    require(kinds[-1] != "SNAP" or int(sent["bytes"]) > 300, "a SNAP of %r" % (sent.groupdict(),))
+    sent = both_tell(leader, away, sizes, "SNAP")
+    require(int(sent["bytes"]) > 300, "a SNAP of %r" % (sent.groupdict(),))
 
 
 @on("zzz", against_java=None)
@@ -795,27 +795,22 @@ LEFT_OUT = {
 """Names that one of both may lack, and why."""
 
 
-@pytest.fixture(scope="module")
-def metric_names():
-    """The names by kind and role, collected across ensembles because each has only one leader."""
-    return {}
-
-
 def names_of(member):
     """Without the numbers of learners."""
     found = {re.sub(r"_\d+_(?=learner_handler|ack_latency)", "_N_", name) for name in member.monitor()}
     return {name for name in found if not name.endswith(tuple(LEFT_OUT))}
 
 
-@on("zzz+j", "jjj+z", against_java=None)
-def test_metric_names_match_java(ensemble, metric_names):
-    ensemble.wait_ready()
-    for member in ensemble.running():
-        metric_names[member.kind, member.mode()] = names_of(member)
-        require(len(metric_names[member.kind, member.mode()]) > 400, "too few metrics on %r" % member)
-    compared = [role for kind, role in metric_names if kind == "z" and ("j", role) in metric_names]
-    for role in compared:
-        java, own = metric_names["j", role], metric_names["z", role]
+@zooid_only
+@pytest.mark.java
+def test_metric_names_match_java(folder):
+    names = {}
+    for kinds in ("zzz+j", "jjj+z"):
+        with Ensemble(kinds, os.path.join(folder, kinds)) as ensemble:
+            # Some metrics appear only with their first sample.
+            test_observers_rejoin(ensemble)
+            names |= {(member.kind, member.mode()): names_of(member) for member in ensemble.members}
+    for role in ("leader", "follower", "observer"):
+        java, own = names["j", role], names["z", role]
         require(len(java) > 400, "%d names of a %s of Java" % (len(java), role))
         require(java == own, "of a %s only Java says %s, only Zooid %s" % (role, sorted(java - own), sorted(own - java)))
-    note("compared: %s" % (", ".join(sorted(compared)) or "none yet"))

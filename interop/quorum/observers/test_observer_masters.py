@@ -14,11 +14,12 @@ from quorum.reconfig.members import connect, reconfig
 
 from .masters import master_of, synced_observers, with_observer_masters
 
-pytestmark = on("zzz+z", "zzz+j", "jjj+z", "zjz+jz", against_java="jjj+j", factory=with_observer_masters)
+on_all = on("zzz+z", "zzz+j", "jjj+z", "zjz+jz", against_java="jjj+j", factory=with_observer_masters)
 
 SHORT_MS = 6000
 
 
+@on_all
 def test_observers_connect_to_followers(ensemble):
     """The leader has nothing to do with them, and says so."""
     leader = ensemble.wait_ready()
@@ -32,6 +33,7 @@ def test_observers_connect_to_followers(ensemble):
 
 
 # Session moves are left out: the leader sees no move between a follower and that follower's observer.
+@on_all
 @pytest.mark.parametrize("test", [
     replication.test_writes_through_each_member, replication.test_sync_reads_what_another_member_acknowledged,
     replication.test_ephemeral_and_sequential_nodes, replication.test_watches_across_members, replication.test_multi,
@@ -48,6 +50,7 @@ def speak(clients, seconds):
         time.sleep(0.1)
 
 
+@on_all
 def test_sessions_are_tracked_through_the_master(ensemble):
     """Sessions of observers' clients live while these speak, and end when they are silent."""
     held = {observer: observer.client(timeout_ms=SHORT_MS) for observer in ensemble.observers}
@@ -80,13 +83,17 @@ def test_sessions_are_tracked_through_the_master(ensemble):
     watcher.close()
 
 
+@on("zzz+z", "zzz+j", "zjz+jz", against_java=None, factory=with_observer_masters)
 def test_a_write_does_not_follow_its_session(ensemble):
     """A session moves between an observer and its master, and its previous connection still writes."""
+    # Only a Zooid master rejects the write, so no observer may have another choice.
+    java = [member for member in ensemble.followers() if member.is_java]
+    for member in java:
+        member.kill()
+    ensemble.wait_ready()
     for observer in ensemble.observers:
         for is_to_master in (False, True):
             master = master_of(ensemble, observer)
-            if master.is_java:
-                continue
             first, second = (observer, master) if is_to_master else (master, observer)
             old = first.client()
             new = second.client(session=(old.id, old.password))
@@ -96,10 +103,13 @@ def test_a_write_does_not_follow_its_session(ensemble):
             new.create(path)
             old.drop()
             new.close()
+    for member in java:
+        ensemble.start(member)
     ensemble.wait_ready()
     same_trees(ensemble)
 
 
+@on_all
 def test_diff_sync(ensemble):
     """An observer that was away gets what it lacks."""
     for observer in ensemble.observers:
@@ -112,6 +122,7 @@ def test_diff_sync(ensemble):
     same_trees(ensemble)
 
 
+@on_all
 def test_snap_sync(ensemble):
     """An observer with an empty disk gets the whole state from followers whose logs do not begin at the beginning."""
     fill(ensemble.leader(), "/for-snapshots", 250)
@@ -154,6 +165,7 @@ def goes_on(ensemble, observer, lost):
     other.close()
 
 
+@on_all
 def test_killed_master(ensemble):
     for observer in ensemble.observers:
         master = master_of(ensemble, observer)
@@ -164,6 +176,7 @@ def test_killed_master(ensemble):
     same_trees(ensemble)
 
 
+@on_all
 def test_killed_leader(ensemble):
     leader = ensemble.wait_ready()
     goes_on(ensemble, ensemble.observers[0], leader)
@@ -172,23 +185,23 @@ def test_killed_leader(ensemble):
     same_trees(ensemble)
 
 
+@on_all
 def test_reconfiguration_reaches_observers(ensemble):
     """Observers hear of a new list of members from their masters."""
     leader = ensemble.wait_ready()
     masters = [master_of(ensemble, observer) for observer in ensemble.observers]
+    require(masters and leader not in masters, "no observer is behind a follower: %s" % masters)
     followers = [member for member in ensemble.voters if member is not leader]
     session = connect(leader)
 
     def known(text):
-        version = text.rpartition("version=")[2]
-
         def everywhere():
             for observer in ensemble.observers:
                 with contextlib.closing(observer.client()) as client:
-                    if client.get("/zookeeper/config").decode().rpartition("version=")[2] != version:
+                    if client.get("/zookeeper/config").decode() != text:
                         return False
             return True
-        eventually(everywhere, "observers know version %s" % version)
+        eventually(everywhere, "observers know %r" % text)
     # Adding a current member creates a new version too, so there is a change even if every follower is a master.
     member = next((follower for follower in followers if follower not in masters), followers[0])
     if member not in masters:

@@ -77,7 +77,7 @@ def nagios(server: Server) -> None:
 def solr(server: Server) -> None:
     """The page of its admin UI: conf without blanks around the sign, members of an ensemble by their lines."""
     lines = [line for line in server.word("conf").splitlines() if line and not line.startswith("membership:")]
-    require(all(re.fullmatch(r"[\w.]+=\S*", line) for line in lines), f"not all are settings: {lines}")
+    require(lines and all(re.fullmatch(r"[\w.]+=\S*", line) for line in lines), f"not all are settings: {lines}")
     members = [line for line in lines if line.startswith("server.")]
     same(len(members), 0 if role_of(server) == "standalone" else 3)
 

@@ -179,6 +179,7 @@ def test_promtool_accepts_new_metrics(watched: Watched) -> None:
     """`promtool check metrics` reads all, and blames only names that Apache ZooKeeper chose."""
     with open(os.path.join(REPO, "docs", "metrics.md")) as file:
         new = re.findall(r"^\| `(\w+)` \|", file.read().split("## New metrics")[1].split("\n## ")[0], re.M)
+    require(new, "docs/metrics.md lists no new metric")
     blamed = set()
     for server in watched.kind.servers:
         done = promtool("check", "metrics", input=scrape(server))

@@ -139,6 +139,7 @@ def test_stream_equals_the_log(world):
             # What comes later the readers have not waited for.
             break
     require(change is None, f"the log does not have {change}")
+    require(count, "the log has no digest")
     note(f"{count} digests")
 
 

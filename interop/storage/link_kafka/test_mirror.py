@@ -195,6 +195,7 @@ def test_topic_has_each_change_once(world):
         last[partition] = position
         count += 1
         counted += headers["kind"] == "set" and key.startswith(order.TOP + "/")
+    same(len(last), PARTITIONS, "the partitions with changes")
     if not IS_COMPACTED:
         same(counted, sum(map(len, order.values(world.followers[0]).values())), f"the sets below {order.TOP} in the topic")
     note(f"{count} changes in {len(last)} partitions")

@@ -8,7 +8,7 @@ import time
 
 import pytest
 
-from harness.expect import DEADLINE_S, Failure, eventually, same
+from harness.expect import DEADLINE_S, Failure, eventually, require, same
 from harness.plugin import java_mark
 from harness.server import AGAINST_JAVA, KIND
 
@@ -225,8 +225,8 @@ def test_ephemeral_nodes_stay_with_their_session(lab):
 def test_hidden_passwords_are_not_copied(lab):
     """A list with a hidden password would lock everybody out."""
     grown(lab, "create /app", "create /app/shut x world:anyone:r,digest:bob:abcdefghijklmnopqrstuvwxyz1=:cdrwa")
-    if "bob:x" not in lab.cli("getAcl", "/app/shut").out:
-        return
+    acl = lab.cli("getAcl", "/app/shut").out
+    require("bob:x\n" in acl, f"the server does not mask the password: {acl}")
     result = lab.cli("cp", "-r", "/app", "/copy")
     same((result.code, "hides the password" in result.err), (1, True), result.err)
     lab.cli("ls", "/copy").ok("[]\n")
