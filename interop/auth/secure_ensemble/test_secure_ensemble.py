@@ -25,11 +25,11 @@ from .secured import use_password, use_principal, use_stores
 numbers = itertools.count()
 
 
-def on(*specs: str, slow: tuple[str, ...] = ()):
+def on(*specs: str, full: tuple[str, ...] = (), slow: tuple[str, ...] = ()):
     """Runs a test on each of the ensembles, which are written as `KINDS-MECHANISM-...`. `x` is the kind under test."""
     params = []
-    for spec in (*specs, *slow):
-        marks = [pytest.mark.slow] if spec in slow else []
+    for spec in (*specs, *full, *slow):
+        marks = [pytest.mark.slow] if spec in slow else [pytest.mark.full] if spec in full else []
         spec = spec.replace("x", KIND)
         params.append(pytest.param(spec, marks=marks + java_mark(spec.partition("-")[0])))
     return pytest.mark.parametrize("secured", params, indirect=True)
@@ -95,7 +95,7 @@ def load(ensemble: Ensemble) -> Iterator[Load]:
 
 # --- ensembles of Java that move ------------------------------------------------------------------------------------
 
-@on("j8j-tls", "8j8-passwords", slow=("jjj-tls-passwords", "888-tls-passwords"))
+@on("8j8-passwords", full=("j8j-tls",), slow=("jjj-tls-passwords", "888-tls-passwords"))
 def test_migration_from_java_and_back(secured: Secured) -> None:
     """All members are replaced one by one by those of the other server, and back."""
     ensemble = secured.ensemble

@@ -46,9 +46,18 @@ def default_steps(servers: str) -> Steps:
     yield from verdict_steps(list(SHORT))
 
 
+def is_sampled(servers: str, step: str) -> bool:
+    """Killed clients must start their JVMs again, and frozen ones also lose their sessions."""
+    return servers == KIND * 3 and not step.endswith("clients_killed")
+
+
 @pytest.mark.parametrize(
     ("servers", "step"),
-    [pytest.param(servers, step, id=f"{servers}-{name}") for servers in ENSEMBLES for name, step in default_steps(servers)],
+    [
+        pytest.param(servers, step, id=f"{servers}-{name}", marks=[] if is_sampled(servers, name) else [pytest.mark.full])
+        for servers in ENSEMBLES
+        for name, step in default_steps(servers)
+    ],
 )
 def test_step(request, shared, servers, step):
     trial = shared(servers, lambda folder: Trial(servers, folder, request.getfixturevalue("seed"), list(SHORT), PARTIES))

@@ -5,6 +5,7 @@ import dataclasses
 import pytest
 
 from harness.expect import note, require, same
+from harness.plugin import full
 
 from .disturbances import DISTURBANCES
 from .trial import LOCK_WAIT_S, measure
@@ -18,7 +19,7 @@ def with_long_timeouts(row):
     return dataclasses.replace(DISTURBANCES[row], settings=settings, timeouts_s=(120,))
 
 
-@pytest.mark.parametrize("row", ["drop-2s", "local-1.5s", "maintenance"])
+@pytest.mark.parametrize("row", ["drop-2s", full("local-1.5s"), full("maintenance")])
 def test_short_outage_disconnects_nobody(folder, row):
     outcome = measure(with_long_timeouts(row), "z", folder)
     same((outcome.disconnected, outcome.expired), ([], []), "the disconnected and the expired clients")

@@ -40,10 +40,10 @@ def test_clients_stay_connected(running, fault):
     scenario.require_no_disconnect()
 
 
-def test_every_transfer_under_load_reaches_its_target(running):
+def test_every_transfer_under_load_reaches_its_target(running, sampled):
     """The old leader closes its connections while requests still arrive on them."""
     scenario, libraries = running
-    for _ in range(TRANSFERS):
+    for _ in range(40 if sampled else TRANSFERS):
         leadership_transferred(scenario)
     libraries.verify()
     scenario.require_no_disconnect()

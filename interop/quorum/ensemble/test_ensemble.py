@@ -15,7 +15,7 @@ import pytest
 from harness import wire
 from harness.ensemble import SYNC_LIMIT, TICK_MS, Ensemble
 from harness.expect import Failure, eventually, note, require, same
-from harness.plugin import on, zooid_only
+from harness.plugin import full, on, zooid_only
 from harness.process import pause_together
 from harness.server import ZOOID
 
@@ -26,8 +26,10 @@ SESSION_MOVED = -118
 CREATED, DELETED, CHANGED, CHILDREN = 1, 2, 3, 4
 SHORT_MS, LONGER_MS = 8000, 10_000
 
-WITH_3_8 = ("8jz", "z8j", "jz8")
-on_all = on("zzz", "zzzzz", "jjz", "zzj", "jzzjz", *WITH_3_8, "zzz+z", against_java="jjj jjjjj jjj+j")
+# In the sample, Zooid leads both Java releases in `8jz`, and Java leads Zooid in `zzj`.
+WITH_3_8 = ("8jz", full("z8j"), full("jz8"))
+VOTERS = ("zzz", "zzzzz", full("jjz"), "zzj", full("jzzjz"), *WITH_3_8)
+on_all = on(*VOTERS, "zzz+z", against_java="jjj jjjjj jjj+j")
 
 
 @on_all
@@ -252,7 +254,7 @@ def test_metrics_follow_writes(ensemble):
     writer.close()
 
 
-@on("zzz", "jjz", "8jz", against_java=None)
+@on("zzz", full("jjz"), "8jz", against_java=None)
 def test_stopped_leader_hands_over(ensemble):
     """When it has ended, another one leads already, and goes on leading."""
     leader = ensemble.leader()
@@ -327,7 +329,7 @@ def test_trunc_sync(ensemble):
     require("/tail" not in same_trees(ensemble), "a transaction that nobody acknowledged came back from the disk")
 
 
-@on("zzz", "zzzzz", "jjz", "zzj", "jzzjz", *WITH_3_8, against_java="jjj jjjjj")
+@on(*VOTERS, against_java="jjj jjjjj")
 def test_diff_sync(ensemble):
     """A follower that was away gets what it lacks."""
     # One that has no transaction yet would get the whole state.
@@ -338,7 +340,7 @@ def test_diff_sync(ensemble):
     same_trees(ensemble)
 
 
-@on("zzz", "jjz", "zzj")
+@on("zzz", full("jjz"), full("zzj"))
 def test_sessions_expire(ensemble):
     """The leader ends sessions that are silent on any member, and only those."""
     members = ensemble.running()
@@ -404,7 +406,8 @@ def test_snap_sync(ensemble):
 @on("zzz", "zzj")
 def test_follower_behind_the_purged_logs(ensemble):
     """A follower that was away for longer than the others keep their logs: they have purged, at their start."""
-    ensemble.restart_all()
+    if ensemble.leader() is not ensemble.voters[-1]:
+        ensemble.restart_all()
     member = ensemble.followers()[0]
     lacks = ensemble.wait_in_sync()
     member.kill()
@@ -434,7 +437,7 @@ def numbers(member, prefix):
     return [int(name[len(prefix):], 16) for name in names if re.fullmatch(re.escape(prefix) + "[0-9a-f]+", name)]
 
 
-@on("zzz", "zzzzz", *WITH_3_8)
+@on("zzz", "zzzzz", full("8jz"), full("z8j"), full("jz8"))
 def test_uncommitted_tail_after_newer_writes(ensemble):
     """The same, where the others have gone on in the meantime."""
     old = tail_of(ensemble, "/tail-2")
@@ -464,7 +467,7 @@ def test_killed_follower(ensemble):
     serves(ensemble, "/behind-killed-follower-%x" % leader.zxid())
 
 
-@on("zzz", "zzzzz", "jjz", "zzj", "jzzjz", *WITH_3_8, against_java="jjj jjjjj")
+@on(*VOTERS, against_java="jjj jjjjj")
 def test_killed_leader(ensemble):
     for at in range(2):
         leader = ensemble.leader()
@@ -553,7 +556,7 @@ def test_paused_leader(ensemble):
     same_trees(ensemble)
 
 
-@on("zzz+z", "zzz+j", "jjj+z", against_java="jjj+j")
+@on("zzz+z", full("zzz+j"), full("jjj+z"), against_java="jjj+j")
 def test_observers_rejoin(ensemble):
     """They come back under any leader, and have no vote."""
     for observer in ensemble.observers:
@@ -579,7 +582,7 @@ def test_observers_rejoin(ensemble):
     same_trees(ensemble)
 
 
-@on("zzz", "jjz", "zzj", "zzz+z", against_java="jjj jjj+j")
+@on("zzz", full("jjz"), "zzj", full("zzz+z"), against_java="jjj jjj+j")
 def test_lost_quorum(ensemble):
     """Without a quorum nothing is acknowledged, and clients are sent away."""
     for lost_leader in (False, True):
@@ -650,15 +653,15 @@ def test_rolling_restart(ensemble):
 ROUNDS = 6
 
 
-@on("zzz", "zzzzz", "jjz")
-def test_random_kills(ensemble, seed, rounds):
+@on("zzz", "zzzzz", full("jjz"))
+def test_random_kills(ensemble, seed, rounds, sampled):
     """Acknowledged writes survive kills, pauses and stops of random members, up to all of them."""
     dice = random.Random("%d %s" % (seed, ensemble.kinds))
     writers = [Writer(ensemble, number, "/writer-%d" % number) for number in range(4)]
     for writer in writers:
         writer.thread.start()
     try:
-        for at in range(rounds or ROUNDS):
+        for at in range(rounds or (3 if sampled else ROUNDS)):
             before = [writer.acknowledged for writer in writers]
             eventually(lambda: all(
                 writer.wrong or writer.acknowledged >= seen + 20 for writer, seen in zip(writers, before)),
@@ -803,6 +806,7 @@ def names_of(member):
 
 @zooid_only
 @pytest.mark.java
+@pytest.mark.full
 def test_metric_names_match_java(folder):
     names = {}
     for kinds in ("zzz+j", "jjj+z"):

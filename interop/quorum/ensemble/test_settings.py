@@ -9,7 +9,7 @@ from harness import wire
 from harness.elections import NOT_SERVING
 from harness.ensemble import SETTINGS, Ensemble
 from harness.expect import eventually, require, same
-from harness.plugin import on
+from harness.plugin import full, on
 
 
 @pytest.fixture
@@ -63,7 +63,7 @@ def led(members):
     return None
 
 
-@on("zzz", "jjz")
+@on("zzz", full("jjz"))
 def test_leader_serves_no_clients(ensemble):
     """`leaderServes=no`: the leader is to its clients as a server without a leader."""
     for member in ensemble.members:
@@ -103,7 +103,7 @@ def test_leader_serves_no_clients(ensemble):
     eventually(lambda: led(served[:1]) and led(served[1:]), lambda: "both have all: %s" % ensemble.state())
 
 
-@on("zzz", "zzj")
+@on("zzz", full("zzj"))
 def test_multiple_addresses(ensemble):
     """Members that are reached at 127.0.0.2 when nobody answers at the port that is listed first."""
     for member in ensemble.members:
@@ -199,7 +199,7 @@ def test_members_on_one_host_share_a_quorum_port(ensemble):
     same(leader.read("/a"), b"one", "the data on the former leader")
 
 
-@on("zzz", "jjz")
+@on("zzz", full("jjz"))
 def test_force_snapshot_sync(ensemble):
     """`forceSnapshotSync`: a member that is one transaction behind gets the state."""
     for member in ensemble.members:
@@ -236,7 +236,7 @@ def test_thresholds_for_snapshot_sync(ensemble):
         ensemble.wait_in_sync()
 
 
-@on("zzz+z", "jjj+z", against_java="jjj+j")
+@on("zzz+z", full("jjj+z"), against_java="jjj+j")
 def test_observer_without_a_log(ensemble):
     """`syncEnabled=false`: what an observer has got since its last state is not on its disk."""
     observer = ensemble.members[-1]

@@ -155,6 +155,11 @@ def test_check(ensemble):
     ran = migrate(ensemble.folder, "check", ensemble.addresses)
     require(ran.code == 0 and ran.out.rstrip().endswith("healthy"), lambda: repr(ran))
     require("2 of 2 followers and 1 of 1 observers are synchronised" in ran.out, lambda: ran.out)
+
+
+@pytest.mark.java
+@pytest.mark.full
+def test_check_times_out_on_a_paused_member(ensemble):
     paused = ensemble.members[0]
     paused.pause()
     ran = migrate(ensemble.folder, "check", ensemble.addresses)
@@ -346,7 +351,7 @@ def test_no_quorum(ensemble):
 
 @zooid_only
 @pytest.mark.parametrize(("kind", "words"), [
-    pytest.param("java", "*", marks=pytest.mark.java, id="java"), pytest.param("zooid", "*", id="zooid"),
+    pytest.param("java", "*", marks=[pytest.mark.java, pytest.mark.full], id="java"), pytest.param("zooid", "*", id="zooid"),
     # The default whitelist.
     pytest.param("zooid", "srvr", id="srvr")])
 def test_diverged_member_is_detected(folder, kind, words):

@@ -12,6 +12,7 @@ import pytest
 
 from harness.ensemble import Ensemble
 from harness.expect import note, require
+from harness.plugin import full
 from harness.server import KIND
 
 from .move import Move
@@ -20,7 +21,6 @@ pytestmark = pytest.mark.java
 
 SETTINGS = {"snapCount": 2000, "autopurge.purgeInterval": 0}
 """All logs are kept, so that their transactions can be counted."""
-ROUNDS = 2
 TRACE_S = 1.0
 """From such a gap on what the members said in it is shown."""
 
@@ -76,7 +76,8 @@ class Gaps:
 
 def pytest_generate_tests(metafunc):
     if "number" in metafunc.fixturenames:
-        metafunc.parametrize("number", range(1, (metafunc.config.getoption("rounds") or ROUNDS) + 1))
+        rounds = metafunc.config.getoption("rounds")
+        metafunc.parametrize("number", range(1, rounds + 1) if rounds else [1, full(2)])
 
 
 @pytest.fixture(scope="module")
@@ -102,6 +103,7 @@ def test_clients_start(move):
     require(all(writer.acknowledged for writer in move.writers), "a writer has written nothing")
 
 
+@pytest.mark.full
 def test_rolling_restart_of_java(move, gaps):
     note(gaps.rolling_restart(move))
 

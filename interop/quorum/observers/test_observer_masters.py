@@ -7,14 +7,15 @@ import pytest
 
 from harness import wire
 from harness.expect import eventually, require, same
-from harness.plugin import on
+from harness.plugin import full, on
 from quorum.ensemble import test_ensemble as replication
 from quorum.ensemble.checks import fill, same_trees, sync
 from quorum.reconfig.members import connect, reconfig
 
 from .masters import master_of, synced_observers, with_observer_masters
 
-on_all = on("zzz+z", "zzz+j", "jjj+z", "zjz+jz", against_java="jjj+j", factory=with_observer_masters)
+on_all = on("zzz+z", "zzz+j", "jjj+z", full("zjz+jz"), against_java="jjj+j", factory=with_observer_masters)
+sampled_on_zooid = on("zzz+z", *map(full, ("zzz+j", "jjj+z", "zjz+jz")), against_java="jjj+j", factory=with_observer_masters)
 
 SHORT_MS = 6000
 
@@ -50,7 +51,7 @@ def speak(clients, seconds):
         time.sleep(0.1)
 
 
-@on_all
+@sampled_on_zooid
 def test_sessions_are_tracked_through_the_master(ensemble):
     """Sessions of observers' clients live while these speak, and end when they are silent."""
     held = {observer: observer.client(timeout_ms=SHORT_MS) for observer in ensemble.observers}
@@ -83,7 +84,7 @@ def test_sessions_are_tracked_through_the_master(ensemble):
     watcher.close()
 
 
-@on("zzz+z", "zzz+j", "zjz+jz", against_java=None, factory=with_observer_masters)
+@on("zzz+z", "zzz+j", full("zjz+jz"), against_java=None, factory=with_observer_masters)
 def test_a_write_does_not_follow_its_session(ensemble):
     """A session moves between an observer and its master, and its previous connection still writes."""
     # Only a Zooid master rejects the write, so no observer may have another choice.
@@ -122,7 +123,7 @@ def test_diff_sync(ensemble):
     same_trees(ensemble)
 
 
-@on_all
+@sampled_on_zooid
 def test_snap_sync(ensemble):
     """An observer with an empty disk gets the whole state from followers whose logs do not begin at the beginning."""
     fill(ensemble.leader(), "/for-snapshots", 250)
@@ -165,7 +166,7 @@ def goes_on(ensemble, observer, lost):
     other.close()
 
 
-@on_all
+@sampled_on_zooid
 def test_killed_master(ensemble):
     for observer in ensemble.observers:
         master = master_of(ensemble, observer)
@@ -176,7 +177,7 @@ def test_killed_master(ensemble):
     same_trees(ensemble)
 
 
-@on_all
+@sampled_on_zooid
 def test_killed_leader(ensemble):
     leader = ensemble.wait_ready()
     goes_on(ensemble, ensemble.observers[0], leader)

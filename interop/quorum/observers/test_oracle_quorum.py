@@ -4,7 +4,7 @@ import os
 
 from harness import wire
 from harness.expect import eventually, require, same
-from harness.plugin import on
+from harness.plugin import full, on
 from quorum.ensemble.checks import same_trees
 
 from .masters import use_own_address
@@ -23,7 +23,7 @@ def add_oracle(member):
     set_oracle(member, 0)
 
 
-pytestmark = on("zz", "zj", "jz", against_java="jj", setup=add_oracle)
+pytestmark = on("zz", full("zj"), full("jz"), against_java="jj", setup=add_oracle)
 
 
 def peer_of(ensemble, member):

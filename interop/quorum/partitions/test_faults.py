@@ -8,7 +8,7 @@ import pytest
 
 from harness import network
 from harness.expect import note, require
-from harness.plugin import SharedResource, java_mark
+from harness.plugin import SharedResource, full, java_mark
 from harness.server import AGAINST_JAVA, KIND
 
 from . import faults, history
@@ -36,7 +36,7 @@ def resource(module_folder):
 
 def pytest_generate_tests(metafunc):
     if "fault" in metafunc.fixturenames:
-        metafunc.parametrize("fault", metafunc.cls.FAULTS)
+        metafunc.parametrize("fault", [full(name) if name in metafunc.cls.FULL_ONLY else name for name in metafunc.cls.FAULTS])
 
 
 class Scenario:
@@ -45,6 +45,8 @@ class Scenario:
     NAME: str
     MEMBERS: int
     FAULTS: tuple[str, ...]
+    FULL_ONLY: tuple[str, ...]
+    """The faults that the sample omits, because it has them on another ensemble or has a similar one."""
 
     @contextlib.contextmanager
     def running(self, folder, seed):
@@ -106,14 +108,17 @@ class Scenario:
 
 class TestThreeMembers(Scenario):
     NAME, MEMBERS, FAULTS = "3", 3, faults.OF_THREE
+    FULL_ONLY = ("leader_on_a_lossy_link", "follower_paused")
 
 
 class TestFiveMembers(Scenario):
     NAME, MEMBERS, FAULTS = "5", 5, faults.OF_FIVE
+    FULL_ONLY = faults.OF_THREE
 
 
 class TestSlowLinks(Scenario):
     NAME, MEMBERS, FAULTS = "slow", 3, faults.ON_SLOW_LINKS
+    FULL_ONLY = faults.OF_THREE
 
 
 @pytest.mark.slow

@@ -12,7 +12,7 @@ from kazoo.exceptions import KazooException
 
 from harness import wire
 from harness.expect import DEADLINE_S, Failure, eventually, free_ports, require, same
-from harness.plugin import on
+from harness.plugin import full, on
 from harness.process import pause_together
 from quorum.ensemble.checks import is_logged
 
@@ -22,8 +22,8 @@ from .tools import cli, zkcli
 JOINER = {"zzz": "z", "zjz": "j", "zzj": "z", "jjz": "z", "jjj": "j"}
 """The kind of each ensemble's fourth member."""
 
-on_all = on("zzz", "zjz", "zzj", "jjz", factory=dynamic_ensemble)
-on_swappable = on("zzz", "zzj", against_java=None, factory=dynamic_ensemble)
+on_all = on("zzz", "zjz", "zzj", full("jjz"), factory=dynamic_ensemble)
+on_swappable = on("zzz", full("zzj"), against_java=None, factory=dynamic_ensemble)
 
 
 def version_of(text):
@@ -244,7 +244,7 @@ def everyone_may(ensemble):
 
 @pytest.mark.java
 @on("zzz", factory=dynamic_ensemble)
-def test_shells(ensemble):
+def test_shells(ensemble, sampled):
     everyone_may(ensemble)
     # The lowest ID is the last to win an unplanned election.
     leaving, through = ensemble.followers()
@@ -253,7 +253,7 @@ def test_shells(ensemble):
     with tempfile.NamedTemporaryFile("w", suffix=".dynamic") as file:
         file.write(all_three.replace(",", "\n"))
         file.flush()
-        for words in (
+        compared = (
             ("config",),
             ("config", "-s"),
             ("config", "-c"),
@@ -262,7 +262,9 @@ def test_shells(ensemble):
             ("reconfig", "-add", "server.9=127.0.0.1"),
             ("reconfig", "-remove", "x"),
             ("reconfig", "-add", "server.11=h:1:2;3,server.12=h:3:4;5,server.13=h:6:7;8,server.14=h:9:10;11"),
-        ):
+        )
+        # Each command of zkCli.sh starts a JVM.
+        for words in compared[::4] if sampled else compared:
             mine, its = cli(through, *words), zkcli(through, *words)
             if "-c" in words:
                 # zkCli.sh has the addresses in the order of a hash table.
@@ -272,7 +274,7 @@ def test_shells(ensemble):
                       ("-file", "/nowhere/at/all")):
             # zkCli.sh ends with 1 there, too, and has its own words for how it is used.
             same(cli(through, "reconfig", *words)[:2], (1, ""), "zooid cli refuses %s" % (words,))
-        for tool in (cli, zkcli):
+        for tool in (cli,) if sampled else (cli, zkcli):
             before = read_config(through)[0].decode()
             version = before.rpartition("version=")[2]
             for words in (("-remove", str(leaving.sid), "-v", version), ("-add", leaving.line()), ("-file", file.name),
@@ -403,7 +405,7 @@ def test_proposal_survives_a_full_crash(ensemble):
     recover_proposal(ensemble, other_kind=False)
 
 
-@on_all
+@on("zzz", *map(full, ("zjz", "zzj", "jjz")), factory=dynamic_ensemble)
 def test_members_move_to_new_ports(ensemble):
     """A follower and then the leader are moved to other ports, where the others find them."""
     for member in (ensemble.followers()[0], ensemble.wait_ready()):

@@ -5,11 +5,11 @@ import re
 import subprocess
 
 from harness.expect import DEADLINE_S
-from harness.server import ORACLE, ZOOID
+from harness.server import ORACLE, QUICK, ZOOID
 
 HERE = os.path.dirname(os.path.abspath(__file__))
 
-ZKCLI = ["java", "-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-Xmx128m", "-XX:SharedArchiveFile=%s.jsa" % ORACLE,
+ZKCLI = ["java", QUICK, "-Xmx128m", "-XX:SharedArchiveFile=%s.jsa" % ORACLE,
          "-Dlogback.configurationFile=%s/quiet.xml" % HERE, "-cp", "%s/*" % ORACLE,
          "org.apache.zookeeper.ZooKeeperMain"]
 

@@ -10,8 +10,8 @@ from kazoo.exceptions import NotReadOnlyCallError
 
 from harness import wire
 from harness.expect import DEADLINE_S, eventually, require, same
-from harness.plugin import on
-from harness.server import ORACLE
+from harness.plugin import full, on
+from harness.server import ORACLE, QUICK
 from harness.wire import Session
 from quorum.ensemble.checks import no_session, sync, transactions_between
 
@@ -21,9 +21,11 @@ from .client import (EPHEMERAL_ON_LOCAL, EXPIRED, NO_NODE, NOT_READ_ONLY, SHORT_
 READ_ONLY = ["-Dreadonlymode.enabled=true"]
 LOCAL = {"localSessionsEnabled": "true"}
 UPGRADING = LOCAL | {"localSessionsUpgradingEnabled": "true"}
-VOTERS = ("zzz", "jzz", "zjj")
+VOTERS = ("zzz", full("jzz"), full("zjj"))
 
 with_upgrading = on(*VOTERS, "zjj+z", "jzz+j", against_java="jjj jjj+j", settings=UPGRADING, properties=READ_ONLY)
+with_upgrading_sampled_on_zooid = on(*VOTERS, full("zjj+z"), full("jzz+j"), against_java="jjj jjj+j", settings=UPGRADING,
+                                     properties=READ_ONLY)
 with_upgrading_and_no_observer = on(*VOTERS, settings=UPGRADING, properties=READ_ONLY)
 without_upgrading = on(*VOTERS, settings=LOCAL, properties=READ_ONLY)
 
@@ -69,7 +71,7 @@ def test_local_session_resumes_only_on_its_member(ensemble):
         no_session(member, (again.id, again.password), "a closed local session on %r" % member)
 
 
-@with_upgrading
+@with_upgrading_sampled_on_zooid
 def test_local_session_expires(ensemble):
     """A member ends its silent local sessions by itself, and nobody else hears of it."""
     before = level(ensemble)
@@ -192,7 +194,7 @@ def test_local_sessions_survive_an_election(ensemble):
     level(ensemble)
 
 
-@on("jzz", "zjj", "zjj+z", "jzz+j", against_java="jjj jjj+j", settings=UPGRADING, properties=READ_ONLY)
+@on(full("jzz"), full("zjj"), "zjj+z", "jzz+j", against_java="jjj jjj+j", settings=UPGRADING, properties=READ_ONLY)
 def test_election_ends_local_sessions(ensemble):
     """A member closes its connections if it or its leader is Java. Only global sessions can then be resumed."""
     leader = ensemble.leader()
@@ -238,7 +240,7 @@ def test_ephemeral_nodes_are_rejected_without_upgrading(ensemble):
 
 
 HERE = os.path.dirname(os.path.abspath(__file__))
-OFFICIAL = ["java", "-Xmx128m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1",
+OFFICIAL = ["java", "-Xmx128m", QUICK,
             "-Dlogback.configurationFile=" + os.path.join(HERE, "..", "reconfig", "quiet.xml"),
             "-cp", "%s/*" % ORACLE, os.path.join(HERE, "ReadOnly.java")]
 WRITES = [
@@ -262,7 +264,7 @@ def bring_back(ensemble, member):
     ensemble.wait_ready()
 
 
-@with_upgrading
+@with_upgrading_sampled_on_zooid
 def test_read_only_member_serves_reads(ensemble):
     observers = [member for member in ensemble.members if member.observer]
     for member in [ensemble.followers()[0], ensemble.leader()] + observers:

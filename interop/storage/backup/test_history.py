@@ -10,7 +10,7 @@ from typing import Any
 import pytest
 
 from harness.expect import DEADLINE_S, eventually, note, require
-from harness.plugin import java_mark
+from harness.plugin import full
 from harness.server import ZOOID
 
 from . import oracle
@@ -57,7 +57,7 @@ def wanted(text: str) -> set[tuple[str, ...]]:
 
 
 @pytest.mark.java
-@pytest.mark.parametrize("kind", "jz")
+@pytest.mark.parametrize("kind", [full("j"), "z"])
 def test_history_of_a_running_server(kind, trees, samples, seed, folder):
     """Its directory while it runs; then one from which old files are purged, together with a backup."""
     server = standalone(kind, os.path.join(folder, "server"))
@@ -108,7 +108,7 @@ def cli(port: int, *words: str) -> str:
     return done.stdout.strip()
 
 
-@pytest.mark.parametrize("kind", [pytest.param(kind, marks=java_mark(kind)) for kind in "jz"])
+@pytest.mark.parametrize("kind", [pytest.param("j", marks=[pytest.mark.java, pytest.mark.full]), "z"])
 def test_undo(kind, folder):
     """Changes of a node are taken back, and none where somebody came between."""
     server = standalone(kind, os.path.join(folder, "server"))

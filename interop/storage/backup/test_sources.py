@@ -6,6 +6,7 @@ import shutil
 import pytest
 
 from harness.expect import eventually, note, require
+from harness.plugin import full
 from storage.disk.servers import compare, serve, tree
 
 from . import oracle
@@ -21,7 +22,7 @@ WRITES = 500
 """Between two of them."""
 
 
-@pytest.mark.parametrize("kind", "j8z")
+@pytest.mark.parametrize("kind", ["j", full("8"), "z"])
 def test_backup_of_a_running_server(kind, trees, samples, seed, folder):
     """The data directory beside the running server, several times."""
     server = standalone(kind, os.path.join(folder, "server"))

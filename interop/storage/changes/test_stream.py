@@ -106,11 +106,11 @@ def record(world: World) -> None:
 
 
 @pytest.fixture
-def world(request, shared, rounds):
+def world(request, shared, rounds, sampled):
     @contextlib.contextmanager
     def start(folder):
         with contextlib.ExitStack() as cleanup:
-            yield World(folder, request.getfixturevalue("seed"), rounds or 10_000, cleanup)
+            yield World(folder, request.getfixturevalue("seed"), rounds or (3000 if sampled else 10_000), cleanup)
     return shared("world", start)
 
 

@@ -12,9 +12,9 @@ from .servers import max_open_files
 # Java queues replies without limit for clients that never read.
 @zooid_only
 @max_open_files()
-def test_abuse(folder):
+def test_abuse(folder, sampled):
     server = prepared_server(folder)
-    found = measure_each(server, ABUSES, MEASURE_S)
+    found = measure_each(server, ABUSES, 1 if sampled else MEASURE_S)
     client = server.client()
     client.set("/good", b"still")
     wait_for_log(server, "the client is not reading")

@@ -314,8 +314,8 @@ def verified(folder):
     require(done.returncode == 0, "zooid verify: %s%s" % (done.stdout, done.stderr))
 
 
-def test_crash_rounds(folder, seed, rounds):
-    rounds = rounds or ROUNDS
+def test_crash_rounds(folder, seed, rounds, sampled):
+    rounds = rounds or (min(20, ROUNDS) if sampled else ROUNDS)
     dice = random.Random(seed)
     workers = [Worker(number, dice.random()) for number in range(WORKERS)]
     churn = Churn(dice.random())

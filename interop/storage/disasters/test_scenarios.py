@@ -15,6 +15,7 @@ import time
 import pytest
 
 from harness.expect import note, require
+from harness.plugin import full
 
 from .scenario import STEPS, Scenario
 
@@ -60,7 +61,7 @@ def report(folder: str) -> None:
                 note(f"{os.path.relpath(os.path.dirname(path), folder)}: {line[:300]}")
 
 
-@pytest.mark.parametrize("fixed_seed", [3, 6])
+@pytest.mark.parametrize("fixed_seed", [3, full(6)])
 def test_every_disaster_with_one_shot_backups(folder, fixed_seed):
     play(folder, fixed_seed, "command", draw(fixed_seed, 1))
 

@@ -209,10 +209,12 @@ def test_handover_in_both_directions(folder, seed):
     handed_over(folder, None, seed)
 
 
+@pytest.mark.full
 def test_handover_with_gzip_snapshots(folder, seed):
     handed_over(folder, "gz", seed)
 
 
+@pytest.mark.full
 def test_handover_with_snappy_snapshots(folder, seed):
     handed_over(folder, "snappy", seed)
 

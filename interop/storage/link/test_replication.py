@@ -88,7 +88,7 @@ def equal(link: Link, source: str, target: str) -> int:
 
 
 @pytest.mark.java
-def test_trees_are_equal_after_crashes(folder, seed, rounds, request):
+def test_trees_are_equal_after_crashes(folder, seed, rounds, sampled, request):
     """Random operations of several sessions, while everything is killed: the trees are equal at the end, and each change of a
     node came once, which its version shows."""
     dice = random.Random(seed)
@@ -105,7 +105,7 @@ def test_trees_are_equal_after_crashes(folder, seed, rounds, request):
     counter = Counter(COUNTED, source)
     request.addfinalizer(counter.done.set)
     counter.start()
-    for step in range(rounds or 4):
+    for step in range(rounds or (2 if sampled else 4)):
         end = load.count() + 300
         eventually(lambda: load.count() >= end, "writes go on")
         link = links[step % 2]

@@ -157,12 +157,12 @@ def inject_faults(world: World) -> None:
 
 
 @pytest.fixture
-def world_under_load(request, shared, rounds):
+def world_under_load(request, shared, rounds, sampled):
     @contextlib.contextmanager
     def start(folder):
         note(f"Kafka {brokers.VERSION}")
         with contextlib.ExitStack() as cleanup:
-            yield World(folder, request.getfixturevalue("seed"), rounds or WRITTEN, cleanup)
+            yield World(folder, request.getfixturevalue("seed"), rounds or (1000 if sampled else WRITTEN), cleanup)
     return shared("world", start)
 
 
