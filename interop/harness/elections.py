@@ -29,21 +29,24 @@ class ElectionMonitor:
         self.members = members
         self.has_network_faults = False
         """Set by suites that partition members, where every failure timeout counts as planned."""
-        self.was_paused = False
+        self._was_paused = False
         self._earlier: list[str] = []
         self._offsets: dict[Server, int] = {}
         self._processes: list[object] = []
 
     def checkpoint(self) -> None:
         """Records that all running members serve, so the faults injected so far explain no later election."""
-        for line in self._since_checkpoint():
-            note(f"unplanned election: {line}")
-            self._earlier.append(line)
+        self._record()
         for member in self.members:
             with contextlib.suppress(FileNotFoundError):
                 self._offsets[member] = member.log_size()
         self._processes = [member.process for member in self.members]
-        self.was_paused = False
+        self._was_paused = False
+
+    def on_pause(self) -> None:
+        """Makes every failure timeout from now until the next checkpoint a planned one."""
+        self._record()
+        self._was_paused = True
 
     def unplanned(self) -> list[str]:
         """One log line for each unplanned election so far."""
@@ -53,11 +56,16 @@ class ElectionMonitor:
         """Whether an unplanned election, and no injected fault, has happened since the checkpoint."""
         return self._has_same_processes() and bool(self._since_checkpoint())
 
+    def _record(self) -> None:
+        for line in self._since_checkpoint():
+            note(f"unplanned election: {line}")
+            self._earlier.append(line)
+
     def _has_same_processes(self) -> bool:
         return self._processes == [member.process for member in self.members]
 
     def _since_checkpoint(self) -> list[str]:
-        if self.was_paused or self.has_network_faults:
+        if self._was_paused or self.has_network_faults:
             return []
         by_epoch: dict[str, str] = {}
         for member in self.members:
@@ -77,11 +85,11 @@ class Member(Server):
         self.elections = elections
 
     def pause(self) -> None:
-        self.elections.was_paused = True
+        self.elections.on_pause()
         super().pause()
 
     def resume(self) -> None:
-        self.elections.was_paused = True
+        self.elections.on_pause()
         super().resume()
 
     def client(self, *arguments: Any, **options: Any) -> wire.Session:

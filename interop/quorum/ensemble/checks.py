@@ -6,6 +6,7 @@ import time
 
 from harness import wire
 from harness.expect import Failure, require, same
+from harness.process import pause_together
 from harness.wire import Session
 from storage.changes import logs
 
@@ -101,6 +102,21 @@ def is_logged(member, data):
                 if data in file.read():
                     return True
     return False
+
+
+def send_without_a_quorum(ensemble, op, body, connect=lambda member: member.client()):
+    """Pauses the followers and sends a request to the leader. Returns the leader and the client."""
+    term = ensemble.term()
+    client = connect(term.leader)
+    term.require_same_leader()
+    if term.was_interrupted():
+        client.close()
+        return send_without_a_quorum(ensemble, op, body, connect)
+    # The leader steps down soon after its followers fall silent, so the request must be waiting for it by then.
+    pause_together(*ensemble.voters)
+    client.send(op, body)
+    term.leader.resume()
+    return term.leader, client
 
 
 def transactions_between(ensemble, before, after):

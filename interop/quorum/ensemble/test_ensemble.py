@@ -16,10 +16,9 @@ from harness import wire
 from harness.ensemble import SYNC_LIMIT, TICK_MS, Ensemble
 from harness.expect import Failure, eventually, note, require, same
 from harness.plugin import full, on, zooid_only
-from harness.process import pause_together
 from harness.server import ZOOID
 
-from .checks import Writer, fill, is_logged, no_session, refused, same_trees, serves, sync, tree
+from .checks import Writer, fill, is_logged, no_session, refused, same_trees, send_without_a_quorum, serves, sync, tree
 from .role_log import both_tell, sizes_of, verify_role_changes
 
 SESSION_MOVED = -118
@@ -287,17 +286,11 @@ def missing(ensemble, member, count):
 
 def tail_of(ensemble, path):
     """Kills all voters so that only the leader has a transaction that nobody acknowledged; returns that leader."""
-    leader = ensemble.leader()
-    followers = ensemble.followers()
-    client = leader.client()
-    # The leader steps down soon after its followers fall silent, so the request must be waiting for it by then.
-    pause_together(leader, *followers)
-    client.send(wire.CREATE, wire.create(path, b"nobody acknowledged it"))
-    leader.resume()
+    leader, client = send_without_a_quorum(ensemble, wire.CREATE, wire.create(path, b"nobody acknowledged it"))
     eventually(lambda: is_logged(leader, path.encode()), "the transaction in the log of the leader", SYNC_LIMIT * TICK_MS / 1000)
     leader.kill()
     # With what waits for them in their sockets.
-    for member in followers:
+    for member in ensemble.voters:
         member.kill()
     try:
         client.receive()
@@ -317,9 +310,9 @@ def without(ensemble, left_out):
 @on("zzz", "zzzzz", "zzj", *WITH_3_8)
 def test_trunc_sync(ensemble):
     """A leader that comes back with a transaction which the others never saw must drop it."""
+    fill(ensemble.leader(), "/before-trunc", 10)
     if ensemble.leader() is not ensemble.voters[-1]:
         ensemble.restart_all()
-    fill(ensemble.leader(), "/before-trunc", 10)
     old = tail_of(ensemble, "/tail")
     without(ensemble, old)
     same(ensemble.rejoin(old)[:1], ["TRUNC"], "the sync of %r" % old)

@@ -13,8 +13,7 @@ from kazoo.exceptions import KazooException
 from harness import wire
 from harness.expect import DEADLINE_S, Failure, eventually, free_ports, require, same
 from harness.plugin import full, on
-from harness.process import pause_together
-from quorum.ensemble.checks import is_logged
+from quorum.ensemble.checks import is_logged, send_without_a_quorum
 
 from .members import COMMENT, CONFIG, RECONFIG, config_files, connect, dynamic_ensemble, read_config, reconfig, start_joiner
 from .tools import cli, zkcli
@@ -369,14 +368,9 @@ def test_non_incremental_change(ensemble):
 
 def recover_proposal(ensemble, other_kind):
     """A change that was proposed when all fell is found beside the configuration file, and made."""
-    leader = ensemble.wait_ready()
-    followers = ensemble.followers()
-    leaving = followers[0]
-    session = connect(leader)
-    # The leader steps down soon after its followers fall silent, so the request must be waiting for it by then.
-    pause_together(leader, *followers)
-    session.send(RECONFIG, wire.buffer(None) + wire.buffer(str(leaving.sid)) + wire.buffer(None) + b"\xff" * 8)
-    leader.resume()
+    leaving = ensemble.followers()[0]
+    request = wire.buffer(None) + wire.buffer(str(leaving.sid)) + wire.buffer(None) + b"\xff" * 8
+    leader, session = send_without_a_quorum(ensemble, RECONFIG, request, connect)
     proposal = eventually(lambda: config_files(leader).get(".dynamic.next"), "%r keeps the proposal" % leader)
     # The file is written first. Only the transaction makes this member win the next election.
     eventually(lambda: is_logged(leader, b"version=%x" % version_of(proposal)), "%r logs the proposal" % leader)
