@@ -135,8 +135,12 @@ class Ensemble:
             # A follower may still follow a leader that is gone.
             return found if found and (self.dynamic or self.synced(found)) else None
 
+        elections = len(self.elections.unplanned())
         found = eventually(leader, lambda: f"all members serve: {self.state()}", deadline_s)
         assert found
+        # A leader that stalled during the last poll has answered with its state from before the election.
+        if len(self.elections.unplanned()) > elections:
+            return self.wait_ready(deadline_s)
         self.elections.checkpoint()
         return found
 

@@ -177,8 +177,9 @@ def test_dump_lists_local_and_global_sessions(ensemble):
 
 @on("zzz", against_java=None, settings=UPGRADING, properties=READ_ONLY)
 def test_local_sessions_survive_an_election(ensemble):
+    local = {member: member.client() for member in ensemble.members}
     leader = ensemble.leader()
-    local = {member: member.client() for member in ensemble.followers()}
+    local.pop(leader).drop()
     leader.kill()
     ensemble.wait_ready()
     for member, client in local.items():
