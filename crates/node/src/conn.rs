@@ -11,17 +11,19 @@ mod queued_reads;
 mod request;
 mod sampled;
 mod slow_reads;
+mod submission;
 mod verification;
 
-pub(crate) use confirmation::InternalRequest;
-pub(crate) use queued_reads::is_queueable;
+use queued_reads::is_queueable;
 pub(crate) use request::log_refused_watch;
 pub(crate) use sampled::{SampledRead, first_path};
 use slow_reads::ReadBatch;
 pub(crate) use slow_reads::{SlowRead, SlowReadCause};
+pub(crate) use submission::{PendingHandshake, Request, RequestKind, SessionRequest, Submission};
 pub use verification::{AuthRequest, AuthResult};
 
 use crate::account::ExceededLimit;
+use crate::admission::{self, Cost};
 #[doc(hidden)]
 pub use crate::compat::conn::*;
 use crate::hottest::Sampler;
@@ -572,7 +574,8 @@ impl Conn {
     }
 
     /// Accounts for a request of `bytes` that was submitted to the core.
-    fn count_submitted(&mut self, bytes: u32) {
+    fn count_submitted(&mut self, bytes: u32, cost: Cost) {
+        admission::acquire(&self.shared, cost);
         self.unanswered += 1;
         self.in_flight_bytes += u64::from(bytes);
         self.link.account().add(bytes.into());

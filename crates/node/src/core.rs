@@ -21,11 +21,14 @@ use crate::core::resume::ReconnectBarrier;
 pub(crate) use leader::LeaderOutput;
 pub(crate) use learner::LeaderRequest;
 
+use crate::admission::Admission;
 pub use crate::append::LogAppend;
-use crate::audit;
 #[doc(hidden)]
 pub use crate::compat::core::*;
-use crate::conn::{Conn, CoreRequest, InternalRequest, WriteRequest, is_queueable};
+use crate::conn::{
+    Conn, CoreRequest, PendingHandshake, Request, RequestKind, SessionRequest, Submission,
+    WriteRequest,
+};
 use crate::hottest::Sampler;
 use crate::link::{CloseMode, ConnHandle};
 use crate::operations::TrafficAccumulator;
@@ -36,10 +39,9 @@ use crate::shared::ServerState;
 use crate::stages::Stage;
 use crate::summary::SampleRun;
 use crate::time::ClockReading;
-use apply::{QueuedOperation, QueuedOperationKind};
+use apply::QueuedOperation;
 use local_sessions::SessionUpgradeCheck;
 use replies::{PendingReply, ReplyTarget};
-use resume::PendingHandshake;
 use std::collections::VecDeque;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -56,18 +58,19 @@ const APPLIED_PER_LOCK: usize = 256;
 /// [`ServerCore::take_appends`] and [`ServerCore::take_woken`].
 pub struct ServerCore {
     shared: Arc<ServerState>,
+    admission: Arc<Admission>,
     /// On a learner, the requests that await an answer from the leader.
     leader_requests: learner::LeaderRequests,
     /// On a leader, the pending syncs of learners: the number of `appends` that precede each, and
     /// the learner.
     learner_syncs: Vec<(usize, u64)>,
-    /// On a leader, how many of the queued [`QueuedOperationKind::Confirm`] a quorum has confirmed.
+    /// On a leader, how many of the queued [`QueuedOperation::Confirm`] a quorum has confirmed.
     confirmations: usize,
     /// On a leader with fast failover, the time since which it has heard a quorum, monotonic ms.
     quorum_contact_ms: i64,
     /// The requests that arrived since an election began. It is `Some` until the outcome of the
     /// earlier ones is known.
-    held: Option<Vec<CoreRequest>>,
+    held: Option<Vec<Request>>,
     recent_holds: hold::RecentHolds,
     leases: leases::LeaseRenewals,
     /// On a leader, the changes of session deadlines that the peer has yet to replicate.
@@ -111,6 +114,7 @@ impl ServerCore {
         ServerCore {
             sampler: shared.stats.sampler(0),
             queued_reads: queued_reads::QueuedReads::new(shared.stats.sampler(0), now),
+            admission: Admission::new(shared.clone()),
             shared,
             leader_requests: learner::LeaderRequests::default(),
             learner_syncs: Vec::new(),
@@ -147,60 +151,43 @@ impl ServerCore {
 
     /// Accepts a request from a connection.
     pub fn submit(&mut self, submit: CoreRequest, now: ClockReading) {
-        self.submit_with(submit, None, now);
+        match self.decode(submit) {
+            Submission::RenewLease { session, .. } => self.request_renewal(session, now),
+            Submission::Request(request) => self.submit_with(request, None, now),
+        }
     }
 
-    /// Like [`ServerCore::submit`], for an ensemble member. `peer` validates reconfig requests.
-    pub(crate) fn submit_with(
-        &mut self,
-        submit: CoreRequest,
-        peer: Option<&Peer>,
-        now: ClockReading,
-    ) {
+    #[inline]
+    pub(crate) fn decode(&self, request: CoreRequest) -> Submission {
+        Submission::decode(request, &self.shared.settings, &self.admission)
+    }
+
+    /// Accepts a decoded request. In an ensemble, `peer` validates reconfig requests.
+    pub(crate) fn submit_with(&mut self, request: Request, peer: Option<&Peer>, now: ClockReading) {
         let service = self.shared.service();
-        match submit {
-            CoreRequest::Write(request)
-                if request.internal() == Some(InternalRequest::RenewLease) =>
-            {
-                self.request_renewal(request.session, now);
+        let is_learner = service == ServingMode::Learner;
+        match request {
+            request if self.held.is_some() => self.hold(request),
+            request if service == ServingMode::Nothing => self.disconnect(request.into_link()),
+            Request::OpenLocal(handshake) => self.open_local(handshake, now),
+            request if service == ServingMode::ReadOnly => self.submit_read_only(request),
+            Request::Session(request) => match self.admit(request, now) {
+                None => {}
+                Some(read) if read.kind == RequestKind::QueuedRead => self.queue_read(read),
+                Some(request) if is_learner => self.forward(request, now),
+                Some(write) if write.kind == RequestKind::Write => self.write(write, peer, now),
+                Some(sync) => self.sync_on_leader(sync),
+            },
+            Request::Resume { handshake, session } if is_learner => {
+                self.forward_resume(handshake, session, now)
             }
-            submit if self.held.is_some() => self.hold(submit),
-            submit if service == ServingMode::Nothing => self.drop_submit(submit),
-            // A local session is created without involving the leader.
-            CoreRequest::Open {
-                link,
-                timeout_ms,
-                received_ms,
-            } if self.shared.settings.local_sessions => {
-                let session = self.shared.sessions.create_local(timeout_ms, &link, now);
-                self.answer_handshake(PendingHandshake::opening(link, received_ms), Some(session));
-            }
-            submit if service == ServingMode::ReadOnly => self.submit_read_only(submit),
-            CoreRequest::Write(request) if is_queueable(request.op.code()) => {
-                self.queue_read(request, now);
-            }
-            submit if service == ServingMode::Learner => self.forward_to_leader(submit, now),
-            CoreRequest::Write(request) => self.write(request, peer, now),
-            CoreRequest::Revalidate {
-                link,
-                session,
-                timeout_ms,
-                received_ms,
-            } => self.resume_locally(
-                PendingHandshake::resuming(link, received_ms),
-                session,
-                timeout_ms,
-                now,
-            ),
-            CoreRequest::Open {
-                link,
-                timeout_ms,
-                received_ms,
-            } => {
-                let session = self.shared.sessions.create(timeout_ms, &link, now);
+            Request::Resume { handshake, session } => self.resume_locally(handshake, session, now),
+            Request::Open(handshake) if is_learner => self.forward_open(handshake, now),
+            Request::Open(handshake) => {
+                let sessions = &self.shared.sessions;
+                let session = sessions.create(handshake.timeout_ms, &handshake.link, now);
                 let append = self.opening(&session, now);
-                let handshake = PendingHandshake::opening(link, received_ms);
-                self.enqueue(append, ReplyTarget::Open { handshake, session }, 0);
+                self.enqueue(append, ReplyTarget::Open { handshake, session });
             }
         }
     }
@@ -276,10 +263,10 @@ impl ServerCore {
     }
 
     fn is_ready(&self) -> bool {
-        self.queue.front().is_some_and(|item| match &item.work {
-            QueuedOperationKind::Apply(append, _) => append.zxid <= self.durable_zxid,
-            QueuedOperationKind::Answer(_) => true,
-            QueuedOperationKind::Confirm(_) => self.confirmations > 0,
+        self.queue.front().is_some_and(|item| match item {
+            QueuedOperation::Apply(append, _) => append.zxid <= self.durable_zxid,
+            QueuedOperation::Answer(_) => true,
+            QueuedOperation::Confirm(_) => self.confirmations > 0,
         })
     }
 
@@ -342,30 +329,29 @@ impl ServerCore {
         self.queue.len()
     }
 
-    /// Admits a write and returns the bytes that it counts against the large-request limit. Returns
-    /// `None`, and drops the write, if its session has ended, is closing, or has moved to another
-    /// connection.
+    /// Admits a request to the pipeline. Drops it instead if its session has ended, is closing, or has
+    /// moved to another connection.
     #[inline]
-    fn admit(&mut self, request: &WriteRequest) -> Option<i64> {
-        let large_bytes = self.large_bytes(request.body.len());
+    fn admit(&mut self, submitted: SessionRequest, now: ClockReading) -> Option<PendingReply> {
+        let request = &*submitted.request;
         if request.link.is_fenced() || !self.is_current(&request.session) {
-            self.uncount_large(large_bytes);
-            self.drop_request(request.link.clone());
+            self.disconnect(request.link.clone());
             return None;
         }
         let closes = request.op == OpCode::CloseSession;
         if closes && !self.shared.sessions.begin_close(&request.session) {
-            // The session expired first; that transaction closes the connection.
-            self.shared.outstanding.fetch_sub(1, Ordering::Relaxed);
-            self.uncount_large(large_bytes);
-            // An operator's connection does not belong to the session.
+            // The session expired first. That transaction closes the session's own connection, but not an
+            // operator's.
             if request.xid == Conn::OPERATOR_XID {
                 self.disconnect(request.link.clone());
             }
             return None;
         }
         request.session.begin_write();
-        Some(large_bytes)
+        if request.is_measured {
+            self.end_queue_stage(&request.link);
+        }
+        Some(PendingReply::new(submitted, now.mono_ms))
     }
 
     /// Ends the queue stage of a traced write.
@@ -375,21 +361,11 @@ impl ServerCore {
         (link.trace).ended(stages, Some(Stage::Queue), stages.now_us());
     }
 
-    fn write(&mut self, request: Box<WriteRequest>, peer: Option<&Peer>, now: ClockReading) {
-        let Some(large_bytes) = self.admit(&request) else {
-            return;
-        };
-        let (is_audited, unaudited) = audit::requests::admission(&self.shared, request.op);
-        if request.is_measured {
-            self.end_queue_stage(&request.link);
-        }
-        let mut request = PendingReply::new(request, now.mono_ms, is_audited);
+    fn write(&mut self, mut request: PendingReply, peer: Option<&Peer>, now: ClockReading) {
+        let unaudited = request.begin_audit(&self.shared);
         let closes = request.op == OpCode::CloseSession;
         if closes && request.session.is_local() {
-            return self.answer_in_order(UnloggedReply::CloseLocal(request), large_bytes);
-        }
-        if request.is_sync() {
-            return self.sync_on_leader(request, large_bytes);
+            return self.answer_in_order(UnloggedReply::CloseLocal(request));
         }
         let wait_ms = self.shared.settings.throttled_op_wait_ms;
         let made = if let Some(code) = unaudited {
@@ -409,9 +385,9 @@ impl ServerCore {
             Ok(append) => {
                 request.session.proposed(append.zxid);
                 let refusal = None;
-                self.enqueue(append, ReplyTarget::Write { request, refusal }, large_bytes);
+                self.enqueue(append, ReplyTarget::Write { request, refusal });
             }
-            Err(code) => self.answer_in_order(UnloggedReply::Refusal(request, code), large_bytes),
+            Err(code) => self.answer_in_order(UnloggedReply::Refusal(request, code)),
         }
     }
 
@@ -428,7 +404,7 @@ impl ServerCore {
             // The createSession transaction must precede the ephemeral node that the session will
             // own.
             let append = self.opening(session, now);
-            self.enqueue(append, ReplyTarget::NoClient, 0);
+            self.enqueue(append, ReplyTarget::NoClient);
         }
         let tree = self.shared.tree.read();
         let session_check = session.claim(SessionOwner::Here);
@@ -478,65 +454,22 @@ impl ServerCore {
                 .request(&self.shared.settings, &tree, &requester, op, body, now)
         };
         if let Ok(append) = made {
-            self.enqueue(append, ReplyTarget::NoClient, 0);
+            self.enqueue(append, ReplyTarget::NoClient);
         }
     }
 
-    fn enqueue(&mut self, append: LogAppend, reply: ReplyTarget, large_bytes: i64) {
+    fn enqueue(&mut self, append: LogAppend, reply: ReplyTarget) {
         self.appends.push(append.clone());
-        self.queue.push_back(QueuedOperation {
-            work: QueuedOperationKind::Apply(append, reply),
-            large_bytes,
-        });
+        self.queue.push_back(QueuedOperation::Apply(append, reply));
     }
 
     /// Enqueues a reply that needs no transaction, so that it follows all earlier replies.
-    fn answer_in_order(&mut self, answer: UnloggedReply, large_bytes: i64) {
-        self.queue.push_back(QueuedOperation {
-            work: QueuedOperationKind::Answer(answer),
-            large_bytes,
-        });
+    fn answer_in_order(&mut self, answer: UnloggedReply) {
+        self.queue.push_back(QueuedOperation::Answer(answer));
     }
 
-    /// The bytes that a request counts against the large-request limit; 0 if it is not large.
-    fn large_bytes(&self, body: usize) -> i64 {
-        // Add the xid and opcode: this must equal the frame length that the connection counted.
-        let length = body as i64 + 8;
-        let threshold = self.shared.settings.large_request_threshold;
-        if threshold >= 0 && length > threshold {
-            length
-        } else {
-            0
-        }
-    }
-
-    fn uncount_large(&self, bytes: i64) {
-        if bytes > 0 {
-            let counter = &self.shared.large_request_bytes;
-            counter.fetch_sub(bytes, Ordering::Relaxed);
-        }
-    }
-
-    /// Drops a request that cannot be served without a leader, and closes its connection.
-    fn drop_submit(&mut self, submit: CoreRequest) {
-        let link = match submit {
-            CoreRequest::Write(request) => {
-                self.uncount_large(self.large_bytes(request.body.len()));
-                request.link
-            }
-            CoreRequest::Open { link, .. } | CoreRequest::Revalidate { link, .. } => link,
-        };
-        self.drop_request(link);
-    }
-
-    /// Drops a request without a reply. Closing the connection reports the loss to the client.
-    fn drop_request(&mut self, link: Arc<ConnHandle>) {
-        self.shared.outstanding.fetch_sub(1, Ordering::Relaxed);
-        self.disconnect(link);
-    }
-
-    /// Closes a connection at once, and drops the writes that it has already submitted. None of them
-    /// may take effect without an earlier one.
+    /// Closes a connection at once, which tells its client that a request was dropped. The writes that
+    /// it has already submitted are dropped too: none may take effect without an earlier one.
     fn disconnect(&mut self, link: Arc<ConnHandle>) {
         link.fence();
         self.close(link, CloseMode::Now);

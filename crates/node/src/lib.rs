@@ -11,7 +11,7 @@
 //! - [`recover`]: recovery from a data directory; [`disk`], [`log`], [`snapshot`]: persistence
 //! - [`sessions`], [`auth`], [`acl`]: sessions, authentication and authorization
 //! - [`link`], [`shared`], [`service`]: state shared by connections and the core; [`account`]:
-//!   per-client limits
+//!   per-client limits; `admission`: the limits on requests in flight
 //! - [`feed`]: committed transactions for backups and change streams; [`audit`]: the audit log
 //! - [`throttle`]: connection rate limiting; [`time`]: clock values
 //! - [`stats`]: metrics, including [`operations`], [`stages`], [`hottest`] and [`namespaces`]
@@ -25,6 +25,7 @@
 
 pub mod account;
 pub mod acl;
+mod admission;
 mod append;
 pub mod audit;
 pub mod auth;

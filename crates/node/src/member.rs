@@ -9,7 +9,7 @@
 mod failover;
 mod metrics;
 
-use crate::conn::CoreRequest;
+use crate::conn::{CoreRequest, Request, SessionRequest, Submission};
 use crate::core::{LeaderOutput, LeaderRequest, LogAppend, ServerCore};
 use crate::link::ConnHandle;
 use crate::shared::ServerState;
@@ -128,19 +128,33 @@ impl Member {
 
     /// Accepts a request from a connection.
     pub fn submit(&mut self, submit: CoreRequest, now: ClockReading) {
-        if matches!(&submit, CoreRequest::Write(request) if request.op == OpCode::Reconfig) {
-            // Only one reconfig may be in flight, so the peer must first see all prepared
-            // proposals.
-            self.flush_to_peer(now);
+        match self.core.decode(submit) {
+            Submission::RenewLease { link, session } => {
+                self.fence_if_moved(&link, session.id);
+                self.core.request_renewal(session, now);
+            }
+            Submission::Request(request) => self.submit_request(request, now),
         }
-        if self.peer.tracks_session_owners()
-            && let CoreRequest::Write(request) = &submit
-            && self.peer.has_moved_to_observer(request.session.id)
-        {
-            request.link.fence();
+    }
+
+    fn submit_request(&mut self, request: Request, now: ClockReading) {
+        if let Request::Session(SessionRequest { request, .. }) = &request {
+            if request.op == OpCode::Reconfig {
+                // Only one reconfig may be in flight, so the peer must first see all prepared proposals.
+                self.flush_to_peer(now);
+            }
+            self.fence_if_moved(&request.link, request.session.id);
         }
-        self.core.submit_with(submit, Some(&self.peer), now);
+        self.core.submit_with(request, Some(&self.peer), now);
         self.start_accepted_transfer(now);
+    }
+
+    /// Fences a connection whose session has moved to one of this member's observers.
+    #[inline]
+    fn fence_if_moved(&self, link: &ConnHandle, session: i64) {
+        if self.peer.tracks_session_owners() && self.peer.has_moved_to_observer(session) {
+            link.fence();
+        }
     }
 
     /// Accepts a peer message or a disk completion. The driver must replace the tree before it

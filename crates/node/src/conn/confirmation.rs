@@ -1,36 +1,12 @@
 //! Makes a connection's replies wait for confirmation from the ensemble: the renewal of the
 //! session's lease, or the barrier of a linearizable read.
 
-use super::{Conn, CoreRequest, FrameResult, ReceiveContext, State, WriteRequest};
+use super::{Conn, FrameResult, ReceiveContext, State};
 use crate::service::ServingMode;
 use crate::sessions::Session;
 use crate::time::ClockReading;
 use std::sync::Arc;
-use zooid_proto::OpCode;
 use zooid_zab::mutations::{PeerSafeguard, without};
-
-/// A request that a connection submits on its own behalf.
-///
-/// It travels as a [`WriteRequest`] with the opcode `check`, which never reaches the core from a
-/// client, and its kind in the xid.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum InternalRequest {
-    /// Renew the session's lease, then wake the connection. It is not counted as outstanding.
-    RenewLease,
-    /// A `sync` without a reply.
-    ReadBarrier,
-}
-
-impl WriteRequest {
-    #[inline]
-    pub(crate) fn internal(&self) -> Option<InternalRequest> {
-        if self.op != OpCode::Check {
-            return None;
-        }
-        let kinds = [InternalRequest::RenewLease, InternalRequest::ReadBarrier];
-        kinds.into_iter().find(|kind| *kind as i32 == self.xid)
-    }
-}
 
 impl Conn {
     /// Whether the client may be sent a reply at `now`. Any frame makes it trust its session for
@@ -90,7 +66,8 @@ impl Conn {
     #[cold]
     pub(super) fn request_lease(&self, session: &Arc<Session>, batch: &mut ReceiveContext<'_>) {
         if session.lease.request() {
-            self.submit_internal(InternalRequest::RenewLease, session, batch);
+            let renewal = self.lease_renewal(session.clone(), batch.now);
+            batch.submit.push(renewal);
         }
     }
 
@@ -113,27 +90,10 @@ impl Conn {
             if !without(PeerSafeguard::WaitingReadIsActivity) {
                 (batch.shared.sessions).touch(session, self.timeout_ms, batch.now);
             }
-            self.submit_internal(InternalRequest::ReadBarrier, session, batch);
+            let barrier = self.read_barrier(session.clone(), batch.now);
+            batch.submit.push(barrier);
             self.linearized_bytes = batch.input.len();
             self.count_submitted_without_body();
         }
-    }
-
-    fn submit_internal(
-        &self,
-        kind: InternalRequest,
-        session: &Arc<Session>,
-        batch: &mut ReceiveContext<'_>,
-    ) {
-        batch.submit.push(CoreRequest::Write(Box::new(WriteRequest {
-            link: self.link.clone(),
-            session: session.clone(),
-            op: OpCode::Check,
-            xid: kind as i32,
-            body: Vec::new(),
-            ids: self.ids.clone(),
-            received_ms: batch.now.mono_ms,
-            is_measured: false,
-        })));
     }
 }

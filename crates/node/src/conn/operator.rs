@@ -1,6 +1,6 @@
 //! Lets an operator's connection close the session of another client.
 
-use super::{Conn, CoreRequest, State, WriteRequest};
+use super::{Conn, CoreRequest, State};
 use crate::sessions::Session;
 use crate::time::ClockReading;
 use std::sync::Arc;
@@ -23,15 +23,6 @@ impl Conn {
         );
         self.state = State::Leaving(None);
         self.count_submitted_without_body();
-        CoreRequest::Write(Box::new(WriteRequest {
-            link: self.link.clone(),
-            session,
-            op: OpCode::CloseSession,
-            xid: Conn::OPERATOR_XID,
-            body: Vec::new(),
-            ids: self.ids.clone(),
-            received_ms: now.mono_ms,
-            is_measured: false,
-        }))
+        self.request_without_body((OpCode::CloseSession, Conn::OPERATOR_XID), session, now)
     }
 }

@@ -43,7 +43,7 @@ pub(super) enum BlockedRead {
 
 /// Whether reads with this opcode may be queued. No other read is ever submitted as one.
 #[inline]
-pub(crate) fn is_queueable(code: i32) -> bool {
+pub(super) fn is_queueable(code: i32) -> bool {
     use OpCode::{Exists, GetChildren, GetChildren2, GetData};
     [GetData, Exists, GetChildren, GetChildren2]
         .iter()

@@ -9,6 +9,7 @@ use super::{
     WriteRequest, count,
 };
 use crate::account::ExceededLimit;
+use crate::admission::Cost;
 use crate::keeper::Dialect;
 use crate::link::{CompletedRequest, ConnHandle};
 use crate::read::ReadContext;
@@ -69,17 +70,14 @@ impl Conn {
             (op, translated) = self.translate(header.op, op, body);
             body = translated.as_deref().unwrap_or(body);
         }
-        // The core derives the same number from the body that it receives.
-        let large_bytes = self.large_bytes(RequestHeader::MIN_BYTES + body.len());
-        if large_bytes > 0 && !is_bulk_read {
-            let shared = batch.shared;
-            let in_flight = shared.large_request_bytes.load(Ordering::Relaxed);
-            if in_flight + large_bytes > shared.settings.large_request_max_bytes {
-                count(&shared.stats.events.large_requests_rejected);
-                return FrameResult::close(CloseReason::LargeRequest {
-                    length: frame.len(),
-                });
-            }
+        let shared = batch.shared;
+        if Cost::of_request(&shared.settings, body).exceeds_large_request_limit(shared)
+            && !is_bulk_read
+        {
+            count(&shared.stats.events.large_requests_rejected);
+            return FrameResult::close(CloseReason::LargeRequest {
+                length: frame.len(),
+            });
         }
         if is_closing {
             return FrameResult::Done;
@@ -87,30 +85,15 @@ impl Conn {
         let service = batch.shared.service();
         match op {
             Some(op) if is_for_core(op, service, batch.shared) => {
-                self.submit(op, header.xid, body, large_bytes, batch)
+                self.submit(op, header.xid, body, batch)
             }
             _ => self.read(&header, op, body, service, batch),
         }
     }
 
-    /// The bytes that a request counts against the large-request limit; 0 if it is not large.
-    pub(super) fn large_bytes(&self, length: usize) -> i64 {
-        let threshold = self.shared.settings.large_request_threshold;
-        let length = length as i64;
-        if threshold >= 0 && length > threshold {
-            length
-        } else {
-            0
-        }
-    }
-
     /// Accounts for a request to the core that no frame carried.
     pub(super) fn count_submitted_without_body(&mut self) {
-        self.count_submitted(0);
-        self.shared.outstanding.fetch_add(1, Ordering::Relaxed);
-        // The core releases this for every request, and the threshold may be 0.
-        let large_bytes = self.large_bytes(RequestHeader::MIN_BYTES);
-        (self.shared.large_request_bytes).fetch_add(large_bytes, Ordering::Relaxed);
+        self.count_submitted(0, Cost::of_request(&self.shared.settings, &[]));
     }
 
     /// Submits a write or a queued read to the core.
@@ -119,7 +102,6 @@ impl Conn {
         op: OpCode,
         xid: i32,
         body: &[u8],
-        large_bytes: i64,
         batch: &mut ReceiveContext<'_>,
     ) -> FrameResult {
         let State::Open(session) = &self.state else {
@@ -171,12 +153,8 @@ impl Conn {
             received_ms,
             is_measured,
         })));
-        self.count_submitted(WriteRequest::counted(body));
-        shared.outstanding.fetch_add(1, Ordering::Relaxed);
-        if large_bytes > 0 {
-            let counter = &shared.large_request_bytes;
-            counter.fetch_add(large_bytes, Ordering::Relaxed);
-        }
+        let cost = Cost::of_request(&shared.settings, body);
+        self.count_submitted(WriteRequest::counted(body), cost);
         self.link
             .counters
             .outstanding
@@ -334,8 +312,7 @@ impl Conn {
         match self.classify_blocked_read(header.op, body, batch) {
             BlockedRead::Queue => {
                 let op = OpCode::from_i32(header.op).expect("a queueable opcode is standard");
-                let large_bytes = self.large_bytes(RequestHeader::MIN_BYTES + body.len());
-                if let FrameResult::Done = self.submit(op, header.xid, body, large_bytes, batch) {
+                if let FrameResult::Done = self.submit(op, header.xid, body, batch) {
                     return FrameResult::Done;
                 }
             }

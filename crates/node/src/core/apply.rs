@@ -19,13 +19,7 @@ use zooid_proto::txn::{LogEntry, Txn};
 use zooid_tree::{AclId, Change, ChangeKind, ChangeListener, Tree, TriggeredEvent, Watches};
 
 /// An entry of the core's queue.
-pub(super) struct QueuedOperation {
-    pub work: QueuedOperationKind,
-    /// The bytes that the request counts against the large-request limit.
-    pub large_bytes: i64,
-}
-
-pub(super) enum QueuedOperationKind {
+pub(super) enum QueuedOperation {
     Apply(LogAppend, ReplyTarget),
     Answer(UnloggedReply),
     /// On a leader, an answer that waits for a quorum to confirm its role. The commit of a later
@@ -37,11 +31,10 @@ impl ServerCore {
     /// Completes the entry at the head of the queue. Every transaction passes through here exactly
     /// once.
     pub(super) fn finish(&mut self, tree: &mut Tree, item: QueuedOperation) {
-        self.uncount_large(item.large_bytes);
-        match item.work {
-            QueuedOperationKind::Apply(append, reply) => self.apply(tree, &append, reply),
-            QueuedOperationKind::Answer(answer) => self.answer(tree, answer),
-            QueuedOperationKind::Confirm(answer) => {
+        match item {
+            QueuedOperation::Apply(append, reply) => self.apply(tree, &append, reply),
+            QueuedOperation::Answer(answer) => self.answer(tree, answer),
+            QueuedOperation::Confirm(answer) => {
                 self.confirmations -= 1;
                 self.answer(tree, answer);
             }

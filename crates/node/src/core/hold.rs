@@ -5,11 +5,11 @@
 //! prefix of those that wait. They are answered as the history is applied. The others did not happen,
 //! and are submitted again in their original order.
 
-use super::apply::QueuedOperationKind;
-use super::learner::{WaitReason, WaitingRequest};
+use super::apply::QueuedOperation;
+use super::learner::WaitReason;
 use super::replies::{PendingReply, ReplyTarget};
 use super::{LogAppend, ServerCore, UnloggedReply};
-use crate::conn::CoreRequest;
+use crate::conn::{Request, SessionRequest};
 use crate::link::ConnHandle;
 use crate::service::ServingMode;
 use crate::sessions::Session;
@@ -58,30 +58,30 @@ impl ServerCore {
         // Handshakes are not held: their clients are not connected yet, and try another server.
         let revalidations = std::mem::take(&mut self.leader_requests.revalidations);
         for revalidation in revalidations.into_values().flatten() {
-            self.drop_request(revalidation.handshake.link);
+            self.disconnect(revalidation.handshake.link);
         }
         for (session, requests) in std::mem::take(&mut self.leader_requests.waiting) {
-            for WaitingRequest { work, large_bytes } in requests {
+            for work in requests {
                 match work {
                     WaitReason::Transaction(_, ReplyTarget::Open { handshake, .. }) => {
-                        self.drop_request(handshake.link);
+                        self.disconnect(handshake.link);
                     }
-                    work => self.wait(session, work, large_bytes),
+                    work => self.wait(session, work),
                 }
             }
         }
         // From here on, the requests of a leader's own clients wait like those of a learner.
         for item in std::mem::take(&mut self.queue) {
-            if let Some((session, work)) = self.as_waiting(item.work) {
-                self.wait(session, work, item.large_bytes);
+            if let Some((session, work)) = self.as_waiting(item) {
+                self.wait(session, work);
             }
         }
     }
 
     /// Converts an entry of a leader's queue, and returns it with its session if a client still waits
     /// for it.
-    fn as_waiting(&mut self, work: QueuedOperationKind) -> Option<(i64, WaitReason)> {
-        use QueuedOperationKind::{Answer, Apply, Confirm};
+    fn as_waiting(&mut self, work: QueuedOperation) -> Option<(i64, WaitReason)> {
+        use QueuedOperation::{Answer, Apply, Confirm};
         match work {
             Apply(append, ReplyTarget::NoClient) => {
                 self.disconnect_if_expiry(&append);
@@ -95,7 +95,7 @@ impl ServerCore {
             Apply(_, ReplyTarget::Open { handshake, .. })
             | Answer(UnloggedReply::SessionEnded(handshake))
             | Confirm(UnloggedReply::SessionEnded(handshake)) => {
-                self.drop_request(handshake.link);
+                self.disconnect(handshake.link);
                 None
             }
             Confirm(answer) => Some((answer.session()?, WaitReason::Sync(answer))),
@@ -114,20 +114,20 @@ impl ServerCore {
     }
 
     /// Queues a request that must not overtake those from before the election.
-    pub(super) fn hold(&mut self, submit: CoreRequest) {
-        let is_handshake = !matches!(submit, CoreRequest::Write(_));
+    pub(super) fn hold(&mut self, submit: Request) {
+        let is_handshake = !matches!(submit, Request::Session(_));
         match &mut self.held {
             Some(held) if !is_handshake || self.shared.service() != ServingMode::Nothing => {
                 held.push(submit);
             }
-            _ => self.drop_submit(submit),
+            _ => self.disconnect(submit.into_link()),
         }
     }
 
     /// Prepares a session's waiting requests for a committed transaction of that session.
     pub(super) fn reconcile(&mut self, header: &TxnHeader) {
         let session = header.client_id;
-        let is_write = |it: &WaitingRequest| matches!(it.work, WaitReason::Transaction(..));
+        let is_write = |it: &WaitReason| matches!(it, WaitReason::Transaction(..));
         let earlier = self
             .leader_requests
             .waiting
@@ -149,9 +149,9 @@ impl ServerCore {
         };
         // The answer to a sync was lost with the old link. This write was proposed after the sync, so
         // the state just before it is recent enough.
-        for WaitingRequest { work, large_bytes } in earlier {
+        for work in earlier {
             if let WaitReason::Sync(answer) | WaitReason::EarlierReplies(answer) = work {
-                self.answer_in_order(answer, large_bytes);
+                self.answer_in_order(answer);
             }
         }
     }
@@ -203,7 +203,7 @@ impl ServerCore {
 
     /// Ends the hold, once every earlier request that will ever commit is applied. Returns the
     /// requests that the caller must submit, in order.
-    pub(crate) fn end_hold(&mut self) -> Vec<CoreRequest> {
+    pub(crate) fn end_hold(&mut self) -> Vec<Request> {
         self.advance_all();
         let connected = self.connected_sessions();
         let tree = self.shared.tree.read();
@@ -219,8 +219,8 @@ impl ServerCore {
         let waiting = std::mem::take(&mut self.leader_requests.waiting);
         let mut waiting: Vec<_> = waiting.into_values().collect();
         // An oversized request breaks the link again, and must not take other sessions' with it.
-        waiting.sort_by_cached_key(|all| all.iter().map(WaitingRequest::write_bytes).max());
-        for WaitingRequest { work, .. } in waiting.into_iter().flatten() {
+        waiting.sort_by_cached_key(|all| all.iter().map(WaitReason::write_bytes).max());
+        for work in waiting.into_iter().flatten() {
             let request = match work {
                 WaitReason::Transaction(_, ReplyTarget::Write { request, .. }) => request,
                 // An upgrade is repeated by the write that needs it.
@@ -232,7 +232,7 @@ impl ServerCore {
                     | UnloggedReply::Sync(request) => request,
                     // What it waited for came from a fenced connection, and is dropped.
                     UnloggedReply::Barrier(_) | UnloggedReply::SessionEnded(_) => {
-                        self.answer_in_order(answer, 0);
+                        self.answer_in_order(answer);
                         continue;
                     }
                 },
@@ -256,7 +256,7 @@ impl ServerCore {
         (stats.requests_resubmitted).fetch_add(resent, Ordering::Relaxed);
         requests.extend(self.held.take().unwrap_or_default());
         for request in &requests {
-            if let CoreRequest::Write(request) = request
+            if let Request::Session(SessionRequest { request, .. }) = request
                 && !self.is_open(&request.link)
             {
                 request.link.fence();
@@ -266,7 +266,7 @@ impl ServerCore {
     }
 
     /// Returns a request to the state in which its connection submitted it.
-    fn revert_admission(&self, request: PendingReply) -> CoreRequest {
+    fn revert_admission(&self, request: PendingReply) -> Request {
         let sessions = &self.shared.sessions;
         request.session.end_write();
         if !sessions.holds(&request.session) {
@@ -275,13 +275,13 @@ impl ServerCore {
             sessions.revert_close(&request.session);
             sessions.track_expiry(request.session.clone());
         }
-        CoreRequest::Write(request.request)
+        Request::Session(request.into_request())
     }
 }
 
-impl WaitingRequest {
+impl WaitReason {
     fn write_bytes(&self) -> usize {
-        match &self.work {
+        match self {
             WaitReason::Transaction(_, ReplyTarget::Write { request, .. }) => request.body.len(),
             _ => 0,
         }

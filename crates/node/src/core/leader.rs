@@ -1,9 +1,9 @@
 //! The leader's side of the core: starts a term and handles the requests that learners forward.
 
-use super::apply::{QueuedOperation, QueuedOperationKind};
+use super::apply::QueuedOperation;
 use super::replies::{PendingReply, ReplyTarget};
-use super::resume::PendingHandshake;
 use super::{LogAppend, ServerCore, UnloggedReply};
+use crate::conn::PendingHandshake;
 use crate::prep::{PrepProcessor, Requester};
 use crate::service::ServingMode;
 use crate::sessions::{Session, SessionOwner};
@@ -152,7 +152,7 @@ impl ServerCore {
         if let Some(session) = session {
             session.proposed(append.zxid);
         }
-        self.enqueue(append, ReplyTarget::NoClient, 0);
+        self.enqueue(append, ReplyTarget::NoClient);
     }
 
     fn may_be_elsewhere(&self, session: i64) -> bool {
@@ -167,7 +167,7 @@ impl ServerCore {
         let sessions = &self.shared.sessions;
         let session = sessions.open_for_learner(request.session, timeout_ms, learner, now);
         let append = self.opening(&session, now);
-        self.enqueue(append, ReplyTarget::NoClient, 0);
+        self.enqueue(append, ReplyTarget::NoClient);
     }
 
     fn refuse_learner(
@@ -189,7 +189,7 @@ impl ServerCore {
         let tree = self.shared.tree.read();
         let append = self.prep.refuse(&tree, &requester, code, now);
         drop(tree);
-        self.enqueue(append, ReplyTarget::NoClient, 0);
+        self.enqueue(append, ReplyTarget::NoClient);
     }
 
     /// Returns whether a session that a client resumes on `learner` is alive. If so, the learner
@@ -232,26 +232,23 @@ impl ServerCore {
         let tree = self.shared.tree.read();
         let append = (self.prep).refuse(&tree, &requester, ErrorCode::SessionMoved, now);
         drop(tree);
-        self.enqueue(append, reply, 0);
+        self.enqueue(append, reply);
     }
 
     /// Handles a `sync` or a read barrier of the leader's own client.
-    pub(super) fn sync_on_leader(&mut self, request: PendingReply, large_bytes: i64) {
+    pub(super) fn sync_on_leader(&mut self, request: PendingReply) {
         if request.is_malformed_sync() {
             let refusal = UnloggedReply::Refusal(request, ErrorCode::MarshallingError);
-            return self.answer_in_order(refusal, large_bytes);
+            return self.answer_in_order(refusal);
         }
-        self.confirm(UnloggedReply::Sync(request), large_bytes);
+        self.confirm(UnloggedReply::Sync(request));
     }
 
     /// Enqueues an answer that follows all earlier transactions and needs a quorum's confirmation.
-    pub(super) fn confirm(&mut self, answer: UnloggedReply, large_bytes: i64) {
+    pub(super) fn confirm(&mut self, answer: UnloggedReply) {
         self.learner_syncs
             .push((self.appends.len(), ConnId::LOCAL.0));
-        self.queue.push_back(QueuedOperation {
-            work: QueuedOperationKind::Confirm(answer),
-            large_bytes,
-        });
+        self.queue.push_back(QueuedOperation::Confirm(answer));
     }
 
     /// Records the time since which this leader has heard a quorum. Clients could not reach it during

@@ -2,13 +2,12 @@
 //! waiting clients. It also starts and ends terms for every role.
 
 use super::UnloggedReply;
-use super::apply::{QueuedOperation, QueuedOperationKind};
+use super::apply::QueuedOperation;
 use super::local_sessions::{SessionUpgradeCheck, refusal};
 use super::replies::{PendingReply, ReplyTarget};
-use super::resume::{PendingHandshake, ReconnectBarrier};
+use super::resume::ReconnectBarrier;
 use super::{LogAppend, ServerCore};
-use crate::audit;
-use crate::conn::{CoreRequest, WriteRequest};
+use crate::conn::{PendingHandshake, RequestKind};
 use crate::keeper::multi::Form;
 use crate::link::CloseMode;
 use crate::service::ServingMode;
@@ -17,7 +16,6 @@ use crate::time::ClockReading;
 use hashbrown::HashMap;
 use std::collections::VecDeque;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 use zooid_proto::client::SyncRequest;
 use zooid_proto::ops::Request;
 use zooid_proto::quorum::Touch;
@@ -38,7 +36,7 @@ const BARRIER_CXID: i32 = i32::MIN;
 pub(super) struct LeaderRequests {
     pub requests: Vec<LeaderRequest>,
     /// The requests in flight for each session, in reply order.
-    pub waiting: HashMap<i64, VecDeque<WaitingRequest>, foldhash::fast::FixedState>,
+    pub waiting: HashMap<i64, VecDeque<WaitReason>, foldhash::fast::FixedState>,
     /// The sessions of the syncs in flight, oldest first. The leader's answer names no session, so
     /// answers are matched by order.
     syncs: VecDeque<i64>,
@@ -52,17 +50,12 @@ impl LeaderRequests {
     }
 }
 
-pub(super) struct WaitingRequest {
-    pub work: WaitReason,
-    pub large_bytes: i64,
-}
-
-impl WaitingRequest {
+impl WaitReason {
     /// Whether the transaction with `header` is this request's. The creation and the expiry of a
     /// session have cxid 0, which a client may also use.
     #[inline]
     pub(super) fn is_answered_by(&self, header: &TxnHeader) -> bool {
-        let WaitReason::Transaction(cxid, reply) = &self.work else {
+        let WaitReason::Transaction(cxid, reply) = self else {
             return false;
         };
         *cxid == header.cxid
@@ -87,7 +80,6 @@ pub(super) enum WaitReason {
 
 pub(super) struct Revalidation {
     pub handshake: PendingHandshake,
-    timeout_ms: i32,
     /// When the leader was asked, monotonic ms.
     asked_ms: i64,
 }
@@ -180,28 +172,10 @@ impl ServerCore {
         }
         // These requests get no error reply, because their outcome is unknown: the next leader may
         // still commit them. Their clients see a connection loss.
-        let asked = std::mem::take(&mut self.leader_requests);
-        let mut unanswered = asked.revalidations.values().map(VecDeque::len).sum();
-        for waiting in asked.waiting.into_values().flatten() {
-            let is_open = !matches!(
-                waiting.work,
-                WaitReason::Transaction(_, ReplyTarget::NoClient)
-            );
-            unanswered += usize::from(is_open);
-            self.uncount_large(waiting.large_bytes);
-        }
-        for item in std::mem::take(&mut self.queue) {
-            let is_open = !matches!(
-                item.work,
-                QueuedOperationKind::Apply(_, ReplyTarget::NoClient)
-            );
-            unanswered += usize::from(is_open);
-            self.uncount_large(item.large_bytes);
-        }
-        let outstanding = &self.shared.outstanding;
-        outstanding.fetch_sub(unanswered, Ordering::Relaxed);
+        self.leader_requests = LeaderRequests::default();
+        self.queue.clear();
         for submit in self.held.take().unwrap_or_default() {
-            self.drop_submit(submit);
+            self.disconnect(submit.into_link());
         }
         // Only now that every connection is closing may replies go out without a lease.
         self.shared.sessions.set_has_leases(false);
@@ -236,24 +210,18 @@ impl ServerCore {
         }
         // The leader preserves each session's order, so only the session's oldest request can
         // match.
-        let is_it = |first: &WaitingRequest| {
+        let is_it = |first: &WaitReason| {
             first.is_answered_by(&header) && !(is_held && without(PeerSafeguard::HeldWritesMatched))
         };
         let waiting = self.leader_requests.waiting.get_mut(&session);
         let asked = waiting.and_then(|all| pop_if(all, is_it));
-        let (reply, large_bytes) = match asked {
-            Some(WaitingRequest {
-                work: WaitReason::Transaction(_, reply),
-                large_bytes,
-            }) => (reply, large_bytes),
+        let reply = match asked {
+            Some(WaitReason::Transaction(_, reply)) => reply,
             // Nobody waits here: the transaction came from another member's client, from the leader
             // itself, or from an earlier term.
-            _ => (ReplyTarget::NoClient, 0),
+            _ => ReplyTarget::NoClient,
         };
-        self.queue.push_back(QueuedOperation {
-            work: QueuedOperationKind::Apply(append, reply),
-            large_bytes,
-        });
+        self.queue.push_back(QueuedOperation::Apply(append, reply));
         // After the push, so that the replies held behind this transaction follow it in the queue.
         self.release(session);
     }
@@ -271,12 +239,10 @@ impl ServerCore {
             return;
         };
         // The leader answers in order, so the session's earlier requests have already completed.
-        if let Some(WaitingRequest {
-            work: WaitReason::Sync(sync),
-            large_bytes,
-        }) = pop_if(all, |first| matches!(first.work, WaitReason::Sync(_)))
+        if let Some(WaitReason::Sync(sync)) =
+            pop_if(all, |first| matches!(first, WaitReason::Sync(_)))
         {
-            self.answer_in_order(sync, large_bytes);
+            self.answer_in_order(sync);
         }
         self.release(session);
     }
@@ -284,13 +250,9 @@ impl ServerCore {
     /// Enqueues the session's replies that were waiting only for its earlier replies.
     pub(super) fn release(&mut self, session: i64) {
         while let Some(all) = self.leader_requests.waiting.get_mut(&session) {
-            let is_due =
-                |first: &WaitingRequest| matches!(first.work, WaitReason::EarlierReplies(_));
+            let is_due = |first: &WaitReason| matches!(first, WaitReason::EarlierReplies(_));
             match pop_if(all, is_due) {
-                Some(WaitingRequest {
-                    work: WaitReason::EarlierReplies(answer),
-                    large_bytes,
-                }) => self.answer_in_order(answer, large_bytes),
+                Some(WaitReason::EarlierReplies(answer)) => self.answer_in_order(answer),
                 _ if all.is_empty() => drop(self.leader_requests.waiting.remove(&session)),
                 _ => return,
             }
@@ -308,12 +270,12 @@ impl ServerCore {
         }
         let Some(Revalidation {
             handshake,
-            timeout_ms,
             asked_ms,
         }) = first
         else {
             return;
         };
+        let timeout_ms = handshake.timeout_ms;
         // The leader's answer decides, even if the session is not in this server's table.
         let (sessions, woken) = (&self.shared.sessions, &mut self.woken);
         let attached = valid
@@ -334,13 +296,13 @@ impl ServerCore {
         let barrier = UnloggedReply::Barrier(barrier);
         if session.is_local() {
             // A local session writes through this member only.
-            self.wait(session.id, WaitReason::EarlierReplies(barrier), 0);
+            self.wait(session.id, WaitReason::EarlierReplies(barrier));
             return self.release(session.id);
         }
         // The leader, Java's too, answers a sync after committing all that it had proposed. It has
         // just made this member the session's owner, so it refuses what other members forward later.
         self.forward_barrier(session.id);
-        self.wait(session.id, WaitReason::Sync(barrier), 0);
+        self.wait(session.id, WaitReason::Sync(barrier));
     }
 
     /// Sends a `sync` that no client has asked for.
@@ -369,59 +331,48 @@ impl ServerCore {
         }
     }
 
-    /// Forwards a connection's request to the leader.
-    pub(super) fn forward_to_leader(&mut self, submit: CoreRequest, now: ClockReading) {
-        match submit {
-            CoreRequest::Write(request) => self.forward(request, now),
-            CoreRequest::Open {
-                link,
-                timeout_ms,
-                received_ms,
-            } => {
-                // The learner assigns the ID, but the client learns it only when the transaction
-                // that creates the session is applied. No client holds a session that a new leader
-                // could lack.
-                let session = self.shared.sessions.create(timeout_ms, &link, now);
-                let reply = ReplyTarget::Open {
-                    handshake: PendingHandshake::opening(link, received_ms),
-                    session: session.clone(),
-                };
-                self.forward_create_session(&session, reply);
-            }
-            CoreRequest::Revalidate {
-                link,
-                session,
-                timeout_ms,
-                received_ms,
-            } => {
-                let handshake = PendingHandshake::resuming(link, received_ms);
-                let known = self.shared.sessions.get(session);
-                if known.as_ref().is_some_and(|known| known.is_local()) {
-                    return self.resume_locally(handshake, session, timeout_ms, now);
-                }
-                // Fence first: the leader would accept a write that the old connection forwards
-                // after the revalidation request.
-                if let Some(previous) = known.and_then(|known| known.link()) {
-                    previous.fence();
-                }
-                let request = LeaderRequest::Revalidate {
-                    session,
-                    timeout_ms,
-                };
-                self.leader_requests.requests.push(request);
-                let revalidation = Revalidation {
-                    handshake,
-                    timeout_ms,
-                    asked_ms: now.mono_ms,
-                };
-                let all = self
-                    .leader_requests
-                    .revalidations
-                    .entry(session)
-                    .or_default();
-                all.push_back(revalidation);
-            }
+    pub(super) fn forward_open(&mut self, handshake: PendingHandshake, now: ClockReading) {
+        // The learner assigns the ID, but the client learns it only when the transaction that creates
+        // the session is applied. No client holds a session that a new leader could lack.
+        let sessions = &self.shared.sessions;
+        let session = sessions.create(handshake.timeout_ms, &handshake.link, now);
+        let reply = ReplyTarget::Open {
+            handshake,
+            session: session.clone(),
+        };
+        self.forward_create_session(&session, reply);
+    }
+
+    pub(super) fn forward_resume(
+        &mut self,
+        handshake: PendingHandshake,
+        session: i64,
+        now: ClockReading,
+    ) {
+        let known = self.shared.sessions.get(session);
+        if known.as_ref().is_some_and(|known| known.is_local()) {
+            return self.resume_locally(handshake, session, now);
         }
+        // Fence first: the leader would accept a write that the old connection forwards after the
+        // revalidation request.
+        if let Some(previous) = known.and_then(|known| known.link()) {
+            previous.fence();
+        }
+        let timeout_ms = handshake.timeout_ms;
+        let request = LeaderRequest::Revalidate {
+            session,
+            timeout_ms,
+        };
+        self.leader_requests.requests.push(request);
+        let all = self
+            .leader_requests
+            .revalidations
+            .entry(session)
+            .or_default();
+        all.push_back(Revalidation {
+            handshake,
+            asked_ms: now.mono_ms,
+        });
     }
 
     fn forward_create_session(&mut self, session: &Session, reply: ReplyTarget) {
@@ -434,24 +385,17 @@ impl ServerCore {
                 body: session.timeout_ms().to_be_bytes().to_vec(),
                 identities: Arc::default(),
             }));
-        self.wait(session.id, WaitReason::Transaction(0, reply), 0);
+        self.wait(session.id, WaitReason::Transaction(0, reply));
     }
 
-    fn forward(&mut self, request: Box<WriteRequest>, now: ClockReading) {
-        let Some(large_bytes) = self.admit(&request) else {
-            return;
-        };
-        let (is_audited, unaudited) = audit::requests::admission(&self.shared, request.op);
-        if request.is_measured {
-            self.end_queue_stage(&request.link);
-        }
-        let mut request = PendingReply::new(request, now.mono_ms, is_audited);
+    pub(super) fn forward(&mut self, mut request: PendingReply, now: ClockReading) {
+        let unaudited = request.begin_audit(&self.shared);
         let (op, xid) = (request.op, request.xid);
         let session = request.session.clone();
-        if request.internal().is_some() {
+        if request.kind == RequestKind::ReadBarrier {
             self.forward_barrier(session.id);
             let barrier = WaitReason::Sync(UnloggedReply::Sync(request));
-            return self.wait(session.id, barrier, large_bytes);
+            return self.wait(session.id, barrier);
         }
         // With fast failover, the request may have to be sent to the next leader. The reply to a
         // sync repeats its path.
@@ -461,7 +405,7 @@ impl ServerCore {
         };
         if session.is_local() && op == OpCode::CloseSession {
             let answer = UnloggedReply::CloseLocal(request);
-            self.wait(session.id, WaitReason::EarlierReplies(answer), large_bytes);
+            self.wait(session.id, WaitReason::EarlierReplies(answer));
             return self.release(session.id);
         }
         // A Java leader creates no transaction for a malformed request, so the client would wait
@@ -476,7 +420,7 @@ impl ServerCore {
         // Even a local rejection waits its turn: a client expects replies in request order.
         if let Some(code) = refusal_here {
             let answer = UnloggedReply::Refusal(request, code);
-            self.wait(session.id, WaitReason::EarlierReplies(answer), large_bytes);
+            self.wait(session.id, WaitReason::EarlierReplies(answer));
             return self.release(session.id);
         }
         let need = self.need(&session, op, &body);
@@ -505,18 +449,18 @@ impl ServerCore {
                 body,
                 identities,
             }));
-        self.wait(session.id, awaited, large_bytes);
+        self.wait(session.id, awaited);
     }
 
-    pub(super) fn wait(&mut self, session: i64, work: WaitReason, large_bytes: i64) {
+    pub(super) fn wait(&mut self, session: i64, work: WaitReason) {
         let all = self.leader_requests.waiting.entry(session).or_default();
-        all.push_back(WaitingRequest { work, large_bytes });
+        all.push_back(work);
     }
 }
 
 fn pop_if(
-    all: &mut VecDeque<WaitingRequest>,
-    is_due: impl FnOnce(&WaitingRequest) -> bool,
-) -> Option<WaitingRequest> {
+    all: &mut VecDeque<WaitReason>,
+    is_due: impl FnOnce(&WaitReason) -> bool,
+) -> Option<WaitReason> {
     all.front().is_some_and(is_due).then(|| all.pop_front())?
 }

@@ -65,7 +65,7 @@ impl LeaseRenewals {
 
 impl ServerCore {
     /// Renews the lease of a connection that waits for it.
-    pub(super) fn request_renewal(&mut self, session: Arc<Session>, now: ClockReading) {
+    pub(crate) fn request_renewal(&mut self, session: Arc<Session>, now: ClockReading) {
         // The request may be left over from an earlier term.
         if !self.has_fast_failover() || !self.shared.sessions.holds(&session) {
             return;

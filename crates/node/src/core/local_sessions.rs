@@ -1,9 +1,10 @@
 //! Local sessions and read-only mode (`UpgradeableSessionTracker` and `ReadOnlyZooKeeperServer` in
 //! Java).
 
+use super::ServerCore;
 use super::UnloggedReply;
 use super::replies::PendingReply;
-use super::{CoreRequest, ServerCore};
+use crate::conn::{PendingHandshake, Request};
 use crate::keeper::multi::{self as keeper_multi, Form};
 use crate::link::CloseMode;
 use crate::multi;
@@ -13,8 +14,7 @@ use crate::time::ClockReading;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use zooid_proto::client::{MultiOp, create_mode};
-use zooid_proto::ops::Request;
-use zooid_proto::{ErrorCode, OpCode};
+use zooid_proto::{ErrorCode, OpCode, ops};
 
 /// Whether a write requires its local session to be upgraded first.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -63,22 +63,28 @@ impl ServerCore {
     /// Handles a request in read-only mode, where only closing a local session is allowed.
     /// Connections reject other writes themselves, so anything else is left over from an earlier
     /// term.
-    pub(super) fn submit_read_only(&mut self, submit: CoreRequest) {
-        match submit {
-            CoreRequest::Write(request)
-                if request.op == OpCode::CloseSession
-                    && self.is_current(&request.session)
-                    && self.shared.sessions.begin_close(&request.session) =>
+    pub(super) fn submit_read_only(&mut self, request: Request) {
+        match request {
+            Request::Session(mut close)
+                if close.request.op == OpCode::CloseSession
+                    && self.is_current(&close.request.session)
+                    && self.shared.sessions.begin_close(&close.request.session) =>
             {
-                request.session.begin_write();
-                let large_bytes = self.large_bytes(request.body.len());
-                let received_ms = request.received_ms;
-                let mut request = PendingReply::new(request, received_ms, false);
-                request.request.is_measured = false;
-                self.answer_in_order(UnloggedReply::CloseLocal(request), large_bytes);
+                close.request.session.begin_write();
+                close.request.is_measured = false;
+                let received_ms = close.request.received_ms;
+                let close = PendingReply::new(close, received_ms);
+                self.answer_in_order(UnloggedReply::CloseLocal(close));
             }
-            submit => self.drop_submit(submit),
+            request => self.disconnect(request.into_link()),
         }
+    }
+
+    /// Opens a local session, which needs no transaction.
+    pub(super) fn open_local(&mut self, handshake: PendingHandshake, now: ClockReading) {
+        let sessions = &self.shared.sessions;
+        let session = sessions.create_local(handshake.timeout_ms, &handshake.link, now);
+        self.answer_handshake(handshake, Some(session));
     }
 
     /// Whether a session belongs to the current term. Local sessions end with their term, slightly
@@ -120,8 +126,10 @@ impl ServerCore {
 
 fn creates_ephemeral(op: OpCode, body: &[u8]) -> bool {
     match op {
-        OpCode::Create | OpCode::Create2 => match Request::decode(op, body) {
-            Ok(Request::Create(r) | Request::Create2(r)) => create_mode::is_ephemeral(r.flags),
+        OpCode::Create | OpCode::Create2 => match ops::Request::decode(op, body) {
+            Ok(ops::Request::Create(r) | ops::Request::Create2(r)) => {
+                create_mode::is_ephemeral(r.flags)
+            }
             _ => false,
         },
         OpCode::Multi => {

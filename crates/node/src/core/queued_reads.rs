@@ -8,9 +8,7 @@ use super::learner::WaitReason;
 use super::replies::PendingReply;
 use super::{ServerCore, UnloggedReply};
 use crate::account::ExceededLimit;
-use crate::conn::{
-    SampledRead, SlowRead, SlowReadCause, WriteRequest, first_path, log_refused_watch,
-};
+use crate::conn::{SampledRead, SlowRead, SlowReadCause, first_path, log_refused_watch};
 use crate::hottest::Sampler;
 use crate::link::ConnHandle;
 use crate::read::ReadContext;
@@ -91,18 +89,15 @@ impl QueuedReads {
 
 impl ServerCore {
     /// Places a read directly after the session's earlier requests.
-    pub(super) fn queue_read(&mut self, request: Box<WriteRequest>, now: ClockReading) {
-        let Some(large_bytes) = self.admit(&request) else {
-            return;
-        };
+    pub(super) fn queue_read(&mut self, request: PendingReply) {
         let session = request.session.id;
-        let read = UnloggedReply::Read(PendingReply::new(request, now.mono_ms, false));
+        let read = UnloggedReply::Read(request);
         // A leader's queue already holds the earlier writes. On a learner they enter it on commit.
         if self.shared.service() != ServingMode::Learner || without(PeerSafeguard::QueuedReadsWait)
         {
-            return self.answer_in_order(read, large_bytes);
+            return self.answer_in_order(read);
         }
-        self.wait(session, WaitReason::EarlierReplies(read), large_bytes);
+        self.wait(session, WaitReason::EarlierReplies(read));
         self.release(session);
     }
 

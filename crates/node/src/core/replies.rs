@@ -1,15 +1,16 @@
 //! Replies to writes.
 
-use super::resume::PendingHandshake;
 use super::{LogAppend, ServerCore};
+use crate::admission::Permit;
 use crate::audit::{self, requests::MAX_RETAINED_BYTES};
-use crate::conn::{InternalRequest, WriteRequest};
+use crate::conn::{PendingHandshake, RequestKind, SessionRequest, WriteRequest};
 use crate::core::UnloggedReply;
 use crate::keeper::multi::{self as keeper_multi, Form};
 use crate::link::{CloseMode, CompletedRequest, ConnHandle, READ_BARRIER};
 use crate::reply;
 use crate::service::ServingMode;
 use crate::sessions::Session;
+use crate::shared::ServerState;
 use crate::stages::Stage;
 use std::ops::Deref;
 use std::sync::Arc;
@@ -28,6 +29,8 @@ pub(super) struct PendingReply {
     /// The original request. Without fast failover, a large body is trimmed once it is prepared or
     /// forwarded.
     pub request: Box<WriteRequest>,
+    pub kind: RequestKind,
+    permit: Permit,
     /// When the core received the request, monotonic ms.
     pub dequeued_ms: i64,
     /// The original body size, which stays accounted until the request is answered.
@@ -45,28 +48,53 @@ impl Deref for PendingReply {
 }
 
 impl PendingReply {
-    pub(super) fn new(
-        request: Box<WriteRequest>,
-        dequeued_ms: i64,
-        is_audited: bool,
-    ) -> PendingReply {
+    #[inline]
+    pub(super) fn new(submitted: SessionRequest, dequeued_ms: i64) -> PendingReply {
+        let SessionRequest {
+            kind,
+            request,
+            permit,
+        } = submitted;
         PendingReply {
             bytes: WriteRequest::counted(&request.body),
             request,
+            kind,
+            permit,
             dequeued_ms,
-            is_audited,
+            is_audited: false,
         }
     }
 
-    /// Whether this is a `sync` or a read barrier.
+    /// Returns the request as its connection submitted it, with its permit.
+    pub(super) fn into_request(self) -> SessionRequest {
+        SessionRequest {
+            kind: self.kind,
+            request: self.request,
+            permit: self.permit,
+        }
+    }
+
+    /// Decides whether a write is audited. Returns the error to reject it with if the audit log
+    /// cannot record it.
     #[inline]
-    pub(super) fn is_sync(&self) -> bool {
-        self.op == OpCode::Sync || self.internal() == Some(InternalRequest::ReadBarrier)
+    pub(super) fn begin_audit(&mut self, shared: &ServerState) -> Option<ErrorCode> {
+        let (is_audited, refusal) = audit::requests::admission(shared, self.op);
+        self.is_audited = is_audited;
+        refusal
+    }
+
+    /// Ends the request's time in the pipeline, directly before its client learns the outcome.
+    #[inline]
+    fn finish(self) -> Box<WriteRequest> {
+        self.session.end_write();
+        drop(self.permit);
+        self.request
     }
 
     /// Whether this is a `sync` whose body cannot be parsed.
     pub(super) fn is_malformed_sync(&self) -> bool {
-        self.op == OpCode::Sync && SyncRequest::read(&mut Reader::of_request(&self.body)).is_err()
+        self.kind == RequestKind::Sync
+            && SyncRequest::read(&mut Reader::of_request(&self.body)).is_err()
     }
 
     /// Trims a large body to the part that logging needs.
@@ -133,10 +161,9 @@ impl ServerCore {
                 if error == Some(moved) || applied.multi.iter().any(|part| part.err == moved) {
                     // The session has moved to another server. Java closes the connection without a
                     // reply.
-                    request.session.end_write();
-                    self.shared.outstanding.fetch_sub(1, Ordering::Relaxed);
+                    let request = request.finish();
                     request.link.fence();
-                    return self.close(request.request.link, CloseMode::Flush);
+                    return self.close(request.link, CloseMode::Flush);
                 }
                 let op = request.op;
                 if let Some(form) = Form::of(op, &request.body)
@@ -195,7 +222,7 @@ impl ServerCore {
             }
             UnloggedReply::Barrier(barrier) => self.release_barrier(barrier, zxid),
             UnloggedReply::SessionEnded(handshake) => self.reject_handshake(handshake, zxid),
-            UnloggedReply::Sync(request) if request.op != OpCode::Sync => {
+            UnloggedReply::Sync(request) if request.kind == RequestKind::ReadBarrier => {
                 self.end_read_barrier(request, zxid);
             }
             UnloggedReply::Sync(mut request) => {
@@ -215,7 +242,7 @@ impl ServerCore {
 
     /// Unblocks the reads that wait for a barrier.
     fn end_read_barrier(&mut self, request: PendingReply, zxid: i64) {
-        request.session.end_write();
+        let request = request.finish();
         let wake = request.link.post(|mailbox| {
             mailbox.answered.push(CompletedRequest {
                 op: READ_BARRIER,
@@ -226,8 +253,7 @@ impl ServerCore {
                 is_measured: false,
             });
         });
-        self.shared.outstanding.fetch_sub(1, Ordering::Relaxed);
-        self.woken.extend(wake.then_some(request.request.link));
+        self.woken.extend(wake.then_some(request.link));
     }
 
     /// Posts a reply to the client's mailbox. `write` encodes it, given the request's xid.
@@ -239,7 +265,8 @@ impl ServerCore {
         close: Option<CloseMode>,
         write: impl FnOnce(&mut Vec<u8>, i32),
     ) {
-        request.session.end_write();
+        let bytes = request.bytes;
+        let request = request.finish();
         if request.is_measured {
             self.measure(&request.link);
         }
@@ -248,7 +275,7 @@ impl ServerCore {
             xid: request.xid,
             zxid,
             received_ms: request.received_ms,
-            bytes: request.bytes,
+            bytes,
             is_measured: request.is_measured,
         };
         let mut reply_bytes = 0;
@@ -270,9 +297,8 @@ impl ServerCore {
         });
         let operations = &self.shared.stats.operations;
         self.replies.add_reply(operations, request.op, reply_bytes);
-        self.shared.outstanding.fetch_sub(1, Ordering::Relaxed);
         if wake {
-            self.woken.push(request.request.link);
+            self.woken.push(request.link);
         }
     }
 

@@ -13,42 +13,13 @@
 //! transaction follows all earlier writes, so the handshake waits for it instead of for a barrier.
 
 use super::{ServerCore, UnloggedReply};
-use crate::link::{CloseMode, CompletedRequest, ConnHandle, Mailbox, NO_OPERATION, SESSION_OPENED};
+use crate::conn::PendingHandshake;
+use crate::link::{CloseMode, CompletedRequest, Mailbox};
 use crate::service::ServingMode;
 use crate::sessions::Session;
 use crate::time::ClockReading;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 use zooid_zab::mutations::{PeerSafeguard, without};
-
-/// A handshake that the core has not completed.
-pub(super) struct PendingHandshake {
-    pub link: Arc<ConnHandle>,
-    /// Monotonic time at which it was read, ms.
-    received_ms: i64,
-    /// The operation that the connection's counters show for it.
-    op: i32,
-}
-
-impl PendingHandshake {
-    /// A handshake that requests a new session.
-    pub(super) fn opening(link: Arc<ConnHandle>, received_ms: i64) -> PendingHandshake {
-        PendingHandshake {
-            link,
-            received_ms,
-            op: SESSION_OPENED,
-        }
-    }
-
-    /// A handshake that resumes a session. As in Java, it is not counted as a request.
-    pub(super) fn resuming(link: Arc<ConnHandle>, received_ms: i64) -> PendingHandshake {
-        PendingHandshake {
-            link,
-            received_ms,
-            op: NO_OPERATION,
-        }
-    }
-}
 
 /// Holds the reads of a resumed session until it reaches the head of the core's queue.
 pub(super) struct ReconnectBarrier {
@@ -63,18 +34,17 @@ impl ServerCore {
         &mut self,
         handshake: PendingHandshake,
         id: i64,
-        timeout_ms: i32,
         now: ClockReading,
     ) {
         let (sessions, woken) = (&self.shared.sessions, &mut self.woken);
-        let attached = sessions.attach_known(id, timeout_ms, &handshake.link, now, woken);
+        let attached = sessions.attach_known(id, handshake.timeout_ms, &handshake.link, now, woken);
         let needs_quorum = self.has_fast_failover() && self.shared.service() == ServingMode::Leader;
         match attached.ok() {
             Some(session) if needs_quorum && !session.is_local() => {
                 self.resume_on_leader(handshake, session, now);
             }
             // A deposed leader does not know the newest sessions, and its expiries never commit.
-            None if needs_quorum => self.confirm(UnloggedReply::SessionEnded(handshake), 0),
+            None if needs_quorum => self.confirm(UnloggedReply::SessionEnded(handshake)),
             session => self.resume(handshake, session),
         }
     }
@@ -128,7 +98,7 @@ impl ServerCore {
         } else {
             // The queue is in zxid order and already holds all of the session's proposals, so its
             // tail is a sufficient barrier.
-            self.answer_in_order(UnloggedReply::Barrier(barrier), 0);
+            self.answer_in_order(UnloggedReply::Barrier(barrier));
         }
     }
 
@@ -171,7 +141,10 @@ impl ServerCore {
             link,
             received_ms,
             op,
+            permit,
+            ..
         } = handshake;
+        drop(permit);
         let wake = link.post(|mailbox| {
             outcome(mailbox);
             mailbox.answered.push(CompletedRequest {
@@ -183,7 +156,6 @@ impl ServerCore {
                 is_measured: false,
             });
         });
-        self.shared.outstanding.fetch_sub(1, Ordering::Relaxed);
         self.woken.extend(wake.then_some(link));
     }
 }

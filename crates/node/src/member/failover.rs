@@ -278,7 +278,7 @@ impl Member {
 
     pub(super) fn resubmit_held(&mut self, now: ClockReading) {
         for request in self.core.end_hold() {
-            self.submit(request, now);
+            self.submit_request(request, now);
         }
     }
 

@@ -1,0 +1,88 @@
+//! Counts the requests in the pipeline, and the bytes of large ones, against the server's limits.
+//!
+//! A connection calls [`acquire`] for each request that it submits. The released
+//! [`CoreRequest`](crate::CoreRequest) cannot carry a [`Permit`], so the core attaches one on arrival.
+//! Nothing else changes these counters.
+
+use crate::Settings;
+use crate::shared::ServerState;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use zooid_proto::Jute;
+use zooid_proto::client::RequestHeader;
+
+/// The capacity that one request occupies.
+#[derive(Clone, Copy)]
+pub(crate) struct Cost {
+    /// The length of the frame, or 0 if the request is not large.
+    large_bytes: i64,
+}
+
+impl Cost {
+    pub(crate) const HANDSHAKE: Cost = Cost { large_bytes: 0 };
+
+    #[inline]
+    pub(crate) fn of_request(settings: &Settings, body: &[u8]) -> Cost {
+        let length = (RequestHeader::MIN_BYTES + body.len()) as i64;
+        let is_large = (0..length).contains(&settings.large_request_threshold);
+        Cost {
+            large_bytes: if is_large { length } else { 0 },
+        }
+    }
+
+    /// Whether the request would take the large requests in flight above their limit.
+    #[inline]
+    pub(crate) fn exceeds_large_request_limit(self, shared: &ServerState) -> bool {
+        self.large_bytes > 0
+            && shared.large_request_bytes.load(Ordering::Relaxed) + self.large_bytes
+                > shared.settings.large_request_max_bytes
+    }
+}
+
+/// Takes the capacity for a request that is being submitted.
+#[inline]
+pub(crate) fn acquire(shared: &ServerState, cost: Cost) {
+    shared.outstanding.fetch_add(1, Ordering::Relaxed);
+    if cost.large_bytes > 0 {
+        (shared.large_request_bytes).fetch_add(cost.large_bytes, Ordering::Relaxed);
+    }
+}
+
+/// The core's handle to the counters. Permits share this handle and not the server state, whose
+/// reference count every connection thread contends for.
+pub(crate) struct Admission(Arc<ServerState>);
+
+impl Admission {
+    pub(crate) fn new(shared: Arc<ServerState>) -> Arc<Admission> {
+        Arc::new(Admission(shared))
+    }
+
+    /// Takes ownership of capacity that a connection has acquired.
+    #[inline]
+    pub(crate) fn adopt(self: &Arc<Admission>, cost: Cost) -> Permit {
+        Permit {
+            admission: self.clone(),
+            cost,
+        }
+    }
+}
+
+/// Releases the capacity of one request when it is dropped.
+///
+/// Drop it before the reply is posted. Otherwise the client's next request could be refused for the
+/// capacity of its previous one.
+pub(crate) struct Permit {
+    admission: Arc<Admission>,
+    cost: Cost,
+}
+
+impl Drop for Permit {
+    #[inline]
+    fn drop(&mut self) {
+        let shared = &self.admission.0;
+        shared.outstanding.fetch_sub(1, Ordering::Relaxed);
+        if self.cost.large_bytes > 0 {
+            (shared.large_request_bytes).fetch_sub(self.cost.large_bytes, Ordering::Relaxed);
+        }
+    }
+}
