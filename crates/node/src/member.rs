@@ -431,7 +431,8 @@ impl Member {
                 self.core.synced();
                 // While requests are held, the only sync in flight is the barrier that ends the hold.
                 if self.core.is_holding() {
-                    self.resubmit_held(now);
+                    let held = self.core.end_hold();
+                    self.resubmit(held, now);
                 }
             }
             Effect::RevalidationDone { session, valid } => {
@@ -538,27 +539,13 @@ impl Member {
                 self.core.advance_all();
                 self.write_config(now);
                 let has_fast_failover = self.peer.leader_has_fast_failover();
-                self.shared.sessions.set_has_leases(has_fast_failover);
                 self.update_lease_waiver(now);
                 if self.shared.has_linearizable_reads() && !has_fast_failover {
                     tracing::warn!(
                         "reads may be stale despite linearizableReads: the leader does not have fastFailover"
                     );
                 }
-                match role {
-                    Role::Leading { epoch, .. } => {
-                        self.core.lead(epoch, now);
-                        (self.core).inherit_deadlines(&self.peer.session_deadlines(), now);
-                    }
-                    _ => {
-                        // Set before the role is published, so that no request sees the previous
-                        // leader's capabilities.
-                        let has_extensions = self.peer.leader_has_extensions();
-                        self.shared.set_leader_has_extensions(has_extensions);
-                        self.core.learn(now);
-                    }
-                }
-                self.resume_clients(now);
+                self.begin_term(now);
             }
             // A member never changes from one serving role directly to another.
             _ => {}

@@ -16,7 +16,7 @@ pub enum ServingMode {
     Learner,
     /// Accepts only reads, because there is no leader (`ReadOnlyZooKeeperServer` in Java).
     ReadOnly,
-    /// Accepts no requests, because there is no leader.
+    /// Accepts no sessions, because there is no leader. With fast failover, clients may stay connected.
     Nothing,
 }
 
@@ -35,25 +35,60 @@ impl ServingMode {
     }
 }
 
-/// The current mode and the shutdown flag, in one atomic so that readers see a consistent pair. The
-/// core changes the mode. The server sets the flag on shutdown, while the core may still be
-/// finishing its work.
-pub(crate) struct AtomicServingMode(AtomicU8);
+/// What connections need to know of the core's role, from which it is derived.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct ServingState {
+    /// Which new sessions and requests are accepted.
+    pub mode: ServingMode,
+    /// Whether replies need a valid lease: in a term with fast failover, and while its clients are
+    /// held during the following election.
+    pub has_leases: bool,
+    /// See [`ServerState::has_write_extensions`](crate::ServerState::has_write_extensions).
+    pub has_write_extensions: bool,
+}
 
+const MODE_MASK: u8 = 0b111;
+const HAS_LEASES: u8 = 1 << 3;
+const HAS_WRITE_EXTENSIONS: u8 = 1 << 4;
 /// Set once an operator has stopped the server.
 const STOPPING: u8 = 1 << 7;
 
-impl AtomicServingMode {
-    pub(crate) fn new(service: ServingMode) -> AtomicServingMode {
-        AtomicServingMode(AtomicU8::new(service as u8))
+impl ServingState {
+    pub(crate) const STANDALONE: ServingState = ServingState {
+        mode: ServingMode::Alone,
+        has_leases: false,
+        has_write_extensions: true,
+    };
+
+    fn bits(self) -> u8 {
+        self.mode as u8
+            | (u8::from(self.has_leases) * HAS_LEASES)
+            | (u8::from(self.has_write_extensions) * HAS_WRITE_EXTENSIONS)
+    }
+}
+
+/// The serving state and the shutdown flag, in one atomic so that readers see them consistently. The
+/// core changes the state. The server sets the flag on shutdown, while the core may still be
+/// finishing its work.
+pub(crate) struct AtomicServingState(AtomicU8);
+
+impl AtomicServingState {
+    pub(crate) fn new(state: ServingState) -> AtomicServingState {
+        AtomicServingState(AtomicU8::new(state.bits()))
     }
 
-    pub(crate) fn get(&self) -> ServingMode {
-        ALL[usize::from(self.0.load(Ordering::Acquire) & !STOPPING)]
+    #[inline]
+    pub(crate) fn get(&self) -> ServingState {
+        let bits = self.0.load(Ordering::Acquire);
+        ServingState {
+            mode: ALL[usize::from(bits & MODE_MASK)],
+            has_leases: bits & HAS_LEASES != 0,
+            has_write_extensions: bits & HAS_WRITE_EXTENSIONS != 0,
+        }
     }
 
-    pub(crate) fn set(&self, service: ServingMode) {
-        let keep_mark = |before| Some(before & STOPPING | service as u8);
+    pub(crate) fn set(&self, state: ServingState) {
+        let keep_mark = |before| Some(before & STOPPING | state.bits());
         let changed = self
             .0
             .fetch_update(Ordering::AcqRel, Ordering::Acquire, keep_mark);
@@ -75,16 +110,22 @@ mod tests {
 
     #[test]
     fn the_stop_flag_is_independent_of_the_mode() {
-        let current = AtomicServingMode::new(ServingMode::Alone);
-        for service in ALL {
-            current.set(service);
-            assert_eq!((current.get(), current.is_stopping()), (service, false));
+        let current = AtomicServingState::new(ServingState::STANDALONE);
+        for is_stopping in [false, true] {
+            for mode in ALL {
+                for has_leases in [false, true] {
+                    let state = ServingState {
+                        mode,
+                        has_leases,
+                        has_write_extensions: !has_leases,
+                    };
+                    current.set(state);
+                    assert_eq!((current.get(), current.is_stopping()), (state, is_stopping));
+                }
+            }
+            let state = current.get();
+            current.stop();
+            assert_eq!(current.get(), state);
         }
-        current.set(ServingMode::Leader);
-        current.stop();
-        assert_eq!(current.get(), ServingMode::Leader);
-        current.set(ServingMode::Learner);
-        assert_eq!(current.get(), ServingMode::Learner);
-        assert!(current.is_stopping(), "a new term does not undo a stop");
     }
 }

@@ -26,8 +26,6 @@ pub struct Sessions {
     fresh: Mutex<Vec<Arc<Session>>>,
     /// Whether session activity is reported, to a remote leader or for lease renewals.
     reporting: AtomicBool,
-    /// Whether replies need a valid [`Lease`].
-    has_leases: AtomicBool,
     /// See [`Sessions::are_leases_waived`].
     are_leases_waived: AtomicBool,
     /// Sessions that were active since the last report.
@@ -67,7 +65,6 @@ impl Sessions {
             }),
             fresh: Mutex::default(),
             reporting: AtomicBool::new(false),
-            has_leases: AtomicBool::new(false),
             are_leases_waived: AtomicBool::new(false),
             active: Mutex::default(),
             locals: AtomicUsize::new(0),

@@ -9,7 +9,7 @@ pub use crate::compat::shared::*;
 use crate::ensemble_stats::EnsembleStats;
 use crate::feed::CommitFeed;
 use crate::link::{ConnHandle, ConnId, MAX_WAITING_BYTES_IN_ALL};
-use crate::service::{AtomicServingMode, ServingMode};
+use crate::service::{AtomicServingState, ServingMode, ServingState};
 use crate::sessions::Sessions;
 use crate::stats::{Stats, Summary};
 use crate::throttle::ConnectionThrottle;
@@ -64,8 +64,6 @@ pub struct ServerState {
     pub auditor: OnceLock<Arc<dyn Auditor>>,
     /// The availability zone that Keeper clients can read. Unset if none is configured.
     pub availability_zone: OnceLock<String>,
-    /// Whether the leader of the last term as a learner understood Keeper's write extensions.
-    leader_has_extensions: AtomicBool,
     /// See [`ServerState::enable_linearizable_reads`].
     linearizable_reads: AtomicBool,
     /// Whether the truncation in flight removes only transactions that the tree does not contain.
@@ -79,7 +77,7 @@ pub struct ServerState {
     pub(crate) slow_reads: SlowReadLimiter,
     /// When a rejected request was last logged, monotonic ms.
     rejection_logged_ms: AtomicI64,
-    service: AtomicServingMode,
+    service: AtomicServingState,
     next_conn: AtomicU64,
 }
 
@@ -105,7 +103,6 @@ impl ServerState {
             exchanges: OnceLock::new(),
             auditor: OnceLock::new(),
             availability_zone: OnceLock::new(),
-            leader_has_extensions: AtomicBool::new(false),
             linearizable_reads: AtomicBool::new(false),
             truncation_keeps_tree: AtomicBool::new(false),
             settings,
@@ -126,7 +123,7 @@ impl ServerState {
             finishing: RwLock::default(),
             slow_reads: SlowReadLimiter::default(),
             rejection_logged_ms: AtomicI64::new(i64::MIN),
-            service: AtomicServingMode::new(ServingMode::Alone),
+            service: AtomicServingState::new(ServingState::STANDALONE),
             next_conn: AtomicU64::new(1),
         }
     }
@@ -148,8 +145,9 @@ impl ServerState {
     }
 
     /// Whether both this member and its current or last leader have fast failover.
+    #[inline]
     pub fn is_fast_failover_active(&self) -> bool {
-        self.sessions.has_leases()
+        self.service.get().has_leases
     }
 
     /// Whether [`ServerState::enable_linearizable_reads`] was called.
@@ -197,30 +195,18 @@ impl ServerState {
 
     /// The current serving mode.
     pub fn service(&self) -> ServingMode {
-        self.service.get()
+        self.service.get().mode
     }
 
-    /// Only the core calls this, once everything that the new mode needs is ready.
-    pub(crate) fn set_service(&self, service: ServingMode) {
-        self.service.set(service);
-    }
-
-    /// Records what the leader understands. It must precede [`ServerState::set_service`], which
-    /// publishes it.
-    pub(crate) fn set_leader_has_extensions(&self, has: bool) {
-        self.leader_has_extensions.store(has, Ordering::Relaxed);
+    /// Only the core calls this, once everything that the new role needs is ready.
+    pub(crate) fn publish(&self, state: ServingState) {
+        self.service.set(state);
     }
 
     /// Whether the server that prepares transactions in this term understands Keeper's write
     /// extensions, and any observer master on the way forwards them.
     pub fn has_write_extensions(&self) -> bool {
-        match self.service() {
-            ServingMode::Alone | ServingMode::Leader => true,
-            ServingMode::Learner => self.leader_has_extensions.load(Ordering::Relaxed),
-            // Clients are held only between two leaders that have the extensions.
-            ServingMode::Nothing => self.sessions.has_leases(),
-            ServingMode::ReadOnly => false,
-        }
+        self.service.get().has_write_extensions
     }
 
     /// Stops accepting requests for shutdown. The core finishes those in flight.

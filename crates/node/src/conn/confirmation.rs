@@ -22,7 +22,7 @@ impl Conn {
 
     #[inline]
     fn is_leased(&self, session: &Session, now: ClockReading) -> bool {
-        !self.shared.sessions.has_leases()
+        !self.shared.is_fast_failover_active()
             || session.lease.is_valid(now.mono_ms)
             || self.shared.sessions.are_leases_waived()
             || without(PeerSafeguard::RepliesNeedLease)

@@ -1,7 +1,7 @@
 //! Decides which reads between a connection's writes are queued in the core.
 //!
 //! A read that waits on its connection holds back the writes after it, which then miss the current
-//! group commit. The core can instead answer it between the two writes (`core/queued_reads`). It
+//! group commit. The core can instead answer it between the two writes (`core/pipeline`). It
 //! does so under the tree's write lock and cannot postpone the reply, so only cheap reads with
 //! small replies qualify. Every other read waits on its connection.
 

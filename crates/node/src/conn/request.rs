@@ -379,7 +379,7 @@ fn is_for_core(op: OpCode, service: ServingMode, shared: &ServerState) -> bool {
         OpCode::CloseSession => true,
         OpCode::Check => false,
         _ if service == ServingMode::ReadOnly => false,
-        OpCode::Sync => !service.prepares_transactions() || shared.sessions.has_leases(),
+        OpCode::Sync => !service.prepares_transactions() || shared.is_fast_failover_active(),
         _ => op.class() == OpClass::Write,
     }
 }

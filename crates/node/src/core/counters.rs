@@ -17,7 +17,7 @@ impl ServerCore {
         if now.mono_ms < self.next_counter_check_ms {
             return;
         }
-        let tree = self.shared.tree.read();
+        let tree = self.pipeline.shared.tree.read();
         let counters: Vec<_> = tree.high_counters().take(MAX_REPORTED).collect();
         drop(tree);
         let interval_ms = if counters.is_empty() {

@@ -1,18 +1,18 @@
-//! The leader's side of the core: starts a term and handles the requests that learners forward.
+//! The role of a leader: handles the requests that learners forward, and those of its own clients
+//! that need a quorum's confirmation.
 
-use super::apply::QueuedOperation;
-use super::replies::{PendingReply, ReplyTarget};
-use super::{LogAppend, ServerCore, UnloggedReply};
-use crate::conn::PendingHandshake;
-use crate::prep::{PrepProcessor, Requester};
-use crate::service::ServingMode;
-use crate::sessions::{Session, SessionOwner};
+use super::LogAppend;
+use super::leases::LeaseRenewals;
+use super::pipeline::{PendingReply, Pipeline, QueuedOperation, ReplyTarget, UnloggedReply};
+use super::proposer::Proposer;
+use crate::conn::{PendingHandshake, Request, RequestKind};
+use crate::prep::Requester;
+use crate::sessions::SessionOwner;
 use crate::time::ClockReading;
-use std::sync::Arc;
-use zooid_proto::leadership::TransferRequest;
-use zooid_proto::quorum::SESSION_MOVE_CXID;
+use std::collections::BTreeSet;
+use zooid_proto::quorum::{SESSION_MOVE_CXID, Touch};
 use zooid_proto::txn::kind;
-use zooid_proto::{ErrorCode, OpClass, OpCode, Reader, zxid};
+use zooid_proto::{ErrorCode, OpClass, OpCode, Reader};
 use zooid_zab::mutations::{PeerSafeguard, without};
 use zooid_zab::{ConnId, LearnerRequest, Peer};
 
@@ -29,38 +29,104 @@ pub(crate) enum LeaderOutput {
     },
 }
 
-impl ServerCore {
-    /// Starts preparing the transactions of `epoch`, once a quorum has this server's history.
-    pub(crate) fn lead(&mut self, epoch: i64, now: ClockReading) {
-        let first = zxid::make(epoch, 0);
-        // The feed starts first, so that it begins at the last applied zxid and not at the epoch
-        // marker, which appears in no log.
-        self.begin_feed();
-        self.shared.tree.write().set_last_processed_zxid(first);
-        self.begin_term(ServingMode::Leader, now);
-        // Pending changes from an earlier term are discarded. Whatever survived is in the tree.
-        self.prep = PrepProcessor::new(&self.shared.tree.read());
-        self.durable_zxid = first;
-        self.quorum_contact_ms = now.mono_ms;
-        self.ended_sessions = Default::default();
-        // Publish the role last: connections start submitting as soon as they see it.
-        self.shared.set_service(ServingMode::Leader);
+/// The state of one term as the leader.
+pub(super) struct Leader {
+    pub proposer: Proposer,
+    /// The leases of the leader's own clients. It is `None` without fast failover.
+    pub leases: Option<LeaseRenewals>,
+    /// The renewals that the peer has yet to take.
+    pub renewals: Vec<Vec<Touch>>,
+    /// How many of the queued [`QueuedOperation::Confirm`] a quorum has confirmed.
+    pub confirmations: usize,
+    /// The pending syncs of learners: the number of proposals that precede each, and the learner.
+    learner_syncs: Vec<(usize, u64)>,
+    /// With fast failover, the time since which this leader has heard a quorum, monotonic ms.
+    quorum_contact_ms: i64,
+    ended_sessions: EndedSessions,
+}
+
+impl Leader {
+    pub(super) fn new(
+        pipeline: &mut Pipeline,
+        leases: Option<LeaseRenewals>,
+        now: ClockReading,
+    ) -> Leader {
+        Leader {
+            proposer: Proposer::new(pipeline, leases.is_some()),
+            leases,
+            renewals: Vec::new(),
+            confirmations: 0,
+            learner_syncs: Vec::new(),
+            quorum_contact_ms: now.mono_ms,
+            ended_sessions: EndedSessions::default(),
+        }
     }
 
-    /// Whether there are proposals, syncs, deadlines or requests for the peer.
-    pub(crate) fn has_peer_output(&self) -> bool {
-        !self.appends.is_empty()
+    /// Handles a request of the leader's own client.
+    pub(super) fn submit(
+        &mut self,
+        pipeline: &mut Pipeline,
+        request: Request,
+        peer: Option<&Peer>,
+        now: ClockReading,
+    ) {
+        match request {
+            Request::Session(sync)
+                if matches!(sync.kind, RequestKind::Sync | RequestKind::ReadBarrier) =>
+            {
+                if let Some(sync) = pipeline.admit(sync, now) {
+                    self.sync(pipeline, sync);
+                }
+            }
+            Request::Resume { handshake, session } if self.leases.is_some() => {
+                self.resume_with_quorum(pipeline, handshake, session, now);
+            }
+            request => self.proposer.submit(pipeline, request, peer, now),
+        }
+    }
+
+    /// Answers the handshake of a session that moves to the leader, once the move is committed.
+    fn resume_with_quorum(
+        &mut self,
+        pipeline: &mut Pipeline,
+        handshake: PendingHandshake,
+        id: i64,
+        now: ClockReading,
+    ) {
+        match pipeline.attach_known(&handshake, id, now) {
+            Some(session) if !session.is_local() => {
+                pipeline.grant_lease(&session, session.timeout_ms(), now.mono_ms);
+                self.proposer.deadlines.extend(id, session.timeout_ms());
+                self.log_move(pipeline, id, ReplyTarget::Open { handshake, session }, now);
+            }
+            local @ Some(_) => Proposer::resume(pipeline, handshake, local),
+            // A deposed leader does not know the newest sessions, and its expiries never commit.
+            None => self.confirm(pipeline, UnloggedReply::SessionEnded(handshake)),
+        }
+    }
+
+    /// Records that the end of a session was applied.
+    pub(super) fn session_ended(&mut self, pipeline: &Pipeline, session: i64) {
+        if pipeline.shared.settings.local_sessions {
+            self.ended_sessions.insert(session);
+        }
+        self.proposer.deadlines.remove(session);
+    }
+
+    /// Whether there are proposals, syncs, deadlines or renewals for the peer.
+    pub(super) fn has_output(&self) -> bool {
+        !self.proposer.appends.is_empty()
             || !self.learner_syncs.is_empty()
-            || !self.deadline_changes.is_empty()
-            || self.leader_requests.has_requests()
+            || !self.proposer.deadlines.is_empty()
+            || !self.renewals.is_empty()
     }
 
     /// Takes the proposals and syncs produced since the last call, in request order.
-    pub(crate) fn take_leader_outputs(&mut self) -> Vec<LeaderOutput> {
+    pub(super) fn take_outputs(&mut self) -> Vec<LeaderOutput> {
         let syncs = std::mem::take(&mut self.learner_syncs);
         let mut syncs = syncs.into_iter().peekable();
-        let mut made = Vec::with_capacity(self.appends.len() + syncs.len());
-        for (at, append) in self.take_appends().into_iter().enumerate() {
+        let mut made = Vec::with_capacity(self.proposer.appends.len() + syncs.len());
+        for (at, append) in self.proposer.take_appends().into_iter().enumerate() {
             // A sync records how many proposals preceded it. Emitting it any earlier would let the
             // learner answer before those proposals commit.
             while let Some((_, learner)) = syncs.next_if(|(before, _)| *before <= at) {
@@ -72,38 +138,29 @@ impl ServerCore {
         made
     }
 
-    /// Takes the leadership transfer that the last prepared request has been promised.
-    pub(crate) fn take_accepted_transfer(&mut self) -> Option<TransferRequest> {
-        self.prep.accepted_transfer.take()
-    }
-
     /// Handles a client request that a learner forwarded.
-    pub(crate) fn learner_request(
+    pub(super) fn learner_request(
         &mut self,
+        pipeline: &mut Pipeline,
         learner: u64,
         request: &LearnerRequest,
         peer: &Peer,
         now: ClockReading,
     ) {
-        // The term has ended. The request needs no answer, because a learner that loses its leader
-        // sends it again or disconnects its client.
-        if self.shared.service() != ServingMode::Leader {
-            return;
-        }
         if request.op == kind::CREATE_SESSION {
-            return self.open_for_learner(learner, request, now);
+            return self.open_for_learner(pipeline, learner, request, now);
         }
         let op = OpCode::from_i32(request.op).filter(|op| {
             op.class() == OpClass::Write && !matches!(op, OpCode::Check) || *op == OpCode::Sync
         });
         let Some(op) = op else {
-            return self.refuse_learner(learner, request, ErrorCode::Unimplemented, now);
+            return self.refuse_learner(pipeline, learner, request, ErrorCode::Unimplemented, now);
         };
         if op == OpCode::Sync {
-            let turn = (self.appends.len(), learner);
+            let turn = (self.proposer.appends.len(), learner);
             return self.learner_syncs.push(turn);
         }
-        let sessions = &self.shared.sessions;
+        let sessions = &pipeline.shared.sessions;
         let session = sessions.get(request.session);
         if op == OpCode::CloseSession
             && let Some(session) = &session
@@ -116,7 +173,7 @@ impl ServerCore {
         let session_check = match &session {
             Some(session) => session.claim(SessionOwner::Learner(learner)),
             // The session may be local to the learner, unless its ID carries this server's ID.
-            None if self.may_be_elsewhere(request.session) => Ok(()),
+            None if self.may_be_elsewhere(pipeline, request.session) => Ok(()),
             None => Err(ErrorCode::SessionExpired),
         };
         // An ephemeral node needs a live global session, or no transaction would ever delete it.
@@ -132,46 +189,56 @@ impl ServerCore {
             ids: &request.identities,
             peer: Some(peer),
         };
-        let tree = self.shared.tree.read();
-        let settings = &self.shared.settings;
+        let tree = pipeline.shared.tree.read();
+        let settings = &pipeline.shared.settings;
         let made = match session_check {
             // This precedes all other checks. The new owner may have a request with the same xid,
             // and would take any other result for the reply to it.
             Err(ErrorCode::SessionMoved) if op != OpCode::CloseSession => {
                 Err(ErrorCode::SessionMoved)
             }
-            _ => (self.prep).request(settings, &tree, &requester, op, &request.body, now),
+            _ => (self.proposer.prep).request(settings, &tree, &requester, op, &request.body, now),
         };
         if let Err(code) = &made {
-            self.count_quota(*code, op, &request.body);
+            pipeline.count_quota(*code, op, &request.body);
         }
         // Even a rejected request needs a transaction: the learner answers its client on commit.
-        let append = made.unwrap_or_else(|code| self.prep.refuse(&tree, &requester, code, now));
+        let append =
+            made.unwrap_or_else(|code| self.proposer.prep.refuse(&tree, &requester, code, now));
         drop(tree);
         // If the client now reconnects to the leader, its reads must wait for this transaction.
         if let Some(session) = session {
             session.proposed(append.zxid);
         }
-        self.enqueue(append, ReplyTarget::NoClient);
+        self.proposer
+            .enqueue(pipeline, append, ReplyTarget::NoClient);
     }
 
-    fn may_be_elsewhere(&self, session: i64) -> bool {
-        let settings = &self.shared.settings;
+    fn may_be_elsewhere(&self, pipeline: &Pipeline, session: i64) -> bool {
+        let settings = &pipeline.shared.settings;
         settings.local_sessions
             && (session >> 56) as u8 != settings.server_id
             && !self.ended_sessions.contains(session)
     }
 
-    fn open_for_learner(&mut self, learner: u64, request: &LearnerRequest, now: ClockReading) {
+    fn open_for_learner(
+        &mut self,
+        pipeline: &mut Pipeline,
+        learner: u64,
+        request: &LearnerRequest,
+        now: ClockReading,
+    ) {
         let timeout_ms = Reader::new(&request.body).i32().unwrap_or_default();
-        let sessions = &self.shared.sessions;
+        let sessions = &pipeline.shared.sessions;
         let session = sessions.open_for_learner(request.session, timeout_ms, learner, now);
-        let append = self.opening(&session, now);
-        self.enqueue(append, ReplyTarget::NoClient);
+        let append = self.proposer.opening(pipeline, &session, now);
+        self.proposer
+            .enqueue(pipeline, append, ReplyTarget::NoClient);
     }
 
     fn refuse_learner(
         &mut self,
+        pipeline: &mut Pipeline,
         learner: u64,
         request: &LearnerRequest,
         code: ErrorCode,
@@ -186,101 +253,141 @@ impl ServerCore {
             xid: request.cxid,
             ..Requester::internal(Some(request.session))
         };
-        let tree = self.shared.tree.read();
-        let append = self.prep.refuse(&tree, &requester, code, now);
+        let tree = pipeline.shared.tree.read();
+        let append = self.proposer.prep.refuse(&tree, &requester, code, now);
         drop(tree);
-        self.enqueue(append, ReplyTarget::NoClient);
+        self.proposer
+            .enqueue(pipeline, append, ReplyTarget::NoClient);
     }
 
     /// Returns whether a session that a client resumes on `learner` is alive. If so, the learner
     /// becomes its owner.
-    pub(crate) fn revalidate(
+    pub(super) fn revalidate(
         &mut self,
+        pipeline: &mut Pipeline,
         learner: u64,
         session: i64,
         timeout_ms: i32,
         now: ClockReading,
     ) -> bool {
-        let (sessions, woken) = (&self.shared.sessions, &mut self.woken);
-        let is_valid = self.shared.service() == ServingMode::Leader
-            && sessions.revalidate(session, timeout_ms, learner, now, woken);
-        if is_valid && self.has_fast_failover() {
-            self.extend_deadline(session, timeout_ms);
-            self.log_move(session, ReplyTarget::NoClient, now);
+        let (sessions, woken) = (&pipeline.shared.sessions, &mut pipeline.woken);
+        let is_valid = sessions.revalidate(session, timeout_ms, learner, now, woken);
+        if is_valid && self.leases.is_some() {
+            self.proposer.deadlines.extend(session, timeout_ms);
+            self.log_move(pipeline, session, ReplyTarget::NoClient, now);
         }
         is_valid
     }
 
-    /// Answers the handshake of a session that has moved to the leader, once the move is committed.
-    pub(super) fn resume_on_leader(
+    /// Proposes the transaction that records a session's move.
+    fn log_move(
         &mut self,
-        handshake: PendingHandshake,
-        session: Arc<Session>,
+        pipeline: &mut Pipeline,
+        session: i64,
+        reply: ReplyTarget,
         now: ClockReading,
     ) {
-        self.grant_lease(&session, session.timeout_ms(), now.mono_ms);
-        self.extend_deadline(session.id, session.timeout_ms());
-        self.log_move(session.id, ReplyTarget::Open { handshake, session }, now);
-    }
-
-    /// Proposes the transaction that records a session's move.
-    fn log_move(&mut self, session: i64, reply: ReplyTarget, now: ClockReading) {
         let requester = Requester {
             xid: SESSION_MOVE_CXID,
             ..Requester::internal(Some(session))
         };
-        let tree = self.shared.tree.read();
-        let append = (self.prep).refuse(&tree, &requester, ErrorCode::SessionMoved, now);
+        let tree = pipeline.shared.tree.read();
+        let append = (self.proposer.prep).refuse(&tree, &requester, ErrorCode::SessionMoved, now);
         drop(tree);
-        self.enqueue(append, reply);
+        self.proposer.enqueue(pipeline, append, reply);
     }
 
     /// Handles a `sync` or a read barrier of the leader's own client.
-    pub(super) fn sync_on_leader(&mut self, request: PendingReply) {
+    fn sync(&mut self, pipeline: &mut Pipeline, request: PendingReply) {
         if request.is_malformed_sync() {
             let refusal = UnloggedReply::Refusal(request, ErrorCode::MarshallingError);
-            return self.answer_in_order(refusal);
+            return pipeline.answer_in_order(refusal);
         }
-        self.confirm(UnloggedReply::Sync(request));
+        self.confirm(pipeline, UnloggedReply::Sync(request));
     }
 
     /// Enqueues an answer that follows all earlier transactions and needs a quorum's confirmation.
-    pub(super) fn confirm(&mut self, answer: UnloggedReply) {
+    fn confirm(&mut self, pipeline: &mut Pipeline, answer: UnloggedReply) {
         self.learner_syncs
-            .push((self.appends.len(), ConnId::LOCAL.0));
-        self.queue.push_back(QueuedOperation::Confirm(answer));
+            .push((self.proposer.appends.len(), ConnId::LOCAL.0));
+        pipeline.queue.push_back(QueuedOperation::Confirm(answer));
     }
 
     /// Records the time since which this leader has heard a quorum. Clients could not reach it during
     /// an outage, whether it was paused or partitioned, so their sessions get that time back.
-    pub(crate) fn record_quorum_contact(&mut self, contact_ms: i64, now: ClockReading) {
+    pub(super) fn record_quorum_contact(
+        &mut self,
+        pipeline: &Pipeline,
+        contact_ms: i64,
+        now: ClockReading,
+    ) {
         let gap_ms = contact_ms - self.quorum_contact_ms;
-        if self.is_outage(gap_ms) {
+        if self.is_outage(pipeline, gap_ms) {
             tracing::info!(
                 outage_ms = gap_ms,
                 "session expiry is postponed: the leader had no contact with a quorum"
             );
-            self.shared.sessions.postpone_expiry(gap_ms, now);
+            pipeline.shared.sessions.postpone_expiry(gap_ms, now);
         }
         self.quorum_contact_ms += gap_ms.max(0);
     }
 
     /// Whether this leader has heard a quorum recently enough to expire sessions.
-    pub(super) fn hears_quorum(&self, now: ClockReading) -> bool {
-        !self.is_outage(now.mono_ms - self.quorum_contact_ms)
+    pub(super) fn hears_quorum(&self, pipeline: &Pipeline, now: ClockReading) -> bool {
+        !self.is_outage(pipeline, now.mono_ms - self.quorum_contact_ms)
     }
 
-    fn is_outage(&self, gap_ms: i64) -> bool {
-        self.has_fast_failover()
-            && gap_ms > MIN_OUTAGE_MS.max(self.shared.settings.tick_time_ms.into())
+    fn is_outage(&self, pipeline: &Pipeline, gap_ms: i64) -> bool {
+        self.leases.is_some()
+            && gap_ms > MIN_OUTAGE_MS.max(pipeline.shared.settings.tick_time_ms.into())
             && !without(PeerSafeguard::ExpiryNeedsContact)
     }
 
-    /// Extends a session for which a learner reported client activity.
-    pub(crate) fn touched(&mut self, session: i64, timeout_ms: i32, now: ClockReading) {
-        if let Some(session) = self.shared.sessions.get(session) {
-            self.shared.sessions.extend(&session, timeout_ms, now);
-            self.extend_deadline(session.id, timeout_ms);
+    /// Extends sessions for the member on `conn`. Returns those that are ending.
+    pub(super) fn extend_sessions(
+        &mut self,
+        pipeline: &Pipeline,
+        conn: ConnId,
+        mut sessions: Vec<Touch>,
+        now: ClockReading,
+    ) -> Vec<Touch> {
+        let from = match conn {
+            ConnId::LOCAL => SessionOwner::Here,
+            learner => SessionOwner::Learner(learner.0),
+        };
+
+        sessions.retain(|it| {
+            let is_renewed =
+                (pipeline.shared.sessions).renew(it.session_id, it.timeout_ms, from, now);
+            if is_renewed {
+                self.proposer.deadlines.extend(it.session_id, it.timeout_ms);
+            }
+            !is_renewed
+        });
+        sessions
+    }
+}
+
+/// How many ended sessions a leader remembers at least.
+const MIN_ENDED_SESSIONS: usize = 50_000;
+
+/// The global sessions that ended most recently in a leader's term. Without this record, a delayed
+/// write of such a session would pass for that of a learner's local session.
+#[derive(Default)]
+struct EndedSessions {
+    newer: BTreeSet<i64>,
+    older: BTreeSet<i64>,
+}
+
+impl EndedSessions {
+    fn insert(&mut self, session: i64) {
+        if self.newer.len() == MIN_ENDED_SESSIONS {
+            self.older = std::mem::take(&mut self.newer);
         }
+        self.newer.insert(session);
+    }
+
+    fn contains(&self, session: i64) -> bool {
+        self.newer.contains(&session) || self.older.contains(&session)
     }
 }

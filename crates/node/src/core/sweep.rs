@@ -1,6 +1,7 @@
 //! Deletes empty containers and expired TTL nodes (`ContainerManager` in Java).
 
-use super::ServerCore;
+use super::pipeline::Pipeline;
+use super::proposer::Proposer;
 use crate::time::ClockReading;
 use zooid_proto::{OpCode, Writer};
 
@@ -48,31 +49,34 @@ impl SweepSchedule {
     pub(super) fn extend_term(&mut self, now: ClockReading) {
         self.term_end_ms = now.mono_ms;
     }
-}
 
-impl ServerCore {
-    pub(super) fn sweep_if_due(&mut self, now: ClockReading) {
-        let Some(due_ms) = self.sweeps.due_ms().filter(|at| *at <= now.mono_ms) else {
+    pub(super) fn sweep_if_due(
+        &mut self,
+        pipeline: &mut Pipeline,
+        proposer: &mut Proposer,
+        now: ClockReading,
+    ) {
+        let Some(due_ms) = self.due_ms().filter(|at| *at <= now.mono_ms) else {
             return;
         };
-        let settings = &self.shared.settings;
-        let interval_ms = self.sweeps.interval_ms;
-        self.sweeps.due_ms = now.mono_ms + interval_ms;
+        let settings = &pipeline.shared.settings;
+        let interval_ms = self.interval_ms;
+        self.due_ms = now.mono_ms + interval_ms;
         // A sweep that waited for a quorum runs just as the delayed writes arrive, so it spares the
         // nodes that expired meanwhile.
-        let wall_ms = match self.has_fast_failover() {
+        let wall_ms = match pipeline.shared.is_fast_failover_active() {
             true => now.wall_ms - (now.mono_ms - due_ms),
             false => now.wall_ms,
         };
         let per_sweep = settings.container_max_per_minute as i64 * interval_ms / 60_000;
-        let tree = self.shared.tree.read();
+        let tree = pipeline.shared.tree.read();
         let mut candidates = tree.reap_candidates(wall_ms, settings.container_max_never_used_ms);
-        candidates.retain(|path| self.prep.may_sweep(settings, &tree, path, wall_ms));
+        candidates.retain(|path| proposer.prep.may_sweep(settings, &tree, path, wall_ms));
         drop(tree);
         for path in candidates.into_iter().take(per_sweep.max(1) as usize) {
             let mut body = Vec::new();
             Writer::for_network(&mut body).buf(Some(path.as_bytes()));
-            self.internal(OpCode::DeleteContainer, None, &body, now);
+            proposer.internal(pipeline, OpCode::DeleteContainer, None, &body, now);
         }
     }
 }

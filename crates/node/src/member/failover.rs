@@ -6,6 +6,7 @@
 //! leader is established, or until the clients are released.
 
 use super::Member;
+use crate::conn::Request;
 use crate::sessions::SessionOwner;
 use crate::time::ClockReading;
 use std::collections::BTreeMap;
@@ -211,7 +212,7 @@ impl Member {
     }
 
     fn disconnect_held(&mut self, reason: &str) {
-        let connections = self.core.connected_sessions().len() as u64;
+        let connections = self.core.connected_sessions() as u64;
         if connections > 0 {
             tracing::info!(
                 connections,
@@ -264,20 +265,28 @@ impl Member {
         }
     }
 
-    /// Continues with the held clients, if any, in the term that has just begun.
-    pub(super) fn resume_clients(&mut self, now: ClockReading) {
-        if !self.core.is_holding() {
-            return;
+    /// Starts to serve in the current role, and continues with the held clients, if any.
+    pub(super) fn begin_term(&mut self, now: ClockReading) {
+        let was_holding = self.core.is_holding();
+        if let Role::Leading { epoch, .. } = self.role {
+            let held = self.core.lead(epoch, &self.peer, now);
+            self.resubmit(held, now);
+        } else {
+            self.core.learn(&self.peer, now);
+            if was_holding && self.failover.needs_barrier {
+                self.core.request_hold_barrier();
+            } else {
+                let held = self.core.end_hold();
+                self.resubmit(held, now);
+            }
         }
-        match self.failover.needs_barrier {
-            true => self.core.request_hold_barrier(),
-            false => self.resubmit_held(now),
+        if was_holding {
+            self.report_activity(now);
         }
-        self.report_activity(now);
     }
 
-    pub(super) fn resubmit_held(&mut self, now: ClockReading) {
-        for request in self.core.end_hold() {
+    pub(super) fn resubmit(&mut self, held: Vec<Request>, now: ClockReading) {
+        for request in held {
             self.submit_request(request, now);
         }
     }

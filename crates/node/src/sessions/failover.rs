@@ -6,17 +6,6 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 impl Sessions {
-    /// Whether replies need a valid lease: in a term with fast failover, and while its clients are
-    /// held during the following election.
-    #[inline]
-    pub(crate) fn has_leases(&self) -> bool {
-        self.has_leases.load(Ordering::Relaxed)
-    }
-
-    pub(crate) fn set_has_leases(&self, has_leases: bool) {
-        self.has_leases.store(has_leases, Ordering::Relaxed);
-    }
-
     /// Whether leases are renewed but not enforced. Where only `syncLimit` replaces a frozen leader,
     /// they would stop all replies for so long that clients give up their sessions.
     pub(crate) fn are_leases_waived(&self) -> bool {

@@ -12,76 +12,48 @@
 //! member may keep its connection across an election and must never send its writes again. That
 //! transaction follows all earlier writes, so the handshake waits for it instead of for a barrier.
 
-use super::{ServerCore, UnloggedReply};
+use super::Pipeline;
 use crate::conn::PendingHandshake;
 use crate::link::{CloseMode, CompletedRequest, Mailbox};
-use crate::service::ServingMode;
 use crate::sessions::Session;
 use crate::time::ClockReading;
 use std::sync::Arc;
 use zooid_zab::mutations::{PeerSafeguard, without};
 
 /// Holds the reads of a resumed session until it reaches the head of the core's queue.
-pub(super) struct ReconnectBarrier {
+pub(crate) struct ReconnectBarrier {
     handshake: PendingHandshake,
     pub session: Arc<Session>,
 }
 
-impl ServerCore {
-    /// Resumes a session whose liveness this server decides: any session on a leader or standalone
-    /// server, or a local one on a learner. The caller has verified the password.
-    pub(super) fn resume_locally(
+impl Pipeline {
+    /// Attaches a connection to a session whose liveness this server decides: any session on a leader
+    /// or standalone server, or a local one on a learner. Returns `None` if the session has ended.
+    pub(crate) fn attach_known(
         &mut self,
-        handshake: PendingHandshake,
+        handshake: &PendingHandshake,
         id: i64,
         now: ClockReading,
-    ) {
+    ) -> Option<Arc<Session>> {
         let (sessions, woken) = (&self.shared.sessions, &mut self.woken);
-        let attached = sessions.attach_known(id, handshake.timeout_ms, &handshake.link, now, woken);
-        let needs_quorum = self.has_fast_failover() && self.shared.service() == ServingMode::Leader;
-        match attached.ok() {
-            Some(session) if needs_quorum && !session.is_local() => {
-                self.resume_on_leader(handshake, session, now);
-            }
-            // A deposed leader does not know the newest sessions, and its expiries never commit.
-            None if needs_quorum => self.confirm(UnloggedReply::SessionEnded(handshake)),
-            session => self.resume(handshake, session),
-        }
+        sessions
+            .attach_known(id, handshake.timeout_ms, &handshake.link, now, woken)
+            .ok()
     }
 
-    /// Closes the previous connection of a session whose move is applied. The new connection is
-    /// attached only afterwards, except on the leader, which has closed the previous one already.
-    pub(super) fn session_moved(&mut self, session: i64) {
-        if self.has_fast_failover()
-            && self.shared.service() != ServingMode::Leader
-            && !without(PeerSafeguard::MoveClosesConnection)
-        {
-            self.disconnect_session(session);
-        }
-    }
-
-    /// Disconnects the client of a session, if it is connected to this server.
-    pub(super) fn disconnect_session(&mut self, session: i64) {
-        let session = self.shared.sessions.get(session);
-        if let Some(link) = session.and_then(|session| session.link()) {
-            self.disconnect(link);
-        }
-    }
-
-    /// Answers the handshake of a reconnecting client. `session` is `None` if it has ended.
-    pub(super) fn resume(&mut self, handshake: PendingHandshake, session: Option<Arc<Session>>) {
-        let is_learner = self.shared.service() == ServingMode::Learner;
-        // A learner does not see what other members have forwarded, so it always needs the barrier.
-        let may_have_writes = |session: &Session| {
-            is_learner || session.last_proposed() > self.shared.tree.read().last_processed_zxid()
-        };
+    /// Answers the handshake of a reconnecting client. `session` is `None` if it has ended. Returns
+    /// the barrier, which the caller must queue after the session's earlier writes.
+    pub(crate) fn resume_with_barrier(
+        &mut self,
+        handshake: PendingHandshake,
+        session: Option<Arc<Session>>,
+    ) -> Option<ReconnectBarrier> {
         let session = match session {
-            Some(session)
-                if may_have_writes(&session) && !without(PeerSafeguard::ResumeBarrier) =>
-            {
-                session
+            Some(session) if !without(PeerSafeguard::ResumeBarrier) => session,
+            session => {
+                self.answer_handshake(handshake, session);
+                return None;
             }
-            session => return self.answer_handshake(handshake, session),
         };
         let link = handshake.link.clone();
         link.post(|mailbox| mailbox.established = Some(session.clone()));
@@ -89,17 +61,7 @@ impl ServerCore {
         // A connection with a blocked read may appear silent. Counting the barrier as a write in
         // flight keeps the session from expiring meanwhile.
         session.begin_write();
-        let barrier = ReconnectBarrier {
-            handshake,
-            session: session.clone(),
-        };
-        if is_learner {
-            self.await_earlier_writes(&session, barrier);
-        } else {
-            // The queue is in zxid order and already holds all of the session's proposals, so its
-            // tail is a sufficient barrier.
-            self.answer_in_order(UnloggedReply::Barrier(barrier));
-        }
+        Some(ReconnectBarrier { handshake, session })
     }
 
     /// Unblocks the reads of a resumed session whose earlier writes are applied. `zxid` is the last
@@ -110,7 +72,7 @@ impl ServerCore {
     }
 
     /// Accepts or rejects a handshake immediately, without a barrier.
-    pub(super) fn answer_handshake(
+    pub(crate) fn answer_handshake(
         &mut self,
         handshake: PendingHandshake,
         session: Option<Arc<Session>>,

@@ -4,21 +4,18 @@
 //! later ones. It is evaluated when it reaches the head, so it sees the former and none of the
 //! latter. Its watch is registered under the same lock, and therefore fires for the next change.
 
-use super::learner::WaitReason;
+use super::Pipeline;
 use super::replies::PendingReply;
-use super::{ServerCore, UnloggedReply};
 use crate::account::ExceededLimit;
 use crate::conn::{SampledRead, SlowRead, SlowReadCause, first_path, log_refused_watch};
 use crate::hottest::Sampler;
 use crate::link::ConnHandle;
 use crate::read::ReadContext;
-use crate::service::ServingMode;
 use crate::shared::ServerState;
 use crate::time::ClockReading;
 use std::cell::Cell;
 use std::sync::Arc;
 use zooid_tree::Tree;
-use zooid_zab::mutations::{PeerSafeguard, without};
 
 /// The largest reply buffer that is kept for the next read, in bytes.
 const MAX_RETAINED_BYTES: usize = 64 << 10;
@@ -87,20 +84,7 @@ impl QueuedReads {
     }
 }
 
-impl ServerCore {
-    /// Places a read directly after the session's earlier requests.
-    pub(super) fn queue_read(&mut self, request: PendingReply) {
-        let session = request.session.id;
-        let read = UnloggedReply::Read(request);
-        // A leader's queue already holds the earlier writes. On a learner they enter it on commit.
-        if self.shared.service() != ServingMode::Learner || without(PeerSafeguard::QueuedReadsWait)
-        {
-            return self.answer_in_order(read);
-        }
-        self.wait(session, WaitReason::EarlierReplies(read));
-        self.release(session);
-    }
-
+impl Pipeline {
     /// Evaluates a read on the current tree and posts its reply.
     pub(super) fn answer_queued_read(&mut self, tree: &Tree, request: PendingReply) {
         let (shared, link) = (&*self.shared, &request.link);

@@ -1,24 +1,21 @@
 //! Local sessions and read-only mode (`UpgradeableSessionTracker` and `ReadOnlyZooKeeperServer` in
 //! Java).
 
-use super::ServerCore;
+use super::Pipeline;
 use super::UnloggedReply;
 use super::replies::PendingReply;
 use crate::conn::{PendingHandshake, Request};
 use crate::keeper::multi::{self as keeper_multi, Form};
-use crate::link::CloseMode;
 use crate::multi;
-use crate::service::ServingMode;
 use crate::sessions::Session;
 use crate::time::ClockReading;
-use std::collections::BTreeSet;
 use std::sync::Arc;
 use zooid_proto::client::{MultiOp, create_mode};
 use zooid_proto::{ErrorCode, OpCode, ops};
 
 /// Whether a write requires its local session to be upgraded first.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum SessionUpgradeCheck {
+pub(crate) enum SessionUpgradeCheck {
     /// No upgrade is needed.
     Nothing,
     /// A createSession transaction must first make the session global.
@@ -27,44 +24,13 @@ pub(super) enum SessionUpgradeCheck {
     Refused,
 }
 
-/// How many ended sessions a leader remembers at least.
-const MIN_ENDED_SESSIONS: usize = 50_000;
-
-/// The global sessions that ended most recently in a leader's term. Without this record, a delayed
-/// write of such a session would pass for that of a learner's local session.
-#[derive(Default)]
-pub(super) struct EndedSessions {
-    newer: BTreeSet<i64>,
-    older: BTreeSet<i64>,
-}
-
-impl EndedSessions {
-    pub(super) fn insert(&mut self, session: i64) {
-        if self.newer.len() == MIN_ENDED_SESSIONS {
-            self.older = std::mem::take(&mut self.newer);
-        }
-        self.newer.insert(session);
-    }
-
-    pub(super) fn contains(&self, session: i64) -> bool {
-        self.newer.contains(&session) || self.older.contains(&session)
-    }
-}
-
-impl ServerCore {
-    /// Enters read-only mode after a period without a leader. The tree does not change in this
-    /// mode.
-    pub(crate) fn serve_read_only(&mut self, now: ClockReading) {
-        self.advance_all();
-        self.begin_term(ServingMode::ReadOnly, now);
-        self.shared.set_service(ServingMode::ReadOnly);
-    }
-
-    /// Handles a request in read-only mode, where only closing a local session is allowed.
+impl Pipeline {
+    /// Handles a request in read-only mode, where a local session may only be opened or closed.
     /// Connections reject other writes themselves, so anything else is left over from an earlier
     /// term.
-    pub(super) fn submit_read_only(&mut self, request: Request) {
+    pub(crate) fn submit_read_only(&mut self, request: Request, now: ClockReading) {
         match request {
+            Request::OpenLocal(handshake) => self.open_local(handshake, now),
             Request::Session(mut close)
                 if close.request.op == OpCode::CloseSession
                     && self.is_current(&close.request.session)
@@ -81,7 +47,7 @@ impl ServerCore {
     }
 
     /// Opens a local session, which needs no transaction.
-    pub(super) fn open_local(&mut self, handshake: PendingHandshake, now: ClockReading) {
+    pub(crate) fn open_local(&mut self, handshake: PendingHandshake, now: ClockReading) {
         let sessions = &self.shared.sessions;
         let session = sessions.create_local(handshake.timeout_ms, &handshake.link, now);
         self.answer_handshake(handshake, Some(session));
@@ -97,29 +63,13 @@ impl ServerCore {
     /// Determines whether a write needs a session upgrade. Java checks only create, create2 and
     /// multi; the leader rejects any other request for an ephemeral node
     /// (`QuorumZooKeeperServer.checkUpgradeSession`).
-    pub(super) fn need(&self, session: &Session, op: OpCode, body: &[u8]) -> SessionUpgradeCheck {
+    pub(crate) fn need(&self, session: &Session, op: OpCode, body: &[u8]) -> SessionUpgradeCheck {
         if !session.is_local() || !creates_ephemeral(op, body) {
             SessionUpgradeCheck::Nothing
         } else if self.shared.settings.local_sessions_upgrading {
             SessionUpgradeCheck::Upgrade
         } else {
             SessionUpgradeCheck::Refused
-        }
-    }
-
-    /// Expires local sessions on a learner or a read-only server.
-    pub(super) fn expire_local(&mut self, now: ClockReading) {
-        for session in self.expiry.due(&self.shared.sessions, now) {
-            self.record_expiry(&session);
-            self.end_local(&session);
-        }
-    }
-
-    /// Ends a local session without a transaction.
-    pub(super) fn end_local(&mut self, session: &Session) {
-        let removed = self.shared.sessions.remove(session.id);
-        if let Some(link) = removed.and_then(|session| session.link()) {
-            self.close(link, CloseMode::Now);
         }
     }
 }
@@ -149,7 +99,7 @@ fn creates_ephemeral(op: OpCode, body: &[u8]) -> bool {
 /// Returns the error code that overrides the one in the leader's error transaction, because the
 /// leader does not know why the learner did not upgrade the session. A multi keeps the
 /// transaction's code.
-pub(super) fn refusal(need: SessionUpgradeCheck, op: OpCode, body: &[u8]) -> Option<ErrorCode> {
+pub(crate) fn refusal(need: SessionUpgradeCheck, op: OpCode, body: &[u8]) -> Option<ErrorCode> {
     let is_single = || op != OpCode::Multi || Form::of(op, body) == Some(Form::Single);
     (need == SessionUpgradeCheck::Refused && is_single())
         .then_some(ErrorCode::EphemeralOnLocalSession)

@@ -1,10 +1,10 @@
 //! Replies to writes.
 
-use super::{LogAppend, ServerCore};
+use super::UnloggedReply;
+use super::{LogAppend, Pipeline};
 use crate::admission::Permit;
 use crate::audit::{self, requests::MAX_RETAINED_BYTES};
 use crate::conn::{PendingHandshake, RequestKind, SessionRequest, WriteRequest};
-use crate::core::UnloggedReply;
 use crate::keeper::multi::{self as keeper_multi, Form};
 use crate::link::{CloseMode, CompletedRequest, ConnHandle, READ_BARRIER};
 use crate::reply;
@@ -25,7 +25,7 @@ use zooid_tree::{Tree, TxnResult};
 const FAILED_OPCODE: i32 = 0;
 
 /// A request that has no reply yet.
-pub(super) struct PendingReply {
+pub(crate) struct PendingReply {
     /// The original request. Without fast failover, a large body is trimmed once it is prepared or
     /// forwarded.
     pub request: Box<WriteRequest>,
@@ -66,7 +66,7 @@ impl PendingReply {
     }
 
     /// Returns the request as its connection submitted it, with its permit.
-    pub(super) fn into_request(self) -> SessionRequest {
+    pub(crate) fn into_request(self) -> SessionRequest {
         SessionRequest {
             kind: self.kind,
             request: self.request,
@@ -77,7 +77,7 @@ impl PendingReply {
     /// Decides whether a write is audited. Returns the error to reject it with if the audit log
     /// cannot record it.
     #[inline]
-    pub(super) fn begin_audit(&mut self, shared: &ServerState) -> Option<ErrorCode> {
+    pub(crate) fn begin_audit(&mut self, shared: &ServerState) -> Option<ErrorCode> {
         let (is_audited, refusal) = audit::requests::admission(shared, self.op);
         self.is_audited = is_audited;
         refusal
@@ -92,28 +92,28 @@ impl PendingReply {
     }
 
     /// Whether this is a `sync` whose body cannot be parsed.
-    pub(super) fn is_malformed_sync(&self) -> bool {
+    pub(crate) fn is_malformed_sync(&self) -> bool {
         self.kind == RequestKind::Sync
             && SyncRequest::read(&mut Reader::of_request(&self.body)).is_err()
     }
 
     /// Trims a large body to the part that logging needs.
     #[inline]
-    pub(super) fn shorten(&mut self) {
+    pub(crate) fn shorten(&mut self) {
         if self.request.body.len() > MAX_RETAINED_BYTES {
             self.request.body = audit::requests::copy(self.op, &self.body, self.is_audited);
         }
     }
 
     /// Takes the body for forwarding, and retains the part that logging needs.
-    pub(super) fn take_body(&mut self) -> Vec<u8> {
+    pub(crate) fn take_body(&mut self) -> Vec<u8> {
         let kept = audit::requests::copy(self.op, &self.body, self.is_audited);
         std::mem::replace(&mut self.request.body, kept)
     }
 }
 
 /// The client that is waiting for a transaction to be applied.
-pub(super) enum ReplyTarget {
+pub(crate) enum ReplyTarget {
     /// No client of this server.
     NoClient,
     /// A client's write. If the transaction is an error, `refusal` overrides its error code.
@@ -128,7 +128,7 @@ pub(super) enum ReplyTarget {
     },
 }
 
-impl ServerCore {
+impl Pipeline {
     /// Answers after a transaction was applied.
     pub(super) fn reply(
         &mut self,
@@ -203,7 +203,7 @@ impl ServerCore {
     }
 
     /// Sends a reply that has no transaction.
-    pub(super) fn answer(&mut self, tree: &Tree, answer: UnloggedReply) {
+    pub(crate) fn answer(&mut self, tree: &Tree, answer: UnloggedReply) {
         let zxid = tree.last_processed_zxid();
         match answer {
             UnloggedReply::Read(request) => self.answer_queued_read(tree, request),
@@ -311,12 +311,6 @@ impl ServerCore {
         let waited = is_member.then_some(Stage::Quorum);
         link.trace.ended(stages, waited, self.ready_us);
         (link.trace).ended(stages, Some(Stage::Apply), stages.now_us());
-    }
-
-    /// Closes a connection from the server side.
-    pub(super) fn close(&mut self, link: Arc<ConnHandle>, how: CloseMode) {
-        link.close(how);
-        self.woken.push(link);
     }
 }
 

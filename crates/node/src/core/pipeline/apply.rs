@@ -1,11 +1,9 @@
 //! Applies transactions to the tree and delivers the resulting watch events and replies.
 
-use super::UnloggedReply;
 use super::replies::ReplyTarget;
-use super::{LogAppend, ServerCore};
+use super::{LogAppend, Pipeline};
 use crate::acl;
 use crate::audit::{AuditEntry, Operation, Outcome};
-use crate::link::CloseMode;
 use crate::reply;
 use crate::service::ServingMode;
 use crate::shared::DigestLog;
@@ -13,38 +11,23 @@ use crate::stats::EventCounters;
 use parking_lot::MutexGuard;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use zooid_proto::quorum::SESSION_MOVE_CXID;
 use zooid_proto::records::perms;
 use zooid_proto::txn::{LogEntry, Txn};
 use zooid_tree::{AclId, Change, ChangeKind, ChangeListener, Tree, TriggeredEvent, Watches};
 
-/// An entry of the core's queue.
-pub(super) enum QueuedOperation {
-    Apply(LogAppend, ReplyTarget),
-    Answer(UnloggedReply),
-    /// On a leader, an answer that waits for a quorum to confirm its role. The commit of a later
-    /// transaction is such a confirmation, so it never delays one.
-    Confirm(UnloggedReply),
-}
-
-impl ServerCore {
-    /// Completes the entry at the head of the queue. Every transaction passes through here exactly
-    /// once.
-    pub(super) fn finish(&mut self, tree: &mut Tree, item: QueuedOperation) {
-        match item {
-            QueuedOperation::Apply(append, reply) => self.apply(tree, &append, reply),
-            QueuedOperation::Answer(answer) => self.answer(tree, answer),
-            QueuedOperation::Confirm(answer) => {
-                self.confirmations -= 1;
-                self.answer(tree, answer);
-            }
-        }
-    }
-
-    fn apply(&mut self, tree: &mut Tree, append: &LogAppend, reply: ReplyTarget) {
-        let entry =
-            LogEntry::decode(&append.payload).expect("a locally encoded transaction decodes");
-        let audits_end = self.audits_end(&entry);
+impl Pipeline {
+    /// Applies a transaction, which `entry` is decoded from. `is_audited` says whether the ephemeral
+    /// nodes that it deletes belong in the audit log.
+    pub(crate) fn apply(
+        &mut self,
+        tree: &mut Tree,
+        append: &LogAppend,
+        entry: &LogEntry<'_>,
+        reply: ReplyTarget,
+        is_audited: bool,
+    ) {
+        let ends_session = matches!(entry.txn, Txn::CloseSession { .. });
+        let audits_end = ends_session && is_audited && self.shared.auditor.get().is_some();
         let mut watches = TriggeredWatches {
             watches: self.shared.watches.lock(),
             events: &self.shared.stats.events,
@@ -56,9 +39,7 @@ impl ServerCore {
         // Lock order is tree, then watches. The watch lock is not held while events are delivered.
         drop(watches);
         self.audit_ephemeral_deletes(entry.header.client_id, ended.unwrap_or_default());
-        // The tree now reflects this transaction, so prep can drop its pending changes.
-        self.prep.applied(append.zxid);
-        self.check_digest(tree, &entry);
+        self.check_digest(tree, entry);
         let service = self.shared.service();
         // An ensemble member records this latency itself, by role.
         if service == ServingMode::Alone && self.wall_ms >= entry.header.time_ms {
@@ -78,40 +59,11 @@ impl ServerCore {
         if let Some(applied) = &mut self.applied {
             applied.push(append.clone());
         }
-        self.reply(reply, append, &entry, &applied);
-        let session = entry.header.client_id;
-        match entry.txn {
-            // A leader registered the session when it prepared the transaction. A learner first
-            // hears of other members' sessions here.
-            Txn::CreateSession { timeout_ms } if service == ServingMode::Learner => {
-                self.learn_session(session, timeout_ms);
-            }
-            Txn::Error { .. } if entry.header.cxid == SESSION_MOVE_CXID => {
-                self.session_moved(session);
-            }
-            Txn::CloseSession { .. } => {
-                if service == ServingMode::Leader && self.shared.settings.local_sessions {
-                    self.ended_sessions.insert(session);
-                }
-                self.remove_deadline(session);
-                let session = self.shared.sessions.remove(session);
-                if let Some(link) = session.and_then(|session| session.link()) {
-                    // After the reply: a client that closed its own session already has
-                    // `CloseMode::Flush` set.
-                    self.close(link, CloseMode::Now);
-                }
-            }
-            _ => {}
+        self.reply(reply, append, entry, &applied);
+        if ends_session {
+            // After the reply: a client that closed its own session already has `CloseMode::Flush` set.
+            self.end_session(entry.header.client_id);
         }
-    }
-
-    /// Whether the ephemeral nodes that this transaction deletes must be audited. Transactions that
-    /// a member applies before it serves are skipped, because it audited most of them before it
-    /// stopped.
-    fn audits_end(&self, entry: &LogEntry<'_>) -> bool {
-        self.shared.auditor.get().is_some()
-            && matches!(entry.txn, Txn::CloseSession { .. })
-            && (self.shared.service() != ServingMode::Nothing || self.held.is_some())
     }
 
     fn audit_ephemeral_deletes(&self, session: i64, paths: Vec<Box<str>>) {

@@ -1,6 +1,6 @@
 //! Logs slow writes, with the stage that took most of the time.
 
-use super::ServerCore;
+use super::Pipeline;
 use super::replies::PendingReply;
 use crate::conn::first_path;
 use crate::service::ServingMode;
@@ -64,7 +64,7 @@ impl SlowWriteLimiter {
     }
 }
 
-impl ServerCore {
+impl Pipeline {
     /// Checks the latency of a completed write from one of this server's clients.
     #[inline]
     pub(super) fn log_if_slow(&mut self, request: &PendingReply, applied: Option<&TxnResult<'_>>) {

@@ -1,0 +1,194 @@
+//! The part of the core that every role shares: the ordered queue of transactions and replies, and
+//! their delivery to the tree and to connections.
+
+mod apply;
+mod connections;
+mod local_sessions;
+mod queued_reads;
+mod replies;
+mod resume;
+mod slow_writes;
+
+pub(super) use local_sessions::{SessionUpgradeCheck, refusal};
+pub(super) use replies::{PendingReply, ReplyTarget};
+
+use super::LogAppend;
+use crate::conn::{Conn, PendingHandshake, SessionRequest};
+use crate::hottest::Sampler;
+use crate::link::ConnHandle;
+use crate::operations::TrafficAccumulator;
+use crate::sessions::Session;
+use crate::shared::ServerState;
+use crate::stages::Stage;
+use crate::summary::SampleRun;
+use crate::time::ClockReading;
+use queued_reads::QueuedReads;
+use resume::ReconnectBarrier;
+use slow_writes::SlowWriteLimiter;
+use std::collections::VecDeque;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use zooid_proto::{ErrorCode, OpCode, Reader};
+use zooid_tree::TriggeredEvent;
+
+pub(super) struct Pipeline {
+    pub shared: Arc<ServerState>,
+    /// Transactions and replies in flight. They complete strictly in this order, which keeps each
+    /// session's replies in request order.
+    pub queue: VecDeque<QueuedOperation>,
+    /// The last transaction that may be applied. In an ensemble this is the commit point, which can be
+    /// ahead of this server's own log.
+    pub durable_zxid: i64,
+    pub woken: Vec<Arc<ConnHandle>>,
+    /// Transactions applied since the last `take_applied`, committed or not. It is `None`, and
+    /// nothing is recorded, until the first call.
+    pub applied: Option<Vec<LogAppend>>,
+    /// The number of traced writes in flight.
+    pub measured: usize,
+    /// When the current batch of transactions became ready to apply, µs.
+    ready_us: u64,
+    fired: Vec<TriggeredEvent>,
+    wall_ms: i64,
+    sampler: Sampler,
+    /// Replies not yet added to the per-operation statistics.
+    replies: TrafficAccumulator,
+    applied_ms: SampleRun,
+    slow: SlowWriteLimiter,
+    queued_reads: QueuedReads,
+}
+
+/// An entry of the core's queue.
+pub(super) enum QueuedOperation {
+    Apply(LogAppend, ReplyTarget),
+    Answer(UnloggedReply),
+    /// On a leader, an answer that waits for a quorum to confirm its role. The commit of a later
+    /// transaction is such a confirmation, so it never delays one.
+    Confirm(UnloggedReply),
+}
+
+/// A reply that needs no transaction, and only waits for the replies before it.
+pub(super) enum UnloggedReply {
+    Refusal(PendingReply, ErrorCode),
+    /// The reply to closing a local session.
+    CloseLocal(PendingReply),
+    /// The answer to `sync`, or the end of a read barrier.
+    Sync(PendingReply),
+    /// The answer to a handshake whose session has ended.
+    SessionEnded(PendingHandshake),
+    /// A read between two writes of its connection.
+    Read(PendingReply),
+    /// The point from which a resumed session may read.
+    Barrier(ReconnectBarrier),
+}
+
+impl Pipeline {
+    pub(super) fn new(shared: Arc<ServerState>, now: ClockReading) -> Pipeline {
+        Pipeline {
+            sampler: shared.stats.sampler(0),
+            queued_reads: QueuedReads::new(shared.stats.sampler(0), now),
+            shared,
+            queue: VecDeque::new(),
+            durable_zxid: 0,
+            woken: Vec::new(),
+            applied: None,
+            measured: 0,
+            ready_us: 0,
+            fired: Vec::new(),
+            wall_ms: 0,
+            replies: TrafficAccumulator::default(),
+            applied_ms: SampleRun::default(),
+            slow: SlowWriteLimiter::default(),
+        }
+    }
+
+    pub(super) fn set_clock(&mut self, now: ClockReading) {
+        self.wall_ms = now.wall_ms;
+        self.slow.set_clock(now);
+        self.queued_reads.set_clock(now);
+    }
+
+    pub(super) fn begin_batch(&mut self) {
+        if self.measured > 0 {
+            self.ready_us = self.shared.stats.stages.now_us();
+        }
+    }
+
+    /// Records the metrics and logs the warnings of a batch. The caller must hold no lock.
+    pub(super) fn end_batch(&mut self) {
+        self.applied_ms.flush(&self.shared.ensemble.applied_ms);
+        self.slow.flush();
+        self.queued_reads.flush_warnings(&self.shared);
+    }
+
+    /// Admits a request to the pipeline. Drops it instead if its session has ended, is closing, or has
+    /// moved to another connection.
+    #[inline]
+    pub(super) fn admit(
+        &mut self,
+        submitted: SessionRequest,
+        now: ClockReading,
+    ) -> Option<PendingReply> {
+        let request = &*submitted.request;
+        if request.link.is_fenced() || !self.is_current(&request.session) {
+            self.disconnect(request.link.clone());
+            return None;
+        }
+        let closes = request.op == OpCode::CloseSession;
+        if closes && !self.shared.sessions.begin_close(&request.session) {
+            // The session expired first. That transaction closes the session's own connection, but not an
+            // operator's.
+            if request.xid == Conn::OPERATOR_XID {
+                self.disconnect(request.link.clone());
+            }
+            return None;
+        }
+        request.session.begin_write();
+        if request.is_measured {
+            self.end_queue_stage(&request.link);
+        }
+        Some(PendingReply::new(submitted, now.mono_ms))
+    }
+
+    /// Ends the queue stage of a traced write.
+    fn end_queue_stage(&mut self, link: &ConnHandle) {
+        self.measured += 1;
+        let stages = &self.shared.stats.stages;
+        (link.trace).ended(stages, Some(Stage::Queue), stages.now_us());
+    }
+
+    /// Enqueues a reply that needs no transaction, so that it follows all earlier replies.
+    pub(super) fn answer_in_order(&mut self, answer: UnloggedReply) {
+        self.queue.push_back(QueuedOperation::Answer(answer));
+    }
+
+    /// Counts a write that was rejected for exceeding a quota.
+    pub(super) fn count_quota(&self, code: ErrorCode, op: OpCode, body: &[u8]) {
+        // A rejected multi is not attributed to a namespace.
+        if code == ErrorCode::QuotaExceeded
+            && op != OpCode::Multi
+            && let Ok(Some(path)) = Reader::of_request(body).str()
+        {
+            self.shared.stats.namespaces.exceeded(&path);
+        }
+    }
+
+    pub(super) fn record_expiry(&self, session: &Session) {
+        tracing::info!(
+            session = format_args!("0x{:x}", session.id),
+            timeout_ms = session.timeout_ms(),
+            local = session.is_local(),
+            "session expired"
+        );
+        let expired = &self.shared.stats.events.sessions_expired;
+        expired.fetch_add(1, Ordering::Relaxed);
+    }
+
+    /// Registers a session that was opened anywhere in the ensemble.
+    pub(super) fn learn_session(&self, id: i64, timeout_ms: i32) {
+        if self.shared.sessions.get(id).is_none() {
+            // On a learner only local sessions expire, so the time does not matter.
+            let sessions = &self.shared.sessions;
+            sessions.restore(id, timeout_ms, ClockReading::default());
+        }
+    }
+}
