@@ -1,7 +1,7 @@
 //! Executes a server's disk operations in order: log appends, epoch updates, truncation, and
 //! installation of a leader's snapshot.
 //!
-//! A driver queues operations with [`Disk::enqueue`] or [`Disk::append`], and calls [`Disk::step`]
+//! A driver queues operations with [`Disk::submit`] or [`Disk::append`], and calls [`Disk::step`]
 //! until it returns `None`. Consecutive appends are written and synced as one group commit. Every
 //! other operation runs on its own. Operations complete in the order in which they were queued.
 
@@ -53,7 +53,7 @@ pub struct Disk {
     shared: Arc<ServerState>,
     log: Log,
     format: SnapshotFormat,
-    queue: VecDeque<(DiskOpId, DiskJob)>,
+    queue: VecDeque<(DiskOpId, QueuedJob)>,
     /// The token of the last append that is written but not yet synced.
     written: Option<DiskOpId>,
     /// Whether a sync has completed since the last check for a log roll.
@@ -63,9 +63,21 @@ pub struct Disk {
     events: VecDeque<DiskStepResult>,
 }
 
-enum DiskJob {
+enum QueuedJob {
     Append(LogAppend),
-    Other(DiskOp, Option<Box<IncomingSnapshot<'static>>>),
+    Other(DiskJob),
+}
+
+/// A member's disk operation, with the arguments for which the released [`DiskOp`] has no fields.
+pub struct DiskJob {
+    /// The token with which its completion is reported.
+    pub token: DiskOpId,
+    /// The operation.
+    pub op: DiskOp,
+    /// The state that [`DiskOp::InstallSnapshot`] installs. The driver sets it.
+    pub incoming: Option<Box<IncomingSnapshot<'static>>>,
+    /// Whether a truncation removes only transactions that the tree does not contain.
+    pub(crate) keeps_tree: bool,
 }
 
 /// The result of one step.
@@ -114,22 +126,35 @@ impl Disk {
 
     /// Queues a transaction to be logged.
     pub fn append(&mut self, token: DiskOpId, append: LogAppend) {
-        self.queue.push_back((token, DiskJob::Append(append)));
+        self.queue.push_back((token, QueuedJob::Append(append)));
     }
 
-    /// Queues an operation. `incoming` is the state that [`DiskOp::InstallSnapshot`] installs.
+    /// Like [`Disk::submit`], for an operation from the released `Member::poll`.
+    /// `incoming` is the state that [`DiskOp::InstallSnapshot`] installs.
     pub fn enqueue(
         &mut self,
         token: DiskOpId,
         op: DiskOp,
         incoming: Option<Box<IncomingSnapshot<'static>>>,
     ) {
-        let work = match op {
-            DiskOp::Append(proposal) => DiskJob::Append(LogAppend {
+        let keeps_tree = self.shared.truncation_keeps_tree.load(Ordering::Relaxed);
+        self.submit(DiskJob {
+            token,
+            op,
+            incoming,
+            keeps_tree,
+        });
+    }
+
+    /// Queues a job.
+    pub fn submit(&mut self, job: DiskJob) {
+        let token = job.token;
+        let work = match job.op {
+            DiskOp::Append(proposal) => QueuedJob::Append(LogAppend {
                 zxid: proposal.zxid,
                 payload: proposal.bytes,
             }),
-            op => DiskJob::Other(op, incoming),
+            _ => QueuedJob::Other(job),
         };
         self.queue.push_back((token, work));
     }
@@ -164,7 +189,7 @@ impl Disk {
         self.log.fill_ahead(self.queue.is_empty())?;
         // A batch stops at the first operation that is not an append. Completions are cumulative,
         // so only the token of the last append is kept.
-        while let Some((token, DiskJob::Append(append))) = self.queue.front()
+        while let Some((token, QueuedJob::Append(append))) = self.queue.front()
             && !self.log.is_full()
         {
             self.log.push(std::slice::from_ref(append))?;
@@ -175,10 +200,10 @@ impl Disk {
             self.log.write()?;
             return Ok(Some(DiskStepResult::Written(self.log.entries())));
         }
-        let Some((token, DiskJob::Other(op, incoming))) = self.queue.pop_front() else {
+        let Some((_, QueuedJob::Other(job))) = self.queue.pop_front() else {
             return Ok(None);
         };
-        let done = self.execute(token, op, incoming)?;
+        let done = self.execute(job)?;
         self.record_closed_logs();
         // The events that an operation caused are reported before its completion.
         self.events.push_back(done);
@@ -212,12 +237,8 @@ impl Disk {
             .extend(closed.into_iter().map(DiskStepResult::Closed));
     }
 
-    fn execute(
-        &mut self,
-        token: DiskOpId,
-        op: DiskOp,
-        incoming: Option<Box<IncomingSnapshot<'static>>>,
-    ) -> Result<DiskStepResult, StoreError> {
+    fn execute(&mut self, job: DiskJob) -> Result<DiskStepResult, StoreError> {
+        let (token, op) = (job.token, job.op);
         let dir = self.dirs.snap_dir();
         match op {
             DiskOp::Append(_) => unreachable!("the caller batches appends"),
@@ -228,12 +249,14 @@ impl Disk {
                 epochs::write(&*self.files, &dir, epochs::CURRENT, epoch)?;
             }
             DiskOp::Truncate { zxid } => {
-                if !self.truncate(zxid)? {
+                if !self.truncate(zxid, job.keeps_tree)? {
                     return Ok(DiskStepResult::CannotTruncate(token));
                 }
             }
             DiskOp::InstallSnapshot { zxid } => {
-                let incoming = incoming.expect("a received snapshot precedes InstallSnapshot");
+                let incoming = job
+                    .incoming
+                    .expect("a received snapshot precedes InstallSnapshot");
                 self.install(zxid, *incoming)?;
             }
             DiskOp::Keep { zxid } => {
@@ -252,7 +275,7 @@ impl Disk {
 
     /// Removes all transactions after `zxid` and rebuilds the tree. Returns `false` if no snapshot
     /// is old enough, in which case all data is removed.
-    fn truncate(&mut self, zxid: i64) -> Result<bool, StoreError> {
+    fn truncate(&mut self, zxid: i64, keeps_tree: bool) -> Result<bool, StoreError> {
         // Abort snapshots in progress first: they may contain the transactions being removed.
         self.shared.supersede();
         self.log.restart_after(zxid)?;
@@ -288,7 +311,7 @@ impl Disk {
             self.preserve_files(plan.truncated_file())?;
         }
         plan.execute(&*self.files, &self.dirs)?;
-        if self.shared.truncation_keeps_tree.load(Ordering::Relaxed) {
+        if keeps_tree {
             return Ok(true);
         }
         // Transactions cannot be undone in memory, so the tree is rebuilt from the remaining files,

@@ -1,8 +1,8 @@
 //! A sans-IO ensemble member, which connects the ZAB peer to the state machine.
 //!
 //! A driver passes in client requests ([`Member::submit`]), peer messages and disk completions
-//! ([`Member::input`]), and the time ([`Member::tick`]). It then calls [`Member::poll`] until that
-//! returns `None`. It must execute each [`Effect`] before polling again, because an effect refers
+//! ([`Member::input`]), and the time ([`Member::tick`]). It then calls [`Member::poll_output`] until
+//! that returns `None`. It must execute each output before polling again, because an output refers
 //! to the state at the time it is returned. Effects that concern only the peer and the state
 //! machine are handled internally.
 
@@ -11,6 +11,7 @@ mod metrics;
 
 use crate::conn::{CoreRequest, Request, SessionRequest, Submission};
 use crate::core::{LeaderOutput, LeaderRequest, LogAppend, ServerCore};
+use crate::disk::DiskJob;
 use crate::link::ConnHandle;
 use crate::shared::ServerState;
 use crate::time::ClockReading;
@@ -31,11 +32,11 @@ pub struct Member {
     core: ServerCore,
     peer: Peer,
     /// The pending disk operation that replaces the tree. Nothing is applied until it completes.
-    rebuilding: Option<DiskOpId>,
+    rebuilding: Option<Rebuild>,
     /// Transactions committed while the tree is being replaced.
     deferred_commits: VecDeque<Proposal>,
     /// Effects for the driver, held until the transactions committed with them are applied.
-    driver_effects: VecDeque<Effect>,
+    driver_effects: VecDeque<MemberOutput>,
     role: Role,
     config: String,
     /// When session activity was last passed to the peer for the leader, monotonic ms.
@@ -47,6 +48,21 @@ pub struct Member {
     stopping: bool,
     failover: FailoverState,
     measure: MemberTimers,
+}
+
+/// Work for the driver of a member.
+#[non_exhaustive]
+pub enum MemberOutput {
+    /// Any effect of the peer but [`Effect::Disk`].
+    Effect(Effect),
+    /// A job for [`Disk::submit`](crate::disk::Disk::submit).
+    Disk(DiskJob),
+}
+
+#[derive(Clone, Copy)]
+struct Rebuild {
+    token: DiskOpId,
+    keeps_tree: bool,
 }
 
 /// The minimum time without a leader before entering read-only mode, ms.
@@ -165,7 +181,7 @@ impl Member {
         if let Input::Persisted { token } | Input::CannotTruncate { token } = input
             && self
                 .rebuilding
-                .is_some_and(|rebuilding| rebuilding <= token)
+                .is_some_and(|rebuilding| rebuilding.token <= token)
         {
             if matches!(input, Input::CannotTruncate { .. }) {
                 self.discard_history();
@@ -300,13 +316,13 @@ impl Member {
         may.then(|| self.leaderless_since_ms.max(self.sync_deadline_ms()) + grace_ms)
     }
 
-    /// Returns the next effect for the driver. After `None`, every committed transaction is applied
+    /// Returns the next output for the driver. After `None`, every committed transaction is applied
     /// and answered, and the driver wakes the connections from [`Member::take_woken`].
     ///
     /// Committed transactions are applied here before any message about them is sent, so a client
     /// that has a reply from another member sees the same state here. `sync` on a leader relies on
     /// this.
-    pub fn poll(&mut self, now: ClockReading) -> Option<Effect> {
+    pub fn poll_output(&mut self, now: ClockReading) -> Option<MemberOutput> {
         self.core.set_wall_clock(now);
         loop {
             if let Some(effect) = self.driver_effects.pop_front() {
@@ -326,7 +342,7 @@ impl Member {
                 if let Some(effect) = self.execute(effect, now) {
                     // Sends can be batched. Any other effect must reach the driver before later
                     // transactions change the state that it refers to.
-                    let waits = matches!(effect, Effect::Send { .. });
+                    let waits = matches!(effect, MemberOutput::Effect(Effect::Send { .. }));
                     self.driver_effects.push_back(effect);
                     if !waits {
                         break;
@@ -343,6 +359,24 @@ impl Member {
                 return None;
             }
         }
+    }
+
+    /// Like [`Member::poll_output`], for a driver that passes disk operations to
+    /// [`Disk::enqueue`](crate::disk::Disk::enqueue).
+    pub fn poll(&mut self, now: ClockReading) -> Option<Effect> {
+        Some(match self.poll_output(now)? {
+            MemberOutput::Effect(effect) => effect,
+            MemberOutput::Disk(job) => {
+                if let DiskOp::Truncate { .. } = job.op {
+                    let keeps_tree = &self.shared.truncation_keeps_tree;
+                    keeps_tree.store(job.keeps_tree, Ordering::Relaxed);
+                }
+                Effect::Disk {
+                    token: job.token,
+                    op: job.op,
+                }
+            }
+        })
     }
 
     /// The connections to wake because their mailboxes have new content.
@@ -393,7 +427,7 @@ impl Member {
 
     /// Executes an effect that concerns the state machine. Returns the effect if the driver must
     /// see it.
-    fn execute(&mut self, effect: Effect, now: ClockReading) -> Option<Effect> {
+    fn execute(&mut self, effect: Effect, now: ClockReading) -> Option<MemberOutput> {
         match effect {
             Effect::Apply(proposal) => self.apply_or_defer(proposal, now),
             Effect::Request { conn, request } => {
@@ -442,7 +476,7 @@ impl Member {
             }
             Effect::Role(role) => {
                 self.change(role, now);
-                return Some(effect);
+                return Some(MemberOutput::Effect(effect));
             }
             Effect::Config(ref text) => {
                 self.config.clone_from(text);
@@ -454,24 +488,10 @@ impl Member {
                 if !self.has_config() && !self.failover.has_unconfirmed() {
                     self.write_config(now);
                 }
-                return Some(effect);
+                return Some(MemberOutput::Effect(effect));
             }
-            Effect::Disk { token, ref op } => {
-                if let DiskOp::Append(proposal) = op {
-                    let (shared, role) = (&self.shared, self.role);
-                    self.measure.logged(shared, role, token, proposal, now);
-                }
-                self.prepare_hold_for(op, now);
-                if matches!(op, DiskOp::Truncate { .. } | DiskOp::InstallSnapshot { .. }) {
-                    // Drain the core's queue now: nothing may be applied while the disk replaces
-                    // the tree.
-                    self.core.advance_all();
-                    self.rebuilding = Some(token);
-                    if let DiskOp::InstallSnapshot { zxid } = op {
-                        self.shared.feed.snapshot(*zxid);
-                    }
-                }
-                return Some(effect);
+            Effect::Disk { token, op } => {
+                return Some(MemberOutput::Disk(self.disk_job(token, op, now)));
             }
             Effect::SendSnapshot { .. } => {
                 // The snapshot must contain every transaction that the peer considers committed.
@@ -479,16 +499,40 @@ impl Member {
                     self.release_clients("another member needs a snapshot", now);
                 }
                 self.core.advance_all();
-                return Some(effect);
+                return Some(MemberOutput::Effect(effect));
             }
             Effect::SnapshotBegin => {
                 // A snapshot shows neither the outcome of requests nor the events that were missed.
                 self.release_clients("the leader sends a snapshot", now);
-                return Some(effect);
+                return Some(MemberOutput::Effect(effect));
             }
-            _ => return Some(effect),
+            _ => return Some(MemberOutput::Effect(effect)),
         }
         None
+    }
+
+    /// Prepares the member for a disk operation.
+    fn disk_job(&mut self, token: DiskOpId, op: DiskOp, now: ClockReading) -> DiskJob {
+        if let DiskOp::Append(proposal) = &op {
+            let (shared, role) = (&self.shared, self.role);
+            self.measure.logged(shared, role, token, proposal, now);
+        }
+        self.prepare_hold_for(&op, now);
+        let keeps_tree = self.failover.holds_clients();
+        if matches!(op, DiskOp::Truncate { .. } | DiskOp::InstallSnapshot { .. }) {
+            // Drain the core's queue now: nothing may be applied while the disk replaces the tree.
+            self.core.advance_all();
+            self.rebuilding = Some(Rebuild { token, keeps_tree });
+            if let DiskOp::InstallSnapshot { zxid } = op {
+                self.shared.feed.snapshot(zxid);
+            }
+        }
+        DiskJob {
+            token,
+            op,
+            incoming: None,
+            keeps_tree,
+        }
     }
 
     /// Applies a transaction as soon as the tree is available.

@@ -66,7 +66,8 @@ pub struct ServerState {
     pub availability_zone: OnceLock<String>,
     /// See [`ServerState::enable_linearizable_reads`].
     linearizable_reads: AtomicBool,
-    /// Whether the truncation in flight removes only transactions that the tree does not contain.
+    /// Carries `DiskJob::keeps_tree` between the released `Member::poll` and `Disk::enqueue`, whose
+    /// signatures have no room for it. Nothing else uses it.
     pub(crate) truncation_keeps_tree: AtomicBool,
     /// Incremented when the tree is replaced, so that incremental readers can detect it.
     generation: AtomicU64,

@@ -12,13 +12,13 @@ use std::sync::mpsc::{Receiver, Sender, channel};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 use tokio::sync::mpsc::UnboundedSender;
-use zooid_node::disk::{Disk, DiskStepResult};
+use zooid_node::disk::{Disk, DiskJob, DiskStepResult};
 use zooid_node::stages::Stage;
 use zooid_node::stats::Summary;
 use zooid_node::transfer::IncomingSnapshot;
 use zooid_node::{LogAppend, ServerState};
 use zooid_store::StoreError;
-use zooid_zab::{DiskOp, DiskOpId, Proposal};
+use zooid_zab::{DiskOp, DiskOpId};
 
 /// A handle to the log thread.
 pub struct DiskThread {
@@ -46,8 +46,8 @@ struct Job {
 enum DiskJobKind {
     /// Transactions whose tokens are their zxids.
     Appends(Vec<LogAppend>),
-    /// A member's transactions, with their tokens.
-    Proposals(Vec<(DiskOpId, Proposal)>),
+    /// A member's jobs.
+    Jobs(Vec<DiskJob>),
     Op(DiskOpId, DiskOp, Option<Box<IncomingSnapshot<'static>>>),
     Snapshot,
 }
@@ -161,11 +161,11 @@ impl DiskThread {
         self.send(DiskJobKind::Appends(appends));
     }
 
-    /// Submits a member's transactions together, so that the thread does not start a sync for the
-    /// first of them alone.
-    pub(crate) fn append_proposals(&self, proposals: Vec<(DiskOpId, Proposal)>) {
-        self.stats.record_submitted(proposals.len() as u64);
-        self.send(DiskJobKind::Proposals(proposals));
+    /// Submits a member's jobs together, so that the thread does not start a sync for the first
+    /// transaction alone.
+    pub(crate) fn submit_jobs(&self, jobs: Vec<DiskJob>) {
+        self.stats.record_submitted(count_appends(&jobs));
+        self.send(DiskJobKind::Jobs(jobs));
     }
 
     /// Submits an operation. Installing a snapshot takes the received state from `incoming`.
@@ -207,6 +207,11 @@ impl DiskThread {
     }
 }
 
+fn count_appends(jobs: &[DiskJob]) -> u64 {
+    let is_append = |job: &&DiskJob| matches!(job.op, DiskOp::Append(_));
+    jobs.iter().filter(is_append).count() as u64
+}
+
 struct Worker {
     parts: DiskThreadContext,
     core: UnboundedSender<CoreInput>,
@@ -243,7 +248,7 @@ impl Worker {
         let Job { work, queued } = job;
         let count = match &work {
             DiskJobKind::Appends(appends) => appends.len() as u64,
-            DiskJobKind::Proposals(proposals) => proposals.len() as u64,
+            DiskJobKind::Jobs(jobs) => count_appends(jobs),
             DiskJobKind::Op(_, DiskOp::Append(_), _) => 1,
             DiskJobKind::Op(..) | DiskJobKind::Snapshot => 0,
         };
@@ -258,13 +263,7 @@ impl Worker {
                     self.parts.disk.append(append.zxid.cast_unsigned(), append);
                 }
             }
-            DiskJobKind::Proposals(proposals) => {
-                for (token, proposal) in proposals {
-                    self.parts
-                        .disk
-                        .enqueue(token, DiskOp::Append(proposal), None);
-                }
-            }
+            DiskJobKind::Jobs(jobs) => jobs.into_iter().for_each(|job| self.parts.disk.submit(job)),
             DiskJobKind::Op(token, op, incoming) => self.parts.disk.enqueue(token, op, incoming),
             DiskJobKind::Snapshot => self.start_snapshot(),
         }

@@ -35,14 +35,15 @@ use std::time::Duration;
 use tokio::sync::mpsc::{self, UnboundedReceiver};
 use unreached::UnreachablePeers;
 use zooid_config::{Config, EnsembleConfig, Membership};
-use zooid_node::member::Member;
+use zooid_node::disk::DiskJob;
+use zooid_node::member::{Member, MemberOutput};
 use zooid_node::recover::CommittedLogTail;
 use zooid_node::transfer::{IncomingSnapshot, OutgoingSnapshot};
 use zooid_node::{ClockReading, CoreRequest, ServerState, Settings};
 use zooid_store::epochs::Epochs;
 use zooid_zab::{
     ConnId, DiskOp, DiskOpId, Effect, Input, LearnerStatus, LogSyncPolicy, PeerSettings, Port,
-    Proposal, RecoveredPeerState, Role, Sid, SyncReport,
+    RecoveredPeerState, Role, Sid, SyncReport,
 };
 
 /// The default number of transactions cached for learners that fall behind. Java caches 500 and
@@ -165,7 +166,7 @@ pub struct EnsembleEngine {
     net: PeerNetwork,
     disk: DiskThread,
     /// Transactions of the current turn that the log thread has yet to receive.
-    pending_appends: Vec<(DiskOpId, Proposal)>,
+    pending_appends: Vec<DiskJob>,
     ports: MemberListeners,
     clock: Clock,
     events: UnboundedReceiver<MemberInput>,
@@ -326,10 +327,29 @@ impl EnsembleEngine {
         Ok(())
     }
 
+    fn submit_to_disk(&mut self, mut job: DiskJob) {
+        match job.op {
+            DiskOp::Append(_) => return self.pending_appends.push(job),
+            DiskOp::InstallSnapshot { .. } => job.incoming = self.incoming.take().map(Box::new),
+            _ => {}
+        }
+        // Completions are cumulative, so no operation may overtake an append.
+        self.flush_appends();
+        self.disk.submit_jobs(vec![job]);
+    }
+
     /// Executes the member's pending effects.
     fn execute_effects(&mut self) -> Result<(), StartError> {
         let now = self.clock.now();
-        while let Some(effect) = self.member.poll(now) {
+        while let Some(output) = self.member.poll_output(now) {
+            let effect = match output {
+                MemberOutput::Effect(effect) => effect,
+                MemberOutput::Disk(job) => {
+                    self.submit_to_disk(job);
+                    continue;
+                }
+                _ => unreachable!("the runtime handles every output of a member"),
+            };
             match effect {
                 Effect::Dial {
                     conn,
@@ -400,15 +420,7 @@ impl EnsembleEngine {
                         link.close();
                     }
                 }
-                Effect::Disk {
-                    token,
-                    op: DiskOp::Append(proposal),
-                } => self.pending_appends.push((token, proposal)),
-                Effect::Disk { token, op } => {
-                    // Completions are cumulative, so no operation may overtake an append.
-                    self.flush_appends();
-                    self.disk.submit(token, op, &mut self.incoming);
-                }
+                Effect::Disk { .. } => unreachable!("disk operations arrive as jobs"),
                 Effect::SnapshotBegin => {
                     self.incoming = Some(IncomingSnapshot::new(&self.settings))
                 }
@@ -518,7 +530,7 @@ impl EnsembleEngine {
             // The next batch is likely to be of a similar size.
             let next = Vec::with_capacity(self.pending_appends.len());
             let appends = std::mem::replace(&mut self.pending_appends, next);
-            self.disk.append_proposals(appends);
+            self.disk.submit_jobs(appends);
         }
     }
 

@@ -80,6 +80,11 @@ impl FailoverState {
         }
     }
 
+    /// Whether connected clients are reading the tree during an election.
+    pub(super) fn holds_clients(&self) -> bool {
+        self.hold.is_some()
+    }
+
     /// Whether the tree is behind the position that the peer has applied.
     pub(super) fn has_unconfirmed(&self) -> bool {
         (self.hold.as_ref()).is_some_and(|hold| !hold.unconfirmed.is_empty())
@@ -100,7 +105,7 @@ impl Member {
     /// Whether a truncation is in flight that leaves the tree as it is, because the tree contains none
     /// of the transactions to remove.
     pub fn keeps_tree(&self) -> bool {
-        self.rebuilding.is_some() && self.shared.truncation_keeps_tree.load(Ordering::Relaxed)
+        self.rebuilding.is_some_and(|rebuild| rebuild.keeps_tree)
     }
 
     /// Ends a term. A leader without fast failover logs no session moves, so after its term the
@@ -153,9 +158,6 @@ impl Member {
                         self.failover.applied_zxid = zxid;
                     }
                 }
-                // The disk reads this when it executes the operation, which the driver passes on later.
-                let keeps_tree = &self.shared.truncation_keeps_tree;
-                keeps_tree.store(self.failover.hold.is_some(), Ordering::Relaxed);
             }
             DiskOp::Keep { .. } if self.failover.has_unconfirmed() => {
                 self.release_clients("this server must write its state before it votes", now);

@@ -4,7 +4,7 @@
 use std::collections::VecDeque;
 use std::sync::Arc;
 
-use zooid_node::disk::{Disk as Worker, DiskStepResult, SnapshotFormat, load_epochs};
+use zooid_node::disk::{Disk as Worker, DiskJob, DiskStepResult, SnapshotFormat, load_epochs};
 use zooid_node::log::{Log, SnapshotPolicy};
 use zooid_node::recover::{CommittedLogTail, Recovery};
 use zooid_node::snapshot::SnapshotTask;
@@ -35,6 +35,8 @@ pub struct Disk {
     pub said: DurableState,
     /// The queued operations, in order.
     pub pending: VecDeque<PendingDiskOp>,
+    /// The job of each pending operation.
+    jobs: VecDeque<DiskJob>,
     /// The active membership, as stored in the configuration file.
     pub config: String,
     /// The most recently proposed membership.
@@ -116,6 +118,7 @@ impl Disk {
         Disk {
             said: DurableState::default(),
             pending: VecDeque::new(),
+            jobs: VecDeque::new(),
             config: config.to_owned(),
             next_config: None,
             possible: vec![EMPTY],
@@ -194,7 +197,13 @@ impl Disk {
     }
 
     /// Queues an operation that takes `latency_us` once it starts. Returns when it will be durable.
-    pub(super) fn enqueue(&mut self, mut new: PendingDiskOp, now_us: u64, latency_us: u64) -> u64 {
+    pub(super) fn enqueue(
+        &mut self,
+        mut new: PendingDiskOp,
+        job: DiskJob,
+        now_us: u64,
+        latency_us: u64,
+    ) -> u64 {
         (new.begins_us, new.done_us) = (now_us, now_us + latency_us);
         if let Some(last) = self.pending.back() {
             let both = matches!((&last.op, &new.op), (DiskOp::Append(_), DiskOp::Append(_)));
@@ -207,6 +216,7 @@ impl Disk {
         }
         let done_us = new.done_us;
         self.pending.push_back(new);
+        self.jobs.push_back(job);
         done_us
     }
 
@@ -229,6 +239,7 @@ impl Disk {
             ));
         };
         if self.breaks == Some(DriverGuarantee::DiskErrorEnds) {
+            self.jobs.pop_front();
             let first = self
                 .pending
                 .pop_front()
@@ -282,9 +293,10 @@ impl Disk {
                 .pop_front()
                 .expect("a disk operation is pending");
             done.token = next.token;
-            done.ops.push(next.op.clone());
-            let op = self.changed(next.op);
-            disk.worker.enqueue(next.token, op, next.incoming);
+            done.ops.push(next.op);
+            let mut job = self.jobs.pop_front().expect("each operation has a job");
+            (job.op, job.incoming) = (self.changed(job.op), next.incoming);
+            disk.worker.submit(job);
         }
         while let Some(step) = disk.worker.step()? {
             match step {
@@ -364,6 +376,7 @@ impl Disk {
             raw = steps.swap_remove(hash(choice, 2, 0) as usize % steps.len());
         }
         self.pending.clear();
+        self.jobs.clear();
         let how = match (power, choice >> 8 & 3) {
             (false, _) => Crash::Kill,
             (true, 0) => Crash::PowerNothingKept,

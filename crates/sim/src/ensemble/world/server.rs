@@ -4,7 +4,8 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use zooid_node::member::Member;
+use zooid_node::disk::DiskJob;
+use zooid_node::member::{Member, MemberOutput};
 use zooid_node::transfer::{IncomingSnapshot, OutgoingSnapshot};
 use zooid_node::{ClockReading, CoreRequest, ServerState, Settings};
 use zooid_proto::quorum::LeaderPacket;
@@ -12,8 +13,7 @@ use zooid_proto::zxid::counter;
 use zooid_store::scan::LogScan;
 use zooid_tree::{Tree, TreeOptions};
 use zooid_zab::{
-    ConnId, DiskOp, DiskOpId, Effect, Input, LogSyncPolicy, Peer, PeerSettings, RecoveredPeerState,
-    Role,
+    ConnId, DiskOp, Effect, Input, LogSyncPolicy, Peer, PeerSettings, RecoveredPeerState, Role,
 };
 
 use super::LinkId;
@@ -439,12 +439,12 @@ impl Simulation {
         let now = self.now(s);
         let mut count = 0;
         while let Some(process) = self.servers[s].process.as_mut() {
-            let effect = process.member.poll(now);
+            let output = process.member.poll_output(now);
             self.observe(s);
             if self.failure.is_some() {
                 return;
             }
-            let Some(effect) = effect else {
+            let Some(output) = output else {
                 if self.poll_sockets(s) {
                     continue;
                 }
@@ -466,7 +466,11 @@ impl Simulation {
                 }
                 self.servers[s].crash_in = Some((left - 1, power, lasts_us));
             }
-            self.effect(s, effect);
+            match output {
+                MemberOutput::Effect(effect) => self.effect(s, effect),
+                MemberOutput::Disk(job) => self.disk(s, job),
+                _ => unreachable!("the simulator handles every output of a member"),
+            }
             if self.failure.is_some() {
                 return;
             }
@@ -518,7 +522,7 @@ impl Simulation {
                     self.close(link, side);
                 }
             }
-            Effect::Disk { token, op } => self.disk(s, token, op),
+            Effect::Disk { .. } => unreachable!("disk operations arrive as jobs"),
             Effect::SnapshotBegin => {
                 let incoming = IncomingSnapshot::new(&self.process(s).shared.settings);
                 self.process(s).incoming = Some(Box::new(incoming));
@@ -673,7 +677,8 @@ impl Simulation {
         }
     }
 
-    fn disk(&mut self, s: usize, token: DiskOpId, op: DiskOp) {
+    fn disk(&mut self, s: usize, job: DiskJob) {
+        let (token, op) = (job.token, job.op.clone());
         if let Err(error) = self.check_disk_request(s, &op) {
             return self.fail(format!("server {}: {error}", s + 1));
         }
@@ -707,7 +712,7 @@ impl Simulation {
             done_us: 0,
             begins_us: 0,
         };
-        let done = server.disk.enqueue(pending, self.now_us, latency);
+        let done = server.disk.enqueue(pending, job, self.now_us, latency);
         if !kind.is_empty() {
             self.count_coverage(kind);
         }
