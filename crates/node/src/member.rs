@@ -120,11 +120,6 @@ impl Member {
         member
     }
 
-    /// See [`Peer::mark_unused_restore`].
-    pub fn mark_unused_restore(&mut self) {
-        self.peer.mark_unused_restore();
-    }
-
     /// The current role.
     pub fn role(&self) -> Role {
         self.role

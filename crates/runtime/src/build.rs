@@ -34,7 +34,7 @@ use zooid_node::recover::CommittedLogTail;
 use zooid_node::{ServerCore, ServerState};
 use zooid_store::layout::DirLocks;
 use zooid_store::log::{LogOptions, LogWriter};
-use zooid_zab::DiskOp;
+use zooid_zab::{DiskOp, Peer, PeerOptions};
 
 /// A server that logs fewer batches than this writes no zeros ahead of its log.
 const ZERO_FILL_WARMUP_BATCHES: u64 = 32;
@@ -275,14 +275,14 @@ impl CoreDependencies<'_> {
         if config.linearizable_reads() {
             self.shared.enable_linearizable_reads();
         }
-        let mut member = match config.fast_failover() {
-            true => Member::new(self.shared.clone(), boot, clock.now()),
-            false => Member::without_fast_failover(self.shared.clone(), boot, clock.now()),
-        };
-        member.set_failure_timeout(config.failure_timeout_ms());
-        if restore_epoch.is_some() {
-            member.mark_unused_restore();
-        }
+        let mut options = PeerOptions::default();
+        options.announces_extensions = true;
+        options.fast_failover = config.fast_failover();
+        options.failure_timeout_ms = Some(config.failure_timeout_ms());
+        options.is_unused_restore = restore_epoch.is_some();
+        let (membership, now) = (boot.config.clone(), clock.now());
+        let peer = Peer::with_options(boot, &options, now.mono_ms as u64);
+        let member = Member::with_peer(self.shared.clone(), peer, membership, now);
         let runner = EnsembleEngine::new(member, self.shared, net, disk, ports, *clock, own.inputs);
         let seen = runner.member_state();
         Ok((

@@ -87,7 +87,7 @@ pub(crate) struct PeerContext {
     pub(crate) yielded_epoch: i64,
     /// `currentEpoch` when the server started.
     pub(crate) startup_epoch: i64,
-    /// The last zxid at startup, after [`Peer::mark_unused_restore`](crate::Peer::mark_unused_restore).
+    /// The last zxid at startup, if the state is an [unused restore](crate::PeerOptions::is_unused_restore).
     pub(crate) restored_zxid: Option<i64>,
     /// An observer's position among its masters, which persists across roles.
     pub(crate) masters: MasterRotation,

@@ -30,6 +30,7 @@ mod master_rotation;
 #[cfg_attr(not(feature = "mutations"), doc(hidden))]
 pub mod mutations;
 mod notice;
+mod options;
 mod outbox;
 mod peer;
 mod quorum;
@@ -52,6 +53,7 @@ pub use io::{
     ConnId, DiskOp, DiskOpId, Effect, Input, LearnerRequest, Port, Proposal, Role, Sid, SyncReport,
 };
 pub use notice::{Notice, PeerOutput};
+pub use options::PeerOptions;
 pub use peer::Peer;
 pub use quorum::is_quorum;
 pub use reconfig::ReconfigRequest;

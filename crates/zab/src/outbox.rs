@@ -39,6 +39,7 @@ impl Outbox {
     }
 
     /// Returns the next effect, and discards the notices before it.
+    #[cfg(test)]
     pub(crate) fn pop(&mut self) -> Option<Effect> {
         loop {
             if let PeerOutput::Effect(effect) = self.pop_output()? {

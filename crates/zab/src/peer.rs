@@ -23,6 +23,8 @@ use crate::io::{ConnId, Effect, Input, Port, Role, Sid};
 use crate::java::JavaQuirk;
 use crate::leader::{self, Leader};
 use crate::learner::Learner;
+use crate::notice::PeerOutput;
+use crate::options::PeerOptions;
 use crate::quorum::QuorumVerifier;
 use crate::reconfig::{self, ReconfigRequest};
 use crate::status::LeaderMeasurement;
@@ -97,9 +99,14 @@ pub struct Peer {
 }
 
 impl Peer {
+    /// Like [`Peer::with_options`], without any extension.
+    pub fn new(boot: RecoveredPeerState, now: u64) -> Peer {
+        Peer::with_options(boot, &PeerOptions::default(), now)
+    }
+
     /// Creates a peer at time `now` (ms) and starts an election. If the recovered state is
     /// inconsistent, the peer's only effect is [`Effect::Fatal`].
-    pub fn new(boot: RecoveredPeerState, now: u64) -> Peer {
+    pub fn with_options(boot: RecoveredPeerState, options: &PeerOptions, now: u64) -> Peer {
         let (committed, seen, error) = match configurations(&boot) {
             Ok((committed, seen)) => (committed, seen, None),
             Err(error) => (
@@ -129,6 +136,7 @@ impl Peer {
             None => peer.log_transition(NextRole::Look),
         }
         peer.run_transitions();
+        peer.enable(options);
         peer
     }
 
@@ -157,14 +165,13 @@ impl Peer {
         self.run_transitions();
     }
 
-    /// Returns the next effect. The driver must call this, or [`Peer::poll_output`], until it
-    /// returns `None`.
+    /// Like [`Peer::poll_output`], for a driver without fast failover, which needs no notices.
     pub fn poll_effect(&mut self) -> Option<Effect> {
-        let effect = self.core.out.pop()?;
-        if let Effect::Role(role) = &effect {
-            self.role = *role;
+        loop {
+            if let PeerOutput::Effect(effect) = self.poll_output()? {
+                return Some(effect);
+            }
         }
-        Some(effect)
     }
 
     /// Returns the measurements taken since the last call. Those beyond an internal limit are

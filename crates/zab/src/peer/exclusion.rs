@@ -43,14 +43,4 @@ impl Peer {
         core.elections.withdraw(core.now, &mut core.out);
         core.leave(NextRole::Look, "this member has withdrawn from elections");
     }
-
-    /// Declares that the state is a restored backup that has never been part of a quorum. Call it
-    /// before the first input.
-    ///
-    /// Separate restores choose different epochs, so this server's last zxid may mean something else
-    /// to its leader, and it requests a snapshot. The recovered `current_epoch` should be the lowest
-    /// that any restore of the backup can choose, so that every member that has served outvotes it.
-    pub fn mark_unused_restore(&mut self) {
-        self.core.restored_zxid = Some(self.core.store.end());
-    }
 }

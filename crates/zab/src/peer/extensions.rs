@@ -4,28 +4,48 @@ use super::{Peer, State};
 use crate::cause::ElectionCause;
 use crate::io::Sid;
 use crate::java::JavaQuirk;
+use crate::options::PeerOptions;
 use crate::transfer_error::TransferError;
 
 impl Peer {
-    /// Makes this server, whenever it leads, tell its learners that the state machine understands
-    /// Zooid's extensions ([`EXTENDED_PROTOCOL_VERSION`](zooid_proto::quorum::EXTENDED_PROTOCOL_VERSION)).
-    /// Call it before the first input.
+    /// Turns on what `options` selects, and leaves the rest as it is.
+    pub(super) fn enable(&mut self, options: &PeerOptions) {
+        let core = &mut self.core;
+        core.announces_extensions |= options.announces_extensions || options.fast_failover;
+        if let Some(ms) = options.failure_timeout_ms {
+            core.elections.detector.timing.set_min_timeout(ms);
+        }
+        if options.is_unused_restore {
+            core.restored_zxid = Some(core.store.end());
+        }
+        if options.fast_failover {
+            core.fast_failover = true;
+            self.configure_detection();
+        }
+    }
+
+    /// Sets [`PeerOptions::announces_extensions`]. Call it before the first input.
     pub fn announce_extensions(&mut self) {
-        self.core.announces_extensions = true;
+        self.enable(&PeerOptions {
+            announces_extensions: true,
+            ..PeerOptions::default()
+        });
     }
 
-    /// Enables the protocol extensions that hide a change of leader from clients. It implies
-    /// [`Peer::announce_extensions`]. Call it before the first input.
+    /// Sets [`PeerOptions::fast_failover`]. Call it before the first input.
     pub fn enable_fast_failover(&mut self) {
-        self.announce_extensions();
-        self.core.fast_failover = true;
-        self.configure_detection();
+        self.enable(&PeerOptions {
+            fast_failover: true,
+            ..PeerOptions::default()
+        });
     }
 
-    /// Sets the shortest silence after which fast failover suspects a member. It is limited to between
-    /// 500 ms and `syncLimit`. Call it before the first input.
+    /// Sets [`PeerOptions::failure_timeout_ms`]. Call it before the first input.
     pub fn set_failure_timeout(&mut self, ms: u64) {
-        self.core.elections.detector.timing.set_min_timeout(ms);
+        self.enable(&PeerOptions {
+            failure_timeout_ms: Some(ms),
+            ..PeerOptions::default()
+        });
     }
 
     pub(super) fn configure_detection(&mut self) {
@@ -34,7 +54,7 @@ impl Peer {
         core.elections.set_detection(is_enabled, core.params.oracle);
     }
 
-    /// Whether [`Peer::enable_fast_failover`] was called.
+    /// Whether [`PeerOptions::fast_failover`] is set.
     pub fn has_fast_failover(&self) -> bool {
         self.core.fast_failover
     }
@@ -43,7 +63,7 @@ impl Peer {
     ///
     /// That is the case once it has been out of contact with both a leader and a
     /// quorum, or has not served while others did, for two suspicion timeouts (normally 1 s). It
-    /// ends when the server serves again, and requires [`Peer::enable_fast_failover`].
+    /// ends when the server serves again, and requires [`PeerOptions::fast_failover`].
     pub fn is_isolated(&self) -> bool {
         self.monitor.is_isolated
     }

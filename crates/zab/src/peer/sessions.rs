@@ -7,7 +7,7 @@ use crate::io::{ConnId, Effect};
 use crate::notice::{Notice, PeerOutput};
 
 impl Peer {
-    /// Like [`Peer::poll_effect`], but also returns notices.
+    /// Returns the next effect or notice. The driver must call this until it returns `None`.
     #[inline]
     pub fn poll_output(&mut self) -> Option<PeerOutput> {
         let output = self.core.out.pop_output()?;

@@ -119,10 +119,8 @@ fn restored(gap: i64, sessions: i64) -> World {
         server.disk.base = vec![txn(0x1_0000_0001, 1, b"backup")];
         server.disk.base_zxid = epoch << 32 | sessions;
         (server.disk.current, server.disk.accepted) = (65_537, epoch);
-        server.prepare = |peer| {
-            peer.announce_extensions();
-            peer.mark_unused_restore();
-        };
+        server.options.announces_extensions = true;
+        server.options.is_unused_restore = true;
     }
     world
 }

@@ -8,8 +8,8 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use zooid_proto::quorum::{SnapshotDecoder, SnapshotEncoder, SnapshotItem, StreamedNode};
 use zooid_proto::records::StatPersisted;
 use zooid_zab::{
-    ConnId, DiskOp, DiskOpId, Effect, Input, LearnerRequest, Peer, PeerSettings, Port, Proposal,
-    RecoveredPeerState, Role, Sid,
+    ConnId, DiskOp, DiskOpId, Effect, Input, LearnerRequest, Peer, PeerOptions, PeerSettings, Port,
+    Proposal, RecoveredPeerState, Role, Sid,
 };
 
 /// The durable state of a server.
@@ -29,6 +29,7 @@ pub(crate) struct Server {
     pub(crate) peer: Option<Peer>,
     /// Configures each new peer.
     pub(crate) prepare: fn(&mut Peer),
+    pub(crate) options: PeerOptions,
     pub(crate) params: PeerSettings,
     pub(crate) disk: Disk,
     /// The transactions that the state machine has applied.
@@ -186,7 +187,8 @@ impl World {
             .cloned()
             .collect();
         server.role = Role::Looking;
-        (server.prepare)(server.peer.insert(Peer::new(boot, self.now)));
+        let peer = Peer::with_options(boot, &server.options, self.now);
+        (server.prepare)(server.peer.insert(peer));
         self.effects(sid);
     }
 
@@ -699,6 +701,7 @@ impl Server {
         Server {
             peer: None,
             prepare: |_| {},
+            options: PeerOptions::default(),
             params,
             disk,
             state: Vec::new(),

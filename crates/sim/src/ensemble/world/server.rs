@@ -13,7 +13,8 @@ use zooid_proto::zxid::counter;
 use zooid_store::scan::LogScan;
 use zooid_tree::{Tree, TreeOptions};
 use zooid_zab::{
-    ConnId, DiskOp, Effect, Input, LogSyncPolicy, Peer, PeerSettings, RecoveredPeerState, Role,
+    ConnId, DiskOp, Effect, Input, LogSyncPolicy, Peer, PeerOptions, PeerSettings,
+    RecoveredPeerState, Role,
 };
 
 use super::LinkId;
@@ -129,12 +130,21 @@ impl Server {
 }
 
 /// Creates a peer that imitates the implementation which the plan assigns to server `s`.
-fn new_peer(plan: &Plan, s: usize, boot: RecoveredPeerState, now: ClockReading) -> Peer {
+fn new_peer(
+    plan: &Plan,
+    s: usize,
+    boot: RecoveredPeerState,
+    fast_failover: bool,
+    now: ClockReading,
+) -> Peer {
+    let mut options = PeerOptions::default();
+    options.announces_extensions = !plan.kind(s).is_java();
+    options.fast_failover = fast_failover;
     #[cfg_attr(
         not(feature = "mutations"),
         allow(unused_mut, reason = "nothing changes it")
     )]
-    let mut peer = Peer::new(boot, now.mono_ms as u64);
+    let mut peer = Peer::with_options(boot, &options, now.mono_ms as u64);
     #[cfg(feature = "mutations")]
     {
         match plan.kind(s) {
@@ -293,14 +303,10 @@ impl Simulation {
             )
         });
         self.configurations.starts(s);
-        let mut peer = new_peer(&self.plan, s, boot, now);
-        if self.profile.has_fast_failover(&self.plan, s) {
-            peer.enable_fast_failover();
-            if self.profile.linearizable_reads {
-                shared.enable_linearizable_reads();
-            }
-        } else if !self.plan.kind(s).is_java() {
-            peer.announce_extensions();
+        let fast_failover = self.profile.has_fast_failover(&self.plan, s);
+        let peer = new_peer(&self.plan, s, boot, fast_failover, now);
+        if fast_failover && self.profile.linearizable_reads {
+            shared.enable_linearizable_reads();
         }
         let mut member = Member::with_peer(shared.clone(), peer, config.clone(), now);
         member.take_applied();

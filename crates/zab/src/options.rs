@@ -1,0 +1,23 @@
+//! The options of a peer for which the released [`PeerSettings`](crate::PeerSettings) has no fields.
+
+/// Selects Zooid's extensions for [`Peer::with_options`](crate::Peer::with_options). The default has
+/// none.
+#[derive(Debug, Clone, Default)]
+#[non_exhaustive]
+pub struct PeerOptions {
+    /// Whether this server, whenever it leads, tells its learners that the state machine understands
+    /// Zooid's extensions ([`EXTENDED_PROTOCOL_VERSION`](zooid_proto::quorum::EXTENDED_PROTOCOL_VERSION)).
+    pub announces_extensions: bool,
+    /// Enables the protocol extensions that hide a change of leader from clients. It implies
+    /// `announces_extensions`.
+    pub fast_failover: bool,
+    /// The shortest silence after which fast failover suspects a member. It is limited to between
+    /// 500 ms and `syncLimit`.
+    pub failure_timeout_ms: Option<u64>,
+    /// Whether the state is a restored backup that has never been part of a quorum.
+    ///
+    /// Separate restores choose different epochs, so this server's last zxid may mean something else
+    /// to its leader, and it requests a snapshot. The recovered `current_epoch` should be the lowest
+    /// that any restore of the backup can choose, so that every member that has served outvotes it.
+    pub is_unused_restore: bool,
+}
