@@ -129,7 +129,7 @@ fn validate(file: &Path) -> Vec<Finding> {
 
 /// An unknown key may be the rest of a wrapped password, so it is never shown.
 fn is_known(key: &str) -> bool {
-    zooid_config::find(key.strip_prefix("zookeeper.").unwrap_or(key)).is_some()
+    zooid_config::is_key(key.strip_prefix("zookeeper.").unwrap_or(key))
         || key.starts_with("server.")
 }
 

@@ -13,12 +13,12 @@ use crate::admin::AdminConfig;
 use crate::audit::{AuditConfig, MessagesConfig};
 use crate::backup::BackupConfig;
 use crate::ensemble::{EnsembleConfig, MembershipConfig};
-use crate::java::{decimal, lenient_bool, strict_bool};
+use crate::extensions::Extensions;
 use crate::keys::Key;
 use crate::metrics::MetricsConfig;
 use crate::problem::WarningSeverity;
 use crate::quorum_sasl::check_steps;
-use crate::read::{at_least, at_least_one, directory, kib, part, port, positive};
+use crate::read::{at_least, at_least_one, directory, kib, only, part, port, positive};
 use crate::sasl::{self, SaslConfig};
 use crate::secrets;
 use crate::settings::{Settings, check_session_timeouts};
@@ -179,48 +179,47 @@ impl Config {
         positive(self.max_client_cnxns)
     }
 
+    /// Returns the settings that have no field here, because a new field would break struct literals.
+    /// They are converted from [`Config::properties`], which a program may have changed.
+    pub fn extensions(&self) -> Extensions {
+        Extensions::read(&mut Values::of_properties(|name| self.property(name)))
+    }
+
+    /// Returns a system property, and for a hidden password its real value.
+    fn property(&self, name: &str) -> Option<&str> {
+        let shown = self.properties.get(name)?;
+        let real = self.sasl.properties.0.get(name);
+        Some(real.filter(|_| shown == secrets::HIDDEN).unwrap_or(shown))
+    }
+
     /// Whether `snapCount` has a valid value, even its default. If not, snapshots also wait for the
     /// log to outgrow the last one.
     pub fn has_snap_count(&self) -> bool {
-        let spec = Key::SnapCount.spec();
-        let configured = self.property(Key::SnapCount);
         // A program may have assigned the field without setting the property.
-        configured.is_some_and(|text| spec.parse(text).is_ok())
-            || spec.default.parse() != Ok(self.snapshot.snap_count)
+        self.extensions().is_snap_count_set
+            || Key::SnapCount.spec().default.parse() != Ok(self.snapshot.snap_count)
     }
 
-    /// Returns the server's availability zone, if one is configured.
+    /// See [`Extensions::availability_zone`].
     pub fn availability_zone(&self) -> Option<&str> {
-        let zone = java_trim(self.property(Key::AvailabilityZone)?);
-        (!zone.is_empty()).then_some(zone)
+        self.extensions().availability_zone?;
+        self.property(&Key::AvailabilityZone.spec().properties()[0])
+            .map(java_trim)
     }
 
-    /// Whether a member detects failures quickly and keeps its clients across elections.
+    /// See [`Extensions::fast_failover`].
     pub fn fast_failover(&self) -> bool {
-        self.switch(Key::FastFailover)
+        self.extensions().fast_failover
     }
 
-    /// The silence after which a member with fast failover suspects another, ms.
+    /// See [`Extensions::failure_timeout_ms`].
     pub fn failure_timeout_ms(&self) -> u64 {
-        let configured = self.property(Key::FailureTimeout).map(java_trim);
-        configured
-            .and_then(decimal)
-            .unwrap_or(MIN_FAILURE_TIMEOUT_MS)
+        self.extensions().failure_timeout_ms
     }
 
-    /// Whether a member confirms every read with a quorum.
+    /// See [`Extensions::linearizable_reads`].
     pub fn linearizable_reads(&self) -> bool {
-        self.switch(Key::LinearizableReads)
-    }
-
-    /// The value of a key that has no field, because a new field would break struct literals.
-    fn property(&self, key: Key) -> Option<&str> {
-        let name = format!("zookeeper.{}", key.spec().name);
-        self.properties.get(&name).map(String::as_str)
-    }
-
-    fn switch(&self, key: Key) -> bool {
-        lenient_bool(self.property(key).unwrap_or(key.spec().default))
+        self.extensions().linearizable_reads
     }
 }
 
@@ -254,14 +253,7 @@ pub(crate) fn build(v: &mut Values, file: Option<&Path>, text: &[u8]) -> Config 
     only(v, Key::ElectionAlg, is_3, "only 3 is supported");
     let role = |text: &str| Role::parse(text).is_some();
     only(v, Key::PeerType, role, "expected participant or observer");
-    let is_name = |text: &str| !java_trim(text).contains(char::is_whitespace);
-    only(
-        v,
-        Key::AvailabilityZone,
-        is_name,
-        "expected a name without spaces",
-    );
-    check_failover(v);
+    Extensions::read(v);
     check_steps(v);
     crate::auth::check_classes(v);
     let place = MembershipConfig::find(v, file, &data_dir);
@@ -303,27 +295,6 @@ fn check_ports(v: &mut Values, config: &Config) {
     }
 }
 
-/// A shorter timeout would not outlast the retransmission of a lost TCP segment.
-const MIN_FAILURE_TIMEOUT_MS: u64 = 500;
-
-/// Java does not know these keys, so nothing requires its rule that a misspelt value means false.
-fn check_failover(v: &mut Values) {
-    let errors = v.problems.len();
-    for key in [Key::FastFailover, Key::LinearizableReads] {
-        let is_bool = |text: &str| strict_bool(text).is_some();
-        only(v, key, is_bool, "expected true or false");
-    }
-    let is_valid = v.problems.len() == errors;
-    if v.long(Key::FailureTimeout) < MIN_FAILURE_TIMEOUT_MS.cast_signed() {
-        let text = format!("expected at least {MIN_FAILURE_TIMEOUT_MS} milliseconds");
-        v.problem_key(Key::FailureTimeout, text);
-    }
-    if is_valid && v.bool(Key::LinearizableReads) && !v.bool(Key::FastFailover) {
-        let text = "requires fastFailover, which confirms reads with a quorum: remove fastFailover=false or this setting";
-        v.problem_key(Key::LinearizableReads, text);
-    }
-}
-
 fn needs(v: &mut Values, key: Key, needed: Key) {
     if v.value(key).is_some() && v.value(needed).is_none() {
         let text = format!(
@@ -332,12 +303,6 @@ fn needs(v: &mut Values, key: Key, needed: Key) {
             needed.spec().name
         );
         v.problem_key(key, text);
-    }
-}
-
-fn only(v: &mut Values, key: Key, valid: impl Fn(&str) -> bool, expected: &str) {
-    if v.text(key).is_some_and(|text| !valid(&text)) {
-        v.problem_key(key, expected);
     }
 }
 

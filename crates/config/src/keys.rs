@@ -2,11 +2,16 @@
 //!
 //! Each entry gives the identifier, the `zoo.cfg` name, the accepted sources, the type, the
 //! default, the unit and bounds, the support in Zooid, and the description.
+//!
+//! A new entry goes at the end of its section and starts with `+`, which keeps it out of the released,
+//! exhaustive [`Key`](crate::Key). Its value goes in [`Extensions`](crate::Extensions).
 
-use crate::registry::KeySpec;
+use crate::registry::Entry;
 use crate::registry::SettingScope::*;
 use crate::registry::SupportLevel::*;
 use crate::registry::ValueType::*;
+
+pub(crate) type KeySpec = Entry<Key>;
 
 const THREADS: &str = "the runtime sizes its own threads";
 const PIPELINE: &str = "Zooid has no such stage in its pipeline";
@@ -29,16 +34,55 @@ const KERBEROS: &str = "the system's Kerberos library manages logins";
 const STATISTICS: &str = "there are no statistics per path";
 
 macro_rules! keys {
-    ($($section:literal { $($id:ident, $name:literal, $form:expr, $kind:expr, $default:literal, $unit:literal, $class:expr, $doc:literal;)* })*) => {
-        /// Identifies a configuration key.
+    ($($section:literal {
+        $($id:ident, $name:literal, $form:expr, $kind:expr, $default:literal, $unit:literal, $class:expr, $doc:literal;)*
+        $(+ $(#[$only:meta])? $new:ident, $($column:expr),+;)*
+    })*) => {
+        /// Identifies an entry of the table.
         #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
-        pub enum Key { $($(#[doc = $doc] $id,)*)* }
+        pub(crate) enum Key { $($($id,)* $($(#[$only])? $new,)*)* }
 
         /// All keys, in the order of the manual.
-        pub static KEYS: &[KeySpec] = &[$($(KeySpec {
-            key: Key::$id, section: $section, name: $name, form: $form, kind: $kind,
-            default: $default, unit: $unit, class: $class, doc: $doc,
-        },)*)*];
+        pub(crate) static KEYS: &[KeySpec] = &[$(
+            $(spec!($section, $id, $name, $form, $kind, $default, $unit, $class, $doc),)*
+            $($(#[$only])? spec!($section, $new, $($column),+),)*
+        )*];
+
+        /// The entries without a `+`.
+        pub(crate) mod released {
+            use super::*;
+            use crate::KeySpec;
+
+            /// Identifies a configuration key. Keys that are newer than this enum have no variant.
+            #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
+            pub enum Key { $($(#[doc = $doc] $id,)*)* }
+
+            /// The keys that have a [`Key`], in the order of the manual.
+            pub static KEYS: &[KeySpec] =
+                &[$($(spec!($section, $id, $name, $form, $kind, $default, $unit, $class, $doc),)*)*];
+
+            impl Key {
+                pub(crate) fn in_table(self) -> super::Key {
+                    match self { $($(Key::$id => super::Key::$id,)*)* }
+                }
+            }
+        }
+    };
+}
+
+macro_rules! spec {
+    ($section:expr, $id:ident, $name:expr, $form:expr, $kind:expr, $default:expr, $unit:expr, $class:expr, $doc:expr) => {
+        KeySpec {
+            key: Key::$id,
+            section: $section,
+            name: $name,
+            form: $form,
+            kind: $kind,
+            default: $default,
+            unit: $unit,
+            class: $class,
+            doc: $doc,
+        }
     };
 }
 
@@ -54,6 +98,7 @@ keys! {
         DatadirAutocreate, "datadir.autocreate", Property, Bool, "true", "", Honoured, "Creates missing data directories at startup. If false, a missing directory is an error.";
         DbAutocreate, "db.autocreate", Property, Bool, "true", "", Honoured, "Allows starting with an empty database without the `initialize` marker file.";
         AvailabilityZone, "availabilityZone", Property, Text, "", "", Honoured, "Availability zone that this server reports to ClickHouse; see [clickhouse.md](clickhouse.md). Only in Zooid.";
+        + #[cfg(test)] TestPassword, "test.password", Property, Text, "", "", Honoured, "Stands for a new key in this crate's tests.";
     }
     "Transaction log and snapshots" {
         PreAllocSize, "preAllocSize", Property, DecimalLong, "65536", "KiB; 0 or less: off", Honoured, "Block size in which transaction log files are preallocated.";

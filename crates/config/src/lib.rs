@@ -1,6 +1,6 @@
 //! Reads `zoo.cfg`, system properties and environment variables as Apache ZooKeeper 3.9.5 does.
 //!
-//! [`KEYS`] defines all keys and is the source of warnings, messages and the manual.
+//! One table defines all keys and is the source of warnings, messages and the manual.
 //! [`Config::load`] builds the typed configuration, and [`check`] produces a report about it.
 
 mod admin;
@@ -13,6 +13,7 @@ mod config;
 pub mod container;
 mod ensemble;
 mod exposure;
+mod extensions;
 mod flags;
 mod input;
 mod jaas;
@@ -28,6 +29,7 @@ mod problem;
 mod quorum_sasl;
 mod read;
 mod registry;
+mod released_keys;
 mod rewrite;
 mod sasl;
 mod secrets;
@@ -44,23 +46,26 @@ pub use compat::*;
 pub use config::{Config, FourLetterWords, LogConfig, PurgeConfig, SnapshotConfig};
 pub use ensemble::{EnsembleConfig, stored_membership_path};
 pub use exposure::exposure;
+pub use extensions::Extensions;
 pub use flags::{SCRIPT_VARIABLES, SystemProperty};
 pub use input::{BYTE_ORDER_MARK, encoding_problem};
 pub use jvm::{SystemProperties, builtin_property};
-pub use keys::{KEYS, Key, MANUAL_NAMES};
+pub use keys::MANUAL_NAMES;
+pub use keys::released::{KEYS, Key};
 pub use load::{
     ConfigCheckReport, ConfigSources, LoadedConfig, ValidationResult, check, check_with,
     config_file_from_environment, examine,
 };
-pub use lookup::{find, nearest};
+pub use lookup::{is_key, nearest};
 pub use manual::render_markdown;
 pub use metrics::{MetricsConfig, MetricsProvider};
 pub use os::{environment, may_exist};
 pub use problem::{ConfigError, Problem, PropertySource, ValueOrigin, Warning, WarningSeverity};
 pub use quorum_sasl::{AcceptedPeerCredentials, MemberLogin, MembersSasl, QuorumCredentialsFile};
 pub use registry::{
-    KeySpec, SettingScope, SupportLevel, UnimplementedFeature, UnsupportedKeyPolicy, ValueType,
+    SettingScope, SupportLevel, UnimplementedFeature, UnsupportedKeyPolicy, ValueType,
 };
+pub use released_keys::{KeySpec, find};
 pub use rewrite::with_dynamic_file;
 pub use sasl::{SaslConfig, SaslCredentials, SaslCredentialsError};
 pub use settings::{ClientLimits, DigestAlgorithm, Settings, ThrottleSettings};

@@ -1,22 +1,26 @@
 //! Finds a key in the table by its name, or the closest one to a misspelled name.
 
-use crate::KeySpec;
-use crate::keys::{KEYS, Key, MANUAL_NAMES};
+use crate::keys::{KEYS, Key, KeySpec, MANUAL_NAMES};
 use crate::registry::distance;
 
 impl Key {
     /// The entry of the table for this key.
-    pub fn spec(self) -> &'static KeySpec {
+    pub(crate) fn spec(self) -> &'static KeySpec {
         &KEYS[self as usize]
     }
 }
 
 /// Looks up a `zoo.cfg` key, or a full property name for [`SettingScope::CommandLine`]. An exact match
 /// takes precedence over a key family.
-pub fn find(name: &str) -> Option<&'static KeySpec> {
+pub(crate) fn find(name: &str) -> Option<&'static KeySpec> {
     let family = |spec: &&KeySpec| spec.name.ends_with('*');
     let exact = KEYS.iter().find(|spec| !family(spec) && spec.matches(name));
     exact.or_else(|| KEYS.iter().find(|spec| family(spec) && spec.matches(name)))
+}
+
+/// Whether the server knows a `zoo.cfg` key or a full property name.
+pub fn is_key(name: &str) -> bool {
+    find(name).is_some()
 }
 
 /// Suggests a replacement for an unknown name: the key behind a name from Apache ZooKeeper's

@@ -2,8 +2,8 @@
 
 use std::fmt::Write as _;
 
-use crate::keys::{KEYS, MANUAL_NAMES};
-use crate::registry::{KeySpec, SettingScope, SupportLevel, ValueType};
+use crate::keys::{KEYS, KeySpec, MANUAL_NAMES};
+use crate::registry::{SettingScope, SupportLevel, ValueType};
 
 const INTRODUCTION: &str = "\
 # Configuration

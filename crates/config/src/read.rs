@@ -2,8 +2,8 @@
 
 use std::path::PathBuf;
 
-use crate::Key;
 use crate::input::{as_utf8, hint};
+use crate::keys::Key;
 use crate::os;
 use crate::problem::{ValueOrigin, WarningSeverity};
 use crate::values::{Value, Values};
@@ -151,4 +151,11 @@ pub(crate) fn choice<T: Copy, const N: usize>(
         v.warn_key(WarningSeverity::Warning, key, text);
     }
     found.unwrap_or(&words[0]).1
+}
+
+/// Reports a value that is set but not `valid`.
+pub(crate) fn only(v: &mut Values, key: Key, valid: impl Fn(&str) -> bool, expected: &str) {
+    if v.text(key).is_some_and(|text| !valid(&text)) {
+        v.problem_key(key, expected);
+    }
 }

@@ -1,29 +1,18 @@
 //! Describes configuration keys, and looks up their names and parses their values.
 
-use crate::Key;
 use crate::java;
 
-/// One entry of the table in `keys.rs`.
+/// One entry of the table in `keys.rs`, identified by a `K`. [`crate::KeySpec`] describes the fields.
 #[derive(Debug)]
-pub struct KeySpec {
-    /// The key's identifier.
-    pub key: Key,
-    /// The section of the table that contains the key.
+pub(crate) struct Entry<K> {
+    pub key: K,
     pub section: &'static str,
-    /// The name in `zoo.cfg`, or the full property name for [`SettingScope::CommandLine`]. A trailing `*`
-    /// matches any suffix, and `[quorum.]` marks an optional part.
     pub name: &'static str,
-    /// Where Apache ZooKeeper reads it from.
     pub form: SettingScope,
-    /// The type of the value.
     pub kind: ValueType,
-    /// The default as text; empty when there is none or when it is computed.
     pub default: &'static str,
-    /// Unit and bounds, in words. It ends with `unset: …` if leaving the key out differs from setting the default.
     pub unit: &'static str,
-    /// How Zooid supports the key.
     pub class: SupportLevel,
-    /// A one-sentence description.
     pub doc: &'static str,
 }
 
@@ -136,9 +125,9 @@ pub(crate) enum ParseFailurePolicy {
 /// Released keys with a misleading name, and a standard name for each.
 const ALIASES: &[(&str, &str)] = &[("backup.place", "backup.location")];
 
-impl KeySpec {
+impl<K> Entry<K> {
     /// Returns all names of this entry. A key family keeps its `*`.
-    pub fn names(&self) -> Vec<String> {
+    pub(crate) fn names(&self) -> Vec<String> {
         match self.name.split_once("[quorum.]") {
             Some((before, after)) => {
                 vec![
@@ -162,7 +151,7 @@ impl KeySpec {
     }
 
     /// Returns the system properties that Apache ZooKeeper reads, highest precedence first.
-    pub fn properties(&self) -> Vec<String> {
+    pub(crate) fn properties(&self) -> Vec<String> {
         let prefixed = self
             .names()
             .into_iter()
@@ -175,14 +164,8 @@ impl KeySpec {
         }
     }
 
-    /// Whether a change takes effect without a restart. Apache ZooKeeper 3.9.5 reads every setting
-    /// once, and so does Zooid.
-    pub fn live(&self) -> bool {
-        false
-    }
-
     /// Whether the value must not be shown.
-    pub fn secret(&self) -> bool {
+    pub(crate) fn secret(&self) -> bool {
         let name = self.name.to_ascii_lowercase();
         name.ends_with("password") || name.ends_with("superdigest")
     }
@@ -320,9 +303,9 @@ fn decimal_int(text: &str) -> Option<i64> {
 #[cfg(test)]
 mod tests {
 
-    use crate::KEYS;
     use crate::MANUAL_NAMES;
-    use crate::find;
+    use crate::keys::KEYS;
+    use crate::lookup::find;
     use crate::nearest;
     use std::collections::BTreeSet;
 

@@ -1,6 +1,7 @@
 //! Rewrites the configuration file after a membership change.
 
-use crate::{Key, properties};
+use crate::keys::Key;
+use crate::properties;
 
 /// Returns the configuration file with the membership replaced by a reference to `dynamic_file`.
 /// Unlike Java, which reorders settings and drops comments, this preserves all other lines.

@@ -12,7 +12,7 @@ use zooid_sasl::{Service, Users};
 
 use crate::auth::PACKAGE;
 use crate::jvm::SystemProperties;
-use crate::keys::Key;
+use crate::keys::{Key, released};
 use crate::os;
 use crate::problem::WarningSeverity;
 use crate::read::{part, path, text};
@@ -74,7 +74,7 @@ impl SaslCredentials {
 #[error("{}: {problem}", .key.spec().name)]
 pub struct SaslCredentialsError {
     /// The responsible key.
-    pub key: Key,
+    pub key: released::Key,
     /// The file and the cause in one line. It contains no secret.
     pub problem: String,
 }
@@ -99,7 +99,7 @@ impl SaslConfig {
     ) -> Result<SaslCredentials, SaslCredentialsError> {
         let mut logins = SaslCredentials::default();
         if let Some(file) = &self.password_file {
-            let failed = |problem| failed(Key::SaslPasswordFile, file, problem);
+            let failed = |problem| failed(released::Key::SaslPasswordFile, file, problem);
             let text = os::read(file).map_err(|error| failed(error.to_string()))?;
             let users = Users::read(&text, seed).map_err(|error| failed(error.to_string()))?;
             logins.users = Some(users);
@@ -112,7 +112,7 @@ impl SaslConfig {
             });
         }
         if let Some(file) = &self.login_config {
-            let failed = |problem| failed(Key::LoginConfig, file, problem);
+            let failed = |problem| failed(released::Key::LoginConfig, file, problem);
             let text = os::read(file).map_err(|error| failed(error.to_string()))?;
             let property =
                 |name: &str| (self.properties.get(name)).or_else(|| properties.get(name).cloned());
@@ -138,7 +138,7 @@ impl SaslConfig {
         } else if self.needs_section && logins.is_empty() {
             let problem = "needs a JAAS file: -Djava.security.auth.login.config=FILE".to_owned();
             return Err(SaslCredentialsError {
-                key: Key::SaslServerConfig,
+                key: released::Key::SaslServerConfig,
                 problem,
             });
         }
@@ -173,7 +173,9 @@ pub(crate) fn check(v: &mut Values, sasl: &SaslConfig, settings: &Settings) {
     }
     let logins = match sasl.logins(&BTreeMap::new(), Seed::default()) {
         Ok(logins) => logins,
-        Err(SaslCredentialsError { key, problem }) => return v.problem_key(key, problem),
+        Err(SaslCredentialsError { key, problem }) => {
+            return v.problem_key(key.in_table(), problem);
+        }
     };
     let is_empty = logins.is_empty();
     if let Some(remark) = logins.remark {
@@ -198,7 +200,7 @@ pub(crate) fn check(v: &mut Values, sasl: &SaslConfig, settings: &Settings) {
     }
 }
 
-fn failed(key: Key, file: &Path, problem: String) -> SaslCredentialsError {
+fn failed(key: released::Key, file: &Path, problem: String) -> SaslCredentialsError {
     let problem = format!("{}: {problem}", file.display());
     SaslCredentialsError { key, problem }
 }

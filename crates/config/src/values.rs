@@ -6,12 +6,10 @@ use std::path::{Path, PathBuf};
 
 use crate::input::{as_utf8, encoding_problem, hint, is_plausible_host, strip_bom};
 use crate::jvm::SystemProperties;
-use crate::keys::{KEYS, Key};
+use crate::keys::{KEYS, Key, KeySpec};
 use crate::problem::{Problem, PropertySource, ValueOrigin, Warning, WarningSeverity};
 use crate::properties::{self, Entry};
-use crate::registry::{
-    KeySpec, ParseFailurePolicy, ParsedValue, SettingScope, SupportLevel, ValueType,
-};
+use crate::registry::{ParseFailurePolicy, ParsedValue, SettingScope, SupportLevel, ValueType};
 
 /// A value with its origin.
 #[derive(Debug, Clone)]
@@ -51,6 +49,25 @@ pub(crate) struct Values {
 }
 
 impl Values {
+    /// Collects the value of each key that `property` has one for.
+    pub(crate) fn of_properties<'p>(property: impl Fn(&str) -> Option<&'p str>) -> Values {
+        let mut values = Values::default();
+        for spec in KEYS {
+            for full_name in spec.properties() {
+                if let Some(text) = property(&full_name) {
+                    let name = full_name.strip_prefix("zookeeper.").unwrap_or(&full_name);
+                    let value = Value {
+                        name: name.to_owned(),
+                        text: text.to_owned(),
+                        origin: ValueOrigin::NoFile,
+                    };
+                    values.values.entry(spec.key).or_default().push(value);
+                }
+            }
+        }
+        values
+    }
+
     /// Adds a configuration file. Call this before adding properties, which have lower precedence.
     pub(crate) fn add_file(&mut self, path: &Path, bytes: &[u8]) {
         for Entry { key, value, line } in self.entries(path, bytes) {

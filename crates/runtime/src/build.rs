@@ -272,13 +272,14 @@ impl CoreDependencies<'_> {
             (Some(config), DiskOp::CommitConfig(text)) => config.commit(&*config_dir, text),
             _ => Ok(()),
         }))?;
-        if config.linearizable_reads() {
+        let extensions = config.extensions();
+        if extensions.linearizable_reads {
             self.shared.enable_linearizable_reads();
         }
         let mut options = PeerOptions::default();
         options.announces_extensions = true;
-        options.fast_failover = config.fast_failover();
-        options.failure_timeout_ms = Some(config.failure_timeout_ms());
+        options.fast_failover = extensions.fast_failover;
+        options.failure_timeout_ms = Some(extensions.failure_timeout_ms);
         options.is_unused_restore = restore_epoch.is_some();
         let (membership, now) = (boot.config.clone(), clock.now());
         let peer = Peer::with_options(boot, &options, now.mono_ms as u64);

@@ -101,8 +101,8 @@ pub async fn open(setup: &StartupContext) -> Result<OpenedStorage, StartError> {
 
     let orphans = !tree.orphan_sessions.is_empty();
     let shared = Arc::new(ServerState::new(node_settings, tree.tree, clock.now()));
-    if let Some(zone) = config.availability_zone() {
-        shared.availability_zone.get_or_init(|| zone.to_owned());
+    if let Some(zone) = config.extensions().availability_zone {
+        shared.availability_zone.get_or_init(|| zone);
     }
     shared.backlog.record_recovery(&recovered);
     let mismatches = tree.mismatches.count;

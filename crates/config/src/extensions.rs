@@ -1,0 +1,134 @@
+//! Reads and validates the settings for which the released [`Config`](crate::Config) has no field.
+
+use crate::java::strict_bool;
+use crate::keys::Key;
+use crate::read::only;
+use crate::values::{Values, java_trim};
+
+/// The settings that [`Config::extensions`](crate::Config::extensions) returns. Every new setting is a
+/// field here.
+#[derive(Debug, Clone, PartialEq)]
+#[non_exhaustive]
+pub struct Extensions {
+    /// The server's availability zone, if one is configured.
+    pub availability_zone: Option<String>,
+    /// Whether a member detects failures quickly and keeps its clients across elections.
+    pub fast_failover: bool,
+    /// The silence after which a member with fast failover suspects another, ms.
+    pub failure_timeout_ms: u64,
+    /// Whether a member confirms every read with a quorum.
+    pub linearizable_reads: bool,
+    pub(crate) is_snap_count_set: bool,
+    #[cfg(test)]
+    test_password: Option<String>,
+}
+
+impl Extensions {
+    pub(crate) fn read(v: &mut Values) -> Extensions {
+        check_failover(v);
+        let snap_count = v.text(Key::SnapCount);
+        Extensions {
+            availability_zone: availability_zone(v),
+            fast_failover: v.bool(Key::FastFailover),
+            failure_timeout_ms: u64::try_from(v.long(Key::FailureTimeout))
+                .unwrap_or(MIN_FAILURE_TIMEOUT_MS),
+            linearizable_reads: v.bool(Key::LinearizableReads),
+            is_snap_count_set: snap_count
+                .is_some_and(|text| Key::SnapCount.spec().parse(&text).is_ok()),
+            #[cfg(test)]
+            test_password: v.text(Key::TestPassword),
+        }
+    }
+}
+
+fn availability_zone(v: &mut Values) -> Option<String> {
+    let is_name = |text: &str| !java_trim(text).contains(char::is_whitespace);
+    only(
+        v,
+        Key::AvailabilityZone,
+        is_name,
+        "expected a name without spaces",
+    );
+    let zone = java_trim(&v.text(Key::AvailabilityZone)?).to_owned();
+    (!zone.is_empty()).then_some(zone)
+}
+
+/// A shorter timeout would not outlast the retransmission of a lost TCP segment.
+const MIN_FAILURE_TIMEOUT_MS: u64 = 500;
+
+/// Java does not know these keys, so nothing requires its rule that a misspelt value means false.
+fn check_failover(v: &mut Values) {
+    let errors = v.problems.len();
+    for key in [Key::FastFailover, Key::LinearizableReads] {
+        let is_bool = |text: &str| strict_bool(text).is_some();
+        only(v, key, is_bool, "expected true or false");
+    }
+    let is_valid = v.problems.len() == errors;
+    if v.long(Key::FailureTimeout) < MIN_FAILURE_TIMEOUT_MS.cast_signed() {
+        let text = format!("expected at least {MIN_FAILURE_TIMEOUT_MS} milliseconds");
+        v.problem_key(Key::FailureTimeout, text);
+    }
+    if is_valid && v.bool(Key::LinearizableReads) && !v.bool(Key::FastFailover) {
+        let text = "requires fastFailover, which confirms reads with a quorum: remove fastFailover=false or this setting";
+        v.problem_key(Key::LinearizableReads, text);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use crate::keys::{KEYS, released};
+    use crate::{Config, ConfigSources, SettingScope, SupportLevel};
+
+    fn sources(line: &str) -> ConfigSources {
+        ConfigSources {
+            text: Some(format!("dataDir=/data\nclientPort=2181\n{line}").into()),
+            ..ConfigSources::default()
+        }
+    }
+
+    #[test]
+    fn a_new_key_is_read_reported_and_documented() {
+        let loaded = Config::load(sources("test.password=s3cret")).unwrap();
+        assert_eq!(loaded.warnings, []);
+        assert_eq!(loaded.config.extensions().test_password.unwrap(), "s3cret");
+        assert!(!format!("{:?}", loaded.config).contains("s3cret"));
+        let report = |line| crate::check(sources(line)).text;
+        assert!(report("test.password=s3cret").contains("test.password=***"));
+        assert!(report("test.pasword=").contains("did you mean test.password?"));
+        assert!(crate::render_markdown().contains("`test.password`"));
+    }
+
+    #[test]
+    fn a_new_key_leaves_the_released_table_as_it_is() {
+        assert!(crate::is_key("test.password") && crate::find("test.password").is_none());
+        for (index, spec) in released::KEYS.iter().enumerate() {
+            assert_eq!(spec.key as usize, index);
+            assert_eq!(spec.key.in_table().spec().name, spec.name);
+        }
+    }
+
+    #[test]
+    fn the_value_of_every_new_key_is_kept_as_a_property() {
+        let is_released = |key| released::KEYS.iter().any(|spec| spec.key.in_table() == key);
+        let honoured = KEYS
+            .iter()
+            .filter(|spec| spec.class == SupportLevel::Honoured);
+        let new: Vec<_> = honoured.filter(|spec| !is_released(spec.key)).collect();
+        assert!(!new.is_empty());
+        for spec in new {
+            let is_file_key =
+                matches!(spec.form, SettingScope::File | SettingScope::FileOrProperty);
+            assert!(!is_file_key && !spec.name.ends_with('*'), "{}", spec.name);
+        }
+    }
+
+    #[test]
+    fn a_program_can_change_a_setting_through_its_property() {
+        let mut config = Config::default_standalone();
+        assert!(config.fast_failover());
+        config
+            .properties
+            .insert("zookeeper.fastFailover".into(), "false".into());
+        assert!(!config.fast_failover());
+    }
+}
