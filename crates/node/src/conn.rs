@@ -4,6 +4,7 @@
 mod auth;
 mod confirmation;
 mod dialect;
+mod flow;
 mod frame;
 mod handshake;
 mod operator;
@@ -14,6 +15,7 @@ mod slow_reads;
 mod submission;
 mod verification;
 
+pub use flow::{ConnFlow, FlowAction};
 use queued_reads::is_queueable;
 pub(crate) use request::log_refused_watch;
 pub(crate) use sampled::{SampledRead, first_path};

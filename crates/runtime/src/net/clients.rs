@@ -18,7 +18,7 @@ use crate::strangers;
 use bytes::{Buf, BytesMut};
 use socket2::SockRef;
 use std::cell::Cell;
-use std::future::{Future, poll_fn};
+use std::future::{pending, poll_fn};
 use std::io;
 use std::net::SocketAddr;
 use std::pin::Pin;
@@ -28,11 +28,12 @@ use std::task::Poll;
 use std::time::Duration;
 use tokio::io::{AsyncWrite, AsyncWriteExt};
 use tokio::net::TcpStream;
+use tokio::sync::Notify;
 use tokio::sync::mpsc::{UnboundedReceiver, unbounded_channel};
-use tokio::sync::{MutexGuard, Notify};
 use zooid_config::ClientAddress;
 use zooid_node::account::{ClientUsage, ExceededLimit};
 use zooid_node::auth::certified;
+use zooid_node::conn::{ConnFlow, FlowAction};
 use zooid_node::{CloseReason, Conn, ConnHandle, ConnWaker, DriverAction};
 use zooid_proto::filter::FilterError;
 
@@ -188,7 +189,6 @@ async fn serve(
     account: Arc<ClientUsage>,
     server: &Arc<Server>,
 ) {
-    let connect_timeout = Duration::from_millis(server.config.sessionless_timeout_ms);
     let notify = Arc::new(Notify::new());
     let shared = &server.shared;
     let now = server.clock.now();
@@ -198,17 +198,17 @@ async fn serve(
     let link = link.at_secure_port(door == PortSecurity::Secure);
     let link = link.with_memory_budget(shared.waiting_room.clone());
     let link = Arc::new(link.with_account(account));
-    link.set_caught_up(true);
     // Registered before the first request is read, so the core can deliver events to this
     // connection and close it when the term ends.
     shared.links.write().insert(link.id, link.clone());
-    let mut conn = Conn::new(shared.clone(), link);
+    let conn = Conn::new(shared.clone(), link);
+    let mut flow = ConnFlow::new(conn, server.config.sessionless_timeout_ms, now);
     let around = ConnectionContext {
         server,
         budget: &server.room,
         notify: &notify,
     };
-    match drive(&mut conn, &mut wire, &around, connect_timeout).await {
+    match drive(&mut flow, &mut wire, &around).await {
         Ok(DisconnectReason::Closed) => {}
         Ok(DisconnectReason::Slow(what)) => {
             tracing::warn!(
@@ -225,7 +225,7 @@ async fn serve(
             }
         }
         Ok(DisconnectReason::Closing(closing, first)) => {
-            report(conn.link(), server, &closing, &first);
+            report(flow.conn().link(), server, &closing, &first);
             if matches!(closing, CloseReason::NotServing | CloseReason::ReadOnly) {
                 let closed = &shared.stats.events.closed_not_serving;
                 closed.fetch_add(1, Ordering::Relaxed);
@@ -237,7 +237,7 @@ async fn serve(
             }
         }
     }
-    drop(conn);
+    drop(flow);
     wire.end().await;
 }
 
@@ -262,11 +262,11 @@ enum DisconnectReason {
 const SENDS: &str = "sends a large request";
 const TAKES: &str = "reads replies and events";
 
+/// Performs the I/O that `flow` asks for, until the connection ends.
 async fn drive(
-    conn: &mut Conn,
+    flow: &mut ConnFlow,
     wire: &mut FilteredSocket,
     around: &ConnectionContext<'_>,
-    connect_timeout: Duration,
 ) -> io::Result<DisconnectReason> {
     let ConnectionContext { server, notify, .. } = around;
     let mut share = ConnectionBudget::new(around.budget);
@@ -275,29 +275,11 @@ async fn drive(
     let max_request_bytes = usize::try_from(server.shared.settings.max_frame_bytes).unwrap_or(0);
     let mut format = StreamFormat::Undetected { max_request_bytes };
     let mut submit = Vec::new();
-    let mut is_silent = false;
-    let mut connect_timeout = Some(Box::pin(tokio::time::sleep(connect_timeout)));
     loop {
         let now = server.clock.now();
         // Taken out, not borrowed: the task may await with it and resume on another thread.
         let mut output = OUTPUT.take();
-        if std::mem::take(&mut is_silent) {
-            let Some(unread) = wire.unread_bytes()? else {
-                return Ok(DisconnectReason::Closed);
-            };
-            if share.has_new_input(unread) {
-                conn.touch(now);
-            }
-            if conn.has_lease(now) {
-                conn.append_keepalive(&mut output);
-            }
-        }
-        let (is_brief, turn) = share.begin();
-        conn.set_defer_large_replies(is_brief);
-        conn.set_defer_bulk_replies(turn.is_none());
-        // Events are delivered even while the connection's requests wait for memory.
-        let arrived: &[u8] = if share.is_waiting() { &[] } else { &input };
-        let progress = conn.receive(arrived, now, &mut output, &mut submit);
+        let progress = flow.receive(&input, now, &mut output, &mut submit);
         progress.woken.iter().for_each(|link| link.wake());
         // Submitted before any output is sent, so a slow reader does not delay these writes. One
         // channel and one sending task keep them in request order.
@@ -307,7 +289,8 @@ async fn drive(
                 .core
                 .send(CoreInput::Submit(std::mem::take(&mut submit)));
         }
-        conn.log_slow_reads(arrived, now, || server.clock.coarse_ms());
+        let conn = flow.conn();
+        conn.log_slow_reads(&input, now, || server.clock.coarse_ms());
         // Copy the offending frame for the log before it is consumed.
         let first = match &progress.next {
             DriverAction::Close(_) => input[..input.len().min(64)].to_vec(),
@@ -315,7 +298,7 @@ async fn drive(
         };
         input.advance(progress.consumed);
         share.record_consumed(progress.consumed, conn);
-        if !output.is_empty() && !ends_now(&progress.next) {
+        if !output.is_empty() {
             let closing = matches!(&progress.next, DriverAction::Close(_));
             let stats = &server.shared.stats;
             stats.sent_bytes(conn.link().id, output.len(), progress.event_bytes);
@@ -324,15 +307,11 @@ async fn drive(
                 // A slow client may pin this buffer for a long time.
                 output.shrink_to_fit();
             }
-            if let Some(end) =
-                send(wire, &output, conn, around, (&mut share, turn), closing).await?
-            {
+            if let Some(end) = send(wire, &output, flow, around, &mut share, closing).await? {
                 return Ok(end);
             }
-        } else {
-            // There is no reply, so pass the turn on.
-            drop(turn);
         }
+        share.end_turn();
         if output.capacity() <= MAX_IDLE_BUFFER_BYTES {
             // The buffer is shared: a closing connection's unsent output must not reach another
             // client.
@@ -341,48 +320,13 @@ async fn drive(
         } else {
             drop(output);
         }
-        match progress.next {
-            DriverAction::Again => {}
-            DriverAction::Wait if conn.has_deferred_reply() => share.wait_for_reply(),
-            DriverAction::Wait => notify.notified().await,
-            DriverAction::Prove => {
-                let proof = conn
-                    .take_auth_request()
-                    .expect("the connection has just said so");
-                match logins::verify_credentials(proof).await {
-                    Ok(judged) => conn.set_auth_result(judged),
-                    Err(why) => {
-                        return Ok(DisconnectReason::Closing(
-                            CloseReason::Unproved { why },
-                            Vec::new(),
-                        ));
-                    }
-                }
-            }
-            DriverAction::Word(word) => {
-                let answer = admin::fourletter::answer(server, conn.link(), word, &input[4..]);
-                send(wire, &answer, conn, around, (&mut share, None), true).await?;
-                return Ok(DisconnectReason::Closed);
-            }
-            DriverAction::More if share.is_waiting() || !share.may_receive(&input) => {
-                tokio::select! {
-                    biased;
-                    // Polled first, so that a stream of events cannot starve the waiting request.
-                    told = share.wait_for_permit(&input, conn.link()) => is_silent = told,
-                    () = notify.notified() => {}
-                }
-            }
-            DriverAction::More => {
+        match flow.next_action(progress.next, &input) {
+            FlowAction::Continue => {}
+            FlowAction::AwaitWake => notify.notified().await,
+            FlowAction::AwaitInput => {
                 if input.is_empty() && longest > MAX_IDLE_INPUT_BYTES {
                     (input, longest) = (BytesMut::new(), 0);
                 }
-                if conn.has_session() {
-                    connect_timeout = None;
-                }
-                let too_late = poll_fn(|context| match &mut connect_timeout {
-                    Some(connect_timeout) => connect_timeout.as_mut().poll(context),
-                    None => Poll::Pending,
-                });
                 let sent = input.len();
                 tokio::select! {
                     biased;
@@ -395,37 +339,82 @@ async fn drive(
                         share.has_received(input.len());
                     }
                     () = share.request_stalled(sent) => return Ok(DisconnectReason::Slow(SENDS)),
-                    () = too_late => {
+                    () = timer(server, flow.timeout_ms()) => {
                         let expired = &server.shared.stats.events.sessionless_expired;
                         expired.fetch_add(1, Ordering::Relaxed);
                         return Ok(DisconnectReason::Closed);
                     }
                 }
             }
-            DriverAction::Close(closing) => return Ok(DisconnectReason::Closing(closing, first)),
+            FlowAction::AwaitReplyMemory => {
+                share.join_queue(None);
+                await_memory(flow, wire, around, &mut share, input.len()).await?;
+            }
+            FlowAction::AwaitRequestMemory(bytes) => {
+                share.join_queue(Some(bytes));
+                await_memory(flow, wire, around, &mut share, input.len()).await?;
+            }
+            FlowAction::Verify(request) => match logins::verify_credentials(*request).await {
+                Ok(result) => flow.conn().set_auth_result(result),
+                Err(why) => {
+                    let closing = CloseReason::Unproved { why };
+                    return Ok(DisconnectReason::Closing(closing, Vec::new()));
+                }
+            },
+            FlowAction::Word(word) => {
+                let answer =
+                    admin::fourletter::answer(server, flow.conn().link(), word, &input[4..]);
+                send(wire, &answer, flow, around, &mut share, true).await?;
+                return Ok(DisconnectReason::Closed);
+            }
+            FlowAction::Close(closing) => return Ok(DisconnectReason::Closing(closing, first)),
+            _ => unreachable!("the runtime handles every action of a connection"),
         }
     }
 }
 
-fn ends_now(next: &DriverAction) -> bool {
-    matches!(
-        next,
-        DriverAction::Close(CloseReason::Now | CloseReason::Overflow)
-    )
+/// Waits for the memory that `share` has queued for, a keepalive or a wake-up. Fails if the client
+/// has closed the connection.
+async fn await_memory(
+    flow: &mut ConnFlow,
+    wire: &mut FilteredSocket,
+    around: &ConnectionContext<'_>,
+    share: &mut ConnectionBudget<'_>,
+    received: usize,
+) -> io::Result<()> {
+    tokio::select! {
+        biased;
+        // Polled first, so that a stream of events cannot starve the waiting request.
+        () = share.granted(received) => flow.memory_granted(),
+        () = timer(around.server, flow.timeout_ms()) => {
+            let unread = wire.unread_bytes()?.ok_or(io::ErrorKind::UnexpectedEof)?;
+            flow.keepalive_due(unread, around.server.clock.now());
+        }
+        () = around.notify.notified() => {}
+    }
+    Ok(())
+}
+
+/// Completes at a monotonic time, if there is one.
+async fn timer(server: &Server, at_ms: Option<i64>) {
+    match at_ms {
+        // Boxed, because the task of every idle connection would otherwise have room for a timer.
+        Some(at_ms) => Box::pin(tokio::time::sleep_until(server.clock.instant(at_ms).into())).await,
+        None => pending().await,
+    }
 }
 
 /// Sends all of `output`. A client that does not read cannot delay a close: the task keeps checking
 /// for a close from the core, and the final output has a deadline.
 ///
-/// Requests, including pings, are not read meanwhile, so write progress keeps the session alive. A
-/// connection that blocks here gives up its turn and its position in the wait queue. It is closed
+/// A connection that blocks here gives up its turn and its position in the wait queue. It is closed
 /// if it stalls while other clients need the memory.
 async fn send(
     wire: &mut FilteredSocket,
     output: &[u8],
-    conn: &Conn,
+    flow: &mut ConnFlow,
     around: &ConnectionContext<'_>,
-    (share, turn): (&mut ConnectionBudget<'_>, Option<MutexGuard<'_, ()>>),
+    share: &mut ConnectionBudget<'_>,
     closing: bool,
 ) -> io::Result<Option<DisconnectReason>> {
     let ConnectionContext {
@@ -458,15 +447,15 @@ async fn send(
     }
     // Charge the output before releasing the turn, so that the next waiter sees it.
     let held = budget.hold(bytes);
-    drop(turn);
+    share.end_turn();
     share.leave_line();
-    conn.link().set_caught_up(false);
+    flow.send_blocked();
     let mut pace = TransferProgress::for_reply(output.len());
     let mut deadline = tokio::time::Instant::now() + CLOSE_TIMEOUT;
     let mut woken = false;
     while !output.is_empty() {
         // Release the permits of completed requests even if the client does not read the replies.
-        share.release_answered(conn);
+        share.release_answered(flow.conn());
         tokio::select! {
             biased;
             written = to.write(output) => match written? {
@@ -474,15 +463,13 @@ async fn send(
                 count => {
                     output = &output[count..];
                     pace.record_progress(output.len());
-                    if !output.is_empty() {
-                        conn.touch(clock.now());
-                    }
+                    flow.send_progressed(output.len(), clock.now());
                     deadline = tokio::time::Instant::now() + CLOSE_TIMEOUT;
                 }
             },
             () = notify.notified() => {
                 woken = true;
-                if conn.link().ends_now() {
+                if flow.conn().link().ends_now() {
                     break;
                 }
             }
@@ -491,7 +478,7 @@ async fn send(
             }
             () = tokio::time::sleep_until(pace.end(budget)) => {
                 // Events queued after this output count toward the client's memory.
-                if held.is_read_too_slowly(&mut pace, conn.link().waiting()) {
+                if held.is_read_too_slowly(&mut pace, flow.conn().link().waiting()) {
                     return Ok(Some(DisconnectReason::Slow(TAKES)));
                 }
                 if share.blocks_others() {
@@ -500,7 +487,6 @@ async fn send(
             }
         }
     }
-    conn.link().set_caught_up(true);
     // The next wait must not miss this wake-up.
     if woken {
         notify.notify_one();

@@ -8,10 +8,11 @@
 //! that blocks on something else, such as an event that its client does not read, must therefore
 //! call [`ConnectionBudget::leave_line`] and queue again later.
 
+mod released;
+
 #[doc(hidden)]
 pub use crate::compat::net_room::*;
 use crate::memory;
-use crate::net::wire::MAX_UNREAD_BYTES;
 use std::collections::VecDeque;
 use std::future::{Future, pending};
 use std::pin::Pin;
@@ -19,12 +20,13 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
 use std::time::Duration;
 use tokio::sync::{Mutex, MutexGuard, Semaphore, SemaphorePermit};
-use tokio::time::{Instant, Sleep, sleep_until, timeout_at};
+use tokio::time::{Instant, Sleep, sleep_until};
 use zooid_config::{ClientLimits, Config};
-use zooid_node::{Conn, ConnHandle, ServerState};
+use zooid_node::conn::ConnFlow;
+use zooid_node::{Conn, ServerState};
 
 /// A request is large if it is still incomplete after this many bytes.
-pub const LARGE_REQUEST_BYTES: usize = 64 << 10;
+pub const LARGE_REQUEST_BYTES: usize = ConnFlow::LARGE_REQUEST_BYTES;
 
 /// A client that holds no more than this many bytes is never disconnected for stalling.
 const STALL_EXEMPT_BYTES: usize = 4 << 10;
@@ -153,10 +155,7 @@ impl MemoryBudget {
 pub struct ConnectionBudget<'r> {
     budget: &'r MemoryBudget,
     waits: Option<Pin<Box<dyn Future<Output = MemoryPermit<'r>> + Send + 'r>>>,
-    /// When the wait began or the client was last sent a keepalive.
-    last_keepalive: Instant,
-    /// The unread bytes in the socket at the last keepalive.
-    unread: usize,
+    keepalive: released::Keepalive,
     reply: Option<MutexGuard<'r, ()>>,
     /// The permits of unanswered large requests, each with the connection's write count up to that
     /// request.
@@ -179,24 +178,43 @@ impl<'r> ConnectionBudget<'r> {
         ConnectionBudget {
             budget,
             waits: None,
-            last_keepalive: Instant::now(),
-            unread: 0,
+            keepalive: released::Keepalive::new(),
             reply: None,
             requests: VecDeque::new(),
             partial_request: None,
         }
     }
 
-    /// Whether the connection is queued, which suspends its requests.
-    pub fn is_waiting(&self) -> bool {
-        self.waits.is_some()
+    /// Joins the queue for a large reply, or for a request of `request_bytes`, unless it has already.
+    pub(super) fn join_queue(&mut self, request_bytes: Option<usize>) {
+        self.waits.get_or_insert_with(|| match request_bytes {
+            Some(bytes) => Box::pin(self.budget.for_request(bytes)),
+            None => Box::pin(self.budget.for_reply()),
+        });
     }
 
-    /// Returns whether only small replies are allowed now, and the turn for a large reply if one is
-    /// held. Dropping the guard ends the turn.
-    pub fn begin(&mut self) -> (bool, Option<MutexGuard<'r, ()>>) {
-        let turn = self.reply.take();
-        (turn.is_none() && self.budget.is_full(), turn)
+    /// Waits for the permit that the connection has queued for. `received` bytes of its next request
+    /// have arrived. Cancelling this keeps the position in the queue.
+    pub(super) async fn granted(&mut self, received: usize) {
+        let Some(waits) = &mut self.waits else { return };
+        match waits.await {
+            MemoryPermit::Reply(turn) => self.reply = Some(turn),
+            MemoryPermit::Request(permit) => {
+                let progress = TransferProgress::of_sending(received);
+                let end = Box::pin(sleep_until(progress.end(self.budget)));
+                self.partial_request = Some(PartialRequest {
+                    permit,
+                    progress,
+                    end,
+                });
+            }
+        }
+        self.waits = None;
+    }
+
+    /// Passes the turn for a large reply on, if this connection has it.
+    pub(super) fn end_turn(&mut self) {
+        self.reply = None;
     }
 
     /// Records that `consumed` bytes of input were processed.
@@ -229,69 +247,6 @@ impl<'r> ConnectionBudget<'r> {
     /// Whether a partially received request holds permits that other clients are waiting for.
     pub fn blocks_others(&self) -> bool {
         self.partial_request.is_some() && self.budget.has_waiters()
-    }
-
-    /// Whether more of the request in `input` may be read. If not, queues the connection for a
-    /// permit.
-    pub fn may_receive(&mut self, input: &[u8]) -> bool {
-        if input.len() < LARGE_REQUEST_BYTES || self.partial_request.is_some() {
-            return true;
-        }
-        let length = input
-            .first_chunk()
-            .map_or(0, |length| u32::from_be_bytes(*length));
-        self.wait(self.budget.for_request(length as usize));
-        false
-    }
-
-    /// Queues the connection to produce a large reply.
-    pub fn wait_for_reply(&mut self) {
-        self.wait(self.budget.for_reply());
-    }
-
-    fn wait(&mut self, turn: impl Future<Output = MemoryPermit<'r>> + Send + 'r) {
-        self.waits = Some(Box::pin(turn));
-        self.last_keepalive = Instant::now();
-        self.unread = 0;
-    }
-
-    /// Whether the client has sent anything since the last call, given `unread` bytes in the
-    /// socket. Once the count saturates, new input cannot be detected and the client is assumed to
-    /// be alive.
-    pub fn has_new_input(&mut self, unread: usize) -> bool {
-        let before = std::mem::replace(&mut self.unread, unread);
-        unread > before || unread == MAX_UNREAD_BYTES
-    }
-
-    /// Waits for the connection's turn and returns `false`, or returns `true` when a keepalive is
-    /// due.
-    pub async fn wait_for_permit(&mut self, input: &[u8], link: &ConnHandle) -> bool {
-        let Some(waits) = &mut self.waits else {
-            return false;
-        };
-        // A client disconnects after receiving nothing for two thirds of its session timeout.
-        let timeout_ms = link.counters.timeout_ms.load(Ordering::Relaxed);
-        let every =
-            Duration::from_millis(u64::try_from(timeout_ms).unwrap_or(0) / 4).max(POLL_INTERVAL);
-        // The future is only borrowed, so a keepalive or cancellation keeps its place in the queue.
-        match timeout_at(self.last_keepalive + every, waits).await {
-            Err(_) => {
-                self.last_keepalive = Instant::now();
-                return true;
-            }
-            Ok(MemoryPermit::Reply(turn)) => self.reply = Some(turn),
-            Ok(MemoryPermit::Request(permit)) => {
-                let progress = TransferProgress::of_sending(input.len());
-                let end = Box::pin(sleep_until(progress.end(self.budget)));
-                self.partial_request = Some(PartialRequest {
-                    permit,
-                    progress,
-                    end,
-                });
-            }
-        }
-        self.waits = None;
-        false
     }
 
     /// Records how many bytes of the next request have arrived.

@@ -35,7 +35,7 @@ pub const MAX_IDLE_BUFFER_BYTES: usize = 64 << 10;
 const MAX_IDLE_ENCODED_BYTES: usize = 4 << 10;
 
 /// The maximum byte count that [`FilteredSocket::unread_bytes`] reports.
-pub const MAX_UNREAD_BYTES: usize = 16 << 10;
+pub const MAX_UNREAD_BYTES: usize = zooid_node::conn::ConnFlow::MAX_UNREAD_BYTES;
 
 /// How long to drain input after the final message.
 const LINGER_TIMEOUT: Duration = Duration::from_secs(1);

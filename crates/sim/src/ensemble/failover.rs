@@ -133,6 +133,16 @@ impl Setup {
         self.profile.session_timeout_ms = Some(timeout_ms);
     }
 
+    /// Repeatedly defers the replies to most reads, for more than twice the session timeout.
+    fn memory_shortages(&mut self) {
+        self.short_sessions(900);
+        (self.profile.padding_bytes, self.profile.renegotiates) = (5 << 10, false);
+        self.every(3 * SECOND, |setup, at_us| {
+            let shortage = at_us - 500 * MS..at_us + 1500 * MS;
+            setup.profile.memory_shortages.push(shortage);
+        });
+    }
+
     /// Repeatedly blocks the output of two members, which still post events, and then freezes them.
     fn mute_and_freeze(&mut self) {
         self.short_sessions(900);
@@ -183,6 +193,7 @@ const MAX_HANDOVER_GAP_US: u64 = 50 * MS;
 /// The longest write gap after a leader has gone silent.
 const MAX_DETECTION_GAP_US: u64 = SECOND;
 
+const WAITED_FOR_MEMORY: &str = "a reply that waited for memory";
 const KEPT: &str = "a reply on a connection kept across an election";
 const KEPT_IN_EPOCH: &str = "a reply on a connection kept within an epoch";
 const ANSWERED_FROM_HISTORY: &str = "a write answered from the next leader's history";
@@ -426,6 +437,22 @@ pub const FAILOVER_SCENARIOS: &[FailoverScenario] = &[
             setup.profile.fast_failover = setup.dice.of(&[0, ALL_SERVERS, ALL_SERVERS]);
             setup.profile.churn = 4;
             setup.random_faults(&[SLOW_LINK, MUTE, CUT], 16);
+        },
+    },
+    FailoverScenario {
+        name: "a_client_waits_for_memory_for_longer_than_its_timeout",
+        marks: &[WAITED_FOR_MEMORY],
+        shape: |setup| {
+            setup.memory_shortages();
+            (setup.profile.churn, setup.profile.forbids_expiry) = (0, true);
+        },
+    },
+    FailoverScenario {
+        name: "a_client_waits_for_memory_on_a_cut_off_member",
+        marks: &[WAITED_FOR_MEMORY],
+        shape: |setup| {
+            setup.memory_shortages();
+            setup.mute_and_freeze();
         },
     },
     FailoverScenario {

@@ -1,6 +1,7 @@
 //! The server features and the client behaviour of a run, which complement its [`Plan`].
 
 use std::fmt;
+use std::ops::Range;
 
 use zooid_node::Settings;
 use zooid_proto::members::Membership;
@@ -52,6 +53,10 @@ pub struct Profile {
     pub(crate) clients_die_us: Option<u64>,
     /// What a slow disk adds to each operation, µs. By default, that is up to four ticks.
     pub(crate) slow_disk_us: Option<u64>,
+    /// The times during which other clients hold all memory for replies, µs.
+    pub(crate) memory_shortages: Vec<Range<u64>>,
+    /// The size of the data of an ordinary `setData`, beyond its ID.
+    pub(crate) padding_bytes: usize,
 }
 
 /// The value of [`Profile::fast_failover`] that selects every server.
@@ -105,6 +110,8 @@ impl Profile {
             is_busy_at_faults: false,
             clients_die_us: None,
             slow_disk_us: None,
+            memory_shortages: Vec::new(),
+            padding_bytes: 0,
             client_delay_us: dice.of(&[0, 0, 500, 40_000]),
             sweep_interval_ms: plan.tick_ms as i64 * dice.of(&[1, 5, 30]),
             oversized_requests: (0..dice.of(&[0, 0, 1, 4]))

@@ -55,6 +55,8 @@ scenarios! {
     nodes_are_swept_during_elections
     a_request_breaks_the_link_to_the_leader
     a_client_moves_behind_an_observer_master
+    a_client_waits_for_memory_for_longer_than_its_timeout
+    a_client_waits_for_memory_on_a_cut_off_member
     members_with_and_without_fast_failover
     the_membership_changes_while_clients_are_held
     the_power_fails_while_a_voter_is_added

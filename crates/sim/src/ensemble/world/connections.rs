@@ -3,7 +3,8 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use zooid_node::{CloseReason, Conn, ConnHandle, ConnWaker, DriverAction};
+use zooid_node::conn::{ConnFlow, FlowAction};
+use zooid_node::{Conn, ConnHandle, ConnWaker};
 
 use super::{Event, Simulation};
 use crate::dice::hash;
@@ -18,25 +19,39 @@ pub(super) struct ServerSocket {
     client: Option<usize>,
     /// The session that the client had when it left.
     session: Option<i64>,
-    conn: Conn,
+    flow: ConnFlow,
     is_woken: Arc<AtomicBool>,
     /// Bytes that the driver has not read from the socket.
     unread: Vec<u8>,
     /// Bytes that the driver has read, and the connection has not consumed.
     input: Vec<u8>,
-    /// Whether the driver waits for a wake-up. It does not read the socket meanwhile.
-    is_blocked: bool,
+    wait: Wait,
     /// When `unread` arrives, µs.
     readable_us: u64,
     /// When the client's close arrives, µs.
     closed_us: u64,
 }
 
+/// What a connection's driver waits for, besides a wake-up.
+#[derive(Clone, Copy)]
+enum Wait {
+    Input,
+    Wake,
+    /// The end of a memory shortage or the next keepalive, whichever is first.
+    Memory {
+        until_us: u64,
+    },
+}
+
 impl ServerSocket {
     fn is_runnable(&self, now_us: u64) -> bool {
         let is_readable = !self.unread.is_empty() && now_us >= self.readable_us;
         self.is_woken.load(Ordering::Relaxed)
-            || !self.is_blocked && (is_readable || now_us >= self.closed_us)
+            || match self.wait {
+                Wait::Input => is_readable || now_us >= self.closed_us,
+                Wait::Wake => false,
+                Wait::Memory { until_us } => now_us >= until_us,
+            }
     }
 }
 
@@ -68,11 +83,12 @@ impl Simulation {
             id,
             client: Some(c),
             session: None,
-            conn: Conn::new(shared.clone(), link),
+            // A simulated client sends its handshake at once.
+            flow: ConnFlow::new(Conn::new(shared.clone(), link), u64::MAX, now),
             is_woken,
             unread: Vec::new(),
             input: Vec::new(),
-            is_blocked: false,
+            wait: Wait::Input,
             readable_us: 0,
             closed_us: u64::MAX,
         });
@@ -203,50 +219,83 @@ impl Simulation {
         }
     }
 
+    /// When the current shortage of memory for replies ends, if there is one, µs.
+    fn shortage_end_us(&self) -> Option<u64> {
+        let mut shortages = self.profile.memory_shortages.iter();
+        Some(shortages.find(|span| span.contains(&self.now_us))?.end)
+    }
+
+    /// Queues a connection for memory.
+    fn await_memory(&mut self, s: usize, index: usize) -> Wait {
+        self.count_coverage("a reply that waited for memory");
+        let keepalive_ms = self.process(s).sockets[index].flow.timeout_ms();
+        let keepalive_us = self.at_clock(s, keepalive_ms.expect("the wait has a timeout") as u64);
+        let until_us = keepalive_us
+            .min(self.shortage_end_us().unwrap_or(0))
+            .max(self.now_us + 1);
+        self.at(until_us, Event::Sockets(s, self.servers[s].incarnation));
+        Wait::Memory { until_us }
+    }
+
     /// Runs one iteration of a connection's driver. Returns `false` if it removed the connection.
     fn run_socket(&mut self, s: usize, index: usize) -> bool {
         let (now, now_us) = (self.now(s), self.now_us);
+        let is_short = self.shortage_end_us().is_some();
         let process = self.process(s);
         let socket = &mut process.sockets[index];
         if !socket.is_runnable(now_us) {
             return true;
         }
-        // As in the runtime, a wake-up takes precedence over the socket.
-        if !socket.is_woken.swap(false, Ordering::Relaxed) {
-            if socket.unread.is_empty() {
+        let is_woken = socket.is_woken.swap(false, Ordering::Relaxed);
+        match socket.wait {
+            Wait::Memory { .. } if !is_short => socket.flow.memory_granted(),
+            Wait::Memory { until_us } if now_us >= until_us => {
+                let arrived = if now_us >= socket.readable_us {
+                    socket.unread.len()
+                } else {
+                    0
+                };
+                socket.flow.keepalive_due(arrived, now);
+            }
+            // As in the runtime, a wake-up takes precedence over the socket.
+            _ if is_woken => {}
+            _ if socket.unread.is_empty() => {
                 process.sockets.remove(index);
                 return false;
             }
-            socket.input.append(&mut socket.unread);
+            _ => socket.input.append(&mut socket.unread),
         }
-        let mut output = Vec::new();
-        let submissions = &mut process.submissions;
-        let progress = (socket.conn).receive(&socket.input, now, &mut output, submissions);
+        let free_bytes = if is_short { -1 } else { i64::MAX };
+        process
+            .shared
+            .waiting_room
+            .store(free_bytes, Ordering::Relaxed);
+        let (flow, mut output) = (&mut socket.flow, Vec::new());
+        let progress = flow.receive(&socket.input, now, &mut output, &mut process.submissions);
         progress.woken.iter().for_each(|link| link.wake());
-        (socket.conn).log_slow_reads(&socket.input, now, || now.mono_ms);
+        flow.conn()
+            .log_slow_reads(&socket.input, now, || now.mono_ms);
         socket.input.drain(..progress.consumed);
-        socket.is_blocked = progress.next == DriverAction::Wait;
         let client = socket.client;
         let is_reset = !output.is_empty() && now_us >= socket.closed_us;
-        let is_open = match progress.next {
-            DriverAction::More | DriverAction::Wait => !is_reset,
-            DriverAction::Again => {
-                socket.conn.link().wake();
-                !is_reset
+        let wait = match flow.next_action(progress.next, &socket.input) {
+            FlowAction::AwaitInput => Some(Wait::Input),
+            FlowAction::AwaitWake => Some(Wait::Wake),
+            FlowAction::Continue => {
+                flow.conn().link().wake();
+                Some(Wait::Wake)
             }
-            DriverAction::Close(CloseReason::Now | CloseReason::Overflow) => {
-                output.clear();
-                false
+            FlowAction::AwaitReplyMemory | FlowAction::AwaitRequestMemory(_) => {
+                Some(self.await_memory(s, index))
             }
-            DriverAction::Close(_) => false,
-            DriverAction::Prove | DriverAction::Word(_) => {
-                unreachable!(
-                    "simulated clients use no slow authentication and no four-letter words"
-                )
-            }
+            FlowAction::Close(_) => None,
+            _ => unreachable!("simulated clients use no slow authentication or four-letter words"),
         };
-        if !is_open {
-            process.sockets.remove(index);
+        let is_open = wait.is_some() && !is_reset;
+        let process = self.process(s);
+        match wait {
+            Some(wait) if is_open => process.sockets[index].wait = wait,
+            _ => drop(process.sockets.remove(index)),
         }
         let term = process.term;
         if let Some(c) = client.filter(|_| !output.is_empty() || !is_open) {

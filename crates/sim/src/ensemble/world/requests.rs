@@ -167,7 +167,7 @@ impl Simulation {
     }
 
     pub(super) fn queue_set(&mut self, c: usize, key: usize, version: i32) {
-        self.queue_padded_set(c, key, version, 0);
+        self.queue_padded_set(c, key, version, self.profile.padding_bytes);
     }
 
     fn queue_padded_set(&mut self, c: usize, key: usize, version: i32, padding: usize) {

@@ -1,0 +1,210 @@
+//! Decides what the driver of a client connection waits for: backpressure, keepalives and timeouts.
+//!
+//! The driver repeats three steps: it calls [`ConnFlow::receive`], sends the output, and executes
+//! [`ConnFlow::next_action`]. It owns the socket, the timer and the queues for memory.
+
+use super::{AuthRequest, CloseReason, Conn, CoreRequest, DriverAction, ReceiveResult};
+use crate::time::ClockReading;
+use std::sync::atomic::Ordering;
+
+const MIN_KEEPALIVE_INTERVAL_MS: i64 = 20;
+
+/// A connection with its flow control.
+pub struct ConnFlow {
+    conn: Conn,
+    /// Set while the connection waits for memory, which suspends its requests.
+    queued: Option<Queued>,
+    /// Whether the next call of `receive` may produce a large reply.
+    has_reply_turn: bool,
+    /// Whether memory is reserved for the large request that is arriving.
+    has_request_memory: bool,
+    is_keepalive_due: bool,
+    /// When a connection without a session is closed, monotonic ms.
+    handshake_deadline_ms: i64,
+    /// The latest time that the driver has reported, monotonic ms.
+    now_ms: i64,
+}
+
+struct Queued {
+    /// The length of the request that waits, or `None` if a reply does.
+    request_bytes: Option<usize>,
+    /// When the wait began or the last keepalive was due, monotonic ms.
+    since_ms: i64,
+    /// The unread bytes in the socket at that keepalive.
+    unread: usize,
+}
+
+/// What the driver does before it calls [`ConnFlow::receive`] again. A wake-up ends any wait.
+#[non_exhaustive]
+pub enum FlowAction {
+    /// Nothing.
+    Continue,
+    /// Wait for a wake-up, without reading the socket.
+    AwaitWake,
+    /// Read more input. Close the connection at [`ConnFlow::timeout_ms`].
+    AwaitInput,
+    /// Queue for the turn to produce a large reply, without reading the socket. Call
+    /// [`ConnFlow::memory_granted`], or [`ConnFlow::keepalive_due`] at [`ConnFlow::timeout_ms`].
+    AwaitReplyMemory,
+    /// Like `AwaitReplyMemory`, for a request of this many bytes.
+    AwaitRequestMemory(usize),
+    /// Verify the credentials on a thread that may block, and call [`Conn::set_auth_result`].
+    Verify(Box<AuthRequest>),
+    /// Answer a four-letter word, then close.
+    Word([u8; 4]),
+    /// Close the connection.
+    Close(CloseReason),
+}
+
+impl ConnFlow {
+    /// A request is large if it is still incomplete after this many bytes.
+    pub const LARGE_REQUEST_BYTES: usize = 64 << 10;
+
+    /// A driver need not count the unread bytes in a socket beyond this number.
+    pub const MAX_UNREAD_BYTES: usize = 16 << 10;
+
+    /// Takes a new connection, which must have a session within `handshake_timeout_ms`.
+    pub fn new(conn: Conn, handshake_timeout_ms: u64, now: ClockReading) -> ConnFlow {
+        conn.link.set_caught_up(true);
+        ConnFlow {
+            conn,
+            queued: None,
+            has_reply_turn: false,
+            has_request_memory: false,
+            is_keepalive_due: false,
+            handshake_deadline_ms: now.mono_ms.saturating_add_unsigned(handshake_timeout_ms),
+            now_ms: now.mono_ms,
+        }
+    }
+
+    /// The connection.
+    #[inline]
+    pub fn conn(&mut self) -> &mut Conn {
+        &mut self.conn
+    }
+
+    /// Like [`Conn::receive`], within the memory that the connection may use. `out` must be empty, and
+    /// all of it must be sent.
+    #[inline]
+    pub fn receive(
+        &mut self,
+        input: &[u8],
+        now: ClockReading,
+        out: &mut Vec<u8>,
+        submit: &mut Vec<CoreRequest>,
+    ) -> ReceiveResult {
+        self.now_ms = now.mono_ms;
+        let conn = &mut self.conn;
+        if std::mem::take(&mut self.is_keepalive_due) && conn.has_lease(now) {
+            conn.append_keepalive(out);
+        }
+        let has_turn = std::mem::take(&mut self.has_reply_turn);
+        let is_exhausted = conn.shared.waiting_room.load(Ordering::Relaxed) < 0;
+        conn.set_defer_large_replies(is_exhausted && !has_turn);
+        conn.set_defer_bulk_replies(!has_turn);
+        // Events are delivered even while the connection's requests wait for memory.
+        let input = if self.queued.is_some() { &[] } else { input };
+        let result = conn.receive(input, now, out, submit);
+        if result.consumed > 0 {
+            self.has_request_memory = false;
+        }
+        if let DriverAction::Close(CloseReason::Now | CloseReason::Overflow) = result.next {
+            out.clear();
+        }
+        result
+    }
+
+    /// Decides what follows once the output is sent. `next` is from the last result of
+    /// [`ConnFlow::receive`], and `input` is what that has not consumed.
+    #[inline]
+    pub fn next_action(&mut self, next: DriverAction, input: &[u8]) -> FlowAction {
+        match next {
+            DriverAction::Again => FlowAction::Continue,
+            DriverAction::Wait if self.conn.has_deferred_reply() => self.queue(None),
+            DriverAction::Wait => FlowAction::AwaitWake,
+            DriverAction::More => match (&self.queued, input.first_chunk()) {
+                (Some(queued), _) => queued.action(),
+                (None, Some(length))
+                    if input.len() >= Self::LARGE_REQUEST_BYTES && !self.has_request_memory =>
+                {
+                    self.queue(Some(u32::from_be_bytes(*length) as usize))
+                }
+                (None, _) => FlowAction::AwaitInput,
+            },
+            DriverAction::Prove => {
+                let request = self.conn.auth_request.take();
+                FlowAction::Verify(request.expect("the connection has credentials to verify"))
+            }
+            DriverAction::Word(word) => FlowAction::Word(word),
+            DriverAction::Close(reason) => FlowAction::Close(reason),
+        }
+    }
+
+    fn queue(&mut self, request_bytes: Option<usize>) -> FlowAction {
+        let queued = Queued {
+            request_bytes,
+            since_ms: self.now_ms,
+            unread: 0,
+        };
+        self.queued.insert(queued).action()
+    }
+
+    /// When the wait for input or memory times out, monotonic ms.
+    #[inline]
+    pub fn timeout_ms(&self) -> Option<i64> {
+        let Some(queued) = &self.queued else {
+            return (!self.conn.has_session()).then_some(self.handshake_deadline_ms);
+        };
+        // A client disconnects after receiving nothing for two thirds of its session timeout.
+        let timeout_ms = self.conn.link.counters.timeout_ms.load(Ordering::Relaxed);
+        Some(queued.since_ms + i64::from(timeout_ms / 4).max(MIN_KEEPALIVE_INTERVAL_MS))
+    }
+
+    /// Ends the wait for memory.
+    pub fn memory_granted(&mut self) {
+        if let Some(queued) = self.queued.take() {
+            match queued.request_bytes {
+                Some(_) => self.has_request_memory = true,
+                None => self.has_reply_turn = true,
+            }
+        }
+    }
+
+    /// Schedules a keepalive for a client that waits for memory. Its pings are not read meanwhile, so
+    /// the number of `unread` bytes in its socket shows whether it is alive.
+    pub fn keepalive_due(&mut self, unread: usize, now: ClockReading) {
+        let Some(queued) = &mut self.queued else {
+            return;
+        };
+        // Once the count saturates, new input cannot be detected and the client is assumed to be alive.
+        if unread > queued.unread || unread >= Self::MAX_UNREAD_BYTES {
+            self.conn.touch(now);
+        }
+        (queued.since_ms, queued.unread) = (now.mono_ms, unread);
+        self.is_keepalive_due = true;
+    }
+
+    /// Records that the socket has not accepted all output. The driver must leave the queue for
+    /// memory, where it would block the connections behind it.
+    pub fn send_blocked(&mut self) {
+        self.queued = None;
+        self.conn.link.set_caught_up(false);
+    }
+
+    /// Records that the socket has accepted more of a blocked output, of which `unsent` bytes remain.
+    pub fn send_progressed(&mut self, unsent: usize, now: ClockReading) {
+        self.now_ms = now.mono_ms;
+        match unsent {
+            0 => self.conn.link.set_caught_up(true),
+            // The client's pings are not read meanwhile, so its reading keeps the session alive.
+            _ => self.conn.touch(now),
+        }
+    }
+}
+
+impl Queued {
+    fn action(&self) -> FlowAction {
+        self.request_bytes
+            .map_or(FlowAction::AwaitReplyMemory, FlowAction::AwaitRequestMemory)
+    }
+}
