@@ -1,6 +1,7 @@
 //! The simulator. Each command's module describes its options. They share one program, because
 //! linking takes a minute.
 
+mod compare;
 mod crash_points;
 mod ensemble;
 mod failover;
@@ -19,11 +20,12 @@ fn main() -> ExitCode {
         Some("ensemble") => ensemble::main(args, false),
         Some("defaults") => ensemble::main(args, true),
         Some("failover") => failover::main(args),
+        Some("compare") => compare::main(args),
         Some("parity") => parity::main(args),
         Some("mutations") => mutations::main(args),
         Some("crash-points") => crash_points::main(args),
         _ => {
-            eprintln!("simulator ensemble|defaults|failover|parity|mutations|crash-points");
+            eprintln!("simulator ensemble|defaults|failover|parity|compare|mutations|crash-points");
             ExitCode::from(2)
         }
     }
