@@ -100,6 +100,8 @@ impl ConnFlow {
         }
         let has_turn = std::mem::take(&mut self.has_reply_turn);
         let is_exhausted = conn.shared.waiting_room.load(Ordering::Relaxed) < 0;
+        // Only a reply that is larger than this is checked against the limit.
+        conn.answered.reply_bytes = 0;
         conn.set_defer_large_replies(is_exhausted && !has_turn);
         conn.set_defer_bulk_replies(!has_turn);
         // Events are delivered even while the connection's requests wait for memory.

@@ -7,6 +7,7 @@ mod conditional;
 mod counters;
 mod driver;
 mod feed;
+mod flow;
 mod keeper;
 mod malformed;
 mod order;

@@ -1,0 +1,171 @@
+//! A connection's flow control: waiting for memory, keepalives and the handshake timeout.
+
+use super::driver::{OPTIONS, create, frame, get, handshake, set};
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use zooid_node::conn::{ConnFlow, FlowAction};
+use zooid_node::{
+    ClockReading, Conn, ConnHandle, ConnWaker, DriverAction, ServerCore, ServerState, Settings,
+};
+use zooid_proto::client::xid;
+use zooid_tree::Tree;
+
+const SESSION_MS: i64 = 20_000;
+const HANDSHAKE_MS: i64 = 7_000;
+const NODE_BYTES: usize = 10_000;
+
+struct NoopWake;
+
+impl ConnWaker for NoopWake {
+    fn wake(&self) {}
+}
+
+/// A server with one connection.
+struct Driver {
+    shared: Arc<ServerState>,
+    core: ServerCore,
+    flow: ConnFlow,
+    now: ClockReading,
+    input: Vec<u8>,
+    /// The output of the last step.
+    output: Vec<u8>,
+}
+
+impl Driver {
+    fn new() -> Driver {
+        let now = ClockReading::default();
+        let shared = Arc::new(ServerState::new(
+            Settings::default(),
+            Tree::new(OPTIONS),
+            now,
+        ));
+        let link = ConnHandle::new(1, ([127, 0, 0, 1], 1).into(), 0, Box::new(NoopWake));
+        let conn = Conn::new(shared.clone(), Arc::new(link));
+        Driver {
+            core: ServerCore::new(shared.clone(), now),
+            flow: ConnFlow::new(conn, HANDSHAKE_MS as u64, now),
+            shared,
+            now,
+            input: Vec::new(),
+            output: Vec::new(),
+        }
+    }
+
+    fn open_session(&mut self) {
+        self.input = handshake(SESSION_MS as i32, 0, [0; 16]);
+        self.step();
+        self.step();
+    }
+
+    /// A connection with two reads of a large node, the first of which waits for memory.
+    fn waiting() -> Driver {
+        let mut driver = Driver::new();
+        driver.open_session();
+        frame(&mut driver.input, 1, &create("/large", &[7; NODE_BYTES], 0));
+        driver.step();
+        driver.step();
+        driver.shared.waiting_room.store(-1, Ordering::Relaxed);
+        frame(&mut driver.input, 2, &get("/large", false));
+        frame(&mut driver.input, 3, &get("/large", false));
+        assert!(matches!(driver.step(), FlowAction::AwaitReplyMemory));
+        assert!(driver.output.is_empty());
+        driver
+    }
+
+    /// Handles the input, and commits the writes in it.
+    fn receive(&mut self) -> DriverAction {
+        let mut submit = Vec::new();
+        self.output.clear();
+        let result = self
+            .flow
+            .receive(&self.input, self.now, &mut self.output, &mut submit);
+        self.input.drain(..result.consumed);
+        for request in submit {
+            self.core.submit(request, self.now);
+        }
+        for append in self.core.take_appends() {
+            self.core.durable(append.zxid);
+        }
+        while self.core.advance() {}
+        result.next
+    }
+
+    fn step(&mut self) -> FlowAction {
+        let next = self.receive();
+        self.flow.next_action(next, &self.input)
+    }
+
+    fn expiry_ms(&self) -> i64 {
+        self.shared.sessions.all()[0].expires_at_ms()
+    }
+}
+
+#[test]
+fn only_a_connection_without_a_session_times_out() {
+    let mut driver = Driver::new();
+    driver.now.mono_ms = 1_000;
+    assert!(matches!(driver.step(), FlowAction::AwaitInput));
+    assert_eq!(driver.flow.timeout_ms(), Some(HANDSHAKE_MS));
+    driver.open_session();
+    assert_eq!(driver.flow.timeout_ms(), None);
+}
+
+#[test]
+fn a_turn_allows_large_replies_once() {
+    let mut driver = Driver::waiting();
+    driver.flow.memory_granted();
+    assert!(matches!(driver.step(), FlowAction::AwaitInput));
+    assert!(driver.output.len() > 2 * NODE_BYTES);
+    frame(&mut driver.input, 4, &get("/large", false));
+    assert!(matches!(driver.step(), FlowAction::AwaitReplyMemory));
+}
+
+#[test]
+fn a_wake_up_does_not_let_a_connection_leave_the_queue() {
+    let mut driver = Driver::waiting();
+    driver.shared.waiting_room.store(1 << 20, Ordering::Relaxed);
+    assert!(matches!(driver.step(), FlowAction::AwaitReplyMemory));
+    assert!(driver.output.is_empty());
+}
+
+#[test]
+fn a_waiting_client_gets_keepalives_and_keeps_its_session_only_if_it_sends() {
+    let mut driver = Driver::waiting();
+    let full = ConnFlow::MAX_UNREAD_BYTES;
+    for (unread, is_alive) in [
+        (0, false),
+        (12, true),
+        (12, false),
+        (full, true),
+        (full, true),
+    ] {
+        let before = driver.expiry_ms();
+        driver.now.mono_ms += SESSION_MS / 4;
+        assert_eq!(driver.flow.timeout_ms(), Some(driver.now.mono_ms));
+        driver.flow.keepalive_due(unread, driver.now);
+        assert!(matches!(driver.step(), FlowAction::AwaitReplyMemory));
+        assert_eq!(driver.output[4..8], xid::PING.to_be_bytes());
+        assert_eq!(
+            driver.expiry_ms() > before,
+            is_alive,
+            "{unread} unread bytes"
+        );
+    }
+}
+
+#[test]
+fn each_large_request_waits_for_its_own_memory() {
+    let mut driver = Driver::new();
+    driver.open_session();
+    for xid in 1..=2 {
+        frame(&mut driver.input, xid, &set("/", &[7; 100_000]));
+        let length = driver.input.len() - 4;
+        let rest = driver.input.split_off(ConnFlow::LARGE_REQUEST_BYTES);
+        assert!(matches!(driver.step(), FlowAction::AwaitRequestMemory(bytes) if bytes == length));
+        driver.flow.memory_granted();
+        assert!(matches!(driver.step(), FlowAction::AwaitInput));
+        driver.input.extend(rest);
+        driver.step();
+        assert!(driver.input.is_empty());
+    }
+}
