@@ -187,9 +187,8 @@ impl ConnFlow {
     }
 
     /// Records that the socket has not accepted all output. The driver must leave the queue for
-    /// memory, where it would block the connections behind it.
+    /// memory, where it would block the connections behind it. The next action rejoins it.
     pub fn send_blocked(&mut self) {
-        self.queued = None;
         self.conn.link.set_caught_up(false);
     }
 

@@ -169,3 +169,14 @@ fn each_large_request_waits_for_its_own_memory() {
         assert!(driver.input.is_empty());
     }
 }
+
+#[test]
+fn a_read_queues_again_after_a_blocked_send_without_more_input() {
+    let mut driver = Driver::waiting();
+    driver.flow.keepalive_due(0, driver.now);
+    let next = driver.receive();
+    driver.flow.send_blocked();
+    driver.flow.send_progressed(0, driver.now);
+    let action = driver.flow.next_action(next, &driver.input);
+    assert!(matches!(action, FlowAction::AwaitReplyMemory));
+}
