@@ -13,7 +13,7 @@ use crate::multi;
 use crate::reply;
 use parking_lot::Mutex;
 use std::borrow::Cow;
-use std::cell::Cell;
+use std::cell::{Cell, RefCell};
 use zooid_proto::client::{
     AddWatchRequest, CheckWatchesRequest, ClientInfo, ErrorResponse, ExistsRequest, GetAclRequest,
     GetAclResponse, GetAllChildrenNumberRequest, GetChildren2Request, GetChildrenRequest,
@@ -35,6 +35,34 @@ pub(crate) struct ReadContext<'r> {
     pub session: i64,
     /// Set to the exceeded limit when a watch is rejected.
     pub exceeded_limit: Cell<Option<ExceededLimit>>,
+    /// Set if the reply may be discarded.
+    pub added_watches: Option<&'r AddedWatches>,
+}
+
+/// The watches that one read has added to its connection.
+#[derive(Default)]
+pub(crate) struct AddedWatches(RefCell<Vec<(Box<str>, WatchType)>>);
+
+impl AddedWatches {
+    #[cold]
+    fn record_if_new(&self, watches: &Watches, link: &ConnHandle, path: &str, mode: Mode) {
+        let kind = match mode {
+            Mode::StdData => WatchType::Data,
+            Mode::StdChild => WatchType::Children,
+            Mode::Persistent => WatchType::Persistent,
+            Mode::Recursive => WatchType::PersistentRecursive,
+        };
+        if !watches.contains(link.id, path, kind) {
+            self.0.borrow_mut().push((path.into(), kind));
+        }
+    }
+
+    /// Removes the watches. The caller still holds the tree's lock, so none has fired.
+    pub(crate) fn revert(&self, watches: &mut Watches, link: &ConnHandle) {
+        for (path, kind) in self.0.take() {
+            watches.remove(link.id, &path, kind);
+        }
+    }
 }
 
 /// The key for a watch on a null path. It is not a valid path, so no node matches it.
@@ -174,6 +202,9 @@ impl ReadContext<'_> {
     fn register(&self, path: &str, mode: Mode, is_reconnect: bool) -> Result<(), ErrorCode> {
         let (conn, account) = (self.link.id, self.link.account());
         let mut watches = self.watches.lock();
+        if let Some(added) = self.added_watches {
+            added.record_if_new(&watches, self.link, path, mode);
+        }
         let before = watches.bytes();
         let own = watches.add_counted(conn, path, mode, account.watches());
         let bytes = watches.bytes();

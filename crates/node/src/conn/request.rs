@@ -12,7 +12,7 @@ use crate::account::ExceededLimit;
 use crate::admission::Cost;
 use crate::keeper::Dialect;
 use crate::link::{CompletedRequest, ConnHandle};
-use crate::read::ReadContext;
+use crate::read::{AddedWatches, ReadContext};
 use crate::reply;
 use crate::service::ServingMode;
 use crate::shared::ServerState;
@@ -217,6 +217,7 @@ impl Conn {
             self.sent();
             return FrameResult::close(CloseReason::Flush);
         };
+        let added_watches = self.defer_large_replies.then(Box::<AddedWatches>::default);
         let reading = ReadContext {
             settings: &shared.settings,
             tree,
@@ -225,6 +226,7 @@ impl Conn {
             ids: &self.ids,
             session: session.id,
             exceeded_limit: Cell::new(None),
+            added_watches: added_watches.as_deref(),
         };
         let xid = if op == OpCode::Ping {
             xid::PING
@@ -252,7 +254,11 @@ impl Conn {
         }
         let reply_bytes = batch.out.len() - before;
         if reply_bytes > self.answered.reply_bytes {
-            if self.defer_large_replies && reply_bytes > MAX_SMALL_REPLY_BYTES {
+            if let Some(added) = &added_watches
+                && reply_bytes > MAX_SMALL_REPLY_BYTES
+            {
+                // An event must not precede the reply that registers its watch.
+                added.revert(&mut shared.watches.lock(), &self.link);
                 return self.defer_reply(before, batch);
             }
             self.answered.reply_bytes = reply_bytes;
@@ -324,8 +330,7 @@ impl Conn {
         FrameResult::Blocked
     }
 
-    /// Discards a large reply. The request is executed again when memory is available, and
-    /// registers its watch again if that has fired in the meantime.
+    /// Discards a large reply. The request is executed again when memory is available.
     #[cold]
     fn defer_reply(&mut self, before: usize, batch: &mut ReceiveContext<'_>) -> FrameResult {
         batch.out.truncate(before);

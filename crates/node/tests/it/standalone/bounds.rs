@@ -177,6 +177,30 @@ fn large_replies_are_deferred_but_events_are_not() {
 }
 
 #[test]
+fn a_deferred_read_adds_no_watch_and_keeps_an_earlier_one() {
+    for has_watch in [false, true] {
+        let mut world = World::new(World::settings());
+        let [(client, _), (other, _)] = [(); 2].map(|()| world.connect(10_000));
+        world.send(other, &create("/long", &[7; 5000], create_mode::PERSISTENT));
+        world.sync();
+        world.send(client, &get("/long", has_watch));
+        assert_eq!(world.frames(client).len(), 1);
+        world.be_brief(client, true);
+        world.send(client, &get("/long", true));
+        world.send(other, &set("/long", &[8; 5000]));
+        world.sync();
+        assert_eq!(world.frames(client).len(), usize::from(has_watch));
+        world.be_brief(client, false);
+        world.send(other, &set("/long", b""));
+        world.sync();
+        assert!(matches!(
+            world.frames(client)[..],
+            [Frame::Reply { .. }, Frame::Event { .. }]
+        ));
+    }
+}
+
+#[test]
 fn a_deferred_read_does_not_extend_its_session() {
     let mut world = World::new(World::settings());
     let (client, connected) = world.connect(10_000);
