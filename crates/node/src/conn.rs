@@ -237,6 +237,8 @@ pub struct Conn {
     /// Whether the next request was deferred before. Handling it again does not show that the
     /// client is alive, so it does not touch the session.
     is_deferred: bool,
+    /// Whether the driver withholds the input, because the connection waits for memory.
+    is_suspended: bool,
     /// The bytes at the start of the input that had arrived when the last read barrier began.
     linearized_bytes: usize,
 }
@@ -319,6 +321,7 @@ impl Conn {
             defer_bulk_replies: false,
             has_deferred_reply: false,
             is_deferred: false,
+            is_suspended: false,
             linearized_bytes: 0,
         }
     }

@@ -37,7 +37,8 @@ impl Conn {
             // the session of a dead client alive. Once the session may have expired, for example while this
             // server was frozen, events wait for the renewal that the client's next request causes.
             State::Open(session) if self.unanswered == 0 && session.lease.covers_activity() => {
-                return session.lease.may_have_expired(batch.now.mono_ms)
+                // A client whose request waits for memory is not idle: the C client then sends no ping.
+                return (self.is_suspended || session.lease.may_have_expired(batch.now.mono_ms))
                     && self.link.peek(|mailbox| mailbox.close.is_none());
             }
             // A client trusts its session until closeSession is answered.

@@ -105,7 +105,8 @@ impl ConnFlow {
         conn.set_defer_large_replies(is_exhausted && !has_turn);
         conn.set_defer_bulk_replies(!has_turn);
         // Events are delivered even while the connection's requests wait for memory.
-        let input = if self.queued.is_some() { &[] } else { input };
+        conn.is_suspended = self.queued.is_some();
+        let input = if conn.is_suspended { &[] } else { input };
         let result = conn.receive(input, now, out, submit);
         if result.consumed > 0 {
             self.has_request_memory = false;
