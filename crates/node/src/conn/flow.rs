@@ -4,6 +4,7 @@
 //! [`ConnFlow::next_action`]. It owns the socket, the timer and the queues for memory.
 
 use super::{AuthRequest, CloseReason, Conn, CoreRequest, DriverAction, ReceiveResult};
+use crate::link::CloseMode;
 use crate::time::ClockReading;
 use std::sync::atomic::Ordering;
 
@@ -32,6 +33,8 @@ struct Queued {
     since_ms: i64,
     /// The unread bytes in the socket at that keepalive.
     unread: usize,
+    /// When the client was last seen to send, monotonic ms.
+    active_ms: i64,
 }
 
 /// What the driver does before it calls [`ConnFlow::receive`] again. A wake-up ends any wait.
@@ -148,6 +151,7 @@ impl ConnFlow {
             request_bytes,
             since_ms: self.now_ms,
             unread: 0,
+            active_ms: self.now_ms,
         };
         self.queued.insert(queued).action()
     }
@@ -182,6 +186,21 @@ impl ConnFlow {
         // Once the count saturates, new input cannot be detected and the client is assumed to be alive.
         if unread > queued.unread || unread >= Self::MAX_UNREAD_BYTES {
             self.conn.touch(now);
+            queued.active_ms = now.mono_ms;
+        }
+        let silent_ms = now.mono_ms - queued.active_ms;
+        if self.conn.has_session() && silent_ms >= i64::from(self.conn.timeout_ms) * 2 / 3 {
+            // The C client does not ping while a request is in flight. It must reconnect before its
+            // session expires, which more keepalives would prevent.
+            if self.conn.shared.may_log_rejection(now) {
+                tracing::warn!(
+                    peer = %self.conn.link.peer,
+                    silent_ms,
+                    "connection closed: the client sends no pings while its request waits for memory \
+                     (waitingBytes.all); it can resume its session"
+                );
+            }
+            return self.conn.link.close(CloseMode::Now);
         }
         (queued.since_ms, queued.unread) = (now.mono_ms, unread);
         self.is_keepalive_due = true;

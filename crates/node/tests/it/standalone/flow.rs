@@ -180,3 +180,14 @@ fn a_read_queues_again_after_a_blocked_send_without_more_input() {
     let action = driver.flow.next_action(next, &driver.input);
     assert!(matches!(action, FlowAction::AwaitReplyMemory));
 }
+
+#[test]
+fn a_waiting_client_that_does_not_ping_is_disconnected_in_time_to_resume() {
+    let mut driver = Driver::waiting();
+    for is_closed in [false, false, true] {
+        driver.now.mono_ms = driver.flow.timeout_ms().unwrap();
+        driver.flow.keepalive_due(0, driver.now);
+        assert_eq!(matches!(driver.step(), FlowAction::Close(_)), is_closed);
+    }
+    assert!(driver.expiry_ms() - driver.now.mono_ms >= SESSION_MS / 4);
+}

@@ -83,7 +83,8 @@ impl ServerFixture {
         let mut socket = socket.connect(self.address).await.unwrap();
         let hello = [
             &[0; 12][..],
-            &6000_i32.to_be_bytes(),
+            // These clients do not ping.
+            &60_000_i32.to_be_bytes(),
             &[0; 8],
             &text(&[0; 16]),
         ];
