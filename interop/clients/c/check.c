@@ -1,5 +1,6 @@
 #include "check.h"
 
+#include <arpa/inet.h>
 #include <pthread.h>
 #include <setjmp.h>
 #include <stdarg.h>
@@ -21,6 +22,8 @@ struct events {
     int count, taken;
     struct event list[MOST_EVENTS];
 };
+
+static int passed, failed;
 
 /* State of the running check. */
 static jmp_buf after_check;
@@ -58,8 +61,10 @@ void run_check(const char *name, void (*check)(void)) {
     queue_count = 0;
     if (setjmp(after_check) == 0) {
         check();
+        passed++;
         printf("ok %s\n", name);
     } else {
+        failed++;
         printf("FAIL %s: %s\n", name, reason);
     }
     fflush(stdout);
@@ -224,18 +229,25 @@ void make_root(zhandle_t *zh) {
     EQUAL(zoo_create(zh, at(path, ""), "root", 4, &ZOO_OPEN_ACL_UNSAFE, ZOO_PERSISTENT, NULL, 0), ZOK);
 }
 
-static void server(const char *words) {
-    char command[4 * PATH_SIZE];
-    snprintf(command, sizeof command, "\"$SERVER_SH\" %s >&2", words);
-    if (system(command) != 0) fail(__FILE__, __LINE__, "server.sh %s failed", words);
+/* Sends a request about the server to harness/control.py. */
+static void control(const char *verb) {
+    struct sockaddr_in address = {
+        .sin_family = AF_INET, .sin_port = htons(atoi(getenv("HARNESS_PORT"))), .sin_addr = {htonl(INADDR_LOOPBACK)}};
+    char reply[512] = "";
+    int fd = socket(AF_INET, SOCK_STREAM, 0);
+    EQUAL(connect(fd, (struct sockaddr *)&address, sizeof address), 0);
+    dprintf(fd, "%s %s\n", verb, getenv("SERVER_PORT"));
+    recv(fd, reply, sizeof reply - 1, MSG_WAITALL);
+    close(fd);
+    EQUAL_TEXT(reply, "ok ");
 }
 
 void kill_server(void) {
-    server("kill \"$SERVER_DIR\"");
+    control("kill");
 }
 
 void start_server(void) {
-    server("start \"$SERVER\" \"$SERVER_PORT\" \"$SERVER_DIR\"");
+    control("start");
 }
 
 int main(void) {
@@ -244,5 +256,6 @@ int main(void) {
     node_checks();
     watch_checks();
     session_checks();
-    return 0;
+    printf("%d passed, %d failed\n", passed, failed);
+    return failed > 0;
 }

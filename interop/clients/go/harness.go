@@ -3,17 +3,15 @@ package main
 import (
 	"errors"
 	"fmt"
+	"io"
 	"net"
 	"os"
-	"os/exec"
-	"os/signal"
 	"path/filepath"
 	"reflect"
 	"runtime"
 	"strconv"
 	"strings"
 	"sync"
-	"syscall"
 	"time"
 
 	"github.com/go-zookeeper/zk"
@@ -35,7 +33,6 @@ type check struct {
 
 // env is one check's view: its server, a path that only it uses, connections that end with it.
 type env struct {
-	folder  string
 	server  *server
 	path    string
 	failure string
@@ -43,36 +40,33 @@ type env struct {
 	cleanup []func()
 }
 
-// server is one server process with a port and a folder of its own.
-type server struct {
-	folder, address string
-}
-
-var servers struct {
-	sync.Mutex
-	started []*server
-}
-
-func newServer(folder string) (*server, error) {
-	port, err := exec.Command(filepath.Join(filepath.Dir(os.Getenv("SERVER_SH")), "ports.sh")).Output()
+// control sends a request to harness/control.py, and returns the value of its reply.
+func control(request string) (string, error) {
+	conn, err := net.Dial("tcp", "127.0.0.1:"+os.Getenv("HARNESS_PORT"))
 	if err != nil {
-		return nil, fmt.Errorf("ports.sh: %w", err)
+		return "", err
 	}
-	s := &server{folder, net.JoinHostPort("127.0.0.1", strings.TrimSpace(string(port)))}
-	servers.Lock()
-	servers.started = append(servers.started, s)
-	servers.Unlock()
-	return s, s.start()
+	defer conn.Close()
+	fmt.Fprintln(conn, request)
+	reply, err := io.ReadAll(conn)
+	if err == nil && !strings.HasPrefix(string(reply), "ok ") {
+		err = fmt.Errorf("%s: %s", request, reply)
+	}
+	return strings.TrimPrefix(string(reply), "ok "), err
 }
 
-func (s *server) start() error {
-	_, port, _ := net.SplitHostPort(s.address)
-	return serverSh("start", os.Getenv("SERVER"), port, s.folder)
+type server struct {
+	port, address string
 }
 
-// kill ends the process as a crash does (kill -9).
-func (s *server) kill() error {
-	return serverSh("kill", s.folder)
+func newServer() (*server, error) {
+	port, err := control("new")
+	return &server{port, "127.0.0.1:" + port}, err
+}
+
+func (s *server) control(verb string) error {
+	_, err := control(verb + " " + s.port)
+	return err
 }
 
 // killAndStart gives a server back that serves; the clients may or may not be connected to it again.
@@ -86,30 +80,18 @@ func (e *env) killAndStart(clients ...*client) {
 			defer c.line.setShut(false)
 		}
 	}
-	e.ok(e.server.kill())
+	e.ok(e.server.control("kill"))
 	for _, c := range clients {
 		e.eventually("disconnected", func() bool { return c.State() != zk.StateHasSession })
 	}
-	e.ok(e.server.start())
-}
-
-func serverSh(words ...string) error {
-	command := exec.Command(os.Getenv("SERVER_SH"), words...)
-	// Containers and TTL nodes go with the first sweep after their time: a short interval keeps the suite short.
-	command.Env = append(os.Environ(),
-		"JVMFLAGS=-Dzookeeper.extendedTypesEnabled=true -Dznode.container.checkIntervalMs=300")
-	if text, err := command.CombinedOutput(); err != nil {
-		return fmt.Errorf("server.sh %s: %w: %s", words[0], err, text)
-	}
-	return nil
+	e.ok(e.server.control("start"))
 }
 
 // ownServer gives this check a server that it may kill.
 func (e *env) ownServer() {
-	s, err := newServer(filepath.Join(e.folder, "server-of-"+e.path[1:]))
+	s, err := newServer()
 	e.ok(err)
 	e.server = s
-	e.atEnd(func() { s.kill() })
 }
 
 func (e *env) atEnd(f func()) {
@@ -299,8 +281,8 @@ func (e *env) together(n int, f func(i int) error) {
 }
 
 // runOne gives the text of the failure, empty when the check passed.
-func runOne(folder string, shared *server, c check) string {
-	e := &env{folder: folder, server: shared, path: "/" + c.name}
+func runOne(shared *server, c check) string {
+	e := &env{server: shared, path: "/" + c.name}
 	done := make(chan struct{})
 	go func() {
 		defer close(done)
@@ -321,14 +303,6 @@ func runOne(folder string, shared *server, c check) string {
 	return e.failure
 }
 
-func killAll() {
-	servers.Lock()
-	defer servers.Unlock()
-	for _, s := range servers.started {
-		s.kill()
-	}
-}
-
 // runAll runs the checks (those named in wanted, if any) and gives the exit code.
 func runAll(checks []check, wanted []string) int {
 	var names []string
@@ -341,25 +315,7 @@ func runAll(checks []check, wanted []string) int {
 			return 2
 		}
 	}
-	folder, err := os.MkdirTemp("", "zooid-go-")
-	if err != nil {
-		fmt.Println("FAIL start:", err)
-		return 1
-	}
-	defer os.RemoveAll(folder)
-	defer killAll()
-	// A reader that stops reading (`run | head`) must not end the suite before its servers.
-	signal.Ignore(syscall.SIGPIPE)
-	stop := make(chan os.Signal, 1)
-	signal.Notify(stop, syscall.SIGTERM, syscall.SIGINT)
-	go func() {
-		<-stop
-		killAll()
-		os.RemoveAll(folder)
-		os.Exit(143)
-	}()
-
-	shared, err := newServer(filepath.Join(folder, "server"))
+	shared, err := newServer()
 	if err != nil {
 		fmt.Println("FAIL start:", err)
 		return 1
@@ -375,7 +331,7 @@ func runAll(checks []check, wanted []string) int {
 		chosen, results = append(chosen, c), append(results, result)
 		go func() {
 			places <- struct{}{}
-			result <- runOne(folder, shared, c)
+			result <- runOne(shared, c)
 			<-places
 		}()
 	}

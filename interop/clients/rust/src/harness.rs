@@ -1,17 +1,14 @@
 //! What every check stands on: a server of its own, clients, waiting, and the runner.
 
 use std::future::Future;
-use std::io::Write;
 use std::panic::Location;
-use std::path::{Path, PathBuf};
 use std::pin::Pin;
-use std::process::Stdio;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use tokio::process::Command;
-use tokio::signal::unix::{SignalKind, signal};
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::TcpStream;
 use tokio::sync::Semaphore;
 use tokio::time::{Instant, sleep, timeout};
 use zookeeper_client::{Acls, Client, Connector, CreateMode, CreateOptions, Error, WatchedEvent};
@@ -37,87 +34,50 @@ pub struct Check {
 
 /// One check's view: its server and a path that only it uses.
 pub struct Env {
-    folder: PathBuf,
-    pub server: Arc<Server>,
+    pub server: Server,
     pub path: String,
 }
 
-/// One server process with a port and a folder of its own.
+/// A server of the harness.
+#[derive(Clone)]
 pub struct Server {
-    folder: PathBuf,
-    port: u16,
+    port: String,
 }
 
-static STARTED: Mutex<Vec<Arc<Server>>> = Mutex::new(Vec::new());
-
 impl Server {
-    async fn new(folder: PathBuf) -> Result<Arc<Server>, String> {
-        let printed = Command::new(script()?.with_file_name("ports.sh"))
-            .output()
-            .await
-            .map_err(|error| format!("ports.sh: {error}"))?;
-        let port = String::from_utf8_lossy(&printed.stdout)
-            .trim()
-            .parse()
-            .map_err(|_| format!("ports.sh: {}", String::from_utf8_lossy(&printed.stderr)))?;
-        let server = Arc::new(Server { folder, port });
-        STARTED.lock().unwrap().push(server.clone());
-        server.try_start().await?;
-        Ok(server)
+    async fn new() -> Server {
+        let port = control("new").await;
+        Server { port }
     }
 
     pub fn address(&self) -> String {
         format!("127.0.0.1:{}", self.port)
     }
 
-    async fn try_start(&self) -> Result<(), String> {
-        let kind = std::env::var("SERVER").unwrap_or_default();
-        self.call(&["start", &kind, &self.port.to_string()]).await
-    }
-
     pub async fn start(&self) {
-        self.try_start().await.unwrap();
+        control(&format!("start {}", self.port)).await;
     }
 
     /// Ends the process as a crash does (kill -9).
     pub async fn kill(&self) {
-        self.call(&["kill"]).await.unwrap();
-    }
-
-    async fn call(&self, words: &[&str]) -> Result<(), String> {
-        // Containers and TTL nodes go with the first sweep after their time: a short interval
-        // keeps the suite short.
-        let flags = "-Dzookeeper.extendedTypesEnabled=true -Dznode.container.checkIntervalMs=300";
-        let done = Command::new(script()?)
-            .args(words)
-            .arg(&self.folder)
-            .env("JVMFLAGS", flags)
-            .stdin(Stdio::null())
-            .output()
-            .await
-            .map_err(|error| format!("server.sh: {error}"))?;
-        if done.status.success() {
-            return Ok(());
-        }
-        Err(format!(
-            "server.sh {}: {}",
-            words[0],
-            String::from_utf8_lossy(&done.stderr)
-        ))
+        control(&format!("kill {}", self.port)).await;
     }
 }
 
-/// `interop/harness/server.sh`.
-fn script() -> Result<PathBuf, String> {
-    let script = std::env::var_os("SERVER_SH").ok_or("SERVER_SH is not set")?;
-    Ok(PathBuf::from(script))
+/// Sends a request to `harness/control.py`, and returns the value of its reply.
+async fn control(request: &str) -> String {
+    let address = format!("127.0.0.1:{}", std::env::var("HARNESS_PORT").unwrap());
+    let mut stream = TcpStream::connect(address).await.unwrap();
+    let (line, mut reply) = (format!("{request}\n"), String::new());
+    stream.write_all(line.as_bytes()).await.unwrap();
+    stream.read_to_string(&mut reply).await.unwrap();
+    reply.strip_prefix("ok ").expect(&reply).to_owned()
 }
 
 impl Env {
     /// Gives this check a server that it may kill.
     pub async fn own_server(&mut self) {
-        let folder = self.folder.join(format!("server-of-{}", &self.path[1..]));
-        self.server = Server::new(folder).await.unwrap();
+        self.server = Server::new().await;
     }
 
     /// The path of a node under this check's own.
@@ -209,44 +169,13 @@ fn note_panics() {
 /// Runs the checks (those named in `wanted`, if any) and gives the exit code.
 pub async fn run_all(checks: &[Check], wanted: &[String]) -> i32 {
     note_panics();
-    let folder = std::env::temp_dir().join(format!("zooid-rust-{}", std::process::id()));
-    let code = tokio::select! {
-        code = run_in(&folder, checks, wanted) => code,
-        () = asked_to_end() => 143,
-    };
-    let started = std::mem::take(&mut *STARTED.lock().unwrap());
-    for server in started {
-        server.kill().await;
-    }
-    let _ = std::fs::remove_dir_all(&folder);
-    code
-}
-
-async fn asked_to_end() {
-    let mut terminate = signal(SignalKind::terminate()).expect("a signal handler");
-    let mut interrupt = signal(SignalKind::interrupt()).expect("a signal handler");
-    tokio::select! {
-        _ = terminate.recv() => {}
-        _ = interrupt.recv() => {}
-    }
-}
-
-async fn run_in(folder: &Path, checks: &[Check], wanted: &[String]) -> i32 {
     let names: Vec<String> = checks.iter().map(|c| c.name.replace('_', "-")).collect();
     if let Some(name) = wanted.iter().find(|name| !names.contains(name)) {
         let names = names.join(", ");
-        say(format_args!(
-            "FAIL {name}: unknown check; expected one of {names}"
-        ));
+        println!("FAIL {name}: unknown check; expected one of {names}");
         return 2;
     }
-    let shared = match Server::new(folder.join("server")).await {
-        Ok(server) => server,
-        Err(error) => {
-            say(format_args!("FAIL start: {error}"));
-            return 1;
-        }
-    };
+    let shared = Server::new().await;
     let places = Arc::new(Semaphore::new(AT_ONCE));
     let mut running = Vec::new();
     for check in checks {
@@ -255,7 +184,6 @@ async fn run_in(folder: &Path, checks: &[Check], wanted: &[String]) -> i32 {
             continue;
         }
         let env = Env {
-            folder: folder.to_owned(),
             server: shared.clone(),
             path: format!("/{name}"),
         };
@@ -277,22 +205,16 @@ async fn run_in(folder: &Path, checks: &[Check], wanted: &[String]) -> i32 {
         match task.await.unwrap_or_else(|error| Some(error.to_string())) {
             None => {
                 passed += 1;
-                say(format_args!("ok {name}"));
+                println!("ok {name}");
             }
             Some(failure) => {
                 failed += 1;
-                say(format_args!("FAIL {name}: {}", failure.replace('\n', " ")));
+                println!("FAIL {name}: {}", failure.replace('\n', " "));
             }
         }
     }
-    say(format_args!("{passed} passed, {failed} failed"));
+    println!("{passed} passed, {failed} failed");
     if failed == 0 && passed > 0 { 0 } else { 1 }
-}
-
-/// Prints a line; a reader that stops reading (`run | head`) must not end the suite before its
-/// servers.
-fn say(line: std::fmt::Arguments<'_>) {
-    let _ = writeln!(std::io::stdout(), "{line}");
 }
 
 /// A flag that one task sets and others read.

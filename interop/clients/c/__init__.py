@@ -1,0 +1,1 @@
+"""Debian's C client: its library and its shell."""
