@@ -8,7 +8,7 @@ use crate::{repo, target, tools, zooid};
 
 /// Runs Kafka on Zooid: topics, messages, a server crash and restart, and a broker failover.
 pub(crate) fn kafka() -> Result<bool> {
-    for tool in ["java", "mvn"] {
+    for tool in ["python3", "java", "mvn"] {
         if let Err(reason) = tools::provide(tool) {
             bail!("{reason}");
         }
@@ -18,15 +18,13 @@ pub(crate) fn kafka() -> Result<bool> {
         succeed(Command::new("cargo").args(["build", "--release", "--package", "zooid-cli"]))?;
     }
     println!("fetching Apache Kafka (about 60 MB the first time)");
-    let suite = repo().join("interop/clients/kafka");
-    for step in ["install", "run"] {
-        succeed(
-            Command::new(suite.join(step))
-                .env("SERVER", "zooid")
-                .env("ZOOID", zooid())
-                .env("INTEROP_OUT", target().join("interop")),
-        )?;
-    }
+    succeed(
+        Command::new(repo().join("interop/run"))
+            .arg("kafka")
+            .env("SERVER", "zooid")
+            .env("ZOOID", zooid())
+            .env("INTEROP_OUT", target().join("interop")),
+    )?;
     Ok(true)
 }
 

@@ -36,7 +36,7 @@ final class Ctx implements AutoCloseable {
     }
 
     Proxy proxy() throws Exception {
-        return keep(new Proxy(server.port));
+        return keep(new Proxy(server.port()));
     }
 
     synchronized <T extends AutoCloseable> T keep(T resource) {

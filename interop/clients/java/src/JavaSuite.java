@@ -1,27 +1,11 @@
 package zooid.interop;
 
-import java.nio.file.Path;
+import java.util.Arrays;
 
-/** The official Java client against one standalone server. The argument is a directory for the servers. */
+/** The official Java client against one standalone server. The arguments are the ports of the servers. */
 final class JavaSuite {
-    private static final String[] CONFIG = {
-        // Faster time than the default: sessions of 1 s, and expiry within half a second of it.
-        "tickTime=500",
-        "extendedTypesEnabled=true",
-        "enforceQuota=true",
-        "DigestAuthenticationProvider.superDigest=super:D/InIHSb7yEEbrWz8b9l71RjZJU=",
-    };
-    /** The sweeper's period has no key in the configuration file, it is a system property without prefix. */
-    private static final String FLAGS = "-Dznode.container.checkIntervalMs=200";
-
     public static void main(String[] args) throws Exception {
-        Path tmp = Path.of(args[0]);
-        String[] reconfig = java.util.Arrays.copyOf(CONFIG, CONFIG.length + 1);
-        reconfig[CONFIG.length] = "reconfigEnabled=true";
-        Server[] servers = new Server[5];
-        Threads.run(servers.length, i ->
-                servers[i] = Server.start(tmp, "server" + i, FLAGS, i == 1 ? reconfig : CONFIG));
-
+        Server[] servers = Arrays.stream(args).map(Server::new).toArray(Server[]::new);
         Suite suite = new Suite();
         Server main = servers[0];
         // The slow checks first: they end while the quick ones run.

@@ -12,7 +12,6 @@ import java.util.concurrent.ConcurrentHashMap;
 
 /** A wire that can be cut: bytes go both ways until {@link #cut}, connections are refused until {@link #heal}. */
 final class Proxy implements AutoCloseable {
-    final int port = Server.freePort();
     private final int target;
     private final ServerSocket listener = new ServerSocket();
     private final Set<Socket> sockets = ConcurrentHashMap.newKeySet();
@@ -20,12 +19,12 @@ final class Proxy implements AutoCloseable {
 
     Proxy(int target) throws IOException {
         this.target = target;
-        listener.bind(new InetSocketAddress(InetAddress.getLoopbackAddress(), port));
+        listener.bind(new InetSocketAddress(InetAddress.getLoopbackAddress(), 0));
         background(this::accept);
     }
 
     String hosts() {
-        return "127.0.0.1:" + port;
+        return "127.0.0.1:" + listener.getLocalPort();
     }
 
     void cut() throws IOException {

@@ -14,6 +14,10 @@ final class Checks {
         }
     }
 
+    interface Scenario {
+        void run() throws Exception;
+    }
+
     private final long started = System.nanoTime();
     private int passed;
     private int failed;
@@ -59,10 +63,19 @@ final class Checks {
         System.out.println("ok " + name);
     }
 
-    /** Prints the last line of the suite; true when nothing failed. */
-    boolean summary() {
+    /** Runs the scenario, prints the totals and exits. */
+    void run(Scenario scenario) {
+        try {
+            scenario.run();
+        } catch (Failed e) {
+            fail(e.check, e.getMessage());
+        } catch (Exception e) {
+            e.printStackTrace();
+            fail("scenario", e.toString());
+        }
         System.out.println(passed + " passed, " + failed + " failed");
-        return failed == 0;
+        // Clients that hang in close() must not keep a failed run alive.
+        Runtime.getRuntime().halt(failed == 0 ? 0 : 1);
     }
 
     private static boolean holds(Callable<Boolean> condition) throws Failed, InterruptedException {

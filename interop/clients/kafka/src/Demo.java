@@ -1,4 +1,3 @@
-import java.nio.file.Path;
 import java.time.Duration;
 import java.util.BitSet;
 import java.util.HashMap;
@@ -25,13 +24,13 @@ import org.apache.kafka.common.KafkaFuture;
 import org.apache.kafka.common.TopicPartition;
 import org.apache.kafka.common.TopicPartitionInfo;
 import org.apache.kafka.common.config.ConfigResource;
+import zooid.interop.Server;
 
 /**
  * Kafka in ZooKeeper mode on the server under test: two brokers, a producer that never pauses, and
  * SIGKILL for the server (twice) and for a broker.
  *
- * <p>Arguments: the path of server.sh, the kind of server, its port, its directory, a directory for
- * the brokers; then what {@link Secured} needs: a directory with stores, a plain port and one for TLS.
+ * <p>Arguments: the server's port, and the brokers' session timeout in milliseconds.
  */
 public final class Demo {
     private static final Duration LIMIT = Duration.ofSeconds(120);
@@ -41,49 +40,35 @@ public final class Demo {
 
     private final Checks checks = new Checks();
     private final Server server;
-    private final Broker first;
-    private final Broker second;
+    private final Broker first = new Broker(1);
+    private final Broker second = new Broker(2);
     private final Tree tree;
-    private final Secured secured;
+    private final int sessionTimeoutMs;
     private Load load;
 
     private Demo(String[] args) throws Exception {
-        Path script = Path.of(args[0]);
-        Path dir = Path.of(args[4]);
-        server = new Server(script, args[1], Integer.parseInt(args[2]), Path.of(args[3]), List.of());
-        secured = new Secured(checks, Path.of(args[5]), script, args[1], Integer.parseInt(args[6]), Integer.parseInt(args[7]));
-        first = new Broker(1, dir, server.address());
-        second = new Broker(2, dir, server.address());
-        tree = new Tree(server.address());
+        server = new Server(args[0]);
+        sessionTimeoutMs = Integer.parseInt(args[1]);
+        tree = new Tree(server.hosts());
     }
 
     public static void main(String[] args) throws Exception {
         Demo demo = new Demo(args);
-        // Clients that hang in close() must not keep a failed run alive.
-        Runtime.getRuntime().halt(demo.run() ? 0 : 1);
+        demo.checks.run(demo::run);
     }
 
-    private boolean run() {
-        try {
-            firstBroker();
-            produceAndConsume();
-            serverKilled();
-            topicsChange();
-            secondBroker();
-            acls();
-            controllerKilled();
-            serverKilledAgain();
-            firstBrokerReturns();
-            everythingKept();
-            brokerEnds();
-            secured.run();
-        } catch (Checks.Failed e) {
-            checks.fail(e.check, e.getMessage());
-        } catch (Exception e) {
-            e.printStackTrace();
-            checks.fail("scenario", e.toString());
-        }
-        return checks.summary();
+    private void run() throws Exception {
+        firstBroker();
+        produceAndConsume();
+        serverKilled();
+        topicsChange();
+        secondBroker();
+        acls();
+        controllerKilled();
+        serverKilledAgain();
+        firstBrokerReturns();
+        everythingKept();
+        brokerEnds();
     }
 
     private void firstBroker() throws Exception {
@@ -132,7 +117,7 @@ public final class Demo {
         checks.equal("broker-session-kept", broker, tree.life("/brokers/ids/1"));
         checks.equal("controller-kept", controller, tree.life("/controller"));
         checks.equal("controller-epoch-kept", epoch, tree.controllerEpoch());
-        checks.check("broker-saw-no-expiry", !first.logContains("Session expired"), () -> "see its log");
+        checks.check("broker-saw-no-expiry", !first.sawExpiry(), () -> "see its log");
         awaitMessages("produce-after-the-restart", 300);
         compare("no-message-lost", 1);
     }
@@ -219,7 +204,7 @@ public final class Demo {
         awaitController("broker-2-takes-the-controller-over", 2);
         double seconds = (System.nanoTime() - killed) / 1e9;
         checks.say("broker 2 is the controller after %.1f s (session timeout %.0f s)", seconds,
-                Broker.SESSION_TIMEOUT_MS / 1e3);
+                sessionTimeoutMs / 1e3);
         // A ping is at most a third of the timeout old; far earlier means that a lost connection ended it.
         checks.check("session-outlives-its-connection", seconds > 2, () -> "gone after " + seconds + " s");
         awaitBrokers("broker-1-is-gone", "2");
@@ -246,7 +231,7 @@ public final class Demo {
         awaitMessages("produce-while-down-again", 300);
         // No synchronisation: the length of the outage is what is tested. Sessions do not age
         // while there is no server, and one that had ended does not come back with it.
-        long left = Broker.SESSION_TIMEOUT_MS + 1000 - (System.nanoTime() - killed) / 1_000_000;
+        long left = sessionTimeoutMs + 1000 - (System.nanoTime() - killed) / 1_000_000;
         Thread.sleep(Math.max(0, left));
         checks.say("the server starts again");
         server.start();
@@ -285,8 +270,8 @@ public final class Demo {
     private void awaitBrokers(String name, String... ids) throws Exception {
         checks.await(name, LIMIT, () -> {
             for (Broker broker : List.of(first, second)) {
-                if (List.of(ids).contains(Integer.toString(broker.id)) && !broker.alive()) {
-                    throw new Checks.Failed(name, "broker " + broker.id + " ended, see its log");
+                if (List.of(ids).contains(Integer.toString(broker.id())) && !broker.alive()) {
+                    throw new Checks.Failed(name, "broker " + broker.id() + " ended, see its log");
                 }
             }
             return tree.children("/brokers/ids").equals(List.of(ids));

@@ -1,4 +1,3 @@
-import java.nio.file.Path;
 import java.time.Duration;
 import java.util.ArrayList;
 import java.util.LinkedHashSet;
@@ -10,76 +9,57 @@ import java.util.stream.Collectors;
 import org.apache.kafka.clients.admin.Admin;
 import org.apache.kafka.clients.admin.AdminClientConfig;
 import org.apache.kafka.clients.admin.NewTopic;
+import zooid.interop.Server;
 
 /**
  * Kafka in ZooKeeper mode on an ensemble of three that moves: two brokers, a producer and a consumer that never pause.
  * The servers are Apache ZooKeeper and become the kind under test, one after the other; then SIGKILL for the leader of
  * the ensemble, again and again, until each server was killed; then the way back. No broker loses its session.
  *
- * <p>Arguments: the path of server.sh, the kind under test, a directory for the brokers, PORT=DIR of each of the
- * three servers, which run as Apache ZooKeeper, and further lines of their zoo.cfg.
+ * <p>Arguments: the kind under test, the number of leader kills, and the ports of three Apache ZooKeeper servers.
  */
 public final class Leaders {
     private static final Duration LIMIT = Duration.ofSeconds(120);
     private static final String ORDERS = "orders";
     private static final short REPLICAS = 2;
-    private static final int LEADERS = 3;
     private static final String FIRST = "java";
-    /** The default of Kafka. No broker may lose its session while a server is away. */
-    private static final int BROKER_SESSION_MS = 18_000;
 
     private final Checks checks = new Checks();
-    private final List<Server> servers = new ArrayList<>();
-    private final List<Broker> brokers;
+    private final List<Server> servers;
+    private final List<Broker> brokers = List.of(new Broker(1), new Broker(2));
     private final Tree tree;
     private final String kind;
+    private final int leaderKills;
     private Load load;
     private Reader reader;
 
     private Leaders(String[] args) throws Exception {
-        List<String> words = List.of(args);
-        List<String> settings = words.subList(6, words.size());
-        for (String place : words.subList(3, 6)) {
-            int equals = place.indexOf('=');
-            servers.add(new Server(Path.of(args[0]), FIRST, Integer.parseInt(place.substring(0, equals)),
-                    Path.of(place.substring(equals + 1)), settings));
-        }
-        String all = servers.stream().map(Server::address).collect(Collectors.joining(","));
-        Path dir = Path.of(args[2]);
-        kind = args[1];
-        brokers = List.of(new Broker(1, dir, all, BROKER_SESSION_MS), new Broker(2, dir, all, BROKER_SESSION_MS));
-        tree = new Tree(all);
+        kind = args[0];
+        leaderKills = Integer.parseInt(args[1]);
+        servers = List.of(args).stream().skip(2).map(Server::new).toList();
+        tree = new Tree(servers.stream().map(Server::hosts).collect(Collectors.joining(",")));
     }
 
     public static void main(String[] args) throws Exception {
         Leaders leaders = new Leaders(args);
-        // Clients that hang in close() must not keep a failed run alive.
-        Runtime.getRuntime().halt(leaders.run() ? 0 : 1);
+        leaders.checks.run(leaders::run);
     }
 
-    private boolean run() {
-        try {
-            brokersStart();
-            moved("move", kind);
-            Set<Server> spared = new LinkedHashSet<>(servers);
-            for (int kill = 1; kill <= LEADERS; kill++) {
-                Server leader = leader("kill-" + kill);
-                killed("kill-" + kill, leader);
-                spared.remove(leader);
-            }
-            // Of equal servers the one with the highest number leads: the first may never come to that.
-            for (Server server : spared) {
-                killed("kill-of-a-follower", server);
-            }
-            moved("move-back", FIRST);
-            everythingKept();
-        } catch (Checks.Failed e) {
-            checks.fail(e.check, e.getMessage());
-        } catch (Exception e) {
-            e.printStackTrace();
-            checks.fail("scenario", e.toString());
+    private void run() throws Exception {
+        brokersStart();
+        moved("move", kind);
+        Set<Server> spared = new LinkedHashSet<>(servers);
+        for (int kill = 1; kill <= leaderKills; kill++) {
+            Server leader = leader("kill-" + kill);
+            killed("kill-" + kill, leader);
+            spared.remove(leader);
         }
-        return checks.summary();
+        // Of equal servers the one with the highest number leads: the first may never come to that.
+        for (Server server : spared) {
+            killed("kill-of-a-follower", server);
+        }
+        moved("move-back", FIRST);
+        everythingKept();
     }
 
     private void brokersStart() throws Exception {
@@ -110,12 +90,10 @@ public final class Leaders {
             String step = name + "-" + (order.indexOf(server) + 1);
             Map<String, Tree.Life> before = lives();
             int epoch = tree.controllerEpoch();
-            checks.say("%s: %s, %s, becomes %s; %d messages acknowledged", step, server.address(), server.kind(), to,
-                    load.acknowledged());
+            checks.say("%s: %s becomes %s; %d messages acknowledged", step, server.hosts(), to, load.acknowledged());
             server.stop();
             awaitMessages(step + "-produce-without-it", 200);
-            server.become(to);
-            server.start();
+            server.startAs(to);
             kept(step, before, epoch);
         }
         leader(name + "-behind-it");
@@ -124,18 +102,19 @@ public final class Leaders {
     private void killed(String name, Server victim) throws Exception {
         Map<String, Tree.Life> before = lives();
         int epoch = tree.controllerEpoch();
-        checks.say("%s: kill -9 of %s; %d messages acknowledged", name, victim.address(),
+        checks.say("%s: kill -9 of %s; %d messages acknowledged", name, victim.hosts(),
                 load.acknowledged());
         victim.kill();
         long killed = System.nanoTime();
+        String topic = name + "-" + victim.port();
         try (Admin admin = admin()) {
-            create(admin, name);
+            create(admin, topic);
             checks.say("a topic is created %.2f s after the kill", (System.nanoTime() - killed) / 1e9);
         }
-        checks.check(name + "-topic-is-created", tree.exists("/brokers/topics/" + name), () -> "no node of it");
+        checks.check(name + "-topic-is-created", tree.exists("/brokers/topics/" + topic), () -> "no node of it");
         awaitMessages(name + "-produce-without-it", 500);
         Server next = leader(name);
-        checks.check(name + "-another-leads", next != victim, () -> next.address() + " leads and is dead");
+        checks.check(name + "-another-leads", next != victim, () -> next.hosts() + " leads and is dead");
         victim.start();
         kept(name, before, epoch);
     }
@@ -148,8 +127,8 @@ public final class Leaders {
         checks.equal(name + "-sessions-and-controller-kept", before, lives());
         checks.equal(name + "-controller-epoch-kept", epoch, tree.controllerEpoch());
         for (Broker broker : brokers) {
-            checks.check(name + "-broker-" + broker.id + "-saw-no-expiry",
-                    broker.alive() && !broker.logContains("Session expired"), () -> "see its log");
+            checks.check(name + "-broker-" + broker.id() + "-saw-no-expiry",
+                    broker.alive() && !broker.sawExpiry(), () -> "see its log");
         }
     }
 
@@ -163,8 +142,8 @@ public final class Leaders {
         checks.say("%d messages were acknowledged", load.acknowledged());
         checks.check("no-message-lost", wrong.isEmpty(), () -> wrong);
         for (Server server : servers) {
-            try (Tree one = new Tree(server.address())) {
-                checks.equal("same-topics-at-" + server.address(), tree.children("/brokers/topics"),
+            try (Tree one = new Tree(server.hosts())) {
+                checks.equal("same-topics-at-" + server.hosts(), tree.children("/brokers/topics"),
                         one.children("/brokers/topics"));
             }
         }

@@ -35,6 +35,7 @@ final class Load implements AutoCloseable {
         Properties settings = new Properties();
         settings.put(ProducerConfig.BOOTSTRAP_SERVERS_CONFIG, bootstrap);
         settings.put(ProducerConfig.ACKS_CONFIG, "all");
+        settings.put(ProducerConfig.LINGER_MS_CONFIG, Integer.getInteger("linger.ms", 0));
         settings.put(ProducerConfig.ENABLE_IDEMPOTENCE_CONFIG, true);
         // The default of five minutes would hide the second broker from a producer that knows the first.
         settings.put(ProducerConfig.METADATA_MAX_AGE_CONFIG, 2000);

@@ -1,4 +1,3 @@
-import java.nio.file.Path;
 import java.time.Duration;
 import java.util.List;
 import java.util.Map;
@@ -8,49 +7,25 @@ import org.apache.kafka.clients.admin.AdminClientConfig;
 import org.apache.kafka.clients.admin.NewTopic;
 
 /**
- * A broker that reaches its ZooKeeper server over TLS, with a client certificate, and logs in with SASL. The stores and
- * JAAS files are those that `run` has made.
+ * A broker that reaches its ZooKeeper server over TLS, with a client certificate, and logs in with SASL.
+ *
+ * <p>The argument is the server's plaintext address, for reading the tree.
  */
 final class Secured {
     private static final Duration LIMIT = Duration.ofSeconds(60);
     private static final String TOPIC = "sealed";
 
-    private final Checks checks;
-    private final Path stores;
-    private final Server server;
-    private final int securePort;
+    private final Checks checks = new Checks();
 
-    /** The server's ports are a plain one, for a look at the tree, and one for TLS. */
-    Secured(Checks checks, Path stores, Path script, String kind, int port, int securePort) {
-        this.checks = checks;
-        this.stores = stores;
-        this.securePort = securePort;
-        server = new Server(script, kind, port, stores.resolve("server"), List.of(
-                "serverCnxnFactory=org.apache.zookeeper.server.NettyServerCnxnFactory",
-                "secureClientPort=" + securePort,
-                // Kafka speaks 1.2 with ZooKeeper, unless its properties say otherwise.
-                "ssl.enabledProtocols=TLSv1.2,TLSv1.3",
-                "ssl.keyStore.location=" + stores.resolve("keys.p12"),
-                "ssl.keyStore.password=changeit",
-                "ssl.trustStore.location=" + stores.resolve("trust.p12"),
-                "ssl.trustStore.password=changeit",
-                "authProvider.1=org.apache.zookeeper.server.auth.SASLAuthenticationProvider",
-                "fips-mode=false"));
+    public static void main(String[] args) {
+        Secured secured = new Secured();
+        secured.checks.run(() -> secured.run(args[0]));
     }
 
-    void run() throws Exception {
+    private void run(String address) throws Exception {
         checks.say("a broker over TLS and with SASL");
-        server.start();
-        Broker broker = new Broker(3, stores.resolveSibling("kafka"), "127.0.0.1:" + securePort, Broker.SESSION_TIMEOUT_MS, """
-                zookeeper.clientCnxnSocket=org.apache.zookeeper.ClientCnxnSocketNetty
-                zookeeper.ssl.client.enable=true
-                zookeeper.ssl.keystore.location=%1$s/keys.p12
-                zookeeper.ssl.keystore.password=changeit
-                zookeeper.ssl.truststore.location=%1$s/trust.p12
-                zookeeper.ssl.truststore.password=changeit
-                zookeeper.set.acl=true
-                """.formatted(stores), List.of("-Djava.security.auth.login.config=" + stores.resolve("kafka.jaas")));
-        try (Tree tree = new Tree(server.address())) {
+        Broker broker = new Broker(3);
+        try (Tree tree = new Tree(address)) {
             broker.start();
             checks.await("secured-broker-registers", LIMIT, () -> {
                 if (!broker.alive()) {
@@ -62,9 +37,6 @@ final class Secured {
             List<String> rights = tree.rights("/brokers/topics/" + TOPIC);
             checks.check("secured-nodes-belong-to-the-user", rights.contains("31 sasl:kafka"), () -> "found " + rights);
             checks.check("secured-nodes-are-not-for-all", !rights.contains("31 world:anyone"), () -> "found " + rights);
-        } finally {
-            broker.kill();
-            server.kill();
         }
     }
 

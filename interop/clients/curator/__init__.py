@@ -1,0 +1,1 @@
+"""Apache Curator and its recipes."""
