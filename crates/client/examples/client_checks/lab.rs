@@ -2,7 +2,6 @@
 
 use std::future::{Future, poll_fn};
 use std::pin::pin;
-use std::process::Command;
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::task::Poll;
 use std::time::Duration;
@@ -22,10 +21,8 @@ pub(crate) type Failure = Box<dyn std::error::Error + Send + Sync>;
 pub(crate) type Outcome = Result<(), Failure>;
 
 pub(crate) struct Lab {
-    server_sh: String,
     pub(crate) kind: String,
     pub(crate) port: u16,
-    dir: String,
     /// The server's 3.x minor version. Older releases do not support all calls.
     pub(crate) minor: u32,
     numbers: AtomicU32,
@@ -33,16 +30,14 @@ pub(crate) struct Lab {
 
 impl Lab {
     /// `release` is that of a server of Apache ZooKeeper, such as `3.5.10`.
-    pub(crate) fn new([server_sh, kind, port, dir]: [&String; 4], release: Option<&String>) -> Lab {
+    pub(crate) fn new(kind: &str, port: &str, release: Option<&String>) -> Lab {
         let minor = match release {
             Some(release) => release.split('.').nth(1).and_then(|n| n.parse().ok()),
             None => Some(NEWEST),
         };
         Lab {
-            server_sh: server_sh.clone(),
-            kind: kind.clone(),
+            kind: kind.to_owned(),
             port: port.parse().expect("a port"),
-            dir: dir.clone(),
             minor: minor.expect("a release such as 3.5.10"),
             numbers: AtomicU32::new(0),
         }
@@ -74,18 +69,16 @@ impl Lab {
         Client::connect(&address, options()).await
     }
 
-    /// Runs a command of the server script on a blocking thread.
+    /// Sends a request about the server to `interop/harness/control.py`.
     pub(crate) async fn server(&self, verb: &str) -> Outcome {
-        let mut command = Command::new(&self.server_sh);
-        match verb {
-            "start" => command.args([verb, &self.kind, &self.port.to_string(), &self.dir]),
-            _ => command.args([verb, &self.dir]),
-        };
-        let status = tokio::task::spawn_blocking(move || command.status()).await??;
-        if status.success() {
-            Ok(())
-        } else {
-            Err(format!("server.sh {verb}: {status}").into())
+        let harness = format!("127.0.0.1:{}", std::env::var("HARNESS_PORT")?);
+        let mut stream = TcpStream::connect(harness).await?;
+        let (line, mut reply) = (format!("{verb} {}\n", self.port), String::new());
+        stream.write_all(line.as_bytes()).await?;
+        stream.read_to_string(&mut reply).await?;
+        match reply.as_str() {
+            "ok " => Ok(()),
+            _ => Err(format!("{verb}: {reply}").into()),
         }
     }
 }

@@ -1,7 +1,7 @@
-//! Tests the client against a real server: `client_checks SERVER_SH KIND PORT DIR NAME [RELEASE]`.
+//! Tests the client against a real server: `client_checks KIND PORT [RELEASE]`.
 //! See `interop/run client`.
 //!
-//! Each check uses its own subtree and prints one line that starts with the server's name.
+//! Each check uses its own subtree and prints one line.
 
 mod lab;
 
@@ -689,20 +689,19 @@ const CHECKS: &[(&str, Check)] = checks![
 #[tokio::main]
 async fn main() {
     let args: Vec<String> = std::env::args().collect();
-    let [_, server_sh, kind, port, dir, name, release @ ..] = &args[..] else {
-        eprintln!("usage: client_checks SERVER_SH zooid|java PORT DIR NAME [RELEASE]");
+    let [_, kind, port, release @ ..] = &args[..] else {
+        eprintln!("usage: client_checks zooid|java PORT [RELEASE]");
         std::process::exit(2);
     };
-    let lab = Arc::new(Lab::new([server_sh, kind, port, dir], release.first()));
+    let lab = Arc::new(Lab::new(kind, port, release.first()));
     let (mut passed, mut failed) = (0, 0);
-    for (check_name, check) in CHECKS {
+    for (name, check) in CHECKS {
         if SINCE
             .iter()
-            .any(|(one, minor)| one == check_name && lab.minor < *minor)
+            .any(|(one, minor)| one == name && lab.minor < *minor)
         {
             continue;
         }
-        let name = format!("{name} {check_name}");
         // Run each check in its own task, so that a panic fails only that check.
         let outcome = timeout(3 * DEADLINE, tokio::spawn(check(lab.clone()))).await;
         let why = match outcome {

@@ -1,0 +1,1 @@
+"""The load generator, and benchmarks that use it."""
