@@ -22,9 +22,10 @@ mod shrink;
 mod variant;
 mod vocabulary;
 
-use std::process::ExitCode;
+use std::os::unix::process::CommandExt;
+use std::process::{self, ExitCode};
 
-use anyhow::Result;
+use anyhow::{Context, Result};
 use clap::{Parser, Subcommand};
 
 #[derive(Debug, Parser)]
@@ -43,7 +44,16 @@ enum Command {
 }
 
 fn main() -> Result<ExitCode> {
-    let (passed, failed) = match Cli::parse().command {
+    let cli = Cli::parse();
+    // A direct invocation restarts under the harness, which provides the servers.
+    if std::env::var_os(server::HARNESS_PORT).is_none() {
+        let error = process::Command::new(concat!(env!("CARGO_MANIFEST_DIR"), "/../../run"))
+            .args(["differential", "driver"])
+            .args(std::env::args_os().skip(1))
+            .exec();
+        return Err(error).context("cannot start interop/run");
+    }
+    let (passed, failed) = match cli.command {
         Command::Fuzz(options) => fuzz::run(&options)?,
         Command::Checklist(options) => checklist::run(&options)?,
     };

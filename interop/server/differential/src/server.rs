@@ -1,24 +1,17 @@
-//! Starting and ending the servers, by `interop/harness/server.sh`.
+//! Requests servers from `driver.py`, and compares the digests of members.
 
 use std::collections::HashMap;
 use std::io::{Read, Write};
 use std::net::{Ipv4Addr, TcpStream};
-use std::path::{Path, PathBuf};
-use std::process::Command;
-use std::sync::atomic::{AtomicU64, Ordering};
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::Duration;
 
 use anyhow::{Context, Result, bail};
 
-/// Lines of a log that tell why a server ended.
-const LAST_LINES: usize = 40;
+/// The variable with the port of `interop/harness/control.py`.
+pub(crate) const HARNESS_PORT: &str = "HARNESS_PORT";
 
 /// How long a server may take for the answer to a four-letter word.
 const PATIENCE: Duration = Duration::from_secs(20);
-
-/// Lines of members. Nobody loses its leader because the machine stands still for seconds.
-/// With `fastFailover`, resuming a session consumes a zxid, which it does not in Apache ZooKeeper.
-const MEMBERS: [&str; 3] = ["initLimit=150", "syncLimit=100", "fastFailover=false"];
 
 /// Whose server it is.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
@@ -48,16 +41,11 @@ impl Kind {
     }
 }
 
-/// A running server with a directory of its own; dropping it ends the process and removes the
-/// directory.
+/// A running server. Dropping it kills the process and removes its data.
 #[derive(Debug)]
 pub(crate) struct Server {
     pub(crate) kind: Kind,
     pub(crate) port: u16,
-    dir: PathBuf,
-    cfg: Vec<String>,
-    flags: Vec<String>,
-    keep: bool,
     /// How many wrong digests it counted beyond those of the leader when it had started.
     wrong_at_start: i64,
 }
@@ -65,57 +53,26 @@ pub(crate) struct Server {
 impl Server {
     /// Starts a server on an empty directory.
     pub(crate) fn start(kind: Kind, cfg: &[&str], flags: &[&str]) -> Result<Server> {
-        let mut server = Server::prepare(kind, cfg, flags)?;
-        server.boot()?;
-        Ok(server)
+        Ok(Server::create("standalone", &[kind], cfg, flags)?.remove(0))
     }
 
     /// Starts the members of an ensemble on empty directories. The last one leads, if it wins the
     /// election.
     pub(crate) fn ensemble(kinds: &[Kind], cfg: &[&str], flags: &[&str]) -> Result<Vec<Server>> {
-        let ports = free_ports(2 * kinds.len())?;
-        let mut lines: Vec<String> = cfg.iter().map(|line| line.to_string()).collect();
-        lines.extend(MEMBERS.map(String::from));
-        for (at, ports) in ports.chunks(2).enumerate() {
-            let id = at + 1;
-            lines.push(format!("server.{id}=127.0.0.1:{}:{}", ports[0], ports[1]));
-        }
-        let lines: Vec<&str> = lines.iter().map(String::as_str).collect();
-        let mut members = Vec::new();
-        for (at, kind) in kinds.iter().enumerate() {
-            let member = Server::prepare(*kind, &lines, flags)?;
-            let data = member.dir.join("data");
-            std::fs::create_dir_all(&data)?;
-            std::fs::write(data.join("myid"), format!("{}\n", at + 1))?;
-            members.push(member);
-        }
-        // A start ends when the member serves, and none does alone.
-        let quorum = kinds.len() / 2 + 1;
-        let (rest, first) = members.split_at_mut(kinds.len() - quorum);
-        for some in [first, rest] {
-            std::thread::scope(|scope| {
-                let starts: Vec<_> = some
-                    .iter_mut()
-                    .map(|member| scope.spawn(|| member.boot()))
-                    .collect();
-                starts
-                    .into_iter()
-                    .try_for_each(|start| start.join().expect("starting does not panic"))
-            })?;
-        }
-        Ok(members)
+        Server::create("ensemble", kinds, cfg, flags)
     }
 
-    fn prepare(kind: Kind, cfg: &[&str], flags: &[&str]) -> Result<Server> {
-        Ok(Server {
-            kind,
-            port: 0,
-            dir: fresh_dir()?,
-            cfg: cfg.iter().map(|line| line.to_string()).collect(),
-            flags: flags.iter().map(|flag| flag.to_string()).collect(),
-            keep: false,
-            wrong_at_start: 0,
-        })
+    fn create(verb: &str, kinds: &[Kind], cfg: &[&str], flags: &[&str]) -> Result<Vec<Server>> {
+        let letters: String = kinds.iter().map(|kind| &kind.name()[..1]).collect();
+        let ports = control(&[&[verb, &letters], cfg, flags].concat().join(" "))?;
+        let servers = kinds.iter().zip(ports.split(' ')).map(|(&kind, port)| {
+            Ok(Server {
+                kind,
+                port: port.parse()?,
+                wrong_at_start: 0,
+            })
+        });
+        servers.collect()
     }
 
     /// The epoch of the ensemble, which is how many leaders it had, and whether this member leads.
@@ -210,87 +167,33 @@ impl Server {
         Ok(answer)
     }
 
-    fn boot(&mut self) -> Result<()> {
-        self.port = free_ports(1)?[0];
-        let port = self.port.to_string();
-        let dir = self.dir.to_string_lossy().into_owned();
-        let mut words = vec!["start", self.kind.name(), &port, &dir];
-        words.extend(self.cfg.iter().map(String::as_str));
-        let output = script(&words, &self.flags.join(" "))?;
-        if output.status.success() {
-            return Ok(());
-        }
-        self.keep = true;
-        let why = String::from_utf8_lossy(&output.stderr);
-        bail!("{} does not start: {why}", self.kind.name())
-    }
-
     /// Ends the server like a crash and starts it again on its data.
     pub(crate) fn crash_and_restart(&mut self) -> Result<()> {
-        self.end("kill");
-        self.boot()
+        control(&format!("kill {}", self.port))?;
+        control(&format!("start {}", self.port)).map(drop)
     }
 
-    /// The end of the log if the server does not take connections any more, or is a member of an
-    /// ensemble, which may have left it.
+    /// The end of the log if the server has exited, or is a member, which may have left its ensemble.
     pub(crate) fn last_words(&self) -> Option<String> {
-        let member = self.cfg.iter().any(|line| line.starts_with("server."));
-        if !member && TcpStream::connect((Ipv4Addr::LOCALHOST, self.port)).is_ok() {
-            return None;
-        }
-        let log = std::fs::read_to_string(self.dir.join("server.log")).unwrap_or_default();
-        let lines: Vec<&str> = log.lines().rev().take(LAST_LINES).collect();
-        Some(lines.into_iter().rev().collect::<Vec<_>>().join("\n"))
-    }
-
-    fn end(&self, how: &str) {
-        if let Err(error) = script(&[how, &self.dir.to_string_lossy()], "") {
-            eprintln!("{error:#}");
-        }
+        let log = control(&format!("log {}", self.port));
+        log.ok().filter(|log| !log.is_empty())
     }
 }
 
 impl Drop for Server {
     fn drop(&mut self) {
-        self.end("kill");
-        if !self.keep {
-            let _ = std::fs::remove_dir_all(&self.dir);
+        if let Err(error) = control(&format!("discard {}", self.port)) {
+            eprintln!("{error:#}");
         }
     }
 }
 
-fn script(words: &[&str], flags: &str) -> Result<std::process::Output> {
-    let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../harness/server.sh");
-    Command::new(&script)
-        .args(words)
-        .env("JVMFLAGS", flags)
-        .output()
-        .with_context(|| format!("cannot run {}", script.display()))
-}
-
-/// Ports that nobody else gets: that of a server that is not started yet, or is away, stays its own.
-fn free_ports(count: usize) -> Result<Vec<u16>> {
-    let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../harness/ports.sh");
-    let output = Command::new(&script).arg(count.to_string()).output();
-    let output = output.with_context(|| format!("cannot run {}", script.display()))?;
-    let printed = String::from_utf8_lossy(&output.stdout);
-    let ports: Vec<u16> = printed.lines().flat_map(str::parse).collect();
-    if ports.len() != count {
-        bail!("ports.sh: {}", String::from_utf8_lossy(&output.stderr));
-    }
-    Ok(ports)
-}
-
-fn fresh_dir() -> Result<PathBuf> {
-    let now = SystemTime::now().duration_since(UNIX_EPOCH)?;
-    static NEXT: AtomicU64 = AtomicU64::new(0);
-    let next = NEXT.fetch_add(1, Ordering::Relaxed);
-    let name = format!(
-        "zooid-diff-{}-{}-{next}",
-        std::process::id(),
-        now.as_nanos()
-    );
-    let dir = std::env::temp_dir().join(name);
-    std::fs::create_dir_all(&dir).with_context(|| format!("cannot create {}", dir.display()))?;
-    Ok(dir)
+/// Sends a request to the harness, and returns the value of its reply.
+fn control(request: &str) -> Result<String> {
+    let port: u16 = std::env::var(HARNESS_PORT)?.parse()?;
+    let mut stream = TcpStream::connect((Ipv4Addr::LOCALHOST, port))?;
+    writeln!(stream, "{request}")?;
+    let reply = std::io::read_to_string(stream)?;
+    let value = reply.strip_prefix("ok ").map(String::from);
+    value.with_context(|| format!("{request}: {reply}"))
 }

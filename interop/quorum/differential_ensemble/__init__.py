@@ -1,0 +1,1 @@
+"""Identical requests to mixed and Apache ZooKeeper ensembles."""

@@ -1,0 +1,1 @@
+"""Identical requests to Zooid and Apache ZooKeeper."""
