@@ -1,5 +1,5 @@
 // The pictures of README.md and docs/console.md, taken of an ensemble with something to do.
-import { DEADLINE_MS, end, eventually } from './ensemble.mjs';
+import { control, DEADLINE_MS, end, eventually } from './ensemble.mjs';
 
 const folder = new URL('../../../docs/images/', import.meta.url).pathname;
 
@@ -43,8 +43,8 @@ export async function shoot(ensemble, home, visit) {
   await take('overview', '#/', wide, ({ page }) => page.waitForTimeout(LOAD_MS));
   await take('charts', '#/charts', wide, ({ page }) => page.getByRole('img', { name: 'Read latency' }).waitFor());
   await end(load);
-  await end((await ensemble.leader()).process, 'SIGKILL');
-  await eventually(() => ensemble.leader(), 'another leader');
+  await control('kill', await ensemble.leader());
+  await ensemble.leader();
   const warned = ({ page }) => page.locator('tr.down').waitFor();
   await take('phone', '#/', { viewport: { width: 390, height: 720 }, colorScheme: 'dark' }, warned);
   await take('members', '#/members', wide, warned);

@@ -3,7 +3,7 @@ import { execFileSync } from 'node:child_process';
 import { readFileSync } from 'node:fs';
 import { createRequire } from 'node:module';
 import { gunzipSync } from 'node:zlib';
-import { DEADLINE_MS, Ensemble, end, eventually } from './ensemble.mjs';
+import { control, DEADLINE_MS, Ensemble, end, eventually, SERVERS } from './ensemble.mjs';
 import { shoot } from './shots.mjs';
 
 const require = createRequire(new URL('../../../console/package.json', import.meta.url));
@@ -21,7 +21,7 @@ const QUIET = [
 ];
 
 /** Host names of the reverse proxy. The browser resolves them to the loopback address. */
-const PROXY_NAMES = ['zk.example.test', 'unlisted.example.test'];
+const PROXY_NAMES = SERVERS.proxied.names;
 const RESOLVER_RULES = `--host-resolver-rules=${PROXY_NAMES.map((name) => `MAP ${name} 127.0.0.1`).join(',')}`;
 
 const require_ = (condition, what) => {
@@ -34,7 +34,9 @@ const same = (got, want, what) =>
 const BAD = '<img src=x onerror=alert(1)>';
 const TURNED = 'evil\u202egnp.exe';
 
-const WIDTH = 100_000;
+const SAMPLED = Boolean(process.env.INTEROP_SAMPLE);
+
+const WIDTH = SAMPLED ? 20_000 : 100_000;
 /** Nodes of one transaction, which has less than `jute.maxbuffer`. */
 const TOGETHER = 5000;
 
@@ -158,7 +160,8 @@ const CHECKS = {
   },
 
   'a certificate is a login': async ({ ensemble, another }) => {
-    const { server, options } = await ensemble.guarded();
+    const server = SERVERS.guarded;
+    const options = { ignoreHTTPSErrors: true, clientCertificates: [server.certificate] };
     const { page, open, wrong } = await another(server, options);
     await page.locator('.identity', { hasText: 'super user' }).waitFor();
     await open('#/tree/');
@@ -174,11 +177,10 @@ const CHECKS = {
     await eventually(() => program.exitCode !== null || program.signalCode !== null, 'the program has lost its lock');
     same(wrong, [], 'what the page must not do');
     await page.close();
-    await end(server.process);
   },
 
   'it works behind nginx under another host name': async ({ ensemble, another }) => {
-    const { server, proxy } = await ensemble.proxied(...PROXY_NAMES);
+    const server = SERVERS.proxied;
     const shell = (line) => ensemble.shell([line], `127.0.0.1:${server.client}`);
     const { page, open, logIn, wrong } = await another(server);
     await logIn();
@@ -193,7 +195,6 @@ const CHECKS = {
     await page.goto(server.url.replace(...PROXY_NAMES));
     await page.getByText('admin.hostNames').first().waitFor();
     await page.close();
-    await Promise.all([end(proxy), end(server.process)]);
   },
 
   'links are shown, and what is closed': async ({ open, page, ensemble }) => {
@@ -449,7 +450,7 @@ const CHECKS = {
     await logIn();
     await page.evaluate(axe);
     const found = [];
-    for (const [colorScheme, width] of LOOKS) {
+    for (const [colorScheme, width] of SAMPLED ? LOOKS.slice(0, 1) : LOOKS) {
       await page.emulateMedia({ colorScheme });
       await page.setViewportSize({ width, height: 800 });
       for (const [name, hash] of Object.entries(VIEWS)) {
@@ -467,25 +468,24 @@ const CHECKS = {
     same(found, [], 'violations');
   },
 
-  'the leader dies, and the page shows it': async ({ open, page, ensemble, home }) => {
+  'the leader dies, and the page shows it': async ({ open, page, ensemble, home, leader }) => {
     await open('#/');
     await page.getByRole('heading', { name: 'Healthy' }).waitFor();
-    const leader = await ensemble.leader();
-    await end(leader.process, 'SIGKILL');
+    await control('kill', leader);
     await page.getByRole('heading', { name: 'Degraded' }).waitFor();
     await page.getByText(`server.${leader.id}`).first().waitFor();
     same(await page.locator('tr.down [data-label="Safe to stop"]').textContent(), '–', 'whether a stopped member can stop');
     await open('#/members');
-    const next = await eventually(() => ensemble.leader(), 'another leader');
+    const next = await ensemble.leader();
     await page.getByText(`leader: server ${next.id}`, { exact: true }).waitFor();
     const elections = page.getByText(/^election took \d+ ms, cause: (?!startup)/);
     await elections.first().waitFor();
-    ensemble.launch(leader);
+    await control('start', leader);
     await open('#/');
     await page.getByRole('heading', { name: 'Healthy' }).waitFor();
-    await end(home.process, 'SIGKILL');
+    await control('kill', home);
     await page.getByText('This server has not responded').waitFor();
-    ensemble.launch(home);
+    await control('start', home);
     await page.getByText('This server has not responded').waitFor({ state: 'detached' });
   },
 };
@@ -550,7 +550,7 @@ async function main() {
       failed++;
       console.log(`FAIL ${name}: ${String(error.stdout ?? '')}${error.message.split('\n').join(' | ')}`);
     }
-    console.error(`# ${name} took ${(Date.now() - start) / 1000} s`);
+    console.log(`# ${name} took ${(Date.now() - start) / 1000} s`);
   };
   if (!words.length) {
     await one('types, linter, and the built files are those of the sources', () =>
@@ -562,36 +562,23 @@ async function main() {
     executablePath: process.env.CHROMIUM ?? execFileSync('which', ['chromium'], { encoding: 'utf8' }).trim(),
     args: [...QUIET, RESOLVER_RULES],
   });
-  try {
-    await ensemble.start();
-    plant(ensemble);
+  plant(ensemble);
+  const screenshots = ({ home, another }) => shoot(ensemble, home, (options) => another(home, options));
+  for (const [name, check] of Object.entries(words.includes('--shots') ? { screenshots } : CHECKS)) {
+    if (wanted.length && !wanted.some((word) => name.includes(word))) continue;
     // The page of a member that stays when the leader is killed.
     const leader = await ensemble.leader();
     const home = ensemble.members.find((member) => member !== leader);
-    if (words.includes('--shots')) {
-      await shoot(ensemble, home, (options) => visit(browser, ensemble, home, options));
-      return;
-    }
-    for (const [name, check] of Object.entries(CHECKS)) {
-      if (wanted.length && !wanted.some((word) => name.includes(word))) continue;
-      const visitor = await visit(browser, ensemble, home);
-      await one(name, async () => {
-        await check(visitor);
-        same(visitor.wrong, [], 'what the page must not do');
-      });
-      await visitor.page.close();
-    }
-  } catch (error) {
-    await one('the ensemble starts', () => Promise.reject(error));
-  } finally {
-    if (failed)
-      for (const member of ensemble.members) console.error(`# member ${member.id}:\n${ensemble.log(member).join('\n')}`);
-    await browser.close();
-    await ensemble.end();
+    const visitor = await visit(browser, ensemble, home);
+    await one(name, async () => {
+      await check({ ...visitor, leader });
+      same(visitor.wrong, [], 'what the page must not do');
+    });
+    await visitor.page.close();
   }
+  await browser.close();
   console.log(`${passed} passed, ${failed} failed`);
-  process.exitCode = passed && !failed ? 0 : 1;
+  process.exitCode = failed ? 1 : 0;
 }
 
-for (const signal of ['SIGTERM', 'SIGINT']) process.on(signal, () => process.exit(143));
 await main();
