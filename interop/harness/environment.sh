@@ -12,7 +12,6 @@ if [[ $SERVER != zooid && $SERVER != java ]]; then
     echo "SERVER=$SERVER: expected zooid or java" >&2
     exit 2
 fi
-export SERVER_SH=$repo/interop/harness/server.sh
 # A developer's own connection context and variables must not redirect a suite.
 export XDG_CONFIG_HOME=$INTEROP_OUT/config
 unset ZOOID_SERVER ZOOID_CONTEXT ZOOID_AUTH

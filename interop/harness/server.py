@@ -44,7 +44,7 @@ Settings = Mapping[str, object]
 def installed_library(kind: str) -> str:
     """Returns the directory of a release of Apache ZooKeeper, and installs it at its first use."""
     folder = os.path.dirname(LIBRARIES[kind])
-    if not os.path.exists(os.path.join(folder, "stamp")):
+    if not os.path.exists(os.path.join(folder, "lib.stamp")):
         subprocess.run([os.path.join(HERE, os.path.basename(folder), "install")], check=True)
     return LIBRARIES[kind]
 

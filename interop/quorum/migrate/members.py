@@ -1,18 +1,15 @@
-"""Members that member.sh starts and stops, so that `zooid migrate` can replace them with the same script."""
+"""Members that both the tests and the commands of `zooid migrate` can start and stop."""
 
 import json
 import os
-import signal
 import socket
 import subprocess
 
 from harness import wire
+from harness.control import KINDS, Control
 from harness.ensemble import SETTINGS as ENSEMBLE_SETTINGS
 from harness.expect import eventually, require
-from harness.process import LAUNCHED
 from harness.server import ZOOID, Server
-
-HELPER = os.path.join(os.path.dirname(os.path.abspath(__file__)), "member.sh")
 
 # A paused Java member must stay a follower while `zooid migrate check` times out on it.
 SETTINGS = {**ENSEMBLE_SETTINGS, "syncLimit": 15, "snapCount": None}
@@ -40,11 +37,10 @@ class ScriptedMember:
         self.folder = os.path.join(folder, "member-%d" % sid)
         self.host = "127.0.0.%d" % sid if observer else "127.0.0.1"
         self.server = Server(self.folder, settings=SETTINGS, sid=sid, observer=observer, host=self.host, admin=observer)
-        """Provides the ports and files. It is never started."""
         self.server.client_port_in_line = named
         self.port, self.admin_port, self.address = self.server.port, self.server.admin_port, self.server.connect_string
         self.data, self.config = self.server.data, self.server.config
-        self.paused = None
+        self.kill, self.pause, self.resume = self.server.kill, self.server.pause, self.server.resume
         self.words = "srvr" if observer else "*"
 
     def __repr__(self):
@@ -59,33 +55,13 @@ class ScriptedMember:
         self.server.configure(lines)
 
     def start(self, kind):
-        subprocess.run([HELPER, "start", kind, self.folder], check=True)
+        """Returns before the member serves, as a service manager does."""
+        self.server.kind = KINDS[kind]
+        self.server.start_as_configured()
 
     def stop(self):
-        self.resume()
-        subprocess.run([HELPER, "stop", self.folder], check=True)
-
-    def kill(self):
-        subprocess.run([HELPER, "kill", self.folder], check=True)
-
-    def pid(self):
-        with open(os.path.join(self.folder, "server.pid")) as file:
-            return int(file.read())
-
-    def pause(self):
-        """SIGSTOP; returns when the process stands still."""
-        self.paused = self.pid()
-        os.kill(self.paused, signal.SIGSTOP)
-
-        def stopped():
-            with open("/proc/%d/stat" % self.paused) as file:
-                return file.read().rpartition(")")[2].split()[0] == "T"
-        eventually(stopped, "server %d stands still" % self.sid)
-
-    def resume(self):
-        if self.paused:
-            os.kill(self.paused, signal.SIGCONT)
-            self.paused = None
+        if self.server.process:
+            self.server.stop()
 
     def srvr(self):
         """Lines of `srvr` by their names, empty when it does not serve."""
@@ -151,13 +127,21 @@ class ScriptedEnsemble:
     def leader(self):
         return next(member for member in self.members if member.mode() == "leader")
 
-    def show_logs_on_failure(self):
-        LAUNCHED.update(dict.fromkeys(member.server for member in self.members))
-
     def close(self):
         for member in self.members:
-            member.resume()
             member.kill()
+
+
+class MemberControl(Control):
+    def __init__(self, ensemble):
+        super().__init__()
+        self.members = {str(member.sid): member for member in ensemble.members}
+
+    def do_start_member(self, sid, kind):
+        self.members[sid].start(kind)
+
+    def do_stop_member(self, sid):
+        self.members[sid].stop()
 
 
 class Ran:
@@ -178,7 +162,7 @@ class Ran:
 
 
 def migrate(folder, *words, deadline_s=400):
-    """Runs it to its end. Its streams are files: servers that it starts keep them open."""
+    """Runs it to its end."""
     paths = [os.path.join(folder, name) for name in ("migrate.out", "migrate.err")]
     with open(paths[0], "w") as out, open(paths[1], "w") as err:
         process = subprocess.Popen([ZOOID, "migrate", *words], stdin=subprocess.DEVNULL, stdout=out, stderr=err)

@@ -3,9 +3,11 @@
 import contextlib
 import json
 import os
+import shlex
 import shutil
 import socket
 import subprocess
+import sys
 import threading
 
 import pytest
@@ -15,7 +17,7 @@ from harness.expect import eventually, free_ports, note, require, same
 from harness.plugin import zooid_only
 from harness.server import ZOOID
 
-from .members import HELPER, ScriptedEnsemble, migrate
+from .members import MemberControl, ScriptedEnsemble, migrate
 
 DIGEST = [(31, "digest", "somebody:AAAAAAAAAAAAAAAAAAAAAAAAAAA=")]
 READER = [(31, "digest", "somebody:AAAAAAAAAAAAAAAAAAAAAAAAAAA="), (1, "world", "anyone")]
@@ -66,7 +68,6 @@ def fill(ensemble):
 @contextlib.contextmanager
 def java_ensemble(folder):
     with contextlib.closing(ScriptedEnsemble(folder, 3, observers=1)) as ensemble:
-        ensemble.show_logs_on_failure()
         ensemble.begin(KINDS, ensemble.members[1:3])
         fill(ensemble)
         yield ensemble
@@ -75,9 +76,7 @@ def java_ensemble(folder):
 @pytest.fixture
 def ensemble(shared):
     """The tests that stop members for good come last."""
-    ensemble = shared("java", java_ensemble)
-    ensemble.show_logs_on_failure()
-    return ensemble
+    return shared("java", java_ensemble)
 
 
 @pytest.mark.java
@@ -222,46 +221,46 @@ class Life:
             raise self.wrong
 
 
-COMMANDS = ("--yes", "--accept-risks", "--stop-command", HELPER + " stop {folder}",
-            "--start-command", HELPER + " start {{to}} {folder}", "--patience", "240")
-
-
+@pytest.fixture
 def commands(ensemble):
-    return [word.format(folder=os.path.join(ensemble.folder, "member-{id}")) for word in COMMANDS]
+    with MemberControl(ensemble) as control:
+        request = f"{shlex.quote(sys.executable)} -m harness.control {control.port}"
+        yield ["--yes", "--accept-risks", "--stop-command", request + " stop_member {id}",
+               "--start-command", request + " start_member {id} {to}", "--patience", "240"]
 
 
 @pytest.mark.java
 @zooid_only
-def test_migration_and_rollback(ensemble):
+def test_migration_and_rollback(ensemble, commands):
     """There and back under a client that keeps its session."""
     folder, config = ensemble.folder, ensemble.members[0].config
-    ran = migrate(folder, "follow", ensemble.addresses, "--config", config, "--json", *commands(ensemble), "--dry-run")
+    ran = migrate(folder, "follow", ensemble.addresses, "--config", config, "--json", *commands, "--dry-run")
     would = ran.events("would")
     require(ran.code == 0 and [one["id"] for one in would][0] == 4 and would[-1]["id"] == 3, lambda: repr(ran))
     same({member.kind() for member in ensemble.members}, {"java"}, "kinds after a dry run")
 
     life = Life(ensemble)
-    ran = migrate(folder, "follow", ensemble.addresses, "--config", config, "--json", *commands(ensemble),
+    ran = migrate(folder, "follow", ensemble.addresses, "--config", config, "--json", *commands,
                   "--steps", "1")
     require(ran.code == 0 and ran.events("stopped"), lambda: repr(ran))
     same([member.kind() for member in ensemble.members], ["java"] * 3 + ["zooid"], "kinds after one step")
 
     # The start command fails once: the member is down then.
-    broken = commands(ensemble)
+    broken = list(commands)
     broken[5] = "exit 7"
     ran = migrate(folder, "follow", ensemble.addresses, "--config", config, "--json", *broken)
     require(ran.code == 4 and ran.events("failed")[0]["what"] == "start", lambda: repr(ran))
     down = ran.events("failed")[0]["id"]
     require(ensemble.members[down - 1].mode() is None, "server %d is down" % down)
     # Begun anew, it brings back what is down, and goes on.
-    ran = migrate(folder, "follow", ensemble.addresses, "--config", config, "--json", *commands(ensemble))
+    ran = migrate(folder, "follow", ensemble.addresses, "--config", config, "--json", *commands)
     require(ran.code == 0 and ran.events("done"), lambda: repr(ran))
     same(ran.events("start")[0]["id"], down, "the first to be started")
     same([one["id"] for one in ran.events("step")], [3 - down, 3], "steps that were left")
     same({member.kind() for member in ensemble.members}, {"zooid"}, "kinds behind the move")
     check_life(ensemble, life)
 
-    ran = migrate(folder, "follow", ensemble.addresses, "--to", "java", "--json", *commands(ensemble))
+    ran = migrate(folder, "follow", ensemble.addresses, "--to", "java", "--json", *commands)
     require(ran.code == 0 and ran.events("done"), lambda: repr(ran))
     steps = ran.events("step")
     same(steps[0]["id"], 4, "the first step back")
@@ -357,7 +356,6 @@ def test_no_quorum(ensemble):
 def test_diverged_member_is_detected(folder, kind, words):
     """A member that has other data under the same zxid, as a disk that was swapped has: no synchronisation sees it."""
     with contextlib.closing(ScriptedEnsemble(folder, 3, named=True)) as ensemble:
-        ensemble.show_logs_on_failure()
         for member in ensemble.members:
             member.words = words
             member.configure([])
