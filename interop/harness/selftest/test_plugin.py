@@ -103,8 +103,7 @@ def test_the_example_of_the_readme_passes(folder):
     ("words", "environment", "expected"),
     [
         ("-n 2 sesions", {}, "there is no suite 'sesions'"),
-        ("workflows go", {}, "cargo xtask test go"),
-        ("java go", {"INTEROP_INSTALLED": "java"}, "takes no arguments, but got: go"),
+        ("workflows wheel", {}, "cargo xtask test wheel"),
         ("workflows", {"SERVER": "jav"}, "SERVER=jav: expected zooid or java"),
         ("workflows -k nothing_has_this_name", {}, "no test matches"),
         ("workflows", {"ZOOID": "/missing", "SERVER": "zooid"}, "there is no zooid binary at /missing"),

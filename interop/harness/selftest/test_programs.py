@@ -1,6 +1,8 @@
 """Test programs report every outcome, control their servers, and share no ports."""
 
+import os
 import socket
+import subprocess
 import tempfile
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
@@ -12,7 +14,7 @@ from harness.control import Control, request
 from harness.expect import Failure, eventually, free_ports
 from harness.server import Server
 
-from .test_plugin import run
+from .test_plugin import INTEROP, run
 
 
 def run_script(folder, script, *options, timeout_s=120):
@@ -53,6 +55,22 @@ def test_children_end_with_the_program(folder):
     # A zombie has no executable either.
     executable = Path("/proc", Path(folder, "pid").read_text().strip(), "exe")
     eventually(lambda: not executable.exists(), "the child ends")
+
+
+@pytest.mark.parametrize(
+    ("words", "tests"),
+    [
+        ("client outside", "outside_from_git outside_from_packages"),
+        ("client outside 3.5.10", "library[java-3.5.10] outside_from_git outside_from_packages"),
+        ("client -k java", "library[java]"),
+        # `--dist` is also an option of xdist, and `link` a suite.
+        ("console --dist link", "console"),
+    ],
+)
+def test_a_suite_takes_the_arguments_of_its_program(words, tests):
+    command = [INTEROP / "run", *words.split(), "--collect-only", "-v"]
+    output = subprocess.check_output(command, env=os.environ | {"INTEROP_INSTALLED": words.split()[0]}, text=True, timeout=300)
+    assert [line.partition("::test_")[2] for line in output.splitlines() if "::" in line] == tests.split()
 
 
 @pytest.mark.parametrize("verb", ["kill", "stop"])
