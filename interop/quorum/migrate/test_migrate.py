@@ -322,6 +322,8 @@ def by_hand(ensemble, replaced):
 @pytest.mark.java
 def test_one_member_down(ensemble):
     ensemble.members[0].kill()
+    # It may have been the leader.
+    ensemble.await_roles(ensemble.members[1:])
     ran = migrate(ensemble.folder, "plan", ensemble.addresses, "--json")
     found = ran.json()
     require(ran.code == 1 and not found["safe"], lambda: repr(ran))
