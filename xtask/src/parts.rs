@@ -322,7 +322,7 @@ pub(crate) fn suites_on_disk() -> std::io::Result<Vec<String>> {
             let entry = entry?;
             let has = |file| entry.path().join(file).is_file();
             let name = entry.file_name().to_string_lossy().replace('_', "-");
-            if ["run", "install", "__init__.py"].into_iter().any(has)
+            if ["install", "__init__.py"].into_iter().any(has)
                 && !MEASUREMENTS.contains(&name.as_str())
             {
                 names.push(name);
