@@ -20,7 +20,6 @@ def sources(root):
 
 def mypy(root):
     command = [sys.executable, "-m", "mypy", "--config-file", HERE / "mypy.ini", "--cache-dir", OUT / "cache"]
-    command += [f"--untyped-calls-exclude={file.removesuffix('.py').replace('/', '.')}" for file in sorted(UNCHECKED)]
     command += sorted(sources(root) - UNCHECKED)
     environment = os.environ | {"PYTHONPATH": str(OUT / "site")}
     return subprocess.run(command, cwd=root, env=environment, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True)
