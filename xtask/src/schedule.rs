@@ -31,7 +31,8 @@ pub(crate) fn run(parts: &[&'static Part], lanes: usize, steps: &impl Steps) {
         run_stages(&[Stage::Build], lanes);
         start(scope, lanes, || run_stages(&[Stage::Crates], 1));
         prefetch.join().expect("an install does not panic");
-        late.iter().for_each(|part| steps.install(part));
+        // In reverse, `wheel` builds the Python package before the suites that would build it too.
+        late.iter().rev().for_each(|part| steps.install(part));
     });
     scope(|scope| {
         start(scope, lanes, || run_stages(&[Stage::Background], 1));
@@ -127,6 +128,7 @@ mod tests {
             }
         }
         assert!(steps.precedes("build", "install wheel"));
+        assert!(steps.precedes("install wheel", "install interface"));
     }
 
     #[test]
