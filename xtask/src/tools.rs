@@ -207,6 +207,11 @@ const TOOLS: &[Tool] = &[
         check: &["pkg-config", "--exists", "openssl"],
         source: Source::Debian("libssl-dev pkg-config"),
     },
+    Tool {
+        name: "openssl-cli",
+        check: &["openssl", "version"],
+        source: Source::Debian("openssl"),
+    },
     // For libFuzzer, and for librdkafka's configure script.
     Tool {
         name: "c++",
