@@ -54,13 +54,14 @@ from harness.plugin import full, on
 @pytest.fixture
 def ensemble(): pass
 @on("z", full("zz"))
-def test_layout(ensemble, sampled): print("sampled:", sampled)
+def test_layout(ensemble): pass
+def test_sampled(sampled): pytest.skip(str(sampled))
 @pytest.mark.full
 def test_long(): pass
 """
     sample, everything = (set(run(folder, *options, test_a=text)[1][:-1]) for options in (["--sample"], []))
-    assert sample - {"ok isolated", ""} == {"ok layout[z]", "sampled: True"}
-    assert everything - sample == {"ok layout[zz]", "ok long", "sampled: False"}
+    assert sample - {"ok isolated", ""} == {"ok layout[z]", "skip sampled: True"}
+    assert everything - sample == {"ok layout[zz]", "ok long", "skip sampled: False"}
 
 
 @pytest.mark.root
