@@ -57,9 +57,8 @@ jobs:
       - name: Cache the suites' downloads
         uses: actions/cache@v4
         with:
-          # Java ignores the HOME that the runner sets.
           path: |
-            /root/.m2/repository
+            ~/.m2/repository
             ~/.cache/go-build
             ~/.cache/pip
             ~/.npm
@@ -74,7 +73,8 @@ jobs:
       - name: Run the tests
         env:
           SCRIPT: ${{ inputs.script }}
-        run: bash -euo pipefail -c "$SCRIPT"
+        # Java ignores the HOME that the runner sets.
+        run: MAVEN_OPTS="-Duser.home=$HOME" bash -euo pipefail -c "$SCRIPT"
       - name: Upload the logs
         if: failure()
         uses: actions/upload-artifact@v4
