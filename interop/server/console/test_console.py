@@ -8,7 +8,7 @@ from pathlib import Path
 
 from auth.security.authority import Authority
 from harness.control import Control
-from harness.ensemble import SETTINGS, Ensemble
+from harness.ensemble import Ensemble
 from harness.expect import eventually, free_port
 from harness.process import Process
 from harness.server import REPO, Server
@@ -61,8 +61,7 @@ def start_proxied(folder):
 
 
 def test_console(folder, run_checks, program_args, sampled):
-    settings = dict.fromkeys([*SETTINGS, "clientPort", "clientPortAddress"]) | SUPER
-    settings |= {"tickTime": 500, "initLimit": 20, "syncLimit": 8}
+    settings = dict.fromkeys(["snapCount", "clientPort", "clientPortAddress"]) | SUPER
     settings |= {"backup.place": f"{folder}/backup", "backup.intervalInSeconds": 1}
     ensemble = Ensemble("zzz", folder, settings, admin=True)
     servers = {"guarded": start_guarded(folder), "proxied": start_proxied(folder), "members": []}
