@@ -16,7 +16,7 @@ use crate::difference::{Difference, DifferenceKind, readable, walk};
 use crate::node::{ReplicaNodes, owner_path};
 use crate::options::TargetOptions;
 use crate::path_map::PathMap;
-use crate::progress::{Progress, REPORT_INTERVAL, Reporter};
+use crate::progress::{Progress, REPORT_INTERVAL};
 
 /// A SHA-256.
 pub type Hash = [u8; 32];
@@ -194,7 +194,7 @@ impl Fingerprints {
     pub(crate) async fn read_target(
         &mut self,
         client: &Client,
-        progress: Reporter<'_>,
+        progress: impl Fn(Progress),
     ) -> anyhow::Result<Vec<Difference>> {
         let (mut differences, mut count) = (Vec::new(), 0);
         walk(client, &self.options.map.target_roots(), |found| {

@@ -27,7 +27,7 @@ impl Target {
         for node in hashed {
             fingerprints.apply(node, &mut |_| {})?;
         }
-        let differences = fingerprints.read_target(&self.client, &|_| {}).await?;
+        let differences = fingerprints.read_target(&self.client, |_| {}).await?;
         Ok(TargetComparison {
             digests: fingerprints.digests(),
             differences,
