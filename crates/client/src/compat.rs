@@ -1,8 +1,10 @@
 //! Keeps the released names of items that have moved or were renamed.
 
+#[cfg(feature = "kerberos")]
+pub use crate::Krb5LoginOptions as Kerberos;
 pub use crate::{
-    Dialer as Dial, FailedAttempt as Attempt, Krb5LoginOptions as Kerberos, NoReplyReason as Loss,
-    SaslChallenge as Challenge, SaslExchange as Exchange, SaslStepResult as Proof,
+    Dialer as Dial, FailedAttempt as Attempt, NoReplyReason as Loss, SaslChallenge as Challenge,
+    SaslExchange as Exchange, SaslStepResult as Proof,
 };
 
 pub(crate) mod session {
@@ -51,3 +53,7 @@ mod methods {
         }
     }
 }
+
+// Released auto traits, which private fields no longer provide.
+impl std::panic::UnwindSafe for crate::Client {}
+impl std::panic::RefUnwindSafe for crate::Client {}

@@ -24,6 +24,19 @@ pub(crate) mod conn {
         AuthRequest as Proof, AuthResult as Judged, CloseReason as Closing, CoreRequest as Submit,
         DriverAction as Next, ReceiveResult as Progress,
     };
+    pub use zooid_proto::words::TELNET_CLOSE;
+
+    #[doc(hidden)]
+    pub const FOUR_LETTER_WORDS: [&[u8; 4]; 19] = {
+        let mut words = [&TELNET_CLOSE; 19];
+        let mut index = 0;
+        while index < 18 {
+            let word = zooid_proto::words::FOUR_LETTER_WORDS[index];
+            words[index] = word.as_bytes().first_chunk().unwrap();
+            index += 1;
+        }
+        words
+    };
 }
 
 pub(crate) mod core {
@@ -81,6 +94,11 @@ pub(crate) mod sessions {
     };
 }
 
+#[doc(hidden)]
+pub mod settings {
+    pub use zooid_config::{DigestAlgorithm, Settings};
+}
+
 pub(crate) mod shared {
     pub use crate::shared::ServerState as Shared;
 }
@@ -113,6 +131,7 @@ mod methods {
     use crate::ClockReading;
     use crate::Conn;
     use crate::ConnHandle;
+    use crate::ServerCore;
     use crate::ServingMode;
     use crate::account::ExceededLimit;
     use crate::audit::AuditEntry;
@@ -252,6 +271,13 @@ mod methods {
     }
 
     #[doc(hidden)]
+    impl ServerCore {
+        pub fn is_now(&mut self, now: ClockReading) {
+            self.set_wall_clock(now)
+        }
+    }
+
+    #[doc(hidden)]
     impl ServingMode {
         pub fn makes_transactions(self) -> bool {
             self.prepares_transactions()
@@ -282,8 +308,17 @@ mod methods {
             self.disable_sampling()
         }
 
+        pub fn update(&self, conn: u64, latency_ms: i64) {
+            self.record_update_latency(conn, latency_ms, 1)
+        }
+
         pub fn updates_took(&self, conn: u64, latency_ms: i64, count: u64) {
             self.record_update_latency(conn, latency_ms, count)
         }
     }
 }
+
+// Released auto traits, which private fields no longer provide.
+impl std::panic::UnwindSafe for crate::log::SnapshotPolicy {}
+impl std::panic::RefUnwindSafe for crate::log::SnapshotPolicy {}
+impl std::panic::UnwindSafe for crate::stats::Stats {}

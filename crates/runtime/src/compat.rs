@@ -5,6 +5,7 @@ pub(crate) mod admin_ask {
 }
 
 pub(crate) mod admin_commands {
+    pub use crate::admin::ask::CommandContext as Ask;
     pub use crate::admin::commands::{CommandEffect as Kind, ServingRequirement as Serving};
 }
 
@@ -13,7 +14,15 @@ pub(crate) mod admin_connections {
 }
 
 pub(crate) mod admin_metrics {
+    pub use crate::admin::member::{mode, peer_state};
     pub use crate::admin::metrics::{MetricSource as Source, MetricsSnapshot as Moment};
+
+    #[doc(hidden)]
+    pub fn member(server: &crate::Server) -> Option<crate::state::MemberState> {
+        server
+            .member_state()
+            .filter(|_| !server.shared.is_read_only())
+    }
 }
 
 pub(crate) mod admin_own {
@@ -60,6 +69,11 @@ pub(crate) mod disk {
 
 pub(crate) mod ensemble {
     pub use crate::ensemble::EnsembleEngine as Runner;
+
+    #[doc(hidden)]
+    pub mod disk {
+        pub use zooid_node::disk::load_epochs;
+    }
 }
 
 pub(crate) mod ensemble_entrance {
@@ -70,15 +84,19 @@ pub(crate) mod ensemble_entrance {
 }
 
 pub(crate) mod ensemble_members {
+    pub use crate::config_files::ConfigFiles;
     pub use crate::ensemble::members::MemberListeners as Ports;
+    pub use crate::inbox::ListenAddress as Place;
 }
 
 pub(crate) mod ensemble_net {
     pub use crate::ensemble::net::PeerNetwork as Net;
+    pub use crate::link::{PeerConnHandle as LinkHandle, PeerConnInfo as About};
 }
 
 pub(crate) mod ensemble_remarks {
     pub use crate::ensemble::remarks::{PeerWarning as Line, WarningLimiter as Remarks};
+    pub use crate::link::FIRST_BYTES;
 }
 
 pub(crate) mod ensemble_roles {
@@ -434,3 +452,7 @@ mod methods {
         }
     }
 }
+
+// Released auto traits, which private fields no longer provide.
+impl std::panic::UnwindSafe for crate::ensemble::roles::RoleHistory {}
+impl std::panic::RefUnwindSafe for crate::ensemble::roles::RoleHistory {}

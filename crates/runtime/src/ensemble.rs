@@ -57,7 +57,8 @@ pub fn history_entries(ensemble: &EnsembleConfig) -> usize {
 }
 
 /// The size limit of the transaction cache, in bytes.
-const HISTORY_BYTES: usize = 32 << 20;
+#[doc(hidden)]
+pub const HISTORY_BYTES: usize = 32 << 20;
 
 /// Returns the size limit of the transaction cache, reduced if [`memory`] is scarce.
 pub fn history_bytes() -> usize {
@@ -202,14 +203,12 @@ impl EnsembleEngine {
         events: UnboundedReceiver<MemberInput>,
     ) -> EnsembleEngine {
         let (leadership, leadership_requests) = mpsc::channel(1);
+        let election_log = ElectionLog::new(member.peer().election_cause(), clock.now());
         let member_state = Arc::new(Mutex::new(MemberState {
-            leadership,
-            hosts: net.entrance.hosts.clone(),
             status: member.peer().status(),
             leading_since_ms: None,
             elections: 1,
-            roles: RoleHistory::default(),
-            election_log: ElectionLog::new(member.peer().election_cause(), clock.now()),
+            roles: RoleHistory::new(election_log, net.entrance.hosts.clone(), leadership),
             observers: Vec::new(),
             counted_before: BTreeMap::new(),
         }));

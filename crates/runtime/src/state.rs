@@ -5,10 +5,9 @@ use crate::clock::Clock;
 #[doc(hidden)]
 pub use crate::compat::state::*;
 use crate::disk::DiskStats;
-use crate::ensemble::elections::ElectionLog;
-use crate::ensemble::entrance::PeerHosts;
 use crate::ensemble::roles::RoleHistory;
-use crate::inbox::CoreInput;
+#[doc(hidden)]
+pub use crate::inbox::CoreInput;
 use crate::net::handshakes::TlsHandshakeTracker;
 use crate::net::room::MemoryBudget;
 use crate::net::wire::FilterFactory;
@@ -17,9 +16,10 @@ use crate::snapshots::Snapshotter;
 use parking_lot::{Mutex, RwLock};
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
+use std::ops::{Deref, DerefMut};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use tokio::sync::mpsc::{Sender, UnboundedSender};
+use tokio::sync::mpsc::UnboundedSender;
 use zooid_config::Config;
 use zooid_health::Leadership;
 use zooid_node::{ClockReading, ServerState};
@@ -108,16 +108,26 @@ pub struct MemberState {
     pub elections: u64,
     /// Its role history.
     pub roles: RoleHistory,
-    /// The causes and durations of its completed elections.
-    pub election_log: ElectionLog,
     /// Connections to its observers.
     pub observers: Vec<ObserverConnection>,
     /// The observers' counters at the last reset.
     pub counted_before: BTreeMap<ConnId, PacketCounts>,
-    /// The hosts of the other members, also of those that the membership lists with a wildcard.
-    pub(crate) hosts: Arc<PeerHosts>,
-    /// Passes an operator's request to the member.
-    pub(crate) leadership: Sender<LeadershipRequest>,
+}
+
+// Programs build `MemberState` with a literal, so it cannot gain a field. `RoleHistory` holds the
+// further state, and this keeps the released `state.election_log` valid.
+impl Deref for MemberState {
+    type Target = RoleHistory;
+
+    fn deref(&self) -> &RoleHistory {
+        &self.roles
+    }
+}
+
+impl DerefMut for MemberState {
+    fn deref_mut(&mut self) -> &mut RoleHistory {
+        &mut self.roles
+    }
 }
 
 /// An operator's request to move leadership.

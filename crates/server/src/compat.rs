@@ -10,3 +10,12 @@ pub use zooid_runtime::{
 pub(crate) mod admin_http {
     pub use crate::admin::http::SnapshotTransferMetrics as Transferred;
 }
+
+#[doc(hidden)]
+pub mod settings {
+    use zooid_config::{Config, Settings};
+
+    pub fn of(config: &Config) -> Settings {
+        config.settings.clone()
+    }
+}

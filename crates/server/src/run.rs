@@ -1,7 +1,8 @@
 //! Runs the runtime with the HTTP application.
 
 use zooid_config::Config;
-use zooid_runtime::StartError;
+#[doc(hidden)]
+pub use zooid_runtime::StartError;
 use zooid_runtime::net::wire::Filters;
 
 use crate::admin::http;

@@ -3,7 +3,17 @@
 pub use crate::{CorruptionKind as Damage, FileSystem as Files, OsFileSystem as OsFiles};
 
 pub(crate) mod epochs {
+    use crate::epochs::{Epochs, persist, resolve};
     pub use crate::epochs::{persist as keep, resolve as judge};
+    use crate::{FileSystem, StoreError};
+    use std::path::Path;
+
+    #[doc(hidden)]
+    pub fn load(files: &dyn FileSystem, dir: &Path, last_zxid: i64) -> Result<Epochs, StoreError> {
+        let epochs = resolve(files, dir, last_zxid)?;
+        persist(files, dir, epochs)?;
+        Ok(epochs)
+    }
 }
 
 pub(crate) mod error {

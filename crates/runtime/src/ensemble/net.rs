@@ -6,7 +6,9 @@ use super::entrance::{PeerAuthenticator, PendingHandshakes};
 use super::send_queue::{SendQueue, WRITE_BATCH_BYTES};
 #[doc(hidden)]
 pub use crate::compat::ensemble_net::*;
-use crate::inbox::{DialError, MemberInput, PeerEvent, RejectedConnection};
+#[doc(hidden)]
+pub use crate::inbox::PeerEvent;
+use crate::inbox::{DialError, MemberInput, RejectedConnection};
 use crate::link::{PeerConnHandle, PeerConnInfo, SendBacklog, SendJob};
 use crate::memory;
 use crate::net::listen::Listener;

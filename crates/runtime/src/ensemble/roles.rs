@@ -1,18 +1,29 @@
 //! Records a member's role history, which shows who led when and how long there was no leader.
 
+use super::elections::ElectionLog;
+use super::entrance::PeerHosts;
 #[doc(hidden)]
 pub use crate::compat::ensemble_roles::*;
+use crate::state::LeadershipRequest;
 use std::collections::VecDeque;
+use std::sync::Arc;
+use tokio::sync::mpsc::{self, Sender};
 use zooid_node::ClockReading;
-use zooid_zab::Role;
+use zooid_zab::{ElectionCause, Role};
 
 /// The number of changes retained. Each election adds three.
 const MAX_CHANGES: usize = 300;
 
-/// The most recent role changes since startup.
-#[derive(Debug, Clone, Default)]
+/// The most recent role changes and elections since startup.
+#[derive(Debug, Clone)]
 pub struct RoleHistory {
     changes: VecDeque<RoleTransition>,
+    /// The causes and durations of the completed elections.
+    pub election_log: ElectionLog,
+    /// The hosts of the other members, also of those that the membership lists with a wildcard.
+    pub(crate) hosts: Arc<PeerHosts>,
+    /// Passes an operator's request to the member.
+    pub(crate) leadership: Sender<LeadershipRequest>,
 }
 
 /// A role change.
@@ -24,7 +35,28 @@ pub struct RoleTransition {
     pub role: Role,
 }
 
+impl Default for RoleHistory {
+    /// Returns a history that belongs to no member, so leadership requests fail.
+    fn default() -> RoleHistory {
+        let election_log = ElectionLog::new(ElectionCause::Startup, ClockReading::default());
+        RoleHistory::new(election_log, Arc::default(), mpsc::channel(1).0)
+    }
+}
+
 impl RoleHistory {
+    pub(crate) fn new(
+        election_log: ElectionLog,
+        hosts: Arc<PeerHosts>,
+        leadership: Sender<LeadershipRequest>,
+    ) -> RoleHistory {
+        RoleHistory {
+            changes: VecDeque::new(),
+            election_log,
+            hosts,
+            leadership,
+        }
+    }
+
     /// Records a role if it differs from the current one.
     pub fn record(&mut self, role: Role, at: ClockReading) {
         if self.now().is_some_and(|now| now.role == role) {
