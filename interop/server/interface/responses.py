@@ -8,7 +8,7 @@ from typing import Any
 from harness import wire
 from harness.expect import DEADLINE_S, require
 
-from .area import ZOOID, execute
+from .area import ZOOID, execute, output
 from .deployment import ADMIN, Live, request
 
 JSON_TYPES = {bool: "boolean", int: "number", float: "number", str: "string", list: "array", dict: "object"}
@@ -18,7 +18,7 @@ READS = """
 / /livez /readyz /stopz /loglevel /metrics /commands /v1/openapi.json /v1/whoami /v1/nodes /v1/nodes/app/text
 /v1/nodes/app/binary /v1/nodes/missing /v1/children/app?stat=true&limit=1 /v1/children/app /v1/acl/app /v1/members
 /v1/elections /v1/sessions /v1/sessions/{session} /v1/recipes /v1/history/app/text /v1/links /v1/backups
-/v1/changes?from=state&prefix=/app
+/v1/changes?from=state&prefix=/app /v1/metrics/history
 """.split()
 ALIASES = """
 conf config cons crst env envi gtmk icfg isro lead lsnp mntr obsr orst srst srvr stat stmk sysp wchc wchp wchs
@@ -61,6 +61,15 @@ backup verify --backup {out}/archive
 restore --backup {out}/archive --data-dir {out}/restored
 restore --backup {out}/archive --into {ensemble} --path /mirror --dry-run
 bench get --server {server} --seconds 0.1 --warm-up 0
+create /command one --server {server}
+set /command two --server {server}
+get /command --server {server}
+ls /app --server {server}
+tree /app --server {server}
+rm /command --server {server}
+doctor {ensemble} --admin-port 0
+context list
+version
 """.strip().splitlines()
 SHELL_COMMANDS = """
 create /shell one, set -s /shell two, get -s /shell, get /app/binary, stat /shell, ls -s /app, getAcl /shell,
@@ -94,7 +103,7 @@ class Http(Shapes):
     controls = ("GET /v1/nodes 200 .path number", "GET /v1/nodes 200 .gone present")
     excluded = (
         r"/monitor .*(_\d+_|_per_namespace)|/system_properties .* \.zookeeper\.| \.user\."
-        r"|/hash .*\[\]|/v1/links .*\.(\w+_ms|place) |/v1/members .*\.warnings\[\]"
+        r"|/hash .*\[\]|/v1/links .*\.(\w+_ms|place) |/v1/members .*\.warnings\[\]|/v1/metrics/history .*\[\]"
     )
 
     def discover(self) -> set[str]:
@@ -170,9 +179,12 @@ class CommandJson(Shapes):
         server = deployment.standalone
         values = {"server": server.connect_string, "http": f"127.0.0.1:{server.admin_port}", "data": server.data,
                   "ensemble": deployment.leader.connect_string, "out": deployment.folder}
+        contexts = {"ZOOID_CONTEXT_FILE": str(deployment.folder / "contexts")}
+        output(ZOOID, "context", "add", "test", "--server", server.connect_string, env=contexts)
         for command in COMMANDS + [f"cli -server {{server}} {command}" for command in SHELL_COMMANDS]:
             # Exit code 1 is a verdict, such as a difference or a warning.
-            done = execute(ZOOID, *(word.format(**values) for word in command.split()), "--json")
+            done = execute(ZOOID, *(word.format(**values) for word in command.split()), "--json",
+                           env=contexts if command.startswith("context") else None)
             require(done.returncode in (0, 1), f"{command} exited with {done.returncode}: {done.stderr}")
             text = done.stdout.strip()
             while text:
