@@ -39,27 +39,33 @@ class Area(ABC):
     def file(self) -> Path:
         return RELEASED / f"{self.name}.txt"
 
+    def read(self) -> set[str]:
+        return set(self.file.read_text().splitlines())
+
+    def write(self, facts: set[str]) -> None:
+        self.file.write_text("".join(f"{fact}\n" for fact in sorted(facts)))
+
     def check(self) -> str:
-        facts = set(self.file.read_text().splitlines())
+        facts = self.read()
         require(facts, f"{self.file} is empty")
         self._require(facts)
-        return f"{len(facts)} lines"
+        return f"{len(facts)} facts"
 
     def record(self) -> str:
         """Adds lines and never removes one."""
-        old = set(self.file.read_text().splitlines()) if self.file.exists() else set()
+        old = self.read() if self.file.exists() else set()
         facts = old | {fact for fact in self.found if not re.search(self.excluded, fact)}
         require(facts, "nothing was discovered")
         self._require(facts)
         self.file.parent.mkdir(exist_ok=True)
-        self.file.write_text("".join(f"{fact}\n" for fact in sorted(facts)))
-        return f"{len(facts - old)} new lines"
+        self.write(facts)
+        return f"{len(facts - old)} new facts"
 
     def _require(self, facts: set[str]) -> None:
         reported = self.broken(facts.union(self.controls))
         require(reported.issuperset(self.controls), f"the check accepts {set(self.controls) - reported}")
         broken = sorted(reported & facts)
-        require(not broken, "\n".join([f"{len(broken)} of {len(facts)} lines do not hold:", *broken]))
+        require(not broken, "\n".join([f"{len(broken)} of {len(facts)} facts do not hold:", *broken]))
 
 
 def execute(

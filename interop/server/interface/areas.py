@@ -8,13 +8,13 @@ from .command_line import Commands, Environment, Settings, Shell
 from .deployment import Deployment
 from .python_api import Python
 from .responses import CommandJson, Http, Metrics, OpenApi
-from .rust_api import Crate, crates
+from .rust_api import Crate, Workspace
 
 
-def areas(folder: Path, is_recording: bool) -> list[Area]:
+def areas(folder: Path, workspace: Workspace, is_recording: bool) -> list[Area]:
     # Started by the first area that needs it.
     servers = cache(lambda: Deployment(folder))
-    libraries = {file.stem for file in RELEASED.glob("rust/*.txt")} | set(crates() if is_recording else ())
+    libraries = {file.stem for file in RELEASED.glob("rust/*.txt")} | set(workspace.build.libraries if is_recording else ())
     return [
         Commands(),
         Settings(folder),
@@ -25,5 +25,5 @@ def areas(folder: Path, is_recording: bool) -> list[Area]:
         Metrics(servers),
         Shell(servers),
         Python(servers),
-        *(Crate(name, folder) for name in sorted(libraries)),
+        *(Crate(name, workspace) for name in sorted(libraries)),
     ]

@@ -12,11 +12,12 @@ from pathlib import Path
 from harness.process import kill_all
 
 from .areas import areas
+from .rust_api import Workspace
 
 
 def main(prefixes: list[str]) -> None:
     with tempfile.TemporaryDirectory(prefix="zooid-interface-") as folder:
-        known = areas(Path(folder), is_recording=True)
+        known = areas(Path(folder), Workspace(Path(folder)), is_recording=True)
         try:
             for prefix in prefixes or [""]:
                 selected = [area for area in known if area.name.startswith(prefix)]
