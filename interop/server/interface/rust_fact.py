@@ -43,7 +43,8 @@ class Fact(NamedTuple):
 
     @property
     def prevents_extension(self) -> bool:
-        has_fixed_fields = self.kind == "variant" and not self.detail.isidentifier() and ".." not in self.detail
+        # A variant that wraps one value grows through the type of that value.
+        has_fixed_fields = self.kind == "variant" and not re.fullmatch(r"\w+(\(_\)| \{ \.\. \})?", self.detail)
         return has_fixed_fields or self.kind in ("literal", "match")
 
     @property

@@ -70,7 +70,7 @@ COMPATIBLE = {
     "respelled": "pub type N = u8; pub const C: «u8→N» = 0; pub enum E { A(«u8→N») } pub type M = «u8→N»;",
     "reordered": "pub struct S { «pub a: u8, pub b: u8→pub b: u8, pub a: u8» }",
     "opaque_grows": "pub struct S { a: u8, «→pub b: u8» }",
-    "enum_grows": "#[non_exhaustive] pub enum E { #[non_exhaustive] A { a: u8, «→b: u8» }, «→B» }",
+    "enum_grows": "#[non_exhaustive] pub enum E { #[non_exhaustive] A { a: u8, «→b: u8» }, «→B, C(u8)» }",
     "parameter_added": "pub struct S«(u8)→<T = u8>(T)»;",
     "provided_method": "pub trait T { «→fn f(&self) {}» }",
     "default_added": "pub trait T { fn f(&self)«;→{}» }",
@@ -81,7 +81,8 @@ FROZEN = {
     "new_struct": "«→pub struct S { pub a: u8 }»",
     "new_unit_struct": "«→pub struct S;»",
     "new_enum": "«→#[doc(hidden)] pub enum E { A }»",
-    "new_variant": "#[non_exhaustive] pub enum E { A, «→B(u8)» }",
+    "new_variant": "#[non_exhaustive] pub enum E { A, «→B { a: u8 }» }",
+    "new_tuple_variant": "#[non_exhaustive] pub enum E { A, «→B(u8, u8)» }",
 }
 BASE = "«→pub struct Same { pub a: u8 } pub struct Grown { pub a: u8, b: u8 } pub mod m { pub enum E { A } }»"
 OLD, NEW = r"\1", r"\2"

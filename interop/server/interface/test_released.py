@@ -21,21 +21,29 @@ def workspace(module_folder):
 
 
 @pytest.fixture(scope="module")
+def rust_facts(workspace):
+    """pytest caches a fixture's error, so a failure of rustdoc is not repeated for each library."""
+    return workspace.found
+
+
+@pytest.fixture(scope="module")
 def known(module_folder, workspace):
     return {area.name: area for area in areas(Path(module_folder), workspace, is_recording=False)}
 
 
 @pytest.mark.parametrize("name", NAMES)
-def test_released(known, name):
+def test_released(known, name, request):
+    if name.startswith("rust/"):
+        request.getfixturevalue("rust_facts")
     require(name in known, f"no check reads {RELEASED / name}.txt")
     note(f"{name}: {known[name].check()}")
 
 
-def test_rust_additions_are_recorded(workspace):
+def test_rust_additions_are_recorded(workspace, rust_facts):
     note(workspace.check_additions())
 
 
-def test_rust_exceptions_are_broken_and_documented(workspace):
+def test_rust_exceptions_are_broken_and_documented(workspace, rust_facts):
     page, facts = (REPO / "docs/rust-compatibility.md").read_text(), set()
     for group in RELEASED.with_name("exceptions.txt").read_text().split("\n\n"):
         match = re.fullmatch(r"# \w+: (.+)\n((?s:.+))", group)
