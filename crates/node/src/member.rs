@@ -17,6 +17,7 @@ use crate::shared::ServerState;
 use crate::time::ClockReading;
 use failover::FailoverState;
 use metrics::MemberTimers;
+use parking_lot::Mutex;
 use std::collections::VecDeque;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -36,7 +37,8 @@ pub struct Member {
     /// Transactions committed while the tree is being replaced.
     deferred_commits: VecDeque<Proposal>,
     /// Effects for the driver, held until the transactions committed with them are applied.
-    driver_effects: VecDeque<MemberOutput>,
+    /// The mutex is never locked: it keeps `Member` `Sync`, which a `DiskJob` is not.
+    driver_effects: Mutex<VecDeque<MemberOutput>>,
     role: Role,
     config: String,
     /// When session activity was last passed to the peer for the leader, monotonic ms.
@@ -107,7 +109,7 @@ impl Member {
             core,
             rebuilding: None,
             deferred_commits: VecDeque::new(),
-            driver_effects: VecDeque::new(),
+            driver_effects: Mutex::default(),
             role: Role::Looking,
             config,
             reported_ms: now.mono_ms,
@@ -320,7 +322,7 @@ impl Member {
     pub fn poll_output(&mut self, now: ClockReading) -> Option<MemberOutput> {
         self.core.set_wall_clock(now);
         loop {
-            if let Some(effect) = self.driver_effects.pop_front() {
+            if let Some(effect) = self.driver_effects.get_mut().pop_front() {
                 return Some(effect);
             }
             self.flush_to_peer(now);
@@ -338,7 +340,7 @@ impl Member {
                     // Sends can be batched. Any other effect must reach the driver before later
                     // transactions change the state that it refers to.
                     let waits = matches!(effect, MemberOutput::Effect(Effect::Send { .. }));
-                    self.driver_effects.push_back(effect);
+                    self.driver_effects.get_mut().push_back(effect);
                     if !waits {
                         break;
                     }
