@@ -136,6 +136,7 @@ def measure(disturbance: Disturbance, kind: str, folder: str) -> Outcome:
                 disturbance.setup(member)
 
         ensemble = stack.enter_context(Ensemble(kinds, folder, {**DEFAULTS, **disturbance.settings}, setup=setup, ports=PORTS))
+        ensemble.elections.has_network_faults = True
         trial = Trial(ensemble, network)
         members = [trial.member(sid) for sid in disturbance.clients_on]
         holders = stack.enter_context(contextlib.closing(Holders(members, disturbance.timeouts_s, disturbance.activities, folder)))
