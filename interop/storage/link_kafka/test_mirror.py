@@ -50,8 +50,9 @@ CHURN = ("--allow-deletes", "1000000")
 class World:
     """Source, Kafka, target, the links between them, writers, and a reader of the topic."""
 
-    def __init__(self, folder: str, seed: int, count: int, cleanup: contextlib.ExitStack) -> None:
+    def __init__(self, folder: str, seed: int, count: int, steps: int, cleanup: contextlib.ExitStack) -> None:
         self.folder, self.random, self.count = folder, random.Random(seed), count
+        self.steps = steps
         self.is_settled = False
         self.source, self.target = (new_ensemble("zzz", os.path.join(folder, name)) for name in ("source", "target"))
         segment = brokers.COMPACTED if IS_COMPACTED else brokers.UNCOMPACTED
@@ -137,7 +138,7 @@ def inject_faults(world: World) -> None:
     """Injects faults of every kind, ends the writers, and requires equal trees. Only the first call has an effect."""
     if world.is_settled:
         return
-    steps = max(STEPS, world.count // STEP)
+    steps = max(world.steps, world.count // STEP)
     for step in range(steps):
         world.writes(min(world.count, WRITTEN) // steps)
         due = (world.count - WRITTEN) * (step + 1) // steps
@@ -161,8 +162,10 @@ def world_under_load(request, shared, rounds, sampled):
     @contextlib.contextmanager
     def start(folder):
         note(f"Kafka {brokers.VERSION}")
+        # The sample kills links and members, but no broker.
+        count, steps = (1000, 2) if sampled else (WRITTEN, STEPS)
         with contextlib.ExitStack() as cleanup:
-            yield World(folder, request.getfixturevalue("seed"), rounds or (1000 if sampled else WRITTEN), cleanup)
+            yield World(folder, request.getfixturevalue("seed"), rounds or count, steps, cleanup)
     return shared("world", start)
 
 
