@@ -65,7 +65,7 @@ pub struct Disk {
 
 enum QueuedJob {
     Append(LogAppend),
-    Other(DiskJob),
+    Other(DiskJob, Option<Box<IncomingSnapshot<'static>>>),
 }
 
 /// A member's disk operation, with the arguments for which the released [`DiskOp`] has no fields.
@@ -74,8 +74,6 @@ pub struct DiskJob {
     pub token: DiskOpId,
     /// The operation.
     pub op: DiskOp,
-    /// The state that [`DiskOp::InstallSnapshot`] installs. The driver sets it.
-    pub incoming: Option<Box<IncomingSnapshot<'static>>>,
     /// Whether a truncation removes only transactions that the tree does not contain.
     pub(crate) keeps_tree: bool,
 }
@@ -130,7 +128,6 @@ impl Disk {
     }
 
     /// Like [`Disk::submit`], for an operation from the released `Member::poll`.
-    /// `incoming` is the state that [`DiskOp::InstallSnapshot`] installs.
     pub fn enqueue(
         &mut self,
         token: DiskOpId,
@@ -138,23 +135,23 @@ impl Disk {
         incoming: Option<Box<IncomingSnapshot<'static>>>,
     ) {
         let keeps_tree = self.shared.truncation_keeps_tree.load(Ordering::Relaxed);
-        self.submit(DiskJob {
+        let job = DiskJob {
             token,
             op,
-            incoming,
             keeps_tree,
-        });
+        };
+        self.submit(job, incoming);
     }
 
-    /// Queues a job.
-    pub fn submit(&mut self, job: DiskJob) {
+    /// Queues a job. `incoming` is the state that [`DiskOp::InstallSnapshot`] installs.
+    pub fn submit(&mut self, job: DiskJob, incoming: Option<Box<IncomingSnapshot<'static>>>) {
         let token = job.token;
         let work = match job.op {
             DiskOp::Append(proposal) => QueuedJob::Append(LogAppend {
                 zxid: proposal.zxid,
                 payload: proposal.bytes,
             }),
-            _ => QueuedJob::Other(job),
+            _ => QueuedJob::Other(job, incoming),
         };
         self.queue.push_back((token, work));
     }
@@ -200,10 +197,10 @@ impl Disk {
             self.log.write()?;
             return Ok(Some(DiskStepResult::Written(self.log.entries())));
         }
-        let Some((_, QueuedJob::Other(job))) = self.queue.pop_front() else {
+        let Some((_, QueuedJob::Other(job, incoming))) = self.queue.pop_front() else {
             return Ok(None);
         };
-        let done = self.execute(job)?;
+        let done = self.execute(job, incoming)?;
         self.record_closed_logs();
         // The events that an operation caused are reported before its completion.
         self.events.push_back(done);
@@ -237,7 +234,11 @@ impl Disk {
             .extend(closed.into_iter().map(DiskStepResult::Closed));
     }
 
-    fn execute(&mut self, job: DiskJob) -> Result<DiskStepResult, StoreError> {
+    fn execute(
+        &mut self,
+        job: DiskJob,
+        incoming: Option<Box<IncomingSnapshot<'static>>>,
+    ) -> Result<DiskStepResult, StoreError> {
         let (token, op) = (job.token, job.op);
         let dir = self.dirs.snap_dir();
         match op {
@@ -254,9 +255,7 @@ impl Disk {
                 }
             }
             DiskOp::InstallSnapshot { zxid } => {
-                let incoming = job
-                    .incoming
-                    .expect("a received snapshot precedes InstallSnapshot");
+                let incoming = incoming.expect("a received snapshot precedes InstallSnapshot");
                 self.install(zxid, *incoming)?;
             }
             DiskOp::Keep { zxid } => {

@@ -17,7 +17,6 @@ use crate::shared::ServerState;
 use crate::time::ClockReading;
 use failover::FailoverState;
 use metrics::MemberTimers;
-use parking_lot::Mutex;
 use std::collections::VecDeque;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -37,8 +36,7 @@ pub struct Member {
     /// Transactions committed while the tree is being replaced.
     deferred_commits: VecDeque<Proposal>,
     /// Effects for the driver, held until the transactions committed with them are applied.
-    /// The mutex is never locked: it keeps `Member` `Sync`, which a `DiskJob` is not.
-    driver_effects: Mutex<VecDeque<MemberOutput>>,
+    driver_effects: VecDeque<MemberOutput>,
     role: Role,
     config: String,
     /// When session activity was last passed to the peer for the leader, monotonic ms.
@@ -109,7 +107,7 @@ impl Member {
             core,
             rebuilding: None,
             deferred_commits: VecDeque::new(),
-            driver_effects: Mutex::default(),
+            driver_effects: VecDeque::new(),
             role: Role::Looking,
             config,
             reported_ms: now.mono_ms,
@@ -322,7 +320,7 @@ impl Member {
     pub fn poll_output(&mut self, now: ClockReading) -> Option<MemberOutput> {
         self.core.set_wall_clock(now);
         loop {
-            if let Some(effect) = self.driver_effects.get_mut().pop_front() {
+            if let Some(effect) = self.driver_effects.pop_front() {
                 return Some(effect);
             }
             self.flush_to_peer(now);
@@ -340,7 +338,7 @@ impl Member {
                     // Sends can be batched. Any other effect must reach the driver before later
                     // transactions change the state that it refers to.
                     let waits = matches!(effect, MemberOutput::Effect(Effect::Send { .. }));
-                    self.driver_effects.get_mut().push_back(effect);
+                    self.driver_effects.push_back(effect);
                     if !waits {
                         break;
                     }
@@ -527,7 +525,6 @@ impl Member {
         DiskJob {
             token,
             op,
-            incoming: None,
             keeps_tree,
         }
     }

@@ -46,8 +46,9 @@ struct Job {
 enum DiskJobKind {
     /// Transactions whose tokens are their zxids.
     Appends(Vec<LogAppend>),
-    /// A member's jobs.
-    Jobs(Vec<DiskJob>),
+    /// A member's transactions.
+    Proposals(Vec<DiskJob>),
+    Job(DiskJob, Option<Box<IncomingSnapshot<'static>>>),
     Op(DiskOpId, DiskOp, Option<Box<IncomingSnapshot<'static>>>),
     Snapshot,
 }
@@ -161,11 +162,16 @@ impl DiskThread {
         self.send(DiskJobKind::Appends(appends));
     }
 
-    /// Submits a member's jobs together, so that the thread does not start a sync for the first
-    /// transaction alone.
-    pub(crate) fn submit_jobs(&self, jobs: Vec<DiskJob>) {
-        self.stats.record_submitted(count_appends(&jobs));
-        self.send(DiskJobKind::Jobs(jobs));
+    /// Submits a member's transactions together, so that the thread does not start a sync for the
+    /// first of them alone.
+    pub(crate) fn append_proposals(&self, proposals: Vec<DiskJob>) {
+        self.stats.record_submitted(proposals.len() as u64);
+        self.send(DiskJobKind::Proposals(proposals));
+    }
+
+    /// Submits any other job of a member, with the snapshot that it installs.
+    pub(crate) fn submit_job(&self, job: DiskJob, incoming: Option<IncomingSnapshot<'static>>) {
+        self.send(DiskJobKind::Job(job, incoming.map(Box::new)));
     }
 
     /// Submits an operation. Installing a snapshot takes the received state from `incoming`.
@@ -207,11 +213,6 @@ impl DiskThread {
     }
 }
 
-fn count_appends(jobs: &[DiskJob]) -> u64 {
-    let is_append = |job: &&DiskJob| matches!(job.op, DiskOp::Append(_));
-    jobs.iter().filter(is_append).count() as u64
-}
-
 struct Worker {
     parts: DiskThreadContext,
     core: UnboundedSender<CoreInput>,
@@ -248,9 +249,9 @@ impl Worker {
         let Job { work, queued } = job;
         let count = match &work {
             DiskJobKind::Appends(appends) => appends.len() as u64,
-            DiskJobKind::Jobs(jobs) => count_appends(jobs),
+            DiskJobKind::Proposals(proposals) => proposals.len() as u64,
             DiskJobKind::Op(_, DiskOp::Append(_), _) => 1,
-            DiskJobKind::Op(..) | DiskJobKind::Snapshot => 0,
+            DiskJobKind::Job(..) | DiskJobKind::Op(..) | DiskJobKind::Snapshot => 0,
         };
         if count > 0 {
             let waited = ms(queued.elapsed());
@@ -263,7 +264,12 @@ impl Worker {
                     self.parts.disk.append(append.zxid.cast_unsigned(), append);
                 }
             }
-            DiskJobKind::Jobs(jobs) => jobs.into_iter().for_each(|job| self.parts.disk.submit(job)),
+            DiskJobKind::Proposals(proposals) => {
+                for job in proposals {
+                    self.parts.disk.submit(job, None);
+                }
+            }
+            DiskJobKind::Job(job, incoming) => self.parts.disk.submit(job, incoming),
             DiskJobKind::Op(token, op, incoming) => self.parts.disk.enqueue(token, op, incoming),
             DiskJobKind::Snapshot => self.start_snapshot(),
         }

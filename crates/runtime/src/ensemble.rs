@@ -326,15 +326,15 @@ impl EnsembleEngine {
         Ok(())
     }
 
-    fn submit_to_disk(&mut self, mut job: DiskJob) {
-        match job.op {
+    fn submit_to_disk(&mut self, job: DiskJob) {
+        let incoming = match job.op {
             DiskOp::Append(_) => return self.pending_appends.push(job),
-            DiskOp::InstallSnapshot { .. } => job.incoming = self.incoming.take().map(Box::new),
-            _ => {}
-        }
+            DiskOp::InstallSnapshot { .. } => self.incoming.take(),
+            _ => None,
+        };
         // Completions are cumulative, so no operation may overtake an append.
         self.flush_appends();
-        self.disk.submit_jobs(vec![job]);
+        self.disk.submit_job(job, incoming);
     }
 
     /// Executes the member's pending effects.
@@ -529,7 +529,7 @@ impl EnsembleEngine {
             // The next batch is likely to be of a similar size.
             let next = Vec::with_capacity(self.pending_appends.len());
             let appends = std::mem::replace(&mut self.pending_appends, next);
-            self.disk.submit_jobs(appends);
+            self.disk.append_proposals(appends);
         }
     }
 

@@ -295,8 +295,8 @@ impl Disk {
             done.token = next.token;
             done.ops.push(next.op);
             let mut job = self.jobs.pop_front().expect("each operation has a job");
-            (job.op, job.incoming) = (self.changed(job.op), next.incoming);
-            disk.worker.submit(job);
+            job.op = self.changed(job.op);
+            disk.worker.submit(job, next.incoming);
         }
         while let Some(step) = disk.worker.step()? {
             match step {
