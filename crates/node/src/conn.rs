@@ -348,7 +348,7 @@ impl Conn {
     /// Like [`Conn::set_defer_large_replies`], for the replies to ClickHouse that exceed
     /// `multiRead.maxResponseBytes`. Each may take the whole memory budget, so a driver allows them
     /// for one connection at a time.
-    pub fn set_defer_bulk_replies(&mut self, defer_bulk_replies: bool) {
+    pub(crate) fn set_defer_bulk_replies(&mut self, defer_bulk_replies: bool) {
         self.defer_bulk_replies = defer_bulk_replies;
     }
 

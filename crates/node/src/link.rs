@@ -402,7 +402,7 @@ impl ConnHandle {
     /// Records whether the socket has accepted all collected output. While it has, a full mailbox
     /// shows a burst of events and not a slow client, so `waitingBytes.session` does not apply. The
     /// limits per address and in total always do.
-    pub fn set_caught_up(&self, is_caught_up: bool) {
+    pub(crate) fn set_caught_up(&self, is_caught_up: bool) {
         self.caught_up.store(is_caught_up, Ordering::Relaxed);
     }
 
@@ -445,7 +445,7 @@ impl ConnHandle {
 
     /// Requests a close. The caller must wake the connection. An earlier close request takes
     /// precedence.
-    pub(crate) fn close(&self, how: CloseMode) {
+    pub fn close(&self, how: CloseMode) {
         self.post(|mailbox| {
             mailbox.close.get_or_insert(how);
         });
