@@ -39,6 +39,7 @@ pub mod ensemble;
 pub mod error;
 pub mod inbox;
 pub mod joining;
+mod leadership_request;
 pub mod link;
 pub mod log_level;
 pub mod logins;

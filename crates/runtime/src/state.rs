@@ -8,6 +8,7 @@ use crate::disk::DiskStats;
 use crate::ensemble::roles::RoleHistory;
 #[doc(hidden)]
 pub use crate::inbox::CoreInput;
+pub use crate::leadership_request::LeadershipRequest;
 use crate::net::handshakes::TlsHandshakeTracker;
 use crate::net::room::MemoryBudget;
 use crate::net::wire::FilterFactory;
@@ -128,15 +129,6 @@ impl DerefMut for MemberState {
     fn deref_mut(&mut self) -> &mut RoleHistory {
         &mut self.roles
     }
-}
-
-/// An operator's request to move leadership.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum LeadershipRequest {
-    /// This follower asks the leader to step down for it.
-    Acquire,
-    /// This leader steps down, and the other voters elect its successor.
-    Yield,
 }
 
 /// The connection to an observer.

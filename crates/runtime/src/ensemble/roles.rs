@@ -4,7 +4,7 @@ use super::elections::ElectionLog;
 use super::entrance::PeerHosts;
 #[doc(hidden)]
 pub use crate::compat::ensemble_roles::*;
-use crate::state::LeadershipRequest;
+use crate::leadership_request::LeadershipRequest;
 use std::collections::VecDeque;
 use std::sync::Arc;
 use tokio::sync::mpsc::{self, Sender};
