@@ -258,6 +258,7 @@ def test_read_only_disk(folder):
 
 
 @pytest.mark.root
+@pytest.mark.full
 def test_read_only_while_serving(folder):
     """The kernel makes a disk read-only when it fails: no write is acknowledged after that moment."""
     with Disk(folder) as disk:
@@ -269,8 +270,7 @@ def test_read_only_while_serving(folder):
         # Not remounted, that waits for writers: the emergency read-only of a broken disk.
         if disk.kind.startswith("tmpfs"):
             signal_server(server, signal.SIGKILL)
-            note("no loop device: the abort of a file system is not tested")
-            return
+            pytest.skip("needs a loop device")
         device = subprocess.run(["findmnt", "-n", "-o", "SOURCE", disk.at], capture_output=True, text=True)
         done = subprocess.run(["mount", "-o", "remount,abort", disk.at], capture_output=True, text=True)
         require(done.returncode == 0, "mount -o remount,abort of %s: %s" % (device.stdout.strip(), done.stderr))
