@@ -36,7 +36,7 @@ def discover(build: Build, released: set[str]) -> set[str]:
         versions = {document.get("format_version") for document in documents.values()}
         raise Failure(
             f"cannot read rustdoc's JSON of format {versions}: {error!r}. {__file__} was written for format {FORMAT_VERSION}: "
-            "extend it, or use the Rust version of .github/workflows/ci.yml"
+            "extend it, or use the Rust version of .github/workflows/test.yml"
         ) from error
     # Rustdoc omits private items, although they shadow the names of a glob import.
     shadowed = build.errors({path: f"use {path};" for path in chain(dict(exports.aliases), *exports.paths.values())})
