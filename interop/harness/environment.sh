@@ -12,6 +12,12 @@ if [[ $SERVER != zooid && $SERVER != java ]]; then
     echo "SERVER=$SERVER: expected zooid or java" >&2
     exit 2
 fi
+export DEFAULT_REFERENCE=3.9.5
+export REFERENCE=${REFERENCE:-$DEFAULT_REFERENCE}
+if [[ ! $REFERENCE =~ ^3\.[0-9]+\.[0-9]+$ ]]; then
+    echo "REFERENCE=$REFERENCE: expected a release of Apache ZooKeeper, such as 3.10.0" >&2
+    exit 2
+fi
 # A developer's own connection context and variables must not redirect a suite.
 export XDG_CONFIG_HOME=$INTEROP_OUT/config
 unset ZOOID_SERVER ZOOID_CONTEXT ZOOID_AUTH

@@ -24,10 +24,13 @@ ZOOID = os.environ["ZOOID"]
 AGAINST_JAVA = os.environ["SERVER"] == "java"
 """Set when a suite is validated against Apache ZooKeeper."""
 KIND = "j" if AGAINST_JAVA else "z"
-"""The kind of the server under test: `z` is Zooid, `j` Apache ZooKeeper 3.9 and `8` Apache ZooKeeper 3.8."""
+"""The kind of the server under test: `z` is Zooid, and the keys of `RELEASES` are Apache ZooKeeper."""
 
-ORACLE, ORACLE_38 = (os.path.join(INTEROP_OUT, name, "lib") for name in ("oracle", "oracle38"))
-LIBRARIES = {"j": ORACLE, "8": ORACLE_38}
+REFERENCE = os.environ["REFERENCE"]
+"""The release of Apache ZooKeeper that suites compare Zooid with."""
+RELEASES = {"j": REFERENCE, "8": "3.8.6", "x": "3.10.0"}
+ORACLE = os.path.join(INTEROP_OUT, "oracle", "lib")
+"""The libraries of the default release. The suites' Java clients use them with any `REFERENCE`."""
 QUICK = "@" + os.path.join(HERE, "quick.jvm")
 LOGBACK = os.path.join(HERE, "logback.xml")
 
@@ -43,10 +46,12 @@ Settings = Mapping[str, object]
 
 def installed_library(kind: str) -> str:
     """Returns the directory of a release of Apache ZooKeeper, and installs it at its first use."""
-    folder = os.path.dirname(LIBRARIES[kind])
-    if not os.path.exists(os.path.join(folder, "lib.stamp")):
-        subprocess.run([os.path.join(HERE, os.path.basename(folder), "install")], check=True)
-    return LIBRARIES[kind]
+    release, folder = RELEASES[kind], os.path.dirname(ORACLE)
+    if release != os.environ["DEFAULT_REFERENCE"]:
+        folder = os.path.join(folder, release)
+    if not os.path.exists(os.path.join(folder, "installed")):
+        subprocess.run([os.path.join(HERE, "oracle", "install"), release], check=True)
+    return os.path.join(folder, "lib")
 
 
 def java_command(lib: str, flags: Sequence[str], *arguments: str) -> list[str]:

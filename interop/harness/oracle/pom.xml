@@ -1,6 +1,6 @@
 <?xml version="1.0" encoding="UTF-8"?>
-<!-- Apache ZooKeeper and all that its server, shell and tools need at run time.
-     The libraries that ZooKeeper declares as "provided" do not come transitively, so they are named here
+<!-- A release of Apache ZooKeeper and all that its server, shell and tools need at run time.
+     The libraries that ZooKeeper declares as provided or optional do not come transitively, so they are named here
      in the versions of its own release. -->
 <project xmlns="http://maven.apache.org/POM/4.0.0">
   <modelVersion>4.0.0</modelVersion>
@@ -11,21 +11,55 @@
   <properties>
     <project.build.sourceEncoding>UTF-8</project.build.sourceEncoding>
     <jetty.version>9.4.58.v20250814</jetty.version>
+    <logback.version>1.3.15</logback.version>
+    <jline.version>3.25.1</jline.version>
+    <jackson.version>2.15.2</jackson.version>
   </properties>
   <dependencies>
-    <dependency><groupId>org.apache.zookeeper</groupId><artifactId>zookeeper</artifactId><version>3.9.5</version></dependency>
-    <!-- The provider of 3.9.5 is the same, but some mirrors of Maven lack it. -->
-    <dependency><groupId>org.apache.zookeeper</groupId><artifactId>zookeeper-prometheus-metrics</artifactId><version>3.9.4</version></dependency>
-    <dependency><groupId>ch.qos.logback</groupId><artifactId>logback-classic</artifactId><version>1.3.15</version></dependency>
+    <dependency><groupId>org.apache.zookeeper</groupId><artifactId>zookeeper</artifactId><version>${release}</version></dependency>
+    <dependency><groupId>ch.qos.logback</groupId><artifactId>logback-classic</artifactId><version>${logback.version}</version></dependency>
     <dependency><groupId>org.xerial.snappy</groupId><artifactId>snappy-java</artifactId><version>1.1.10.5</version></dependency>
     <dependency><groupId>io.dropwizard.metrics</groupId><artifactId>metrics-core</artifactId><version>4.1.12.1</version></dependency>
     <dependency><groupId>commons-cli</groupId><artifactId>commons-cli</artifactId><version>1.5.0</version></dependency>
-    <dependency><groupId>org.jline</groupId><artifactId>jline</artifactId><version>3.25.1</version></dependency>
+    <dependency><groupId>org.jline</groupId><artifactId>jline</artifactId><version>${jline.version}</version></dependency>
     <dependency><groupId>org.eclipse.jetty</groupId><artifactId>jetty-server</artifactId><version>${jetty.version}</version></dependency>
-    <dependency><groupId>org.eclipse.jetty</groupId><artifactId>jetty-servlet</artifactId><version>${jetty.version}</version></dependency>
     <dependency><groupId>org.eclipse.jetty</groupId><artifactId>jetty-client</artifactId><version>${jetty.version}</version></dependency>
-    <dependency><groupId>com.fasterxml.jackson.core</groupId><artifactId>jackson-databind</artifactId><version>2.15.2</version></dependency>
+    <dependency><groupId>com.fasterxml.jackson.core</groupId><artifactId>jackson-databind</artifactId><version>${jackson.version}</version></dependency>
   </dependencies>
+  <profiles>
+    <profile>
+      <id>before-3.10</id>
+      <activation><property><name>series</name><value>!3.10</value></property></activation>
+      <dependencies>
+        <dependency><groupId>org.eclipse.jetty</groupId><artifactId>jetty-servlet</artifactId><version>${jetty.version}</version></dependency>
+      </dependencies>
+    </profile>
+    <profile>
+      <id>3.9</id>
+      <activation><property><name>series</name><value>3.9</value></property></activation>
+      <dependencies>
+        <!-- The provider of 3.9.5 is the same, but some mirrors of Maven lack it. -->
+        <dependency><groupId>org.apache.zookeeper</groupId><artifactId>zookeeper-prometheus-metrics</artifactId><version>3.9.4</version></dependency>
+      </dependencies>
+    </profile>
+    <profile>
+      <id>3.10</id>
+      <activation><property><name>series</name><value>3.10</value></property></activation>
+      <properties>
+        <jetty.version>12.1.12</jetty.version>
+        <logback.version>1.5.37</logback.version>
+        <jline.version>3.30.14</jline.version>
+        <jackson.version>2.22.3</jackson.version>
+        <netty.version>4.1.138.Final</netty.version>
+      </properties>
+      <!-- Without the Prometheus provider, which some mirrors of Maven lack. -->
+      <dependencies>
+        <dependency><groupId>org.eclipse.jetty.ee10</groupId><artifactId>jetty-ee10-servlet</artifactId><version>${jetty.version}</version></dependency>
+        <dependency><groupId>io.netty</groupId><artifactId>netty-handler</artifactId><version>${netty.version}</version></dependency>
+        <dependency><groupId>io.netty</groupId><artifactId>netty-transport-native-epoll</artifactId><version>${netty.version}</version><classifier>linux-x86_64</classifier></dependency>
+      </dependencies>
+    </profile>
+  </profiles>
   <build>
     <plugins>
       <plugin>
@@ -38,7 +72,7 @@
             <phase>package</phase>
             <goals><goal>copy-dependencies</goal></goals>
             <configuration>
-              <outputDirectory>${out}/lib</outputDirectory>
+              <outputDirectory>${project.basedir}/lib</outputDirectory>
               <includeScope>runtime</includeScope>
             </configuration>
           </execution>

@@ -106,6 +106,7 @@ def test_the_example_of_the_readme_passes(folder):
         ("-n 2 sesions", {}, "there is no suite 'sesions'"),
         ("workflows wheel", {}, "cargo xtask test wheel"),
         ("workflows", {"SERVER": "jav"}, "SERVER=jav: expected zooid or java"),
+        ("workflows", {"REFERENCE": "3.10"}, "REFERENCE=3.10: expected a release"),
         ("workflows -k nothing_has_this_name", {}, "no test matches"),
         ("workflows", {"ZOOID": "/missing", "SERVER": "zooid"}, "there is no zooid binary at /missing"),
         ("workflows", {"ZOOID": "relative", "SERVER": "zooid"}, "there is no zooid binary at /"),
