@@ -113,7 +113,12 @@ fn validate(file: &Path) -> Vec<Finding> {
             zooid_config::WarningSeverity::Warning => Level::Note,
             zooid_config::WarningSeverity::Danger => Level::Risk,
         };
-        Some(match warning.origin {
+        Some(match &warning.origin {
+            Some(origin) if warning.is_unknown_security_key() => (
+                level,
+                Some(origin.to_string()),
+                "unknown security setting, which the server does not enforce".to_owned(),
+            ),
             Some(origin) if warning.key.as_deref().is_some_and(|key| !is_known(key)) => (
                 level,
                 Some(origin.to_string()),

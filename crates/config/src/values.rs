@@ -10,6 +10,7 @@ use crate::keys::{KEYS, Key, KeySpec};
 use crate::problem::{Problem, PropertySource, ValueOrigin, Warning, WarningSeverity};
 use crate::properties::{self, Entry};
 use crate::registry::{ParseFailurePolicy, ParsedValue, SettingScope, SupportLevel, ValueType};
+use crate::security_keys::describe_unknown;
 
 /// A value with its origin.
 #[derive(Debug, Clone)]
@@ -144,13 +145,8 @@ impl Values {
                 return self.report_bom_key(meant, origin);
             }
             let nearest = lookup::nearest(&key);
-            let text = unknown(&key, nearest.clone());
-            self.warn(
-                WarningSeverity::Warning,
-                Some(&origin),
-                Some(&key),
-                text.clone(),
-            );
+            let (level, text) = describe_unknown(&key, nearest.as_deref());
+            self.warn(level, Some(&origin), Some(&key), text.clone());
             if nearest.as_deref() == Some(Key::DataDir.spec().name) {
                 self.lost = Some(Problem {
                     origin: Some(origin),
@@ -225,7 +221,7 @@ impl Values {
                 && weaker.value != flag.value
             {
                 let text = format!("has no effect: {} takes precedence", flag.origin);
-                self.warn_property(&flag.name, &weaker.origin, text);
+                self.warn_property(WarningSeverity::Warning, &flag.name, &weaker.origin, text);
             }
             last.insert(flag.name.clone(), flag);
         }
@@ -252,10 +248,16 @@ impl Values {
         unused.map(|name| format!("-D{name}")).collect()
     }
 
-    fn warn_property(&mut self, name: &str, origin: &ValueOrigin, text: String) {
+    fn warn_property(
+        &mut self,
+        level: WarningSeverity,
+        name: &str,
+        origin: &ValueOrigin,
+        text: String,
+    ) {
         // `ValueOrigin::Property` prints the name itself.
         let key = matches!(origin, ValueOrigin::Variable(_)).then(|| format!("-D{name}"));
-        self.warn(WarningSeverity::Warning, Some(origin), key.as_deref(), text);
+        self.warn(level, Some(origin), key.as_deref(), text);
     }
 
     fn add_property(&mut self, property: PropertyValue) {
@@ -296,14 +298,18 @@ impl Values {
             Some(spec) => format!("has no effect; use -D{}=… instead", spec.properties()[0]),
             None if short.is_some() || is_command_line => {
                 let nearest = lookup::nearest(short.unwrap_or(&name));
-                unknown(&name, nearest.map(|near| property_name(&near)))
+                let nearest = nearest.map(|near| property_name(&near));
+                let (level, text) = describe_unknown(&name, nearest.as_deref());
+                self.warn_property(level, &name, &origin, text);
+                self.properties.entry(name).or_insert(value);
+                return;
             }
             None => {
                 self.foreign.insert(name, value);
                 return;
             }
         };
-        self.warn_property(&name, &origin, text);
+        self.warn_property(WarningSeverity::Warning, &name, &origin, text);
         self.properties.entry(name).or_insert(value);
     }
 
@@ -327,7 +333,7 @@ impl Values {
         };
         if stronger.text != value {
             let text = format!("has no effect: {} takes precedence", stronger.origin);
-            self.warn_property(property, &origin, text);
+            self.warn_property(WarningSeverity::Warning, property, &origin, text);
         }
     }
 
@@ -673,13 +679,6 @@ pub(crate) fn display_value(spec: &KeySpec, text: &str) -> String {
 /// Trims like Java's `String.trim`: spaces and all control characters below them.
 pub(crate) fn java_trim(text: &str) -> &str {
     text.trim_matches(|c| c <= ' ')
-}
-
-fn unknown(name: &str, nearest: Option<String>) -> String {
-    match nearest {
-        Some(nearest) => format!("unknown, has no effect; did you mean {nearest}?"),
-        None => format!("{name} is unknown and has no effect"),
-    }
 }
 
 fn property_name(key: &str) -> String {

@@ -9,6 +9,7 @@ mod members;
 mod members_sasl;
 mod people;
 mod properties;
+mod releases;
 mod settings;
 mod tls;
 mod vulnerabilities;

@@ -1,0 +1,69 @@
+//! Settings of Apache ZooKeeper releases after 3.9.5, known and unknown.
+
+use zooid_config::{
+    Config, ConfigSources, LoadedConfig, SystemProperty, default_differences,
+    is_unknown_security_key,
+};
+
+/// A line that starts with `-D` is an option.
+fn sources(lines: &str) -> ConfigSources {
+    let (options, file): (Vec<_>, Vec<_>) = lines.lines().partition(|line| line.starts_with("-D"));
+    ConfigSources {
+        text: Some(format!("dataDir=/nonexistent\n{}", file.join("\n")).into()),
+        system_properties: (options.into_iter().filter_map(SystemProperty::from_word)).collect(),
+        my_id: Some(1),
+        ..ConfigSources::default()
+    }
+}
+
+fn load(lines: &str) -> LoadedConfig {
+    Config::load(sources(lines)).unwrap()
+}
+
+#[test]
+fn an_unknown_security_key_is_reported_and_the_file_loads() {
+    let is_reported = |line: String| {
+        let warnings = load(&line).warnings;
+        assert!(!format!("{warnings:?}").contains("s3cret"));
+        warnings.iter().any(|one| one.is_unknown_security_key())
+    };
+    let security = "ssl.peer.trustStore.location admin.keyStore metricsProvider.ssl.crl strictACLs \
+                    requireTLS admin.requireAuthentication slQuorum skipacl";
+    let other = "tickTme oracleTimeout accessLog jaasLoginRenew größe ssl.trustStore.password";
+    for (names, expected) in [(security, true), (other, false)] {
+        for name in names.split(' ') {
+            let property = format!("zookeeper.{name}");
+            let verdicts = [
+                is_unknown_security_key(name),
+                is_unknown_security_key(&property),
+                is_reported(format!("{name}=s3cret")),
+                is_reported(format!("-D{property}=s3cret")),
+            ];
+            assert_eq!(verdicts, [expected; 4], "{name}");
+        }
+    }
+    assert!(is_reported("zookeeper.enforce.auth.enabled=true".into()));
+    assert!(!is_reported(
+        "-Dcom.sun.management.jmxremote.ssl=false".into()
+    ));
+}
+
+const PROMETHEUS: &str =
+    "metricsProvider.className=org.apache.zookeeper.metrics.prometheus.PrometheusMetricsProvider";
+
+#[test]
+fn the_advised_setting_removes_each_default_difference() {
+    for (version, count) in [((3, 9, 5), 1), ((3, 9, 7), 1), ((3, 10, 0), 4)] {
+        assert_eq!(default_differences(version).count(), count);
+        for difference in default_differences(version) {
+            let before = load(&format!("{PROMETHEUS}\nadmin.enableServer=FALSE"));
+            assert!(!difference.is_set(&before.config), "{difference:?}");
+            let after = load(&format!(
+                "clientPort=1\n{PROMETHEUS}\n{}",
+                difference.setting()
+            ));
+            assert_eq!(after.warnings, []);
+            assert!(difference.is_set(&after.config), "{difference:?}");
+        }
+    }
+}
