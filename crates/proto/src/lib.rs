@@ -14,6 +14,7 @@
 //! - [`txn`]: transactions, as logged and as proposed
 //! - [`quorum`]: packets between a leader and its learners
 //! - [`vote`]: leader election messages
+//! - [`timeline`], [`provenance`]: the identity of a history, and what a server records about its data
 //! - [`filter`]: byte-stream layers such as TLS
 //! - [`address`]: hosts and `host:port` pairs
 //! - [`members`]: the membership and its text format
@@ -44,12 +45,14 @@ pub mod ops;
 pub mod paging;
 pub mod path;
 pub mod properties;
+pub mod provenance;
 pub mod quorum;
 pub mod random;
 pub mod records;
 pub mod reserved;
 pub mod secret;
 pub mod text;
+pub mod timeline;
 pub mod txn;
 pub mod vote;
 pub mod words;

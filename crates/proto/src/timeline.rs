@@ -1,0 +1,248 @@
+//! Identifies a history by the points at which its epochs began.
+//!
+//! An epoch has one leader, which proposes only after a quorum has its history. Every server that
+//! sees an epoch's first transaction therefore learns the same two facts: what that transaction is,
+//! and which one precedes it. They need no agreement, so they can be recorded under any leader, and
+//! they stay true while another implementation uses the data.
+
+use crate::random::mix;
+use crate::zxid::{counter, epoch, make};
+use crate::{JuteError, Reader, Writer};
+
+/// The number of recorded starts. The oldest and the forks are dropped last.
+const MAX_STARTS: usize = 64;
+
+/// The session, xid, zxid and time of a transaction. Java may encode the rest differently on each
+/// member.
+const FINGERPRINTED_BYTES: usize = 28;
+
+/// The first transaction of an epoch or, with counter 0, a fork.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+struct EpochStart {
+    zxid: i64,
+    previous: i64,
+    fingerprint: i64,
+}
+
+impl EpochStart {
+    fn is_fork(&self) -> bool {
+        counter(self.zxid) == 0
+    }
+
+    fn skips(&self, zxid: i64) -> bool {
+        self.previous < zxid && zxid < self.zxid
+    }
+
+    fn replaces(&self, other: &EpochStart) -> bool {
+        // A fork has no transaction, so a log passes over it without abandoning it.
+        let passes = other.is_fork() && !self.is_fork() && other.previous <= self.previous;
+        self.zxid == other.zxid || self.skips(other.zxid) && !passes
+    }
+}
+
+fn fingerprint(txn: &[u8]) -> i64 {
+    let header = txn.iter().take(FINGERPRINTED_BYTES);
+    header.fold(0, |hash, &byte| mix(hash ^ u64::from(byte))) as i64
+}
+
+/// The known starts of a history's epochs. It may be incomplete, which proves nothing.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct Timeline {
+    /// In zxid order.
+    starts: Vec<EpochStart>,
+}
+
+impl Timeline {
+    /// Records the transaction `txn` if it is the first of its epoch. `previous` is the last zxid
+    /// before it, or `zxid - 1` if that is unknown.
+    #[inline]
+    pub fn observe(&mut self, previous: i64, zxid: i64, txn: &[u8]) {
+        if counter(zxid) == 1 {
+            self.begin_epoch(previous.max(0), zxid, txn);
+        }
+    }
+
+    #[cold]
+    fn begin_epoch(&mut self, previous: i64, zxid: i64, txn: &[u8]) {
+        let fingerprint = fingerprint(txn);
+        match self.start_at(zxid) {
+            Some(known) if known.fingerprint == fingerprint => return,
+            // The data was replaced while no timeline was kept.
+            Some(_) => self.starts.clear(),
+            None => {}
+        }
+        self.insert(EpochStart {
+            zxid,
+            previous,
+            fingerprint,
+        });
+    }
+
+    /// Records that an operator abandoned all transactions between `last_zxid` and `epoch`.
+    pub fn record_fork(&mut self, last_zxid: i64, epoch: i64) {
+        self.insert(EpochStart {
+            zxid: make(epoch, 0),
+            previous: last_zxid,
+            fingerprint: 0,
+        });
+    }
+
+    fn insert(&mut self, start: EpochStart) {
+        self.starts.retain(|known| !start.replaces(known));
+        let at = self.starts.partition_point(|known| known.zxid < start.zxid);
+        self.starts.insert(at, start);
+        if self.starts.len() > MAX_STARTS {
+            let oldest = (1..MAX_STARTS / 2).find(|&at| !self.starts[at].is_fork());
+            self.starts.remove(oldest.unwrap_or(1));
+        }
+    }
+
+    fn start_at(&self, zxid: i64) -> Option<&EpochStart> {
+        let at = self.starts.binary_search_by_key(&zxid, |start| start.zxid);
+        at.ok().map(|at| &self.starts[at])
+    }
+
+    /// Adds what a leader knows, once this server has its history.
+    pub fn adopt(&mut self, leader: &Timeline) {
+        for start in &leader.starts {
+            if self.start_at(start.zxid) != Some(start) {
+                self.insert(*start);
+            }
+        }
+    }
+
+    /// Forgets the epochs that began after transactions beyond `last_zxid`.
+    pub fn truncate(&mut self, last_zxid: i64) {
+        self.starts.retain(|start| start.previous <= last_zxid);
+    }
+
+    /// The last retained zxid and the new epoch of each fork, oldest first.
+    pub fn forks(&self) -> impl Iterator<Item = (i64, i64)> {
+        let forks = self.starts.iter().filter(|start| start.is_fork());
+        forks.map(|fork| (fork.previous, epoch(fork.zxid)))
+    }
+
+    /// The transaction that is known to precede `txn`, if that is the first of an epoch.
+    pub fn predecessor(&self, zxid: i64, txn: &[u8]) -> Option<i64> {
+        let start = self.start_at(zxid)?;
+        let is_known = start.fingerprint == fingerprint(txn) && counter(start.previous) != 0;
+        is_known.then_some(start.previous)
+    }
+
+    /// The newest epoch whose start is recorded.
+    pub fn last_epoch(&self) -> Option<i64> {
+        self.starts.last().map(|start| epoch(start.zxid))
+    }
+
+    /// Whether this history is known not to contain the transaction `zxid`.
+    pub fn has_abandoned(&self, zxid: i64) -> bool {
+        counter(zxid) != 0 && self.starts.iter().any(|start| start.skips(zxid))
+    }
+
+    /// Whether a fork abandoned `zxid`.
+    pub fn is_superseded(&self, zxid: i64) -> bool {
+        (self.starts.iter()).any(|start| start.is_fork() && start.skips(zxid))
+    }
+
+    /// Whether this history began with an empty tree after the transaction `zxid`.
+    pub fn begins_after(&self, zxid: i64) -> bool {
+        let first = self.starts.first().filter(|first| first.previous == 0);
+        counter(zxid) != 0 && first.is_some_and(|first| first.skips(zxid))
+    }
+
+    /// Whether the newest epoch that both know began with different transactions.
+    pub fn conflicts_with(&self, other: &Timeline) -> bool {
+        let shared = self.newest_shared(other);
+        shared.is_some_and(|(ours, theirs)| ours.fingerprint != theirs.fingerprint)
+    }
+
+    /// Whether this history has abandoned a transaction on which an epoch of `other` builds.
+    pub fn has_abandoned_part_of(&self, other: &Timeline) -> bool {
+        // A shared transaction implies a shared history up to it.
+        let shared = self.newest_shared(other).map_or(0, |(ours, _)| ours.zxid);
+        let mut later = other.starts.iter().filter(|start| start.zxid > shared);
+        later.any(|start| self.has_abandoned(start.previous))
+    }
+
+    fn newest_shared(&self, other: &Timeline) -> Option<(EpochStart, EpochStart)> {
+        let mut ours = self.starts.iter().rev().filter(|start| !start.is_fork());
+        ours.find_map(|start| Some((*start, *other.start_at(start.zxid)?)))
+    }
+
+    /// Appends the encoding that members store and exchange.
+    pub fn encode(&self, to: &mut Writer<'_>) {
+        to.count(Some(self.starts.len()));
+        for start in &self.starts {
+            to.i64(start.zxid);
+            to.i64(start.previous);
+            to.i64(start.fingerprint);
+        }
+    }
+
+    /// Reads the result of [`Timeline::encode`].
+    pub fn decode(from: &mut Reader<'_>) -> Result<Timeline, JuteError> {
+        let mut starts = Vec::new();
+        for _ in 0..from.count()?.unwrap_or(0) {
+            starts.push(EpochStart {
+                zxid: from.i64()?,
+                previous: from.i64()?,
+                fingerprint: from.i64()?,
+            });
+        }
+        starts.sort_by_key(|start| start.zxid);
+        starts.drain(..starts.len().saturating_sub(MAX_STARTS));
+        Ok(Timeline { starts })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// A history with ten transactions in each of `epochs`.
+    fn timeline(name: &str, epochs: impl IntoIterator<Item = i64>) -> Timeline {
+        let (mut timeline, mut last) = (Timeline::default(), 0);
+        for epoch in epochs {
+            timeline.observe(last, make(epoch, 1), name.as_bytes());
+            last = make(epoch, 10);
+        }
+        timeline
+    }
+
+    #[test]
+    fn equal_zxids_are_not_equal_histories() {
+        let ours = timeline("a", [1, 2]);
+        assert!(ours.conflicts_with(&timeline("b", [1])));
+        assert!(!ours.conflicts_with(&timeline("a", [1])));
+        assert!(!ours.conflicts_with(&Timeline::default()));
+    }
+
+    #[test]
+    fn histories_without_a_shared_epoch_are_told_apart() {
+        let ours = timeline("a", [1, 4]);
+        assert!(ours.has_abandoned_part_of(&timeline("b", [2, 3])));
+        assert!(!ours.has_abandoned_part_of(&timeline("a", [1, 4, 5])));
+        assert!(ours.has_abandoned(make(1, 11)));
+        assert!(!ours.has_abandoned(make(1, 10)));
+        // A snapshot can be named after the start of an epoch without transactions.
+        assert!(!ours.has_abandoned(make(2, 0)));
+    }
+
+    #[test]
+    fn a_fork_and_the_origin_outlast_many_elections() {
+        let mut ours = timeline("a", [1, 2]);
+        ours.record_fork(make(1, 5), 100);
+        let mut last = make(1, 5);
+        for epoch in 101..400 {
+            ours.observe(last, make(epoch, 1), b"a");
+            last = make(epoch, 1);
+        }
+        assert_eq!(ours.starts.len(), MAX_STARTS);
+        let mut follower = timeline("a", [1, 2]);
+        follower.adopt(&ours);
+        assert_eq!(follower, ours);
+        assert_eq!(ours.forks().collect::<Vec<_>>(), [(make(1, 5), 100)]);
+        assert!(ours.is_superseded(make(2, 3)) && !ours.is_superseded(make(398, 2)));
+        assert!(ours.conflicts_with(&timeline("b", [1])));
+    }
+}
