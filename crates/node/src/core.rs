@@ -73,6 +73,11 @@ impl ServerCore {
         }
     }
 
+    #[inline]
+    pub(crate) fn digests(&mut self) -> &mut zooid_zab::DigestTrace {
+        &mut self.pipeline.digests
+    }
+
     pub(crate) fn take_applied(&mut self) -> Vec<LogAppend> {
         self.pipeline
             .applied

@@ -48,6 +48,7 @@ pub mod namespaces;
 pub mod operations;
 mod outstanding_changes;
 mod prep;
+pub mod provenance;
 mod read;
 pub mod recover;
 mod reply;

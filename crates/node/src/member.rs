@@ -8,6 +8,7 @@
 
 mod failover;
 mod metrics;
+mod repair;
 
 use crate::conn::{CoreRequest, Request, SessionRequest, Submission};
 use crate::core::{LeaderOutput, LeaderRequest, LogAppend, ServerCore};
@@ -46,6 +47,8 @@ pub struct Member {
     /// Whether the member is in read-only mode.
     read_only: bool,
     stopping: bool,
+    /// Whether the last digest that was passed to the peer differed from the log's.
+    has_digest_mismatch: bool,
     failover: FailoverState,
     measure: MemberTimers,
 }
@@ -114,6 +117,7 @@ impl Member {
             leaderless_since_ms: now.mono_ms,
             read_only: false,
             stopping: false,
+            has_digest_mismatch: false,
             measure: MemberTimers::new(now),
         };
         member.write_config(now);
@@ -261,7 +265,9 @@ impl Member {
             self.report_activity(now);
         }
         self.report_clients();
+        self.peer.set_digests(self.core.digests());
         self.peer.handle(Input::Tick, now_ms);
+        self.withhold_unusable_data(now);
         self.tick_hold(now);
     }
 
@@ -303,7 +309,10 @@ impl Member {
     /// When the member will enter read-only mode, if it can (`QuorumPeer.run` in Java).
     fn read_only_at(&self) -> Option<i64> {
         let settings = &self.shared.settings;
-        let wants = settings.read_only_mode && !self.read_only && !self.stopping;
+        let wants = settings.read_only_mode
+            && !self.read_only
+            && !self.stopping
+            && self.peer.has_usable_data();
         // Reads must not be served from a tree that the disk is about to replace.
         let may = wants && self.role == Role::Looking && self.rebuilding.is_none();
         let grace_ms = READ_ONLY_GRACE_MS.max(settings.tick_time_ms.into());
@@ -347,7 +356,11 @@ impl Member {
             self.core.advance_all();
             // Handling an effect can produce new proposals, and proposing them can produce new
             // effects. The loop ends only after a pass in which neither side had output.
-            if idle && !self.core.has_peer_output() && !self.end_drain(now) {
+            if idle
+                && !self.core.has_peer_output()
+                && !self.report_digest_change()
+                && !self.end_drain(now)
+            {
                 self.shared.feed.logged(self.peer.logged());
                 self.measure.flush(&self.shared);
                 self.shared.ensemble.record_all(&self.peer.take_samples());
@@ -517,6 +530,7 @@ impl Member {
         if matches!(op, DiskOp::Truncate { .. } | DiskOp::InstallSnapshot { .. }) {
             // Drain the core's queue now: nothing may be applied while the disk replaces the tree.
             self.core.advance_all();
+            self.forget_digests();
             self.rebuilding = Some(Rebuild { token, keeps_tree });
             if let DiskOp::InstallSnapshot { zxid } = op {
                 self.shared.feed.snapshot(zxid);
@@ -570,7 +584,10 @@ impl Member {
         }
         self.role = role;
         match (was_serving, serves(role)) {
-            (true, false) => self.hold_or_disconnect(now),
+            (true, false) => {
+                self.hold_or_disconnect(now);
+                self.withhold_unusable_data(now);
+            }
             (false, true) => {
                 // A term starts from a fully applied tree: its sessions and the feed position are
                 // read from it.

@@ -9,6 +9,7 @@ pub use crate::compat::shared::*;
 use crate::ensemble_stats::EnsembleStats;
 use crate::feed::CommitFeed;
 use crate::link::{ConnHandle, ConnId, MAX_WAITING_BYTES_IN_ALL};
+use crate::provenance::ProvenanceSlot;
 use crate::service::{AtomicServingState, ServingMode, ServingState};
 use crate::sessions::Sessions;
 use crate::stats::{Stats, Summary};
@@ -64,6 +65,8 @@ pub struct ServerState {
     pub auditor: OnceLock<Arc<dyn Auditor>>,
     /// The availability zone that Keeper clients can read. Unset if none is configured.
     pub availability_zone: OnceLock<String>,
+    /// What is known about the origin and completeness of the data.
+    pub provenance: ProvenanceSlot,
     /// See [`ServerState::enable_linearizable_reads`].
     linearizable_reads: AtomicBool,
     /// Carries `DiskJob::keeps_tree` between the released `Member::poll` and `Disk::enqueue`, whose
@@ -104,6 +107,7 @@ impl ServerState {
             exchanges: OnceLock::new(),
             auditor: OnceLock::new(),
             availability_zone: OnceLock::new(),
+            provenance: ProvenanceSlot::default(),
             linearizable_reads: AtomicBool::new(false),
             truncation_keeps_tree: AtomicBool::new(false),
             settings,

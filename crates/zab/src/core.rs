@@ -1,5 +1,7 @@
 //! The state that all roles share: time, effects, storage, elections and configurations.
 
+mod repair;
+
 use std::collections::VecDeque;
 use std::sync::Arc;
 
@@ -17,6 +19,7 @@ use crate::mutations::{PeerSafeguard, without};
 use crate::outbox::Outbox;
 use crate::quorum::{QuorumTracker, QuorumVerifier};
 use crate::reconfig;
+use crate::repair::RepairState;
 use crate::status::LeaderMeasurement;
 use crate::store::Store;
 
@@ -51,6 +54,7 @@ pub(crate) struct PeerContext {
     packet_buffer: Vec<u8>,
     pub(crate) store: Store,
     pub(crate) elections: Elections,
+    pub(crate) repair: RepairState,
     /// Election events that the peer has not handled yet.
     pub(crate) events: VecDeque<ElectionEvent>,
     /// The active configuration.
@@ -120,6 +124,7 @@ impl PeerContext {
             restored_zxid: None,
             store,
             elections,
+            repair: RepairState::default(),
             events: VecDeque::new(),
             committed,
             proposed_config,

@@ -12,7 +12,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 pub(crate) use disk::DiskMonitor;
 use heartbeat::Heartbeat;
-pub(crate) use heartbeat::{Report, Standing, announce, is_announcement, is_heartbeat};
+pub(crate) use heartbeat::{
+    Report, Standing, after_announcement, announce, is_announcement, is_heartbeat,
+};
 use timing::Timing;
 
 use crate::boot::PeerSettings;

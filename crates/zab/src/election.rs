@@ -3,6 +3,7 @@
 
 mod conflicts;
 mod heartbeats;
+mod reports;
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -18,6 +19,7 @@ use crate::io::{ConnId, Sid};
 use crate::java::ImplementationModel;
 use crate::outbox::Outbox;
 use crate::quorum::QuorumVerifier;
+use crate::repair::{MemberReports, is_report};
 use crate::vote::{ElectionOutput, FastLeaderElection};
 use conflicts::HistoryConflicts;
 
@@ -32,6 +34,7 @@ pub(crate) struct Elections {
     proposed_config: Option<Arc<QuorumVerifier>>,
     pub(crate) detector: FailureDetector,
     pub(crate) conflicts: HistoryConflicts,
+    pub(crate) reports: MemberReports,
     /// Whether this server announces and sends heartbeats.
     sends_heartbeats: bool,
     /// The cause of the pending role change, if it has one.
@@ -54,6 +57,7 @@ impl Elections {
             proposed_config,
             detector: FailureDetector::new(params),
             conflicts: HistoryConflicts::new(params),
+            reports: MemberReports::default(),
             sends_heartbeats: false,
             pending_cause: None,
         }
@@ -193,6 +197,7 @@ impl Elections {
     pub(crate) fn stop(&mut self, out: &mut Outbox) {
         self.fle.suspend();
         self.links.reset(out);
+        self.reports.on_disconnected(|_| true);
     }
 
     /// Like [`Elections::stop`], for a server that keeps running. It opens no further connection.
@@ -233,6 +238,7 @@ impl Elections {
         if restart {
             self.detector.request_update();
             self.links.reset(out);
+            self.reports.on_disconnected(|_| true);
         }
         self.update_connections(now, out);
         restart
@@ -262,6 +268,7 @@ impl Elections {
             let mut step = ElectionOutput::default();
             match event {
                 ElectionConnEvent::Up(sid) => {
+                    self.on_link_replaced(sid);
                     if detects {
                         self.detector.link_up(sid);
                     }
@@ -276,6 +283,7 @@ impl Elections {
                 }
                 ElectionConnEvent::Awaited(sid) => self.fle.link_awaited(sid),
                 ElectionConnEvent::Down(sid) => {
+                    self.on_link_replaced(sid);
                     self.detector.request_update();
                     self.fle.link_down(sid, now, &mut step);
                 }
@@ -285,6 +293,12 @@ impl Elections {
                     self.on_heartbeat(sid, &body, now, out);
                     continue;
                 }
+                ElectionConnEvent::Frame { sid, body, .. }
+                    if self.reports.own().is_some() && is_report(&body) =>
+                {
+                    self.on_report(sid, &body, now, out);
+                    continue;
+                }
                 ElectionConnEvent::Frame { sid, first, body } => match Notification::read(&body) {
                     Ok(n) => {
                         if detects {
@@ -292,10 +306,13 @@ impl Elections {
                         }
                         let is_vote =
                             n.state == Some(PeerState::Looking) && self.voters().contains(&sid);
-                        if is_vote && !self.conflicts.admits(sid, &n, now) {
+                        if !self.check_history(sid, &n, &body, now, out)
+                            || is_vote && !self.conflicts.admits(sid, &n, now)
+                        {
                             // This also discards the vote that was buffered for the next election.
                             self.fle.link_down(sid, now, &mut step);
                         } else {
+                            self.fle.link_awaited(sid);
                             self.fle.on_notification(sid, &n, first, now, &mut step);
                         }
                     }
@@ -320,6 +337,7 @@ impl Elections {
         }
         for (sid, mut frame) in step.sends {
             self.announce_in(sid, &mut frame);
+            self.report_in(sid, &mut frame);
             self.links.send(sid, frame, now, out);
         }
         step.events

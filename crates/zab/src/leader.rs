@@ -120,7 +120,7 @@ impl Leader {
             phase: Phase::Discovery,
             deadline: core.now + core.ticks(core.params.init_limit),
             connect_deadline: None,
-            proposed_epoch: core.store.accepted_epoch().max(core.yielded_epoch) + 1,
+            proposed_epoch: core.promised_epoch(sid).max(core.yielded_epoch) + 1,
             connecting: BTreeSet::from([sid]),
             // Discovery counts votes under the committed configuration only. The NEWLEADER tracker
             // is replaced when synchronisation starts, to include a proposed one.
@@ -146,7 +146,11 @@ impl Leader {
         if !leader.has_connected_quorum(core) && !core.model.has(JavaQuirk::WaitsForInitLimit) {
             leader.connect_deadline = Some(core.now + connect_timeout_ms);
         }
-        leader.try_choose_epoch(core);
+        if core.may_lead() {
+            leader.try_choose_epoch(core);
+        } else {
+            core.leave(NextRole::Look, "another member has more complete data");
+        }
         leader
     }
 
@@ -313,6 +317,7 @@ impl Leader {
         // Counter 0 identifies NEWLEADER, so the first transaction of the epoch gets counter 1.
         self.last_proposed = make(e, 0);
         core.store.clear_data_lost();
+        core.elections.reports.needs_review = true;
         core.want_snapshot = false;
         if core.params.reconfig {
             // A configuration that was only proposed is part of the initial history, which is now

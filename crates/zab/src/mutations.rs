@@ -3,11 +3,13 @@
 //! constant.
 
 mod detector;
+mod repair;
 
 #[cfg(feature = "mutations")]
 use std::cell::Cell;
 
 pub use detector::DetectorSafeguard;
+pub use repair::RepairSafeguard;
 
 /// A safeguard that a mutation test can disable.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

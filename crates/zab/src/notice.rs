@@ -1,5 +1,6 @@
-//! The outputs of a [`Peer`](crate::Peer) that only fast failover needs.
+//! The outputs of a [`Peer`](crate::Peer) that only Zooid's extensions need.
 
+use zooid_proto::provenance::Provenance;
 use zooid_proto::quorum::Touch;
 
 use crate::io::{ConnId, Effect, Sid};
@@ -13,7 +14,7 @@ pub enum PeerOutput {
     Notice(Notice),
 }
 
-/// Information for a state machine that keeps its clients across elections.
+/// Information for a state machine that keeps its clients across elections, or repairs itself.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Notice {
@@ -37,5 +38,13 @@ pub enum Notice {
     Renewed {
         /// The sessions that were not extended, because they have ended or are ending.
         rejected: Vec<Touch>,
+    },
+    /// Store this provenance for the next start.
+    #[non_exhaustive]
+    ProvenanceChanged {
+        /// The new value.
+        provenance: Box<Provenance>,
+        /// Whether it must be durable before any later disk operation starts.
+        is_urgent: bool,
     },
 }

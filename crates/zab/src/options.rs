@@ -1,5 +1,7 @@
 //! The options of a peer for which the released [`PeerSettings`](crate::PeerSettings) has no fields.
 
+use zooid_proto::provenance::{Position, Provenance};
+
 /// Selects Zooid's extensions for [`Peer::with_options`](crate::Peer::with_options). The default has
 /// none.
 #[derive(Debug, Clone, Default)]
@@ -20,4 +22,11 @@ pub struct PeerOptions {
     /// to its leader, and it requests a snapshot. The recovered `current_epoch` should be the lowest
     /// that any restore of the backup can choose, so that every member that has served outvotes it.
     pub is_unused_restore: bool,
+    /// The stored provenance, which enables self-repair. The driver must store each
+    /// [`Notice::ProvenanceChanged`](crate::Notice::ProvenanceChanged).
+    pub provenance: Option<Provenance>,
+    /// For a damaged member, the position beyond which it is known to have acknowledged nothing.
+    pub max_acknowledged: Option<Position>,
+    /// Whether the log is acknowledged without a sync (`forceSync=no`).
+    pub skips_sync: bool,
 }

@@ -3,6 +3,7 @@
 mod exclusion;
 mod extensions;
 mod monitor;
+mod repair;
 mod sessions;
 mod status;
 
@@ -27,9 +28,11 @@ use crate::notice::PeerOutput;
 use crate::options::PeerOptions;
 use crate::quorum::QuorumVerifier;
 use crate::reconfig::{self, ReconfigRequest};
+use crate::repair::reconcile;
 use crate::status::LeaderMeasurement;
 use crate::store::Store;
 use monitor::Monitor;
+use repair::DataMonitor;
 
 /// The maximum number of quorum connections that wait for this server to learn its role. This
 /// exceeds the number of learners in any realistic ensemble.
@@ -90,6 +93,7 @@ pub struct Peer {
     election_ms: Option<u64>,
     election_cause: ElectionCause,
     monitor: Monitor,
+    data: DataMonitor,
     /// The number of consecutive roles that ended without serving.
     failures: u32,
     /// The earliest time for the next election.
@@ -106,7 +110,9 @@ impl Peer {
 
     /// Creates a peer at time `now` (ms) and starts an election. If the recovered state is
     /// inconsistent, the peer's only effect is [`Effect::Fatal`].
-    pub fn with_options(boot: RecoveredPeerState, options: &PeerOptions, now: u64) -> Peer {
+    pub fn with_options(mut boot: RecoveredPeerState, options: &PeerOptions, now: u64) -> Peer {
+        let stored_epoch = boot.current_epoch;
+        let provenance = (options.provenance.as_ref()).map(|stored| reconcile(stored, &mut boot));
         let (committed, seen, error) = match configurations(&boot) {
             Ok((committed, seen)) => (committed, seen, None),
             Err(error) => (
@@ -127,10 +133,19 @@ impl Peer {
             election_ms: None,
             election_cause: ElectionCause::Startup,
             monitor: Monitor::default(),
+            data: DataMonitor::new(options, now),
             failures: 0,
             not_before: now,
             has_withdrawn: false,
         };
+        let core = &mut peer.core;
+        core.restored_zxid = options.is_unused_restore.then(|| core.store.end());
+        if let Some(provenance) = provenance {
+            core.store.provenance = provenance;
+            core.repair.is_enabled = true;
+            core.repair.tolerates_loss = options.skips_sync || core.params.oracle;
+            core.fast_failover_since = core.fast_failover_since.max(stored_epoch + 1);
+        }
         match error {
             Some(error) => peer.core.fatal(error),
             None => peer.log_transition(NextRole::Look),
@@ -200,7 +215,14 @@ impl Peer {
         let hand_over = self.core.hand_over_deadline.or(self.core.yield_deadline);
         let detector = self.core.elections.detector.timing.next_timeout();
         let detector = detector.filter(|_| self.is_monitored());
-        let timeouts = [role, parked, elections, hand_over, detector];
+        let timeouts = [
+            role,
+            parked,
+            elections,
+            hand_over,
+            detector,
+            self.review_timeout(),
+        ];
         timeouts.into_iter().flatten().min()
     }
 
@@ -241,6 +263,7 @@ impl Peer {
             }
             (Input::CannotTruncate { token }, state) => {
                 core.store.cannot_truncate(token);
+                core.on_data_discarded();
                 if let State::Learning(learner) = state {
                     learner.persisted(core);
                 }
@@ -384,6 +407,7 @@ impl Peer {
 
     fn tick(&mut self) {
         let core = &mut self.core;
+        core.elections.reports.needs_review |= core.now >= self.data.next_review;
         let events = core.elections.tick(core.now, &mut core.out);
         core.events.extend(events);
         match &mut self.state {
@@ -444,6 +468,8 @@ impl Peer {
         loop {
             if let Some(next) = self.core.next_role.take() {
                 self.leave(next);
+            } else if self.core.elections.reports.needs_review {
+                self.review_data();
             } else if self.must_withdraw() {
                 self.withdraw();
             } else if let State::Draining(next) = self.state
@@ -463,6 +489,8 @@ impl Peer {
     }
 
     fn leave(&mut self, next: NextRole) {
+        self.record_commit();
+        self.core.elections.reports.needs_review = true;
         let cause = self.core.elections.pending_cause.take();
         let next = match &self.state {
             // A stopping leader can lose its followers before they have caught up. It then has no
@@ -568,6 +596,12 @@ impl Peer {
             self.state = State::Draining(next);
             return;
         }
+        // The vote must carry a report of the same position.
+        self.review_data();
+        let core = &mut self.core;
+        if core.next_role.is_some() {
+            return;
+        }
         self.state = State::Looking;
         match next {
             NextRole::Look => self.start_election(),
@@ -595,9 +629,11 @@ impl Peer {
 
     fn start_election(&mut self) {
         let core = &mut self.core;
+        let abstains = core.store.position() == -1 || core.repair.eligibility.abstains();
+        let position = core.data_position();
         let candidacy = Candidacy {
-            zxid: core.store.position(),
-            current_epoch: core.store.current_epoch(),
+            zxid: if abstains { -1 } else { position.zxid },
+            current_epoch: position.epoch,
             observer: core.is_observer(),
         };
         // Events from before this election refer to a round that is over.
@@ -711,6 +747,7 @@ impl Peer {
                 // Replay the first packet, which arrived while the connection was parked.
                 leader.received(conn, &parked.bytes, core);
             }
+            core.elections.reports.needs_review = true;
             self.state = State::Leading(leader);
         } else {
             for conn in parked.into_keys() {

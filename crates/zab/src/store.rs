@@ -5,6 +5,8 @@
 
 use std::collections::VecDeque;
 
+use zooid_proto::provenance::Provenance;
+
 use crate::boot::RecoveredPeerState;
 use crate::history::History;
 use crate::io::{DiskOp, DiskOpId, Proposal};
@@ -61,6 +63,7 @@ enum StateUpdate {
 #[derive(Debug)]
 pub(crate) struct Store {
     history: History,
+    pub(crate) provenance: Provenance,
     /// The durable `acceptedEpoch`. It changes only after the file does (ZOOKEEPER-2307).
     accepted_epoch: i64,
     /// The durable `currentEpoch`, unless `ahead_of_disk` is set.
@@ -91,6 +94,7 @@ impl Store {
                 params.history_entries,
                 params.history_bytes,
             ),
+            provenance: Provenance::default(),
             accepted_epoch: boot.accepted_epoch,
             current_epoch: boot.current_epoch,
             applied: boot.last_zxid,
@@ -228,7 +232,7 @@ impl Store {
             !self.ahead_of_disk,
             "the log continues from its last entry (D7)"
         );
-        self.history.push(proposal.clone());
+        self.extend_history(proposal.clone());
         self.appended_bytes += proposal.bytes.len() as u64 + PENDING_APPEND_OVERHEAD_BYTES;
         self.write(
             DiskOp::Append(proposal),
@@ -242,6 +246,13 @@ impl Store {
     pub(crate) fn append_in_memory(&mut self, proposal: Proposal) {
         self.ahead_of_disk = true;
         self.logged = proposal.zxid;
+        self.extend_history(proposal);
+    }
+
+    #[inline]
+    fn extend_history(&mut self, proposal: Proposal) {
+        let timeline = &mut self.provenance.timeline;
+        timeline.observe(self.history.end(), proposal.zxid, &proposal.bytes);
         self.history.push(proposal);
     }
 

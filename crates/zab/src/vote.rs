@@ -110,7 +110,7 @@ enum State {
 pub(crate) struct FastLeaderElection {
     state: State,
     cx: Context,
-    /// The latest LOOKING vote of each voter that arrived while this server was not looking. The
+    /// The latest LOOKING vote of each voter that arrived while this server was not voting. The
     /// next election replays them. Java drops such votes and waits for their retransmission.
     early: BTreeMap<Sid, Ballot>,
     /// Why the last election ended, for the log.
@@ -146,6 +146,9 @@ impl FastLeaderElection {
         self.state = State::Looking(campaign);
         // A single voter is a quorum by itself.
         self.advance(step, |campaign, cx, _| campaign.try_decide(cx, now));
+        if self.cx.abstains() {
+            return;
+        }
         let early = std::mem::take(&mut self.early);
         if self.cx.handing_over {
             self.advance(step, |campaign, cx, _| campaign.endorse_any(early, cx, now));
@@ -452,7 +455,8 @@ impl FastLeaderElection {
     fn buffer_early(&mut self, from: Sid, n: &Notification<'_>, first: bool) {
         self.early.remove(&from);
         let looking = n.state == Some(PeerState::Looking);
-        if looking && !self.is_looking() && self.cx.electorate.contains(from) {
+        let is_counting = self.is_looking() && !self.cx.abstains();
+        if looking && !is_counting && self.cx.electorate.contains(from) {
             // Between a role and its election the server only waits for the disk. It does not reply
             // then, so the sender will not repeat the vote, and the vote must count as fresh.
             let between_roles = matches!(

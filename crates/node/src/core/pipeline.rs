@@ -30,6 +30,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use zooid_proto::{ErrorCode, OpCode, Reader};
 use zooid_tree::TriggeredEvent;
+use zooid_zab::DigestTrace;
 
 pub(super) struct Pipeline {
     pub shared: Arc<ServerState>,
@@ -43,6 +44,8 @@ pub(super) struct Pipeline {
     /// Transactions applied since the last `take_applied`, committed or not. It is `None`, and
     /// nothing is recorded, until the first call.
     pub applied: Option<Vec<LogAppend>>,
+    /// How the tree has compared with the digests of the applied transactions.
+    pub digests: DigestTrace,
     /// The number of traced writes in flight.
     pub measured: usize,
     /// When the current batch of transactions became ready to apply, µs.
@@ -91,6 +94,7 @@ impl Pipeline {
             durable_zxid: 0,
             woken: Vec::new(),
             applied: None,
+            digests: DigestTrace::default(),
             measured: 0,
             ready_us: 0,
             fired: Vec::new(),

@@ -317,6 +317,11 @@ impl Member {
                 self.flush_deadlines();
                 self.peer.confirm_renewal(conn, rejected);
             }
+            Notice::ProvenanceChanged {
+                provenance,
+                is_urgent,
+                ..
+            } => self.shared.provenance.publish(*provenance, is_urgent),
             Notice::Renewed { rejected } => self.core.renewed(&rejected, now),
             _ => {}
         }

@@ -131,11 +131,18 @@ pub(crate) fn announce(frame: &mut Vec<u8>) {
 
 /// Whether the body of a valid notification carries the announcement.
 pub(crate) fn is_announcement(body: &[u8]) -> bool {
-    let trailer = || {
-        let (header, rest) = body.split_at_checked(NOTIFICATION_HEADER_BYTES)?;
-        rest.get(u32::from_be_bytes(*header.last_chunk()?) as usize..)
-    };
-    trailer().is_some_and(|trailer| trailer.starts_with(&MAGIC))
+    trailer(body).is_some_and(|trailer| trailer.starts_with(&MAGIC))
+}
+
+/// The bytes of a valid notification that follow its configuration and any announcement.
+pub(crate) fn after_announcement(body: &[u8]) -> &[u8] {
+    let trailer = trailer(body).unwrap_or_default();
+    trailer.strip_prefix(&MAGIC).unwrap_or(trailer)
+}
+
+fn trailer(body: &[u8]) -> Option<&[u8]> {
+    let (header, rest) = body.split_at_checked(NOTIFICATION_HEADER_BYTES)?;
+    rest.get(u32::from_be_bytes(*header.last_chunk()?) as usize..)
 }
 
 #[cfg(test)]

@@ -1,5 +1,6 @@
 //! Discovery: the learner identifies itself, accepts the leader's epoch and reports its position.
 
+use zooid_proto::provenance::{Position, RecoveryCause};
 use zooid_proto::quorum::{
     EXTENDED_PROTOCOL_VERSION, FAST_FAILOVER_PROTOCOL_VERSION, LearnerInfo, LearnerPacket,
     PROTOCOL_VERSION,
@@ -13,6 +14,10 @@ use crate::mutations::{PeerSafeguard, without};
 use crate::store::{Durable, PendingWrite};
 use crate::sync::HOLDING_LEARNER_VERSION;
 
+/// A position that no history contains, so that the leader sends a snapshot. Unlike -1, it counts
+/// toward the leader's quorum.
+const SNAPSHOT_POSITION: i64 = -2;
+
 impl Learner {
     /// Sends FOLLOWERINFO or OBSERVERINFO.
     pub(super) fn send_learner_info(&self, core: &mut PeerContext) {
@@ -22,7 +27,7 @@ impl Learner {
         }
         let packet = LearnerPacket::Info {
             observer: self.observer,
-            accepted_epoch: core.store.accepted_epoch(),
+            accepted_epoch: core.promised_epoch(self.leader()),
             info,
         };
         self.upstream.send(&packet, core);
@@ -44,12 +49,12 @@ impl Learner {
         self.leader_has_extensions = protocol_version >= EXTENDED_PROTOCOL_VERSION;
         self.has_fast_failover =
             core.fast_failover && protocol_version >= FAST_FAILOVER_PROTOCOL_VERSION;
-        let accepted = core.store.accepted_epoch();
+        let accepted = core.promised_epoch(self.leader());
         // This server has promised to reject older epochs. The quorum of a newer leader may depend
         // on that promise.
         if epoch < accepted {
             // A vote carries the leader's new epoch only once that is established.
-            if self.vote.epoch == epoch && !self.observer {
+            if self.vote.epoch == epoch && !self.observer && core.recovery().is_none() {
                 let own = core.store.current_epoch();
                 core.elections
                     .conflicts
@@ -60,7 +65,7 @@ impl Learner {
             );
             return core.leave(NextRole::Look, why);
         }
-        if epoch == accepted {
+        if epoch == core.store.accepted_epoch() {
             // The earlier promise may have gone to another server. A second one for the same epoch
             // could give two leaders a quorum each, so this ACKEPOCH only reports the position.
             return self.send_ack_epoch(None, core);
@@ -107,11 +112,13 @@ impl Learner {
         } else {
             core.deadlines = None;
         }
-        let current = i32::try_from(core.store.current_epoch()).unwrap_or(i32::MAX);
+        let current = i32::try_from(core.data_position().epoch).unwrap_or(i32::MAX);
         // Position -1 makes the leader send a snapshot. It also keeps this server out of the quorum
         // whose histories the leader has compared with its own.
         let last_zxid = if std::mem::take(&mut core.want_snapshot) {
             -1
+        } else if core.recovery() == Some(RecoveryCause::Diverged) {
+            SNAPSHOT_POSITION
         } else if self.has_separate_restore(core) {
             // The restore skipped this epoch, so the leader finds no common point and sends a
             // snapshot. This server has acknowledged nothing, and may count toward the quorum.
@@ -120,9 +127,13 @@ impl Learner {
             core.store.position()
         };
         let promises = promise.is_some() || without(PeerSafeguard::NoSecondPromise);
+        let counts = promises
+            && core
+                .repair
+                .support(Position::new(self.vote.epoch, self.vote.zxid));
         let packet = LearnerPacket::AckEpoch {
             last_zxid,
-            current_epoch: promises.then_some(current),
+            current_epoch: counts.then_some(current),
         };
         self.upstream.send(&packet, core);
     }

@@ -92,9 +92,17 @@ impl Learner {
         }
     }
 
+    fn refuses_to_rewind(&self, zxid: i64, core: &mut PeerContext) -> bool {
+        // An observer master may lag behind its observers.
+        self.master() == self.leader() && core.refuses_to_rewind(zxid, self.leader(), self.epoch)
+    }
+
     pub(super) fn on_trunc(&mut self, zxid: i64, core: &mut PeerContext) {
         if core.hand_over_deadline.is_some() {
             return core.leave(NextRole::Stop, HAND_OVER_ABANDONED);
+        }
+        if self.refuses_to_rewind(zxid, core) {
+            return;
         }
         let position = core.store.end();
         let known = zxid > 0 && zxid <= position && core.store.history().contains_position(zxid);
@@ -122,6 +130,9 @@ impl Learner {
         }
         if zxid < 0 {
             return core.leave(NextRole::Look, "the leader sent a snapshot without a zxid");
+        }
+        if self.refuses_to_rewind(zxid, core) {
+            return;
         }
         let receiver = SnapshotReceiver::new(zxid, core.now, core.limits());
         self.state = State::Syncing {
@@ -196,6 +207,7 @@ impl Learner {
             return false;
         }
         *step = SyncStep::Transactions;
+        core.on_data_replaced(self.vote.leader);
         // Time spent on the local disk must not count against the leader.
         self.upstream.reset_read_timeout(core.now);
         true
@@ -296,6 +308,7 @@ impl Learner {
         }
         self.state = State::Broadcast(ForwardingState::default());
         core.store.clear_data_lost();
+        core.elections.reports.needs_review = true;
         // The leader expects a second ACK with counter 0 in reply to UPTODATE.
         let zxid = make(self.epoch, 0);
         self.upstream.send(&LearnerPacket::Ack { zxid }, core);

@@ -15,9 +15,6 @@ impl Peer {
         if let Some(ms) = options.failure_timeout_ms {
             core.elections.detector.timing.set_min_timeout(ms);
         }
-        if options.is_unused_restore {
-            core.restored_zxid = Some(core.store.end());
-        }
         if options.fast_failover {
             core.fast_failover = true;
             self.configure_detection();

@@ -93,6 +93,11 @@ impl Context {
         self.electorate.contains(self.sid)
     }
 
+    /// Whether this server entered the latest election without vouching for its data.
+    pub(super) fn abstains(&self) -> bool {
+        self.round.initial.zxid == -1
+    }
+
     /// Enters the next round without any ballots.
     pub(super) fn next_round(&mut self) {
         // Java's counter wraps around, too.

@@ -122,7 +122,7 @@ impl LookingState {
             return None;
         }
         // A server that may have lost data neither votes nor receives votes.
-        if cx.round.initial.zxid == -1 || vote.zxid == -1 {
+        if cx.abstains() || vote.zxid == -1 {
             return None;
         }
         if vote.round > cx.round.number {
@@ -184,6 +184,8 @@ impl LookingState {
             let why = "the quorum oracle allows it to lead";
             return Some(Decision::new(vote, BTreeSet::from([from]), why));
         }
+        // A server that has lost data may have promised a later epoch, so it completes no quorum.
+        let from_leader = from_leader && !cx.abstains();
         if from_leader && self.completes_quorum_of(&ballot, cx) {
             let why = "it is already leading, and this server completes its quorum";
             return Some(Decision::new(vote, BTreeSet::from([from]), why));
@@ -211,7 +213,7 @@ impl LookingState {
         let proposal = cx.round.proposal;
         if proposal.leader != cx.sid && !cx.reachability.may_stand(proposal.leader) {
             self.start_round_after(cx.round.number, cx, now, step);
-        } else if cx.is_voter() && cx.round.initial.zxid != -1 {
+        } else if cx.is_voter() && !cx.abstains() {
             // A vote that was passed over may count now.
             let looking = cx
                 .round
@@ -391,7 +393,7 @@ impl LookingState {
         cx.round.proposal = vote;
         self.decide_at = None;
         // Java sends the vote to itself and counts it like any other.
-        if cx.is_voter() && cx.round.initial.zxid != -1 {
+        if cx.is_voter() && !cx.abstains() {
             cx.round.received.insert(cx.sid, Ballot::own(vote));
         }
         self.broadcast(cx, now, step);

@@ -81,7 +81,7 @@ impl Pipeline {
 
     /// Compares the digest computed before logging with the tree's digest after applying. A
     /// mismatch means that the in-memory tree has diverged from the log.
-    fn check_digest(&self, tree: &Tree, entry: &LogEntry<'_>) {
+    fn check_digest(&mut self, tree: &Tree, entry: &LogEntry<'_>) {
         let zxid = entry.header.zxid;
         if !self.shared.settings.digest {
             return;
@@ -92,6 +92,7 @@ impl Pipeline {
         let Some(expected) = entry.digest.map(|digest| digest.tree_digest) else {
             return;
         };
+        self.digests.record(zxid, expected, tree.digest());
         if expected != tree.digest() {
             let before = self
                 .shared

@@ -1,0 +1,142 @@
+//! What the roles ask before they vouch for this member's data or replace it.
+
+use zooid_proto::provenance::{Position, Provenance, RecoveryCause};
+use zooid_proto::zxid::counter;
+
+use super::{NextRole, PeerContext};
+use crate::handlers::MAX_EPOCH;
+use crate::io::Sid;
+use crate::mutations::RepairSafeguard;
+use crate::repair::DataReport;
+
+impl PeerContext {
+    pub(crate) fn recovery(&self) -> Option<RecoveryCause> {
+        self.store.provenance.recovery
+    }
+
+    /// Whether this member has never accepted an epoch, as far as its disk shows.
+    pub(crate) fn is_blank(&self) -> bool {
+        self.store.end() <= 0 && self.store.accepted_epoch() == 0 && self.recovery().is_none()
+    }
+
+    pub(crate) fn is_unused_restore(&self) -> bool {
+        self.restored_zxid.is_some() && self.store.current_epoch() == self.startup_epoch
+    }
+
+    /// The epoch and zxid that this member's data can vouch for.
+    pub(crate) fn data_position(&self) -> Position {
+        match self.recovery() {
+            Some(RecoveryCause::Diverged) => Position::default(),
+            Some(_) if self.store.end() <= 0 => Position::default(),
+            _ => Position::new(self.store.current_epoch(), self.store.end()),
+        }
+    }
+
+    /// Whether this member's data allows it to take the role for which it was elected.
+    pub(crate) fn may_lead(&mut self) -> bool {
+        self.recovery() != Some(RecoveryCause::Diverged)
+            && self.repair.support(self.data_position())
+    }
+
+    /// Records that the driver has discarded all data, because it could not truncate it.
+    pub(crate) fn on_data_discarded(&mut self) {
+        if self.repair.is_enabled {
+            self.store.clear_data_lost();
+            self.store.provenance = Provenance::default();
+            self.store.provenance.recovery = Some(RecoveryCause::Damaged);
+            self.repair.commit = None;
+            self.elections.reports.needs_review = true;
+        }
+    }
+
+    pub(crate) fn data_report(&self, is_serving: bool) -> DataReport {
+        let mut provenance = self.store.provenance.clone();
+        if self.is_unused_restore() {
+            // Separate restores of one point differ only after it, and must not conflict.
+            let fork = provenance.timeline.forks().last();
+            let recovery = provenance.recovery;
+            provenance = Provenance::default();
+            if let Some((last_zxid, _)) = fork {
+                provenance.fork(last_zxid, self.startup_epoch);
+            }
+            provenance.voters.get_or_insert_default();
+            provenance.recovery = recovery;
+        }
+        DataReport {
+            provenance,
+            position: self.data_position(),
+            accepted_epoch: self.store.accepted_epoch(),
+            is_serving,
+            tolerates_loss: self.repair.tolerates_loss,
+            digests: self.repair.digests.clone(),
+        }
+    }
+
+    /// The lowest epoch of `leader` that this member may accept. A recovering voter may have
+    /// promised, and forgotten, any epoch that another voter of that history has accepted.
+    pub(crate) fn promised_epoch(&self, leader: Sid) -> i64 {
+        let (own, reports) = (self.store.accepted_epoch(), &self.elections.reports);
+        if self.recovery().is_none()
+            || self.is_observer()
+            || !RepairSafeguard::PromisesInherited.applies()
+        {
+            return own;
+        }
+        let history = reports.last_of(leader);
+        let voters = reports.connected().filter(|&(sid, report)| {
+            self.committed.is_voter(sid) && !history.is_some_and(|it| it.conflicts_with(report))
+        });
+        let epochs = voters.map(|(_, report)| report.accepted_epoch);
+        epochs.filter(|&it| it < MAX_EPOCH - 1).fold(own, i64::max)
+    }
+
+    /// Ends the role, and returns `true`, if a TRUNC or SNAP at `zxid` from the leader of `epoch`
+    /// would discard a transaction that this member knows to be committed.
+    pub(crate) fn refuses_to_rewind(&mut self, zxid: i64, leader: Sid, epoch: i64) -> bool {
+        let (own, theirs) = (
+            self.data_report(false),
+            self.elections.reports.last_of(leader),
+        );
+        let committed = own.provenance.committed;
+        let is_tolerated = own.tolerates_loss || theirs.is_some_and(|it| it.tolerates_loss);
+        if zxid >= committed.zxid
+            || counter(committed.zxid) == 0
+            || own.is_empty()
+            || is_tolerated && zxid > 0
+            || theirs.is_some_and(|it| it.supersedes(&own))
+            || !RepairSafeguard::CommittedKept.applies()
+        {
+            return false;
+        }
+        // Java synchronises up to what it has applied, which can trail its commits for a moment.
+        self.repair.has_refused_leader = theirs.is_some() || epoch > committed.epoch;
+        self.repair.must_withdraw = theirs.is_none() && epoch > committed.epoch;
+        let why = format!(
+            "server {leader} has the history only up to 0x{zxid:x}, but 0x{:x} is committed",
+            committed.zxid
+        );
+        self.leave(NextRole::Look, why);
+        true
+    }
+
+    /// Updates the provenance after a TRUNC or SNAP has changed the data.
+    pub(crate) fn on_data_replaced(&mut self, leader: Sid) {
+        if self.is_unused_restore() {
+            self.store.provenance.timeline = Default::default();
+            self.store.provenance.committed = Position::default();
+        }
+        let end = self.store.end();
+        let provenance = &mut self.store.provenance;
+        if let Some(report) = self.elections.reports.last_of(leader) {
+            provenance.timeline.adopt(&report.provenance.timeline);
+        }
+        provenance.timeline.truncate(end);
+        provenance.standalone_after = None;
+        let committed = provenance.committed.zxid;
+        if committed > end || provenance.timeline.has_abandoned(committed) {
+            provenance.committed = Position::default();
+        }
+        self.repair.commit = None;
+        self.elections.reports.needs_review = true;
+    }
+}

@@ -1,0 +1,81 @@
+//! Exchanges data reports on the election connections.
+//!
+//! Every notification ends with its sender's report, so no vote is counted without one. Updates are
+//! frames of their own, and go only to servers that have sent a report on that connection.
+
+use zooid_proto::vote::Notification;
+
+use super::Elections;
+use crate::detector::after_announcement;
+use crate::io::Sid;
+use crate::outbox::Outbox;
+use crate::repair::{DataReport, is_report};
+
+impl Elections {
+    /// Records the report at the end of a notification. Returns whether the election may see the
+    /// notification: neither its sender nor its candidate may have a conflicting history.
+    pub(super) fn check_history(
+        &mut self,
+        sid: Sid,
+        vote: &Notification<'_>,
+        body: &[u8],
+        now: u64,
+        out: &mut Outbox,
+    ) -> bool {
+        if self.reports.own().is_none() {
+            return true;
+        }
+        let trailer = after_announcement(body);
+        if !is_report(trailer) {
+            self.reports.on_notification(sid, vote);
+        } else if !self.on_report(sid, trailer, now, out) {
+            return false;
+        }
+        !self.reports.is_conflicting(sid) && !self.reports.is_conflicting(vote.leader)
+    }
+
+    /// Records a report, and returns whether it was well-formed.
+    pub(super) fn on_report(&mut self, sid: Sid, bytes: &[u8], now: u64, out: &mut Outbox) -> bool {
+        match DataReport::decode(bytes) {
+            Ok(report) => {
+                if self.reports.on_report(sid, report) {
+                    self.send_report_to(sid, now, out);
+                }
+                true
+            }
+            Err(error) => {
+                let why = format!("malformed data report: {error}");
+                self.links.reject_link(sid, &why, now, out);
+                false
+            }
+        }
+    }
+
+    pub(super) fn on_link_replaced(&mut self, sid: Sid) {
+        let links = &self.links;
+        (self.reports).on_disconnected(|other| other == sid || !links.is_up(other));
+        self.reports.prune(|sid| links.is_member(sid));
+    }
+
+    /// Adds this server's report to a notification that is sent now. A queued one gets it later.
+    pub(super) fn report_in(&self, sid: Sid, frame: &mut Vec<u8>) {
+        if let Some(own) = self.reports.own().filter(|_| self.links.is_up(sid)) {
+            own.append_to(frame);
+        }
+    }
+
+    pub(crate) fn broadcast_report(&mut self, now: u64, out: &mut Outbox) {
+        let recipients: Vec<Sid> = self.reports.reporting().map(|(sid, _)| sid).collect();
+        for sid in recipients {
+            self.send_report_to(sid, now, out);
+        }
+    }
+
+    fn send_report_to(&mut self, sid: Sid, now: u64, out: &mut Outbox) {
+        if self.links.is_up(sid) {
+            let mut frame = vec![0; 4];
+            self.report_in(sid, &mut frame);
+            self.links.send(sid, frame, now, out);
+        }
+    }
+}

@@ -1,0 +1,58 @@
+//! The rules of self-repair that mutation tests can disable.
+
+/// A rule of self-repair that a mutation test can disable.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum RepairSafeguard {
+    /// An empty member recovers if another voter has a history.
+    EmptyMemberRecovers,
+    /// Empty members wait for the other voters before they found an ensemble.
+    FoundingWaits,
+    /// An ensemble without a transaction gives way to a voter with data.
+    EmptyEnsembleYields,
+    /// A recovering member abstains while a voter that may have its lost data is absent.
+    WaitForVoters,
+    /// A recovering member supports only the most complete history.
+    MostCompleteWins,
+    /// A damaged member votes with the epoch of the data that it still has.
+    DamagedEpochLowered,
+    /// A recovering member keeps the promises that it may have forgotten.
+    PromisesInherited,
+    /// A member recovers if another has seen it at a later position.
+    WitnessedPosition,
+    /// Histories conflict if an epoch began with different transactions.
+    FingerprintsCompared,
+    /// Histories conflict if one lacks what the other has committed.
+    CommitsCompared,
+    /// Histories conflict if a standalone server has continued one of them.
+    DetourCompared,
+    /// A learner refuses to discard a transaction that it knows to be committed.
+    CommittedKept,
+    /// A member whose digest differs from a quorum's recovers.
+    DivergedMemberRecovers,
+    /// A provenance that no longer describes the data is discarded.
+    StaleProvenanceDropped,
+}
+
+#[cfg(feature = "mutations")]
+thread_local! {
+    static DISABLED: std::cell::Cell<u64> = const { std::cell::Cell::new(0) };
+}
+
+impl RepairSafeguard {
+    /// Disables exactly these rules for all servers on this thread.
+    #[cfg(feature = "mutations")]
+    pub fn disable(guards: impl IntoIterator<Item = RepairSafeguard>) {
+        DISABLED.set((guards.into_iter()).fold(0, |mask, guard| mask | 1 << guard as u32));
+    }
+
+    /// Whether the rule is enabled. Without the feature `mutations`, it always is.
+    #[inline]
+    pub fn applies(self) -> bool {
+        #[cfg(feature = "mutations")]
+        if DISABLED.get() & 1 << self as u32 != 0 {
+            return false;
+        }
+        true
+    }
+}

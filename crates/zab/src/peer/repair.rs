@@ -1,0 +1,350 @@
+//! Acts on the members' data reports: begins and ends recoveries, and decides whether to vote.
+
+mod status;
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use tracing::{error, info, warn};
+use zooid_proto::provenance::{Position, Provenance, RecoveryCause};
+
+use super::{Peer, State};
+use crate::core::NextRole;
+use crate::io::Sid;
+use crate::mutations::RepairSafeguard;
+use crate::notice::Notice;
+use crate::options::PeerOptions;
+use crate::repair::{DataReport, DataStatus, DigestTrace, DigestVerdict, Eligibility};
+
+/// The minimum time between two reviews that no event has requested.
+const REVIEW_INTERVAL_MS: u64 = 250;
+
+/// The minimum time between two reports that differ only in their positions.
+const REPORT_INTERVAL_MS: u64 = 1000;
+
+/// The minimum time between two repairs of a diverged tree while the others serve. A cause that
+/// persists would otherwise keep the leader sending snapshots.
+const DIVERGENCE_REPAIR_INTERVAL_MS: u64 = 60_000;
+
+/// The state of the rules in this module.
+#[derive(Debug, Default)]
+pub(super) struct DataMonitor {
+    started_at: u64,
+    pub(super) next_review: u64,
+    next_report: u64,
+    /// The last values passed to the driver and to the other members.
+    stored: Provenance,
+    sent: DataReport,
+    /// See [`PeerOptions::max_acknowledged`].
+    max_acknowledged: Option<Position>,
+    has_served: bool,
+    /// Set once a blank member has waited long enough for the other voters.
+    may_found: bool,
+    has_yielded_to_data: bool,
+    next_divergence_repair: u64,
+    /// The connected servers whose history conflicts with this one.
+    conflicting: BTreeSet<Sid>,
+    status: DataStatus,
+    /// The absent voters that were last logged.
+    logged_wait: Vec<Sid>,
+}
+
+impl DataMonitor {
+    pub(super) fn new(options: &PeerOptions, now: u64) -> DataMonitor {
+        DataMonitor {
+            started_at: now,
+            stored: options.provenance.clone().unwrap_or_default(),
+            max_acknowledged: options.max_acknowledged,
+            ..DataMonitor::default()
+        }
+    }
+}
+
+impl Peer {
+    /// Passes on how the tree has compared with the transactions' digests. Call it before each
+    /// [`Input::Tick`](crate::Input::Tick), and whenever [`DigestTrace::has_mismatch`] changes.
+    pub fn set_digests(&mut self, digests: &DigestTrace) {
+        let known = &mut self.core.repair.digests;
+        if known != digests {
+            let has_changed = known.has_mismatch() != digests.has_mismatch();
+            known.clone_from(digests);
+            if has_changed {
+                self.core.elections.reports.needs_review = true;
+                self.run_transitions();
+            }
+        }
+    }
+
+    /// Applies all rules to the current evidence. Each is idempotent.
+    pub(super) fn review_data(&mut self) {
+        self.core.elections.reports.needs_review = false;
+        self.data.next_review = self.core.now + REVIEW_INTERVAL_MS;
+        if !self.core.repair.is_enabled || matches!(self.state, State::Stopped) {
+            return;
+        }
+        self.record_commit();
+        if self.is_serving() {
+            self.record_service();
+        } else if matches!(self.state, State::Leading(_)) {
+            // A quorum has compared its history with this one, which its learners now receive.
+            self.core.store.provenance.standalone_after = None;
+        }
+        let mut own = self.core.data_report(self.is_serving());
+        self.core.elections.reports.set_own(own.clone());
+        let verdict = self.digest_verdict(&own);
+        if let Some(cause) = self.find_fault(&own, verdict) {
+            self.begin_recovery(cause);
+            own = self.core.data_report(false);
+            self.core.elections.reports.set_own(own.clone());
+        }
+        self.update_eligibility(&own);
+        self.check_role(&own);
+        self.update_data_status(verdict);
+        self.publish(own);
+    }
+
+    /// When a member that abstains must reconsider, even if nothing else happens.
+    pub(super) fn review_timeout(&self) -> Option<u64> {
+        (self.core.repair.eligibility.abstains()).then_some(self.data.next_review)
+    }
+
+    /// Records how much of the log is known to be committed. Call it before a role ends, too.
+    pub(super) fn record_commit(&mut self) {
+        let is_serving = self.is_serving();
+        let (store, repair) = (&mut self.core.store, &mut self.core.repair);
+        if is_serving && repair.is_enabled {
+            repair.commit = Some(Position::new(store.current_epoch(), store.applied()));
+        }
+        if let Some(commit) = repair.commit {
+            let zxid = commit.zxid.min(store.logged());
+            store.provenance.committed = Position::new(commit.epoch, zxid);
+        }
+    }
+
+    /// Records what follows from having an established leader's history.
+    fn record_service(&mut self) {
+        let (core, data) = (&mut self.core, &mut self.data);
+        let (sid, epoch, end) = (
+            core.params.sid,
+            core.store.current_epoch(),
+            core.store.end(),
+        );
+        let provenance = &mut core.store.provenance;
+        if let Some(cause) = provenance.recovery.take() {
+            info!(sid, cause = cause.name(), "recovery is complete");
+            data.status.repairs += u64::from(cause != RecoveryCause::Empty || end > 0);
+            if cause == RecoveryCause::Diverged {
+                data.next_divergence_repair = core.now + DIVERGENCE_REPAIR_INTERVAL_MS;
+            }
+        }
+        if let Some(zxid) = core.repair.risked_after.take() {
+            error!(
+                sid,
+                zxid = format_args!("0x{zxid:x}"),
+                "writes after this zxid may have been lost: a quorum of members had lost data, so the \
+                 ensemble continues with the most complete copy"
+            );
+            data.status.lost_after = Some(zxid);
+        }
+        (data.has_served, data.max_acknowledged) = (true, None);
+        core.repair.has_refused_leader = false;
+        provenance.standalone_after = None;
+        let voters = core.committed.voters();
+        provenance.voters = Some(voters.clone());
+        provenance.witnessed.retain(|sid, _| voters.contains(sid));
+
+        let reports = &core.elections.reports;
+        for (sid, report) in reports.reporting() {
+            let theirs = &report.provenance;
+            if !report.is_serving || report.position.epoch != epoch || reports.is_conflicting(sid) {
+                continue;
+            }
+            if matches!(&self.state, State::Learning(learner) if learner.leader() == sid) {
+                provenance.timeline.adopt(&theirs.timeline);
+            }
+            // An observer's position may exist only in memory.
+            let has_log = theirs.voters.as_ref().is_some_and(|it| it.contains(&sid));
+            if has_log && voters.contains(&sid) && !report.tolerates_loss {
+                provenance.witnessed.insert(sid, theirs.committed);
+            }
+        }
+    }
+
+    /// The reports of the connected voters whose history does not conflict with this one.
+    fn related_voters(&self) -> impl Iterator<Item = (Sid, &DataReport)> {
+        let (config, reports) = (&self.core.committed, &self.core.elections.reports);
+        let connected = reports.connected();
+        connected.filter(|&(sid, _)| config.may_lead(sid) && !reports.is_conflicting(sid))
+    }
+
+    fn digest_verdict(&self, own: &DataReport) -> DigestVerdict {
+        let serving = self.related_voters().filter(|(_, it)| it.is_serving);
+        let all = serving.chain([(self.core.params.sid, own)]);
+        let traces: Vec<_> = all.map(|(sid, report)| (sid, &report.digests)).collect();
+        match traces.iter().any(|(_, trace)| trace.has_mismatch()) {
+            true => own.digests.verdict(&traces, &self.core.committed),
+            false => DigestVerdict::Undisputed,
+        }
+    }
+
+    /// Returns the reason to begin a recovery, if the other members show one.
+    fn find_fault(&self, own: &DataReport, verdict: DigestVerdict) -> Option<RecoveryCause> {
+        let (core, sid) = (&self.core, self.core.params.sid);
+        if let DigestVerdict::Outvoted(zxid) = verdict
+            && core.recovery() != Some(RecoveryCause::Diverged)
+            && RepairSafeguard::DivergedMemberRecovers.applies()
+        {
+            error!(
+                sid,
+                zxid = format_args!("0x{zxid:x}"),
+                "this member's tree differs from that of a quorum"
+            );
+            return Some(RecoveryCause::Diverged);
+        }
+        if own.is_recovering() {
+            return None;
+        }
+        self.related_voters().find_map(|(_, other)| {
+            let has_history = other.position > Position::default() || other.is_recovering();
+            let witnessed = other.provenance.witnessed.get(&sid);
+            if core.is_blank() {
+                (has_history && RepairSafeguard::EmptyMemberRecovers.applies())
+                    .then_some(RecoveryCause::Empty)
+            } else if own.is_empty() && own.has_entered_epoch_without(other.provenance.committed) {
+                (RepairSafeguard::EmptyEnsembleYields.applies()).then_some(RecoveryCause::Empty)
+            } else {
+                let is_outdated = witnessed.is_some_and(|&seen| own.position < seen)
+                    && !self.data.has_served
+                    && !own.tolerates_loss
+                    && RepairSafeguard::WitnessedPosition.applies();
+                is_outdated.then_some(RecoveryCause::Outdated)
+            }
+        })
+    }
+
+    fn begin_recovery(&mut self, cause: RecoveryCause) {
+        let core = &mut self.core;
+        // A blank learner has claimed nothing yet, and its ACKEPOCH follows the new rules.
+        let continues = core.is_blank() && matches!(self.state, State::Learning(_));
+        let has_whole_log = cause == RecoveryCause::Diverged && core.recovery().is_none();
+        self.data.max_acknowledged = has_whole_log.then(|| core.data_position());
+        core.store.provenance.recovery = Some(cause);
+        if !continues {
+            self.restart_election("this member must recover its data");
+        }
+    }
+
+    fn update_eligibility(&mut self, own: &DataReport) {
+        let (core, sid) = (&self.core, self.core.params.sid);
+        let (config, reports) = (&core.committed, &core.elections.reports);
+        let eligibility = if core.is_observer() {
+            Eligibility::Unrestricted
+        } else if own.is_recovering() {
+            let present = reports.present().filter(|&(sid, _)| config.may_lead(sid));
+            let present: BTreeMap<Sid, &DataReport> = present.chain([(sid, own)]).collect();
+            // An interrupted synchronisation may have acknowledged more.
+            let logged = Position::new(core.store.current_epoch(), core.store.end());
+            let max_acknowledged = self.data.max_acknowledged.map(|max| max.max(logged));
+            Eligibility::of_recovering(sid, max_acknowledged, &present, config)
+        } else if core.is_blank() && !self.data.may_found {
+            self.founding_eligibility()
+        } else {
+            Eligibility::Unrestricted
+        };
+        self.data.may_found |= !eligibility.abstains();
+
+        let connected = reports.connected().map(|(sid, _)| sid);
+        let conflicting: BTreeSet<Sid> =
+            connected.filter(|&it| reports.is_conflicting(it)).collect();
+        let changed = conflicting.symmetric_difference(&self.data.conflicting);
+        let has_changed = changed.copied().any(|sid| config.is_voter(sid))
+            || eligibility.abstains() != core.repair.eligibility.abstains();
+        (self.core.repair.eligibility, self.data.conflicting) = (eligibility, conflicting);
+        if has_changed && matches!(self.state, State::Looking) {
+            self.restart_election("the other members have reported their data");
+        }
+    }
+
+    /// A blank member waits a tick for the other voters, because one of them may have data. A server
+    /// binds its ports before it loads that data, so one that accepts connections gets `initLimit`.
+    fn founding_eligibility(&self) -> Eligibility {
+        let core = &self.core;
+        let is_awaited = |&sid: &Sid| {
+            let is_down = core.elections.is_down(sid);
+            let ticks = if is_down { 1 } else { core.params.init_limit };
+            sid != core.params.sid
+                && core.now < self.data.started_at + core.ticks(ticks)
+                && !core.elections.reports.connected().any(|it| it.0 == sid)
+        };
+        let voters = core.committed.voters().iter().copied();
+        let awaited: Vec<Sid> = voters.filter(is_awaited).collect();
+        match !awaited.is_empty() && RepairSafeguard::FoundingWaits.applies() {
+            true => Eligibility::Waiting(awaited),
+            false => Eligibility::Unrestricted,
+        }
+    }
+
+    /// Ends or delays a role that the reports rule out.
+    fn check_role(&mut self, own: &DataReport) {
+        match &self.state {
+            State::Learning(learner) if self.data.conflicting.contains(&learner.leader()) => {
+                self.restart_election("the leader has another history");
+            }
+            State::Leading(_) if own.is_serving && own.is_empty() => {
+                let has_data = |(_, it): (Sid, &DataReport)| {
+                    !it.is_empty() && !it.is_recovering() && it.provenance.committed.zxid > 0
+                };
+                if self.related_voters().any(has_data)
+                    && RepairSafeguard::EmptyEnsembleYields.applies()
+                    && !std::mem::replace(&mut self.data.has_yielded_to_data, true)
+                {
+                    warn!("stepping down: a voter has data, and this ensemble has none");
+                    self.restart_election("a voter has data");
+                }
+            }
+            State::Draining(_) if self.core.recovery() == Some(RecoveryCause::Diverged) => {
+                let (now, due) = (self.core.now, self.data.next_divergence_repair);
+                let others_serve = self.related_voters().any(|(_, it)| it.is_serving);
+                self.not_before = match others_serve {
+                    true => self.not_before.max(due),
+                    false => self.not_before.min(now + REVIEW_INTERVAL_MS),
+                };
+            }
+            _ => {}
+        }
+    }
+
+    fn restart_election(&mut self, why: &str) {
+        if !matches!(self.state, State::Draining(NextRole::Look | NextRole::Stop)) {
+            self.core.leave(NextRole::Look, why);
+        }
+    }
+
+    /// Passes changes to the driver, which stores them, and to the other members.
+    fn publish(&mut self, own: DataReport) {
+        let (core, data) = (&mut self.core, &mut self.data);
+        let (new, old) = (&core.store.provenance, &data.stored);
+        if new != old {
+            let is_urgent = new.recovery != old.recovery
+                || new.voters != old.voters
+                || new.standalone_after != old.standalone_after;
+            data.stored.clone_from(new);
+            core.out.notify(Notice::ProvenanceChanged {
+                provenance: Box::new(new.clone()),
+                is_urgent,
+            });
+        }
+        let summary = |it: &DataReport| {
+            let recovery = it.provenance.recovery;
+            (it.is_serving, recovery, it.digests.has_mismatch())
+        };
+        // A member with a mismatch keeps serving until the others have reported that zxid.
+        let is_awaited = (core.elections.reports.reporting()).any(|(_, it)| {
+            own.digests.reaches(&it.digests) && !data.sent.digests.reaches(&it.digests)
+        });
+        let is_due = core.now >= data.next_report || summary(&own) != summary(&data.sent);
+        if own != data.sent && (is_due || is_awaited) {
+            core.elections.broadcast_report(core.now, &mut core.out);
+            (data.sent, data.next_report) = (own, core.now + REPORT_INTERVAL_MS);
+        }
+    }
+}

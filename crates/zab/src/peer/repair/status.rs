@@ -1,0 +1,118 @@
+//! Derives the [`DataStatus`], and logs its changes.
+
+use tracing::{error, info, warn};
+use zooid_proto::provenance::RecoveryCause;
+
+use super::Peer;
+use crate::repair::{DataState, DataStatus, DigestVerdict, Eligibility};
+
+impl Peer {
+    /// What this member knows about its own data and that of the others.
+    pub fn data_status(&self) -> DataStatus {
+        self.data.status.clone()
+    }
+
+    /// Whether clients may read this member's data while it has no leader.
+    #[inline]
+    pub fn has_usable_data(&self) -> bool {
+        let state = self.data.status.state;
+        !matches!(state, DataState::Recovering(_) | DataState::Foreign)
+    }
+
+    pub(super) fn update_data_status(&mut self, verdict: DigestVerdict) {
+        let core = &self.core;
+        let state = match core.recovery() {
+            _ if self.is_foreign() => DataState::Foreign,
+            Some(cause) => DataState::Recovering(cause),
+            None if core.is_blank() => DataState::Founding,
+            None if verdict == DigestVerdict::Disputed => DataState::Disputed,
+            None => DataState::Intact,
+        };
+        let members = core.elections.reports.reporting().map(|(sid, report)| {
+            // From a foreign member's point of view, the serving quorum is not the one at fault.
+            let is_foreign = self.data.conflicting.contains(&sid)
+                && (state != DataState::Foreign || !report.is_serving);
+            let state = match report.provenance.recovery {
+                _ if is_foreign => DataState::Foreign,
+                Some(cause) => DataState::Recovering(cause),
+                None if report.is_empty() && report.accepted_epoch == 0 => DataState::Founding,
+                None => DataState::Intact,
+            };
+            (sid, state)
+        });
+        let status = DataStatus {
+            state,
+            members: members.collect(),
+            waiting_for: match &core.repair.eligibility {
+                Eligibility::Waiting(sids) if state != DataState::Foreign => sids.clone(),
+                _ => Vec::new(),
+            },
+            ..self.data.status
+        };
+        self.log_changes(&status);
+        self.data.status = status;
+    }
+
+    /// Whether another history is being served, or leaves this one without a quorum.
+    fn is_foreign(&self) -> bool {
+        let (core, conflicting) = (&self.core, &self.data.conflicting);
+        let mut reports = core.elections.reports.reporting();
+        !self.is_serving()
+            && (self.has_withdrawn
+                || core.repair.has_refused_leader
+                || reports.any(|(sid, report)| report.is_serving && conflicting.contains(&sid))
+                || !core.elections.is_quorum(|sid| !conflicting.contains(&sid)))
+    }
+
+    fn log_changes(&mut self, new: &DataStatus) {
+        let (core, old) = (&self.core, &self.data.status);
+        let (sid, epoch) = (core.params.sid, core.store.current_epoch());
+        let zxid = format_args!("0x{:x}", core.store.end());
+        match new.state {
+            state if state == old.state => {}
+            DataState::Recovering(RecoveryCause::Empty) => {
+                info!(sid, "this member is empty, and joins an existing history");
+            }
+            DataState::Recovering(cause) => warn!(
+                sid,
+                cause = cause.name(),
+                zxid,
+                "this member is recovering: it serves again once it has synchronised with a leader"
+            ),
+            DataState::Foreign if !self.has_withdrawn => error!(
+                sid,
+                epoch,
+                zxid,
+                "this member stays out of the ensemble: its data is from another history, or has writes that \
+                 the other members lost; to join with their data, stop this member, run `zooid reset -c zoo.cfg`, \
+                 which keeps a copy, and start it again; to keep its data instead, do that on all other members"
+            ),
+            _ => {}
+        }
+        for (&member, &state) in &new.members {
+            if state == DataState::Foreign && old.members.get(&member) != Some(&state) {
+                error!(
+                    sid,
+                    member,
+                    "ignoring the votes of a member with data from another history: run `zooid status` for the \
+                     next step"
+                );
+            }
+        }
+        // The other members need a moment to connect after a start.
+        let is_overdue = matches!(new.state, DataState::Recovering(_))
+            && matches!(self.state, super::State::Looking)
+            && core.now >= self.looking_since + core.params.tick_ms;
+        if is_overdue && self.data.logged_wait != new.waiting_for {
+            self.data.logged_wait.clone_from(&new.waiting_for);
+            if !new.waiting_for.is_empty() {
+                warn!(
+                    sid,
+                    members = ?new.waiting_for,
+                    "waiting for members that may have the only copy of acknowledged writes: start them, or \
+                     run `zooid status` for the command that accepts their loss"
+                );
+            }
+        }
+    }
+}
