@@ -466,7 +466,8 @@ impl FastLeaderElection {
                     ..
                 }
             );
-            let ballot = Ballot::new(n, PeerState::Looking, between_roles && !first);
+            let is_fresh = (between_roles || self.is_looking()) && !first;
+            let ballot = Ballot::new(n, PeerState::Looking, is_fresh);
             self.early.insert(from, ballot);
         }
     }

@@ -7,7 +7,7 @@ use super::{NextRole, PeerContext};
 use crate::handlers::MAX_EPOCH;
 use crate::io::Sid;
 use crate::mutations::RepairSafeguard;
-use crate::repair::DataReport;
+use crate::repair::{DataReport, DigestTrace};
 
 impl PeerContext {
     pub(crate) fn recovery(&self) -> Option<RecoveryCause> {
@@ -137,6 +137,7 @@ impl PeerContext {
             provenance.committed = Position::default();
         }
         self.repair.commit = None;
+        self.repair.digests = DigestTrace::default();
         self.elections.reports.needs_review = true;
     }
 }

@@ -14,6 +14,7 @@ mod network;
 mod observing;
 mod partitions;
 mod recorded;
+mod repair;
 mod settings;
 mod storm;
 mod world;

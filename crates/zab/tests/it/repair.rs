@@ -1,0 +1,279 @@
+//! Members with missing, old, foreign or wrong data.
+
+use zooid_proto::provenance::{Position, Provenance, RecoveryCause};
+use zooid_zab::{DataState, DataStatus, DigestTrace, Peer, Sid};
+
+use crate::world::{Disk, World, txn};
+
+/// An ensemble with self-repair that has not started.
+fn new_world(voters: i64) -> World {
+    let mut world = World::new(voters, 0);
+    for server in world.servers.values_mut() {
+        server.options.fast_failover = true;
+        server.options.provenance = Some(Provenance::default());
+    }
+    world
+}
+
+/// Commits three transactions, and lets the members report them.
+fn write(world: &mut World) {
+    let leader = world.settle(10_000);
+    for _ in 0..3 {
+        world.propose(leader);
+    }
+    world.pass(2_000);
+}
+
+fn serving(voters: i64) -> World {
+    let mut world = new_world(voters);
+    world.start_all();
+    write(&mut world);
+    world
+}
+
+/// Stops all members, after member 1 has missed three of six transactions.
+fn with_lagging_member(mut world: World) -> World {
+    world.crash(1);
+    write(&mut world);
+    world.crash(2);
+    world.crash(3);
+    world
+}
+
+type Volume = (Disk, Option<Provenance>);
+
+fn volume(world: &World, sid: Sid) -> Volume {
+    let server = &world.servers[&sid];
+    (server.disk.clone(), server.options.provenance.clone())
+}
+
+fn mount(world: &mut World, sid: Sid, volume: Volume) {
+    world.crash(sid);
+    let server = world.servers.get_mut(&sid).unwrap();
+    (server.disk, server.options.provenance) = volume;
+}
+
+fn wipe(world: &mut World, sid: Sid) {
+    mount(world, sid, volume(&new_world(3), sid));
+}
+
+fn cut_log(world: &mut World, sid: Sid, entries: usize) {
+    let server = world.servers.get_mut(&sid).unwrap();
+    server.disk.log.truncate(entries);
+    server.options.provenance.as_mut().unwrap().recovery = Some(RecoveryCause::Damaged);
+}
+
+/// Appends two transactions as a standalone server.
+fn write_alone(world: &mut World, sid: Sid) {
+    world.crash(sid);
+    let server = world.servers.get_mut(&sid).unwrap();
+    let last = server.disk.log.last().map_or(0, |txn| txn.zxid);
+    (server.options.provenance.as_mut().unwrap()).serve_alone(last);
+    (server.disk.log).extend([1, 2].map(|n| txn(last + n, 1, b"alone")));
+}
+
+fn start(world: &mut World, sids: &[Sid]) {
+    sids.iter().for_each(|&sid| world.start(sid));
+}
+
+fn peer(world: &mut World, sid: Sid) -> &mut Peer {
+    world.servers.get_mut(&sid).unwrap().peer.as_mut().unwrap()
+}
+
+fn status(world: &mut World, sid: Sid) -> DataStatus {
+    peer(world, sid).data_status()
+}
+
+/// Waits until all running members serve, and returns the length of their history.
+fn served(world: &mut World) -> usize {
+    let leader = world.settle(10_000);
+    world.servers[&leader].state.len()
+}
+
+fn assert_foreign(world: &mut World, sid: Sid) {
+    let log = world.servers[&sid].disk.log.clone();
+    world.start(sid);
+    world.pass(30_000);
+    // A cold start must not favour it either.
+    for _ in 0..2 {
+        let leader = world.leader().expect("the others serve");
+        assert_eq!(status(world, sid).state, DataState::Foreign);
+        assert_eq!(status(world, leader).members[&sid], DataState::Foreign);
+        assert_eq!(world.servers[&sid].disk.log, log);
+        (1..=3).for_each(|sid| world.crash(sid));
+        world.start_all();
+        world.pass(5_000);
+    }
+    wipe(world, sid);
+    world.start(sid);
+    world.settle(10_000);
+}
+
+#[test]
+fn empty_members_found_at_once_or_after_a_tick() {
+    let mut world = new_world(3);
+    world.start_all();
+    world.settle(100);
+
+    let mut world = new_world(3);
+    start(&mut world, &[1, 2]);
+    world.pass(1_900);
+    assert_eq!(status(&mut world, 1).waiting_for, [3]);
+    world.settle(1_000);
+}
+
+#[test]
+fn member_that_lost_data_waits_for_the_intact_copy() {
+    let faults: [fn(&mut World); 2] = [|it| wipe(it, 2), |it| cut_log(it, 2, 4)];
+    for fault in faults {
+        let mut world = with_lagging_member(serving(3));
+        fault(&mut world);
+        start(&mut world, &[1, 2]);
+        world.pass(100_000);
+        assert_eq!(world.leader(), None);
+        assert_eq!(status(&mut world, 2).waiting_for, [3]);
+        world.start(3);
+        assert_eq!(served(&mut world), 6);
+        let status = status(&mut world, 2);
+        assert_eq!((status.repairs, status.lost_after), (1, None));
+    }
+}
+
+#[test]
+fn cleanly_stopped_member_needs_only_a_copy_of_its_own_log() {
+    let mut world = with_lagging_member(serving(3));
+    let server = world.servers.get_mut(&2).unwrap();
+    server.options.max_acknowledged = Some(Position::new(1, 0x1_0000_0006));
+    cut_log(&mut world, 2, 1);
+    start(&mut world, &[1, 2]);
+    world.pass(10_000);
+    assert_eq!(world.leader(), None);
+    world.crash(1);
+    world.start(3);
+    assert_eq!(served(&mut world), 6);
+}
+
+#[test]
+fn most_complete_copy_wins_if_all_voters_are_present() {
+    let mut world = with_lagging_member(serving(3));
+    cut_log(&mut world, 2, 5);
+    wipe(&mut world, 3);
+    world.start_all();
+    assert_eq!(served(&mut world), 5);
+    assert_eq!(status(&mut world, 2).lost_after, Some(0x1_0000_0005));
+}
+
+#[test]
+fn witness_exposes_an_old_image() {
+    let mut world = serving(3);
+    let image = volume(&world, 2);
+    write(&mut world);
+    let mut world = with_lagging_member(world);
+    mount(&mut world, 2, image);
+    start(&mut world, &[1, 2]);
+    world.pass(10_000);
+    let outdated = DataState::Recovering(RecoveryCause::Outdated);
+    assert_eq!(status(&mut world, 2).state, outdated);
+    world.start(3);
+    assert_eq!(served(&mut world), 9);
+}
+
+#[test]
+fn intact_member_keeps_the_writes_that_an_undetected_image_lost() {
+    let world = serving(3);
+    let image = volume(&world, 2);
+    let mut world = with_lagging_member(world);
+    mount(&mut world, 2, image);
+    start(&mut world, &[1, 2]);
+    assert_eq!(served(&mut world), 3);
+    assert_foreign(&mut world, 3);
+}
+
+#[test]
+fn volume_of_another_ensemble_stays_out() {
+    for epoch in [1, 7] {
+        let mut world = serving(3);
+        wipe(&mut world, 1);
+        let disk = &mut world.servers.get_mut(&1).unwrap().disk;
+        let mut first = txn(0x1_0000_0001, 1, b"old");
+        first.bytes = [&[9], &first.bytes[1..]].concat().into();
+        (disk.current, disk.accepted, disk.log) = (epoch, epoch, vec![first]);
+        assert_foreign(&mut world, 1);
+    }
+}
+
+#[test]
+fn standalone_detour_stays_out() {
+    let mut world = serving(3);
+    write_alone(&mut world, 1);
+    write(&mut world);
+    assert_foreign(&mut world, 1);
+}
+
+#[test]
+fn growth_keeps_the_data_in_any_order() {
+    let orders: [&[Sid]; 5] = [&[1, 2, 3], &[2, 1, 3], &[3, 2, 1], &[1, 3], &[3, 1]];
+    for order in orders {
+        for delay_ms in [0, 500, 60_000] {
+            let mut world = new_world(3);
+            write_alone(&mut world, 1);
+            for &sid in order {
+                world.pass(delay_ms);
+                world.start(sid);
+            }
+            assert_eq!(served(&mut world), 2, "{order:?} after {delay_ms} ms");
+            for &sid in order {
+                assert_eq!(status(&mut world, sid).lost_after, None);
+            }
+        }
+    }
+}
+
+/// Gives member N the Nth digest after the leader's last transaction.
+fn set_digests(world: &mut World, digests: &[i64]) {
+    let leader = world.leader().unwrap();
+    let zxid = world.next_zxid(leader) - 1;
+    for (sid, &digest) in (1..).zip(digests) {
+        let mut trace = DigestTrace::default();
+        trace.record(zxid, digests[leader as usize - 1], digest);
+        peer(world, sid).set_digests(&trace);
+        world.effects(sid);
+    }
+    world.pass(3_000);
+}
+
+fn repairs(world: &mut World) -> [u64; 3] {
+    [1, 2, 3].map(|sid| status(world, sid).repairs)
+}
+
+#[test]
+fn minority_digest_is_repaired_even_on_the_leader() {
+    for wrong in [[1, 0, 0], [0, 0, 1]] {
+        let mut world = serving(3);
+        assert_eq!(world.leader(), Some(3));
+        set_digests(&mut world, &wrong);
+        assert_eq!(served(&mut world), 3);
+        assert_eq!(repairs(&mut world), wrong.map(i64::unsigned_abs));
+    }
+}
+
+#[test]
+fn digests_without_a_majority_change_nothing() {
+    let mut world = serving(3);
+    set_digests(&mut world, &[1, 2, 3]);
+    assert_eq!(repairs(&mut world), [0; 3]);
+    for sid in 1..=3 {
+        assert_eq!(status(&mut world, sid).state, DataState::Disputed);
+    }
+}
+
+#[test]
+fn second_repair_waits_unless_the_quorum_needs_it() {
+    let mut world = serving(3);
+    set_digests(&mut world, &[1, 0, 0]);
+    set_digests(&mut world, &[1, 0, 0]);
+    world.pass(20_000);
+    assert!(!world.serves(1));
+    world.crash(3);
+    assert_eq!(served(&mut world), 3);
+}
