@@ -87,6 +87,12 @@ impl AtomicServingState {
         }
     }
 
+    /// A part of [`AtomicServingState::get`] that every request needs.
+    #[inline]
+    pub(crate) fn has_leases(&self) -> bool {
+        self.0.load(Ordering::Acquire) & HAS_LEASES != 0
+    }
+
     pub(crate) fn set(&self, state: ServingState) {
         let keep_mark = |before| Some(before & STOPPING | state.bits());
         let changed = self

@@ -152,7 +152,7 @@ impl ServerState {
     /// Whether both this member and its current or last leader have fast failover.
     #[inline]
     pub fn is_fast_failover_active(&self) -> bool {
-        self.service.get().has_leases
+        self.service.has_leases()
     }
 
     /// Whether [`ServerState::enable_linearizable_reads`] was called.
