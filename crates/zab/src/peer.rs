@@ -708,6 +708,7 @@ impl Peer {
     fn become_role(&mut self, state: PeerState, vote: Vote, publish: bool) {
         let core = &mut self.core;
         self.monitor.on_role_change(core);
+        core.elections.reports.needs_review = true;
         if publish {
             core.elections.publish(state, vote, core.now, &mut core.out);
             info!(
@@ -747,7 +748,6 @@ impl Peer {
                 // Replay the first packet, which arrived while the connection was parked.
                 leader.received(conn, &parked.bytes, core);
             }
-            core.elections.reports.needs_review = true;
             self.state = State::Leading(leader);
         } else {
             for conn in parked.into_keys() {

@@ -103,7 +103,6 @@ impl PeerContext {
             || counter(committed.zxid) == 0
             || own.is_empty()
             || is_tolerated && zxid > 0
-            || theirs.is_some_and(|it| it.supersedes(&own))
             || !RepairSafeguard::CommittedKept.applies()
         {
             return false;

@@ -200,6 +200,17 @@ impl Peer {
             );
             return Some(RecoveryCause::Diverged);
         }
+        if let State::Learning(learner) = &self.state
+            && let Some(leader) = core.elections.reports.last_of(learner.leader())
+            && leader.supersedes(own)
+            && !own.is_empty()
+        {
+            warn!(
+                sid,
+                "a restore or recovery has abandoned this member's last transactions"
+            );
+            return Some(RecoveryCause::Diverged);
+        }
         if own.is_recovering() {
             return None;
         }

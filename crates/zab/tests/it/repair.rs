@@ -211,6 +211,22 @@ fn standalone_detour_stays_out() {
 }
 
 #[test]
+fn recorded_fork_ends_the_wait_and_supersedes_the_absent_member() {
+    let mut world = with_lagging_member(serving(3));
+    wipe(&mut world, 2);
+    let server = world.servers.get_mut(&1).unwrap();
+    let disk = &mut server.disk;
+    disk.base = std::mem::take(&mut disk.log);
+    (disk.base_zxid, disk.current, disk.accepted) = (100 << 32, 100, 100);
+    (server.options.provenance.as_mut().unwrap()).fork(0x1_0000_0003, 100);
+    start(&mut world, &[1, 2]);
+    assert_eq!(served(&mut world), 3);
+    world.start(3);
+    assert_eq!(served(&mut world), 3);
+    assert_eq!(repairs(&mut world), [0, 1, 1]);
+}
+
+#[test]
 fn growth_keeps_the_data_in_any_order() {
     let orders: [&[Sid]; 5] = [&[1, 2, 3], &[2, 1, 3], &[3, 2, 1], &[1, 3], &[3, 1]];
     for order in orders {
