@@ -10,7 +10,7 @@ mod status;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use tracing::{debug, info};
+use tracing::{debug, error, info};
 use zooid_proto::ErrorCode;
 use zooid_proto::members::Membership;
 use zooid_proto::vote::PeerState;
@@ -57,6 +57,11 @@ const FOLLOWER_PARK_TIMEOUT_MS: u64 = 100;
 /// would spin until the leader changes. Java's elections are slow enough to need no backoff.
 const ELECTION_BACKOFF_MS: u64 = 25;
 
+/// This many consecutive failures to join a leader are an error. Fewer occur while an election settles.
+const MIN_REPORTED_FAILURES: u32 = 5;
+/// The minimum interval between two such errors in the log.
+const FAILURE_REPORT_INTERVAL_MS: u64 = 60_000;
+
 /// How long an elected leader waits for a quorum to connect, or one tick if that is longer. Its
 /// voters either connect at once or have found another leader. The timeout doubles with each failed
 /// role, up to `initLimit`, which is what Java always waits.
@@ -96,6 +101,8 @@ pub struct Peer {
     data: DataMonitor,
     /// The number of consecutive roles that ended without serving.
     failures: u32,
+    /// The earliest time at which `failures` is logged again.
+    next_failure_report: u64,
     /// The earliest time for the next election.
     not_before: u64,
     /// Whether this server stays out of all elections. See [`exclusion`].
@@ -135,6 +142,7 @@ impl Peer {
             monitor: Monitor::default(),
             data: DataMonitor::new(options, now),
             failures: 0,
+            next_failure_report: now,
             not_before: now,
             has_withdrawn: false,
         };
@@ -536,6 +544,9 @@ impl Peer {
                 }
             };
             self.failures += u32::from(!served);
+            if next == NextRole::Look {
+                self.report_failure_to_follow();
+            }
             let delay_ms = self.core.params.observer_election_delay_ms;
             if delay_ms > 0 && matches!(&self.state, State::Learning(it) if it.is_observing()) {
                 self.not_before += self.core.observer_delay_ms(delay_ms);
@@ -578,6 +589,24 @@ impl Peer {
             "{what}: {}",
             core.leave_reason
         );
+    }
+
+    /// Logs an error if this learner keeps losing its leader before it can serve.
+    fn report_failure_to_follow(&mut self) {
+        let core = &self.core;
+        if let State::Learning(learner) = &self.state
+            && self.failures >= MIN_REPORTED_FAILURES
+            && core.now >= self.next_failure_report
+        {
+            self.next_failure_report = core.now + FAILURE_REPORT_INTERVAL_MS;
+            error!(
+                sid = core.params.sid,
+                leader = learner.leader(),
+                attempts = self.failures,
+                cause = core.leave_reason,
+                "cannot follow the leader, retrying: check its log, and that both servers have the same settings"
+            );
+        }
     }
 
     /// Enters the next role once no disk operation of the previous one is in flight
