@@ -197,6 +197,7 @@ fn configuration(sample: &EnsembleSample, setup: &DiagnosisInputs) -> Check {
         }
     }
     findings.extend(members_without_fast_failover(sample));
+    findings.extend(members_with_small_buffer(sample));
     let examined = match (&setup.config_file, confs.len()) {
         (Some(_), _) => Ok("validated the configuration file".to_owned()),
         (None, 2..) => Ok(format!("compared the timeouts of {} members", confs.len())),
@@ -220,6 +221,26 @@ fn members_without_fast_failover(sample: &EnsembleSample) -> Vec<Finding> {
     members_with(0)
         .map(|(member, _)| Finding::new(Level::Risk, member.name(), text, advice))
         .collect()
+}
+
+/// Reports the members whose `jute.maxbuffer` is below that of another. Apache ZooKeeper does not report it.
+fn members_with_small_buffer(sample: &EnsembleSample) -> Vec<Finding> {
+    let limits = || {
+        sample
+            .serving()
+            .filter_map(|(member, one)| Some((member, one.metric("max_buffer_bytes")?)))
+    };
+    let highest = limits().map(|(_, limit)| limit).max().unwrap_or_default();
+    let small = limits().filter(|(_, limit)| *limit < highest);
+    let findings = small.map(|(member, limit)| {
+        Finding::new(
+            Level::Risk,
+            member.name(),
+            format!("has jute.maxbuffer={limit}, less than another member: after a large write it cannot follow the leader"),
+            format!("restart it with -Djute.maxbuffer={highest}"),
+        )
+    });
+    findings.collect()
 }
 
 fn certificates(sample: &EnsembleSample) -> Check {

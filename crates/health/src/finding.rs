@@ -60,7 +60,7 @@ pub fn worst(findings: &[Finding]) -> Level {
 }
 
 /// Sorts findings by descending severity and merges those that differ only in their subject.
-pub(crate) fn merge(mut findings: Vec<Finding>) -> Vec<Finding> {
+pub fn merge(mut findings: Vec<Finding>) -> Vec<Finding> {
     findings.sort_by_key(|finding| std::cmp::Reverse(finding.level));
     let mut merged: Vec<Finding> = Vec::new();
     for next in findings {

@@ -29,7 +29,7 @@ pub use elections::{LastElection, Leadership};
 pub use ensemble::{
     EnsembleSample, MemberSample, MemberSummary, SIZES, colocated_client_port, lag,
 };
-pub use finding::{Finding, Level, worst};
+pub use finding::{Finding, Level, merge as merge_findings, worst};
 pub use metrics::Metrics;
 pub use quorum::Presence;
 pub use redact::{redact_config, redact_metrics};

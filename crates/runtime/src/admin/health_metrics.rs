@@ -15,7 +15,8 @@ const GAUGES: [&str; 5] = [
     "max_file_descriptor_count",
 ];
 
-const ZOOID_GAUGES: [&str; 9] = [
+const ZOOID_GAUGES: [&str; 10] = [
+    "max_buffer_bytes",
     "leader_id",
     "leader_epoch",
     "fast_failover_enabled",

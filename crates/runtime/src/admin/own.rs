@@ -51,6 +51,7 @@ own! {
     Gauge session_watches { "session, client" }, watches, "Watched paths of the sessions with the most watches.";
     Gauge client_memory_bytes { "kind" }, |at| memory(at, |(used, _)| used), "Memory held for clients. kind is replies (unsent replies and events) or requests (large requests that are partly received or unanswered).";
     Gauge client_memory_limit_bytes { "kind" }, |at| memory(at, |(_, limit)| limit), "The limit on client_memory_bytes. Beyond it, large replies and requests are queued.";
+    Gauge max_buffer_bytes { "" }, max_buffer, "The value of jute.maxbuffer, which must be the same on all members.";
     Gauge sequence_numbers_left { "path" }, sequence_numbers, "Children that can still be created below a parent before its sequential creates fail. Only parents that have used three quarters of their 2^31 numbers are listed.";
     Gauge leader_id { "" }, |at| elections::leadership(at, |current| current.leader), "Server ID of the leader. Absent while this member has none.";
     Gauge leader_epoch { "" }, |at| elections::leadership(at, |current| current.epoch), "Epoch of that leader.";
@@ -119,6 +120,11 @@ fn memory(at: &MetricsSnapshot<'_>, value: fn((i64, i64)) -> i64) -> Vec<Sample>
 }
 
 /// Omits operations that have had no requests.
+fn max_buffer(at: &MetricsSnapshot<'_>) -> Vec<Sample> {
+    let bytes = at.server.config.settings.max_frame_bytes;
+    vec![Sample::new("", Vec::new(), f64::from(bytes))]
+}
+
 fn operations(at: &MetricsSnapshot<'_>, value: fn(&Traffic) -> u64) -> Vec<Sample> {
     let all = at.server.shared.stats.operations.totals();
     let asked = all.filter(|(_, traffic)| traffic.requests > 0);
