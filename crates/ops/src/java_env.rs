@@ -178,6 +178,15 @@ impl Script<'_> {
         })
     }
 
+    /// Whether the line with this number sources another script.
+    fn includes_file_at(&self, number: usize) -> bool {
+        let line = number
+            .checked_sub(1)
+            .and_then(|at| self.text.lines().nth(at));
+        let mut words = line.unwrap_or_default().split_whitespace();
+        words.any(|word| matches!(word, "." | "source"))
+    }
+
     /// The shell's complaint about this script in a line of its output: the line of the script, or 0,
     /// and what is wrong. bash writes `FILE: line N: WHY`, others write `NAME: N: FILE: WHY`.
     fn parse_shell_error(&self, line: &str) -> Option<(usize, String)> {
@@ -240,9 +249,10 @@ fn run(
     scripts: &[Script<'_>],
     sources: &mut ConfigSources,
 ) -> Option<Mode> {
+    let bin = bin_dir(dir, scripts);
     let ran = ["bash", "sh"]
         .into_iter()
-        .map(|shell| (shell, start(shell, dir, names, file, &sources.env)))
+        .map(|shell| (shell, start(shell, dir, &bin, names, file, &sources.env)))
         .find(|(_, output)| !is_missing(output));
     let (shell, output) = match ran {
         Some((shell, Ok(output))) => (shell, output),
@@ -276,8 +286,13 @@ fn run(
         let hint = script.hint();
         let Some(lost) = lost else {
             let warnings = complaints.into_iter().map(|(line, why)| {
-                let text = format!("{why}{hint}");
-                warning(script.path, line, text)
+                let mut warning = warning(script.path, line, format!("{why}{hint}"));
+                if script.includes_file_at(line) {
+                    warning.level = WarningSeverity::Danger;
+                    warning.text += "; the included file is not applied, and may contain security settings: \
+                                     correct its path, or remove the line";
+                }
+                warning
             });
             sources.warnings.extend(warnings);
             continue;
@@ -299,19 +314,30 @@ fn code(output: &Output) -> i32 {
     output.status.code().unwrap_or(1)
 }
 
+/// Returns the value of `ZOOBINDIR` for the scripts in `dir`.
+fn bin_dir(dir: &Path, scripts: &[Script<'_>]) -> PathBuf {
+    let beside = dir.join("../bin");
+    let names_conf = |script: &Script<'_>| {
+        let text = script.text.replace(['{', '}', '"'], "");
+        text.contains("$ZOOBINDIR/../conf") || text.contains("$ZOOKEEPER_PREFIX/conf")
+    };
+    match std::env::var_os("ZOOBINDIR") {
+        Some(bin) => bin.into(),
+        None if beside.join("zkServer.sh").exists() => beside,
+        // Apache ZooKeeper's `bin` is gone, but the same relative path also works from its sibling.
+        None if scripts.iter().any(names_conf) => dir.to_owned(),
+        None => "/usr/bin".into(),
+    }
+}
+
 fn start(
     shell: &str,
     dir: &Path,
+    bin: &Path,
     names: ScriptNames,
     file: &Path,
     env: &[(String, String)],
 ) -> std::io::Result<Output> {
-    let beside = dir.join("../bin");
-    let bin = match std::env::var_os("ZOOBINDIR") {
-        Some(bin) => bin.into(),
-        None if beside.join("zkServer.sh").exists() => beside,
-        None => "/usr/bin".into(),
-    };
     let mut command = Command::new(shell);
     for name in variables() {
         // Use the server's variables in `env`, because this process may be a tool with a different environment.
@@ -321,7 +347,7 @@ fn start(
         .arg("-c")
         .arg(program())
         .arg(bin.join("zkServer.sh"))
-        .args([dir, &bin, file])
+        .args([dir, bin, file])
         .args(names)
         .envs(env.iter().map(|(name, value)| (name, value)))
         .stdin(Stdio::null())
@@ -495,6 +521,21 @@ mod tests {
             let place = dir.path().join("java.env");
             assert_eq!(sources.warnings[0].origin, Some(origin(&place, 1)));
         }
+    }
+
+    #[test]
+    fn an_included_file_is_found_without_the_bin_directory_or_reported() {
+        let home = tempfile::tempdir().unwrap();
+        let conf = home.path().join("conf");
+        std::fs::create_dir(&conf).unwrap();
+        let script = ". $ZOOBINDIR/../conf/sec.sh\nsource \"$ZOOCFGDIR/missing.sh\"";
+        std::fs::write(conf.join("zookeeper-env.sh"), script).unwrap();
+        std::fs::write(conf.join("sec.sh"), "JVMFLAGS=-Da=1").unwrap();
+        let mut sources = ConfigSources::default();
+        add(&conf.join("zoo.cfg"), &mut sources);
+        assert_eq!(value(&sources, "JVMFLAGS"), "-Da=1");
+        let levels = Vec::from_iter(sources.warnings.iter().map(|one| one.level));
+        assert_eq!(levels, [WarningSeverity::Danger]);
     }
 
     #[test]
