@@ -74,7 +74,7 @@ pub(crate) fn has_digest(v: &Values) -> bool {
 }
 
 /// A TLS client port implies the `x509` scheme (`QuorumPeerConfig.configureSSLAuth`).
-fn has_x509(v: &Values) -> bool {
+pub(crate) fn has_x509(v: &Values) -> bool {
     let has_port = v.value(Key::SecureClientPort).is_some() || v.bool(Key::ClientPortUnification);
     has_port || registers(v, "X509AuthenticationProvider")
 }

@@ -86,12 +86,7 @@ pub(crate) struct JvmOptions {
 
 /// Reads the variables as the start scripts and the Java virtual machine do.
 pub(crate) fn gather(env: &[(String, String)], command_line: Vec<SystemProperty>) -> JvmOptions {
-    let value = |name: &str| {
-        env.iter()
-            .rev()
-            .find(|(own, _)| own == name)
-            .map_or("", |(_, value)| value.as_str())
-    };
+    let value = |name: &str| value_of(env, name);
     let [tool_options, launcher_options, last_options] = JAVA_VARIABLES;
     let mut flags = JvmOptions::default();
     for variable in [tool_options, launcher_options] {
@@ -110,6 +105,23 @@ pub(crate) fn gather(env: &[(String, String)], command_line: Vec<SystemProperty>
     flags.properties.extend(command_line);
     flags.add_java_text(last_options, value(last_options), 0);
     flags
+}
+
+/// Reads the options of a running JVM. Its start script has already put its own variables into `words`.
+pub(crate) fn of_process(words: Vec<String>, env: &[(String, String)]) -> JvmOptions {
+    let [tool_options, launcher_options, last_options] = JAVA_VARIABLES;
+    let mut flags = JvmOptions::default();
+    for variable in [tool_options, launcher_options] {
+        flags.add_java_text(variable, value_of(env, variable), 0);
+    }
+    flags.add_words("its command line", words, 0);
+    flags.add_java_text(last_options, value_of(env, last_options), 0);
+    flags
+}
+
+fn value_of<'e>(env: &'e [(String, String)], name: &str) -> &'e str {
+    let last = env.iter().rev().find(|(own, _)| own == name);
+    last.map_or("", |(_, value)| value)
 }
 
 /// Reports ZooKeeper settings that are only in variables that no known start script reads.

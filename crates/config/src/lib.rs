@@ -8,6 +8,7 @@ mod argfile;
 mod audit;
 mod auth;
 mod backup;
+mod compare;
 mod compat;
 mod config;
 pub mod container;
@@ -43,6 +44,7 @@ pub use admin::{AdminConfig, AdminHttps, ApiAccess};
 pub use audit::{AuditConfig, LogFormat, MessagesConfig};
 pub use auth::AuthSettings;
 pub use backup::{BackupConfig, BackupWriterChoice};
+pub use compare::{JavaSettings, SettingDifference, SettingImpact};
 #[doc(hidden)]
 pub use compat::*;
 pub use config::{Config, FourLetterWords, LogConfig, PurgeConfig, SnapshotConfig};

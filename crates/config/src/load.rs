@@ -186,7 +186,7 @@ pub fn config_file_from_environment(env: &[(String, String)]) -> Option<PathBuf>
     Some(Path::new(variable("ZOOCFGDIR")?).join(variable("ZOOCFG").unwrap_or("zoo.cfg")))
 }
 
-fn gather(sources: ConfigSources) -> (Values, Option<Config>) {
+pub(crate) fn gather(sources: ConfigSources) -> (Values, Option<Config>) {
     let mut values = Values::default();
     let file = sources.file.as_deref();
     values.is_remote = sources.is_afar;

@@ -1,4 +1,4 @@
-//! Queries a member's HTTP port when its client port does not allow a four-letter word.
+//! Queries a member's HTTP port for what its client port does not provide.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -103,6 +103,25 @@ impl AdminPort {
             is_one_directory: configuration.get("data_dir")?
                 == configuration.get("data_log_dir")?,
         })
+    }
+
+    /// Returns the text of the configuration file, which Java reports only if standalone, and the system properties.
+    pub(crate) async fn startup_settings(
+        &self,
+    ) -> Option<(Option<String>, BTreeMap<String, String>)> {
+        let json = self.command("system_properties").await?;
+        let properties = json.as_object()?.iter();
+        let properties =
+            properties.filter_map(|(name, value)| Some((name.clone(), value.as_str()?.to_owned())));
+        let properties = properties.collect();
+        let json = self
+            .command("initial_configuration")
+            .await
+            .unwrap_or_default();
+        let file = json["initial_configuration"]
+            .as_str()
+            .filter(|text| !text.is_empty());
+        Some((file.map(str::to_owned), properties))
     }
 
     async fn configuration(&self) -> Option<&Value> {

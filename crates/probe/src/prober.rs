@@ -172,6 +172,16 @@ impl Prober {
         async move { probe.srvr().await }
     }
 
+    /// Asks a member's AdminServer for the text of its configuration file, if reported, and its system properties.
+    /// Both can contain passwords. The future does not borrow the prober.
+    pub fn startup_settings(
+        &self,
+        address: &str,
+    ) -> impl Future<Output = Option<(Option<String>, BTreeMap<String, String>)>> + use<> {
+        let probe = self.probe(address);
+        async move { probe.admin.startup_settings().await }
+    }
+
     /// Opens an authenticated session on one member.
     ///
     /// # Errors

@@ -15,7 +15,7 @@ import pytest
 from harness import wire
 from harness.expect import eventually, free_ports, note, require, same
 from harness.plugin import zooid_only
-from harness.server import ZOOID
+from harness.server import REFERENCE, ZOOID
 
 from .members import MemberControl, ScriptedEnsemble, migrate
 
@@ -97,8 +97,8 @@ def test_plan(ensemble):
     found = ran.json()
     require(ran.code == 0 and found["safe"], lambda: repr(ran))
     same([(one["id"], one["kind"], one["version"], one["role"]) for one in found["members"]],
-         [(1, "java", "3.9.5", "follower"), (2, "java", older, "follower"), (3, "java", "3.9.5", "leader"),
-          (4, "java", "3.9.5", "observer")], "members")
+         [(1, "java", REFERENCE, "follower"), (2, "java", older, "follower"), (3, "java", REFERENCE, "leader"),
+          (4, "java", REFERENCE, "observer")], "members")
     same([one["id"] for one in found["steps"]], [4, 2, 1, 3], "order")
     same(found["sizes"]["ephemerals_count"], 1, "ephemeral nodes")
     same((found["acls"]["schemes"], found["acls"]["hidden"]), ({"world": 4, "digest": 1}, 1), "ACLs")
@@ -109,7 +109,7 @@ def test_plan(ensemble):
     told = migrate(ensemble.folder, "plan", *words, "--json", "--admin-port", str(quiet.admin_port)).json()
     require("does not answer conf, cons:" in notes(told, quiet), lambda: "the admin server is asked: %r" % told)
     text = migrate(ensemble.folder, "plan", *words).out
-    require("Java 3.9.5" in text and "1. server.4" in text and "Safe" in text, lambda: text)
+    require(f"Java {REFERENCE}" in text and "1. server.4" in text and "Safe" in text, lambda: text)
     for keeper in keepers:
         keeper.close()
 

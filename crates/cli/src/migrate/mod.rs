@@ -15,7 +15,7 @@ use zooid_health::{Finding, Level, worst};
 use zooid_model::units::seconds;
 use zooid_ops::migrate::{
     self, AclScanOptions, CommandTemplates, Inspection, MigrationOptions, MigrationStopReason,
-    Target,
+    SettingsComparison, Target,
 };
 use zooid_options::{Connection, ConnectionArgs, SettingOrigin};
 use zooid_probe::Prober;
@@ -67,9 +67,10 @@ struct CommonArgs {
     /// The server to move to.
     #[arg(long, value_enum, default_value = "zooid")]
     to: TargetArg,
-    /// Port of the Java admin servers, used where a four-letter word is not allowed; 0 for none.
-    #[arg(long, value_name = "PORT", default_value_t = zooid_proto::defaults::HTTP_PORT)]
-    admin_port: u16,
+    /// Port of the Java admin servers, for their settings and where a four-letter word is not allowed; 0 for none
+    /// [default: admin.serverPort in --config, or 8080].
+    #[arg(long, value_name = "PORT")]
+    admin_port: Option<u16>,
     /// JSON instead of text: one object, or one per line for follow.
     #[arg(long)]
     json: bool,
@@ -85,6 +86,9 @@ struct SurveyArgs {
     /// Limit for ACL reads per second. Each node takes two.
     #[arg(long, value_name = "PER_SECOND", default_value_t = 1000)]
     rate: u32,
+    /// Settings that may differ from those of the running Java servers.
+    #[arg(long, value_name = "KEY,...", value_delimiter = ',')]
+    accept_setting: Vec<String>,
 }
 
 #[derive(Args)]
@@ -144,6 +148,30 @@ impl CommonArgs {
         }
     }
 
+    /// The operator's environment variables are not the server's, so only its scripts count.
+    fn sources(&self) -> Option<ConfigSources> {
+        let mut sources = ConfigSources {
+            file: self.config.clone(),
+            is_afar: true,
+            ..ConfigSources::default()
+        };
+        zooid_ops::java_env::add(self.config.as_ref()?, &mut sources);
+        Some(sources)
+    }
+
+    fn admin_port(&self) -> u16 {
+        let configured = || {
+            let sources = ConfigSources {
+                file: self.config.clone(),
+                ..ConfigSources::default()
+            };
+            u16::try_from(zooid_config::examine(sources).config?.admin.port).ok()
+        };
+        self.admin_port
+            .or_else(configured)
+            .unwrap_or(zooid_proto::defaults::HTTP_PORT)
+    }
+
     fn prober(&self, connection: &Connection) -> anyhow::Result<Prober> {
         let servers = match (&connection.servers_origin, &self.config) {
             (SettingOrigin::Default, None) => {
@@ -153,7 +181,8 @@ impl CommonArgs {
             (_, Some(_)) => None,
         };
         let security = connection.security.clone();
-        Prober::new(servers, self.config.as_deref(), self.admin_port, security)
+        Prober::new(servers, self.config.as_deref(), self.admin_port(), security)
+            .map(|prober| prober.with_auth(connection.auth.clone()))
             .map_err(anyhow::Error::msg)
     }
 }
@@ -184,13 +213,15 @@ fn dispatch(mode: &MigrateCommand) -> anyhow::Result<MigrateExitCode> {
         let prober = &mut common.prober(&connection)?;
         match mode {
             MigrateCommand::Check(_) => check(prober, common).await,
-            MigrateCommand::Plan(args) => plan(
-                &inspect(prober, common, &args.survey, &connection).await?,
-                common,
-            ),
+            MigrateCommand::Plan(args) => {
+                let (inspection, settings) =
+                    inspect(prober, common, &args.survey, &connection).await?;
+                plan(&inspection, &settings, common)
+            }
             MigrateCommand::Follow(args) => {
-                let inspection = inspect(prober, common, &args.survey, &connection).await?;
-                Ok(follow(prober, &inspection, args).await)
+                let (inspection, settings) =
+                    inspect(prober, common, &args.survey, &connection).await?;
+                Ok(follow(prober, &inspection, &settings, args).await)
             }
         }
     })?
@@ -201,18 +232,14 @@ async fn inspect(
     common: &CommonArgs,
     survey: &SurveyArgs,
     connection: &Connection,
-) -> anyhow::Result<Inspection> {
+) -> anyhow::Result<(Inspection, SettingsComparison)> {
     let mut inspection = Inspection::of(prober).await?;
-    inspection.settings = common.config.as_ref().map(|file| {
-        // The operator's environment variables are not the server's, so only its scripts count.
-        let mut sources = ConfigSources {
-            file: Some(file.clone()),
-            ..ConfigSources::default()
-        };
-        zooid_ops::java_env::add(file, &mut sources);
-        migrate::check_settings(sources)
-    });
+    let sources = common.sources();
+    inspection.settings = sources.clone().map(migrate::check_settings);
+    let mut settings = SettingsComparison::default();
     if common.target() == Target::Zooid {
+        let (ensemble, accepted) = (&inspection.ensemble, &survey.accept_setting);
+        settings = SettingsComparison::of(prober, ensemble, sources.as_ref(), accepted).await;
         let limits = AclScanOptions {
             max_nodes: survey.max_nodes,
             reads_per_second: survey.rate,
@@ -232,15 +259,19 @@ async fn inspect(
         inspection.survey_data(prober, &limits, progress).await;
         status("");
     }
-    Ok(inspection)
+    Ok((inspection, settings))
 }
 
-fn plan(inspection: &Inspection, common: &CommonArgs) -> anyhow::Result<MigrateExitCode> {
+fn plan(
+    inspection: &Inspection,
+    settings: &SettingsComparison,
+    common: &CommonArgs,
+) -> anyhow::Result<MigrateExitCode> {
     let to = common.target();
-    let found = migrate::assess(inspection, to);
+    let found = combine(migrate::assess(inspection, to), &settings.findings);
     output::print(&match common.json {
-        true => print::json(inspection, &found, to)?,
-        false => print::report(&inspection.ensemble, &found, to),
+        true => print::json(inspection, Some(settings), &found, to)?,
+        false => print::report(&inspection.ensemble, settings, &found, to),
     })?;
     Ok(exit_for(&found))
 }
@@ -248,6 +279,9 @@ fn plan(inspection: &Inspection, common: &CommonArgs) -> anyhow::Result<MigrateE
 async fn check(prober: &mut Prober, common: &CommonArgs) -> anyhow::Result<MigrateExitCode> {
     let (ensemble, mut found) = migrate::check_health(prober).await;
     migrate::require_serving_member(&ensemble)?;
+    if common.target() == Target::Zooid {
+        found.extend(migrate::check_max_buffer(prober, &ensemble).await);
+    }
     found.sort_by_key(|finding| std::cmp::Reverse(finding.level));
     let exit = exit_for(&found);
     let inspection = Inspection {
@@ -255,7 +289,7 @@ async fn check(prober: &mut Prober, common: &CommonArgs) -> anyhow::Result<Migra
         ..Inspection::default()
     };
     output::print(&match (common.json, exit) {
-        (true, _) => print::json(&inspection, &found, common.target())?,
+        (true, _) => print::json(&inspection, None, &found, common.target())?,
         (false, MigrateExitCode::Success) => format!("{}healthy\n", findings(&found)),
         (false, _) => format!("{}NOT HEALTHY\n", findings(&found)),
     })?;
@@ -265,6 +299,7 @@ async fn check(prober: &mut Prober, common: &CommonArgs) -> anyhow::Result<Migra
 async fn follow(
     prober: &mut Prober,
     inspection: &Inspection,
+    settings: &SettingsComparison,
     args: &FollowArgs,
 ) -> MigrateExitCode {
     let to = args.common.target();
@@ -287,9 +322,10 @@ async fn follow(
         }
         return MigrateExitCode::Success;
     }
-    let obstacles = migrate::obstacles(inspection, to);
+    let mut obstacles = combine(migrate::obstacles(inspection, to), &settings.findings);
+    obstacles.retain(|finding| finding.level.is_warning());
     if !obstacles.is_empty() {
-        print_error(findings(&obstacles).trim_end());
+        print_error((findings(&obstacles) + &print::additions(settings)).trim_end());
     }
     let refusal = match worst(&obstacles) {
         Level::Blocker => Some("blockers found, nothing was changed: fix them first"),
@@ -330,6 +366,12 @@ fn run_in_shell(command: &str) -> Result<(), String> {
         Ok(status) => Err(status.to_string()),
         Err(error) => Err(error.to_string()),
     }
+}
+
+fn combine(mut findings: Vec<Finding>, more: &[Finding]) -> Vec<Finding> {
+    findings.extend_from_slice(more);
+    findings.sort_by_key(|finding| std::cmp::Reverse(finding.level));
+    findings
 }
 
 fn exit_for(findings: &[Finding]) -> MigrateExitCode {

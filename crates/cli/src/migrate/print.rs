@@ -8,17 +8,23 @@ use serde::Serialize;
 use zooid_health::{
     EnsembleSample, Finding, Level, MemberSample, MemberSummary, SIZES, ServerReport, worst,
 };
-use zooid_ops::migrate::{AclScanReport, Inspection, Target, steps};
+use zooid_ops::migrate::{AclScanReport, Inspection, SettingsComparison, Target, steps};
 use zooid_probe::hosts::host_of;
 use zooid_store::DataDirs;
 
 use crate::ensemble::print::findings;
 
-pub(super) fn report(ensemble: &EnsembleSample, found: &[Finding], to: Target) -> String {
+pub(super) fn report(
+    ensemble: &EnsembleSample,
+    settings: &SettingsComparison,
+    found: &[Finding],
+    to: Target,
+) -> String {
     let steps = steps(ensemble, to, &[]);
     let mut out = members(ensemble);
     let _ = write!(out, "\n{}", ensemble.describe_size());
     let _ = write!(out, "\nFindings\n{}", findings(found));
+    out += &additions(settings);
     if steps.is_empty() {
         let _ = writeln!(out, "\nNothing to do: every member is {}.", to.name());
     } else {
@@ -49,6 +55,25 @@ pub(super) fn report(ensemble: &EnsembleSample, found: &[Finding], to: Target) -
         ),
         _ => writeln!(out, "\nSafe. Next: zooid migrate follow"),
     };
+    out
+}
+
+/// Formats the lines that Zooid needs. They are never wrapped, so that they can be copied.
+pub(super) fn additions(settings: &SettingsComparison) -> String {
+    let mut out = String::new();
+    for addition in &settings.additions {
+        let (file, members) = (addition.file, addition.members.join(", "));
+        let _ = writeln!(
+            out,
+            "\nAppend to {file} in the configuration directory of {members}"
+        );
+        for line in &addition.lines {
+            let _ = writeln!(out, "  {line}");
+        }
+        if addition.lines.iter().any(|line| line.starts_with('#')) {
+            out += "Replace each <value> with that of the Java server, and uncomment its line.\n";
+        }
+    }
     out
 }
 
@@ -104,6 +129,8 @@ struct PlanJson<'a> {
     members: Vec<MemberSummary>,
     sizes: BTreeMap<&'static str, Option<i64>>,
     acls: Option<&'a AclScanReport>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    settings: Option<&'a SettingsComparison>,
     findings: &'a [Finding],
     steps: Vec<StepJson<'a>>,
 }
@@ -118,6 +145,7 @@ struct StepJson<'a> {
 
 pub(super) fn json(
     inspection: &Inspection,
+    settings: Option<&SettingsComparison>,
     findings: &[Finding],
     to: Target,
 ) -> serde_json::Result<String> {
@@ -137,6 +165,7 @@ pub(super) fn json(
             .map(|(_, name)| (*name, ensemble.size(name)))
             .collect(),
         acls: inspection.acls.as_ref(),
+        settings,
         findings,
         steps: steps.collect(),
     };

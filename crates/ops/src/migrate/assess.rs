@@ -118,7 +118,7 @@ fn settings(inspection: &Inspection, findings: &mut Vec<Finding>) {
         let (level, advice) = match setting.severity {
             Severity::Refused => (
                 Level::Blocker,
-                "Zooid does not start with this setting. Remove it, or keep Java",
+                "Zooid cannot apply this setting. Correct or remove it, or keep Java",
             ),
             Severity::Danger => (
                 Level::Risk,
@@ -137,8 +137,7 @@ fn settings(inspection: &Inspection, findings: &mut Vec<Finding>) {
         findings.push(Finding::new(
             Level::Risk,
             "settings",
-            "no configuration file was given. TLS and SASL between members \
-             can only be seen there",
+            "no configuration file was given, so it is unknown which settings Zooid gets and whether it accepts them",
             "add --config with a member's zoo.cfg, or run `zooid check-config zoo.cfg` on each host",
         ));
     } else if inspection.settings.as_ref().is_some_and(Vec::is_empty) {
@@ -373,7 +372,8 @@ mod tests {
             (Version(3, 8, 6), Level::Note),
             (Version(3, 9, 3), Level::Risk),
             (Version(3, 9, 5), Level::Ok),
-            (Version(3, 10, 0), Level::Risk),
+            (Version(3, 10, 0), Level::Ok),
+            (Version(3, 11, 0), Level::Risk),
         ] {
             assert_eq!(worst_of(version, Target::Zooid), expected, "{version}");
         }

@@ -11,6 +11,7 @@ use zooid_health::{
 use zooid_probe::{ProbeDepth, Prober, hosts};
 
 use super::Target;
+use super::comparison::check_max_buffer;
 use super::health::{POLL_INTERVAL, check_health, refuses_connections};
 use super::plan::{Step, steps};
 
@@ -173,6 +174,9 @@ impl Migration<'_> {
             if worst(&findings) < Level::Blocker && Instant::now() >= next_check {
                 next_check = Instant::now() + RECHECK_INTERVAL;
                 (ensemble, findings) = check_health(self.prober).await;
+                if self.options.to == Target::Zooid {
+                    findings.extend(check_max_buffer(self.prober, &ensemble).await);
+                }
                 if worst(&findings) < Level::Blocker {
                     (self.on_event)(MigrationEvent::Healthy(&findings));
                     return Ok(ensemble);

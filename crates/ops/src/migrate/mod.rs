@@ -1,13 +1,15 @@
 //! Migrates a live ensemble between Apache ZooKeeper and Zooid, one member at a time.
 //!
 //! [`Inspection`] collects the facts, [`assess`] and [`steps`] evaluate them without I/O, and
-//! [`follow()`] carries out the steps.
+//! [`follow()`] carries out the steps. [`SettingsComparison`] adds the findings about the running Java servers' settings.
 
 mod acls;
 mod assess;
+mod comparison;
 mod follow;
 mod health;
 mod inspection;
+mod java_server;
 mod plan;
 mod releases;
 mod settings;
@@ -16,6 +18,7 @@ use zooid_health::ServerImplementation;
 
 pub use acls::{AclScanOptions, AclScanReport};
 pub use assess::{assess, obstacles};
+pub use comparison::{ConfigAddition, SettingsComparison, check_max_buffer};
 pub use follow::{
     CommandTemplates, MigrationEvent, MigrationOptions, MigrationStopReason, ServiceAction, follow,
 };

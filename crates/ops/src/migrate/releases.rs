@@ -74,13 +74,13 @@ const RELEASES: &[Release] = &[
         "may send incomplete data to others if it was synchronised and not restarted since (4925)",
         "restart it before it can become the leader, or replace it early with --first ID",
     ),
-    release((3, 9, 4), (3, 10, 0), Level::Ok, "is tested with Zooid", ""),
+    release((3, 9, 4), (3, 11, 0), Level::Ok, "is tested with Zooid", ""),
     release(
-        (3, 10, 0),
+        (3, 11, 0),
         (u32::MAX, 0, 0),
         Level::Risk,
-        "is newer than the releases that were tested. It may write member lines that 3.9 cannot read",
-        "do not give members a secure client address (the third part of a server.N line)",
+        "is newer than the releases that were tested",
+        "try the migration on a copy of the ensemble first",
     ),
 ];
 

@@ -21,7 +21,7 @@ pub struct SettingIssue {
 /// How much a [`SettingIssue`] matters.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Severity {
-    /// Zooid does not start with the setting.
+    /// Zooid does not start with the setting, or would ignore what looks like a security setting.
     Refused,
     /// Data or access control is at risk.
     Danger,
@@ -39,6 +39,7 @@ pub fn check_settings(mut sources: ConfigSources) -> Vec<SettingIssue> {
     });
     let warnings = examined.warnings.iter().map(|warning| SettingIssue {
         severity: match warning.level {
+            _ if warning.is_unknown_security_key() => Severity::Refused,
             WarningSeverity::Danger => Severity::Danger,
             WarningSeverity::Note | WarningSeverity::Warning => Severity::Note,
         },
@@ -170,6 +171,13 @@ mod tests {
         };
         assert_eq!(only.severity, Severity::Refused);
         assert!(only.text.contains("zoo.cfg:9: maxClientCnxns"), "{only:?}");
+    }
+
+    #[test]
+    fn an_unknown_security_key_is_a_blocker() {
+        let issues = check("ssl.vendor.trustStore.location=/a\nvendor.colour=red\n");
+        let severities: Vec<Severity> = issues.iter().map(|one| one.severity).collect();
+        assert_eq!(severities, [Severity::Refused, Severity::Note]);
     }
 
     #[test]

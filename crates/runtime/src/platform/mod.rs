@@ -9,7 +9,7 @@ mod linux;
 mod portable;
 
 #[cfg(target_os = "linux")]
-pub use linux::{files::*, processes::*, resources::*, system::*, writeback::*};
+pub use linux::{files::*, listener::*, processes::*, resources::*, system::*, writeback::*};
 #[cfg(not(target_os = "linux"))]
 pub use portable::*;
 
@@ -26,6 +26,17 @@ pub struct Process {
     pub started: u64,
     /// Whether the process is a zombie.
     pub has_ended: bool,
+}
+
+/// The process that owns a listening socket.
+#[non_exhaustive]
+pub struct ListeningProcess {
+    /// The PID.
+    pub id: u32,
+    /// The environment variables that it started with.
+    pub environment: Vec<(String, String)>,
+    /// When it started.
+    pub started: std::time::SystemTime,
 }
 
 /// A thread of this process.

@@ -2,6 +2,7 @@
 
 pub(super) mod files;
 mod lease;
+pub(super) mod listener;
 pub(super) mod processes;
 pub(super) mod resources;
 pub(super) mod system;

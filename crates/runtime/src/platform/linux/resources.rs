@@ -8,7 +8,7 @@ use rustix::process::Rlimit;
 use crate::platform::ProcessSize;
 
 /// The unit of CPU time in `/proc`, which is the same on all supported architectures.
-const TICKS_PER_SECOND: f64 = 100.0;
+pub(super) const TICKS_PER_SECOND: f64 = 100.0;
 
 /// Returns how many bytes of memory this process may use.
 pub fn memory_limit() -> Option<u64> {

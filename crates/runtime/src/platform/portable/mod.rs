@@ -16,7 +16,7 @@ use rustix::process::{Pid, Rlimit, WaitId, WaitIdOptions, geteuid, test_kill_pro
 use rustix::time::{ClockId, clock_gettime};
 use socket2::Socket;
 
-use super::{Process, ProcessSize, Thread};
+use super::{ListeningProcess, Process, ProcessSize, Thread};
 
 /// A writable pipe accepts this many bytes without blocking.
 pub const PIPE_BUF: usize = 512;
@@ -138,6 +138,11 @@ pub fn command_lines() -> Vec<(u32, Vec<String>)> {
 pub fn command_line(pid: u32) -> Vec<String> {
     let line = command_lines().into_iter().find(|(id, _)| *id == pid);
     line.map(|(_, words)| words).unwrap_or_default()
+}
+
+/// Returns `None`: the system's utilities do not report the exact arguments and environment of a process.
+pub fn listening_process(_address: std::net::SocketAddr) -> Option<ListeningProcess> {
+    None
 }
 
 /// Resolves a path as another process sees it.
