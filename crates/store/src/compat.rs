@@ -69,10 +69,10 @@ pub(crate) mod tail {
 }
 
 pub(crate) mod truncate {
-    pub use crate::truncate::{
-        MAX_UNCOMMITTED as MOST_UNCOMMITTED, TruncationPlan as Truncation,
-        TruncationResult as Truncated,
-    };
+    /// No longer used: every truncation preserves what it removes.
+    pub const MAX_UNCOMMITTED: usize = 2000;
+    pub use crate::truncate::{TruncationPlan as Truncation, TruncationResult as Truncated};
+    pub use MAX_UNCOMMITTED as MOST_UNCOMMITTED;
 }
 
 mod methods {

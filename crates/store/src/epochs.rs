@@ -2,6 +2,7 @@
 
 #[doc(hidden)]
 pub use crate::compat::epochs::*;
+use crate::durable::replace_durably;
 use crate::error::{IoContext, StoreError};
 use crate::files::{FileSystem, read_small};
 use std::path::{Path, PathBuf};
@@ -16,10 +17,6 @@ const LOST: &str = "data lost";
 
 /// Size limit of an epoch file: 20 digits, a sign, a line ending and some slack.
 const MAX_FILE_LEN: usize = 64;
-
-/// Advice appended to errors about invalid or inconsistent epoch files.
-const HELP: &str = "restore all files of this server from one backup, or delete everything in the directory except myid so that \
-     the server resynchronises from the leader";
 
 /// The current and accepted epochs of a quorum member.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -44,7 +41,7 @@ pub fn read(files: &dyn FileSystem, dir: &Path, name: &str) -> Result<Option<i64
         Ok(epoch) if bytes.len() < MAX_FILE_LEN => Ok(Some(epoch)),
         _ => Err(epoch_error(
             &path,
-            format!("holds {line:?}, expected an epoch as a decimal number; {HELP}"),
+            format!("holds {line:?}, expected an epoch as a decimal number"),
         )),
     }
 }
@@ -76,16 +73,7 @@ pub fn has_lost_data(files: &dyn FileSystem, dir: &Path, is_new: bool) -> Result
 
 fn replace(files: &dyn FileSystem, dir: &Path, name: &str, text: &str) -> Result<(), StoreError> {
     let path = dir.join(name);
-    let temp_path = temp_path(&path);
-    let mut file = files.create(&temp_path).on("create", &temp_path)?;
-    file.write_at(text.as_bytes(), 0)
-        .on("write to", &temp_path)?;
-    // Sync before the rename, so that the final name never refers to incomplete contents.
-    file.sync_data().on("sync", &temp_path)?;
-    drop(file);
-    files.rename(&temp_path, &path).on("rename", &temp_path)?;
-    // The caller may send a promise once this returns, so the rename must be durable too.
-    files.sync_dir(dir).on("sync directory", dir)
+    replace_durably(files, &temp_path(&path), &path, text.as_bytes())
 }
 
 /// Reads the current and accepted epochs without modifying anything. A missing file yields `None`.
@@ -114,7 +102,7 @@ pub fn resolve(files: &dyn FileSystem, dir: &Path, last_zxid: i64) -> Result<Epo
                 &dir.join(CURRENT),
                 format!(
                     "contains epoch {current}, but the last transaction {last_zxid:#x} has epoch {of_zxid}: the \
-                     files do not belong together; {HELP}"
+                     files do not belong together"
                 ),
             )
         })?;
@@ -125,7 +113,7 @@ pub fn resolve(files: &dyn FileSystem, dir: &Path, last_zxid: i64) -> Result<Epo
 /// Persists `epochs`, skipping files that already hold the right value.
 pub fn persist(files: &dyn FileSystem, dir: &Path, epochs: Epochs) -> Result<(), StoreError> {
     for (name, epoch) in [(CURRENT, epochs.current), (ACCEPTED, epochs.accepted)] {
-        if read(files, dir, name)? != Some(epoch) {
+        if read(files, dir, name).ok() != Some(Some(epoch)) {
             write(files, dir, name, epoch)?;
         }
     }
@@ -134,9 +122,8 @@ pub fn persist(files: &dyn FileSystem, dir: &Path, epochs: Epochs) -> Result<(),
 
 fn check_order(dir: &Path, current: i64, accepted: i64) -> Result<Epochs, StoreError> {
     if accepted < current {
-        let what = format!(
-            "contains epoch {accepted}, which is less than the current epoch {current}; {HELP}"
-        );
+        let what =
+            format!("contains epoch {accepted}, which is less than the current epoch {current}");
         return Err(epoch_error(&dir.join(ACCEPTED), what));
     }
     Ok(Epochs { current, accepted })

@@ -133,7 +133,7 @@ pub enum StoreError {
     /// Data that is about to be replaced cannot be preserved.
     #[error(
         "this server has data that the leader lacks, and cannot save a copy in {} before it resynchronises: \
-         {source}; free disk space there, or move the data directory away, then start again",
+         {source}; free disk space there, then start again",
         .dir.display()
     )]
     CannotKeep {
@@ -245,17 +245,13 @@ impl CorruptLog {
     pub fn help(&self) -> &'static str {
         match self.what {
             CorruptionKind::Hole { .. } => {
-                "this server cannot recover the missing transactions: restore the directory from a backup, or, in \
-                 an ensemble, empty it so that the server resynchronises from the leader"
+                "the missing transactions must come from a backup or from another member"
             }
             CorruptionKind::ShortHeader { .. } | CorruptionKind::Magic(_) => {
-                "if the file is not a log of this server, move it away; otherwise restore it from a backup, or, \
-                 in an ensemble, empty the directory so that the server resynchronises from the leader"
+                "if the file is not a log of this server, move it away; otherwise its transactions must come from \
+                 a backup or from another member"
             }
-            _ => {
-                "restore the file from a backup, or, in an ensemble, empty the directory so that the server \
-                 resynchronises from the leader"
-            }
+            _ => "the damaged transactions must come from a backup or from another member",
         }
     }
 }

@@ -48,6 +48,9 @@ pub trait FileSystem: Send + Sync + fmt::Debug {
     fn may_write(&self, _path: &Path) -> io::Result<()> {
         Ok(())
     }
+    /// Drops the first `len` bytes of a file from the cache, where that is possible, so that the
+    /// next read checks the disk.
+    fn evict(&self, _path: &Path, _len: u64) {}
     /// Whether two paths name one existing directory.
     fn same(&self, a: &Path, b: &Path) -> bool;
     /// Takes an exclusive lock on a file, created if need be, that ends with the returned guard or
@@ -238,6 +241,14 @@ impl FileSystem for OsFileSystem {
              (chown -R {own}), or run the server as the owner (in a container: `user: \"{owner}\"`)"
         );
         Err(io::Error::new(io::ErrorKind::PermissionDenied, whose))
+    }
+
+    #[cfg(target_os = "linux")]
+    fn evict(&self, path: &Path, len: u64) {
+        if let Ok(file) = fs::File::open(path) {
+            let len = std::num::NonZeroU64::new(len);
+            let _ = rustix::fs::fadvise(file, 0, len, rustix::fs::Advice::DontNeed);
+        }
     }
 
     fn same(&self, a: &Path, b: &Path) -> bool {

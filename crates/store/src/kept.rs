@@ -1,4 +1,4 @@
-//! Preserves data that another server's state is about to replace.
+//! Preserves data that a repair, a reset or another server's state is about to replace.
 //!
 //! The data goes to `zooid-replaced.N` in `dataDir` and, if the logs have a separate directory, in
 //! `dataLogDir`. Each such directory is a complete data directory on which a server can be started.
@@ -6,18 +6,21 @@
 
 #[doc(hidden)]
 pub use crate::compat::kept::*;
+use crate::cut_entries::{DAMAGED_PREFIX, TORN_PREFIX, UNCOMMITTED_PREFIX, copy_number};
+use crate::durable::{copy, remove_if_present};
 use crate::error::{IoContext, StoreError};
 use crate::files::FileSystem;
 use crate::layout::{DataDirs, list};
-use std::collections::BTreeSet;
-use std::io::ErrorKind;
+use crate::truncate::remove_all;
+use crate::{epochs, record};
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
 /// Name prefix of the directories of preserved data; a sequence number follows.
 pub const PRESERVED_DIR_PREFIX: &str = "zooid-replaced.";
 
-/// Maximum number of directories retained. A server creates one only when it encounters another
-/// divergent history.
+/// Maximum number of directories retained. A server creates one only when it encounters damage
+/// or a divergent history.
 pub const MAX_PRESERVED_DIRS: usize = 3;
 
 /// The file written last. A directory without it was left incomplete by a crash.
@@ -39,22 +42,122 @@ pub fn preserve(
 ) -> Result<DataDirs, StoreError> {
     remove_matching(files, dirs, |preserved| !preserved.is_complete)?;
     let number = find(files, dirs)?.last().map_or(1, |last| last.number + 1);
-    let to = DataDirs::new(
-        dirs.data_dir()
-            .join(format!("{PRESERVED_DIR_PREFIX}{number}")),
-        Some(
-            dirs.data_log_dir()
-                .join(format!("{PRESERVED_DIR_PREFIX}{number}")),
-        ),
-    );
-    preserve_into(files, dirs, &to, &note(&to), cut).map_err(|source| StoreError::CannotKeep {
-        dir: to.data_dir().to_path_buf(),
-        source: Box::new(source),
-    })?;
+    let to = numbered(dirs, number);
+    if let Err(source) = preserve_into(files, dirs, &to, &note(&to), cut) {
+        // A partial copy may be what has filled the disk.
+        let _ = remove_matching(files, dirs, |preserved| preserved.number == number);
+        return Err(StoreError::CannotKeep {
+            dir: to.data_dir().to_path_buf(),
+            source: Box::new(source),
+        });
+    }
     // Remove old directories only once the new one is complete and durable.
     let oldest = number.saturating_sub(MAX_PRESERVED_DIRS as u64);
     remove_matching(files, dirs, |preserved| preserved.number <= oldest)?;
     Ok(to)
+}
+
+/// Preserves all data and leaves the directories like those of a new server. `reason` is the text
+/// of the copy's README. Returns the copy, or `None` if there was no snapshot or log.
+pub fn set_aside(
+    files: &dyn FileSystem,
+    dirs: &DataDirs,
+    reason: &str,
+) -> Result<Option<DataDirs>, StoreError> {
+    let mut kept = None;
+    if !dirs.snapshots(files)?.is_empty() || !dirs.logs(files)?.is_empty() {
+        let to = preserve(files, dirs, |_| format!("{reason}\n"), None)?;
+        for name in [epochs::CURRENT, epochs::ACCEPTED] {
+            if let Ok(Some(epoch)) = epochs::read(files, &dirs.snap_dir(), name) {
+                epochs::write(files, &to.snap_dir(), name, epoch)?;
+            }
+        }
+        remove_all(files, dirs)?;
+        kept = Some(to);
+    }
+    // These go last: after a crash they show that the directory has lost its data.
+    for dir in dirs.version_dirs(files) {
+        for name in [record::FILE_NAME, epochs::ACCEPTED, epochs::CURRENT] {
+            remove_if_present(files, &dir.join(name))?;
+        }
+        files.sync_dir(&dir).on("sync directory", &dir)?;
+    }
+    Ok(kept)
+}
+
+/// A directory or file of preserved data.
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct PreservedData {
+    /// The file, or the directory in `dataDir`.
+    pub path: PathBuf,
+    /// The length of its files, including the padding of logs.
+    pub bytes: u64,
+    /// Its modification time in Unix seconds.
+    pub modified_s: i64,
+    /// Whether an ordinary failover or power failure leaves such a copy.
+    pub is_routine: bool,
+}
+
+/// Lists all preserved data: the routine copies first, and each kind oldest first.
+pub fn list_preserved(
+    files: &dyn FileSystem,
+    dirs: &DataDirs,
+) -> Result<Vec<PreservedData>, StoreError> {
+    let mut found = Vec::new();
+    let mut add = |path: PathBuf, bytes, is_routine| {
+        let meta = files.stat(&path).ok().flatten();
+        found.push(PreservedData {
+            path,
+            bytes,
+            modified_s: meta.map_or(0, |meta| meta.modified_s),
+            is_routine,
+        });
+    };
+    let entries = list(files, dirs.data_log_dir())?;
+    for prefix in [UNCOMMITTED_PREFIX, TORN_PREFIX, DAMAGED_PREFIX] {
+        let copies = entries
+            .iter()
+            .filter_map(|entry| Some((copy_number(&entry.name, prefix)?, entry)));
+        for entry in copies.collect::<BTreeMap<_, _>>().values() {
+            add(
+                dirs.data_log_dir().join(&entry.name),
+                entry.len,
+                prefix != DAMAGED_PREFIX,
+            );
+        }
+    }
+    for preserved in find(files, dirs)?.into_iter().filter(|dir| dir.is_complete) {
+        let copy = numbered(dirs, preserved.number);
+        let contents = [copy.logs(files)?, copy.snapshots(files)?].concat();
+        add(
+            preserved.path,
+            contents.iter().map(|file| file.len).sum(),
+            false,
+        );
+    }
+    Ok(found)
+}
+
+/// Frees disk space by removing the first copy of [`list_preserved`], and returns its path. The
+/// last copy is never removed.
+pub fn evict_one(files: &dyn FileSystem, dirs: &DataDirs) -> Result<Option<PathBuf>, StoreError> {
+    let [PreservedData { path, .. }, _, ..] = &list_preserved(files, dirs)?[..] else {
+        return Ok(None);
+    };
+    match files.stat(path).on("look at", path)? {
+        Some(meta) if meta.is_dir => remove_matching(files, dirs, |dir| dir.path == *path)?,
+        _ => files.remove(path).on("remove", path)?,
+    }
+    Ok(Some(path.clone()))
+}
+
+fn numbered(dirs: &DataDirs, number: u64) -> DataDirs {
+    let name = format!("{PRESERVED_DIR_PREFIX}{number}");
+    DataDirs::new(
+        dirs.data_dir().join(&name),
+        Some(dirs.data_log_dir().join(&name)),
+    )
 }
 
 fn preserve_into(
@@ -91,28 +194,6 @@ fn preserve_into(
     file.sync_data().on("sync", &path)?;
     let dir = to.data_dir();
     files.sync_dir(dir).on("sync directory", dir)
-}
-
-/// Copies a file and syncs the copy.
-fn copy(files: &dyn FileSystem, from: &Path, to: &Path) -> Result<(), StoreError> {
-    let source = files.open_read(from).on("open", from)?;
-    // The target may be a hard link to a live log, which `create` would truncate.
-    match files.remove(to) {
-        Err(error) if error.kind() != ErrorKind::NotFound => return Err(error).on("remove", to),
-        _ => {}
-    }
-    let mut target = files.create(to).on("create", to)?;
-    let mut part = vec![0; 1 << 20];
-    let mut at = 0;
-    loop {
-        let len = source.read_at(&mut part, at).on("read", from)?;
-        if len == 0 {
-            break;
-        }
-        target.write_at(&part[..len], at).on("write to", to)?;
-        at += len as u64;
-    }
-    target.sync_data().on("sync", to)
 }
 
 struct PreservedDir {

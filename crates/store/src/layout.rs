@@ -94,6 +94,14 @@ impl DataDirs {
         self.log.join(VERSION_DIR)
     }
 
+    /// Returns the snapshot directory, and the log directory if it is another one.
+    pub fn version_dirs(&self, files: &dyn FileSystem) -> Vec<PathBuf> {
+        match self.same_dir(files) {
+            true => vec![self.snap_dir()],
+            false => vec![self.snap_dir(), self.log_dir()],
+        }
+    }
+
     /// Returns the path of the marker that allows an empty database to vote. It is a sibling of the
     /// log directory.
     pub fn initialize_marker(&self) -> PathBuf {

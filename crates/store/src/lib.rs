@@ -11,7 +11,8 @@
 //! - [`snapshot`]: writing and reading plain, gzip and snappy snapshots
 //! - [`recover`]: rebuilding the state from a snapshot and the log
 //! - [`purge`]: removing old files; [`truncate`]: removing uncommitted transactions; [`kept`]:
-//!   preserving replaced data
+//!   preserving replaced data; [`cut_entries`]: preserving removed log entries
+//! - [`record`]: the evidence from which a start detects lost data
 //! - [`epochs`]: the epoch files of a quorum member
 //! - [`AtomicFile`]: atomic replacement of any other file
 //!
@@ -20,7 +21,8 @@
 
 mod atomic_file;
 mod compat;
-mod cut_entries;
+pub mod cut_entries;
+mod durable;
 pub mod epochs;
 pub mod error;
 pub mod files;
@@ -32,6 +34,7 @@ mod log_index;
 pub mod log_reader;
 pub mod mem;
 pub mod purge;
+pub mod record;
 pub mod recover;
 pub mod scan;
 pub mod snapshot;

@@ -143,10 +143,39 @@ pub struct RecoveryResult {
     pub warnings: Vec<Warning>,
     replayed_bytes: u64,
     replayed_logs: Vec<i64>,
+    extents: Vec<LogExtent>,
     /// Files that the state was read from.
     sources: Vec<PathBuf>,
     /// The last log that has entries, and the byte range in it that may be unsynced.
     unsynced: Option<(PathBuf, Range<u64>)>,
+}
+
+/// The part of a log file that is known to hold intact entries.
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct LogExtent {
+    /// The log file.
+    pub path: PathBuf,
+    /// The last zxid.
+    pub last_zxid: i64,
+    /// The offset at which that entry ends.
+    pub len: u64,
+}
+
+impl LogExtent {
+    /// Extends the last of `extents`, or adds one if `path` is another file.
+    pub fn extend(extents: &mut Vec<LogExtent>, path: &Path, last_zxid: i64, len: u64) {
+        match extents.last_mut() {
+            Some(last) if last.path.as_os_str() == path.as_os_str() => {
+                (last.last_zxid, last.len) = (last_zxid, len);
+            }
+            _ => extents.push(LogExtent {
+                path: path.to_owned(),
+                last_zxid,
+                len,
+            }),
+        }
+    }
 }
 
 /// A non-fatal problem found during recovery.
@@ -195,9 +224,25 @@ pub fn recover(
     options: &RecoverOptions,
     into: &mut dyn RecoveryTarget,
 ) -> Result<RecoveryResult, StoreError> {
+    let (logs, snapshots) = (dirs.logs(files)?, dirs.snapshots(files)?);
+    match recover_prefix(files, dirs, snapshots, logs, options, into)? {
+        (recovered, None) => Ok(recovered),
+        (_, Some(damage)) => Err(StoreError::CorruptLog(damage)),
+    }
+}
+
+/// Like [`recover`], but reads only these `snapshots` and `logs`. If a log is damaged, returns the
+/// state before the damage, and the damage.
+pub fn recover_prefix(
+    files: &dyn FileSystem,
+    dirs: &DataDirs,
+    snapshots: Vec<ZxidFile>,
+    logs: Vec<ZxidFile>,
+    options: &RecoverOptions,
+    into: &mut dyn RecoveryTarget,
+) -> Result<(RecoveryResult, Option<Box<CorruptLog>>), StoreError> {
     let mut warnings = Vec::new();
-    let logs = dirs.logs(files)?;
-    let base = match load_snapshot(files, dirs, options, into, &mut warnings)? {
+    let base = match load_snapshot(files, dirs, snapshots, options, into, &mut warnings)? {
         Some((file, meta)) => RecoveryBase::Snapshot {
             file,
             meta: Box::new(meta),
@@ -226,14 +271,19 @@ pub fn recover(
     if let RecoveryBase::Snapshot { file, .. } = &base {
         sources.push(file.path.clone());
     }
-    replay(&mut scan, into)?;
+    let mut last_zxid = from.unwrap_or(0);
+    let mut extents = Vec::new();
+    let damage = match replay(&mut scan, into, &mut last_zxid, &mut extents) {
+        Ok(()) => None,
+        Err(StoreError::CorruptLog(damage)) => Some(damage),
+        Err(error) => return Err(error),
+    };
 
     let stats = scan.stats().clone();
     let replayed_bytes = scan.entry_bytes();
-    let last_zxid = match &base {
-        RecoveryBase::Uninitialised => -1,
-        _ => scan.highest_zxid().unwrap_or(0),
-    };
+    if base == RecoveryBase::Uninitialised {
+        last_zxid = -1;
+    }
     let torn_tail = scan.torn_tail().cloned();
     let empty_log = scan.empty_newest().map(Path::to_path_buf);
     let unsynced = scan.end_of_log().map(|end| {
@@ -241,7 +291,7 @@ pub fn recover(
         let from = end.offset.saturating_sub(MAX_UNSYNCED).min(end.last_entry);
         (end.file.clone(), from..end.offset)
     });
-    let replayed_logs = std::mem::take(&mut scan.file_ends);
+    let replayed_logs = extents.iter().map(|log| log.last_zxid).collect();
     drop(scan);
     gather_warnings(
         &mut warnings,
@@ -251,7 +301,7 @@ pub fn recover(
         &torn_tail,
         &empty_log,
     );
-    Ok(RecoveryResult {
+    let recovered = RecoveryResult {
         base,
         last_zxid,
         log: stats,
@@ -260,9 +310,11 @@ pub fn recover(
         warnings,
         replayed_bytes,
         replayed_logs,
+        extents,
         sources,
         unsynced,
-    })
+    };
+    Ok((recovered, damage))
 }
 
 impl RecoveryResult {
@@ -274,6 +326,11 @@ impl RecoveryResult {
     /// Returns the last zxid of each log file from which entries were replayed.
     pub fn replayed_logs(&self) -> &[i64] {
         &self.replayed_logs
+    }
+
+    /// Returns the log files from which entries were replayed.
+    pub fn extents(&self) -> &[LogExtent] {
+        &self.extents
     }
 
     /// Makes the directory match the recovered state: truncates unacknowledged writes and makes
@@ -302,7 +359,7 @@ impl RecoveryResult {
     fn repair(&self, files: &dyn FileSystem, dirs: &DataDirs) -> Result<(), StoreError> {
         if let Some(torn) = &self.torn_tail {
             if torn.entry_behind.is_some() {
-                cut_entries::save(files, dirs, torn)?;
+                cut_entries::save_behind_tear(files, dirs, torn)?;
             }
             let mut file = files.open_write(&torn.file).on("open", &torn.file)?;
             file.set_len(torn.offset).on("cut", &torn.file)?;
@@ -348,6 +405,7 @@ pub fn last_logged_zxid(
 fn load_snapshot(
     files: &dyn FileSystem,
     dirs: &DataDirs,
+    snapshots: Vec<ZxidFile>,
     options: &RecoverOptions,
     into: &mut dyn RecoveryTarget,
     warnings: &mut Vec<Warning>,
@@ -355,7 +413,7 @@ fn load_snapshot(
     let mut tried = Vec::new();
     let mut unfinished = Vec::new();
     let mut candidates = 0;
-    for snapshot in dirs.snapshots(files)? {
+    for snapshot in snapshots {
         if candidates == MAX_CANDIDATES {
             break;
         }
@@ -429,12 +487,12 @@ fn without_snapshot(
 ) -> Result<RecoveryBase, StoreError> {
     into.begin();
     into.fresh();
+    // The oldest logs may have been purged. Replaying the rest on an empty tree would silently lose
+    // data, so it requires the caller's consent.
+    if options.trust_empty && logs.iter().any(|log| log.len > 0) {
+        return Ok(RecoveryBase::Trusted);
+    }
     if let Some(last_zxid) = last_logged_zxid(files, logs, options.max_payload)? {
-        // The oldest logs may have been purged. Replaying the rest on an empty tree would silently
-        // lose data, so it requires the operator's consent.
-        if options.trust_empty {
-            return Ok(RecoveryBase::Trusted);
-        }
         let (snap_dir, log_dir) = (dirs.snap_dir(), dirs.log_dir());
         return Err(StoreError::SnapshotMissing {
             snap_dir,
@@ -451,7 +509,12 @@ fn without_snapshot(
     })
 }
 
-fn replay(scan: &mut LogScan<'_>, into: &mut dyn RecoveryTarget) -> Result<(), StoreError> {
+fn replay(
+    scan: &mut LogScan<'_>,
+    into: &mut dyn RecoveryTarget,
+    last_zxid: &mut i64,
+    extents: &mut Vec<LogExtent>,
+) -> Result<(), StoreError> {
     while scan.advance()? {
         let (Some(entry), Some(file)) = (scan.entry(), scan.file()) else {
             break;
@@ -466,11 +529,13 @@ fn replay(scan: &mut LogScan<'_>, into: &mut dyn RecoveryTarget) -> Result<(), S
                 file: file.to_path_buf(),
                 offset: entry.offset,
                 zxid: Some(entry.zxid),
-                after: None,
+                after: Some(*last_zxid).filter(|&zxid| zxid > 0),
                 what: CorruptionKind::Content(what),
             };
             return Err(damage.into());
         }
+        *last_zxid = entry.zxid.max(*last_zxid);
+        LogExtent::extend(extents, file, entry.zxid, scan.position());
         let entries = scan.stats().entries;
         if entries.is_multiple_of(PROGRESS_INTERVAL) {
             into.progress(&Progress::Log {
@@ -586,7 +651,7 @@ impl fmt::Display for Warning {
                         "; intact entries from zxid {zxid:#x} follow and are left out: unless the machine crashed, \
                          the disk has lost acknowledged writes; a start saves these entries as {}N in dataLogDir, \
                          which `zooid txnlog` reads",
-                        cut_entries::PREFIX
+                        cut_entries::TORN_PREFIX
                     ),
                 }
             }

@@ -32,8 +32,6 @@ pub struct LogScan<'f> {
     /// The length of the entries that `stats.entries` counts.
     entry_bytes: u64,
     indexed: Option<&'f DataDirs>,
-    /// The last zxid of each finished file from which an entry was returned.
-    pub(crate) file_ends: Vec<i64>,
 }
 
 /// Statistics of a scan.
@@ -130,7 +128,6 @@ impl<'f> LogScan<'f> {
             stats: ScanStats::default(),
             entry_bytes: 0,
             indexed: None,
-            file_ends: Vec::new(),
         }
     }
 
@@ -271,8 +268,6 @@ impl<'f> LogScan<'f> {
         if let Some(reader) = &self.reader
             && let Some(last_entry) = reader.last_entry()
         {
-            self.file_ends
-                .extend(reader.last_zxid().filter(|&zxid| zxid >= self.from));
             self.end = Some(EndOfLog {
                 file: reader.path().to_path_buf(),
                 last_entry,

@@ -23,10 +23,6 @@ pub struct TruncationResult {
     pub cut: Option<(PathBuf, u64)>,
 }
 
-/// Maximum number of transactions that a leader has in flight before it stops accepting requests. A
-/// log suffix that is longer, or that a snapshot already covers, was committed somewhere.
-pub const MAX_UNCOMMITTED: usize = 2000;
-
 /// A planned truncation.
 #[derive(Debug)]
 pub struct TruncationPlan {
@@ -34,8 +30,6 @@ pub struct TruncationPlan {
     newer: Vec<ZxidFile>,
     logs: Vec<ZxidFile>,
     cut: Option<(PathBuf, u64)>,
-    /// Number of entries to remove, capped at [`MAX_UNCOMMITTED`] + 1.
-    entries: usize,
 }
 
 /// Truncates the directory so that `zxid` is its last transaction. The caller must then run
@@ -73,7 +67,7 @@ impl TruncationPlan {
             ))
         })?;
         let logs = dirs.logs(files)?;
-        let (cut, entries) = match find_truncation_point(files, &logs, base, zxid, max_payload)? {
+        let cut = match find_truncation_point(files, &logs, base, zxid, max_payload)? {
             TruncationPoint::Missing => {
                 let dir = dirs.log_dir();
                 let dir = dir.display();
@@ -82,26 +76,39 @@ impl TruncationPlan {
                      from the leader instead"
                 )));
             }
-            TruncationPoint::Last => (None, 0),
-            TruncationPoint::Before {
-                file,
-                offset,
-                entries,
-            } => (Some((file, offset)), entries),
+            TruncationPoint::Last => None,
+            TruncationPoint::Before { file, offset } => Some((file, offset)),
         };
         Ok(TruncationPlan {
             base,
             newer,
             logs,
             cut,
-            entries,
         })
     }
 
-    /// Returns whether the truncation removes more than could have been in flight when a leader
-    /// stopped, and therefore removes committed transactions.
+    /// Plans to remove `snapshots`, and the log from the file and offset in `cut` onwards.
+    pub fn at_offset(
+        files: &dyn FileSystem,
+        dirs: &DataDirs,
+        snapshots: Vec<ZxidFile>,
+        cut: Option<(PathBuf, u64)>,
+    ) -> Result<TruncationPlan, StoreError> {
+        let base = dirs
+            .snapshots(files)?
+            .into_iter()
+            .find(|file| !snapshots.contains(file));
+        Ok(TruncationPlan {
+            base: base.map_or(0, |file| file.zxid),
+            newer: snapshots,
+            logs: dirs.logs(files)?,
+            cut,
+        })
+    }
+
+    /// Returns whether the truncation removes a snapshot, and therefore committed transactions.
     pub fn removes_committed(&self) -> bool {
-        !self.newer.is_empty() || self.entries > MAX_UNCOMMITTED
+        !self.newer.is_empty()
     }
 
     /// Returns the log that will be shortened.
@@ -226,12 +233,7 @@ fn contents(files: &dyn FileSystem, dirs: &DataDirs) -> Result<Vec<String>, Stor
 
 enum TruncationPoint {
     /// The start of the data to remove: the first later entry, or corruption.
-    Before {
-        file: PathBuf,
-        offset: u64,
-        /// Number of entries to remove.
-        entries: usize,
-    },
+    Before { file: PathBuf, offset: u64 },
     /// The zxid is already the last one.
     Last,
     /// The zxid is not in the log.
@@ -294,7 +296,6 @@ fn find_truncation_point(
                 return Ok(TruncationPoint::Before {
                     file: damage.file,
                     offset: damage.offset,
-                    entries: 0,
                 });
             }
             Err(error) => return Err(error),
@@ -308,16 +309,7 @@ fn find_truncation_point(
                 return Ok(TruncationPoint::Missing);
             }
             let (file, offset) = (file.to_path_buf(), entry.offset);
-            let mut entries = 1;
-            // Corruption after the truncation point only ends the count.
-            while entries <= MAX_UNCOMMITTED && matches!(scan.advance(), Ok(true)) {
-                entries += 1;
-            }
-            return Ok(TruncationPoint::Before {
-                file,
-                offset,
-                entries,
-            });
+            return Ok(TruncationPoint::Before { file, offset });
         }
         last = last.max(entry.zxid);
     }

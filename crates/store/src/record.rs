@@ -1,0 +1,300 @@
+//! Stores what a server knows about its own data, so that the next start can detect a loss.
+//!
+//! Both `version-2` directories hold the same file, which Java ignores. It has two frames, each at
+//! a multiple of 4 KiB. [`Record::commit`] replaces the file atomically. [`Record::update`]
+//! overwrites the second frame without a sync; if a power failure tears it, the first one applies.
+//!
+//! A frame is `ZOID`, the length and Adler-32 of its body, and the body. The body starts with the
+//! format number.
+
+use crate::durable::replace_durably;
+use crate::epochs::Epochs;
+use crate::error::{IoContext, StoreError};
+use crate::files::{FileSystem, read_small, unfinished};
+use crate::layout::DataDirs;
+use std::path::Path;
+use zooid_proto::jute::{JuteError, Reader, Writer};
+use zooid_proto::provenance::{Position, Provenance};
+
+/// The name of the record in each `version-2` directory.
+pub const FILE_NAME: &str = "zooid-record";
+
+const MAGIC: &[u8] = b"ZOID";
+const FORMAT: i32 = 1;
+
+/// The frames share no page, so a torn update cannot damage the first one.
+const FRAME_ALIGNMENT: usize = 4096;
+
+/// Bounds the read of a damaged file. A record has a few KiB.
+const MAX_FILE_BYTES: u64 = 1 << 20;
+
+/// The facts that a server has recorded about its data directories.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Record {
+    /// Increases with every write. The highest one in either directory applies.
+    pub sequence: i64,
+    /// Equal in a `dataDir` and `dataLogDir` that belong together; 0 until a server has used them.
+    pub pair_id: i64,
+    /// A lower bound of the last synced zxid.
+    pub synced: i64,
+    /// Lower bounds of a member's epoch files.
+    pub epochs: Option<Epochs>,
+    /// The exact position at a clean stop, until the server writes again.
+    pub stopped_at: Option<Position>,
+    /// The zxids of the newest snapshots that the server has found or written.
+    pub snapshots: Vec<i64>,
+    /// The history of the data.
+    pub provenance: Provenance,
+}
+
+/// The records of both directories, combined.
+#[derive(Debug, Default)]
+#[non_exhaustive]
+pub struct StoredRecords {
+    /// The newest record that describes `dataDir`.
+    pub newest: Option<Record>,
+    /// Whether a record exists, and no copy of it is intact.
+    pub is_unreadable: bool,
+    /// Whether `dataLogDir` was last used with another `dataDir`.
+    pub is_mismatched: bool,
+}
+
+/// Reads the records. One copy suffices, because operators move logs with or without it.
+pub fn read(files: &dyn FileSystem, dirs: &DataDirs) -> Result<StoredRecords, StoreError> {
+    let mut stored = StoredRecords::default();
+    for dir in dirs.version_dirs(files) {
+        match (read_copy(files, &dir)?, &stored.newest) {
+            (RecordCopy::Absent, _) => {}
+            (RecordCopy::Damaged, _) => stored.is_unreadable = true,
+            (RecordCopy::Intact(log), Some(data)) if !log.pairs_with(data) => {
+                stored.is_mismatched = true;
+            }
+            (RecordCopy::Intact(log), Some(data)) if log.sequence <= data.sequence => {}
+            (RecordCopy::Intact(record), _) => stored.newest = Some(*record),
+        }
+    }
+    stored.is_unreadable &= stored.newest.is_none();
+    Ok(stored)
+}
+
+/// Returns the recorded history of the data, or `None` without a readable record.
+pub fn read_provenance(
+    files: &dyn FileSystem,
+    dirs: &DataDirs,
+) -> Result<Option<Provenance>, StoreError> {
+    Ok(read(files, dirs)?.newest.map(|record| record.provenance))
+}
+
+/// Records that an offline tool has made the data durable up to `last_zxid`.
+pub fn rewrite(
+    files: &dyn FileSystem,
+    dirs: &DataDirs,
+    provenance: &Provenance,
+    last_zxid: i64,
+) -> Result<(), StoreError> {
+    let previous = read(files, dirs)?.newest.unwrap_or_default();
+    let mut record = Record {
+        synced: last_zxid,
+        epochs: None,
+        stopped_at: None,
+        snapshots: Vec::new(),
+        provenance: provenance.clone(),
+        ..previous
+    };
+    record.commit(files, dirs).map(drop)
+}
+
+/// The content of the record's file as last written.
+#[derive(Debug)]
+pub struct RecordImage {
+    bytes: Vec<u8>,
+    second_frame: usize,
+}
+
+impl RecordImage {
+    /// Whether both directories still have this content.
+    pub fn is_on_disk(&self, files: &dyn FileSystem, dirs: &DataDirs) -> bool {
+        dirs.version_dirs(files).iter().all(|dir| {
+            read_small(files, &dir.join(FILE_NAME), self.bytes.len())
+                .is_ok_and(|bytes| bytes == self.bytes)
+        })
+    }
+}
+
+impl Record {
+    /// Durably replaces the record in both directories.
+    pub fn commit(
+        &mut self,
+        files: &dyn FileSystem,
+        dirs: &DataDirs,
+    ) -> Result<RecordImage, StoreError> {
+        let frame = self.next_frame();
+        let second_frame = frame.len().next_multiple_of(FRAME_ALIGNMENT);
+        let mut bytes = frame.clone();
+        bytes.resize(second_frame, 0);
+        bytes.extend(frame);
+        for dir in dirs.version_dirs(files) {
+            let path = dir.join(FILE_NAME);
+            replace_durably(files, &unfinished(&path), &path, &bytes)?;
+        }
+        Ok(RecordImage {
+            bytes,
+            second_frame,
+        })
+    }
+
+    /// Writes the record without a sync. A power failure can undo every update since the commit
+    /// that returned `image`.
+    pub fn update(
+        &mut self,
+        files: &dyn FileSystem,
+        dirs: &DataDirs,
+        image: &mut RecordImage,
+    ) -> Result<(), StoreError> {
+        let frame = self.next_frame();
+        image.bytes.truncate(image.second_frame);
+        image.bytes.extend(&frame);
+        for dir in dirs.version_dirs(files) {
+            let path = dir.join(FILE_NAME);
+            let mut file = files.open_write(&path).on("open", &path)?;
+            file.write_at(&frame, image.second_frame as u64)
+                .on("write to", &path)?;
+        }
+        Ok(())
+    }
+
+    fn pairs_with(&self, other: &Record) -> bool {
+        self.pair_id == other.pair_id || self.pair_id == 0 || other.pair_id == 0
+    }
+
+    fn next_frame(&mut self) -> Vec<u8> {
+        self.sequence = self.sequence.saturating_add(1);
+        let mut body = Vec::new();
+        self.encode(&mut Writer::disk(&mut body));
+        frame(&body)
+    }
+
+    fn encode(&self, out: &mut Writer<'_>) {
+        out.i32(FORMAT);
+        out.i64(self.sequence);
+        out.i64(self.pair_id);
+        out.i64(self.synced);
+        let epochs = self.epochs.map(|epochs| [epochs.current, epochs.accepted]);
+        for pair in [epochs, self.stopped_at.map(|at| [at.epoch, at.zxid])] {
+            out.bool(pair.is_some());
+            pair.into_iter().flatten().for_each(|value| out.i64(value));
+        }
+        out.count(Some(self.snapshots.len()));
+        self.snapshots.iter().for_each(|&zxid| out.i64(zxid));
+        self.provenance.encode(out);
+    }
+
+    /// Returns `None` for the format of a later release.
+    fn decode(body: &mut Reader<'_>) -> Result<Option<Record>, JuteError> {
+        let pair = |body: &mut Reader<'_>| match body.bool()? {
+            true => Ok::<_, JuteError>(Some((body.i64()?, body.i64()?))),
+            false => Ok(None),
+        };
+        if body.i32()? != FORMAT {
+            return Ok(None);
+        }
+        Ok(Some(Record {
+            sequence: body.i64()?,
+            pair_id: body.i64()?,
+            synced: body.i64()?,
+            epochs: pair(body)?.map(|(current, accepted)| Epochs { current, accepted }),
+            stopped_at: pair(body)?.map(|(epoch, zxid)| Position::new(epoch, zxid)),
+            snapshots: (0..body.i32()?)
+                .map(|_| body.i64())
+                .collect::<Result<_, _>>()?,
+            provenance: Provenance::decode(body)?,
+        }))
+    }
+}
+
+enum RecordCopy {
+    Absent,
+    Damaged,
+    Intact(Box<Record>),
+}
+
+fn read_copy(files: &dyn FileSystem, dir: &Path) -> Result<RecordCopy, StoreError> {
+    let path = dir.join(FILE_NAME);
+    let Some(meta) = files.stat(&path).on("look at", &path)? else {
+        return Ok(RecordCopy::Absent);
+    };
+    let bytes =
+        read_small(files, &path, meta.len.min(MAX_FILE_BYTES) as usize).on("read", &path)?;
+    let newest = (0..bytes.len())
+        .step_by(FRAME_ALIGNMENT)
+        .rev()
+        .find_map(|at| Record::decode(&mut Reader::new(frame_body(&bytes[at..])?)).ok());
+    Ok(match newest {
+        Some(Some(record)) => RecordCopy::Intact(Box::new(record)),
+        // After a rollback, a later release's record is no sign of damage.
+        Some(None) => RecordCopy::Absent,
+        None => RecordCopy::Damaged,
+    })
+}
+
+fn frame(body: &[u8]) -> Vec<u8> {
+    let len = (body.len() as u32).to_be_bytes();
+    [
+        MAGIC,
+        &len,
+        &simd_adler32::adler32(&body).to_be_bytes(),
+        body,
+    ]
+    .concat()
+}
+
+fn frame_body(bytes: &[u8]) -> Option<&[u8]> {
+    let (len, rest) = bytes.strip_prefix(MAGIC)?.split_first_chunk()?;
+    let (checksum, rest) = rest.split_first_chunk()?;
+    let body = rest.get(..u32::from_be_bytes(*len) as usize)?;
+    (simd_adler32::adler32(&body) == u32::from_be_bytes(*checksum)).then_some(body)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::mem::MemFileSystem;
+
+    const PATH: &str = "/data/version-2/zooid-record";
+
+    fn read_bytes(bytes: &[u8]) -> StoredRecords {
+        let files = MemFileSystem::default();
+        files.put(PATH, bytes);
+        read(&files, &DataDirs::new("/data", None)).unwrap()
+    }
+
+    #[test]
+    fn one_damaged_frame_leaves_the_other() {
+        let (files, dirs) = (MemFileSystem::default(), DataDirs::new("/data", None));
+        files.put(PATH, "");
+        let mut record = Record::default();
+        let mut image = record.commit(&files, &dirs).unwrap();
+        let committed = record.clone();
+        record.synced = 7;
+        record.update(&files, &dirs, &mut image).unwrap();
+        assert!(image.is_on_disk(&files, &dirs));
+        for at in 0..image.bytes.len() {
+            let mut bytes = image.bytes.clone();
+            bytes[at] ^= 4;
+            let expected = if at < FRAME_ALIGNMENT {
+                &record
+            } else {
+                &committed
+            };
+            assert_eq!(read_bytes(&bytes).newest.as_ref(), Some(expected), "{at}");
+        }
+        assert!(read_bytes(&image.bytes[..20]).is_unreadable);
+    }
+
+    #[test]
+    fn a_later_format_counts_as_no_record() {
+        let stored = read_bytes(&frame(&(FORMAT + 1).to_be_bytes()));
+        assert!(stored.newest.is_none() && !stored.is_unreadable);
+    }
+}
