@@ -5,29 +5,34 @@
 //! until it returns `None`. Consecutive appends are written and synced as one group commit. Every
 //! other operation runs on its own. Operations complete in the order in which they were queued.
 
+mod preserve;
+mod repair;
+
 use crate::append::LogAppend;
 #[doc(hidden)]
 pub use crate::compat::disk::*;
-use crate::lineage;
 use crate::link::CloseMode;
 use crate::log::Log;
 use crate::recover::Recovery;
 use crate::shared::ServerState;
 use crate::snapshot::SnapshotTask;
+use crate::storage::{Inventory, RecorderMode};
 use crate::transfer::IncomingSnapshot;
 use std::collections::VecDeque;
 use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use zooid_proto::provenance::Provenance;
 use zooid_proto::zxid;
 use zooid_store::error::IoContext;
 use zooid_store::layout::ZxidFile;
 use zooid_store::log::ClosedLog;
-use zooid_store::recover::{RecoverOptions, recover};
+use zooid_store::recover::{LogExtent, RecoverOptions, recover};
 use zooid_store::snapshot::Compression;
 use zooid_store::truncate::{TruncationPlan, remove_all};
-use zooid_store::{DataDirs, FileSystem, StoreError, epochs, kept};
+use zooid_store::{DataDirs, FileSystem, StoreError, epochs};
 use zooid_tree::{Tree, TreeOptions};
+use zooid_zab::mutations::RepairSafeguard;
 use zooid_zab::mutations::{PeerSafeguard, without};
 use zooid_zab::{DiskOp, DiskOpId};
 
@@ -61,6 +66,9 @@ pub struct Disk {
     /// Set when a restart or a truncation has begun a log file without a snapshot.
     has_extra_log: bool,
     events: VecDeque<DiskStepResult>,
+    mode: RecorderMode,
+    /// The last logged zxid that is known to be committed.
+    committed: i64,
 }
 
 enum QueuedJob {
@@ -108,7 +116,14 @@ impl Disk {
         log: Log,
         format: SnapshotFormat,
     ) -> Disk {
-        Disk {
+        let mut disk = Disk {
+            mode: shared
+                .storage
+                .recorder
+                .get()
+                .map(|recorder| recorder.mode)
+                .unwrap_or_default(),
+            committed: 0,
             files,
             dirs,
             shared,
@@ -119,7 +134,9 @@ impl Disk {
             synced: false,
             has_extra_log: true,
             events: VecDeque::new(),
-        }
+        };
+        disk.track_commit();
+        disk
     }
 
     /// Queues a transaction to be logged.
@@ -156,6 +173,11 @@ impl Disk {
         self.queue.push_back((token, work));
     }
 
+    /// The file system.
+    pub fn files(&self) -> &Arc<dyn FileSystem> {
+        &self.files
+    }
+
     /// The log file that is being written.
     pub fn log_file(&self) -> Option<&Path> {
         self.log.writer().current_file()
@@ -165,9 +187,7 @@ impl Disk {
     pub fn step(&mut self) -> Result<Option<DiskStepResult>, StoreError> {
         // Sync before anything else, so that no later operation overtakes an unsynced append.
         if let Some(token) = self.written.take() {
-            let bytes = self.log.batch_bytes();
-            self.log.sync()?;
-            self.shared.backlog.record_logged(bytes);
+            self.sync_batch()?;
             self.synced = true;
             return Ok(Some(DiskStepResult::Done(token)));
         }
@@ -184,11 +204,17 @@ impl Disk {
         }
         // Like a roll, this follows the acknowledgement of the last batch.
         self.log.fill_ahead(self.queue.is_empty())?;
+        if !self.queue.is_empty() {
+            self.prepare_record()?;
+        }
         // A batch stops at the first operation that is not an append. Completions are cumulative,
         // so only the token of the last append is kept.
         while let Some((token, QueuedJob::Append(append))) = self.queue.front()
             && !self.log.is_full()
         {
+            if self.mode.is_standalone && zxid::counter(append.zxid) == 1 {
+                self.observe(append);
+            }
             self.log.push(std::slice::from_ref(append))?;
             self.written = Some(*token);
             self.queue.pop_front();
@@ -205,6 +231,96 @@ impl Disk {
         // The events that an operation caused are reported before its completion.
         self.events.push_back(done);
         Ok(self.events.pop_front())
+    }
+
+    fn sync_batch(&mut self) -> Result<(), StoreError> {
+        // Read first, because the sync closes a file that has reached its size limit.
+        let (path, len) = (
+            self.log_file().map(Path::to_owned),
+            self.log.writer().written_len(),
+        );
+        let bytes = self.log.batch_bytes();
+        if let (Some(zxid), Some(path)) = (self.log.sync()?, path) {
+            let mut inventory = self.shared.storage.inventory.lock();
+            LogExtent::extend(&mut inventory.logs, &path, zxid, len);
+            if !self.mode.skips_sync {
+                inventory.synced = zxid;
+            }
+        }
+        self.shared.backlog.record_logged(bytes);
+        Ok(())
+    }
+
+    fn last_logged(&self) -> i64 {
+        self.log.writer().last_zxid().unwrap_or(0)
+    }
+
+    /// Makes durable what the record must say before the next operation. This rarely writes.
+    fn prepare_record(&self) -> Result<(), StoreError> {
+        let ServerState {
+            storage,
+            provenance,
+            ..
+        } = &*self.shared;
+        self.withdraw(|inventory| inventory.stopped_at.take().is_some())?;
+        (storage.recorder.get()).map_or(Ok(()), |recorder| {
+            recorder.commit_urgent(storage, provenance)
+        })
+    }
+
+    /// Durably withdraws a claim of the record before an operation falsifies it. `lower` returns
+    /// whether it has changed anything.
+    fn withdraw(&self, lower: impl FnOnce(&mut Inventory) -> bool) -> Result<(), StoreError> {
+        let is_lowered = lower(&mut self.shared.storage.inventory.lock());
+        if is_lowered && RepairSafeguard::RecordLoweredFirst.applies() {
+            self.shared.write_record(true)?;
+        }
+        Ok(())
+    }
+
+    /// Announces that the files are about to change, and that the data may then end at `zxid`.
+    fn begin_change(&mut self, zxid: i64) -> Result<(), StoreError> {
+        self.committed = self.committed.min(zxid);
+        self.withdraw(|inventory| {
+            inventory.forget_files();
+            let before = inventory.synced;
+            inventory.synced = before.min(zxid);
+            zxid < before
+        })
+    }
+
+    fn write_epoch(
+        &self,
+        name: &str,
+        field: fn(&mut epochs::Epochs) -> &mut i64,
+        epoch: i64,
+    ) -> Result<(), StoreError> {
+        self.withdraw(|inventory| {
+            let higher = inventory
+                .epochs
+                .as_mut()
+                .map(field)
+                .filter(|known| **known > epoch);
+            higher.map(|known| *known = epoch).is_some()
+        })?;
+        epochs::write(&*self.files, &self.dirs.snap_dir(), name, epoch)?;
+        if let Some(known) = &mut self.shared.storage.inventory.lock().epochs {
+            *field(known) = epoch;
+        }
+        Ok(())
+    }
+
+    /// Extends a standalone server's timeline. In an ensemble, the peer does that.
+    fn observe(&self, append: &LogAppend) {
+        let previous = match self.log.entries() {
+            0 => self.last_logged(),
+            _ => append.zxid - 1,
+        };
+        let mut provenance = self.shared.provenance.latest().unwrap_or_default();
+        provenance
+            .timeline
+            .observe(previous, append.zxid, &append.payload);
+        self.shared.provenance.publish(provenance, false);
     }
 
     /// Rolls the log if it is time to, and returns whether a snapshot is due.
@@ -240,14 +356,14 @@ impl Disk {
         incoming: Option<Box<IncomingSnapshot<'static>>>,
     ) -> Result<DiskStepResult, StoreError> {
         let (token, op) = (job.token, job.op);
-        let dir = self.dirs.snap_dir();
+        self.track_commit();
         match op {
             DiskOp::Append(_) => unreachable!("the caller batches appends"),
             DiskOp::AcceptedEpoch(epoch) => {
-                epochs::write(&*self.files, &dir, epochs::ACCEPTED, epoch)?;
+                self.write_epoch(epochs::ACCEPTED, |epochs| &mut epochs.accepted, epoch)?;
             }
             DiskOp::CurrentEpoch(epoch) => {
-                epochs::write(&*self.files, &dir, epochs::CURRENT, epoch)?;
+                self.write_epoch(epochs::CURRENT, |epochs| &mut epochs.current, epoch)?;
             }
             DiskOp::Truncate { zxid } => {
                 if !self.truncate(zxid, job.keeps_tree)? {
@@ -277,6 +393,7 @@ impl Disk {
     fn truncate(&mut self, zxid: i64, keeps_tree: bool) -> Result<bool, StoreError> {
         // Abort snapshots in progress first: they may contain the transactions being removed.
         self.shared.supersede();
+        let last_zxid = self.last_logged();
         self.log.restart_after(zxid)?;
         self.record_closed_logs();
         self.has_extra_log = true;
@@ -284,14 +401,17 @@ impl Disk {
         // impossible.
         let plan = match TruncationPlan::plan(&*self.files, &self.dirs, zxid, i32::MAX as usize) {
             Ok(plan) => plan,
-            Err(StoreError::Truncate { what, .. }) => {
+            Err(error @ (StoreError::Truncate { .. } | StoreError::CorruptLog(_))) => {
                 tracing::warn!(
                     zxid = format_args!("0x{zxid:x}"),
-                    "cannot truncate the log: {what}; the leader will send a snapshot"
+                    %error,
+                "cannot truncate the log; the leader will send a snapshot"
                 );
-                if has_nodes(&self.shared.tree.read()) {
+                if has_nodes(&self.shared.tree.read()) || !self.dirs.logs(&*self.files)?.is_empty()
+                {
                     self.preserve_files(None)?;
                 }
+                self.begin_change(0)?;
                 remove_all(&*self.files, &self.dirs)?;
                 self.log.restart_after(0)?;
                 // Clients that are held during an election must not read the empty tree.
@@ -306,16 +426,23 @@ impl Disk {
             Err(error) => return Err(error),
         };
         // The copy must exist before the first file is cut.
-        if plan.removes_committed() {
-            self.preserve_files(plan.truncated_file())?;
-        }
-        plan.execute(&*self.files, &self.dirs)?;
+        self.preserve_truncated(&plan, zxid, last_zxid)?;
+        let before = self.shared.storage.inventory.lock().clone();
+        self.begin_change(zxid)?;
+        let done = plan.execute(&*self.files, &self.dirs)?;
         if keeps_tree {
+            self.shared
+                .storage
+                .inventory
+                .lock()
+                .record_truncation(before, &done, zxid);
             return Ok(true);
         }
         // Transactions cannot be undone in memory, so the tree is rebuilt from the remaining files,
         // exactly as a restart would rebuild it.
         let mut recovery = Recovery::new(&self.shared.settings, |_| {});
+        recovery.tolerates_mismatch = RepairSafeguard::LoggedDigestsAdvisory.applies();
+        recovery.continuity.timeline = self.shared.provenance.latest().unwrap_or_default().timeline;
         let options = RecoverOptions {
             max_payload: i32::MAX as usize,
             ..RecoverOptions::default()
@@ -338,6 +465,11 @@ impl Disk {
         }
         recovered.repair_directory(&*self.files, &self.dirs)?;
         self.shared.backlog.record_recovery(&recovered);
+        self.shared
+            .storage
+            .inventory
+            .lock()
+            .record_recovery(&recovered);
         if !without(PeerSafeguard::TruncationRebuildsTree) {
             self.shared.replace_tree(tree.tree);
         }
@@ -356,14 +488,19 @@ impl Disk {
         let tree = incoming
             .finish(zxid)
             .map_err(|what| StoreError::BadState { zxid, what })?;
-        if !lineage::descends_from(&tree, &self.shared.tree.read()) {
-            self.preserve_files(None)?;
-        }
+        self.preserve_replaced(&tree)?;
         // This also aborts snapshots of the old tree. Until the new snapshot is durable, a crash
         // recovers the old state, and the installation has not been reported as complete.
         self.shared.replace_tree(tree);
         if without(PeerSafeguard::InstallWritesState) {
             return self.log.restart_after(zxid);
+        }
+        if self.mode.is_standalone {
+            // A restored snapshot has no known history.
+            let mut provenance = Provenance::default();
+            provenance.serve_alone(zxid);
+            self.shared.provenance.publish(provenance, true);
+            self.prepare_record()?;
         }
         self.replace_files(zxid)?;
         tracing::debug!(
@@ -374,37 +511,15 @@ impl Disk {
         Ok(())
     }
 
-    /// Preserves the current files before a state that lacks their data replaces them. `cut` is a
-    /// log file that is about to be truncated.
-    fn preserve_files(&self, cut: Option<&Path>) -> Result<(), StoreError> {
-        let (nodes, zxid) = {
-            let tree = self.shared.tree.read();
-            (tree.len(), tree.last_processed_zxid())
-        };
-        let note = |kept: &DataDirs| {
-            format!(
-                "This directory holds a ZooKeeper server's data up to zxid 0x{zxid:x} ({nodes} nodes). It was replaced by a snapshot, from the leader or from a restore, that does not include this data.\nTo read it, start a separate server on it:\n{}\nRemove it when it is no longer needed.\n",
-                preserved_data_command(kept)
-            )
-        };
-        let kept = kept::preserve(&*self.files, &self.dirs, note, cut)?;
-        let way_back = preserved_data_command(&kept);
-        tracing::warn!(
-            nodes,
-            zxid = format_args!("0x{zxid:x}"),
-            "this server's data is being replaced by a snapshot that does not include it; the old data is kept in \
-             {}: to read it, start a separate server there ({way_back})",
-            kept.data_dir().display()
-        );
-        Ok(())
-    }
-
     /// Writes the state as a snapshot and removes all older files. The log continues after `zxid`.
     fn replace_files(&mut self, zxid: i64) -> Result<(), StoreError> {
+        self.begin_change(zxid)?;
         // The new snapshot must be durable before any old file is removed.
         let taken = self.snapshot()?;
         self.log.restart_after(zxid)?;
         self.remove_all_except(&taken.path)?;
+        self.shared.storage.inventory.lock().synced = taken.zxid;
+        self.committed = 0;
         self.record_closed_logs();
         self.shared.backlog.release_logs(i64::MAX);
         self.events.push_back(DiskStepResult::Replaced(taken));
@@ -412,11 +527,7 @@ impl Disk {
     }
 
     fn snapshot(&self) -> Result<ZxidFile, StoreError> {
-        let dir = self.dirs.snap_dir();
-        let (shared, format) = (&self.shared, self.format);
-        let mut task = SnapshotTask::begin(shared, self.files.clone(), &dir, format.compression)?;
-        while task.step(shared, NODES_PER_LOCK)? {}
-        task.finish(shared, format.last_zxid_section)
+        write_snapshot(&self.files, &self.dirs, &self.shared, self.format)
     }
 
     /// Removes all logs, and all snapshots except `snapshot`.
@@ -449,20 +560,22 @@ impl Disk {
     }
 }
 
+/// Writes a snapshot without pausing.
+pub(crate) fn write_snapshot(
+    files: &Arc<dyn FileSystem>,
+    dirs: &DataDirs,
+    shared: &ServerState,
+    format: SnapshotFormat,
+) -> Result<ZxidFile, StoreError> {
+    let mut task =
+        SnapshotTask::begin(shared, files.clone(), &dirs.snap_dir(), format.compression)?;
+    while task.step(shared, NODES_PER_LOCK)? {}
+    task.finish(shared, format.last_zxid_section)
+}
+
 /// Whether the tree has any node other than the built-in ones.
 fn has_nodes(tree: &Tree) -> bool {
     tree.by_last_change().any(|node| node.persisted().czxid > 0)
-}
-
-/// The command that starts a server on preserved data.
-fn preserved_data_command(kept: &DataDirs) -> String {
-    let (data, logs) = (kept.data_dir().display(), kept.data_log_dir().display());
-    if kept.data_dir() == kept.data_log_dir() {
-        return format!("zooid serve --data-dir {data} --client-port PORT");
-    }
-    format!(
-        "zooid serve --config FILE, with dataDir={data} dataLogDir={logs} clientPort=PORT in it"
-    )
 }
 
 /// Determines the current and accepted epochs of a member whose data ends at `last_zxid`.

@@ -9,6 +9,8 @@
 //! - [`keeper`]: ClickHouse Keeper's extensions, with `conn/dialect`, `read/keeper` and
 //!   `prep/keeper`
 //! - [`recover`]: recovery from a data directory; [`disk`], [`log`], [`snapshot`]: persistence
+//! - [`startup`]: opening possibly damaged data; [`storage`], [`scrub`]: the expected files, and
+//!   checking them at run time
 //! - [`sessions`], [`auth`], [`acl`]: sessions, authentication and authorization
 //! - [`link`], [`shared`], [`service`]: state shared by connections and the core; [`account`]:
 //!   per-client limits; `admission`: the limits on requests in flight
@@ -33,6 +35,7 @@ pub mod backlog;
 pub mod closed;
 mod compat;
 pub mod conn;
+mod continuity;
 pub mod core;
 pub mod disk;
 pub mod ensemble_stats;
@@ -52,12 +55,15 @@ pub mod provenance;
 mod read;
 pub mod recover;
 mod reply;
+pub mod scrub;
 pub mod service;
 pub mod sessions;
 pub mod shared;
 pub mod snapshot;
 pub mod stages;
+pub mod startup;
 pub mod stats;
+pub mod storage;
 mod summary;
 pub mod throttle;
 pub mod time;

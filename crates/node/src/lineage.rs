@@ -3,7 +3,7 @@
 use zooid_proto::records::StatPersisted;
 use zooid_tree::Tree;
 
-/// Whether `theirs` can replace `ours` without losing data.
+/// Whether `theirs` can replace `ours` without losing a change up to the zxid `committed`.
 ///
 /// Equal zxids prove nothing, because every new ensemble reuses them. A change that has the same
 /// zxid and timestamp in both states shows a common history up to that change. Each later change of
@@ -12,7 +12,7 @@ use zooid_tree::Tree;
 ///
 /// The scan starts with our newest change, so for a server that merely lags it ends after a few
 /// nodes.
-pub(crate) fn descends_from(theirs: &Tree, ours: &Tree) -> bool {
+pub(crate) fn descends_from(theirs: &Tree, ours: &Tree, committed: i64) -> bool {
     let mut has_nodes = false;
     let mut common = None;
     for node in ours.by_last_change() {
@@ -28,7 +28,15 @@ pub(crate) fn descends_from(theirs: &Tree, ours: &Tree) -> bool {
         match find(theirs, ours, &node.path(), &stat) {
             NodeLineage::Common(zxid) => common = common.max(Some(zxid)),
             NodeLineage::Replaced => {}
-            NodeLineage::Lost => return false,
+            NodeLineage::Lost if last_change(&stat) <= committed => return false,
+            // The lost change may be uncommitted. A committed creation must still be shared.
+            NodeLineage::Lost => match theirs.get(&node.path()) {
+                Some(now) if is_same_node(&now.persisted(), &stat) => {
+                    common = common.max(Some(stat.czxid))
+                }
+                _ if stat.czxid <= committed => return false,
+                _ => {}
+            },
         }
     }
     common.is_some() || !has_nodes
@@ -103,6 +111,10 @@ mod tests {
     use super::*;
     use zooid_proto::txn::{CreateTxn, DeleteTxn, SetDataTxn, Txn, TxnHeader};
     use zooid_tree::TreeOptions;
+
+    fn descends_from(theirs: &Tree, ours: &Tree) -> bool {
+        super::descends_from(theirs, ours, i64::MAX)
+    }
 
     /// Builds a tree from transactions with the given zxids. `ensemble` offsets their timestamps.
     fn tree(ensemble: i64, txns: &[(i64, &str)]) -> Tree {

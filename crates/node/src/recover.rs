@@ -3,6 +3,7 @@
 use crate::Settings;
 #[doc(hidden)]
 pub use crate::compat::recover::*;
+use crate::continuity::Continuity;
 use crate::shared::DigestLog;
 use std::collections::VecDeque;
 use std::mem;
@@ -27,6 +28,9 @@ pub struct Recovery<'p> {
     limits: (u64, i64),
     is_too_large: bool,
     tail: CommittedLogTail,
+    pub(crate) continuity: Continuity,
+    /// Whether the tree is returned even if the log's last digests do not match it.
+    pub(crate) tolerates_mismatch: bool,
     progress: Box<dyn FnMut(RecoveryProgress<'_>) + Send + 'p>,
 }
 
@@ -157,9 +161,7 @@ pub enum RecoveryError {
     #[error(
         "log {file} does not match the data tree: the digest in the entry at offset {offset} (zxid 0x{zxid:x}) is \
          {expected:#x}, the tree's digest is {found:#x}, and no later digest matches, so the recovered data \
-         differs from what was served; in an ensemble, the leader that wrote the entry may be the wrong one, so \
-         keep a copy and check the other members' data before you let this one resynchronise from an empty \
-         directory; otherwise restore the directory from a backup; to serve the data as it is, start once with \
+         differs from what was served; restore the directory from a backup; to serve the data as it is, start once with \
          -Dzookeeper.digest.enabled=false",
         file = .0.file.display(), offset = .0.offset, zxid = .0.zxid, expected = .0.expected,
         found = .0.found
@@ -196,6 +198,8 @@ impl<'p> Recovery<'p> {
             limits: (u64::MAX, i64::MAX),
             is_too_large: false,
             tail: CommittedLogTail::default(),
+            continuity: Continuity::default(),
+            tolerates_mismatch: false,
             progress: Box::new(progress),
         }
     }
@@ -249,7 +253,10 @@ impl<'p> Recovery<'p> {
             return Err(RecoveryError::TtlNodes { owner: *owner });
         }
         // Verify digests before removing orphans, which changes the tree without a transaction.
-        let (mismatches, digest_log) = self.digests.verify(&tree)?;
+        let (mismatches, digest_log) = match self.tolerates_mismatch {
+            true => (self.digests.mismatches, self.digests.log),
+            false => self.digests.verify(&tree)?,
+        };
         for session in &orphan_sessions {
             let zxid = tree.last_processed_zxid();
             tree.kill_session(*session, zxid, &mut ());
@@ -362,8 +369,10 @@ impl RecoveryTarget for Recovery<'_> {
     }
 
     fn txn(&mut self, at: EntryLocation<'_>, payload: &[u8]) -> Result<(), String> {
-        self.tail.record(at.zxid, payload);
         let entry = LogEntry::decode(payload).map_err(|error| error.to_string())?;
+        let previous = self.tree().map_or(0, Tree::last_processed_zxid);
+        self.continuity.advance(previous, at.zxid, payload)?;
+        self.tail.record(at.zxid, payload);
         self.apply(at, &entry);
         let size = self
             .tree()

@@ -13,12 +13,14 @@ use crate::provenance::ProvenanceSlot;
 use crate::service::{AtomicServingState, ServingMode, ServingState};
 use crate::sessions::Sessions;
 use crate::stats::{Stats, Summary};
+use crate::storage::StorageState;
 use crate::throttle::ConnectionThrottle;
 use crate::time::ClockReading;
 use hashbrown::HashMap;
 use parking_lot::{Mutex, RwLock};
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock};
+use zooid_store::StoreError;
 use zooid_tree::{Tree, Watches};
 
 /// The shared state of one server.
@@ -57,6 +59,8 @@ pub struct ServerState {
     pub feed: CommitFeed,
     /// How much log a restart would replay.
     pub backlog: Arc<LogBacklog>,
+    /// What the data directories must contain.
+    pub storage: StorageState,
     /// The connection rate limiter.
     pub throttle: Mutex<ConnectionThrottle>,
     /// Starts SASL exchanges. Unset if SASL is not configured.
@@ -104,6 +108,7 @@ impl ServerState {
             feed: CommitFeed::new(tree.last_processed_zxid()),
             backlog: Arc::default(),
             throttle: Mutex::new(throttle),
+            storage: StorageState::default(),
             exchanges: OnceLock::new(),
             auditor: OnceLock::new(),
             availability_zone: OnceLock::new(),
@@ -173,6 +178,14 @@ impl ServerState {
         drop(current);
         // Wait for any snapshot that has already passed its last generation check.
         drop(self.finishing.write());
+    }
+
+    /// Writes the record if it has changed. With `must_sync`, always writes it durably.
+    pub(crate) fn write_record(&self, must_sync: bool) -> Result<(), StoreError> {
+        match self.storage.recorder.get() {
+            Some(recorder) => recorder.write(&self.storage, &self.provenance, must_sync),
+            None => Ok(()),
+        }
     }
 
     /// Aborts all snapshots in progress, because the tree is about to be replaced.

@@ -105,6 +105,7 @@ impl SnapshotTask {
         let finish = || {
             let file = self.writer.finish(digest, last_zxid)?;
             shared.backlog.release_logs(file.zxid);
+            shared.storage.inventory.lock().record_snapshot(&file);
             self.pending.complete(self.node_bytes);
             Ok(file)
         };

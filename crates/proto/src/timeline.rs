@@ -122,11 +122,14 @@ impl Timeline {
         forks.map(|fork| (fork.previous, epoch(fork.zxid)))
     }
 
-    /// The transaction that is known to precede `txn`, if that is the first of an epoch.
-    pub fn predecessor(&self, zxid: i64, txn: &[u8]) -> Option<i64> {
-        let start = self.start_at(zxid)?;
-        let is_known = start.fingerprint == fingerprint(txn) && counter(start.previous) != 0;
-        is_known.then_some(start.previous)
+    /// Whether a log that passes from `previous` to the transaction `txn` of a later epoch is known to
+    /// lack transactions between them.
+    pub fn has_gap(&self, previous: i64, zxid: i64, txn: &[u8]) -> bool {
+        let is_skipped = |start: &EpochStart| {
+            let ends_early = previous < start.previous && counter(start.previous) > 0;
+            zxid > start.zxid || ends_early && start.fingerprint == fingerprint(txn)
+        };
+        epoch(zxid) > epoch(previous) && self.start_at(make(epoch(zxid), 1)).is_some_and(is_skipped)
     }
 
     /// The newest epoch whose start is recorded.

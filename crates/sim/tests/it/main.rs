@@ -7,4 +7,5 @@ mod failover;
 mod past_bugs;
 mod replaced;
 mod rot;
+mod startup;
 mod zero_fill;

@@ -26,7 +26,7 @@ const FORMAT: SnapshotFormat = SnapshotFormat {
 };
 
 /// Transactions of an ensemble: each creates a node that is named after it.
-fn entry(ensemble: &str, zxid: i64) -> Vec<u8> {
+pub(crate) fn entry(ensemble: &str, zxid: i64) -> Vec<u8> {
     let txn = Txn::Create(CreateTxn {
         path: format!("/{ensemble}-{zxid:x}").into(),
         data: Some(vec![7; 100].into()),
@@ -52,7 +52,7 @@ fn entry(ensemble: &str, zxid: i64) -> Vec<u8> {
     payload
 }
 
-fn tree(ensemble: &str, zxids: impl IntoIterator<Item = i64>) -> Tree {
+pub(crate) fn tree(ensemble: &str, zxids: impl IntoIterator<Item = i64>) -> Tree {
     let mut tree = Tree::new(TreeOptions::default());
     for zxid in zxids {
         apply(&mut tree, &entry(ensemble, zxid));
@@ -60,7 +60,7 @@ fn tree(ensemble: &str, zxids: impl IntoIterator<Item = i64>) -> Tree {
     tree
 }
 
-fn apply(tree: &mut Tree, payload: &[u8]) {
+pub(crate) fn apply(tree: &mut Tree, payload: &[u8]) {
     let entry = LogEntry::decode(payload).unwrap();
     tree.apply(&entry.header, &entry.txn, &mut ());
 }
@@ -144,7 +144,7 @@ impl Server {
 }
 
 /// The state of another server, as it comes in.
-fn incoming(tree: Tree) -> IncomingSnapshot<'static> {
+pub(crate) fn incoming(tree: Tree) -> IncomingSnapshot<'static> {
     let from = ServerState::new(Settings::default(), tree, ClockReading::default());
     let mut outgoing = OutgoingSnapshot::begin(&from);
     let mut bytes = Vec::new();

@@ -32,6 +32,24 @@ pub enum RepairSafeguard {
     DivergedMemberRecovers,
     /// A provenance that no longer describes the data is discarded.
     StaleProvenanceDropped,
+    /// Data that ends before the recorded position is damaged (`node::startup`).
+    SyncedPositionChecked,
+    /// Logs that were written beside another `dataDir` are not replayed (`node::startup`).
+    DirectoriesPaired,
+    /// Missing transactions at the end of an epoch are damage (`node::continuity`).
+    EpochGapsDetected,
+    /// A member with damaged files becomes recovering (`node::startup`).
+    DamageRecorded,
+    /// A truncation that the record has missed is no damage (`node::startup`).
+    StaleRecordDiscounted,
+    /// The record is lowered durably before data is cut (`node::disk`).
+    RecordLoweredFirst,
+    /// A wrong digest in the log stops neither a member's start nor a truncation.
+    LoggedDigestsAdvisory,
+    /// A tail that is not known to be committed is saved before it is cut (`node::disk`).
+    TailPreserved,
+    /// Lost or damaged files are rewritten from memory (`node::disk`).
+    FilesRewritten,
 }
 
 #[cfg(feature = "mutations")]

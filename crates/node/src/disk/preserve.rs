@@ -1,0 +1,125 @@
+//! Decides which copy to keep of the transactions that a truncation or a snapshot replaces.
+//!
+//! Data that was committed gets a full copy and a warning. A tail that was not known to be
+//! committed is the routine result of a failover, and goes to one small file.
+
+use super::Disk;
+use crate::lineage;
+use crate::storage::committed_up_to;
+use std::path::Path;
+use zooid_proto::provenance::RecoveryCause;
+use zooid_proto::zxid;
+use zooid_store::truncate::TruncationPlan;
+use zooid_store::{DataDirs, StoreError, cut_entries, kept};
+use zooid_tree::Tree;
+use zooid_zab::mutations::RepairSafeguard;
+
+impl Disk {
+    /// Preserves the transactions from after `zxid` to `last_zxid`, which `plan` removes.
+    pub(super) fn preserve_truncated(
+        &self,
+        plan: &TruncationPlan,
+        zxid: i64,
+        last_zxid: i64,
+    ) -> Result<(), StoreError> {
+        let is_routine = !plan.removes_committed() && !self.loses_committed(zxid);
+        if is_routine && self.save_tail(zxid, last_zxid)? {
+            return Ok(());
+        }
+        self.preserve_files(plan.truncated_file())
+    }
+
+    /// Preserves whatever `theirs`, which is about to be installed, may lack.
+    pub(super) fn preserve_replaced(&self, theirs: &Tree) -> Result<(), StoreError> {
+        let ours = self.shared.tree.read();
+        let (applied, has_nodes) = (ours.last_processed_zxid(), super::has_nodes(&ours));
+        let contains_tree = lineage::descends_from(theirs, &ours, i64::MAX);
+        let committed = Some(self.committed)
+            .filter(|&zxid| zxid > 0)
+            .unwrap_or(applied)
+            .min(applied);
+        let contains_committed = contains_tree || lineage::descends_from(theirs, &ours, committed);
+        drop(ours);
+        if !contains_committed || has_nodes && self.loses_committed(theirs.last_processed_zxid()) {
+            return self.preserve_files(None);
+        }
+        let last_zxid = self.last_logged();
+        if self.save_tail(committed, last_zxid)?
+            || contains_tree && self.save_tail(applied, last_zxid)?
+        {
+            return Ok(());
+        }
+        self.preserve_files(None)
+    }
+
+    /// Raises the known commit. It is kept here, because the provenance may already describe the
+    /// leader's history when this server's own is cut.
+    pub(super) fn track_commit(&mut self) {
+        if let Some(provenance) = self.shared.provenance.latest() {
+            self.committed = self
+                .committed
+                .max(committed_up_to(&provenance, self.last_logged()));
+        }
+    }
+
+    /// Whether continuing from the leader's `zxid` discards transactions that clients have seen.
+    fn loses_committed(&self, zxid: i64) -> bool {
+        let provenance = self.shared.provenance.latest().unwrap_or_default();
+        let is_cut = zxid < self.committed || provenance.timeline.has_abandoned(self.committed);
+        provenance.recovery == Some(RecoveryCause::Diverged)
+            || is_cut && zxid::counter(self.committed) > 0
+    }
+
+    /// Returns `false` if the entries cannot be saved as one file.
+    fn save_tail(&self, zxid: i64, last_zxid: i64) -> Result<bool, StoreError> {
+        if last_zxid <= zxid || !RepairSafeguard::TailPreserved.applies() {
+            return Ok(true);
+        }
+        let Some(file) = cut_entries::save_tail(&*self.files, &self.dirs, zxid, last_zxid)? else {
+            return Ok(false);
+        };
+        tracing::info!(
+            file = %file.display(),
+            after = format_args!("0x{zxid:x}"),
+            last = format_args!("0x{last_zxid:x}"),
+            "saved the end of the log, which was not known to be committed"
+        );
+        Ok(true)
+    }
+
+    /// Preserves the current files before a state that lacks their data replaces them. `cut` is a
+    /// log file that is about to be truncated.
+    pub(super) fn preserve_files(&self, cut: Option<&Path>) -> Result<(), StoreError> {
+        let (nodes, zxid) = {
+            let tree = self.shared.tree.read();
+            (tree.len(), tree.last_processed_zxid())
+        };
+        let note = |kept: &DataDirs| {
+            format!(
+                "This directory holds a ZooKeeper server's data up to zxid 0x{zxid:x} ({nodes} nodes). It was replaced by a snapshot, from the leader or from a restore, that does not include this data.\nTo read it, start a separate server on it:\n{}\nRemove it when it is no longer needed.\n",
+                preserved_data_command(kept)
+            )
+        };
+        let kept = kept::preserve(&*self.files, &self.dirs, note, cut)?;
+        let way_back = preserved_data_command(&kept);
+        tracing::warn!(
+            nodes,
+            zxid = format_args!("0x{zxid:x}"),
+            "this server's data is being replaced by a snapshot that does not include it; the old data is kept in \
+             {}: to read it, start a separate server there ({way_back})",
+            kept.data_dir().display()
+        );
+        Ok(())
+    }
+}
+
+/// The command that starts a server on preserved data.
+fn preserved_data_command(kept: &DataDirs) -> String {
+    let (data, logs) = (kept.data_dir().display(), kept.data_log_dir().display());
+    if kept.data_dir() == kept.data_log_dir() {
+        return format!("zooid serve --data-dir {data} --client-port PORT");
+    }
+    format!(
+        "zooid serve --config FILE, with dataDir={data} dataLogDir={logs} clientPort=PORT in it"
+    )
+}
