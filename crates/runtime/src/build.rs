@@ -200,7 +200,7 @@ struct MemberDependencies {
 
 impl CoreDependencies<'_> {
     fn spawn_standalone(self) -> Result<CoreTask, StartError> {
-        let disk = self.disk(Box::new(|_| Ok(())))?;
+        let disk = self.disk(None, Box::new(|_| Ok(())))?;
         let clock = self.setup.clock;
         let core = ServerCore::new(self.shared, clock.now());
         let alone = StandaloneEngine::new(core, disk, clock.now());
@@ -267,11 +267,14 @@ impl CoreDependencies<'_> {
             config_files.back_up(&**files)?;
         }
         let config_dir = files.clone();
-        let disk = self.disk(Box::new(move |op| match (&config_files, op) {
-            (Some(config), DiskOp::NextConfig(text)) => config.propose(&*config_dir, text),
-            (Some(config), DiskOp::CommitConfig(text)) => config.commit(&*config_dir, text),
-            _ => Ok(()),
-        }))?;
+        let disk = self.disk(
+            Some(net.core.clone()),
+            Box::new(move |op| match (&config_files, op) {
+                (Some(config), DiskOp::NextConfig(text)) => config.propose(&*config_dir, text),
+                (Some(config), DiskOp::CommitConfig(text)) => config.commit(&*config_dir, text),
+                _ => Ok(()),
+            }),
+        )?;
         let extensions = config.extensions();
         if extensions.linearizable_reads {
             self.shared.enable_linearizable_reads();
@@ -281,6 +284,7 @@ impl CoreDependencies<'_> {
         options.fast_failover = extensions.fast_failover;
         options.failure_timeout_ms = Some(extensions.failure_timeout_ms);
         options.is_unused_restore = restore_epoch.is_some();
+        self.shared.storage.configure(&mut options);
         let (membership, now) = (boot.config.clone(), clock.now());
         let peer = Peer::with_options(boot, &options, now.mono_ms as u64);
         let member = Member::with_peer(self.shared.clone(), peer, membership, now);
@@ -292,7 +296,11 @@ impl CoreDependencies<'_> {
         ))
     }
 
-    fn disk(&self, write_config: ConfigWriterFn) -> io::Result<DiskThread> {
+    fn disk(
+        &self,
+        member: Option<UnboundedSender<MemberInput>>,
+        write_config: ConfigWriterFn,
+    ) -> io::Result<DiskThread> {
         let StartupContext {
             config,
             dirs,
@@ -309,7 +317,7 @@ impl CoreDependencies<'_> {
             stats: self.stats.clone(),
             write_config,
         };
-        DiskThread::start(parts, self.core.clone())
+        DiskThread::start_for(parts, self.core.clone(), member)
     }
 
     fn log(&self) -> Log {

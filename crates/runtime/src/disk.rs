@@ -3,13 +3,14 @@
 
 #[doc(hidden)]
 pub use crate::compat::disk::*;
-use crate::inbox::CoreInput;
+use crate::inbox::{CoreInput, MemberInput};
+use crate::scrub::Scrubber;
 use crate::snapshots::Snapshotter;
 use std::collections::VecDeque;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::mpsc::{Receiver, Sender, channel};
-use std::thread::JoinHandle;
+use std::thread::{JoinHandle, Thread};
 use std::time::{Duration, Instant};
 use tokio::sync::mpsc::UnboundedSender;
 use zooid_node::disk::{Disk, DiskJob, DiskStepResult};
@@ -20,8 +21,12 @@ use zooid_node::{LogAppend, ServerState};
 use zooid_store::StoreError;
 use zooid_zab::{DiskOp, DiskOpId};
 
+/// A repair blocks the log, so the next one waits for this multiple of its duration.
+const REPAIR_BACKOFF_FACTOR: u32 = 10;
+
 /// A handle to the log thread.
 pub struct DiskThread {
+    scrubber: Option<Scrubber>,
     jobs: Option<Sender<Job>>,
     thread: Option<JoinHandle<()>>,
     stats: Arc<DiskStats>,
@@ -51,6 +56,9 @@ enum DiskJobKind {
     Job(DiskJob, Option<Box<IncomingSnapshot<'static>>>),
     Op(DiskOpId, DiskOp, Option<Box<IncomingSnapshot<'static>>>),
     Snapshot,
+    Repair,
+    /// Makes the end of the channel a clean stop.
+    Close,
 }
 
 /// Writes the configuration files of a member.
@@ -130,7 +138,26 @@ impl DiskThread {
         parts: DiskThreadContext,
         core: UnboundedSender<CoreInput>,
     ) -> std::io::Result<DiskThread> {
+        DiskThread::start_for(parts, core, None)
+    }
+
+    /// Like [`DiskThread::start`]. A `member` is told when a repair has shortened its log.
+    pub(crate) fn start_for(
+        parts: DiskThreadContext,
+        core: UnboundedSender<CoreInput>,
+        member: Option<UnboundedSender<MemberInput>>,
+    ) -> std::io::Result<DiskThread> {
         let (jobs, inbox) = channel();
+        let repairs = jobs.clone();
+        let scrubber = Scrubber::start(
+            parts.disk.files().clone(),
+            parts.shared.clone(),
+            move || {
+                let (work, queued) = (DiskJobKind::Repair, Instant::now());
+                let _ = repairs.send(Job { work, queued });
+            },
+        )?;
+        let record_thread = scrubber.record_thread();
         let stats = parts.stats.clone();
         let thread = std::thread::Builder::new()
             .name("log".into())
@@ -142,6 +169,11 @@ impl DiskThread {
                     waiting: VecDeque::new(),
                     flushing: None,
                     written_count: 0,
+                    member,
+                    record_thread,
+                    is_repair_due: false,
+                    next_repair: Instant::now(),
+                    is_closing: false,
                 };
                 if let Err(error) = worker.run(&inbox) {
                     // Never retry: after a failed sync, the state of the page cache is unknown.
@@ -149,6 +181,7 @@ impl DiskThread {
                 }
             })?;
         Ok(DiskThread {
+            scrubber: Some(scrubber),
             jobs: Some(jobs),
             thread: Some(thread),
             stats,
@@ -205,6 +238,8 @@ impl DiskThread {
 
     /// Waits for all submitted operations to complete and joins the thread.
     pub fn stop(mut self) {
+        self.scrubber = None;
+        self.send(DiskJobKind::Close);
         // Closing the channel ends the thread only after it has received every queued job.
         self.jobs = None;
         if let Some(thread) = self.thread.take() {
@@ -222,6 +257,12 @@ struct Worker {
     flushing: Option<(Instant, u64)>,
     /// Transactions written since the start.
     written_count: u64,
+    member: Option<UnboundedSender<MemberInput>>,
+    record_thread: Thread,
+    is_repair_due: bool,
+    /// The earliest time of the next repair.
+    next_repair: Instant,
+    is_closing: bool,
 }
 
 impl Worker {
@@ -229,8 +270,11 @@ impl Worker {
         while let Ok(job) = inbox.recv() {
             self.take(job);
             loop {
-                // Jobs that arrived during the last step join the next batch.
-                while let Ok(job) = inbox.try_recv() {
+                // Jobs that arrived during the last step join the next batch. A repair needs an empty
+                // queue, which a busy server would otherwise never have.
+                while !self.is_repair_due
+                    && let Ok(job) = inbox.try_recv()
+                {
                     self.take(job);
                 }
                 let start = Instant::now();
@@ -241,7 +285,24 @@ impl Worker {
                     return Ok(());
                 }
             }
+            if std::mem::take(&mut self.is_repair_due) {
+                self.repair()?;
+            }
         }
+        if self.is_closing
+            && let Err(error) = self.parts.disk.close()
+        {
+            tracing::warn!(%error, "cannot record the clean stop");
+        }
+        Ok(())
+    }
+
+    fn repair(&mut self) -> Result<(), StoreError> {
+        let start = Instant::now();
+        if let (Some(zxid), Some(member)) = (self.parts.disk.repair_files()?, &self.member) {
+            let _ = member.send(MemberInput::LogStartsAt(zxid));
+        }
+        self.next_repair = Instant::now() + start.elapsed() * REPAIR_BACKOFF_FACTOR;
         Ok(())
     }
 
@@ -251,7 +312,7 @@ impl Worker {
             DiskJobKind::Appends(appends) => appends.len() as u64,
             DiskJobKind::Proposals(proposals) => proposals.len() as u64,
             DiskJobKind::Op(_, DiskOp::Append(_), _) => 1,
-            DiskJobKind::Job(..) | DiskJobKind::Op(..) | DiskJobKind::Snapshot => 0,
+            _ => 0,
         };
         if count > 0 {
             let waited = ms(queued.elapsed());
@@ -272,6 +333,8 @@ impl Worker {
             DiskJobKind::Job(job, incoming) => self.parts.disk.submit(job, incoming),
             DiskJobKind::Op(token, op, incoming) => self.parts.disk.enqueue(token, op, incoming),
             DiskJobKind::Snapshot => self.start_snapshot(),
+            DiskJobKind::Repair => self.is_repair_due = queued >= self.next_repair,
+            DiskJobKind::Close => self.is_closing = true,
         }
     }
 
@@ -299,6 +362,7 @@ impl Worker {
                 // Notify the core first, so that metrics and logging do not delay the
                 // acknowledgement.
                 let told = self.core.send(persisted(token, false));
+                self.record_thread.unpark();
                 if let Some((written, entries)) = self.flushing.take() {
                     self.measure(written, start, end, entries);
                 }

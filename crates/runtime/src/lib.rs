@@ -51,6 +51,7 @@ pub mod owners;
 pub mod platform;
 pub mod purge;
 pub mod run;
+mod scrub;
 pub mod security;
 pub mod snapshots;
 pub mod space;

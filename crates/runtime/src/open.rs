@@ -12,20 +12,19 @@ use crate::net::wire::Filters;
 use crate::security::TlsContexts;
 use crate::snapshots::Snapshotter;
 use crate::{logins, purge, space};
+use std::hash::{BuildHasher, RandomState};
 use std::sync::Arc;
-use std::sync::atomic::Ordering::Relaxed;
 use std::time::{Duration, Instant};
 use zooid_backup::lineage::Lineage;
 use zooid_config::Config;
-use zooid_node::disk::{SnapshotFormat, load_epochs, resolve_epochs};
-use zooid_node::recover::{CommittedLogTail, RecoveredTree, Recovery, RecoveryProgress};
-use zooid_node::{ServerState, Settings};
+use zooid_node::ServerState;
+use zooid_node::disk::SnapshotFormat;
+use zooid_node::recover::{CommittedLogTail, RecoveryProgress};
+use zooid_node::startup::{self, OpenedData, Redundancy, StartupError, StartupOptions};
+use zooid_proto::members::Role;
 use zooid_store::layout::DirLocks;
 use zooid_store::log::MAX_UNSYNCED;
-use zooid_store::recover::{
-    Progress, RecoverOptions, RecoveryBase, RecoveryResult, recover, remove_initialize_marker,
-};
-use zooid_store::truncate::finish_emptying;
+use zooid_store::recover::{Progress, RecoverOptions, RecoveryBase};
 use zooid_store::{DataDirs, FileSystem, StoreError, epochs};
 
 /// The interval between progress messages during recovery.
@@ -69,49 +68,25 @@ pub async fn open(setup: &StartupContext) -> Result<OpenedStorage, StartError> {
         config,
         dirs,
         files,
-        clock,
         ..
     } = setup;
-    let node_settings = config.settings.clone();
     // Everything below assumes that no other process writes to the directories.
     let locks = lock(dirs, &**files, config.datadir_autocreate)?;
-    let was_full = space::explain_full(dirs);
-    if let Some(why) = &was_full {
+    if let Some(why) = space::explain_full(dirs) {
         tracing::warn!("{why}");
         space::release_reserve(dirs);
+        ensure_free_space(setup).await?;
     }
-    // A crash may have interrupted the removal of all data. Finish it before recovery, which must
-    // not mistake the remaining files for a complete state.
-    finish_emptying(&**files, dirs)?;
-    let RecoveredData {
-        locks,
-        recovered,
-        tree,
-        load_ms,
-    } = read(setup, &node_settings, locks).await?;
-    let is_new = matches!(recovered.base, RecoveryBase::New);
-    let last_zxid = recovered.last_zxid;
-    if config.ensemble.is_some() && !is_new {
-        load_epochs(&**files, dirs, last_zxid)?;
-    }
-    // Only after recovery has succeeded, so that a refused start keeps these files.
-    for left in dirs.remove_unfinished(&**files)? {
-        tracing::info!(file = %left.display(), "removed an incomplete file left by the previous process");
-    }
-
-    let orphans = !tree.orphan_sessions.is_empty();
-    let shared = Arc::new(ServerState::new(node_settings, tree.tree, clock.now()));
+    let start_ms = setup.clock.now().mono_ms;
+    let (locks, opened, loaded_at_ms) = read(setup, locks).await?;
+    let (shared, recovered) = (opened.shared, opened.recovered);
     if let Some(zone) = config.extensions().availability_zone {
         shared.availability_zone.get_or_init(|| zone);
     }
-    shared.backlog.record_recovery(&recovered);
-    let mismatches = tree.mismatches.count;
-    shared.digest_mismatches.store(mismatches, Relaxed);
     let events = &shared.stats.events;
     let loaded = i64::try_from(recovered.log.entries).unwrap_or(i64::MAX);
     events.startup_txns.add(loaded);
-    events.startup_ms.add(load_ms);
-    *shared.digest_log.lock() = tree.digest_log;
+    events.startup_ms.add(loaded_at_ms - start_ms);
     let format = snapshot_format(config);
     let snapshots = Arc::new(Snapshotter::new(
         shared.clone(),
@@ -123,30 +98,12 @@ pub async fn open(setup: &StartupContext) -> Result<OpenedStorage, StartError> {
     if let RecoveryBase::Snapshot { file, .. } = &recovered.base {
         snapshots.record_time(file);
     }
-    if was_full.is_some() {
-        ensure_free_space(setup).await?;
-    }
-    // Check this before taking the first snapshot, which would hide the loss.
-    let has_lost_data =
-        config.ensemble.is_some() && epochs::has_lost_data(&**files, &dirs.snap_dir(), is_new)?;
-    if has_lost_data {
-        tracing::warn!(
-            epoch_file = %dirs.snap_dir().join(epochs::CURRENT).display(),
-            "this member has lost its data and has only its epoch files: it does not vote until it has \
-             synchronised with a leader; if no member has data, remove the epoch file on each member and restart \
-             them"
-        );
-    }
-    if is_new {
-        // Recovery does not trust a log without a preceding snapshot.
-        snapshots.take()?;
-        // The marker is removed last, so a crash before the snapshot is durable can initialize
-        // again.
-        remove_initialize_marker(&**files, dirs)?;
-    } else if orphans {
-        // No transaction records the removal of the orphaned ephemeral nodes. A tree replayed from
-        // the previous snapshot would not match later digests.
-        snapshots.take()?;
+    if let Some(file) = opened.snapshot {
+        tracing::info!(file = %file.path.display(), bytes = file.len, "snapshot written");
+        snapshots
+            .time_ms
+            .add(setup.clock.now().mono_ms - loaded_at_ms);
+        snapshots.record_written(file);
     } else if config.ensemble.is_none() && shared.backlog.spare_logs() == 0 {
         // The first write begins one log file too many, so this snapshot cannot wait.
         if let Err(error) = snapshots.take() {
@@ -156,7 +113,7 @@ pub async fn open(setup: &StartupContext) -> Result<OpenedStorage, StartError> {
         && config.ensemble.is_none()
         && (config.has_snap_count()
             || shared.backlog.justifies_startup_snapshot()
-            || shared.backlog.is_snapshot_old(clock.now().wall_ms))
+            || shared.backlog.is_snapshot_old(setup.clock.now().wall_ms))
     {
         // Standalone only: the tail of a member's log may be uncommitted and later truncated.
         snapshots.start_in_background();
@@ -165,9 +122,9 @@ pub async fn open(setup: &StartupContext) -> Result<OpenedStorage, StartError> {
         locks,
         shared,
         snapshots,
-        last_zxid,
-        tail: tree.tail,
-        has_lost_data,
+        last_zxid: opened.last_zxid,
+        tail: opened.tail,
+        has_lost_data: opened.has_lost_data,
     })
 }
 
@@ -196,7 +153,11 @@ fn check_data(config: &Config, files: &dyn FileSystem) -> Result<(), StartError>
     checked.map_err(StartError::Directories)?;
     check_restore_finished(&dirs, files)?;
     if config.ensemble.is_some() {
-        epochs::read_both(files, &dirs.snap_dir())?;
+        match epochs::read_both(files, &dirs.snap_dir()) {
+            // Invalid content is damage, which the assessment of the data reports.
+            Ok(_) | Err(StoreError::Epoch { .. }) => {}
+            Err(error) => return Err(error.into()),
+        }
     }
     let Some(config_files) = config_files(config, files).filter(|_| config.settings.reconfig)
     else {
@@ -293,6 +254,58 @@ pub fn recover_options(config: &Config) -> RecoverOptions {
     }
 }
 
+/// How a server with this configuration opens its data.
+pub fn startup_options(config: &Config) -> StartupOptions {
+    let has_other_voter = |sid| {
+        let mut servers = config
+            .membership
+            .iter()
+            .flat_map(|members| members.members.values());
+        servers.any(|server| server.id != sid && server.role == Role::Participant)
+    };
+    let redundancy = match &config.ensemble {
+        None => Redundancy::Standalone,
+        Some(member) if has_other_voter(member.sid) => Redundancy::Replicated,
+        Some(_) => Redundancy::SoleVoter,
+    };
+    let mut options = StartupOptions::new(redundancy, RandomState::new().hash_one(0));
+    options.recover = recover_options(config);
+    options.format = snapshot_format(config);
+    if let Some(member) = &config.ensemble {
+        options.tail = (ensemble::history_entries(member), ensemble::history_bytes());
+    }
+    options
+}
+
+/// Converts an error of startup, and adds the operator's options if the data is damaged.
+pub fn explain_refusal(error: StartupError, config: &Config) -> StartError {
+    let dir = config.data_dir.clone();
+    let (damage, last_zxid) = match error {
+        StartupError::Store(source) => return source.into(),
+        StartupError::Recovery(source) => return StartError::Recovery { dir, source },
+        StartupError::Damaged { damage, last_zxid } => (damage, last_zxid),
+        error => return std::io::Error::other(error).into(),
+    };
+    let target = match &config.file {
+        Some(file) => format!("-c {}", file.display()),
+        None if config.data_log_dir == dir => dir.display().to_string(),
+        None => format!(
+            "{} --log-dir {}",
+            dir.display(),
+            config.data_log_dir.display()
+        ),
+    };
+    let what = format!(
+        "{damage}. No other voter has the data, and nothing was changed. Put the files back, restore a backup, or \
+         accept the loss of all writes after zxid {last_zxid:#x} with `zooid truncate {target} --yes`"
+    );
+    let source = StoreError::Directory {
+        path: dir.clone(),
+        what,
+    };
+    StartError::Data { dir, source }
+}
+
 /// Locks the directories. If the disk is full, releases the reserve and retries.
 fn lock(dirs: &DataDirs, files: &dyn FileSystem, autocreate: bool) -> Result<DirLocks, StartError> {
     let claimed = match claim(dirs, files, autocreate) {
@@ -320,7 +333,13 @@ async fn ensure_free_space(setup: &StartupContext) -> Result<(), StartError> {
         files,
         ..
     } = setup;
+    dirs.remove_unfinished(&**files)?;
     if space::explain_full(dirs).is_some() && purge::interval(config).is_some() {
+        // A refused start must purge nothing.
+        let options = startup_options(config);
+        startup::assess(&**files, dirs, &config.settings, &options, &mut |_| {})
+            .and_then(|found| found.admit(&options))
+            .map_err(|error| explain_refusal(error, config))?;
         let retain = config.purge.retain as usize;
         purge::once(files, dirs, retain, None, |_| false).await;
     }
@@ -333,29 +352,22 @@ async fn ensure_free_space(setup: &StartupContext) -> Result<(), StartError> {
     }
 }
 
-struct RecoveredData {
-    locks: DirLocks,
-    recovered: RecoveryResult,
-    tree: RecoveredTree,
-    load_ms: i64,
-}
-
-/// Recovers the state and repairs a log torn by a crash. The blocking thread owns `locks`, because
-/// it keeps running if a signal cancels startup.
+/// Opens the data, and also returns the time at which it was loaded. The blocking thread owns
+/// `locks`, because it keeps running if a signal cancels startup.
 async fn read(
     setup: &StartupContext,
-    settings: &Settings,
     locks: DirLocks,
-) -> Result<RecoveredData, StartError> {
-    let options = recover_options(&setup.config);
-    let (files, dirs, settings) = (setup.files.clone(), setup.dirs.clone(), settings.clone());
-    let keep = (setup.config.ensemble.as_ref()).map(ensemble::history_entries);
-    let is_member = setup.config.ensemble.is_some();
+) -> Result<(DirLocks, OpenedData, i64), StartError> {
+    let (options, settings) = (
+        startup_options(&setup.config),
+        setup.config.settings.clone(),
+    );
+    let (files, dirs, clock) = (setup.files.clone(), setup.dirs.clone(), setup.clock);
     let read = tokio::task::spawn_blocking(move || {
         let start = Instant::now();
         let mut said = start;
         let mut reading = String::new();
-        let mut recovery = Recovery::new(&settings, |stage| {
+        let mut progress = |stage: RecoveryProgress<'_>| {
             // Remember the file, and log it only if loading takes long enough for a progress
             // message.
             if let RecoveryProgress::Store(Progress::Snapshot { file, len }) = stage {
@@ -383,64 +395,23 @@ async fn read(
                     "replaying the log"
                 ),
             }
-        });
-        if let Some(entries) = keep {
-            recovery.retain_tail(entries, ensemble::history_bytes());
-        }
-        let dir = dirs.data_dir().to_path_buf();
-        let recovered = match recover(&*files, &dirs, &options, &mut recovery) {
-            Ok(recovered) => recovered,
-            Err(source @ StoreError::Io { .. }) => return Err(source.into()),
-            Err(source) => return Err(StartError::Data { dir, source }),
         };
-        let tree = recovery
-            .finish()
-            .map_err(|source| StartError::Recovery { dir, source })?;
-        if is_member && !matches!(recovered.base, RecoveryBase::New) {
-            resolve_epochs(&*files, &dirs, recovered.last_zxid)?;
-        }
-        // Repair only after all checks pass, so that a refused start leaves the directory
-        // unchanged.
-        recovered.repair_directory(&*files, &dirs)?;
-        log_recovery(&recovered, &tree, start.elapsed());
-        Ok::<_, StartError>(RecoveredData {
-            locks,
-            recovered,
-            tree,
-            load_ms: start.elapsed().as_millis() as i64,
-        })
+        let mut loaded_at = clock.now();
+        let opened = startup::open(&files, &dirs, &settings, &options, &mut progress, || {
+            loaded_at = clock.now();
+            loaded_at
+        })?;
+        log_recovery(&opened, start.elapsed());
+        Ok((locks, opened, loaded_at.mono_ms))
     });
     match read.await {
-        Ok(read) => read,
+        Ok(read) => read.map_err(|error| explain_refusal(error, &setup.config)),
         Err(error) => Err(StartError::Io(std::io::Error::other(error))),
     }
 }
 
-fn log_recovery(recovered: &RecoveryResult, tree: &RecoveredTree, took: Duration) {
-    for warning in &recovered.warnings {
-        tracing::warn!("{warning}");
-    }
-    if let Some(first) = &tree.mismatches.first {
-        tracing::warn!(
-            count = tree.mismatches.count,
-            file = %first.file.display(),
-            offset = first.offset,
-            zxid = format_args!("0x{:x}", first.zxid),
-            "some digests in the log did not match the tree; later ones did"
-        );
-    }
-    if let Some(zxid) = tree.mismatches.snapshot {
-        tracing::warn!(
-            zxid = format_args!("0x{zxid:x}"),
-            "the snapshot's digest does not match its tree, and no later transaction shows which is right"
-        );
-    }
-    for session in &tree.orphan_sessions {
-        tracing::warn!(
-            session = format_args!("0x{session:x}"),
-            "removed the ephemeral nodes of an unknown session"
-        );
-    }
+fn log_recovery(opened: &OpenedData, took: Duration) {
+    let (recovered, tree) = (&opened.recovered, opened.shared.tree.read());
     let from = match &recovered.base {
         RecoveryBase::Snapshot { file, .. } => file.path.display().to_string(),
         RecoveryBase::New => "nothing: a new database".to_owned(),
@@ -450,9 +421,9 @@ fn log_recovery(recovered: &RecoveryResult, tree: &RecoveredTree, took: Duration
     tracing::info!(
         from,
         log_entries = recovered.log.entries,
-        zxid = format_args!("0x{:x}", tree.tree.last_processed_zxid()),
-        nodes = tree.tree.len(),
-        sessions = tree.tree.sessions().len(),
+        zxid = format_args!("0x{:x}", tree.last_processed_zxid()),
+        nodes = tree.len(),
+        sessions = tree.sessions().len(),
         ms = took.as_millis() as u64,
         "recovered"
     );

@@ -8,7 +8,7 @@ use rustix::fs::{FallocateFlags, fallocate, statvfs};
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
-use zooid_store::{DataDirs, FileSystem, StoreError};
+use zooid_store::{DataDirs, FileSystem, StoreError, kept};
 
 /// The minimum warning threshold, in free bytes. It grows with the newest snapshot, because the
 /// next one is written alongside it.
@@ -187,7 +187,7 @@ pub async fn watch(dirs: DataDirs, files: std::sync::Arc<dyn FileSystem>) {
     loop {
         ticks.tick().await;
         let (dirs, files) = (dirs.clone(), files.clone());
-        let low = tokio::task::spawn_blocking(move || low(&dirs, &*files)).await;
+        let low = tokio::task::spawn_blocking(move || reclaim(&dirs, &*files)).await;
         match low {
             Ok(Some(low)) if quiet == 0 => {
                 tracing::warn!(
@@ -201,6 +201,18 @@ pub async fn watch(dirs: DataDirs, files: std::sync::Arc<dyn FileSystem>) {
             Ok(Some(_)) => quiet -= 1,
             _ => quiet = 0,
         }
+    }
+}
+
+/// Removes preserved copies, except the most important one, while space is low. Returns the
+/// directory that is still low.
+fn reclaim(dirs: &DataDirs, files: &dyn FileSystem) -> Option<LowDiskSpace> {
+    loop {
+        let low = low(dirs, files)?;
+        let Ok(Some(path)) = kept::evict_one(files, dirs) else {
+            return Some(low);
+        };
+        tracing::warn!(path = %path.display(), "removed preserved data because disk space is low");
     }
 }
 

@@ -24,6 +24,7 @@ use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
 use tokio::sync::{Mutex, Semaphore};
 use zooid_node::ServerState;
 use zooid_proto::quorum::LeaderPacket;
+use zooid_proto::timeline::Timeline;
 use zooid_store::scan::LogScan;
 use zooid_store::{DataDirs, FileSystem, StoreError};
 use zooid_zab::{ConnId, Port, Sid};
@@ -318,8 +319,9 @@ impl PeerNetwork {
         // write fails, dropping the receiver stops the reading thread.
         let (parts, mut inbox) = tokio::sync::mpsc::channel(2);
         let (files, dirs) = (self.files.clone(), self.dirs.clone());
+        let timeline = self.shared.provenance.latest().unwrap_or_default().timeline;
         let reading = tokio::task::spawn_blocking(move || {
-            read_log(&*files, &dirs, after, upto, |part| {
+            read_log(&*files, &dirs, &timeline, after, upto, |part| {
                 parts.blocking_send(part).is_ok()
             })
         });
@@ -331,6 +333,8 @@ impl PeerNetwork {
             Ok(Ok(())) => Ok(()),
             Ok(Err(error)) => {
                 tracing::error!(%error, after = format_args!("0x{after:x}"), "cannot read the log for a learner");
+                // The learner reconnects, and then receives a snapshot.
+                let _ = self.core.send(MemberInput::LogStartsAt(upto + 1));
                 Err(io::Error::other(error))
             }
             Err(error) => Err(io::Error::other(error)),
@@ -390,6 +394,7 @@ async fn flush(to: &mut WriteHalf, out: &mut Vec<u8>) -> io::Result<()> {
 fn read_log(
     files: &dyn FileSystem,
     dirs: &DataDirs,
+    timeline: &Timeline,
     after: i64,
     upto: i64,
     mut send: impl FnMut(Vec<u8>) -> bool,
@@ -405,6 +410,9 @@ fn read_log(
         };
         if entry.zxid <= last {
             continue;
+        }
+        if entry.zxid > upto || timeline.has_gap(last, entry.zxid, entry.payload) {
+            break;
         }
         last = entry.zxid;
         let txn = entry.payload.into();
