@@ -4,29 +4,31 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 
 use zooid_config::ConfigSources;
-use zooid_ops::verify::{LogReport, Report, StartupState, verify};
+use zooid_ops::verify::{LogReport, RepairState, Report, StartupState, verify_with_repairs};
 use zooid_store::layout::LOCK_FILE;
 use zooid_store::{DataDirs, OsFileSystem};
 
 /// Verifies the directories of a configuration; `log_dir` overrides its dataLogDir. Exits with 0
-/// only if a server would start on the data.
+/// only if a server would start with all its data.
 pub(crate) fn run(sources: ConfigSources, log_dir: Option<PathBuf>) -> ExitCode {
-    let config = match crate::server_config::load(sources) {
+    let mut config = match crate::server_config::load(sources) {
         Ok(loaded) => loaded.config,
         Err(error) => {
             crate::output::print_error(&format!("zooid: {error}"));
             return ExitCode::FAILURE;
         }
     };
-    let log_dir = log_dir.unwrap_or_else(|| config.data_log_dir.clone());
-    let log_dir = (log_dir != config.data_dir).then_some(log_dir);
-    let dirs = DataDirs::new(config.data_dir.clone(), log_dir);
-    let report = verify(&OsFileSystem, &dirs, &config);
-    let code = ExitCode::from(u8::from(report.outcome.is_err()));
-    crate::output::printed(&render(&report, &dirs), code)
+    config.data_log_dir = log_dir.unwrap_or(config.data_log_dir);
+    let dirs = DataDirs::new(&config.data_dir, Some(config.data_log_dir.clone()));
+    let (report, repair) = verify_with_repairs(&OsFileSystem, &dirs, &config);
+    let is_intact = report.outcome.is_ok() && repair.damage.is_none() && repair.recovery.is_none();
+    crate::output::printed(
+        &render(&report, &repair, &dirs),
+        ExitCode::from(u8::from(!is_intact)),
+    )
 }
 
-fn render(report: &Report, dirs: &DataDirs) -> String {
+fn render(report: &Report, repair: &RepairState, dirs: &DataDirs) -> String {
     let mut lines = Vec::new();
     if let Some(pid) = report.lock_holder {
         lines.push(format!(
@@ -45,6 +47,17 @@ fn render(report: &Report, dirs: &DataDirs) -> String {
         ));
     }
     lines.extend(report.logs.iter().map(render_log));
+    lines.extend(repair.preserved.iter().map(|copy| {
+        let content = match copy.is_routine {
+            true => "log entries that were not known to be committed",
+            false => "data that was damaged or replaced",
+        };
+        format!(
+            "preserved {} ({} bytes): {content}",
+            copy.path.display(),
+            copy.bytes
+        )
+    }));
     lines.extend(
         report
             .warnings
@@ -55,6 +68,18 @@ fn render(report: &Report, dirs: &DataDirs) -> String {
         Ok(state) => render_state(state),
         Err(failure) => failure.to_string(),
     });
+    lines.extend(
+        repair
+            .damage
+            .iter()
+            .map(|damage| format!("DAMAGED: {damage}")),
+    );
+    if repair.damage.is_some() || repair.recovery.is_some() {
+        lines.push(format!(
+            "the member would start as recovering ({}): start it, and it synchronises from a leader before it votes",
+            repair.recovery.map_or("damaged", |cause| cause.name())
+        ));
+    }
     lines.join("\n") + "\n"
 }
 
@@ -77,7 +102,7 @@ fn render_log(log: &LogReport) -> String {
 fn render_state(state: &StartupState) -> String {
     let base = match &state.snapshot {
         Some(path) => path.display().to_string(),
-        None => "the logs alone (snapshot.trust.empty)".to_owned(),
+        None => "the logs alone".to_owned(),
     };
     format!(
         "the server would start from {base} and {} log entries, up to zxid {:#x}, with {} nodes and {} sessions",

@@ -4,14 +4,17 @@ use std::path::PathBuf;
 
 use zooid_config::Config;
 use zooid_node::disk::resolve_epochs;
-use zooid_node::recover::{RecoveredTree, Recovery, RecoveryError};
+use zooid_node::recover::{RecoveredTree, RecoveryError};
+use zooid_node::startup::{self, Damage, Redundancy, StartupError};
+use zooid_proto::provenance::RecoveryCause;
 use zooid_proto::records::Acl;
 use zooid_proto::txn::LogEntry;
 use zooid_proto::zxid::epoch;
 use zooid_runtime::StartError;
+use zooid_store::kept::{PreservedData, list_preserved};
 use zooid_store::layout::{LOCK_FILE, ZxidFile};
 use zooid_store::log_reader::{EndReason, LogReader};
-use zooid_store::recover::{RecoveryBase, RecoveryResult, Warning as StoreWarning, recover};
+use zooid_store::recover::{RecoveryBase, RecoveryResult, Warning as StoreWarning};
 use zooid_store::snapshot::{SnapshotNode, SnapshotSink, passes_precheck, read_file};
 use zooid_store::{CorruptLog, DataDirs, FileSystem, StoreError};
 
@@ -28,6 +31,18 @@ pub struct Report {
     pub warnings: Vec<Warning>,
     /// The state that a server would start with, or why it would not serve this data.
     pub outcome: Result<StartupState, Failure>,
+}
+
+/// What a member would have to repair from its peers, and the copies that earlier repairs have left.
+#[derive(Debug, Default)]
+#[non_exhaustive]
+pub struct RepairState {
+    /// The damage that the next start would find.
+    pub damage: Option<Damage>,
+    /// Why the member is already recovering.
+    pub recovery: Option<RecoveryCause>,
+    /// The preserved copies.
+    pub preserved: Vec<PreservedData>,
 }
 
 /// The contents of an intact snapshot.
@@ -122,15 +137,15 @@ pub enum Warning {
     #[error("a server run by this user could not start here: {0}")]
     NotWritable(StoreError),
     /// The epoch files are invalid. A standalone server ignores them.
-    #[error("a member of an ensemble would not start here: {0}")]
+    #[error("a member of an ensemble would treat this as damage: {0}")]
     Epochs(StoreError),
     /// Recovery found crash damage or skipped a file.
     #[error("{0}{repair}", repair = repair_note(.0))]
     Recovery(StoreWarning),
-    /// Some logged digests do not match the tree, but later ones do.
+    /// Some logged digests do not match the tree. Later ones do, or the server is a member with peers.
     #[error(
         "{count} digests in the log do not match the tree, the first at offset {offset} of {} \
-         (zxid {zxid:#x}); later ones match", .file.display()
+         (zxid {zxid:#x})", .file.display()
     )]
     LogDigests {
         /// Number of mismatches.
@@ -227,6 +242,19 @@ pub enum Failure {
 
 /// Reads every snapshot and log in `dirs`, then recovers the state as a server with `config` would.
 pub fn verify(files: &dyn FileSystem, dirs: &DataDirs, config: &Config) -> Report {
+    verify_with_repairs(files, dirs, config).0
+}
+
+/// Like [`verify`], and also reports whether a member would start as recovering.
+pub fn verify_with_repairs(
+    files: &dyn FileSystem,
+    dirs: &DataDirs,
+    config: &Config,
+) -> (Report, RepairState) {
+    let mut repair = RepairState {
+        preserved: list_preserved(files, dirs).unwrap_or_default(),
+        ..RepairState::default()
+    };
     let (mut snapshots, mut logs, mut warnings) = (Vec::new(), Vec::new(), Vec::new());
     let outcome = list_files(files, dirs).and_then(|(snapshot_files, log_files)| {
         for file in snapshot_files {
@@ -237,15 +265,16 @@ pub fn verify(files: &dyn FileSystem, dirs: &DataDirs, config: &Config) -> Repor
         for (index, file) in log_files.into_iter().enumerate() {
             logs.push(check_log(files, file, index + 1 == count, &mut last_zxid));
         }
-        simulate_startup(files, dirs, config, &mut warnings)
+        simulate_startup(files, dirs, config, &mut warnings, &mut repair)
     });
-    Report {
+    let report = Report {
         lock_holder: lock_holder(dirs),
         snapshots,
         logs,
         warnings,
         outcome,
-    }
+    };
+    (report, repair)
 }
 
 /// Returns the snapshots and the logs.
@@ -380,12 +409,34 @@ fn read_entries(
     }))
 }
 
+/// The options of the server that uses `dirs`. Without a configuration file, the record tells
+/// whether that is a member with peers.
+pub(crate) fn offline_options(
+    files: &dyn FileSystem,
+    dirs: &DataDirs,
+    config: &Config,
+) -> Result<startup::StartupOptions, StoreError> {
+    let mut options = zooid_runtime::open::startup_options(config);
+    if config.file.is_none()
+        && let Some(record) = zooid_store::record::read(files, dirs)?.newest
+        && record.epochs.is_some()
+        && record
+            .provenance
+            .voters
+            .is_none_or(|voters| voters.len() > 1)
+    {
+        options.redundancy = Redundancy::Replicated;
+    }
+    Ok(options)
+}
+
 /// Runs the read-only steps of a server's startup.
 fn simulate_startup(
     files: &dyn FileSystem,
     dirs: &DataDirs,
     config: &Config,
     warnings: &mut Vec<Warning>,
+    repair: &mut RepairState,
 ) -> Result<StartupState, Failure> {
     dirs.check_separation(files)?;
     match zooid_runtime::open::check(config, files) {
@@ -395,30 +446,45 @@ fn simulate_startup(
         }
         Err(error) => return Err(Failure::Startup(error)),
     }
-    let options = zooid_runtime::open::recover_options(config);
-    let mut recovery = Recovery::new(&config.settings, |_| {});
+    let dir = dirs.data_dir().to_owned();
+    let options = offline_options(files, dirs, config)?;
+    let found = startup::assess(files, dirs, &config.settings, &options, &mut |_| {})
+        .and_then(|found| found.admit(&options))
+        .map_err(|error| match error {
+            StartupError::Recovery(reason) => Failure::Recovery {
+                dir: dir.clone(),
+                reason,
+            },
+            error => match zooid_runtime::open::explain_refusal(error, config) {
+                StartError::Store(source) | StartError::Data { source, .. } => source.into(),
+                error => Failure::Startup(error),
+            },
+        })?;
+    (repair.damage, repair.recovery) = (found.damage, found.provenance.recovery);
     let RecoveryResult {
         base,
         log,
         last_zxid,
-        warnings: store_warnings,
+        warnings: mut store_warnings,
         ..
-    } = recover(files, dirs, &options, &mut recovery)?;
-    match resolve_epochs(files, dirs, last_zxid) {
-        Err(error) if config.ensemble.is_some() => return Err(error.into()),
-        Err(error) => warnings.push(Warning::Epochs(error)),
-        Ok(_) => {}
-    }
-    let dir = dirs.data_dir().to_owned();
+    } = found.recovered;
     let RecoveredTree {
         tree,
         mismatches,
         orphan_sessions,
         ..
-    } = match recovery.finish() {
-        Ok(recovered) => recovered,
-        Err(reason) => return Err(Failure::Recovery { dir, reason }),
-    };
+    } = found.tree;
+    if options.redundancy == Redundancy::Standalone {
+        warnings.extend(
+            resolve_epochs(files, dirs, last_zxid)
+                .err()
+                .map(Warning::Epochs),
+        );
+    }
+    if repair.damage.is_some() {
+        // These assume a crash, and would contradict the report of the damage.
+        store_warnings.clear();
+    }
     warnings.extend(store_warnings.into_iter().map(Warning::Recovery));
     warnings.extend(mismatches.first.map(|first| Warning::LogDigests {
         count: mismatches.count,
