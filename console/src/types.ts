@@ -104,6 +104,20 @@ export interface Elections {
 
 export type Encoding = "utf-8" | "base64";
 
+export interface EnsembleHealth {
+  integrity?: Integrity;
+  leader: number | null;
+  members: Member[];
+  notes?: Finding[];
+  own: number | null;
+  serves: boolean;
+  state: EnsembleState;
+  summary: string;
+  survives_one_loss: boolean;
+  time_ms: number;
+  warnings: Finding[];
+}
+
 export type EnsembleState = "healthy" | "warning" | "down";
 
 export interface Epoch {
@@ -150,6 +164,12 @@ export interface HistoryChange {
 export interface Identity {
   id: string;
   scheme: string;
+}
+
+export interface Integrity {
+  groups: string[][];
+  members: MemberData[];
+  waiting_for: number[];
 }
 
 export interface LeaderTransfer {
@@ -223,6 +243,21 @@ export interface Member {
   zooid_version?: string | null;
   zxid?: HexId;
 }
+
+export interface MemberData {
+  address: string | null;
+  cause: string | null;
+  id: number | null;
+  lost_after: HexId | null;
+  needs_scrub_repair: boolean;
+  preserved: PreservedData[];
+  repairs: number;
+  scrub_repairs: number;
+  state: MemberDataState;
+  waiting_for: number[];
+}
+
+export type MemberDataState = "intact" | "founding" | "recovering" | "foreign" | "disputed" | "unknown";
 
 export interface MemberReport {
   connections: number;
@@ -308,6 +343,12 @@ export interface OperationResult {
 }
 
 export type Presence = "up" | "down" | "unknown";
+
+export interface PreservedData {
+  bytes: number;
+  name: string;
+  reason: string;
+}
 
 export interface Preview {
   changed: number;

@@ -9,8 +9,8 @@ use clap::Args;
 use flate2::{Compression, write::GzEncoder};
 use zooid_config::{ConfigSources, examine, properties};
 use zooid_health::{
-    CheckOutcome, Diagnosis, DiagnosisInputs, EnsembleSample, Finding, Level, Status, diagnose,
-    evaluate, redact_config, redact_metrics,
+    CheckOutcome, Diagnosis, DiagnosisInputs, EnsembleSample, Finding, Level, Status,
+    redact_config, redact_metrics,
 };
 use zooid_store::AtomicFile;
 
@@ -22,7 +22,7 @@ use crate::server_config::Properties;
 
 /// Check a deployment and suggest remedies.
 ///
-/// It checks the quorum, configuration, certificates, exposure, disks, file descriptors, backup and counters, and
+/// It checks the quorum, configuration, certificates, exposure, disks, file descriptors, backup, counters and data, and
 /// modifies no node. A check whose data is unavailable is reported as skipped.
 ///
 /// Exit codes: 0, healthy; 1, at least one warning; 2, unavailable, unknown or invalid arguments.
@@ -60,14 +60,13 @@ fn doctor(args: &DoctorArgs) -> anyhow::Result<u8> {
     let mut prober = args.ensemble.prober()?;
     let config = args.ensemble.config.as_deref();
     let config_file = config.map(validate);
-    let (sample, plaintext) = block_on(async {
-        let sample = prober.inspect().await;
-        let plaintext = prober.check_exposure(&sample).await;
-        (sample, plaintext)
+    let (survey, plaintext) = block_on(async {
+        let survey = prober.survey().await;
+        let plaintext = prober.check_exposure(survey.sample()).await;
+        (survey, plaintext)
     })?;
-    let verdict = evaluate(&sample);
-    let diagnosis = diagnose(
-        &sample,
+    let verdict = survey.evaluate();
+    let diagnosis = survey.diagnose(
         &verdict,
         &DiagnosisInputs {
             config_file,
@@ -79,9 +78,12 @@ fn doctor(args: &DoctorArgs) -> anyhow::Result<u8> {
         false => print(&text(&diagnosis))?,
     }
     if let Some(path) = &args.bundle {
-        let status = Status::new(&sample, &verdict);
-        write_bundle(path, &bundle_files(&sample, &status, &diagnosis, config)?)
-            .with_context(|| format!("cannot write {}", path.display()))?;
+        let status = Status::of(&survey, &verdict);
+        write_bundle(
+            path,
+            &bundle_files(survey.sample(), &status, &diagnosis, config)?,
+        )
+        .with_context(|| format!("cannot write {}", path.display()))?;
         print_error(&format!(
             "Wrote {}. It contains host names; review it before you share it.",
             path.display()

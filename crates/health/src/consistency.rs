@@ -140,21 +140,19 @@ fn caught_up(sample: &EnsembleSample, zxid: i64) -> Finding {
 fn mismatches(member: &MemberSample, report: &ServerReport) -> Option<Finding> {
     let count = report.mismatches.filter(|count| *count > 0)?;
     let past = format!("its digest differed from the leader's after {count} transactions");
-    // A restart resets the counter, which invalidates the baseline.
-    let baseline = (report.before).filter(|one| one.mismatches <= count && one.zxid < report.zxid);
-    let (level, text, advice) = match baseline {
+    let (level, text, advice) = match report.still_differs() {
         None => (
             Level::Blocker,
             format!("{past}, and there were no transactions since to compare"),
             "write something, then check again",
         ),
-        Some(baseline) if baseline.mismatches < count => (
+        Some(true) => (
             Level::Blocker,
             format!("{past}, and they still DIFFER"),
-            "find out which member is right. If this one is wrong, stop it, empty its version-2 directories, \
+            "find out which member is right. If this one is wrong, stop it, run `zooid reset -c zoo.cfg` there, \
              and start it. The leader sends it the data",
         ),
-        Some(_) => (Level::Note, format!("{past}; it has matched since"), ""),
+        Some(false) => (Level::Note, format!("{past}; it has matched since"), ""),
     };
     Some(Finding::new(level, member.name(), text, advice))
 }
@@ -193,7 +191,7 @@ pub(crate) fn digests(sample: &EnsembleSample) -> Vec<Finding> {
                     peer.name(),
                     theirs[zxid]
                 ),
-                "find out which of them is right. Stop the other, empty its version-2 directories, \
+                "find out which of them is right. Stop the other, run `zooid reset -c zoo.cfg` there, \
                  and start it. The leader sends it the data",
             ));
         }

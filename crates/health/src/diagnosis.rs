@@ -9,8 +9,11 @@ use zooid_proto::zxid::counter;
 use crate::backup::BackupHealth;
 use crate::ensemble::EnsembleSample;
 use crate::finding::{Finding, Level, merge, worst};
+use crate::integrity;
+use crate::quorum::Presence;
 use crate::report::ServerReport;
 use crate::resources::{self, Problem};
+use crate::survey::Survey;
 use crate::verdict::{HealthState, Verdict};
 
 /// Every write waits for a log sync.
@@ -102,48 +105,63 @@ pub struct Diagnosis {
 
 /// Runs all checks. `verdict` must be the evaluation of `sample`.
 pub fn diagnose(sample: &EnsembleSample, verdict: &Verdict, setup: &DiagnosisInputs) -> Diagnosis {
-    let mut checks = vec![
-        configuration(sample, setup),
-        certificates(sample),
-        exposure(sample, setup),
-        disk_space(sample),
-        disk_sync(sample),
-        volumes(sample),
-        descriptors(sample),
-        backup(sample),
-        counters(sample),
-    ];
-    // The first check takes whatever the verdict found that has no topic of its own.
-    let has_topic = |finding: &Finding| checks.iter().any(|check| check.findings.contains(finding));
-    let remaining = verdict
-        .findings
-        .iter()
-        .filter(|one| !has_topic(one))
-        .cloned();
-    let mut quorum = Check::new("quorum", Ok(verdict.quorum.clone()), remaining.collect());
-    if verdict.state == HealthState::Unavailable {
-        quorum.outcome = CheckOutcome::Warning;
-    }
-    checks.insert(0, quorum);
+    Survey::new(sample.clone()).diagnose(verdict, setup)
+}
 
-    let count = |outcome| checks.iter().filter(|one| one.outcome == outcome).count();
-    let (warnings, skipped) = (count(CheckOutcome::Warning), count(CheckOutcome::Skipped));
-    let state = match verdict.state {
-        HealthState::Healthy if warnings > 0 => HealthState::Degraded,
-        state => state,
-    };
-    let passed = checks.len() - warnings - skipped;
-    let summary = match state {
-        HealthState::Unavailable => verdict.summary.clone(),
-        _ => format!(
-            "{state}: {passed} of {} checks passed, {warnings} with warnings, {skipped} skipped.",
-            checks.len()
-        ),
-    };
-    Diagnosis {
-        state,
-        summary,
-        checks,
+impl Survey {
+    /// Runs all checks. `verdict` must be the evaluation of this survey.
+    pub fn diagnose(&self, verdict: &Verdict, setup: &DiagnosisInputs) -> Diagnosis {
+        let sample = self.sample();
+        let mut checks = vec![
+            configuration(sample, setup),
+            certificates(sample),
+            exposure(sample, setup),
+            disk_space(sample),
+            disk_sync(sample),
+            volumes(sample),
+            descriptors(sample),
+            backup(sample),
+            counters(sample),
+            data(self),
+        ];
+        // The first check takes whatever the verdict found that has no topic of its own.
+        let has_topic =
+            |finding: &Finding| checks.iter().any(|check| check.findings.contains(finding));
+        let remaining = verdict
+            .findings
+            .iter()
+            .filter(|one| !has_topic(one))
+            .cloned();
+        let mut quorum = Check::new("quorum", Ok(verdict.quorum.clone()), remaining.collect());
+        // The data check may have taken the finding that explains a member's absence.
+        let has_absentee = verdict
+            .members
+            .iter()
+            .any(|one| one.presence == Presence::Down);
+        if verdict.state == HealthState::Unavailable || has_absentee {
+            quorum.outcome = CheckOutcome::Warning;
+        }
+        checks.insert(0, quorum);
+
+        let count = |outcome| checks.iter().filter(|one| one.outcome == outcome).count();
+        let (warnings, skipped) = (count(CheckOutcome::Warning), count(CheckOutcome::Skipped));
+        let state = match verdict.state {
+            HealthState::Healthy if warnings > 0 => HealthState::Degraded,
+            state => state,
+        };
+        let passed = checks.len() - warnings - skipped;
+        let summary = match state {
+            HealthState::Unavailable => verdict.summary.clone(),
+            _ => format!(
+                "{state}: {passed} of {} checks passed, {warnings} with warnings, {skipped} skipped.",
+                checks.len()
+            ),
+        };
+        Diagnosis {
+            state,
+            summary,
+            checks,
+        }
     }
 }
 
@@ -397,11 +415,27 @@ fn counters(sample: &EnsembleSample) -> Check {
     Check::new("counters", examined, findings)
 }
 
+fn data(survey: &Survey) -> Check {
+    let (sample, integrity) = (survey.sample(), survey.integrity());
+    let known = &integrity.members;
+    let intact = known.iter().filter(|one| !one.state.is_fault()).count();
+    let members = known.len().max(sample.members.len() + sample.unknown.len());
+    let examined = match known.is_empty() {
+        true => Err("no member reports it"),
+        false => Ok(format!("{intact} of {members} members report intact data")),
+    };
+    Check::new(
+        "data",
+        examined,
+        integrity::findings(&integrity, sample.has_quorum()),
+    )
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
     use crate::testing::{change, ensemble, set_metric, stop};
-    use crate::{FourLetterReply, evaluate, parse_conf};
+    use crate::{FourLetterReply, Metrics, evaluate, parse_conf};
 
     fn names(diagnosis: &Diagnosis, outcome: CheckOutcome) -> Vec<&'static str> {
         let matching = diagnosis.checks.iter().filter(|one| one.outcome == outcome);
@@ -448,6 +482,7 @@ mod tests {
             change(&mut sample, id, |report| {
                 report.conf = FourLetterReply::Received(parse_conf(&format!("tickTime={id}000")));
                 report.sequence = Some(("/queue".to_owned(), 7));
+                report.health_metrics = Metrics::parse("data_state{state=\"disputed\"}\t1");
             });
         }
         let setup = DiagnosisInputs {
@@ -457,7 +492,7 @@ mod tests {
         let diagnosis = run(&sample, &setup);
         assert_eq!(
             diagnosis.summary,
-            "Degraded: 1 of 10 checks passed, 9 with warnings, 0 skipped."
+            "Degraded: 1 of 11 checks passed, 10 with warnings, 0 skipped."
         );
         for check in &diagnosis.checks[1..] {
             assert_eq!(check.findings.len(), 1, "{check:?}");

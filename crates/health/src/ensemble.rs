@@ -78,10 +78,7 @@ enum MemberSampleJson {
 impl MemberSample {
     /// Returns the name used in messages: `server.2 (zk2:2181)`.
     pub fn name(&self) -> String {
-        match self.id {
-            Some(id) => format!("server.{id} ({})", self.address),
-            None => self.address.clone(),
-        }
+        member_name(self.id, Some(&self.address))
     }
 
     /// Whether the member could not be queried, so that nothing is known about its state.
@@ -112,6 +109,14 @@ impl MemberSample {
     }
 }
 
+pub(crate) fn member_name(id: Option<i64>, address: Option<&str>) -> String {
+    match (id, address) {
+        (Some(id), Some(address)) => format!("server.{id} ({address})"),
+        (Some(id), None) => format!("server.{id}"),
+        (None, address) => address.unwrap_or_default().to_owned(),
+    }
+}
+
 impl EnsembleSample {
     /// Returns the members that have a report.
     pub fn serving(&self) -> impl Iterator<Item = (&MemberSample, &ServerReport)> {
@@ -123,6 +128,11 @@ impl EnsembleSample {
     pub fn leader(&self) -> Option<(&MemberSample, &ServerReport)> {
         let mut leaders = self.serving().filter(|(_, report)| report.is_leader());
         leaders.next().filter(|_| leaders.next().is_none())
+    }
+
+    /// Whether the ensemble processes requests. A server leads, follows or observes only while a quorum exists.
+    pub(crate) fn has_quorum(&self) -> bool {
+        !self.in_quorum.is_empty() || self.serving().any(|(_, report)| !report.is_read_only())
     }
 
     /// Whether the sample is of a single standalone server.

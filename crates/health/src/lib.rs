@@ -1,6 +1,6 @@
 //! Parses server reports and evaluates the health of an ensemble, without any I/O.
 //!
-//! A caller collects one [`ServerReport`] per member into an [`EnsembleSample`] and passes it to [`evaluate`]. `zooid status`,
+//! A caller collects one [`ServerReport`] per member into a [`Survey`] and calls [`Survey::evaluate`]. `zooid status`,
 //! `zooid doctor` and `GET /v1/members` differ only in how they collect the reports.
 
 pub mod activity;
@@ -10,12 +10,15 @@ mod diagnosis;
 mod elections;
 mod ensemble;
 mod finding;
+mod integrity;
 mod metrics;
 mod quorum;
 mod redact;
 mod report;
 mod resources;
+mod split_brain;
 mod status;
+mod survey;
 #[cfg(any(test, feature = "testing"))]
 pub mod testing;
 pub mod transfer;
@@ -30,6 +33,7 @@ pub use ensemble::{
     EnsembleSample, MemberSample, MemberSummary, SIZES, colocated_client_port, lag,
 };
 pub use finding::{Finding, Level, merge as merge_findings, worst};
+pub use integrity::{srvr_data_fault, srvr_data_state};
 pub use metrics::Metrics;
 pub use quorum::Presence;
 pub use redact::{redact_config, redact_metrics};
@@ -39,5 +43,6 @@ pub use report::{
     parse_srvr, srvr_mode, srvr_zxid,
 };
 pub use status::Status;
+pub use survey::Survey;
 pub use verdict::{HealthState, MemberVerdict, Verdict, evaluate};
 pub use whitelist::{WHITELIST, whitelist_findings};

@@ -37,6 +37,12 @@ impl Metrics {
         let names = self.0.keys();
         names.filter_map(move |name| Some((name.as_str(), labels(name, metric)?)))
     }
+
+    /// Returns the value of `label` in each series of `metric` that is 1.
+    pub(crate) fn active_labels(&self, metric: &str, label: &str) -> impl Iterator<Item = String> {
+        let active = self.0.keys().filter(|name| self.number(name) == Some(1));
+        active.filter_map(move |name| labels(name, metric)?.remove(label))
+    }
 }
 
 /// Formats an age in the largest unit of which it has at least two.

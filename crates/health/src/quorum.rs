@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use zooid_model::api::integrity::{Integrity, MemberDataState};
 pub use zooid_model::api::members::Presence;
 use zooid_proto::members::{Membership, Role};
 
@@ -14,6 +15,10 @@ pub(crate) struct QuorumStatus {
     /// The ID in `membership` of each of `EnsembleSample::members`.
     pub(crate) ids: Vec<Option<i64>>,
     presence: BTreeMap<i64, Presence>,
+    /// The members whose data is incomplete or may be wrong, even if they are up.
+    doubtful: BTreeSet<i64>,
+    /// Whether the servers belong to several ensembles, so that their numbers mean nothing.
+    pub(crate) is_split: bool,
     /// Whether the ensemble processes requests.
     pub(crate) is_available: bool,
     /// Whether `membership` is known to contain all voters.
@@ -21,11 +26,29 @@ pub(crate) struct QuorumStatus {
 }
 
 impl QuorumStatus {
-    pub(crate) fn of(sample: &EnsembleSample) -> QuorumStatus {
+    pub(crate) fn of(sample: &EnsembleSample, integrity: &Integrity) -> QuorumStatus {
         let (membership, ids) = sample.voting_view();
         let all = membership.members.keys();
         let mut presence: BTreeMap<_, _> = all.map(|id| (*id, Presence::Unknown)).collect();
+        let mut doubtful = BTreeSet::new();
+        for id in &sample.unknown {
+            let fault = integrity.fault_of(Some(*id), None);
+            doubtful.extend(fault.map(|_| *id));
+            if fault == Some(MemberDataState::Foreign) {
+                presence.insert(*id, Presence::Down);
+            }
+        }
         for (member, id) in sample.members.iter().zip(&ids) {
+            if integrity
+                .fault_of(member.id, Some(&member.address))
+                .is_some()
+                || member
+                    .report
+                    .as_ref()
+                    .is_ok_and(|one| one.still_differs() == Some(true))
+            {
+                doubtful.extend(*id);
+            }
             let observed = match &member.report {
                 Ok(report) if !report.is_read_only() => Presence::Up,
                 Err(ProbeFailure::Unknown(_)) => continue,
@@ -34,9 +57,6 @@ impl QuorumStatus {
             presence.extend(id.map(|id| (id, observed)));
         }
         presence.extend(sample.in_quorum.iter().map(|id| (*id, Presence::Up)));
-        // A server leads, follows or observes only while a quorum exists.
-        let is_available = !sample.in_quorum.is_empty()
-            || sample.serving().any(|(_, report)| !report.is_read_only());
         let mut reported_voters =
             (sample.serving()).filter_map(|(_, one)| one.metric("quorum_size"));
         let has_all_voters = sample.membership.is_some()
@@ -46,7 +66,9 @@ impl QuorumStatus {
             membership,
             ids,
             presence,
-            is_available,
+            doubtful,
+            is_available: sample.has_quorum(),
+            is_split: !integrity.groups.is_empty(),
             has_all_voters,
         };
         quorum.infer_unknown_voters(sample);
@@ -98,6 +120,7 @@ impl QuorumStatus {
         });
         if let [(_, Some(id))] = idle.collect::<Vec<_>>()[..]
             && sample.in_quorum.is_empty()
+            && !self.doubtful.contains(id)
         {
             self.presence.insert(*id, Presence::Up);
         }
@@ -133,6 +156,13 @@ impl QuorumStatus {
         let mut up = self.voters(Presence::Up);
         up.retain(|id| Some(*id) != stopped);
         self.has_all_voters && zooid_zab::is_quorum(&self.membership, &up)
+    }
+
+    /// Like [`holds_without`](Self::holds_without), but counts only the voters whose data is not in doubt.
+    pub(crate) fn is_intact_without(&self, stopped: Option<i64>) -> bool {
+        let mut up = self.voters(Presence::Up);
+        up.retain(|id| Some(*id) != stopped && !self.doubtful.contains(id));
+        zooid_zab::is_quorum(&self.membership, &up)
     }
 
     /// Whether the sample leaves the state of some voters open. That includes an ensemble that serves although the

@@ -105,6 +105,14 @@ impl ServerReport {
         self.mismatches = self.metric("digest_mismatches_count").or(self.mismatches);
     }
 
+    /// Whether the digest mismatches have continued since the baseline, or `None` if nothing was written since.
+    pub(crate) fn still_differs(&self) -> Option<bool> {
+        let (count, before) = self.mismatches.zip(self.before)?;
+        // A restart resets the counter, which invalidates the baseline.
+        let is_valid = before.mismatches <= count && before.zxid < self.zxid;
+        is_valid.then_some(before.mismatches < count)
+    }
+
     /// Returns this sample as a baseline for a later one.
     pub fn baseline(&self) -> Option<DigestMismatchBaseline> {
         Some(DigestMismatchBaseline {
@@ -363,6 +371,11 @@ pub fn srvr_zxid(text: &str) -> Option<i64> {
     zooid_model::id::parse_hex(field(text, "Zxid")?)
 }
 
+/// Returns the server ID in a response to `srvr zooid`.
+pub(crate) fn srvr_server_id(text: &str) -> Option<i64> {
+    field(text, "Server ID")?.parse().ok()
+}
+
 /// Parses the response to `srvr` or `srvr zooid`.
 ///
 /// # Errors
@@ -392,7 +405,7 @@ pub fn parse_srvr(text: &str) -> Result<ServerReport, ProbeFailure> {
         nodes: count("Node count"),
         connections: count("Connections"),
         outstanding: number("Outstanding"),
-        server_id: number("Server ID"),
+        server_id: srvr_server_id(text),
         role_since_ms: number("Role since"),
         mismatches: number("Digest mismatches"),
         sequence: field(text, "Sequence numbers left").and_then(|value| {

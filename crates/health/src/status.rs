@@ -3,12 +3,14 @@
 use std::collections::BTreeMap;
 
 use serde::Serialize;
+use zooid_model::api::integrity::Integrity;
 
 use crate::backup::BackupHealth;
 use crate::elections::LastElection;
 use crate::ensemble::{EnsembleSample, MemberSummary, SIZES};
 use crate::finding::Finding;
 use crate::quorum::Presence;
+use crate::survey::Survey;
 use crate::verdict::{HealthState, Verdict};
 
 /// The document that `zooid status --json` prints.
@@ -19,6 +21,7 @@ pub struct Status<'a> {
     survives_one_loss: bool,
     summary: &'a str,
     members: Vec<MemberStatus>,
+    integrity: Integrity,
     backup: Option<BackupHealth>,
     last_election: Option<LastElection>,
     sizes: BTreeMap<&'static str, Option<i64>>,
@@ -48,6 +51,12 @@ struct ServingStatus {
 impl<'a> Status<'a> {
     /// Combines a sample with the verdict on it.
     pub fn new(sample: &EnsembleSample, verdict: &'a Verdict) -> Status<'a> {
+        Status::of(&Survey::new(sample.clone()), verdict)
+    }
+
+    /// Combines a survey with the verdict on it.
+    pub fn of(survey: &Survey, verdict: &'a Verdict) -> Status<'a> {
+        let sample = survey.sample();
         let members = sample.members.iter().zip(&verdict.members);
         let members = members.map(|(member, verdict)| MemberStatus {
             summary: member.summary(),
@@ -67,6 +76,7 @@ impl<'a> Status<'a> {
             survives_one_loss: verdict.survives_one_loss,
             summary: &verdict.summary,
             members: members.collect(),
+            integrity: survey.integrity(),
             backup: BackupHealth::of(sample),
             last_election: LastElection::of(sample),
             sizes: SIZES.map(|(_, name)| (name, sample.size(name))).into(),

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::fmt;
 
 use serde::Serialize;
+use zooid_model::api::integrity::Integrity;
 
 use crate::backup::BackupHealth;
 use crate::consistency;
@@ -11,7 +12,8 @@ use crate::ensemble::{EnsembleSample, MemberSample};
 use crate::finding::{Finding, Level, merge};
 use crate::quorum::{Presence, QuorumStatus};
 use crate::report::{ProbeFailure, ServerImplementation};
-use crate::{resources, whitelist};
+use crate::survey::Survey;
+use crate::{integrity, resources, split_brain, whitelist};
 
 /// Members are sampled at slightly different times, so a smaller lag is not significant.
 const MAX_LAG: i64 = 1000;
@@ -80,40 +82,56 @@ impl Verdict {
     }
 }
 
-/// Evaluates the health of an ensemble.
+/// Evaluates the health of an ensemble from the reports of its serving members. [`Survey::evaluate`] also considers
+/// the others.
 pub fn evaluate(sample: &EnsembleSample) -> Verdict {
-    let quorum = QuorumStatus::of(sample);
-    let located = sample.members.iter().zip(&quorum.ids);
-    let located = located.map(|(member, id)| evaluate_member(sample, &quorum, *id, Some(member)));
-    let unlocated =
-        (sample.unknown.iter()).map(|id| evaluate_member(sample, &quorum, Some(*id), None));
-    let members: Vec<MemberVerdict> = located.chain(unlocated).collect();
-    let survives_one_loss = quorum.is_available && members.iter().all(|one| one.may_stop);
+    Survey::new(sample.clone()).evaluate()
+}
 
-    let mut findings = availability(sample, &quorum, &members);
-    for check in resources::CHECKS {
-        findings.extend(resources::run(sample, check));
-    }
-    findings.extend(BackupHealth::of(sample).and_then(|backup| backup.finding()));
-    findings.extend(whitelist::missing_metrics(sample));
-    let findings = merge(findings);
+impl Survey {
+    /// Evaluates the health of the ensemble.
+    pub fn evaluate(&self) -> Verdict {
+        let (sample, integrity) = (self.sample(), self.integrity());
+        let quorum = QuorumStatus::of(sample, &integrity);
+        let located = sample.members.iter().zip(&quorum.ids);
+        let located =
+            located.map(|(member, id)| evaluate_member(sample, &quorum, *id, Some(member)));
+        let unlocated =
+            (sample.unknown.iter()).map(|id| evaluate_member(sample, &quorum, Some(*id), None));
+        let members: Vec<MemberVerdict> = located.chain(unlocated).collect();
+        let survives_one_loss = quorum.is_available && members.iter().all(|one| one.may_stop);
 
-    let state = match findings.iter().any(|one| one.level.is_warning()) {
-        _ if !quorum.is_available => HealthState::Unavailable,
-        true => HealthState::Degraded,
-        false => HealthState::Healthy,
-    };
-    let description = describe_quorum(sample, &quorum, survives_one_loss);
-    Verdict {
-        state,
-        survives_one_loss,
-        summary: match is_unobserved(sample) {
-            true => format!("Unknown: {description}"),
-            false => format!("{state}: {description}"),
-        },
-        quorum: description,
-        members,
-        findings,
+        let mut findings = Vec::from_iter(integrity::waiting(&integrity));
+        findings.extend(integrity::findings(&integrity, quorum.is_available));
+        findings.extend(absent_members(sample, &integrity, &quorum, &members));
+        match quorum.is_split {
+            true => findings.insert(0, split_brain::finding(&split_brain::groups(self))),
+            false => findings.extend(replication(sample, &quorum, &members)),
+        }
+        for check in resources::CHECKS {
+            findings.extend(resources::run(sample, check));
+        }
+        findings.extend(BackupHealth::of(sample).and_then(|backup| backup.finding()));
+        findings.extend(whitelist::missing_metrics(sample));
+        let findings = merge(findings);
+
+        let state = match findings.iter().any(|one| one.level.is_warning()) {
+            _ if !quorum.is_available => HealthState::Unavailable,
+            true => HealthState::Degraded,
+            false => HealthState::Healthy,
+        };
+        let description = describe_quorum(sample, &integrity, &quorum, survives_one_loss);
+        Verdict {
+            state,
+            survives_one_loss,
+            summary: match is_unobserved(sample) {
+                true => format!("Unknown: {description}"),
+                false => format!("{state}: {description}"),
+            },
+            quorum: description,
+            members,
+            findings,
+        }
     }
 }
 
@@ -134,6 +152,8 @@ fn evaluate_member(
         || member.is_some_and(|member| sample.is_observer(member));
     let (may_stop, reason) = if !quorum.is_available {
         (false, "no member is known to be serving")
+    } else if quorum.is_split {
+        (false, "the servers belong to different ensembles")
     } else if sample.is_standalone() {
         (false, "it is the only server")
     } else if is_observer {
@@ -150,6 +170,8 @@ fn evaluate_member(
         }
     } else if presence == Presence::Down {
         (true, "it is already down")
+    } else if !quorum.is_intact_without(id) {
+        (false, "too few of the other voters have intact data")
     } else if report.is_some_and(|report| report.is_leader()) {
         (
             true,
@@ -165,10 +187,27 @@ fn evaluate_member(
     }
 }
 
-fn describe_quorum(sample: &EnsembleSample, quorum: &QuorumStatus, survives: bool) -> String {
+fn describe_quorum(
+    sample: &EnsembleSample,
+    integrity: &Integrity,
+    quorum: &QuorumStatus,
+    survives: bool,
+) -> String {
     let (up, voters) = (quorum.voters(Presence::Up).len(), quorum.voter_count());
+    if quorum.is_split {
+        let count = integrity.groups.len();
+        return format!("split brain. The servers form {count} separate ensembles.");
+    }
+    if !integrity.waiting_for.is_empty() {
+        let names = integrity::server_names(&integrity.waiting_for);
+        return format!("no quorum, waiting for {names}.");
+    }
     if !quorum.is_available {
-        return if sample.members.iter().any(is_running) {
+        let has_fault =
+            |one: &MemberSample| integrity.fault_of(one.id, Some(&one.address)).is_some();
+        return if !quorum.has_all_voters && matches!(&sample.members[..], [only] if has_fault(only)) {
+            "this member does not serve, and the others were not queried."
+        } else if sample.members.iter().any(is_running) {
             "servers are running but have no quorum."
         } else if is_unobserved(sample) {
             "no server could be queried."
@@ -208,16 +247,21 @@ fn is_unobserved(sample: &EnsembleSample) -> bool {
     !sample.members.iter().any(is_running) && sample.members.iter().any(MemberSample::is_unknown)
 }
 
-/// Returns the findings about the quorum, roles and replication.
-fn availability(
+/// Returns a finding for each member without a report, unless the state of its data explains that.
+fn absent_members(
     sample: &EnsembleSample,
+    integrity: &Integrity,
     quorum: &QuorumStatus,
     members: &[MemberVerdict],
 ) -> Vec<Finding> {
     let mut findings = Vec::new();
     let (located, unlocated) = members.split_at(sample.members.len());
     for (member, verdict) in sample.members.iter().zip(located) {
-        if let Err(failure) = &member.report {
+        if let Err(failure) = &member.report
+            && integrity
+                .fault_of(member.id, Some(&member.address))
+                .is_none()
+        {
             findings.push(failed_member(
                 member.name(),
                 failure,
@@ -227,6 +271,9 @@ fn availability(
         }
     }
     for (id, verdict) in sample.unknown.iter().zip(unlocated) {
+        if integrity.fault_of(Some(*id), None).is_some() {
+            continue;
+        }
         let failure = ProbeFailure::Unknown("its client address is unknown".to_owned());
         let mut finding = failed_member(format!("server.{id}"), &failure, verdict.presence, quorum);
         if verdict.presence != Presence::Down {
@@ -238,9 +285,18 @@ fn availability(
         }
         findings.push(finding);
     }
-    findings.extend(consistency::shared_addresses(sample));
+    findings
+}
+
+/// Returns the findings about the quorum, roles and replication of a single ensemble.
+fn replication(
+    sample: &EnsembleSample,
+    quorum: &QuorumStatus,
+    members: &[MemberVerdict],
+) -> Vec<Finding> {
+    let mut findings = Vec::from_iter(consistency::shared_addresses(sample));
     if quorum.is_available && !sample.is_standalone() {
-        findings.extend(quorum_size(quorum, members));
+        findings.extend(quorum_size(quorum));
         // A member without a report may be the leader, and its absence already explains missing followers.
         if sample.serving().count() == members.len() && quorum.has_all_voters {
             let roles = consistency::roles(sample).into_iter();
@@ -328,14 +384,15 @@ fn failed_member(
 }
 
 /// Warns if the membership is unknown, or too small to tolerate a failure.
-fn quorum_size(quorum: &QuorumStatus, members: &[MemberVerdict]) -> Option<Finding> {
-    let all_up = quorum.voters(Presence::Up).len() == quorum.voter_count();
+fn quorum_size(quorum: &QuorumStatus) -> Option<Finding> {
+    let up = quorum.voters(Presence::Up);
+    let all_up = up.len() == quorum.voter_count();
     let (text, advice) = if !quorum.has_all_voters {
         (
             "the membership could not be read, so other voters may be down",
             "pass the addresses of all members, their zoo.cfg (-c), or credentials that can open a session",
         )
-    } else if all_up && !members.iter().all(|one| one.may_stop) {
+    } else if all_up && !up.iter().all(|id| quorum.holds_without(Some(*id))) {
         (
             "all voters are up, but a single failure loses the quorum",
             "add a voter: three tolerate one failure, five tolerate two",
@@ -394,6 +451,18 @@ mod tests {
             "Degraded: 2 of 3 voters up, 1 observer. One more failure loses quorum."
         );
         assert_eq!(verdict.findings.len(), 1, "{verdict:?}");
+    }
+
+    #[test]
+    fn the_leader_cannot_stop_while_a_follower_keeps_diverging() {
+        let mut sample = ensemble();
+        change(&mut sample, 1, |report| {
+            report.before = report.baseline();
+            (report.zxid, report.mismatches) = (report.zxid + 1, Some(1));
+        });
+        let verdict = evaluate(&sample);
+        assert_eq!(may_stop(&verdict), [true, false, false, true]);
+        assert_eq!(verdict.warnings().count(), 1, "{verdict:?}");
     }
 
     #[test]

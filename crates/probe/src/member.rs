@@ -109,6 +109,11 @@ impl MemberProbe {
         Ok(report)
     }
 
+    /// Returns the unparsed response to `srvr zooid`.
+    pub(crate) async fn srvr_text(&self) -> Option<String> {
+        self.send(SRVR).await.ok()
+    }
+
     async fn optional<T>(
         &self,
         wanted: bool,

@@ -9,7 +9,7 @@ use tokio::time;
 use zooid_client::{Client, Options, Security};
 use zooid_health::{
     AnonymousAccess, DigestMismatchBaseline, EnsembleSample, MemberSample, ProbeFailure,
-    ServerReport, colocated_client_port, conf_membership,
+    ServerReport, Survey, colocated_client_port, conf_membership,
 };
 use zooid_proto::address::join;
 use zooid_proto::members::{Member, Membership};
@@ -33,6 +33,8 @@ pub struct Prober {
     /// The mismatch counters from before the last sessions were opened.
     baselines: HashMap<String, DigestMismatchBaseline>,
     membership: Option<Membership>,
+    /// The membership that each address has reported.
+    views: HashMap<String, Membership>,
     /// The membership in the configuration file, which may be outdated.
     configured: Option<Membership>,
     /// The client port assumed for members whose `server.N` line names none.
@@ -93,6 +95,7 @@ impl Prober {
             responders: BTreeMap::new(),
             baselines: HashMap::new(),
             membership: None,
+            views: HashMap::new(),
             configured: Some(file.membership).filter(|all| !all.members.is_empty()),
             client_port: file.client_port,
             file_client_port: file.client_port,
@@ -150,6 +153,36 @@ impl Prober {
         }
         self.identify().await;
         self.sample(ProbeDepth::All).await
+    }
+
+    /// Like [`inspect`](Prober::inspect), but also collects the state of the members that do not serve, and each
+    /// member's view of the membership.
+    pub async fn survey(&mut self) -> Survey {
+        let survey = self.survey_once().await;
+        // Members that were sampled before and after a reconfiguration resemble two ensembles.
+        match survey.integrity().groups.is_empty() {
+            true => survey,
+            false => self.survey_once().await,
+        }
+    }
+
+    async fn survey_once(&mut self) -> Survey {
+        self.views.clear();
+        let mut survey = Survey::new(self.inspect().await);
+        for (address, membership) in self.views.drain() {
+            survey.add_membership(&address, membership);
+        }
+        let mut tasks = JoinSet::new();
+        for member in &survey.sample().members {
+            if member.report == Err(ProbeFailure::NotServing) {
+                let probe = self.probe(&member.address);
+                tasks.spawn(async move { Some((probe.srvr_text().await?, probe.address)) });
+            }
+        }
+        for (response, address) in tasks.join_all().await.into_iter().flatten() {
+            survey.add_idle_response(&address, &response);
+        }
+        survey
     }
 
     /// Samples the members whose addresses are known.
@@ -329,7 +362,7 @@ impl Prober {
             }
             if let Some((id, membership)) = report.conf.get().and_then(conf_membership) {
                 self.confirm(address, id);
-                self.update_membership(membership);
+                self.update_membership(address, membership);
                 continue;
             }
             is_complete = false;
@@ -348,9 +381,11 @@ impl Prober {
         self.ids.insert(address.to_owned(), id);
     }
 
-    /// Keeps the newest membership if the members disagree.
-    fn update_membership(&mut self, membership: Membership) {
-        if Some(membership.version) >= self.membership.as_ref().map(|own| own.version) {
+    /// Keeps the newest membership if the members disagree, and the largest among those of one version.
+    fn update_membership(&mut self, address: &str, membership: Membership) {
+        self.views.insert(address.to_owned(), membership.clone());
+        let rank = |membership: &Membership| (membership.version, membership.members.len());
+        if Some(rank(&membership)) >= self.membership.as_ref().map(rank) {
             self.membership = Some(membership);
         }
     }
@@ -496,10 +531,10 @@ impl Prober {
         for (result, address) in tasks.join_all().await {
             match result {
                 Ok((id_bits, membership)) => {
-                    opened.push((address, id_bits));
                     if let Some(membership) = membership {
-                        self.update_membership(membership);
+                        self.update_membership(&address, membership);
                     }
+                    opened.push((address, id_bits));
                 }
                 Err(why) => refused.push((address, why)),
             }

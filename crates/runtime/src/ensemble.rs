@@ -42,8 +42,8 @@ use zooid_node::transfer::{IncomingSnapshot, OutgoingSnapshot};
 use zooid_node::{ClockReading, CoreRequest, ServerState, Settings};
 use zooid_store::epochs::Epochs;
 use zooid_zab::{
-    ConnId, DiskOp, DiskOpId, Effect, Input, LearnerStatus, LogSyncPolicy, PeerSettings, Port,
-    RecoveredPeerState, Role, Sid, SyncReport,
+    ConnId, DataState, DiskOp, DiskOpId, Effect, Input, LearnerStatus, LogSyncPolicy, PeerSettings,
+    Port, RecoveredPeerState, Role, Sid, SyncReport,
 };
 
 /// The default number of transactions cached for learners that fall behind. Java caches 500 and
@@ -189,6 +189,8 @@ pub struct EnsembleEngine {
     member_state: Arc<Mutex<MemberState>>,
     /// When the status was last published, in monotonic milliseconds.
     published_ms: i64,
+    /// Whether that status has a recovering member. The end of a recovery is published without delay.
+    shows_recovery: bool,
 }
 
 impl EnsembleEngine {
@@ -204,17 +206,20 @@ impl EnsembleEngine {
     ) -> EnsembleEngine {
         let (leadership, leadership_requests) = mpsc::channel(1);
         let election_log = ElectionLog::new(member.peer().election_cause(), clock.now());
+        let mut roles = RoleHistory::new(election_log, net.entrance.hosts.clone(), leadership);
+        roles.data = Some(member.peer().data_status());
         let member_state = Arc::new(Mutex::new(MemberState {
             status: member.peer().status(),
             leading_since_ms: None,
             elections: 1,
-            roles: RoleHistory::new(election_log, net.entrance.hosts.clone(), leadership),
+            roles,
             observers: Vec::new(),
             counted_before: BTreeMap::new(),
         }));
         EnsembleEngine {
             member_state,
             published_ms: i64::MIN,
+            shows_recovery: false,
             member,
             settings: shared.settings.clone(),
             shared,
@@ -501,7 +506,8 @@ impl Engine for EnsembleEngine {
         // Coalesce the turn's output into one batch for the log and one write per member.
         self.flush_appends();
         self.links.values_mut().for_each(PeerConnHandle::flush);
-        self.show(false);
+        // Without a leader there are no heartbeats, so the next turn may be far away.
+        self.show(!self.shared.is_running() || self.shows_recovery);
         Ok(self.stopped)
     }
 
@@ -698,10 +704,15 @@ impl EnsembleEngine {
         }
         let status = self.member.peer().status();
         let observers = self.observers(&status.learners);
+        let data = self.member.peer().data_status();
+        let is_recovering = |state: &DataState| matches!(state, DataState::Recovering(_));
+        self.shows_recovery =
+            is_recovering(&data.state) || data.members.values().any(is_recovering);
         let mut seen = self.member_state.lock();
         let is_there = |conn: &ConnId| self.links.contains_key(conn);
         seen.counted_before.retain(|conn, _| is_there(conn));
         seen.observers = observers;
+        seen.data = Some(data);
         if status.role == Role::Looking && seen.status.role != Role::Looking {
             seen.elections += 1;
         }

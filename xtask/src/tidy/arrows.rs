@@ -122,6 +122,7 @@ const LAYERS: &[Layer] = &[
                 "http",
                 "keeper-codec",
                 "kerberos",
+                "model",
                 "node",
                 "proto",
                 "sasl",

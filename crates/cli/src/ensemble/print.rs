@@ -52,7 +52,14 @@ pub(crate) fn wrap(out: &mut String, prefix: &str, text: &str, width: usize) {
     let mut line = prefix.to_owned();
     let indent = prefix.chars().count();
     let mut is_empty = true;
-    for word in text.split_whitespace() {
+    // A command between backticks stays on one line, so that it can be copied.
+    let is_balanced = text.matches('`').count().is_multiple_of(2);
+    let mut is_command = false;
+    let words = text.split(|c: char| {
+        is_command ^= is_balanced && c == '`';
+        c.is_whitespace() && !is_command
+    });
+    for word in words.filter(|word| !word.is_empty()) {
         if !is_empty && line.chars().count() + word.chars().count() >= width {
             let _ = writeln!(out, "{}", line.trim_end());
             line = " ".repeat(indent);

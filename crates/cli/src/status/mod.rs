@@ -6,7 +6,7 @@ use std::process::ExitCode;
 
 use clap::Args;
 use serde::Serialize;
-use zooid_health::{EnsembleSample, HealthState, Status, Verdict, evaluate};
+use zooid_health::{EnsembleSample, HealthState, Status, Verdict};
 use zooid_probe::hosts::find_member;
 
 use crate::ensemble::args::{EnsembleArgs, finish, state_code};
@@ -51,14 +51,14 @@ pub(crate) fn run(args: StatusArgs) -> anyhow::Result<ExitCode> {
 
 fn status(args: &StatusArgs) -> anyhow::Result<u8> {
     let mut prober = args.ensemble.prober()?;
-    let sample = block_on(prober.inspect())?;
-    let verdict = evaluate(&sample);
+    let survey = block_on(prober.survey())?;
+    let verdict = survey.evaluate();
     if let Some(member) = &args.may_stop {
-        return may_stop(&sample, &verdict, member, args.json);
+        return may_stop(survey.sample(), &verdict, member, args.json);
     }
     match args.json {
-        true => print_json(&Status::new(&sample, &verdict))?,
-        false => print(&print::text(&sample, &verdict))?,
+        true => print_json(&Status::of(&survey, &verdict))?,
+        false => print(&print::text(&survey, &verdict))?,
     }
     Ok(state_code(verdict.state))
 }

@@ -2,20 +2,22 @@
 
 use zooid_health::{
     BackupHealth, EnsembleSample, HealthState, LastElection, MemberSample, MemberVerdict, Presence,
-    ProbeFailure, Verdict,
+    ProbeFailure, Survey, Verdict,
 };
+use zooid_model::api::integrity::Integrity;
 
 use crate::ensemble::print::{SCREEN_WIDTH, marked_findings, wrap};
 use crate::text::{self, ColumnAlignment, table};
 
-pub(super) fn text(sample: &EnsembleSample, verdict: &Verdict) -> String {
+pub(super) fn text(survey: &Survey, verdict: &Verdict) -> String {
+    let (sample, integrity) = (survey.sample(), survey.integrity());
     let located = sample.members.iter().map(|one| (one.id, Some(one)));
     let unlocated = sample.unknown.iter().map(|id| (Some(*id), None));
     let mut members: Vec<_> = located.chain(unlocated).zip(&verdict.members).collect();
     members.sort_by_key(|((id, _), _)| id.unwrap_or(i64::MAX));
     let rows = members
         .into_iter()
-        .map(|((id, member), verdict)| row(sample, id, member, verdict));
+        .map(|((id, member), verdict)| row(sample, &integrity, id, member, verdict));
     let head = [
         ColumnAlignment::Number("id"),
         ColumnAlignment::Text("address"),
@@ -28,7 +30,7 @@ pub(super) fn text(sample: &EnsembleSample, verdict: &Verdict) -> String {
     ];
     let lines = table(head, &rows.collect::<Vec<_>>(), SCREEN_WIDTH);
     let mut out = format!("{}\n\n{}\n", verdict.summary, lines.join("\n"));
-    if verdict.state != HealthState::Unavailable {
+    if verdict.state != HealthState::Unavailable && integrity.groups.is_empty() {
         out.push('\n');
         wrap(&mut out, "", &sample.describe_size(), SCREEN_WIDTH);
         if let Some(election) = LastElection::of(sample) {
@@ -52,10 +54,12 @@ pub(super) fn text(sample: &EnsembleSample, verdict: &Verdict) -> String {
 
 fn row(
     sample: &EnsembleSample,
+    integrity: &Integrity,
     id: Option<i64>,
     member: Option<&MemberSample>,
     verdict: &MemberVerdict,
 ) -> [String; 8] {
+    let fault = integrity.fault_of(id, member.map(|one| one.address.as_str()));
     let or_unknown = |value: Option<String>| value.unwrap_or_else(|| "?".to_owned());
     let id = or_unknown(id.map(|id| id.to_string()));
     let address = or_unknown(member.map(|one| text::shown(&one.address)));
@@ -72,15 +76,19 @@ fn row(
             Presence::Down if is_waiting => "WAITING",
             Presence::Down => "DOWN",
         };
-        return [&id, &address, role, "-", "-", "-", "-", stop].map(str::to_owned);
+        let role = fault.map_or(role.to_owned(), |state| state.name().to_uppercase());
+        return [&id, &address, &role, "-", "-", "-", "-", stop].map(str::to_owned);
     };
     let sessions = report.clients.get().map(|clients| clients.sessions);
+    let lag = sample
+        .lag_of(report)
+        .filter(|_| integrity.groups.is_empty());
     [
         id,
         address,
         text::shown(&report.mode),
         text::shown(&report.to_string()),
-        or_unknown(sample.lag_of(report).map(|lag| lag.to_string())),
+        or_unknown(lag.map(|lag| lag.to_string())),
         sessions.unwrap_or(report.connections).to_string(),
         or_unknown(report.disk.map(|disk| text::bytes(disk.total()))),
         stop.to_owned(),
@@ -89,7 +97,6 @@ fn row(
 
 #[cfg(test)]
 mod tests {
-    use zooid_health::evaluate;
     use zooid_health::testing::{ensemble, set_metric, stop};
 
     use super::*;
@@ -100,7 +107,8 @@ mod tests {
         stop(&mut sample, 2);
         set_metric(&mut sample, 3, "synced_followers", "1");
         sample.members[0].address = format!("{}.example.com:2181", "zookeeper-".repeat(9));
-        let screen = text(&sample, &evaluate(&sample));
+        let survey = Survey::new(sample);
+        let screen = text(&survey, &survey.evaluate());
         let too_wide = screen.lines().find(|line| text::width(line) > SCREEN_WIDTH);
         assert_eq!(too_wide, None, "{screen}");
         assert!(

@@ -1,9 +1,32 @@
 //! `GET /v1/members`: the health of the ensemble and of each member.
 
 use super::common::present;
+use super::integrity::Integrity;
 use crate::id::HexId;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
+
+/// The ensemble, as its members report it, and the state of their data.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[non_exhaustive]
+pub struct EnsembleHealth {
+    /// The verdict and the members.
+    #[serde(flatten)]
+    pub ensemble: Members,
+    /// The state of the members' data.
+    #[serde(default)]
+    pub integrity: Integrity,
+}
+
+impl EnsembleHealth {
+    /// Combines the two parts of the response.
+    pub fn new(ensemble: Members, integrity: Integrity) -> EnsembleHealth {
+        EnsembleHealth {
+            ensemble,
+            integrity,
+        }
+    }
+}
 
 /// The ensemble, as its members report it.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]

@@ -11,6 +11,7 @@ pub mod changes;
 mod common;
 pub mod elections;
 pub mod history;
+pub mod integrity;
 pub mod links;
 pub mod members;
 pub mod metrics;

@@ -6,7 +6,7 @@ use std::time::Duration;
 use anyhow::{Context as _, bail};
 use zooid_client::{Tls, is_refusal};
 use zooid_config::{AdminHttps, Config, TlsConfig};
-use zooid_health::srvr_mode;
+use zooid_health::{srvr_data_fault, srvr_mode};
 use zooid_http::client::Request;
 use zooid_probe::four_letter_word;
 use zooid_runtime::security;
@@ -23,7 +23,7 @@ const MAX_QUOTED_CHARS: usize = 200;
 /// A container probe.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Probe {
-    /// The server answers. It does so without a quorum too, and a restart would not help then.
+    /// The server answers. It also does so while it recovers or has no quorum, and a restart would not help then.
     Live,
     /// The server serves reads and writes.
     Ready,
@@ -45,7 +45,14 @@ impl Probe {
         let tls = tls.map(|port| unverified_context(&port.tls)).transpose()?;
         let tls = tls.map(|context| Tls::new(move |host| context.connect_unverified(host)));
         // `srvr` needs no whitelist entry.
-        match four_letter_word(&endpoint.address(), "srvr", tls.as_ref(), timeout).await {
+        let address = endpoint.address();
+        let ask = |word| four_letter_word(&address, word, tls.as_ref(), timeout);
+        match ask("srvr").await {
+            // The longer response reads the disk, so it is requested only to explain a failure.
+            Ok(answer) if self == Probe::Ready && srvr_mode(&answer).is_none() => {
+                let details = ask("srvr zooid\n").await.unwrap_or_default();
+                self.evaluate(None, &srvr_data_fault(&details).unwrap_or(answer))
+            }
             Ok(answer) => self.evaluate(srvr_mode(&answer), &answer),
             // A server that rejects the probe's certificate has answered.
             Err(error) if is_refusal(&error) => match self {

@@ -8,14 +8,15 @@ use tokio::task::JoinSet;
 use tokio::time::timeout;
 use zooid_health::{
     EnsembleSample, FourLetterReply, MemberSample, Metrics, ProbeFailure, ServerImplementation,
-    ServerReport, colocated_client_port, parse_srvr,
+    ServerReport, Survey, colocated_client_port, parse_srvr, srvr_data_fault,
 };
+use zooid_model::api::integrity::MemberDataState;
 use zooid_proto::members::{Member, Membership};
 use zooid_zab::Role;
 
 use crate::admin::ask::CommandContext;
 use crate::admin::others::{CandidateAddress, candidate_addresses};
-use crate::admin::{member, responses, text};
+use crate::admin::{data_metrics, health_metrics, member, responses, text};
 use crate::state::{MemberState, Server};
 
 /// The limit for all queries to one member.
@@ -24,36 +25,70 @@ const QUERY_TIMEOUT: Duration = Duration::from_secs(2);
 /// Bounds the work for a membership that is far too large by mistake.
 const MAX_MEMBERS: usize = 100;
 
-/// Samples the ensemble, or this server if it is standalone.
+/// A member's report, and its unparsed response if it does not serve.
+type Observation = (MemberSample, Option<String>);
+
+/// Returns the part of [`survey`] that the serving members report.
 pub async fn sample(server: &Server) -> EnsembleSample {
+    survey(server, |_| true).await.sample().clone()
+}
+
+/// Surveys this server, and the other members that `is_queried` selects.
+pub async fn survey(server: &Server, is_queried: impl Fn(&Member) -> bool) -> Survey {
     let Some(seen) = server.member_state() else {
-        return EnsembleSample {
-            members: vec![observe_self(server, None)],
+        return Survey::new(EnsembleSample {
+            members: vec![observe_self(server, None).0],
             ..EnsembleSample::default()
-        };
+        });
     };
-    let mut membership = member::in_force(server);
-    if membership.members.is_empty() {
-        // The active membership is known only after the first synchronisation.
-        membership = server.config.membership.clone().unwrap_or_default();
-    }
+    let membership = membership(server);
     let own_id = seen.status.sid;
-    let mut members = observe_peers(server, &membership, own_id).await;
+    let mut queried = membership.clone();
+    queried
+        .members
+        .retain(|id, one| *id == own_id || is_queried(one));
+    let mut observed = query_peers(server, &queried, own_id).await;
     // A server that is joining or has been removed is not a member.
     let own = membership.members.get(&own_id);
-    members.extend(own.map(|own| observe_self(server, Some(own))));
-    members.sort_by_key(|member| member.id);
-    let is_located = |id: &i64| members.iter().any(|member| member.id == Some(*id));
+    observed.extend(own.map(|own| observe_self(server, Some(own))));
+    observed.sort_by_key(|(member, _)| member.id);
+    let is_located = |id: &i64| observed.iter().any(|(member, _)| member.id == Some(*id));
     let listed = membership.members.keys().copied();
     // The queries took time, in which the quorum may have been lost.
     let seen = server.member_state().unwrap_or(seen);
-    EnsembleSample {
+    let mut survey = Survey::new(EnsembleSample {
         unknown: listed.filter(|id| !is_located(id)).collect(),
-        members,
+        members: observed.iter().map(|(member, _)| member.clone()).collect(),
         membership: Some(membership),
         in_quorum: in_quorum(&seen),
         has_digests: true,
         ..EnsembleSample::default()
+    });
+    for (member, response) in observed {
+        if let Some(response) = response {
+            survey.add_idle_response(&member.address, &response);
+        }
+    }
+    survey
+}
+
+/// Returns the active membership, or the configured one before the first synchronisation.
+pub fn membership(server: &Server) -> Membership {
+    let active = member::in_force(server);
+    // The tree of a foreign member may list the hosts of another ensemble.
+    let is_foreign =
+        data_metrics::state_of(server.member_state().as_ref()) == MemberDataState::Foreign;
+    match active.members.is_empty() || is_foreign {
+        true => server.config.membership.clone().unwrap_or_default(),
+        false => active,
+    }
+}
+
+/// Explains why its data keeps this member from serving, if it does.
+pub fn data_fault(server: &Server) -> Option<String> {
+    match data_metrics::state_of(server.member_state().as_ref()).is_fault() {
+        true => srvr_data_fault(&health_metrics::idle_lines(server)),
+        false => None,
     }
 }
 
@@ -74,7 +109,7 @@ pub fn in_quorum(seen: &MemberState) -> BTreeSet<i64> {
     }
 }
 
-fn observe_self(server: &Server, config: Option<&Member>) -> MemberSample {
+fn observe_self(server: &Server, config: Option<&Member>) -> Observation {
     let listed = config.and_then(|config| {
         candidate_addresses(server, config)
             .first()
@@ -87,7 +122,7 @@ fn observe_self(server: &Server, config: Option<&Member>) -> MemberSample {
         argument: responses::ZOOID_ARGUMENT,
         now: server.clock.now(),
     };
-    MemberSample {
+    let member = MemberSample {
         address: (listed.or(bound.map(|address| address.to_string()))).unwrap_or_default(),
         id: server.config.ensemble.as_ref().map(|ensemble| ensemble.sid),
         // A leader with `leaderServes=no` runs without serving.
@@ -95,7 +130,12 @@ fn observe_self(server: &Server, config: Option<&Member>) -> MemberSample {
             true => parse_srvr(&text::srvr(&responses::server_stats(&ask))),
             false => Err(ProbeFailure::NotServing),
         },
-    }
+    };
+    let response = member
+        .report
+        .is_err()
+        .then(|| health_metrics::idle_lines(server));
+    (member, response)
 }
 
 /// Queries the other members concurrently, and omits those whose client address is unknown.
@@ -104,6 +144,11 @@ pub async fn observe_peers(
     membership: &Membership,
     own_id: i64,
 ) -> Vec<MemberSample> {
+    let observed = query_peers(server, membership, own_id).await;
+    observed.into_iter().map(|(member, _)| member).collect()
+}
+
+async fn query_peers(server: &Server, membership: &Membership, own_id: i64) -> Vec<Observation> {
     let own = membership.members.get(&own_id);
     let peers = membership.members.values().filter(|one| one.id != own_id);
     let mut tasks = JoinSet::new();
@@ -128,7 +173,7 @@ async fn observe_peer(
     id: i64,
     configured: Vec<CandidateAddress>,
     guesses: Vec<CandidateAddress>,
-) -> Option<MemberSample> {
+) -> Option<Observation> {
     let observation = |place: &CandidateAddress, report| MemberSample {
         address: place.to_string(),
         id: Some(id),
@@ -137,34 +182,38 @@ async fn observe_peer(
     let attempts = async {
         let mut first_failure = None;
         for place in &configured {
-            let report = match query(place).await {
+            let (report, response) = match query(place).await {
                 // The address is this server's or another member's, so the assumed port was wrong.
                 Err(error) if error.kind() == ErrorKind::AddrInUse => continue,
-                Ok(Ok(report)) if report.server_id.is_some_and(|other| other != id) => continue,
-                Ok(report) => report,
-                Err(error) => Err(failure(&error)),
+                Ok((Ok(report), _)) if report.server_id.is_some_and(|other| other != id) => {
+                    continue;
+                }
+                Ok(reply) => reply,
+                Err(error) => (Err(failure(&error)), None),
             };
             if matches!(report, Ok(_) | Err(ProbeFailure::NotServing)) {
-                return Some(observation(place, report));
+                return Some((observation(place, report), response));
             }
-            first_failure.get_or_insert(observation(place, report));
+            first_failure.get_or_insert((observation(place, report), None));
         }
         for place in &guesses {
-            if let Ok(Ok(report)) = query(place).await
+            if let Ok((Ok(report), _)) = query(place).await
                 && report.server_id == Some(id)
             {
-                return Some(observation(place, Ok(report)));
+                return Some((observation(place, Ok(report)), None));
             }
         }
         first_failure
     };
     timeout(QUERY_TIMEOUT, attempts).await.unwrap_or_else(|_| {
         let failure = ProbeFailure::Unreachable("no answer in time".to_owned());
-        Some(observation(configured.first()?, Err(failure)))
+        Some((observation(configured.first()?, Err(failure)), None))
     })
 }
 
-async fn query(place: &CandidateAddress) -> io::Result<Result<ServerReport, ProbeFailure>> {
+async fn query(
+    place: &CandidateAddress,
+) -> io::Result<(Result<ServerReport, ProbeFailure>, Option<String>)> {
     let mut text = place.send_command("srvr zooid\n").await?;
     if text.is_empty() {
         // A server that closes before it has read the argument can lose its response to the reset.
@@ -177,7 +226,8 @@ async fn query(place: &CandidateAddress) -> io::Result<Result<ServerReport, Prob
         let response = place.send_command("mntr").await.ok();
         report.set_metrics(FourLetterReply::parse(response.as_deref(), Metrics::parse));
     }
-    Ok(report)
+    let response = report.is_err().then_some(text);
+    Ok((report, response))
 }
 
 fn failure(error: &io::Error) -> ProbeFailure {

@@ -3,7 +3,7 @@
 use crate::admin::ask::CommandContext;
 use crate::admin::commands::{self, NOT_SERVING, ServingRequirement};
 use crate::admin::responses;
-use crate::admin::{keeper, listing};
+use crate::admin::{health_metrics, keeper, listing};
 use crate::state::Server;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -62,9 +62,7 @@ fn text(ask: &CommandContext<'_>, name: &str) -> Option<String> {
         ServingRequirement::Needed(instead) if !ask.server.shared.is_serving() => {
             let mut text = instead.to_owned();
             if name == "srvr" && responses::has_zooid_argument(ask) {
-                // `zooid recover` uses this to find the most up-to-date member after quorum loss.
-                let zxid = ask.server.shared.tree.read().last_processed_zxid();
-                text += &format!("Zxid: 0x{zxid:x}\n");
+                text += &health_metrics::idle_lines(ask.server);
             }
             Some(text)
         }

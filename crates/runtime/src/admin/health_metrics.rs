@@ -3,9 +3,11 @@
 //! `srvr` needs no authentication, so nothing here may depend on paths, data or clients.
 
 use crate::admin::metrics::{METRICS, MetricSource, MetricsSnapshot};
-use crate::admin::own;
 use crate::admin::value::Fields;
+use crate::admin::{own, text};
 use crate::platform::is_volatile;
+use crate::state::Server;
+use zooid_http::prometheus::write_labels;
 
 const GAUGES: [&str; 5] = [
     "quorum_size",
@@ -28,6 +30,19 @@ const ZOOID_GAUGES: [&str; 10] = [
     "backup_writes",
 ];
 
+/// The metrics that a member also reports while it does not serve.
+const DATA_METRICS: [&str; 9] = [
+    "data_state",
+    "data_recovery",
+    "peer_data_state",
+    "waiting_for_member",
+    "writes_possibly_lost",
+    "data_repairs_total",
+    "scrub_repairs_total",
+    "scrub_repair_pending",
+    "preserved_data_bytes",
+];
+
 /// Returns the metrics under the names that `mntr zooid` gives them with the default provider.
 pub(super) fn collect(at: &MetricsSnapshot<'_>) -> Fields {
     let mut out = Fields::default();
@@ -41,22 +56,8 @@ pub(super) fn collect(at: &MetricsSnapshot<'_>) -> Fields {
             out.add(metric.name, value);
         }
     }
-    for metric in own::OWN
-        .iter()
-        .filter(|own| ZOOID_GAUGES.contains(&own.name))
-    {
-        for sample in (metric.samples)(at) {
-            let name = match sample.labels.first() {
-                Some((label, value)) => format!("{}{{{label}=\"{value}\"}}", metric.name),
-                None => metric.name.to_owned(),
-            };
-            match metric.name {
-                // An election usually takes less than a second.
-                "last_election_duration_seconds" => out.add(name, sample.value),
-                _ => out.add(name, sample.value as i64),
-            }
-        }
-    }
+    add_own(at, &ZOOID_GAUGES, &mut out);
+    add_own(at, &DATA_METRICS, &mut out);
     for (peers, days) in at.server.security.days_left() {
         out.add(format!("{peers}_certificate_days_left"), days);
     }
@@ -71,4 +72,32 @@ pub(super) fn collect(at: &MetricsSnapshot<'_>) -> Fields {
         }
     }
     out
+}
+
+/// Returns the lines that `srvr zooid` adds to the response of a server that does not serve.
+pub(super) fn idle_lines(server: &Server) -> String {
+    // `zooid recover` uses the zxid to find the most up-to-date member after quorum loss.
+    let zxid = server.shared.tree.read().last_processed_zxid();
+    let mut lines = format!("Zxid: 0x{zxid:x}\n");
+    if let Some(ensemble) = &server.config.ensemble {
+        lines += &format!("Server ID: {}\n", ensemble.sid);
+    }
+    let mut metrics = Fields::default();
+    let at = MetricsSnapshot::now(server, server.clock.now());
+    add_own(&at, &DATA_METRICS, &mut metrics);
+    lines + &text::lines(&metrics, "zk_", "\t")
+}
+
+fn add_own(at: &MetricsSnapshot<'_>, names: &[&str], out: &mut Fields) {
+    for metric in own::OWN.iter().filter(|own| names.contains(&own.name)) {
+        for sample in (metric.samples)(at) {
+            let mut name = metric.name.to_owned();
+            write_labels(&mut name, &sample.labels, "");
+            match metric.name {
+                // An election usually takes less than a second.
+                "last_election_duration_seconds" => out.add(name, sample.value),
+                _ => out.add(name, sample.value as i64),
+            }
+        }
+    }
 }

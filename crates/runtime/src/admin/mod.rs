@@ -18,6 +18,7 @@ pub mod ask;
 pub mod cluster;
 pub mod commands;
 pub mod connections;
+mod data_metrics;
 mod election_metrics;
 pub mod environment;
 pub mod fourletter;

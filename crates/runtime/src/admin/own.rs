@@ -1,6 +1,7 @@
 //! Defines the Zooid-specific metrics, which `/metrics` and `mntr zooid` report.
 
 use crate::admin::connections;
+use crate::admin::data_metrics as data;
 use crate::admin::election_metrics as elections;
 use crate::admin::metric_family::{Labels, MetricFamily, MetricType, Sample, histogram};
 use crate::admin::metrics::MetricsSnapshot;
@@ -66,6 +67,16 @@ own! {
     Counter election_resubmitted_requests_total { "" }, |at| elections::failover(at, |stats| &stats.requests_resubmitted), "Requests in flight that this member sent again after an election.";
     Counter session_lease_waits_total { "" }, |at| elections::failover(at, |stats| &stats.lease_waits), "Session lease renewals that a client had to wait for.";
     Counter session_lease_timeouts_total { "" }, |at| elections::failover(at, |stats| &stats.lease_timeouts), "Connections closed because their session's lease could not be renewed.";
+    Gauge data_state { "state" }, data::state, "1 for the state of this server's data, 0 for the others: intact, founding, recovering, foreign or disputed.";
+    Gauge data_recovery { "cause" }, data::recovery, "1 while this member is recovering, otherwise absent. cause is empty, damaged, outdated or diverged.";
+    Gauge peer_data_state { "member, state" }, data::peer_states, "1 for the data state of each connected Zooid member, as this member sees it.";
+    Gauge waiting_for_member { "member" }, data::waiting_for, "1 for each absent voter that this member waits for, because it may have the only copy of acknowledged writes.";
+    Gauge writes_possibly_lost { "after_zxid" }, data::possibly_lost, "1 if the ensemble resumed without an intact copy of the writes after this zxid. Absent otherwise, and after a restart.";
+    Counter data_repairs_total { "" }, data::repairs, "Recoveries that this member has completed, including those after an empty start.";
+    Counter scrub_repairs_total { "" }, data::scrub_repairs, "Times that this server has rewritten missing or damaged files from memory.";
+    Gauge scrub_repair_pending { "" }, data::scrub_repair_pending, "1 while this server has found such files and not yet rewritten them.";
+    Counter scrub_passes_total { "" }, data::scrub_passes, "Completed checksum passes over the files that a restart needs.";
+    Gauge preserved_data_bytes { "copy, reason" }, data::preserved, "Size of each copy that this server has kept of removed data. reason is replaced, damaged, or uncommitted after an ordinary election or power failure.";
     Gauge log_since_snapshot_bytes { "" }, log_backlog, "Log written since the last complete snapshot, which a restart would replay.";
     Gauge disk_free_bytes { "dir" }, free, "Disk space available to this server. dir is data (snapshots) or log.";
     Counter audit_lines_total { "result" }, audit, "Audit log lines, if auditing is enabled. result is written or lost.";

@@ -9,7 +9,7 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 use tokio::sync::mpsc::{self, Sender};
 use zooid_node::ClockReading;
-use zooid_zab::{ElectionCause, Role};
+use zooid_zab::{DataStatus, ElectionCause, Role};
 
 /// The number of changes retained. Each election adds three.
 const MAX_CHANGES: usize = 300;
@@ -22,6 +22,8 @@ pub struct RoleHistory {
     pub election_log: ElectionLog,
     /// The hosts of the other members, also of those that the membership lists with a wildcard.
     pub(crate) hosts: Arc<PeerHosts>,
+    /// The state of this member's data, or `None` if the history belongs to no member.
+    pub(crate) data: Option<DataStatus>,
     /// Passes an operator's request to the member.
     pub(crate) leadership: Sender<LeadershipRequest>,
 }
@@ -53,6 +55,7 @@ impl RoleHistory {
             changes: VecDeque::new(),
             election_log,
             hosts,
+            data: None,
             leadership,
         }
     }

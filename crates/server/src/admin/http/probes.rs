@@ -10,7 +10,7 @@ use zooid_zab::{Role, is_quorum};
 /// The text of a positive or a negative response.
 pub(super) type ProbeResult = Result<String, String>;
 
-/// Whether the core is running.
+/// Whether the core is running. A restart would not help a member that recovers, waits or is foreign.
 pub(super) fn liveness(server: &Server) -> ProbeResult {
     match server.core.is_closed() {
         false => Ok("lives".to_owned()),
@@ -23,6 +23,9 @@ pub(super) fn is_ready(server: &Server) -> ProbeResult {
     let shared = &server.shared;
     if shared.is_serving() || shared.is_running() {
         return Ok(format!("serves as {}", member::mode(server)));
+    }
+    if let Some(fault) = cluster::data_fault(server) {
+        return Err(fault);
     }
     Err(match server.member_state() {
         None => "this server is stopping".to_owned(),
@@ -42,7 +45,7 @@ pub(super) async fn may_stop(server: &Server) -> ProbeResult {
         return Err("this server is standalone: no other server can serve its clients".to_owned());
     };
     let own_id = seen.status.sid;
-    let membership = member::in_force(server);
+    let membership = cluster::membership(server);
     let mut voters = membership.clone();
     voters
         .members
@@ -50,7 +53,9 @@ pub(super) async fn may_stop(server: &Server) -> ProbeResult {
     if !voters.members.contains_key(&own_id) {
         return Ok("this member has no vote".to_owned());
     }
-    if !server.shared.is_running() {
+    let has_fault = cluster::data_fault(server).is_some();
+    // A member that its data keeps out may stop, provided that the others serve.
+    if !server.shared.is_running() && !has_fault {
         return Err(
             "this member has no leader: the ensemble has no quorum, or this one has lost it"
                 .to_owned(),
@@ -58,13 +63,20 @@ pub(super) async fn may_stop(server: &Server) -> ProbeResult {
     }
     let mut up = BTreeSet::new();
     let mut reasons = BTreeMap::new();
-    if matches!(seen.status.role, Role::Leading { .. }) {
+    let is_leader = matches!(seen.status.role, Role::Leading { .. });
+    // A leader knows its followers, but not which of them share a dispute with it.
+    let asks_peers = !is_leader || has_fault;
+    let survey = cluster::survey(server, |one| {
+        asks_peers && one.role == MemberRole::Participant
+    })
+    .await;
+    if is_leader {
         up = cluster::in_quorum(&seen);
     } else {
         // A follower notices a stalled leader only after syncLimit, so it counts only voters that respond now.
-        for peer in cluster::observe_peers(server, &voters, own_id).await {
+        for peer in &survey.sample().members {
             let Some(id) = peer.id else { continue };
-            let reason = match peer.report {
+            let reason = match &peer.report {
                 Ok(report) if report.is_leader() || report.mode == "follower" => {
                     up.insert(id);
                     continue;
@@ -74,6 +86,10 @@ pub(super) async fn may_stop(server: &Server) -> ProbeResult {
             };
             reasons.insert(id, format!("{id} ({}: {reason})", peer.address));
         }
+    }
+    for (id, reason) in survey.unreliable_peers(own_id) {
+        up.remove(&id);
+        reasons.insert(id, format!("{id} ({reason})"));
     }
     up.remove(&own_id);
     let others = voters.members.keys().filter(|id| **id != own_id);

@@ -17,7 +17,7 @@ use zooid_model::api::changes::{ChangeEvent, Heartbeat, StateEvent, StreamEnd};
 use zooid_model::api::elections::{Elections, LeaderTransfer};
 use zooid_model::api::history::History;
 use zooid_model::api::links::Links;
-use zooid_model::api::members::Members;
+use zooid_model::api::members::EnsembleHealth;
 use zooid_model::api::metrics::MetricsHistory;
 use zooid_model::api::nodes::{
     AclUpdate, Children, DeletedNodes, MissingNode, MultiResults, Node, NodeAcl, Operation, WhoAmI,
@@ -247,7 +247,7 @@ fn sessions_and_recipes(document: &mut Document) {
 #[rustfmt::skip]
 fn ensemble(document: &mut Document) {
     for (path, summary, response) in [
-        ("/v1/members", "Get the health of the ensemble and its members", document.json::<Members>("The members")),
+        ("/v1/members", "Get the health of the ensemble and its members", document.json::<EnsembleHealth>("The members")),
         ("/v1/elections", "List past epochs and this server's role changes", document.json::<Elections>("The elections")),
         ("/v1/metrics/history", "Get recent values of this server's main metrics", document.json::<MetricsHistory>("The samples")),
         ("/v1/links", "List replication links and write-fenced subtrees", document.json::<Links>("The links")),

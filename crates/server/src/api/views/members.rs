@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use tokio::sync::Mutex;
 use zooid_health::{
     DigestMismatchBaseline, EnsembleSample, HealthState, MemberSample, MemberVerdict, ServerReport,
-    evaluate,
+    Survey,
 };
 use zooid_model::api::members::{self as wire, EnsembleState, MemberReport, ServerKind};
 use zooid_model::id::HexId;
@@ -23,13 +23,13 @@ pub(super) struct MembersView(Mutex<Cache>);
 
 #[derive(Default)]
 struct Cache {
-    response: Option<(Instant, wire::Members)>,
+    response: Option<(Instant, wire::EnsembleHealth)>,
     /// Each member's last two samples with different zxids, to tell whether its digest mismatches continue.
     baselines: BTreeMap<Option<i64>, [DigestMismatchBaseline; 2]>,
 }
 
 impl MembersView {
-    pub(super) async fn show(&self, server: &Server) -> wire::Members {
+    pub(super) async fn show(&self, server: &Server) -> wire::EnsembleHealth {
         let mut cache = self.0.lock().await;
         if let Some((at, response)) = &cache.response
             && at.elapsed() < CACHE_TTL
@@ -37,8 +37,8 @@ impl MembersView {
             return response.clone();
         }
         let now_ms = server.clock.now().wall_ms;
-        let mut sample = cluster::sample(server).await;
-        for member in &mut sample.members {
+        let mut survey = cluster::survey(server, |_| true).await;
+        for member in survey.members_mut() {
             if let Ok(report) = &mut member.report
                 && let Some(current) = report.baseline()
             {
@@ -49,14 +49,15 @@ impl MembersView {
                 report.before = Some(*older);
             }
         }
-        let response = describe(server, &sample, now_ms);
+        let response =
+            wire::EnsembleHealth::new(describe(server, &survey, now_ms), survey.integrity());
         cache.response = Some((Instant::now(), response.clone()));
         response
     }
 }
 
-fn describe(server: &Server, sample: &EnsembleSample, now_ms: i64) -> wire::Members {
-    let verdict = evaluate(sample);
+fn describe(server: &Server, survey: &Survey, now_ms: i64) -> wire::Members {
+    let (sample, verdict) = (survey.sample(), survey.evaluate());
     let located = sample.members.iter().map(|one| (one.id, Some(one)));
     let unlocated = sample.unknown.iter().map(|id| (Some(*id), None));
     let mut members: Vec<wire::Member> = (located.chain(unlocated).zip(&verdict.members))

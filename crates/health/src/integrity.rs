@@ -1,0 +1,410 @@
+//! Reads the state of each member's data from its own and its peers' metrics, and explains it.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use zooid_model::api::integrity::{Integrity, MemberData, MemberDataState, PreservedData};
+use zooid_model::id::{HexId, parse_hex};
+
+use crate::ensemble::{MemberSample, member_name};
+use crate::finding::{Finding, Level};
+use crate::metrics::Metrics;
+use crate::split_brain;
+use crate::survey::Survey;
+
+/// The reason of a preserved copy that holds only proposals which were never committed.
+const ROUTINE_TRUNCATION: &str = "uncommitted";
+
+impl Survey {
+    /// Returns the state of the members' data.
+    pub fn integrity(&self) -> Integrity {
+        let sample = self.sample();
+        let mut reported = self.faults_seen_by_peers();
+        let mut integrity = Integrity::default();
+        for member in &sample.members {
+            let mut data = self.metrics_of(member).and_then(parse);
+            // A peer's view can be outdated, so it yields to a member that serves or knows of a fault.
+            let is_decided = |data: &MemberData| member.report.is_ok() || data.state.is_fault();
+            if let Some(state) = member.id.and_then(|id| reported.remove(&id))
+                && !data.as_ref().is_some_and(is_decided)
+            {
+                data.get_or_insert_default().state = state;
+            }
+            if let Some(mut data) = data {
+                (data.id, data.address) = (member.id, Some(member.address.clone()));
+                integrity.members.push(data);
+            }
+        }
+        for (id, state) in reported {
+            let mut data = MemberData::default();
+            (data.id, data.state) = (Some(id), state);
+            integrity.members.push(data);
+        }
+        // A recovering member that is cut off from a serving quorum delays nobody else.
+        if !sample.has_quorum() {
+            let awaited = integrity.members.iter().flat_map(|one| &one.waiting_for);
+            integrity.waiting_for = Vec::from_iter(BTreeSet::from_iter(awaited.copied()));
+        }
+        let addresses =
+            |group: &Vec<&MemberSample>| group.iter().map(|one| one.address.clone()).collect();
+        integrity.groups = split_brain::groups(self).iter().map(addresses).collect();
+        integrity
+    }
+
+    /// Returns the members that cannot take over from `id` even if they serve, each with the reason.
+    pub fn unreliable_peers(&self, id: i64) -> BTreeMap<i64, String> {
+        let members = self.integrity().members.into_iter();
+        let faulty = members.filter_map(|data| Some((data.id?, describe_fault(&data)?)));
+        let groups = split_brain::groups(self).into_iter();
+        let others = groups.filter(|group| group.iter().all(|one| one.id != Some(id)));
+        let separate = others.flatten().filter_map(|member| member.id);
+        let separate = separate.map(|id| (id, "belongs to another ensemble".to_owned()));
+        faulty.chain(separate).collect()
+    }
+
+    /// Returns the faults that members report of each other, by server ID.
+    fn faults_seen_by_peers(&self) -> BTreeMap<i64, MemberDataState> {
+        let sample = self.sample();
+        // To a member with another history, the rest of the ensemble looks foreign.
+        let witnesses = (sample.members.iter())
+            .filter(|one| one.report.is_ok() || !sample.has_quorum())
+            .filter_map(|one| self.metrics_of(one))
+            .filter(|metrics| own_state(metrics) != Some(MemberDataState::Foreign));
+        let series = witnesses.flat_map(|metrics| metrics.series("peer_data_state"));
+        let states = series.filter_map(|(_, labels)| {
+            let id = labels.get("member")?.parse().ok()?;
+            Some((id, parse_state(labels.get("state")?)))
+        });
+        let is_member =
+            |id: &i64| (sample.membership.as_ref()).is_none_or(|all| all.members.contains_key(id));
+        states
+            .filter(|(id, state)| state.is_fault() && is_member(id))
+            .collect()
+    }
+}
+
+/// Returns the data state in a response to `srvr zooid`. Apache ZooKeeper and older releases report none.
+pub fn srvr_data_state(response: &str) -> Option<MemberDataState> {
+    own_state(&Metrics::parse(response))
+}
+
+/// Explains why its data keeps a member from serving, given its response to `srvr zooid`.
+pub fn srvr_data_fault(response: &str) -> Option<String> {
+    let data = parse(&Metrics::parse(response))?;
+    let fault = describe_fault(&data)?;
+    let waiting = match data.waiting_for.as_slice() {
+        [] => String::new(),
+        ids => format!("; it waits for {}", server_names(ids)),
+    };
+    Some(format!(
+        "this member {fault}{waiting}. Run `zooid status -c zoo.cfg` for the next step"
+    ))
+}
+
+/// Returns the findings about each member's data.
+pub(crate) fn findings(integrity: &Integrity, has_quorum: bool) -> Vec<Finding> {
+    let mut findings = Vec::new();
+    for data in &integrity.members {
+        let name = member_name(data.id, data.address.as_deref());
+        let mut add = |level, text: String, advice: &str| {
+            findings.push(Finding::new(level, &name, text, advice));
+        };
+        if let Some(text) = describe_fault(data) {
+            add(Level::Blocker, text, remedy(data.state, has_quorum));
+        }
+        if let Some(HexId(zxid)) = data.lost_after {
+            add(
+                Level::Risk,
+                format!(
+                    "writes after zxid 0x{zxid:x} may have been lost, because no intact copy of them was left"
+                ),
+                "check the applications' latest writes; `zooid log -c zoo.cfg -n 20` lists those that remain. \
+                 A restart of the member clears this warning",
+            );
+        }
+        if data.needs_scrub_repair {
+            add(
+                Level::Risk,
+                "has missing or damaged files, and has not yet rewritten them from memory"
+                    .to_owned(),
+                "keep it running. If this persists, check its log and its free disk space",
+            );
+        } else if data.scrub_repairs > 0 {
+            add(
+                Level::Note,
+                format!(
+                    "repaired missing or damaged files from memory ({} since it started)",
+                    times(data.scrub_repairs)
+                ),
+                "check its disk and any job that deletes its files; `zooid verify -c zoo.cfg` checks them again",
+            );
+        }
+        let copies = data.preserved.iter();
+        let copies = copies.filter(|copy| copy.reason != ROUTINE_TRUNCATION);
+        let copies = Vec::from_iter(copies.map(|copy| copy.name.as_str()));
+        if !copies.is_empty() {
+            add(
+                Level::Note,
+                format!("has preserved data in {}", copies.join(", ")),
+                "`zooid verify -c zoo.cfg` lists the copies; delete them once the ensemble is healthy and nothing is missing",
+            );
+        }
+    }
+    findings
+}
+
+/// Names the voters that the ensemble waits for, if any.
+pub(crate) fn waiting(integrity: &Integrity) -> Option<Finding> {
+    let awaited = &integrity.waiting_for;
+    let names = server_names(awaited);
+    let ids = Vec::from_iter(awaited.iter().map(i64::to_string)).join(",");
+    let text = format!("waiting for {names}, which may have the only copy of acknowledged writes");
+    let advice = format!(
+        "start {names}. If that data is gone for good, accept the loss: stop the member with the latest data, and run \
+         `zooid recover -c zoo.cfg --lost {ids}` there, which shows its plan first"
+    );
+    (!awaited.is_empty()).then(|| Finding::new(Level::Blocker, "quorum", text, advice))
+}
+
+pub(crate) fn server_names(ids: &[i64]) -> String {
+    Vec::from_iter(ids.iter().map(|id| member_name(Some(*id), None))).join(" and ")
+}
+
+fn describe_fault(data: &MemberData) -> Option<String> {
+    let why = match (data.state, data.cause.as_deref()) {
+        (state, _) if !state.is_fault() => return None,
+        (MemberDataState::Recovering, Some("empty")) => "it started without data",
+        (MemberDataState::Recovering, Some("damaged")) => "its files are missing or damaged",
+        (MemberDataState::Recovering, Some("outdated")) => {
+            "its disk lacks writes that it has acknowledged"
+        }
+        (MemberDataState::Recovering, Some("diverged")) => {
+            "its data has diverged from the quorum's"
+        }
+        (MemberDataState::Recovering, _) => "its data is incomplete or wrong",
+        (MemberDataState::Foreign, _) => {
+            "its data belongs to another history, so it stays out of the quorum"
+        }
+        (MemberDataState::Disputed, _) => {
+            "its data differs from another member's, and no majority shows which is right"
+        }
+        _ => return Some("reports a data state that this release does not know".to_owned()),
+    };
+    Some(format!("is {}: {why}", data.state.name()))
+}
+
+fn remedy(state: MemberDataState, has_quorum: bool) -> &'static str {
+    match state {
+        MemberDataState::Recovering if has_quorum => {
+            "it synchronises from the leader unaided; stop no other voter until it serves"
+        }
+        MemberDataState::Recovering => {
+            "leave it running and start any voter that is down; it synchronises once there is a leader"
+        }
+        MemberDataState::Foreign if !has_quorum => {
+            "start any voter that is down, and see with `zooid status -c zoo.cfg` which history has a quorum. Then stop \
+             each member whose data you give up, run `zooid reset -c zoo.cfg` there, which preserves a copy, and start it"
+        }
+        MemberDataState::Foreign => {
+            "check that it has the right volume. To keep the other members' data, stop it, run \
+             `zooid reset -c zoo.cfg` there, and start it. To adopt its data, stop all the others and reset those \
+             instead. A reset preserves a copy"
+        }
+        MemberDataState::Disputed => {
+            "start any voter that is down, so that a majority decides. Otherwise compare the members' data, stop the \
+             wrong one, run `zooid reset -c zoo.cfg` there, which preserves a copy, and start it"
+        }
+        _ => "run `zooid status` of the member's release",
+    }
+}
+
+fn times(count: u64) -> String {
+    match count {
+        1 => "once".to_owned(),
+        _ => format!("{count} times"),
+    }
+}
+
+/// Returns what a member reports about its own data, or `None` for Apache ZooKeeper and older releases.
+fn parse(metrics: &Metrics) -> Option<MemberData> {
+    let count = |name: &str| metrics.number(name).map_or(0, i64::unsigned_abs);
+    let mut data = MemberData::default();
+    data.state = own_state(metrics)?;
+    data.cause = metrics.active_labels("data_recovery", "cause").next();
+    let awaited = metrics.active_labels("waiting_for_member", "member");
+    data.waiting_for = awaited.filter_map(|id| id.parse().ok()).collect();
+    let mut lost = metrics.active_labels("writes_possibly_lost", "after_zxid");
+    data.lost_after = lost.find_map(|zxid| parse_hex(&zxid)).map(HexId);
+    data.repairs = count("data_repairs_total");
+    data.scrub_repairs = count("scrub_repairs_total");
+    data.needs_scrub_repair = count("scrub_repair_pending") > 0;
+    for (series, mut labels) in metrics.series("preserved_data_bytes") {
+        let mut copy = PreservedData::default();
+        copy.name = labels.remove("copy").unwrap_or_default();
+        copy.reason = labels.remove("reason").unwrap_or_default();
+        copy.bytes = count(series);
+        data.preserved.push(copy);
+    }
+    Some(data)
+}
+
+fn own_state(metrics: &Metrics) -> Option<MemberDataState> {
+    let name = metrics.active_labels("data_state", "state").next()?;
+    Some(parse_state(&name))
+}
+
+fn parse_state(name: &str) -> MemberDataState {
+    let mut states = MemberDataState::ALL.iter().copied();
+    let known = states.find(|state| state.name() == name);
+    known.unwrap_or(MemberDataState::Unknown)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::testing::{at, change, ensemble, one_blocker, set_metric, stop};
+    use crate::{
+        CheckOutcome, DiagnosisInputs, EnsembleSample, HealthState, Presence, ProbeFailure,
+    };
+
+    const PEER_1_FOREIGN: &str = r#"peer_data_state{member="1",state="foreign"}"#;
+    const PEER_2_FOREIGN: &str = r#"peer_data_state{member="2",state="foreign"}"#;
+    const WAITS_FOR_3: &str = r#"waiting_for_member{member="3"}"#;
+
+    /// Formats the metrics of a member in `state`. Each further series has the value 1.
+    fn response(state: &str, series: &[&str]) -> String {
+        let more: String = series.iter().map(|one| format!("zk_{one}\t1\n")).collect();
+        format!(
+            "zk_data_state{{state=\"disputed\"}}\t0\nzk_data_state{{state=\"{state}\"}}\t1\n{more}"
+        )
+    }
+
+    fn report(sample: &mut EnsembleSample, id: i64, state: &str, series: &[&str]) {
+        let metrics = Metrics::parse(&response(state, series));
+        change(sample, id, |report| report.health_metrics = metrics);
+    }
+
+    /// Surveys `sample` while server 1 runs without serving.
+    fn with_idle(mut sample: EnsembleSample, state: &str, series: &[&str]) -> Survey {
+        sample.members[0].report = Err(ProbeFailure::NotServing);
+        let mut survey = Survey::new(sample);
+        survey.add_idle_response("host1:2181", &response(state, series));
+        survey
+    }
+
+    fn without_quorum() -> EnsembleSample {
+        let mut sample = ensemble();
+        (2..=4).for_each(|id| stop(&mut sample, id));
+        sample
+    }
+
+    fn may_stop(survey: &Survey) -> Vec<bool> {
+        Vec::from_iter(survey.evaluate().members.iter().map(|one| one.may_stop))
+    }
+
+    #[test]
+    fn a_recovering_member_is_one_warning_with_its_cause() {
+        let series = [r#"data_recovery{cause="diverged"}"#, WAITS_FOR_3];
+        let survey = with_idle(ensemble(), "recovering", &series);
+        let verdict = survey.evaluate();
+        one_blocker(
+            &verdict.findings,
+            &["server.1", "is recovering", "diverged"],
+        );
+        assert_eq!(may_stop(&survey), [true, false, false, true]);
+        let checks = survey
+            .diagnose(&verdict, &DiagnosisInputs::default())
+            .checks;
+        let data = checks.iter().find(|one| one.name == "data").unwrap();
+        assert_eq!(
+            (data.outcome, &data.findings),
+            (CheckOutcome::Warning, &verdict.findings)
+        );
+    }
+
+    #[test]
+    fn a_waiting_ensemble_names_the_voter_and_the_override() {
+        let verdict = with_idle(without_quorum(), "recovering", &[WAITS_FOR_3]).evaluate();
+        assert_eq!(
+            verdict.summary,
+            "Unavailable: no quorum, waiting for server.3."
+        );
+        assert!(
+            verdict.findings[0]
+                .advice
+                .contains("`zooid recover -c zoo.cfg --lost 3`")
+        );
+        let reason = srvr_data_fault(&response("recovering", &[WAITS_FOR_3])).unwrap();
+        assert!(reason.contains("waits for server.3"), "{reason}");
+    }
+
+    #[test]
+    fn peers_name_a_foreign_member_whose_address_is_unknown() {
+        let mut sample = ensemble();
+        sample.members.remove(0);
+        sample.unknown = vec![1];
+        set_metric(&mut sample, 3, "synced_followers", "1");
+        report(&mut sample, 2, "intact", &[PEER_1_FOREIGN]);
+        let verdict = Survey::new(sample).evaluate();
+        one_blocker(&verdict.findings, &["server.1: is foreign"]);
+        assert_eq!(verdict.members[3].presence, Presence::Down);
+    }
+
+    #[test]
+    fn a_foreign_member_does_not_accuse_the_others() {
+        for sample in [ensemble(), without_quorum()] {
+            let members = with_idle(sample, "foreign", &[PEER_2_FOREIGN])
+                .integrity()
+                .members;
+            assert_eq!(Vec::from_iter(members.iter().map(|one| one.id)), [Some(1)]);
+        }
+    }
+
+    #[test]
+    fn a_serving_member_with_doubtful_data_cannot_replace_another() {
+        for state in ["disputed", "recovering", "from-a-later-release"] {
+            let mut sample = ensemble();
+            report(&mut sample, 1, state, &[]);
+            let survey = Survey::new(sample);
+            assert_eq!(survey.evaluate().state, HealthState::Degraded);
+            assert_eq!(may_stop(&survey), [true, false, false, true]);
+            assert!(survey.unreliable_peers(3).contains_key(&1));
+        }
+    }
+
+    #[test]
+    fn possibly_lost_writes_are_a_warning_with_the_exact_zxid() {
+        let mut sample = ensemble();
+        let lost = r#"writes_possibly_lost{after_zxid="0xd27309800000001"}"#;
+        report(&mut sample, 3, "intact", &[lost]);
+        let survey = Survey::new(sample);
+        assert!(at(&survey.evaluate().findings, Level::Risk)[0].contains("0xd27309800000001"));
+        assert_eq!(may_stop(&survey), [true; 4]);
+    }
+
+    #[test]
+    fn files_that_await_their_repair_are_a_warning() {
+        let mut sample = ensemble();
+        report(&mut sample, 1, "intact", &["scrub_repair_pending"]);
+        assert_eq!(Survey::new(sample).evaluate().state, HealthState::Degraded);
+    }
+
+    #[test]
+    fn first_starts_finished_repairs_and_routine_truncations_are_no_alarm() {
+        assert_eq!(srvr_data_fault(&response("founding", &[])), None);
+        let mut sample = ensemble();
+        let routine = format!(r#"preserved_data_bytes{{copy="a",reason="{ROUTINE_TRUNCATION}"}}"#);
+        report(&mut sample, 1, "intact", &["data_repairs_total", &routine]);
+        // An outdated view of server 1, and one of a server that is no member.
+        let removed = r#"peer_data_state{member="9",state="foreign"}"#;
+        report(&mut sample, 2, "intact", &[PEER_1_FOREIGN, removed]);
+        assert_eq!(Survey::new(sample.clone()).evaluate().findings, []);
+
+        let damaged = r#"preserved_data_bytes{copy="zooid-replaced.2",reason="damaged"}"#;
+        report(&mut sample, 3, "intact", &["scrub_repairs_total", damaged]);
+        let verdict = Survey::new(sample).evaluate();
+        assert_eq!(
+            (verdict.state, verdict.notes().count()),
+            (HealthState::Healthy, 2)
+        );
+    }
+}

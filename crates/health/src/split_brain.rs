@@ -1,0 +1,199 @@
+//! Detects servers that were sampled as one ensemble but accept writes independently.
+//!
+//! Different leaders alone are an election in progress, and different memberships alone are a rolling change. Only
+//! both together are a split brain.
+
+use std::cmp::Reverse;
+
+use zooid_proto::members::{MemberAddress, Membership, Role};
+
+use crate::elections::Leadership;
+use crate::ensemble::MemberSample;
+use crate::finding::{Finding, Level};
+use crate::report::ServerReport;
+use crate::survey::Survey;
+
+/// What one server believes its ensemble to be.
+struct View<'a> {
+    member: &'a MemberSample,
+    report: &'a ServerReport,
+    membership: Option<&'a Membership>,
+}
+
+/// Returns the servers of each ensemble, the largest group first, or nothing if there is only one.
+pub(crate) fn groups(survey: &Survey) -> Vec<Vec<&MemberSample>> {
+    let serving = survey.sample().serving();
+    let writable = serving.filter(|(_, report)| !report.is_read_only());
+    let views = writable.map(|(member, report)| View {
+        member,
+        report,
+        membership: survey.membership_of(member),
+    });
+    let mut views: Vec<View<'_>> = views.collect();
+    // A group is represented by its first server, which is its leader if that was sampled.
+    views.sort_by_key(|view| !view.report.is_leader());
+    let mut groups: Vec<(&View<'_>, Vec<&MemberSample>)> = Vec::new();
+    for view in &views {
+        let candidates = (groups.iter_mut()).filter(|(first, _)| !first.is_separate_from(view));
+        match candidates.min_by_key(|(first, _)| first.has_other_voters_than(view)) {
+            Some((_, members)) => members.push(view.member),
+            None => groups.push((view, vec![view.member])),
+        }
+    }
+    if groups.len() < 2 {
+        return Vec::new();
+    }
+    groups.sort_by_key(|(_, members)| Reverse(members.len()));
+    groups.into_iter().map(|(_, members)| members).collect()
+}
+
+/// Lists the groups of a split brain.
+pub(crate) fn finding(groups: &[Vec<&MemberSample>]) -> Finding {
+    let describe = |group: &Vec<&MemberSample>| {
+        let names: Vec<String> = group.iter().map(|member| member.name()).collect();
+        format!("[{}]", names.join(", "))
+    };
+    let groups: Vec<String> = groups.iter().map(describe).collect();
+    Finding::new(
+        Level::Blocker,
+        "split brain",
+        format!(
+            "these servers belong to different ensembles, each with its own data: {}",
+            groups.join(" and ")
+        ),
+        "check the addresses. To form one ensemble, choose the group whose data to keep, and stop the other servers. \
+         Run `zooid reset -c zoo.cfg` on those, which preserves a copy. Give all servers the same server.N lines, and \
+         restart those that changed, the kept ones first",
+    )
+}
+
+impl View<'_> {
+    fn is_separate_from(&self, other: &View<'_>) -> bool {
+        if self.is_alias_of(other) {
+            return false;
+        }
+        if self.report.mode == "standalone" || other.report.mode == "standalone" {
+            return true;
+        }
+        if self.report.is_leader() && other.report.is_leader() {
+            // A sole voter has no rival in an election.
+            return self.voter_count() == Some(1) || self.has_other_voters_than(other);
+        }
+        differ(self.leader(), other.leader()) && self.has_other_voters_than(other)
+    }
+
+    /// Whether both addresses reach the same process. Only Zooid provides the evidence.
+    fn is_alias_of(&self, other: &View<'_>) -> bool {
+        let identity = |report: &ServerReport| Some((report.role_since_ms?, report.server_id));
+        identity(self.report).is_some_and(|own| Some(own) == identity(other.report))
+    }
+
+    fn has_other_voters_than(&self, other: &View<'_>) -> bool {
+        let Some((ours, theirs)) = self.membership.zip(other.membership) else {
+            return differ(self.voter_count(), other.voter_count());
+        };
+        // A member may list itself with a wildcard, so one common address is enough.
+        let shares_address = addresses(ours).any(|own| addresses(theirs).any(|one| one == own));
+        !voters(ours).eq(voters(theirs)) || !shares_address
+    }
+
+    fn leader(&self) -> Option<i64> {
+        let reported = Leadership::of(self.report).map(|current| current.leader);
+        reported.or(self.member.id.filter(|_| self.report.is_leader()))
+    }
+
+    fn voter_count(&self) -> Option<i64> {
+        let listed = self.membership.map(|all| all.participants() as i64);
+        listed.or(self.report.metric("quorum_size"))
+    }
+}
+
+fn voters(membership: &Membership) -> impl Iterator<Item = i64> {
+    let members = membership.members.values();
+    members.filter_map(|one| (one.role == Role::Participant).then_some(one.id))
+}
+
+fn addresses(membership: &Membership) -> impl Iterator<Item = &MemberAddress> {
+    membership.members.values().flat_map(|one| &one.addresses)
+}
+
+/// Whether both values are known and unequal.
+fn differ(a: Option<i64>, b: Option<i64>) -> bool {
+    a.zip(b).is_some_and(|(a, b)| a != b)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::testing::{change, ensemble, one_blocker, set_metric};
+
+    /// Surveys an ensemble in which server 1 has the given role and membership.
+    fn survey(mode: &str, membership: &str) -> Survey {
+        let mut sample = ensemble();
+        change(&mut sample, 1, |report| report.mode = mode.to_owned());
+        let common = sample.membership.clone().unwrap();
+        let mut survey = Survey::new(sample);
+        survey.add_membership("host1:2181", Membership::parse(membership, true).unwrap());
+        for id in 2..=4 {
+            survey.add_membership(&format!("host{id}:2181"), common.clone());
+        }
+        survey
+    }
+
+    #[test]
+    fn a_server_of_another_ensemble_is_its_own_group() {
+        for (mode, membership) in [
+            ("standalone", ""),
+            ("leader", "server.1=a:1:2"),
+            ("leader", "server.1=x:1:2\nserver.2=y:1:2\nserver.3=z:1:2"),
+        ] {
+            let verdict = survey(mode, membership).evaluate();
+            let groups = "[server.3 (host3:2181), server.2 (host2:2181), server.4 (host4:2181)] and [server.1 (host1:2181)]";
+            one_blocker(&verdict.findings, &["split brain", groups]);
+            assert_eq!(
+                verdict.summary,
+                "Degraded: split brain. The servers form 2 separate ensembles."
+            );
+            assert!(verdict.members.iter().all(|one| !one.may_stop));
+        }
+    }
+
+    #[test]
+    fn the_number_of_voters_stands_in_for_the_membership() {
+        let mut sample = ensemble();
+        change(&mut sample, 1, |report| report.mode = "leader".to_owned());
+        for (id, voters) in [(1, "1"), (2, "3"), (3, "3"), (4, "3")] {
+            set_metric(&mut sample, id, "quorum_size", voters);
+        }
+        let survey = Survey::new(sample);
+        assert_eq!(survey.integrity().groups[1], ["host1:2181"]);
+        assert_eq!(Vec::from_iter(survey.unreliable_peers(2).into_keys()), [1]);
+    }
+
+    #[test]
+    fn elections_rolling_changes_and_proxies_are_no_split_brain() {
+        for (mode, membership) in [
+            (
+                "leader",
+                "server.1=0.0.0.0:1:2\nserver.2=b:1:2\nserver.3=c:1:2",
+            ),
+            ("follower", "server.1=a:1:2\nserver.3=c:1:2\nserver.5=e:1:2"),
+            ("follower", "server.1=x:1:2\nserver.2=y:1:2\nserver.3=z:1:2"),
+        ] {
+            assert!(groups(&survey(mode, membership)).is_empty(), "{membership}");
+        }
+    }
+
+    #[test]
+    fn two_addresses_of_one_standalone_server_are_one_group() {
+        let mut sample = ensemble();
+        for (id, started) in [(1, 7), (2, 7), (3, 8), (4, 9)] {
+            change(&mut sample, id, |report| {
+                report.mode = "standalone".to_owned();
+                report.role_since_ms = Some(started);
+            });
+        }
+        let groups = Survey::new(sample).integrity().groups;
+        assert_eq!(Vec::from_iter(groups.iter().map(Vec::len)), [2, 1, 1]);
+    }
+}

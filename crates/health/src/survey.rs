@@ -1,0 +1,74 @@
+//! Extends a sample with the responses of members that do not serve, and with each member's view of the membership.
+
+use std::collections::BTreeMap;
+
+use zooid_proto::members::Membership;
+
+use crate::ensemble::{EnsembleSample, MemberSample};
+use crate::metrics::Metrics;
+use crate::report::srvr_server_id;
+
+/// Everything that was collected from an ensemble. New inputs go here, because [`EnsembleSample`] cannot gain a field.
+#[derive(Debug, Clone)]
+pub struct Survey {
+    sample: EnsembleSample,
+    /// The metrics of the members that run without serving, by client address.
+    idle: BTreeMap<String, Metrics>,
+    /// The membership that each member reports, by client address.
+    memberships: BTreeMap<String, Membership>,
+}
+
+impl Survey {
+    /// Starts a survey that has only the reports of serving members.
+    pub fn new(sample: EnsembleSample) -> Survey {
+        Survey {
+            sample,
+            idle: BTreeMap::new(),
+            memberships: BTreeMap::new(),
+        }
+    }
+
+    /// Returns the members' reports.
+    pub fn sample(&self) -> &EnsembleSample {
+        &self.sample
+    }
+
+    /// Returns the members, so that a caller can add the baselines of earlier samples.
+    pub fn members_mut(&mut self) -> &mut [MemberSample] {
+        &mut self.sample.members
+    }
+
+    /// Adds the response to `srvr zooid` of a member that does not serve.
+    pub fn add_idle_response(&mut self, address: &str, response: &str) {
+        let metrics = Metrics::parse(response);
+        self.idle.insert(address.to_owned(), metrics);
+        let members = &mut self.sample.members;
+        // Such a member opens no session, so its server ID may still be unknown.
+        if let Some(id) = srvr_server_id(response)
+            && members.iter().all(|one| one.id != Some(id))
+            && let Some(member) = members.iter_mut().find(|one| one.address == address)
+            && member.id.is_none()
+        {
+            member.id = Some(id);
+            members.sort_by_key(|one| one.id.unwrap_or(i64::MAX));
+            self.sample.unknown.retain(|other| *other != id);
+        }
+    }
+
+    /// Adds the membership that one member reports.
+    pub fn add_membership(&mut self, address: &str, membership: Membership) {
+        self.memberships.insert(address.to_owned(), membership);
+    }
+
+    /// Returns the metrics in a member's response to `srvr zooid`, whether it serves or not.
+    pub(crate) fn metrics_of<'a>(&'a self, member: &'a MemberSample) -> Option<&'a Metrics> {
+        match &member.report {
+            Ok(report) => Some(&report.health_metrics),
+            Err(_) => self.idle.get(&member.address),
+        }
+    }
+
+    pub(crate) fn membership_of(&self, member: &MemberSample) -> Option<&Membership> {
+        self.memberships.get(&member.address)
+    }
+}
