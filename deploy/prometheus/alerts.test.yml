@@ -518,3 +518,134 @@ tests:
             exp_annotations:
               summary: "two cannot read the services of a.example."
               runbook_url: docs/alerts.md#zookeeperdnsstale
+
+  - name: ZooKeeperSplitBrain
+    interval: 1m
+    input_series:
+      - {series: 'leader_uptime{job="zookeeper", instance="zk1", cluster="bad"}', values: '1x20'}
+      - {series: 'leader_uptime{job="zookeeper", instance="zk2", cluster="bad"}', values: '_x5 1x15'}
+      - {series: 'data_state{job="zookeeper", instance="zk3", cluster="bad", state="intact"}', values: '_x5 1x15'}
+      - {series: 'leader_uptime{job="zookeeper", instance="zk4", cluster="good"}', values: '1x20'}
+      - {series: 'data_state{job="zookeeper", instance="zk4", cluster="good", state="intact"}', values: '1x20'}
+      - {series: 'data_repairs_total{job="zookeeper", instance="zk4", cluster="good"}', values: '0x20'}
+      - {series: 'data_state{job="zookeeper", instance="zk5", cluster="lone", state="intact"}', values: '1x20'}
+    alert_rule_test:
+      - {alertname: ZooKeeperSplitBrain, eval_time: 6m, exp_alerts: []}
+      - alertname: ZooKeeperSplitBrain
+        eval_time: 20m
+        exp_alerts:
+          - exp_labels: {cluster: bad, job: zookeeper, severity: critical}
+            exp_annotations:
+              summary: "3 servers accept writes independently, as leaders or standalone."
+              runbook_url: docs/alerts.md#zookeepersplitbrain
+
+  - name: ZooKeeperWaitingForMember
+    interval: 1m
+    input_series:
+      - {series: 'waiting_for_member{job="zookeeper", instance="zk2", cluster="bad", member="1"}', values: '_x5 1x15'}
+      - {series: 'waiting_for_member{job="zookeeper", instance="zk3", cluster="bad", member="1"}', values: '_x5 1x15'}
+      - {series: 'waiting_for_member{job="zookeeper", instance="zk4", cluster="good", member="1"}', values: '1x20'}
+      - {series: 'leader_uptime{job="zookeeper", instance="zk5", cluster="good"}', values: '1x20'}
+    alert_rule_test:
+      - {alertname: ZooKeeperWaitingForMember, eval_time: 5m, exp_alerts: []}
+      - alertname: ZooKeeperWaitingForMember
+        eval_time: 20m
+        exp_alerts:
+          - exp_labels: {cluster: bad, member: "1", job: zookeeper, severity: critical}
+            exp_annotations:
+              summary: "The ensemble waits for member 1, which may have the only copy of acknowledged writes."
+              runbook_url: docs/alerts.md#zookeeperwaitingformember
+
+  - name: ZooKeeperMemberRecovering
+    interval: 1m
+    input_series:
+      - {series: 'data_recovery{job="zookeeper", instance="zk1", cause="damaged"}', values: '_x5 1x15'}
+      - {series: 'data_recovery{job="zookeeper", instance="zk2", cause="empty"}', values: '_x5 1x2 stale'}
+    alert_rule_test:
+      - {alertname: ZooKeeperMemberRecovering, eval_time: 7m, exp_alerts: []}
+      - alertname: ZooKeeperMemberRecovering
+        eval_time: 20m
+        exp_alerts:
+          - exp_labels: {instance: zk1, cause: damaged, job: zookeeper, severity: warning}
+            exp_annotations:
+              summary: "zk1 has been recovering for five minutes (damaged)."
+              runbook_url: docs/alerts.md#zookeepermemberrecovering
+
+  - name: ZooKeeperForeignMember
+    interval: 1m
+    input_series:
+      - {series: 'data_state{job="zookeeper", instance="zk1", state="foreign"}', values: '0x5 1x15'}
+      - {series: 'data_state{job="zookeeper", instance="zk2", state="foreign"}', values: '0x20'}
+      - {series: 'data_state{job="zookeeper", instance="zk2", state="founding"}', values: '1x20'}
+    alert_rule_test:
+      - {alertname: ZooKeeperForeignMember, eval_time: 6m, exp_alerts: []}
+      - alertname: ZooKeeperForeignMember
+        eval_time: 20m
+        exp_alerts:
+          - exp_labels: {instance: zk1, state: foreign, job: zookeeper, severity: critical}
+            exp_annotations:
+              summary: "The data on zk1 belongs to another history. It stays out of the quorum."
+              runbook_url: docs/alerts.md#zookeeperforeignmember
+
+  - name: ZooKeeperDataDisputed
+    interval: 1m
+    input_series:
+      - {series: 'data_state{job="zookeeper", instance="zk1", state="disputed"}', values: '0x5 1x15'}
+      - {series: 'data_state{job="zookeeper", instance="zk2", state="disputed"}', values: '0x20'}
+    alert_rule_test:
+      - {alertname: ZooKeeperDataDisputed, eval_time: 6m, exp_alerts: []}
+      - alertname: ZooKeeperDataDisputed
+        eval_time: 20m
+        exp_alerts:
+          - exp_labels: {instance: zk1, state: disputed, job: zookeeper, severity: critical}
+            exp_annotations:
+              summary: "The data on zk1 differs from another member's, and no majority shows which is right."
+              runbook_url: docs/alerts.md#zookeeperdatadisputed
+
+  - name: ZooKeeperWritesPossiblyLost
+    interval: 1m
+    input_series:
+      - {series: 'writes_possibly_lost{job="zookeeper", instance="zk1", after_zxid="0x100000007"}', values: '_x5 1x15'}
+      - {series: 'writes_possibly_lost{job="zookeeper", instance="zk2", after_zxid="0x100000007"}', values: '_x5 1x15'}
+    alert_rule_test:
+      - {alertname: ZooKeeperWritesPossiblyLost, eval_time: 4m, exp_alerts: []}
+      - alertname: ZooKeeperWritesPossiblyLost
+        eval_time: 20m
+        exp_alerts:
+          - exp_labels: {after_zxid: "0x100000007", job: zookeeper, severity: critical}
+            exp_annotations:
+              summary: "Acknowledged writes after zxid 0x100000007 may have been lost."
+              runbook_url: docs/alerts.md#zookeeperwritespossiblylost
+
+  - name: ZooKeeperDataPreserved
+    interval: 1m
+    input_series:
+      - {series: 'preserved_data_bytes{job="zookeeper", instance="zk1", copy="zooid-replaced.1", reason="replaced"}', values: '_x5 900x70'}
+      - {series: 'preserved_data_bytes{job="zookeeper", instance="zk2", copy="zooid-uncommitted.1", reason="uncommitted"}', values: '900x20'}
+    alert_rule_test:
+      - {alertname: ZooKeeperDataPreserved, eval_time: 4m, exp_alerts: []}
+      - {alertname: ZooKeeperDataPreserved, eval_time: 70m, exp_alerts: []}
+      - alertname: ZooKeeperDataPreserved
+        eval_time: 20m
+        exp_alerts:
+          - exp_labels: {instance: zk1, copy: zooid-replaced.1, reason: replaced, job: zookeeper, severity: warning}
+            exp_annotations:
+              summary: "zk1 has set data aside in zooid-replaced.1."
+              runbook_url: docs/alerts.md#zookeeperdatapreserved
+
+  - name: ZooKeeperFilesRepaired
+    interval: 1m
+    input_series:
+      - {series: 'scrub_repair_pending{job="zookeeper", instance="zk1"}', values: '0x5 1x1 0x14'}
+      - {series: 'scrub_repairs_total{job="zookeeper", instance="zk1"}', values: '0x7 1x13'}
+      - {series: 'scrub_repairs_total{job="zookeeper", instance="zk2"}', values: '1x20'}
+      - {series: 'scrub_repair_pending{job="zookeeper", instance="zk2"}', values: '0x20'}
+    alert_rule_test:
+      - {alertname: ZooKeeperFilesRepaired, eval_time: 5m, exp_alerts: []}
+      - alertname: ZooKeeperFilesRepaired
+        eval_time: 20m
+        exp_alerts:
+          - exp_labels: {instance: zk1, job: zookeeper, severity: warning}
+            exp_annotations:
+              summary: "zk1 found snapshots or logs missing or damaged while it was running."
+              runbook_url: docs/alerts.md#zookeeperfilesrepaired

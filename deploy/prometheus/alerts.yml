@@ -141,6 +141,78 @@ groups:
           summary: /{{ $labels.key }} uses {{ $value | humanizePercentage }} of its quota.
           runbook_url: docs/alerts.md#zookeeperquotanearlyused
 
+  - name: zookeeper-integrity
+    rules:
+      - alert: ZooKeeperSplitBrain
+        expr: |
+          count by (job, cluster) (
+            leader_uptime{job="zookeeper"}
+              # A standalone Zooid server has a data state, but no repair counter.
+              or (data_state{job="zookeeper", state="intact"} unless ignoring (state) data_repairs_total{job="zookeeper"})
+          ) > 1
+        for: 2m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $value }} servers accept writes independently, as leaders or standalone."
+          runbook_url: docs/alerts.md#zookeepersplitbrain
+
+      - alert: ZooKeeperWaitingForMember
+        expr: |
+          max by (job, cluster, member) (waiting_for_member{job="zookeeper"})
+            unless on (job, cluster) leader_uptime{job="zookeeper"}
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "The ensemble waits for member {{ $labels.member }}, which may have the only copy of acknowledged writes."
+          runbook_url: docs/alerts.md#zookeeperwaitingformember
+
+      - alert: ZooKeeperMemberRecovering
+        expr: data_recovery{job="zookeeper"} == 1
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} has been recovering for five minutes ({{ $labels.cause }})."
+          runbook_url: docs/alerts.md#zookeepermemberrecovering
+
+      - alert: ZooKeeperForeignMember
+        expr: data_state{job="zookeeper", state="foreign"} == 1
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "The data on {{ $labels.instance }} belongs to another history. It stays out of the quorum."
+          runbook_url: docs/alerts.md#zookeeperforeignmember
+
+      - alert: ZooKeeperDataDisputed
+        expr: data_state{job="zookeeper", state="disputed"} == 1
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "The data on {{ $labels.instance }} differs from another member's, and no majority shows which is right."
+          runbook_url: docs/alerts.md#zookeeperdatadisputed
+
+      - alert: ZooKeeperWritesPossiblyLost
+        expr: max by (job, cluster, after_zxid) (writes_possibly_lost{job="zookeeper"})
+        labels: {severity: critical}
+        annotations:
+          summary: "Acknowledged writes after zxid {{ $labels.after_zxid }} may have been lost."
+          runbook_url: docs/alerts.md#zookeeperwritespossiblylost
+
+      - alert: ZooKeeperDataPreserved
+        expr: |
+          preserved_data_bytes{job="zookeeper", reason!="uncommitted"}
+            unless last_over_time(preserved_data_bytes{job="zookeeper"}[1d] offset 1h)
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} has set data aside in {{ $labels.copy }}."
+          runbook_url: docs/alerts.md#zookeeperdatapreserved
+
+      - alert: ZooKeeperFilesRepaired
+        expr: increase(scrub_repairs_total{job="zookeeper"}[1h]) > 0 or scrub_repair_pending{job="zookeeper"} == 1
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} found snapshots or logs missing or damaged while it was running."
+          runbook_url: docs/alerts.md#zookeeperfilesrepaired
+
   - name: zookeeper-speed
     rules:
       - alert: ZooKeeperSlowDisk
