@@ -2,9 +2,9 @@
 
 import { Badge, Table } from '../components';
 import { count, SafeText, When } from '../text';
-import type { Member, Members } from '../types';
+import type { EnsembleHealth, Member, MemberDataState } from '../types';
 
-export function Findings({ all }: { all: Members }) {
+export function Findings({ all }: { all: EnsembleHealth }) {
   const findings = [...all.warnings, ...(all.notes ?? [])];
   if (findings.length === 0) return null;
   return (
@@ -17,7 +17,7 @@ export function Findings({ all }: { all: Members }) {
           : <SafeText text={text} />
           {advice && (
             <div class="advice">
-              → <SafeText text={advice} />
+              → <Advice text={advice} />
             </div>
           )}
         </li>
@@ -26,11 +26,28 @@ export function Findings({ all }: { all: Members }) {
   );
 }
 
-export function MemberTable({ all }: { all: Members }) {
+/** Shows the commands between backticks as code. */
+function Advice({ text }: { text: string }) {
+  return (
+    <>
+      {text.split('`').map((part, index) => {
+        const Tag = index % 2 ? 'code' : 'span';
+        return (
+          <Tag key={part}>
+            <SafeText text={part} />
+          </Tag>
+        );
+      })}
+    </>
+  );
+}
+
+export function MemberTable({ all }: { all: EnsembleHealth }) {
   const head = (
     <>
       <th scope="col">Server</th>
       <th scope="col">Role</th>
+      <th scope="col">Data</th>
       <th scope="col">Safe to stop</th>
       <th scope="col" class="number">
         Epoch
@@ -48,7 +65,7 @@ export function MemberTable({ all }: { all: Members }) {
   return (
     <Table label="Members" head={head} stacks>
       {all.members.map((member) => (
-        <Row key={member.id} member={member} isOwn={member.id === all.own} />
+        <Row key={member.id} member={member} all={all} />
       ))}
     </Table>
   );
@@ -56,22 +73,35 @@ export function MemberTable({ all }: { all: Members }) {
 
 const number = (value: number | null | undefined) => (typeof value === 'number' ? count(value) : '–');
 
-function Row({ member, isOwn }: { member: Member; isOwn: boolean }) {
+const NORMAL_STATES: MemberDataState[] = ['intact', 'founding'];
+
+function Row({ member, all }: { member: Member; all: EnsembleHealth }) {
+  const { members = [], waiting_for = [], groups = [] } = all.integrity ?? {};
+  const data = members.find(({ id }) => id === member.id);
+  const hasFault = data && !NORMAL_STATES.includes(data.state);
+  const group = groups.findIndex((addresses) => addresses.includes(member.address ?? ''));
+  // The state of the data is the better explanation of why a member does not serve.
+  const trouble = !hasFault && member.trouble;
   const state = member.presence;
   const level = state === 'down' ? 'bad' : member.role === 'leader' ? 'good' : 'calm';
   return (
     <tr class={state}>
       <th scope="row">
         {member.id !== null && <b class="server-id">#{member.id}</b>} <span class="address">{member.address}</span>
-        {isOwn && <span class="tag">this server</span>}
+        {member.id === all.own && <span class="tag">this server</span>}
+        {waiting_for.some((id) => id === member.id) && <span class="tag">awaited</span>}
+        {group >= 0 && <span class="tag">ensemble {group + 1}</span>}
       </th>
-      <td data-label="Role" class={member.trouble ? 'wide' : undefined}>
-        <Badge level={level}>{member.role ?? state}</Badge>
-        {member.trouble && (
+      <td data-label="Role" class={trouble ? 'wide' : undefined}>
+        <Badge level={level}>{member.role ?? (hasFault && state === 'down' ? 'not serving' : state)}</Badge>
+        {trouble && (
           <div class="why">
-            <SafeText text={member.trouble} />
+            <SafeText text={trouble} />
           </div>
         )}
+      </td>
+      <td data-label="Data">
+        {hasFault ? <Badge level={data.state === 'recovering' ? 'warn' : 'bad'}>{data.state}</Badge> : (data?.state ?? '–')}
       </td>
       <td data-label="Safe to stop" title={member.may_stop_why}>
         {state !== 'up' ? '–' : member.may_stop ? 'yes' : 'no'}

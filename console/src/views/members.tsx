@@ -4,7 +4,7 @@ import { get } from '../api';
 import { ErrorMessage, Pending, Table } from '../components';
 import { usePoll } from '../poll';
 import { duration, time } from '../text';
-import type { Members as All, Elections } from '../types';
+import type { EnsembleHealth as All, Elections } from '../types';
 import { Findings, MemberTable } from './ensemble';
 
 const REFRESH_MS = 2000;

@@ -8,7 +8,7 @@ import { type Point, type Scrape, useMetrics, value } from '../metrics';
 import { usePoll } from '../poll';
 import { to } from '../route';
 import { bytes, count, duration } from '../text';
-import type { Members as All } from '../types';
+import type { EnsembleHealth as All } from '../types';
 import { Busiest } from './busiest';
 import { Findings, MemberTable } from './ensemble';
 import { gauge, requests, stage, took } from './series';
