@@ -47,8 +47,9 @@ impl Kafka {
     pub(crate) async fn connect(config: ClientConfig, topic: &str) -> anyhow::Result<Kafka> {
         let addresses = config.get("bootstrap.servers").unwrap_or_default();
         let what = format!("connect to {addresses}");
+        let log = ConnectionLog::for_bootstrap(addresses);
         // Without a group, the client does not look for a coordinator.
-        let client = create(config.clone().remove("group.id"), ConnectionLog::default())?;
+        let client = create(config.clone().remove("group.id"), log)?;
         let kafka = Kafka(Arc::new(Cluster { config, client }));
         let request = |cluster: &Cluster, topic: &str| {
             let client = &cluster.client;

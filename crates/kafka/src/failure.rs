@@ -1,6 +1,6 @@
 //! Classifies Kafka errors as transient or permanent, and explains connection failures.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use rdkafka::ClientContext;
@@ -173,17 +173,40 @@ fn is_transient(code: Code) -> bool {
 
 /// Receives the log of one client, and keeps the last connection failure of each broker. A request itself only
 /// reports a timeout, whatever the cause.
+///
+/// One broker can reject a client while the others serve it. A connection failure is therefore permanent only at
+/// startup, once all bootstrap brokers have failed.
 #[derive(Clone, Default)]
 pub(crate) struct ConnectionLog {
-    failures: Arc<Mutex<BTreeMap<String, Failure>>>,
+    state: Arc<Mutex<Connections>>,
+}
+
+#[derive(Default)]
+struct Connections {
+    failures: BTreeMap<String, Failure>,
+    /// The number of bootstrap brokers, until the cluster has answered a request.
+    bootstrap_brokers: Option<usize>,
 }
 
 impl ConnectionLog {
+    /// Creates the log of the first client, which connects to these comma-separated addresses.
+    pub(crate) fn for_bootstrap(addresses: &str) -> ConnectionLog {
+        let brokers: BTreeSet<&str> = addresses.split(',').filter(|one| !one.is_empty()).collect();
+        let log = ConnectionLog::default();
+        log.lock().bootstrap_brokers = Some(brokers.len());
+        log
+    }
+
     /// Returns the most specific connection failure since the last call of [`ConnectionLog::clear`].
     pub(crate) fn failure(&self) -> Option<Failure> {
-        let failures = self.lock();
+        let Connections {
+            failures,
+            bootstrap_brokers,
+        } = &*self.lock();
         let rank = |failure: &&Failure| (failure.is_permanent, failure.advice.is_some());
-        failures.values().max_by_key(rank).cloned()
+        let mut failure = failures.values().max_by_key(rank)?.clone();
+        failure.is_permanent &= bootstrap_brokers.is_some_and(|count| failures.len() >= count);
+        Some(failure)
     }
 
     /// Replaces a transient failure with the connection failure that probably caused it.
@@ -192,18 +215,19 @@ impl ConnectionLog {
         cause.unwrap_or(failure)
     }
 
+    /// Records that a request has succeeded.
     pub(crate) fn clear(&self) {
-        self.lock().clear();
+        *self.lock() = Connections::default();
     }
 
     fn record(&self, message: &str) {
         let broker = message.split(": ").next().unwrap_or_default();
         let failure = Failure::of_connection(message);
-        self.lock().insert(broker.to_owned(), failure);
+        self.lock().failures.insert(broker.to_owned(), failure);
     }
 
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<String, Failure>> {
-        self.failures.lock().unwrap_or_else(PoisonError::into_inner)
+    fn lock(&self) -> MutexGuard<'_, Connections> {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -239,7 +263,7 @@ mod tests {
 
     #[test]
     fn a_rejected_login_is_not_hidden_by_an_unreachable_broker() {
-        let log = ConnectionLog::default();
+        let log = ConnectionLog::for_bootstrap("k1:9092,k2:9092");
         let timeout = || Failure::from(Code::OperationTimedOut);
         assert_eq!(log.explain(timeout()), timeout());
         fail(&log, "k1:9092/1", "Authentication failed: invalid password");
@@ -252,8 +276,20 @@ mod tests {
     }
 
     #[test]
+    fn one_rejecting_broker_is_transient_while_others_may_serve() {
+        let connected = ConnectionLog::for_bootstrap("k1:9092");
+        connected.clear();
+        let starting = ConnectionLog::for_bootstrap("k1:9092,k2:9092");
+        for log in [connected, starting, ConnectionLog::default()] {
+            fail(&log, "k1:9092/1", "certificate verify failed");
+            let failure = log.explain(Code::SSL.into());
+            assert!(!failure.is_permanent && failure.to_string().contains("--kafka-ca"));
+        }
+    }
+
+    #[test]
     fn a_disconnect_during_the_login_is_transient() {
-        let log = ConnectionLog::default();
+        let log = ConnectionLog::for_bootstrap("k1:9092");
         let reason = "SASL authentication error: SaslAuthenticateRequest failed: Local: Broker transport failure";
         fail(&log, "k1:9092/1", reason);
         assert!(!log.explain(Code::Authentication.into()).is_permanent);

@@ -26,7 +26,7 @@ ssl.truststore.type=PEM
 ssl.truststore.location={folder}/ca.pem
 listener.name.ssl.ssl.client.auth=required
 sasl.enabled.mechanisms=PLAIN,SCRAM-SHA-256,SCRAM-SHA-512
-listener.name.sasl_ssl.plain.sasl.jaas.config={modules}.plain.PlainLoginModule required user_{user}="{password}";
+listener.name.sasl_ssl.plain.sasl.jaas.config={modules}.plain.PlainLoginModule required user_{user}="{password}" user_only{plain}="{password}";
 listener.name.sasl_ssl.scram-sha-256.sasl.jaas.config={modules}.scram.ScramLoginModule required;
 listener.name.sasl_ssl.scram-sha-512.sasl.jaas.config={modules}.scram.ScramLoginModule required;
 """
@@ -40,10 +40,13 @@ def authority(folder: str) -> str:
 
 
 class Ports:
-    """Two more ports of a broker: one for TLS with a certificate of the client, one for TLS with a password."""
+    """Two more ports of a broker: one for TLS with a certificate of the client, one for TLS with a password.
+
+    Only this broker knows `own_user`."""
 
     def __init__(self, certificates: str, plain: int) -> None:
         self.tls, self.sasl = free_port(), free_port()
+        self.own_user = f"only{plain}"
         # Java reads such files as ISO 8859-1.
         password = "".join(letter if letter.isascii() else f"\\u{ord(letter):04x}" for letter in PASSWORD)
         self.properties = PROPERTIES.format(plain=plain, tls=self.tls, sasl=self.sasl, folder=certificates, user=USER,

@@ -422,6 +422,36 @@ def test_tls_and_logins(world):
     note(", ".join(ways))
 
 
+@pytest.mark.full
+def test_links_survive_a_broker_that_rejects_them(world):
+    """Both links wait for the partitions of that broker, and continue once the other broker leads them."""
+    good, bad = world.cluster.brokers
+    folder, password = os.path.join(world.folder, "rejected"), Path(world.folder, "own-password")
+    password.write_text(secure.PASSWORD, encoding="utf-8")
+    kafka = [f"127.0.0.1:{bad.secure.sasl},127.0.0.1:{good.secure.sasl}", "--kafka-ca", os.path.join(world.cluster.certificates, "ca.pem"),
+             "--kafka-user", good.secure.own_user, "--kafka-password-file", str(password), "--kafka-sasl", "plain"]
+    client = superuser(world.source)
+    client.create("/rejected")
+    client.create("/rejected/node")
+    client.close()
+    # The rejecting broker may be the controller, so a link without a login creates the topic.
+    topic = ("--map", "/rejected=rejected", "--replication", "2")
+    creator = brokers.to_kafka(os.path.join(folder, "creator"), world.source, world.cluster.address, *topic)
+    eventually(lambda: world.cluster.codecs("rejected"), lambda: f"the topic has messages: {creator.log_tail()}")
+    creator.stop()
+    links = (brokers.to_kafka(folder, world.source, *kafka, *topic),
+             brokers.from_kafka(folder, kafka[0], world.target, *kafka[1:], "--topic", "rejected", "--map", "/rejected=/by-rejected"))
+    for link in links:
+        eventually(lambda: link.alive() and "check --kafka-user" in link.log(), lambda: f"{link} names the cause: {link.log_tail()}")
+    bad.stop()
+    world.reaches(world.target, "/by-rejected/node", *links)
+    for link in links:
+        same(link.stop(), 0, f"the exit code of {link}")
+    world.cluster.forget(bad)
+    bad.start()
+    world.cluster.serve()
+
+
 def test_misconfigured_link_gives_advice(world):
     """A link that does not get in says why, and which option helps."""
     broker = world.cluster.brokers[0]
