@@ -243,8 +243,11 @@ impl KafkaImporter<'_> {
         let unreadable = states.iter().map(|state| state.checkpoint.unreadable).sum();
         staged.has_unknown_gaps = unreadable > 0;
         // Each topic is rewritten separately after a restore of the source.
-        let mut places = states.iter().map(|state| state.checkpoint.place);
-        staged.may_be_older = places.any(|place| target.may_be_newer_than(place));
+        staged.may_be_older = states.iter().any(|TopicState { checkpoint, .. }| {
+            let abandoned = checkpoint.abandoned.map_or(0, |zxid| zxid.0);
+            (1..=abandoned).contains(&target.applied_zxid())
+                || target.may_be_newer_than(checkpoint.place)
+        });
         target.set_problems(Problems {
             unreadable,
             ..coverage.problems()

@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 use zooid_client::{Acl, perms};
 use zooid_link::location::SourceLocation;
 use zooid_link::{Change, Kind, NodeLifetime};
-use zooid_model::id::parse_id;
+use zooid_model::id::{HexId, parse_id};
 
 /// The format version. A reader rejects any other.
 const SCHEMA: &str = "1";
@@ -66,6 +66,10 @@ pub(crate) struct Checkpoint {
     /// The servers of the source. Version 0.1.0 does not record them.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) source: Option<SourceLocation>,
+    /// The zxid that the topic had reached when the source was last rolled back. A consumer that is not past it may have
+    /// changes that the source has lost.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) abandoned: Option<HexId>,
 }
 
 fn is_zero(count: &u64) -> bool {

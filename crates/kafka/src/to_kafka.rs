@@ -200,7 +200,11 @@ impl KafkaExporter {
             Ok(true) => start = ExportStart::Tree(STALE),
             Err(error) => return Ok(Err(error)),
         }
+        let marks = tails.iter().filter_map(|end| end.checkpoint.as_ref());
+        let reached = marks.clone().map(|mark| mark.place).max().unwrap_or(0);
+        let abandoned = marks.filter_map(|mark| mark.abandoned).max();
         let mut export = ExportAttempt {
+            abandoned,
             link: self,
             sender,
             cache: NodeCache::default(),
@@ -229,16 +233,23 @@ impl KafkaExporter {
                 tracing::info!(topic = self.topic, reason = why, "writing the whole tree");
                 self.metrics.lock().full_syncs += 1;
                 export.tails.fill_with(PartitionTail::default);
-                let mut paths = pin!(self.paths(&ranges));
-                export.stale = loop {
+                // The checkpoints keep their zxid until the source has answered, so that a restart asks again.
+                export.acked = reached;
+                let mut inspection = pin!(async {
+                    let is_abandoned = self.members.has_abandoned(reached).await?;
+                    anyhow::Ok((is_abandoned, self.paths(&ranges).await?))
+                });
+                let (is_abandoned, paths) = loop {
                     tokio::select! {
-                        paths = &mut paths => break paths?,
+                        inspected = &mut inspection => break inspected?,
                         // Checkpoints keep the standbys from taking over meanwhile.
                         () = sleep(IDLE_CHECKPOINT_INTERVAL) => if let Err(error) = export.write_checkpoints(false).await? {
                             return Ok(Err(error));
                         },
                     }
                 };
+                export.abandoned = abandoned.max(is_abandoned.then_some(HexId(reached)));
+                (export.stale, export.acked, export.last_checkpoint_zxid) = (paths, 0, 0);
                 "state".to_owned()
             }
         };
@@ -322,6 +333,7 @@ impl KafkaExporter {
                 index: None,
                 unreadable: before.map_or(0, |mark| mark.unreadable),
                 source: Some(self.guard.location().clone()),
+                abandoned: before.and_then(|mark| mark.abandoned),
             };
             match sender.first(mark.record()?, range.partition).await {
                 Ok(offset) => late.push(OffsetRange {
@@ -415,6 +427,8 @@ struct ExportAttempt<'a> {
     tails: Vec<PartitionTail>,
     /// The ID of the topic's tree, or `None` until it is complete.
     tree: Option<i64>,
+    /// See [`Checkpoint::abandoned`].
+    abandoned: Option<HexId>,
     /// The paths in the topic that the scan has not yet found.
     stale: HashSet<String>,
     /// The sessions of links that write to the source, with their origins.
@@ -758,6 +772,7 @@ impl ExportAttempt<'_> {
                 index: Some(self.sender.next_index(at)),
                 unreadable: self.coverage.unreadable().len() as u64,
                 source: Some(self.link.guard.location().clone()),
+                abandoned: self.abandoned,
             };
             let record = mark.record()?;
             if let Err(error) = self.sender.send(record, at, 0).await {

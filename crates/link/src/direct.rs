@@ -211,7 +211,8 @@ impl DirectLink<'_> {
         until: i64,
     ) -> anyhow::Result<()> {
         (tree.counters, tree.coverage) = (source.take_counters(), source.coverage().clone());
-        tree.may_be_older = target.may_be_newer_than(until);
+        tree.may_be_older = target.may_be_newer_than(until)
+            || self.members.has_abandoned(target.applied_zxid()).await?;
         target.set_problems(tree.coverage.problems());
         target.set_source_head(source.head());
         target.set_source_contact(unix_ms(source.last_contact()));

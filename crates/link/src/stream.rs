@@ -9,8 +9,9 @@ use reqwest::header::{ACCEPT, AUTHORIZATION, HeaderValue};
 use reqwest::{Client, Identity, Response, StatusCode, Url};
 use serde_json::Value;
 use tokio::task::JoinHandle;
+use zooid_model::api::changes::NOT_IN_HISTORY;
 use zooid_proto::Secret;
-use zooid_proto::reserved::ID;
+use zooid_proto::reserved::{ID, LINKS};
 
 #[doc(hidden)]
 pub use crate::compat::stream::*;
@@ -39,6 +40,40 @@ pub struct SourceEndpoints {
     pub tls_ca: Option<Vec<u8>>,
     /// The client certificate and its key (PEM).
     pub cert: Option<Vec<u8>>,
+}
+
+impl SourceEndpoints {
+    /// Returns whether the source reports that the transaction `zxid` is no longer part of its history. Waits while no
+    /// member responds.
+    ///
+    /// # Errors
+    /// A member rejects the request.
+    pub async fn has_abandoned(&self, zxid: i64) -> anyhow::Result<bool> {
+        if zxid == 0 {
+            return Ok(false);
+        }
+        let options = StreamOptions {
+            from: format!("{zxid:#x}"),
+            prefixes: vec![LINKS.to_owned()],
+            data: "none".to_owned(),
+            before: false,
+            patience: Duration::ZERO,
+        };
+        let mut stream = Stream::new(self, options)?;
+        while !stream
+            .connection
+            .as_ref()
+            .is_some_and(Connection::is_accepted)
+        {
+            match stream.next().await {
+                Ok(_) => {}
+                Err(StreamEndReason::TooOld(reason)) => return Ok(reason.contains(NOT_IN_HISTORY)),
+                Err(StreamEndReason::Away(_)) => tokio::time::sleep(RETRY_INTERVAL).await,
+                Err(refused) => return Err(refused.into()),
+            }
+        }
+        Ok(false)
+    }
 }
 
 /// The parameters of a stream.
@@ -123,6 +158,13 @@ struct Connection {
     response: Response,
     events: EventParser,
     count: usize,
+}
+
+impl Connection {
+    /// Whether the member has accepted the cursor. A stream that fails at once sends one heartbeat too.
+    fn is_accepted(&self) -> bool {
+        self.count > 1
+    }
 }
 
 impl Stream {
@@ -243,8 +285,7 @@ impl Stream {
                 continue;
             }
             connection.count += heard.len();
-            // The first heartbeat proves nothing: a stream that fails at once sends one too.
-            if connection.count > 1 {
+            if connection.is_accepted() {
                 (self.last_contact, self.has_reported) = (Instant::now(), false);
                 (self.failed, self.wrong_ensemble) = (0, 0);
                 self.too_old.clear();
@@ -295,6 +336,9 @@ impl Stream {
                 let is_late =
                     since.elapsed() >= self.options.patience.min(UNREACHABLE_MEMBER_TIMEOUT);
                 if is_late || self.too_old.len() == self.servers.len() {
+                    // One member may know of a rollback that the others report only as purged changes.
+                    self.too_old
+                        .sort_by_key(|reason| !reason.contains(NOT_IN_HISTORY));
                     return Err(StreamEndReason::TooOld(self.too_old.swap_remove(0)));
                 }
             }

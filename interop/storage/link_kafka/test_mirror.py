@@ -517,6 +517,32 @@ def test_compression(world):
     note(", ".join(ways))
 
 
+def test_source_that_lost_writes_does_not_roll_back_the_target(world):
+    """The source continues from an old disk image in the next epoch, so only the source itself can report the loss."""
+    folder = os.path.join(world.folder, "lossy")
+    source, target = new_ensemble("z", os.path.join(folder, "source")), measure.server(folder, "target")
+    member, image = source.members[0], os.path.join(folder, "image")
+    member.settings["standaloneEnabled"] = "false"
+    client = source.begin().client()
+    client.create("/app")
+    to = brokers.to_kafka(folder, source, world.cluster.address, "--map", "/app=lossy", "--partitions", "1")
+    back = brokers.from_kafka(folder, world.cluster.address, target, "--topic", "lossy")
+    world.reaches(target, "/app", to, back)
+    shutil.copytree(member.data, image)
+    client.create("/app/lost")
+    world.reaches(target, "/app/lost", to, back)
+    member.kill()
+    shutil.rmtree(member.data)
+    os.rename(image, member.data)
+    source.begin()
+    standby = superuser(target)
+    eventually(lambda: back.ended() or not standby.exists("/app/lost"), lambda: f"the loss is noticed: {to.log_tail()}")
+    require(standby.exists("/app/lost"), "the only copy of the write was deleted")
+    require("--allow-deletes 1" in back.log(), back.log_tail())
+    for process in (to, back, member, *target.members):
+        process.kill()
+
+
 def test_compacted_topic_is_replayed(world):
     """What compaction has left of the topic makes the same tree in an empty ensemble."""
     client = superuser(world.source)

@@ -32,7 +32,8 @@ use crate::session::{create_protected, delete_if_present, has_transient_cause, i
 const ROLLBACK: &str = "rollback";
 /// Fewer deletions than this are not a [`MassDeletionError`].
 const MIN_MASS_DELETION: usize = 10;
-/// A restore or recovery skips at least 65,536 epochs. Elections after the restore point may have used some of them.
+/// The only sign of a restore in a topic or a source of an earlier release. A restore skips at least 65,536 epochs, and
+/// elections after the restore point may have used some of them.
 const MIN_RESTORE_EPOCH_JUMP: i64 = 0x8000;
 
 /// The error of a full sync that would delete more than half of the replicated nodes in the target.
@@ -83,15 +84,15 @@ impl Target {
         self.finish_full_sync(tree, place, until).await
     }
 
-    /// Returns whether the target may have changes that a source at `zxid` has lost. That is so if the source is
-    /// behind the checkpoint, or was restored or recovered since.
+    /// Returns whether the target may have changes that a source at `zxid` has lost. This judges by the
+    /// zxids alone, so also ask [`SourceEndpoints::has_abandoned`](crate::SourceEndpoints::has_abandoned).
     pub fn may_be_newer_than(&self, zxid: i64) -> bool {
         let applied = self.applied_zxid();
         applied != 0 && (zxid < applied || epoch(zxid) - epoch(applied) >= MIN_RESTORE_EPOCH_JUMP)
     }
 
     /// Returns the source transaction that the target has reached or was being synced to, or 0.
-    pub(crate) fn applied_zxid(&self) -> i64 {
+    pub fn applied_zxid(&self) -> i64 {
         let head = || parse_id(&self.stored.head).unwrap_or(0);
         self.cursor().map_or_else(head, cursor_zxid)
     }
@@ -289,7 +290,7 @@ impl Target {
         let count = paths.len();
         anyhow::ensure!(
             count <= self.allowed_deletes.load(Ordering::Relaxed),
-            "the source was restored or recovered, or --from leads to a copy of it, so the target may have newer data. A full \
+            "the source was restored or has lost writes, or --from leads to a copy of it, so the target may have newer data. A full \
              sync would delete or overwrite {count} of the nodes in the target, which was left unchanged: fail over to it with \
              `zooid link promote`, or roll it back by starting the link with --allow-deletes {count}, and remove that \
              option after the full sync"

@@ -8,6 +8,10 @@ use crate::id::HexId;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
+/// Part of the `detail` with which a server rejects a cursor from another history. Links look for this text, because
+/// released servers give no other sign of it.
+pub const NOT_IN_HISTORY: &str = "is not in this server's history";
+
 /// The kind of a change to a node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "lowercase")]

@@ -409,3 +409,32 @@ async fn a_switchover_that_may_not_fence_works_with_auth() {
     let switched = command(&format!("{switch} {AS_SUPER}"));
     expect(0, switched, &["The target accepts writes"]);
 }
+
+/// The source continues in the next epoch, so its zxid is neither lower nor much higher than the checkpoint.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_rollback_across_an_election_needs_consent() {
+    let dir = tempfile::tempdir().expect("a temporary directory");
+    let (ensemble, [port]) = (Ensemble::new(dir.path(), 1), zooid_ports::free_ports());
+    let settings =
+        "standaloneEnabled=false\nadmin.enableServer=true\nadmin.serverAddress=127.0.0.1";
+    ensemble.add_settings(1, &format!("{settings}\nadmin.serverPort={port}"));
+    let (source, http) = (ensemble.start(1), format!("127.0.0.1:{port}"));
+    let standby = Server::alone(&dir.path().join("standby"), &[]);
+    let (client, target) = (source.client().await, standby.client().await);
+    put(&client, "/app").await;
+    let link = Link::synced(&http, &standby, "");
+    let old = copy(&ensemble.data(1), &dir.path().join("old"));
+    client.set("/app", "newer", None).await.expect("it exists");
+    await_value(&target, "newer").await;
+    drop(source);
+    fs::remove_dir_all(ensemble.data(1)).expect("it exists");
+    fs::rename(old, ensemble.data(1)).expect("it exists");
+
+    let _source = ensemble.start(1);
+    link.await_failure(ROLLBACK_ERROR);
+    // A change of options discards the cursor.
+    let error = Link::refused(&http, &standby, "--ephemerals keep", ROLLBACK_ERROR);
+    assert_eq!(text(&target, "/app").await, "newer");
+    Link::synced(&http, &standby, advised_option(&error)).stop();
+    assert_eq!(text(&target, "/app").await, "");
+}

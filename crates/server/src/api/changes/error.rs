@@ -1,6 +1,7 @@
 //! Defines the errors that reject or end a stream.
 
 use std::fmt;
+use zooid_model::api::changes::NOT_IN_HISTORY;
 
 /// Why a reader receives no more changes.
 #[derive(Debug)]
@@ -45,7 +46,7 @@ impl fmt::Display for StreamError {
             }
             StreamError::Diverged(zxid) => write!(
                 to,
-                "{zxid:#x} is not in this server's history, which may have been restored or replaced: {ADVICE}"
+                "{zxid:#x} {NOT_IN_HISTORY}, which may have been restored or replaced: {ADVICE}"
             ),
             StreamError::Replaced => to.write_str("the server's state was replaced during the read: retry"),
             StreamError::TooLarge => to.write_str(
