@@ -17,6 +17,7 @@ use crate::location::{SourceGuard, SourceMatch};
 use crate::metrics::{Lag, Metrics};
 use crate::mirror::{SourceTree, Target};
 use crate::nodes::SourceNodeClient;
+use crate::session::renew_target_session;
 use crate::source::{ChangeBatch, Source, SourceItem};
 use crate::stream::{SourceEndpoints, StreamEndReason, without_api_advice};
 use crate::supervisor::{CHECKPOINT_INTERVAL, LinkExitReason, Shutdown, Supervisor};
@@ -216,12 +217,12 @@ impl DirectLink<'_> {
         target.set_problems(tree.coverage.problems());
         target.set_source_head(source.head());
         target.set_source_contact(unix_ms(source.last_contact()));
-        let client = target.client().clone();
+        let (client, id) = (target.client().clone(), target.id().to_owned());
         let mut sync = pin!(target.finish_full_sync(tree, cursor, until));
         loop {
             if let Ok(result) = timeout(CHECKPOINT_INTERVAL, &mut sync).await {
                 result?;
-                let client = client.renew_session().await?;
+                let client = renew_target_session(&client, &id).await?;
                 self.guard.store(&client, self.name).await?;
                 tracing::info!("full sync complete, replicating changes");
                 return Ok(());

@@ -119,6 +119,28 @@ pub async fn ensemble_id(client: &Client) -> anyhow::Result<String> {
     }
 }
 
+/// Renews a session with the target. A new session can reach another ensemble, so this fails unless the target still has
+/// the ID `expected`. An empty ID matches any ensemble.
+pub(crate) async fn renew_target_session(
+    client: &Client,
+    expected: &str,
+) -> anyhow::Result<Client> {
+    let renewed = client.renew_session().await?;
+    if expected.is_empty() || renewed.credentials().id == client.credentials().id {
+        return Ok(renewed);
+    }
+    renewed.sync(ID).await?;
+    match existing_id(&renewed).await? {
+        Some(id) if id == expected => Ok(renewed),
+        found => bail!(
+            "--to no longer leads to the link's target ensemble {expected} ({ID} is {}), and nothing was written there. \
+             The target has lost its data, or the address now leads to another ensemble. Check --to before you start \
+             the link again, because a new start accepts any target",
+            found.map_or("missing".to_owned(), |id| format!("{id:.64?}"))
+        ),
+    }
+}
+
 /// Returns the ID of an ensemble, if it has one.
 pub(crate) async fn existing_id(client: &Client) -> anyhow::Result<Option<String>> {
     let data = match client.get(ID).await {

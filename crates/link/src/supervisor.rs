@@ -15,7 +15,10 @@ use zooid_recipes::{Hold, Mutex, RecipeOptions};
 use crate::metrics::Metrics;
 use crate::mirror::{SupersededError, Target};
 use crate::options::TargetOptions;
-use crate::session::{RETRY_INTERVAL, connect_with_timeout, has_transient_cause, link_path};
+use crate::session::{
+    RETRY_INTERVAL, connect_with_timeout, ensemble_id, has_transient_cause, link_path,
+    renew_target_session,
+};
 use crate::trust::TrustedIdentities;
 
 /// A replication loop writes its state at least this often, so that its status stays current.
@@ -89,12 +92,12 @@ impl Supervisor {
             () = shutdown.requested() => return Ok(LinkExitReason::Shutdown),
             client = connect => client?,
         };
-        let mut is_first = true;
+        let (mut is_first, mut target_id) = (true, String::new());
         let allowed_deletes = Arc::new(AtomicUsize::new(self.allowed_deletes));
         let result = loop {
             let acquired = tokio::select! {
                 () = shutdown.requested() => break Ok(LinkExitReason::Shutdown),
-                acquired = self.acquire(&client, std::mem::take(&mut is_first)) => acquired,
+                acquired = self.acquire(&client, &mut target_id, std::mem::take(&mut is_first)) => acquired,
             };
             let result = match acquired {
                 Ok(Some((client, hold))) => {
@@ -136,14 +139,17 @@ impl Supervisor {
         result
     }
 
-    /// Waits for the link's lock. Returns `None` if the session was lost meanwhile.
+    /// Waits for the link's lock. Returns `None` if the session was lost meanwhile. The first call sets `target_id`,
+    /// and later ones reject any other ensemble.
     async fn acquire(
         &self,
         client: &Client,
+        target_id: &mut String,
         is_first: bool,
     ) -> anyhow::Result<Option<(Client, Hold)>> {
-        let client = client.renew_session().await?;
+        let client = renew_target_session(client, target_id).await?;
         let node = self.trust.prepare(&client, &self.options.name).await?;
+        *target_id = ensemble_id(&client).await?;
         let end = format!("{node}/{END}");
         if is_first && client.exists(&end).await?.is_some() {
             bail!(

@@ -19,7 +19,7 @@ use super::{SupersededError, Target};
 use crate::clock::now_ms;
 use crate::fence;
 use crate::options::ConflictPolicy;
-use crate::session::{RETRY_INTERVAL, has_transient_cause, is_transient};
+use crate::session::{RETRY_INTERVAL, has_transient_cause, is_transient, renew_target_session};
 
 const MAX_IN_FLIGHT: usize = 32;
 /// Other writers can make a multi fail a few times. More rejections than this are an error.
@@ -334,9 +334,9 @@ impl Target {
         let mut is_logged = false;
         loop {
             let read = async {
-                self.client = self.client.renew_session().await?;
+                self.client = renew_target_session(&self.client, &self.id).await?;
                 self.client.sync(&self.node).await?;
-                self.client.get(&self.node).await
+                anyhow::Ok(self.client.get(&self.node).await?)
             };
             match read.await {
                 Ok((data, stat)) => {
@@ -345,7 +345,7 @@ impl Target {
                     }
                     return Ok((data.unwrap_or_default(), stat.version));
                 }
-                Err(error) if !is_transient(&error) => {
+                Err(error) if !has_transient_cause(&error) => {
                     let context = format!("cannot read {} in the target", self.node);
                     return Err(error).context(context);
                 }

@@ -438,3 +438,26 @@ async fn a_rollback_across_an_election_needs_consent() {
     Link::synced(&http, &standby, advised_option(&error)).stop();
     assert_eq!(text(&target, "/app").await, "");
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_link_does_not_write_to_another_ensemble_at_the_address_of_its_target() {
+    let dir = tempfile::tempdir().expect("a temporary directory");
+    let [from, to, other] = ["source", "standby", "other"].map(|it| Site::new(dir.path(), it));
+    let unrelated = other.start();
+    let client = unrelated.client().await;
+    put(&client, "/app").await;
+    advance(&client, "theirs").await;
+    drop(unrelated);
+    let (source, standby) = (from.start(), to.start());
+    put(&source.client().await, "/app").await;
+    let link = Link::synced(&from.http(), &standby, "--conflicts overwrite");
+    drop(standby);
+    fs::remove_dir_all(&to.data).expect("it exists");
+    fs::rename(&other.data, &to.data).expect("it exists");
+
+    let unrelated = to.start();
+    link.await_failure("no longer leads to the link's target");
+    let client = unrelated.client().await;
+    assert_eq!(text(&client, "/app").await, "theirs");
+    assert!(!has(&client, "/zooid").await);
+}
