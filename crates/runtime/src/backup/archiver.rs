@@ -147,7 +147,7 @@ impl Archiver {
                     self.check_additions(timeline, &checkpoint.position())?;
                 }
             }
-            (_, _) if self.has_peers => self.stand_by(timeline, checkpoint)?,
+            (_, _) if self.has_peers => self.stand_by(timeline, checkpoint).await?,
             (Holder::Other, _) => self.abandon(timeline, i64::MAX),
             (Holder::Unknown, _) => return Ok(false),
         }
@@ -196,7 +196,7 @@ impl Archiver {
     }
 
     /// Leaves a timeline to another writer, and adopts its progress once that is verified.
-    fn stand_by(
+    async fn stand_by(
         &mut self,
         timeline: Timeline,
         checkpoint: Option<StoredCheckpoint>,
@@ -231,10 +231,12 @@ impl Archiver {
             }
         };
         let check = |position: &HistoryPosition| Lineage::read(dirs)?.check(position, committed);
-        match standby
-            .monitor
-            .observe(checkpoint, last_commit, self.server.clock.now(), check)?
-        {
+        match standby.monitor.observe(
+            checkpoint.clone(),
+            last_commit,
+            self.server.clock.now(),
+            check,
+        )? {
             CheckpointStatus::Archived {
                 zxid,
                 restorable_ms,
@@ -243,6 +245,11 @@ impl Archiver {
                 self.metrics.restorable(restorable_ms);
             }
             CheckpointStatus::Unverified => {}
+            CheckpointStatus::Stalled => {
+                tracing::warn!(member = checkpoint.mark.member, %timeline, "the backup's writer is not archiving new transactions; taking over");
+                self.state = SEARCHING;
+                self.claim(&timeline, checkpoint).await?;
+            }
             CheckpointStatus::Foreign => self.abandon(timeline, last_commit),
         }
         Ok(())
@@ -268,7 +275,10 @@ impl Archiver {
                 .as_ref()
                 .is_some_and(|read| self.lease.is_own(read));
             match self.lease.observe(checkpoint.as_ref(), now.mono_ms) {
-                Holder::Local if !is_claimed => self.claim(line, checkpoint).await?,
+                Holder::Local if !is_claimed => {
+                    let previous = checkpoint.unwrap_or_else(|| end_of(line));
+                    self.claim(&timeline, previous).await?;
+                }
                 Holder::Local => {
                     let position = line.last_position().unwrap_or(HistoryPosition::from(0));
                     let after = format!("0x{:x}", position.zxid);
@@ -280,7 +290,7 @@ impl Archiver {
                         now,
                     );
                 }
-                _ if self.has_peers => self.stand_by(timeline, checkpoint)?,
+                _ if self.has_peers => self.stand_by(timeline, checkpoint).await?,
                 Holder::Other => self.abandon(timeline, i64::MAX),
                 Holder::Unknown => {}
             }
@@ -327,23 +337,12 @@ impl Archiver {
     /// round resumes the timeline if no other process has claimed it in the meantime.
     async fn claim(
         &mut self,
-        line: &TimelineEntry,
-        previous: Option<StoredCheckpoint>,
+        timeline: &Timeline,
+        mut claim: StoredCheckpoint,
     ) -> Result<(), BackupError> {
-        let mut claim = previous.unwrap_or_else(|| {
-            let HistoryPosition { zxid, fingerprint } =
-                line.last_position().unwrap_or(HistoryPosition::from(0));
-            let mark = TimelineCheckpoint {
-                zxid,
-                time_ms: fingerprint.map_or(0, |last| last.time_ms),
-                restorable_ms: line.spans.last().map_or(0, |span| span.upto_ms),
-                member: String::new(),
-            };
-            StoredCheckpoint::new(mark, fingerprint)
-        });
         claim.mark.member.clone_from(&self.name);
         let claim = self.lease.sign(claim);
-        self.archive.put_checkpoint(&line.timeline, claim).await
+        self.archive.put_checkpoint(timeline, claim).await
     }
 
     fn catch_up_ms(&self) -> i64 {
@@ -421,7 +420,7 @@ impl Archiver {
                     .write_final_checkpoint(&own.timeline, mark, &older.timeline)
                     .await?;
             }
-            return self.stand_by(older.timeline.clone(), None);
+            return self.stand_by(older.timeline.clone(), None).await;
         }
         let keep = Retention {
             age_ms: (self.config.retain_days).map(|days| i64::from(days) * DAY_MS),
@@ -447,4 +446,17 @@ impl Archiver {
         });
         Ok(())
     }
+}
+
+/// Derives the checkpoint of a timeline that has none.
+fn end_of(line: &TimelineEntry) -> StoredCheckpoint {
+    let HistoryPosition { zxid, fingerprint } =
+        line.last_position().unwrap_or(HistoryPosition::from(0));
+    let mark = TimelineCheckpoint {
+        zxid,
+        time_ms: fingerprint.map_or(0, |last| last.time_ms),
+        restorable_ms: line.spans.last().map_or(0, |span| span.upto_ms),
+        member: String::new(),
+    };
+    StoredCheckpoint::new(mark, fingerprint)
 }

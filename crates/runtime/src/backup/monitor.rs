@@ -3,10 +3,15 @@
 //! A clone has the same server IDs and backup location. If it writes, its checkpoints name
 //! transactions that the local log does not have. If it is idle, they stay at a shared transaction
 //! while this ensemble moves on. Neither may count as a fresh backup.
+//!
+//! A slow member shows the same symptoms, but a clone must elect its own leader. A timeline that shares
+//! a transaction with this member therefore has this member's history for the rest of that epoch,
+//! however long either side lags. A timeout decides only where the epochs differ.
 
 use zooid_backup::lineage::{Ancestry, HistoryPosition};
 use zooid_backup::{StoredCheckpoint, TOOL_WRITER, TimelineCheckpoint};
 use zooid_node::ClockReading;
+use zooid_proto::zxid::epoch;
 
 /// After this many checkpoints, the writer has run a whole round that started after a given commit.
 const MIN_RENEWALS: u32 = 3;
@@ -18,6 +23,8 @@ pub(super) enum CheckpointStatus {
     Archived { zxid: i64, restorable_ms: i64 },
     /// The checkpoint cannot be verified yet.
     Unverified,
+    /// The timeline is this ensemble's, but its writer does not receive the new transactions.
+    Stalled,
     /// The writer follows another history.
     Foreign,
 }
@@ -25,7 +32,7 @@ pub(super) enum CheckpointStatus {
 /// A standby member's observations of one timeline.
 #[derive(Debug)]
 pub(super) struct CheckpointMonitor {
-    /// How long a member may lag before it counts as another ensemble.
+    /// How long a member may take to reach a new epoch before it counts as another ensemble.
     catch_up_ms: i64,
     /// The last position found in the local log, whose file may be purged later.
     verified: Option<HistoryPosition>,
@@ -41,7 +48,7 @@ pub(super) struct CheckpointMonitor {
 struct UnarchivedCommit {
     zxid: i64,
     observed_at: ClockReading,
-    /// The number of new checkpoints since then.
+    /// The number of consecutive rounds in which one writer has found nothing to archive.
     renewals: u32,
 }
 
@@ -66,7 +73,10 @@ impl CheckpointMonitor {
         check: impl FnOnce(&HistoryPosition) -> Result<Ancestry, E>,
     ) -> Result<CheckpointStatus, E> {
         if self.is_commit_unarchived(&current.mark, last_commit, now) {
-            return Ok(CheckpointStatus::Foreign);
+            return Ok(match self.shares_epoch(last_commit) {
+                true => CheckpointStatus::Stalled,
+                false => CheckpointStatus::Foreign,
+            });
         }
         let (checkpoint, read_ms) = self.ahead.take().unwrap_or((current, now.mono_ms));
         let position = checkpoint.position();
@@ -88,13 +98,20 @@ impl CheckpointMonitor {
                     restorable_ms: checkpoint.mark.restorable_ms.min(limit.wall_ms),
                 }
             }
-            Ancestry::Ahead if now.mono_ms - read_ms < self.catch_up_ms => {
+            Ancestry::Ahead
+                if self.shares_epoch(position.zxid) || now.mono_ms - read_ms < self.catch_up_ms =>
+            {
                 self.ahead = Some((checkpoint, read_ms));
                 CheckpointStatus::Unverified
             }
             Ancestry::Ahead | Ancestry::Diverged => CheckpointStatus::Foreign,
             Ancestry::Unknown => CheckpointStatus::Unverified,
         })
+    }
+
+    fn shares_epoch(&self, zxid: i64) -> bool {
+        self.verified
+            .is_some_and(|shared| epoch(shared.zxid) == epoch(zxid))
     }
 
     /// Whether the writer keeps renewing its checkpoint without reaching a local commit.
@@ -104,10 +121,20 @@ impl CheckpointMonitor {
         last_commit: i64,
         now: ClockReading,
     ) -> bool {
-        let is_new = self.previous.replace(mark.clone()).as_ref() != Some(mark);
+        if mark.member.starts_with(TOOL_WRITER)
+            && self
+                .uncovered
+                .as_ref()
+                .is_some_and(|commit| mark.zxid < commit.zxid)
+        {
+            return false;
+        }
+        let previous = self.previous.replace(mark.clone());
+        // A writer that advances is only slow, and a member that claims the timeline has not run a round yet.
+        let idle = previous.filter(|it| it.zxid == mark.zxid && it.member == mark.member);
         match &mut self.uncovered {
             Some(commit) if mark.zxid < commit.zxid => {
-                commit.renewals += u32::from(is_new && !mark.member.starts_with(TOOL_WRITER));
+                commit.renewals = idle.map_or(0, |it| commit.renewals + u32::from(it != *mark));
                 commit.renewals >= MIN_RENEWALS
                     && now.mono_ms - commit.observed_at.mono_ms >= self.catch_up_ms
             }
@@ -127,6 +154,8 @@ impl CheckpointMonitor {
 mod tests {
     use super::*;
     use std::convert::Infallible;
+
+    const NEXT_EPOCH: i64 = 1 << 32;
 
     /// Observes one checkpoint per second. `zxids` gives the writer's and the local zxid at each
     /// second, and the two histories agree up to `shared`.
@@ -181,7 +210,7 @@ mod tests {
 
     #[test]
     fn an_idle_clone_is_fresh_only_until_the_first_local_commit() {
-        let verdicts = run(7, |second| (7, if second < 5 { 7 } else { 8 }));
+        let verdicts = run(7, |second| (7, if second < 5 { 7 } else { NEXT_EPOCH + 1 }));
         assert_eq!(verdicts[19], archived(7, 5000));
         assert_eq!(verdicts[20], CheckpointStatus::Foreign);
     }
@@ -196,5 +225,19 @@ mod tests {
             assert_eq!(first, Some(detected_at));
             assert_eq!(verdicts[detected_at], CheckpointStatus::Foreign);
         }
+    }
+
+    #[test]
+    fn lag_within_a_shared_epoch_never_counts_as_a_clone() {
+        let lagging_locally = run(i64::MAX, |second| (7 + second, 7));
+        assert!(!lagging_locally.contains(&CheckpointStatus::Foreign));
+        let stalled_writer = run(i64::MAX, |second| (7, 7 + second));
+        assert_eq!(stalled_writer[29], CheckpointStatus::Stalled);
+    }
+
+    #[test]
+    fn a_writer_that_advances_slowly_is_not_an_idle_clone() {
+        let verdicts = run(i64::MAX, |second| (7 + second, NEXT_EPOCH + 1));
+        assert_eq!(verdicts[29], archived(36, 0));
     }
 }

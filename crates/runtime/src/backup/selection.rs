@@ -2,7 +2,8 @@
 
 use crate::state::Server;
 use zooid_backup::lineage::{TxnFingerprint, is_renewal};
-use zooid_backup::{Catalog, Timeline, TimelineEntry, restored_from};
+use zooid_backup::{Catalog, Timeline, TimelineEntry, last_logged_before, restored_from};
+use zooid_proto::zxid::epoch;
 use zooid_store::{DataDirs, OsFileSystem, StoreError};
 
 /// A timeline whose checkpoint is younger than this has an active writer.
@@ -85,19 +86,44 @@ impl<'a> TimelineSelector<'a> {
     ) -> Result<i64, StoreError> {
         let local = LocalRange {
             first: self.dirs.logs(&OsFileSystem)?.first().map(|log| log.zxid),
-            committed: self.committed,
+            logged: last_logged_before(self.dirs, self.committed + 1)?.unwrap_or(self.committed),
         };
         let lines = catalog
             .timelines
             .iter()
             .filter(|line| self.is_candidate(line));
-        let deferrals = lines.map(|line| match local.compare(line, now_ms) {
-            TimelineRelation::Diverged => 0,
-            TimelineRelation::Ahead => catch_up_ms,
-            TimelineRelation::Skipped => catch_up_ms.max(SNAP_DEFERRAL_MS),
-            TimelineRelation::SkippedAndActive => i64::MAX,
-        });
-        Ok(deferrals.max().unwrap_or(0))
+        let mut deferral_ms = 0;
+        for line in lines {
+            // The log may have reached the timeline's last transaction since `local_timeline` read it.
+            if !line.is_continued()
+                && (self.is_local(line)? || self.is_catching_up(line, local.logged)?)
+            {
+                return Ok(i64::MAX);
+            }
+            deferral_ms = deferral_ms.max(match local.compare(line, now_ms) {
+                TimelineRelation::Diverged => 0,
+                TimelineRelation::Ahead => catch_up_ms,
+                TimelineRelation::Skipped => catch_up_ms.max(SNAP_DEFERRAL_MS),
+                TimelineRelation::SkippedAndActive => i64::MAX,
+            });
+        }
+        Ok(deferral_ms)
+    }
+
+    /// Whether the current leader wrote the timeline's last transaction, which has yet to reach the
+    /// local log. An epoch has one leader, so any shared transaction of that epoch proves it.
+    fn is_catching_up(&self, line: &TimelineEntry, logged: i64) -> Result<bool, StoreError> {
+        let is_current = |zxid| epoch(zxid) == epoch(self.committed);
+        if !last_zxid(line).is_some_and(|last| last > logged && is_current(last)) {
+            return Ok(false);
+        }
+        let mut segments = line.pieces.iter();
+        let Some(segment) = segments.rfind(|it| it.upto() <= logged && is_current(it.upto()))
+        else {
+            return Ok(false);
+        };
+        let local = TxnFingerprint::find(self.dirs, segment.upto())?;
+        Ok(local.is_some_and(|local| local.time_ms == segment.time_ms()))
     }
 
     /// Whether the local log contains the timeline's last transaction.
@@ -136,7 +162,8 @@ fn is_active(line: &TimelineEntry, now_ms: i64) -> bool {
 struct LocalRange {
     /// The first transaction in its log.
     first: Option<i64>,
-    committed: i64,
+    /// The last committed transaction in its log, which trails the commit point on a slow disk.
+    logged: i64,
 }
 
 /// Whether a timeline can belong to this ensemble although the local log lacks its last
@@ -160,7 +187,7 @@ impl LocalRange {
             return TimelineRelation::Diverged;
         };
         match self.first {
-            _ if last > self.committed => TimelineRelation::Ahead,
+            _ if last > self.logged => TimelineRelation::Ahead,
             Some(first) if first <= last => TimelineRelation::Diverged,
             None if is_active(line, now_ms) => TimelineRelation::SkippedAndActive,
             _ => TimelineRelation::Skipped,
@@ -199,8 +226,8 @@ mod tests {
         };
         archive.write_checkpoint(&timeline, &mark).await.unwrap();
         let catalog = archive.catalog().await.unwrap();
-        let compare = |first, committed, now_ms| {
-            let own = LocalRange { first, committed };
+        let compare = |first, logged, now_ms| {
+            let own = LocalRange { first, logged };
             own.compare(&catalog.timelines[0], now_ms)
         };
         assert_eq!(compare(Some(1), 20, 1000), TimelineRelation::Diverged);
@@ -212,5 +239,32 @@ mod tests {
             compare(None, 9, 1000 + ACTIVE_WRITER_WINDOW_MS),
             TimelineRelation::Skipped
         );
+    }
+
+    #[tokio::test]
+    async fn a_member_whose_log_trails_the_backup_starts_no_second_timeline() {
+        let dir = tempfile::tempdir().unwrap();
+        let dirs = DataDirs::new(dir.path(), None);
+        let place = dir.path().join("backup").display().to_string();
+        let archive = Archive::open(&place, EncryptionKeys::default()).unwrap();
+        let timeline = Timeline::begin(1);
+        let logged = archive.put_segment(&timeline, piece(5)).await.unwrap();
+        archive.put_segment(&timeline, piece(9)).await.unwrap();
+        let catalog = archive.catalog().await.unwrap();
+        std::fs::create_dir(dirs.log_dir()).unwrap();
+        let mut log = std::fs::File::create(dirs.log_dir().join("log.1")).unwrap();
+        std::io::copy(&mut archive.read(&logged).unwrap(), &mut log).unwrap();
+        let deferral_ms = |committed| {
+            let selector = TimelineSelector {
+                dirs: &dirs,
+                committed,
+                restored_from: None,
+                excluded: &[],
+            };
+            selector.deferral_ms(&catalog, 15_000, 0).unwrap()
+        };
+        assert_eq!([5, 9].map(deferral_ms), [i64::MAX; 2]);
+        // Under a later leader, those transactions may never arrive.
+        assert_eq!(deferral_ms(1 << 32), 15_000);
     }
 }
