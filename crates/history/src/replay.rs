@@ -63,9 +63,10 @@ pub(crate) type PathPredicate<'f> = &'f dyn Fn(&str) -> bool;
 
 /// The data does not record `extendedTypesEnabled`. It is tried first, because TTL nodes look ephemeral without it.
 /// With it, a snapshot fails to load if it has sessions of server 255.
-fn recovery(extended_types: bool) -> Recovery<'static> {
+fn recovery(extended_types: bool, digest: bool) -> Recovery<'static> {
     let settings = Settings {
         extended_types,
+        digest,
         ..Settings::default()
     };
     Recovery::new(&settings, |_| {})
@@ -82,7 +83,7 @@ pub(crate) struct Replay {
 impl Replay {
     pub(crate) fn load(snapshot: &Snapshot) -> anyhow::Result<Replay> {
         let load = |extended_types| {
-            let mut recovery = recovery(extended_types);
+            let mut recovery = recovery(extended_types, true);
             recovery.begin();
             let meta = snapshot.read(&mut recovery)?;
             let loaded = recovery.end_snapshot(snapshot.zxid(), &meta);
@@ -191,8 +192,25 @@ pub fn replay_chain(
     chain: &RestoreChain,
     limit: Option<SizeLimit>,
 ) -> Result<TreeAt, ChainError> {
+    rebuild(archive, chain, limit, true)
+}
+
+/// Like [`replay_chain`], but ignores the digests. Use it only where a replay to a later point has verified the chain.
+pub fn replay_verified_chain(
+    archive: &Archive,
+    chain: &RestoreChain,
+) -> Result<TreeAt, ChainError> {
+    rebuild(archive, chain, None, false)
+}
+
+fn rebuild(
+    archive: &Archive,
+    chain: &RestoreChain,
+    limit: Option<SizeLimit>,
+    verifies_digests: bool,
+) -> Result<TreeAt, ChainError> {
     let replay = |extended_types| {
-        let mut recovery = recovery(extended_types);
+        let mut recovery = recovery(extended_types, verifies_digests);
         if let Some(limit) = limit {
             recovery.limit(limit.nodes, limit.bytes);
         }

@@ -50,14 +50,19 @@ pub(crate) struct RecoveredState {
 impl RecoveredState {
     /// Reads a directory as a starting server does, and changes nothing.
     pub(crate) fn read(dirs: &DataDirs) -> anyhow::Result<RecoveredState> {
+        RecoveredState::read_with(dirs, true)
+    }
+
+    /// Like [`RecoveredState::read`]. `digest` enables the comparison of digests.
+    pub(crate) fn read_with(dirs: &DataDirs, digest: bool) -> anyhow::Result<RecoveredState> {
         if dirs.snapshots(&OsFileSystem)?.is_empty() && dirs.logs(&OsFileSystem)?.is_empty() {
             bail!(
                 "{} has no snapshot and no log: specify the dataDir of a server",
                 dirs.data_dir().display()
             );
         }
-        match RecoveredState::read_as(dirs, false)? {
-            Err(RecoveryError::TtlNodes { .. }) => RecoveredState::read_as(dirs, true)?,
+        match RecoveredState::read_as(dirs, digest, false)? {
+            Err(RecoveryError::TtlNodes { .. }) => RecoveredState::read_as(dirs, digest, true)?,
             read => read,
         }
         .with_context(|| dirs.data_dir().display().to_string())
@@ -66,6 +71,7 @@ impl RecoveredState {
     /// `extended` enables TTL nodes.
     fn read_as(
         dirs: &DataDirs,
+        digest: bool,
         extended: bool,
     ) -> anyhow::Result<Result<RecoveredState, RecoveryError>> {
         let property = format!("zookeeper.extendedTypesEnabled={extended}");
@@ -74,7 +80,8 @@ impl RecoveredState {
             system_properties: SystemProperty::from_word(&property).into_iter().collect(),
             ..ConfigSources::default()
         };
-        let config = Config::load(sources)?.config;
+        let mut config = Config::load(sources)?.config;
+        config.settings.digest = digest;
         let options = zooid_runtime::open::recover_options(&config);
         let mut recovery = Recovery::new(&config.settings, |_| {});
         recovery.retain_tail(1, usize::MAX);

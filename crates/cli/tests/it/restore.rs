@@ -3,6 +3,7 @@
 mod accidents;
 mod advice;
 mod backups;
+mod digests;
 mod directory;
 mod door;
 mod into;

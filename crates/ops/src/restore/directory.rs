@@ -7,6 +7,7 @@ use anyhow::{Context as _, bail};
 use serde::Serialize;
 use zooid_backup::{PointInTime, TimelineEntry};
 use zooid_model::id::HexId;
+use zooid_node::recover::RecoveryError;
 use zooid_proto::zxid;
 use zooid_runtime::claim;
 use zooid_store::{DataDirs, FileSystem as _, OsFileSystem, epochs};
@@ -131,22 +132,33 @@ async fn fill(
     // The record precedes every change to the data, and is marked finished after the last one.
     record.timeline = selection.chain.timeline.to_string();
     record.write(dirs)?;
-    record.files = None;
-    let unpacked = loop {
+    let (unpacked, state) = loop {
         remove_data(dirs)?;
+        record.files = None;
         record.write(dirs)?;
-        match archive.unpack(&selection.chain, dirs).await {
-            Ok(unpacked) => break unpacked,
-            Err(error) => selection.bypass_damaged_object(error, notify)?,
-        }
+        let unpacked = match archive.unpack(&selection.chain, dirs).await {
+            Ok(unpacked) => unpacked,
+            Err(error) => {
+                selection.bypass_damaged_object(error, notify)?;
+                continue;
+            }
+        };
+        record.files = Some(data_files(dirs)?);
+        record.write(dirs)?;
+        let mismatch = match RecoveredState::read_with(dirs, !selection.is_verified) {
+            Err(error) if matches!(error.downcast_ref(), Some(RecoveryError::Digest(_))) => error,
+            state => break (unpacked, state?),
+        };
+        let archive = archive.clone();
+        let bypass = move || (selection.bypass_mismatch(&archive, mismatch), selection);
+        let warning;
+        (warning, selection) = tokio::task::spawn_blocking(bypass).await?;
+        warning?.into_iter().for_each(&mut *notify);
     };
-    record.files = Some(data_files(dirs)?);
-    record.write(dirs)?;
     let source = backup.clone();
     let check = move || selection.require_monotonic_time(&source, &archive, unpacked.zxid);
     tokio::task::spawn_blocking(check).await??;
 
-    let state = RecoveredState::read(dirs)?;
     let mut restored = DirectoryRestoreResult {
         point: RestorePoint {
             timeline: Some(record.timeline.clone()),

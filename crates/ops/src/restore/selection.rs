@@ -9,6 +9,7 @@ use zooid_backup::{
     Archive, BackupError, BackupObject, BackupObjectKind, Catalog, EncryptionKeys, PointInTime,
     RestoreChain, Timeline, TimelineEntry,
 };
+use zooid_history::replay_chain;
 use zooid_model::id::HexId;
 
 use super::scan::scan;
@@ -84,6 +85,8 @@ pub(super) struct SelectedObjects {
     /// The catalog without the objects found to be damaged.
     pub(super) catalog: Catalog,
     pub(super) chain: RestoreChain,
+    /// Set if a later digest has confirmed the chain, although the one at the restore point is wrong.
+    pub(super) is_verified: bool,
 }
 
 impl SelectedObjects {
@@ -99,7 +102,11 @@ impl SelectedObjects {
         }
         let timeline = backup.timeline.as_ref();
         let chain = catalog.chain(at, timeline)?;
-        let selection = SelectedObjects { catalog, chain };
+        let selection = SelectedObjects {
+            catalog,
+            chain,
+            is_verified: false,
+        };
         if timeline.is_none() {
             selection.require_unambiguous()?;
         }
@@ -212,7 +219,11 @@ impl SelectedObjects {
         if let Some(chain) = chain.filter(|chain| at != PointInTime::Latest || end_of(chain) >= end)
         {
             notify(RestoreWarning::Damaged(error.to_string()));
-            *self = SelectedObjects { catalog, chain };
+            *self = SelectedObjects {
+                catalog,
+                chain,
+                is_verified: false,
+            };
             return Ok(());
         }
         let lines = catalog
@@ -230,6 +241,54 @@ impl SelectedObjects {
             ),
             None => bail!("{error}; no earlier point of this timeline can be restored"),
         }
+    }
+
+    /// Handles a state that contradicts the digest in the log. Blocks.
+    ///
+    /// Until it is repaired, a diverged member logs wrong digests if it leads, and archives wrong snapshots if it writes
+    /// the backup. A digest covers the whole tree, so a chain is right if its replay matches at the end of the backup.
+    ///
+    /// # Errors
+    /// `mismatch`, if that holds for neither the chain's snapshot nor the previous one.
+    pub(super) fn bypass_mismatch(
+        &mut self,
+        archive: &Archive,
+        mismatch: anyhow::Error,
+    ) -> anyhow::Result<Option<RestoreWarning>> {
+        if self.is_verified {
+            return Err(mismatch);
+        }
+        let (timeline, snapshot) = (Some(&self.chain.timeline), self.chain.snapshot.name());
+        let older = self.catalog.without(std::slice::from_ref(&snapshot));
+        let older = older.chain(&self.chain.at, timeline).ok();
+        let older = older.filter(|older| end_of(older) >= end_of(&self.chain));
+        let is_confirmed = |chain: &RestoreChain| {
+            let others = self
+                .line()
+                .snapshots
+                .iter()
+                .filter(|it| **it != chain.snapshot);
+            let others: Vec<String> = others.map(BackupObject::name).collect();
+            let whole = self
+                .catalog
+                .without(&others)
+                .chain(&PointInTime::Latest, timeline);
+            whole.is_ok_and(|whole| replay_chain(archive, &whole, None).is_ok())
+        };
+        let Some(chain) = [self.chain.clone()]
+            .into_iter()
+            .chain(older)
+            .find(is_confirmed)
+        else {
+            return Err(mismatch.context(
+                "the backup cannot be verified at this point: choose an earlier one with --at",
+            ));
+        };
+        let is_bypassed = chain.snapshot != self.chain.snapshot;
+        (self.chain, self.is_verified) = (chain, true);
+        Ok(is_bypassed.then(|| {
+            RestoreWarning::Damaged(format!("{snapshot} contradicts the digests in the log"))
+        }))
     }
 
     /// Fails if a transaction after `restored_zxid` has a time at or before the requested one.

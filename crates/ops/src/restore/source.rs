@@ -4,7 +4,9 @@ use std::path::PathBuf;
 
 use anyhow::{Context as _, bail};
 use zooid_backup::{Archive, Catalog, PointInTime};
-use zooid_history::{ChainError, HistoryEvent, Sources, TreeAt, replay_chain};
+use zooid_history::{
+    ChainError, HistoryEvent, Sources, TreeAt, replay_chain, replay_verified_chain,
+};
 use zooid_model::id::HexId;
 use zooid_proto::path::{CONFIG, QUOTA};
 use zooid_proto::reserved;
@@ -96,7 +98,18 @@ impl Source {
                 // The live tree may have the missing writes, and the restore would revert them.
                 selection.require_complete(|point| format!("restore that with {point}"))?;
                 let state = loop {
-                    match replay_chain(&archive, &selection.chain, None) {
+                    let replayed = match selection.is_verified {
+                        true => replay_verified_chain(&archive, &selection.chain),
+                        false => replay_chain(&archive, &selection.chain, None),
+                    };
+                    match replayed {
+                        Err(error @ ChainError::Inconsistent(_)) => {
+                            if let Some(warning) =
+                                selection.bypass_mismatch(&archive, error.into())?
+                            {
+                                notify(warning);
+                            }
+                        }
                         Err(ChainError::Backup(error)) => {
                             selection.bypass_damaged_object(error, notify)?
                         }

@@ -35,7 +35,7 @@ pub(crate) async fn has(client: &Client, path: &str) -> bool {
 }
 
 /// Runs a server on `data`, creates the nodes, and kills it. Returns their zxids.
-async fn write_nodes(data: &Path, paths: &[&str]) -> Vec<i64> {
+pub(crate) async fn write_nodes(data: &Path, paths: &[&str]) -> Vec<i64> {
     write_nodes_with(data, paths, &[]).await
 }
 
@@ -50,7 +50,7 @@ async fn write_nodes_with(data: &Path, paths: &[&str], options: &[&str]) -> Vec<
     zxids
 }
 
-async fn assert_serves(data: &Path, present: &str, absent: &str) {
+pub(crate) async fn assert_serves(data: &Path, present: &str, absent: &str) {
     let server = Server::alone(data, &[]);
     let client = server.client().await;
     assert!(has(&client, present).await && !has(&client, absent).await);
