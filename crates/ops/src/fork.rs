@@ -26,9 +26,9 @@ use zooid_store::{DataDirs, OsFileSystem, epochs};
 use zooid_tree::Tree;
 
 use crate::data_dir::{RECOVERED, RecoveredState};
+use crate::files::file_names;
 
-/// The start of 2020 as Unix time in seconds. A new epoch is the number of seconds since then, so
-/// it exceeds that of an earlier restore even if no record of that one is left.
+/// The start of 2020 as Unix time in seconds. A new epoch is at least the number of seconds since then.
 const EPOCH_ORIGIN: i64 = 1_577_836_800;
 /// The highest epoch that keeps a zxid positive.
 const MAX_EPOCH: i64 = 0x7FFF_FFFF;
@@ -43,15 +43,49 @@ pub(crate) struct NewEpoch {
     pub(crate) expired_sessions: usize,
 }
 
+/// Chooses an epoch above those of all earlier histories.
+///
+/// An earlier fork of the same data may have left no record. The choice therefore rises by one each
+/// second, which is faster than an ensemble holds elections.
+pub(crate) struct UsedEpochs {
+    /// The Unix time in seconds.
+    now: i64,
+    next: i64,
+}
+
+impl UsedEpochs {
+    /// Starts with the epochs of the data in `dirs`, and of the data that was moved aside there.
+    pub(crate) fn of(dirs: &DataDirs) -> UsedEpochs {
+        let now = jiff::Timestamp::now().as_second();
+        let children = file_names(dirs.data_dir()).map(|name| dirs.data_dir().join(name));
+        let accepted = children
+            .flat_map(|dir| [DataDirs::new(&dir, None).snap_dir(), dir])
+            .filter_map(|dir| epochs::read(&OsFileSystem, &dir, epochs::ACCEPTED).ok()?);
+        // These get no margin, because members that are restored separately need similar epochs.
+        let next = accepted
+            .map(|epoch| epoch + 1)
+            .fold(now - EPOCH_ORIGIN, i64::max);
+        UsedEpochs { now, next }
+    }
+
+    /// Adds an epoch that was in use at a Unix time in milliseconds.
+    pub(crate) fn add(&mut self, epoch: i64, time_ms: Option<i64>) {
+        let time = time_ms.map(|ms| ms / 1000);
+        let plausible = time.filter(|time| (EPOCH_ORIGIN..self.now).contains(time));
+        let age = plausible.map_or(0, |time| self.now - time);
+        self.next = self.next.max(epoch + RENEWED_EPOCHS + age);
+    }
+}
+
 /// Moves `state` to a new epoch, expires its sessions and writes a snapshot. Existing files remain.
 ///
 /// `membership` becomes the content of `/zookeeper/config`, which Java does not always rewrite at
-/// startup. `known_epoch` is the highest epoch seen outside this directory.
+/// startup. `used` has the epochs seen outside this directory.
 pub(crate) fn start_epoch(
     dirs: &DataDirs,
     state: RecoveredState,
     membership: &str,
-    known_epoch: i64,
+    mut used: UsedEpochs,
 ) -> anyhow::Result<NewEpoch> {
     let RecoveredState {
         mut tree,
@@ -60,10 +94,10 @@ pub(crate) fn start_epoch(
         settings,
     } = state;
     let last_zxid = recovered.last_zxid;
-    let now = jiff::Timestamp::now().as_second();
-    let epoch = (now - EPOCH_ORIGIN).max(known_epoch.max(zxid::epoch(last_zxid)) + RENEWED_EPOCHS);
+    used.add(zxid::epoch(last_zxid), time_ms);
+    let UsedEpochs { now, next: epoch } = used;
     if epoch >= MAX_EPOCH {
-        bail!("cannot start a new epoch: epoch {known_epoch} is the maximum");
+        bail!("cannot start epoch {epoch}: the maximum is {MAX_EPOCH}");
     }
     // Members are restored separately. Those that choose the same epoch must write identical log
     // entries, so the clock may contribute only what the epoch already contains.

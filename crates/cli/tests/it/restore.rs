@@ -6,6 +6,7 @@ mod backups;
 mod digests;
 mod directory;
 mod door;
+mod forks;
 mod into;
 mod links;
 mod members;

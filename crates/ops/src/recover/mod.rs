@@ -141,12 +141,11 @@ pub fn recover(
             dirs.data_dir().display()
         );
     }
-    let known_epoch = assessment
-        .data
-        .iter()
-        .map(|member| member.highest_epoch)
-        .max();
-    let started = fork::start_epoch(dirs, state, "", known_epoch.unwrap_or(0))?;
+    let mut used = fork::UsedEpochs::of(dirs);
+    for member in &assessment.data {
+        used.add(member.highest_epoch, member.time_ms);
+    }
+    let started = fork::start_epoch(dirs, state, "", used)?;
     let record = RecoveryRecord {
         time: jiff::Timestamp::now().to_string(),
         from: HexId(*last_zxid),

@@ -121,8 +121,10 @@ async fn fill(
     let archive = backup.open()?;
     let catalog = archive.catalog().await?;
     // Other timelines may have continued from the same point, and their epochs must not be reused.
-    let objects = catalog.timelines.iter().flat_map(TimelineEntry::objects);
-    let known_epoch = objects.map(|stored| zxid::epoch(stored.upto())).max();
+    let mut used = fork::UsedEpochs::of(dirs);
+    for stored in catalog.timelines.iter().flat_map(TimelineEntry::objects) {
+        used.add(zxid::epoch(stored.upto()), Some(stored.time_ms()));
+    }
     let mut selection = SelectedObjects::new(catalog, at, backup)?;
     selection.require_complete(|point| {
         let (backup, target) = (backup.options(), options.words());
@@ -171,7 +173,7 @@ async fn fill(
         expired_sessions: 0,
     };
     if !options.exact {
-        let started = fork::start_epoch(dirs, state, membership, known_epoch.unwrap_or(0))?;
+        let started = fork::start_epoch(dirs, state, membership, used)?;
         (restored.epoch, restored.expired_sessions) = (started.epoch, started.expired_sessions);
     }
     if let Some(id) = options.server_id {
