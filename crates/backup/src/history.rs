@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use crate::archive::Archive;
-use crate::catalog::{Catalog, TimelineEntry};
+use crate::catalog::{Catalog, RestoreChain, TimelineEntry};
 use crate::error::BackupError;
 use crate::keys::EncryptionKeys;
 use crate::lineage::{Lineage, TxnFingerprint};
@@ -13,9 +13,9 @@ use crate::local_log::{ANY_LENGTH, last_before};
 use crate::names::{BackupObject, BackupObjectKind};
 use crate::point_in_time::PointInTime;
 use crate::restore_marker::restored_from;
-use zooid_store::DataDirs;
 use zooid_store::log_reader::{LogEntry, LogReader};
 use zooid_store::mem::MemFileSystem;
+use zooid_store::{DataDirs, OsFileSystem};
 
 /// Maximum number of segments compared with a local log. Each comparison reads a file.
 const MAX_COMPARED_SEGMENTS: usize = 100;
@@ -24,6 +24,8 @@ const MAX_COMPARED_SEGMENTS: usize = 100;
 #[derive(Debug, Clone)]
 pub struct History {
     archive: Archive,
+    /// The selected timelines.
+    catalog: Arc<Catalog>,
     snapshots: Arc<[BackupObject]>,
     segments: Arc<[BackupObject]>,
     /// The forks of the data directory, at which an earlier timeline ends.
@@ -40,12 +42,36 @@ impl History {
         dirs: Option<&DataDirs>,
         at: &PointInTime,
     ) -> Result<History, BackupError> {
+        History::select(place, key_file, dirs, at, false)
+    }
+
+    /// Like [`History::open`], but adds the timelines that a restore would choose for the points before
+    /// that history. A purge or a leader's snapshot has removed the log that would link them to `dirs`.
+    pub fn open_with_predecessors(
+        place: &str,
+        key_file: Option<&Path>,
+        dirs: Option<&DataDirs>,
+        at: &PointInTime,
+    ) -> Result<History, BackupError> {
+        History::select(place, key_file, dirs, at, true)
+    }
+
+    fn select(
+        place: &str,
+        key_file: Option<&Path>,
+        dirs: Option<&DataDirs>,
+        at: &PointInTime,
+        with_predecessors: bool,
+    ) -> Result<History, BackupError> {
         let archive = Archive::open(place, EncryptionKeys::read(key_file)?)?;
-        let catalog = archive.catalog_now()?;
+        let mut catalog = archive.catalog_now()?;
         let lineage = dirs.map(Lineage::read).transpose()?;
         let mut objects = match dirs.zip(lineage.as_ref()) {
             Some((dirs, lineage)) if catalog.timelines.len() > 1 => {
-                let own = objects_of_server(&catalog, dirs, lineage)?;
+                let mut own = objects_of_server(&catalog, dirs, lineage)?;
+                if with_predecessors {
+                    add_predecessors(&mut own, &catalog, dirs, lineage)?;
+                }
                 if own.is_empty() {
                     return Err(BackupError::Usage(format!(
                         "{place} holds several timelines, and none of them overlaps the log in {}: specify either \
@@ -69,21 +95,28 @@ impl History {
             }
         };
         if let Some(lineage) = &lineage {
-            // A segment that spans a fork stays, and `BackupLogReader::advance` stops inside it.
-            objects.retain(|stored| match stored.kind {
-                BackupObjectKind::Snapshot { upto, .. } => !lineage.is_abandoned(upto),
-                BackupObjectKind::Piece { first, .. } => !lineage.is_abandoned(first),
-            });
+            objects.retain(|stored| is_retained(stored, lineage));
         }
+        catalog.timelines.retain(|line| {
+            objects
+                .iter()
+                .any(|stored| stored.timeline == line.timeline)
+        });
         let is_snapshot =
             |stored: &BackupObject| matches!(stored.kind, BackupObjectKind::Snapshot { .. });
         let (snapshots, pieces): (Vec<_>, Vec<_>) = objects.into_iter().partition(is_snapshot);
         Ok(History {
             archive,
+            catalog: catalog.into(),
             snapshots: snapshots.into(),
             segments: pieces.into(),
             lineage,
         })
+    }
+
+    /// Returns the objects from which a restore would reach `at`, or the reason why it cannot.
+    pub fn chain(&self, at: &PointInTime) -> Result<RestoreChain, BackupError> {
+        self.catalog.chain(at, None)
     }
 
     /// Returns all snapshots.
@@ -148,6 +181,60 @@ fn objects_of_server(
     }
     own.append(&mut before);
     Ok(own)
+}
+
+/// Whether an object starts in the directory's history. A segment that spans a fork does, and
+/// [`BackupLogReader::advance`] stops inside it.
+fn is_retained(stored: &BackupObject, lineage: &Lineage) -> bool {
+    match stored.kind {
+        BackupObjectKind::Snapshot { upto, .. } => !lineage.is_abandoned(upto),
+        BackupObjectKind::Piece { first, .. } => !lineage.is_abandoned(first),
+    }
+}
+
+/// Adds the timelines that precede `own` and the local log in both zxid and time. Like a restore, it
+/// does not choose between two that have the same zxids.
+fn add_predecessors(
+    own: &mut Vec<BackupObject>,
+    catalog: &Catalog,
+    dirs: &DataDirs,
+    lineage: &Lineage,
+) -> Result<(), BackupError> {
+    let local = match dirs.logs(&OsFileSystem)?.first() {
+        Some(log) => {
+            TxnFingerprint::find(dirs, log.zxid)?.map(|first| (log.zxid - 1, first.time_ms))
+        }
+        None => dirs
+            .snapshots(&OsFileSystem)?
+            .last()
+            .map(|oldest| (oldest.zxid, i64::MAX)),
+    };
+    let Some((start, start_ms)) = own.iter().filter_map(begin).chain(local).min() else {
+        return Ok(());
+    };
+    let precedes = |stored: &&BackupObject| {
+        stored.upto() <= start && begin(stored).is_none_or(|(_, first_ms)| first_ms <= start_ms)
+    };
+    let mut earlier = Vec::new();
+    for line in catalog.timelines.iter().filter(|line| !line.is_continued()) {
+        let objects: Vec<_> = line
+            .objects()
+            .filter(|it| is_retained(it, lineage))
+            .collect();
+        if objects.iter().all(precedes)
+            && let Some(from) = objects.iter().map(|it| it.zxid()).min()
+            && let Some(upto) = objects.iter().map(|it| it.upto()).max()
+        {
+            earlier.push((from, upto, objects));
+        }
+    }
+    earlier.sort_by_key(|(_, upto, _)| *upto);
+    while let Some((from, _, objects)) = earlier.pop()
+        && earlier.last().is_none_or(|(_, upto, _)| *upto <= from)
+    {
+        own.extend(objects.into_iter().cloned());
+    }
+    Ok(())
 }
 
 /// Returns the zxid up to which a timeline matches a server's log, or `i64::MAX` if they have not

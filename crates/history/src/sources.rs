@@ -70,7 +70,7 @@ impl Sources {
     /// also rejected if a clock was set back across it.
     pub fn tree_at(&self, at: &PointInTime) -> anyhow::Result<TreeAt> {
         let storage = self.open(at)?;
-        let upto = resolve(&storage, at)?;
+        let upto = resolve_covered(&storage, at)?;
         if let PointInTime::Time(time_ms) = at
             && let Some(later) = later_match(&storage, upto, *time_ms)?
         {
@@ -115,7 +115,7 @@ impl Sources {
         visitor: Visitor<'_>,
     ) -> anyhow::Result<Option<i64>> {
         let storage = self.open(upto)?;
-        let (after, upto) = (resolve(&storage, after)?, resolve(&storage, upto)?);
+        let (after, upto) = (resolve(&storage, after)?, resolve_covered(&storage, upto)?);
         let base = load_base(&storage, after)?;
         let start = base.exact_from.max(after);
         let (replay, _) = replay(&storage, base, (start, upto), filter, visitor)?;
@@ -174,6 +174,7 @@ impl Sources {
         let backup = self.backup.clone().map(|url| BackupLocation {
             url,
             key_file: self.key_file.clone(),
+            with_predecessors: true,
         });
         if dirs.is_none() && backup.is_none() {
             return Err(match &self.data_dir {
@@ -185,6 +186,30 @@ impl Sources {
         storage.open_backup(at)?;
         Ok(storage)
     }
+}
+
+/// Like [`resolve`], but rejects a time before which transactions may be missing, as a restore does.
+fn resolve_covered(storage: &Storage, at: &PointInTime) -> anyhow::Result<i64> {
+    if !matches!(at, PointInTime::Time(_)) {
+        return resolve(storage, at);
+    }
+    match storage.backup()?.map(|backup| backup.chain(at)) {
+        Some(Ok(chain)) if chain.pieces.is_empty() && storage.dirs().is_none() => {
+            return Ok(chain.snapshot.upto());
+        }
+        Some(Ok(_)) => return resolve(storage, at),
+        Some(Err(uncovered)) if storage.dirs().is_none() => return Err(uncovered.into()),
+        Some(Err(_)) | None => {}
+    }
+    let zxid = resolve(storage, at)?;
+    if let Ok(ReadItem::Gap { after, upto }) =
+        TransactionReader::open(storage, zxid, i64::MAX)?.advance()
+    {
+        bail!(
+            "the state at {at} is unknown: the transactions after {after:#x}, up to {upto:#x}, are missing. Specify a zxid instead"
+        );
+    }
+    Ok(zxid)
 }
 
 /// Returns the last zxid that belongs to a point in time.

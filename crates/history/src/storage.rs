@@ -41,6 +41,8 @@ pub(crate) struct BackupLocation {
     pub(crate) url: String,
     /// The decryption keys, if the backup is encrypted.
     pub(crate) key_file: Option<PathBuf>,
+    /// See [`Backup::open_with_predecessors`]. A server serves only what is provably its own.
+    pub(crate) with_predecessors: bool,
 }
 
 /// A data directory, a backup, or both.
@@ -80,6 +82,7 @@ impl Storage {
         let location = backup.map(|config| BackupLocation {
             url: config.place.clone(),
             key_file: config.key_file.clone(),
+            with_predecessors: false,
         });
         Storage::new(Some(dirs.clone()), location)
     }
@@ -94,10 +97,19 @@ impl Storage {
 
     /// Without a data directory, `at` selects the timeline. Only the first call has an effect.
     pub(crate) fn open_backup(&self, at: &PointInTime) -> Result<Option<&Backup>, ReadError> {
-        let Some(BackupLocation { url, key_file }) = &self.location else {
+        let Some(BackupLocation {
+            url,
+            key_file,
+            with_predecessors,
+        }) = &self.location
+        else {
             return Ok(None);
         };
-        let open = || Backup::open(url, key_file.as_deref(), self.dirs(), at).map_err(Arc::new);
+        let select = match with_predecessors {
+            true => Backup::open_with_predecessors,
+            false => Backup::open,
+        };
+        let open = || select(url, key_file.as_deref(), self.dirs(), at).map_err(Arc::new);
         match self.backup.get_or_init(open) {
             Ok(backup) => Ok(Some(backup)),
             Err(error) => Err(ReadError::Backup(error.clone())),

@@ -256,6 +256,9 @@ fn the_history_of_a_restored_server_spans_two_timelines() {
         ..Sources::default()
     };
     let (zxid, digest) = digests(&complete)[3];
+    assert!(both.tree_at(&PointInTime::Zxid(zxid)).is_ok());
+    // With two candidates, only the record of the restore decides.
+    store(&dirs, &[0], &location);
     assert!(both.tree_at(&PointInTime::Zxid(zxid)).is_err());
     let record = format!("{{\"timeline\": \"{before}\"}}");
     std::fs::write(data.join(zooid_backup::RESTORED), record).unwrap();

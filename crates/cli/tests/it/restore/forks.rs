@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use crate::restore::accidents::{expect, take_backup, write_nodes};
 use crate::restore::backups::restore;
+use crate::restore::sites::command;
 
 #[tokio::test]
 async fn repeated_restores_never_reuse_a_zxid() {
@@ -35,4 +36,37 @@ async fn repeated_restores_never_reuse_a_zxid() {
     expect(0, restore(&backup, &third, &[]), &[]);
     tokens.extend(write_nodes(&third, &["/lock"]).await);
     assert!(tokens.is_sorted_by(|a, b| a < b), "{tokens:x?}");
+}
+
+#[tokio::test]
+async fn history_commands_cover_the_same_points_as_a_restore() {
+    let dir = tempfile::tempdir().expect("a temporary directory");
+    let [data, backup] = ["data", "backup"].map(|name| dir.path().join(name));
+    let created = write_nodes(&data, &["/cfg"]).await[0];
+    expect(0, take_backup(&data, &backup), &[]);
+    write_nodes(&data, &["/cfg/unsaved"]).await;
+    let unsaved = format!("{:.3}", jiff::Timestamp::now());
+    let alone = format!("--backup {}", backup.display());
+    for line in [
+        format!("show /cfg@{unsaved}"),
+        format!("log /cfg --until {unsaved}"),
+    ] {
+        expect(
+            1,
+            command(&format!("{line} {alone}")),
+            &["the backup cannot restore"],
+        );
+    }
+
+    // Each start takes a snapshot, and the purge then removes the log that both backups could share.
+    for restart in 0..6 {
+        write_nodes(&data, &[&format!("/{restart}")]).await;
+    }
+    expect(0, command(&format!("purge {} -n 3", data.display())), &[]);
+    expect(0, take_backup(&data, &backup), &[]);
+    let both = |line: &str| command(&format!("{line} {alone} --data-dir {}", data.display()));
+    expect(0, both(&format!("show /cfg@{created:#x}")), &[]);
+    expect(0, both(&format!("show {created:#x}")), &["/cfg"]);
+    expect(0, both("log /cfg"), &["create"]);
+    expect(1, both(&format!("show /cfg@{unsaved}")), &["are missing"]);
 }
