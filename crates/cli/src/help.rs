@@ -46,6 +46,7 @@ const GROUPS: [CommandGroup; 8] = [
     ("Backup and history", &[
         ("backup", "Take, list and verify backups"),
         ("restore", "Restore a backup to a data directory or a running ensemble"),
+        ("reset", "Move a member's data aside, so that it synchronises again"),
         ("recover", "Rebuild an ensemble that has permanently lost its quorum"),
         ("log", "Show who changed a node, when and how"),
         ("show", "Show a node at a point in time, or a transaction"),

@@ -27,6 +27,7 @@ mod peers;
 mod progress;
 mod recipes;
 mod recover;
+mod reset;
 mod restore;
 mod self_docs;
 mod serve;
@@ -97,6 +98,7 @@ enum Command {
     TransferLeader(transfer_leader::TransferLeaderArgs),
     Du(du::DuArgs),
     Recover(recover::RecoverArgs),
+    Reset(reset::ResetArgs),
     Restore(restore::RestoreArgs),
     Top(top::TopArgs),
     Backup(backup::BackupArgs),
@@ -167,6 +169,7 @@ fn run(selected: Command) -> anyhow::Result<ExitCode> {
         Command::TransferLeader(args) => transfer_leader::run(&args),
         Command::Du(args) => du::run(args),
         Command::Recover(args) => recover::run(&args),
+        Command::Reset(args) => reset::run(args),
         Command::Restore(args) => restore::run(&args),
         Command::Top(args) => top::run(args),
         Command::Backup(args) => backup::run(args),

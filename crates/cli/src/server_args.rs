@@ -8,6 +8,7 @@ use rustix::fs::Mode;
 use zooid_config::ConfigSources;
 use zooid_ops::container::implied_config_path;
 use zooid_ops::java_env;
+use zooid_ops::reset::Reset;
 
 use crate::server_config::{Properties, ServeArgs};
 use crate::{check_config, output, serve, verify};
@@ -20,7 +21,7 @@ impl ServeArgs {
         if let Some(umask) = run_scripts(&mut sources) {
             rustix::process::umask(umask);
         }
-        match crate::peers::prepare(&peers, &mut sources) {
+        match finish_reset(&sources).and_then(|()| crate::peers::prepare(&peers, &mut sources)) {
             Ok(Ok(())) => serve::run(sources, level.or(environment_level)),
             Ok(Err(stopped)) => stopped,
             Err(error) => {
@@ -29,6 +30,24 @@ impl ServeArgs {
             }
         }
     }
+}
+
+/// Performs a reset that was requested or interrupted. It retires the stored membership, so it precedes loading that.
+fn finish_reset(sources: &ConfigSources) -> anyhow::Result<()> {
+    // A pipe can be read only once.
+    if sources.file.as_ref().is_some_and(|file| !file.is_file()) {
+        return Ok(());
+    }
+    let config = zooid_config::examine(sources.clone()).config;
+    if let Some(reset) = config.as_ref().map(Reset::new).filter(Reset::is_requested)
+        && let Some(copy) = reset.run()?
+    {
+        let dir = copy.data_dir().display();
+        output::LossyLogWriter::write_fatal(&format!(
+            "reset this server as requested; its data is preserved in {dir}"
+        ));
+    }
+    Ok(())
 }
 
 /// Adds the settings of the server's environment scripts, and returns their umask.

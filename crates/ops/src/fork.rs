@@ -4,6 +4,7 @@
 //! therefore moves to an epoch that none of them has reached: the server accepts those clients, no
 //! zxid is reused, and a member with the abandoned history loses every election.
 
+use std::fmt::Display;
 use std::fs;
 use std::os::unix::fs::{MetadataExt as _, chown};
 use std::path::Path;
@@ -187,7 +188,7 @@ fn expire_sessions(dirs: &DataDirs, tree: &mut Tree, time_ms: i64) -> anyhow::Re
 /// configuration. The file that `config` itself refers to is kept.
 pub(crate) fn retire_membership_files(
     dir: &Path,
-    epoch: i64,
+    label: impl Display,
     config: Option<&Path>,
 ) -> anyhow::Result<()> {
     let text = config.map(fs::read).transpose()?.unwrap_or_default();
@@ -201,7 +202,7 @@ pub(crate) fn retire_membership_files(
         let name = path.file_name().unwrap_or_default().to_string_lossy();
         let is_named = named.is_some() && path.canonicalize().ok() == named;
         if name.contains(".dynamic.") && !name.starts_with(RETIRED_PREFIX) && !is_named {
-            let retired = dir.join(format!("{RETIRED_PREFIX}{epoch}.{name}"));
+            let retired = dir.join(format!("{RETIRED_PREFIX}{label}.{name}"));
             fs::rename(&path, retired).with_context(|| path.display().to_string())?;
         }
     }
@@ -210,17 +211,26 @@ pub(crate) fn retire_membership_files(
 
 /// When run as root, gives the new files to the data directory's owner, so that the server can start.
 pub(crate) fn restore_ownership(dirs: &DataDirs) -> anyhow::Result<()> {
+    set_ownership(dirs, dirs)
+}
+
+/// When run as root, gives `dirs` and the server's files in them to the owners of `like`.
+pub(crate) fn set_ownership(dirs: &DataDirs, like: &DataDirs) -> anyhow::Result<()> {
     if !rustix::process::geteuid().is_root() {
         return Ok(());
     }
-    for dir in [dirs.data_dir(), dirs.data_log_dir()] {
-        let owner = fs::metadata(dir).with_context(|| dir.display().to_string())?;
+    for (dir, like) in [
+        (dirs.data_dir(), like.data_dir()),
+        (dirs.data_log_dir(), like.data_log_dir()),
+    ] {
+        let owner = fs::metadata(like).with_context(|| like.display().to_string())?;
         let own = ["myid", LOCK_FILE, RESTORED, RECOVERED, LINEAGE].map(|name| dir.join(name));
         let inner = DataDirs::new(dir, None).snap_dir();
         let files = fs::read_dir(&inner).into_iter().flatten().flatten();
         let files = files.map(|entry| entry.path());
         for path in files
             .chain([inner.clone()])
+            .chain((dir != like).then(|| dir.to_owned()))
             .chain(own)
             .filter(|path| path.exists())
         {

@@ -16,6 +16,7 @@ pub mod members;
 pub mod migrate;
 pub mod progress;
 pub mod recover;
+pub mod reset;
 pub mod restore;
 pub mod shell;
 pub mod verify;

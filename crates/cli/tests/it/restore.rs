@@ -11,5 +11,6 @@ mod into;
 mod links;
 mod members;
 mod recover;
+mod reset;
 mod servers;
 mod sites;

@@ -35,6 +35,11 @@ pub(super) fn write_list(
     write_atomically(&list_file(base, version), &lines.collect::<String>())
 }
 
+/// Returns the newest stored list.
+pub(crate) fn newest_list(base: &Path) -> Option<PathBuf> {
+    versions(base).max().map(|newest| list_file(base, newest))
+}
+
 fn list_file(base: &Path, version: i64) -> PathBuf {
     let mut path = base.as_os_str().to_owned();
     path.push(format!(".dynamic.{version:x}"));

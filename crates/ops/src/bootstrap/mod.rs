@@ -31,6 +31,7 @@ use crate::files::{create_dirs, has_data, with_owner, write_atomically};
 use crate::recover::last_recovery_epoch;
 pub use discovery::is_waiting;
 use discovery::{ClientPort, POLL_INTERVAL, answer_queries, probe_peers};
+pub(crate) use membership_files::newest_list;
 use membership_files::{rejoin, versions, write_list};
 use negotiation::{Decision, Negotiation};
 use peer_set::PeerSet;
