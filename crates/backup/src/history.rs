@@ -335,6 +335,15 @@ impl BackupLogReader {
         all.filter(|zxid| *zxid > position).min()
     }
 
+    /// Returns whether the data directory is known to have had transactions between `position` and `next`,
+    /// which starts an epoch in its log.
+    pub fn has_gap(&self, position: i64, next: i64) -> Result<bool, BackupError> {
+        let Some(lineage) = &self.history.lineage else {
+            return Ok(false);
+        };
+        lineage.has_gap(position, next)
+    }
+
     /// Returns the most recently found transaction and the name of its segment.
     pub fn entry(&self) -> Option<(&Path, LogEntry<'_>)> {
         let reader = self.reader.as_ref()?;

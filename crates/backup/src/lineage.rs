@@ -2,9 +2,8 @@
 //!
 //! A zxid alone does not identify a transaction once a history has been cut or copied:
 //!
-//! - A restore or recovery abandons the transactions after some zxid, and resumes at least
-//!   [`RENEWED_EPOCHS`] later. The epoch therefore identifies the timeline, and a [`TimelineFork`] is one
-//!   range of abandoned zxids.
+//! - A restore, a recovery or the loss of writes abandons a range of zxids. The server's [`Timeline`]
+//!   records those ranges, and members pass it on to each other.
 //! - A wiped or cloned ensemble reuses zxids. A [`TxnFingerprint`] distinguishes its transactions.
 
 use std::fmt;
@@ -13,9 +12,11 @@ use std::str::FromStr;
 
 use serde::{Deserialize, Serialize};
 use zooid_model::id::{HexId, parse_hex, parse_id};
+use zooid_proto::timeline::Timeline;
 use zooid_proto::zxid::{counter, epoch, make};
 use zooid_store::layout::{LOG, SNAPSHOT, zxid_of};
-use zooid_store::{AtomicFile, DataDirs, OsFileSystem};
+use zooid_store::tail::{LogRangeItem, LogRangeReader};
+use zooid_store::{AtomicFile, DataDirs, OsFileSystem, record};
 
 use crate::error::BackupError;
 use crate::local_log;
@@ -23,7 +24,7 @@ use crate::restore_marker::{RENEWED_EPOCHS, restored_files};
 
 pub use crate::local_log::TxnFingerprint;
 
-/// Name of the file in `dataDir` that lists the forks. Apache ZooKeeper ignores it.
+/// Name of the file in `dataDir` in which earlier releases record and read forks. Apache ZooKeeper ignores it.
 pub const LINEAGE: &str = "zooid-lineage";
 
 /// The version of the [`LINEAGE`] file.
@@ -114,32 +115,49 @@ struct ForkRecord {
     epoch: i64,
 }
 
-/// The forks in the history of one data directory.
+/// The history of one data directory.
 #[derive(Debug, Clone)]
 pub struct Lineage {
     dirs: DataDirs,
-    /// Oldest first.
+    timeline: Timeline,
+    /// The forks of `timeline`, oldest first.
     forks: Vec<TimelineFork>,
 }
 
 impl Lineage {
-    /// Reads the forks of a data directory. An unreadable [`LINEAGE`] file is an error.
+    /// Reads the history of a data directory. An unreadable [`LINEAGE`] file is an error.
     pub fn read(dirs: &DataDirs) -> Result<Lineage, BackupError> {
-        let mut forks = recorded_forks(dirs)?;
-        if let Some(fork) = restore_fork(dirs, &forks)? {
-            forks.push(fork);
-            forks.sort_by_key(|fork| fork.epoch);
-        }
-        if !forks.is_empty() {
-            // A fork is recorded before its snapshot is written, and counts only from then on.
-            let files = [dirs.snapshots(&OsFileSystem)?, dirs.logs(&OsFileSystem)?].concat();
-            forks.retain(|fork| files.iter().any(|file| file.zxid >= fork.resumes_at()));
-        }
-        let dirs = dirs.clone();
-        Ok(Lineage { dirs, forks })
+        let recorded = record::read_provenance(&OsFileSystem, dirs)?;
+        Lineage::new(dirs, recorded.unwrap_or_default().timeline)
     }
 
-    /// Durably records a fork. Call this before writing any state of the new epoch.
+    /// Combines the timeline of a server with the forks that earlier releases recorded in its directory.
+    pub fn new(dirs: &DataDirs, mut timeline: Timeline) -> Result<Lineage, BackupError> {
+        for fork in released_forks(dirs)? {
+            // Of members that were restored separately, only the first leader's fork was used.
+            let overlaps = |(last_zxid, epoch)| {
+                last_zxid < fork.resumes_at() && fork.last_zxid < make(epoch, 0)
+            };
+            if !timeline.forks().any(overlaps) {
+                timeline.record_fork(fork.last_zxid, fork.epoch);
+            }
+        }
+        let forks = timeline
+            .forks()
+            .map(|(last_zxid, epoch)| TimelineFork { last_zxid, epoch });
+        Ok(Lineage {
+            dirs: dirs.clone(),
+            forks: forks.collect(),
+            timeline,
+        })
+    }
+
+    /// Returns the timeline, with all forks.
+    pub fn into_timeline(self) -> Timeline {
+        self.timeline
+    }
+
+    /// Durably adds a fork to the [`LINEAGE`] file. Call this before writing any state of the new epoch.
     pub fn record_fork(dirs: &DataDirs, fork: TimelineFork) -> Result<(), BackupError> {
         let mut forks = Lineage::read(dirs)?.forks;
         forks.retain(|earlier| earlier.resumes_at() <= fork.last_zxid);
@@ -181,10 +199,25 @@ impl Lineage {
         (is_at_restored_state && is_in_place).then_some(*fork)
     }
 
-    /// Returns whether a zxid lies in a range that a fork abandoned.
+    /// Returns whether a zxid lies in a range that a fork or a later leader abandoned.
     pub fn is_abandoned(&self, zxid: i64) -> bool {
-        let mut forks = self.forks.iter();
-        forks.any(|fork| fork.last_zxid < zxid && zxid < fork.resumes_at())
+        self.timeline.has_abandoned(zxid) || self.timeline.is_superseded(zxid)
+    }
+
+    /// Returns whether the data, which has reached `head`, was restored or recovered after `zxid`.
+    pub fn has_forked_since(&self, zxid: i64, head: i64) -> bool {
+        self.forks.iter().any(|fork| zxid < fork.resumes_at()) || is_renewal(zxid, head)
+    }
+
+    /// Returns whether transactions are known to lie between `previous` and `zxid`, which starts an epoch in the local log.
+    pub(crate) fn has_gap(&self, previous: i64, zxid: i64) -> Result<bool, BackupError> {
+        let mut log = LogRangeReader::open(&OsFileSystem, &self.dirs, zxid - 1, zxid)?;
+        Ok(match log.next_found(&OsFileSystem)? {
+            Some(LogRangeItem::Transaction { payload, .. }) => {
+                self.timeline.has_gap(previous, zxid, payload)
+            }
+            _ => false,
+        })
     }
 
     /// Classifies a zxid of this ensemble without I/O. `head` is the last committed zxid.
@@ -195,8 +228,7 @@ impl Lineage {
         if zxid > head {
             return Ancestry::Ahead;
         }
-        // Every epoch jump between the position and the head must be a recorded fork. A member
-        // that received the new timeline by SNAP does not know where the old one was cut.
+        // Every epoch jump between the position and the head must be a recorded fork.
         let mut reached = zxid;
         for fork in &self.forks {
             if zxid < fork.resumes_at() && fork.resumes_at() <= head {
@@ -229,8 +261,23 @@ impl Lineage {
 }
 
 /// Returns whether the epoch jump between two zxids indicates a restore or recovery.
+///
+/// This is the only sign of a fork that is missing from the [`Timeline`]: one that came from a leader
+/// running Apache ZooKeeper or an earlier release, or that precedes the backup which was restored.
 pub fn is_renewal(before: i64, after: i64) -> bool {
     epoch(after) - epoch(before) >= RENEWED_EPOCHS
+}
+
+/// Returns the completed forks in the files that earlier releases write.
+fn released_forks(dirs: &DataDirs) -> Result<Vec<TimelineFork>, BackupError> {
+    let mut forks = recorded_forks(dirs)?;
+    forks.extend(restore_fork(dirs, &forks)?);
+    if !forks.is_empty() {
+        // A fork is recorded before its snapshot is written, and counts only from then on.
+        let files = [dirs.snapshots(&OsFileSystem)?, dirs.logs(&OsFileSystem)?].concat();
+        forks.retain(|fork| files.iter().any(|file| file.zxid >= fork.resumes_at()));
+    }
+    Ok(forks)
 }
 
 fn recorded_forks(dirs: &DataDirs) -> Result<Vec<TimelineFork>, BackupError> {

@@ -132,7 +132,10 @@ impl<L: LocalLog> TransactionReader<L> {
                     return self.gap(next).map(Some);
                 }
                 self.position >= upto
-                    || L::VERIFIES_DIGESTS && upto != i64::MAX && follows(self.position, upto + 1)
+                    || L::VERIFIES_DIGESTS
+                        && upto != i64::MAX
+                        && follows(self.position, upto + 1)
+                        && !segments.has_gap(self.position, upto + 1)?
             }
         };
         self.filling = None;

@@ -4,6 +4,7 @@ use std::path::PathBuf;
 
 use anyhow::{anyhow, bail};
 use zooid_backup::{PointInTime, payload_time};
+use zooid_proto::zxid::counter;
 use zooid_store::{DataDirs, OsFileSystem};
 
 use crate::reader::{ReadItem, TransactionReader};
@@ -303,7 +304,9 @@ fn replay(
             }
             ReadItem::Gap { after, upto: end } => {
                 let snapshots = storage.snapshots()?;
-                let mut later = snapshots.iter().rev().filter(|one| one.zxid() >= end);
+                // The log resumes with a new epoch, so the snapshot before it has a zxid of an earlier one.
+                let resumes = if counter(end) == 0 { after + 1 } else { end };
+                let mut later = snapshots.iter().rev().filter(|one| one.zxid() >= resumes);
                 let next = later.find_map(|snapshot| Replay::load(snapshot).ok());
                 let known_from = next.as_ref().map_or(end, |next| next.exact_from);
                 visitor(HistoryEvent::Gap {

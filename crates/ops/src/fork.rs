@@ -18,12 +18,13 @@ use zooid_node::shared::ServerState;
 use zooid_node::snapshot::SnapshotTask;
 use zooid_node::time::ClockReading;
 use zooid_proto::path::CONFIG;
+use zooid_proto::provenance::Provenance;
 use zooid_proto::txn::{LogEntry, Txn, TxnHeader};
 use zooid_proto::zxid;
 use zooid_store::layout::LOCK_FILE;
 use zooid_store::log::{LogBatch, LogOptions, LogWriter};
 use zooid_store::snapshot::Compression;
-use zooid_store::{DataDirs, OsFileSystem, epochs};
+use zooid_store::{DataDirs, OsFileSystem, epochs, record};
 use zooid_tree::Tree;
 
 use crate::data_dir::{RECOVERED, RecoveredState};
@@ -107,6 +108,8 @@ pub(crate) fn start_epoch(
         false => time_ms.unwrap_or(now * 1000),
     };
     recovered.repair_directory(&OsFileSystem, dirs)?;
+    let mut provenance = Provenance::default();
+    provenance.timeline = Lineage::read(dirs)?.into_timeline();
     // Each step is durable before the next. No reader may see a zxid of the new epoch without the
     // fork, and the epoch files may be ahead of the last transaction but never behind it.
     Lineage::record_fork(dirs, TimelineFork { last_zxid, epoch })?;
@@ -135,6 +138,13 @@ pub(crate) fn start_epoch(
     )?;
     while task.step(&shared, SNAPSHOT_STEP_NODES)? {}
     task.finish(&shared, true)?;
+    provenance.fork(last_zxid, epoch);
+    record::rewrite(
+        &OsFileSystem,
+        dirs,
+        &provenance,
+        shared.tree.read().last_processed_zxid(),
+    )?;
     Ok(NewEpoch {
         epoch,
         expired_sessions,

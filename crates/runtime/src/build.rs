@@ -26,6 +26,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
 use tokio::task::JoinHandle;
+use zooid_backup::lineage::Lineage;
 use zooid_config::{ClientAddress, EnsembleConfig, MetricsProvider};
 use zooid_node::disk::{Disk, load_epochs};
 use zooid_node::log::{Log, SnapshotPolicy};
@@ -285,6 +286,12 @@ impl CoreDependencies<'_> {
         options.failure_timeout_ms = Some(extensions.failure_timeout_ms);
         options.is_unused_restore = restore_epoch.is_some();
         self.shared.storage.configure(&mut options);
+        // Adds the forks of earlier releases. `unused_restore_epoch` has logged a failure.
+        if let Some(provenance) = &mut options.provenance
+            && let Ok(lineage) = Lineage::new(dirs, provenance.timeline.clone())
+        {
+            provenance.timeline = lineage.into_timeline();
+        }
         let (membership, now) = (boot.config.clone(), clock.now());
         let peer = Peer::with_options(boot, &options, now.mono_ms as u64);
         let member = Member::with_peer(self.shared.clone(), peer, membership, now);

@@ -122,3 +122,17 @@ async fn history_ends_an_old_timeline_inside_a_segment() {
     }
     assert_eq!(position, 8);
 }
+
+#[test]
+fn the_timeline_shows_lost_writes_and_overrides_an_unused_fork() {
+    let dir = tempfile::tempdir().unwrap();
+    let dirs = data_dir(dir.path(), 8);
+    fork(&dirs, 8, EPOCH + 9);
+    let (last, head) = (make(EPOCH + 1, 20), make(EPOCH + 10, 1));
+    let mut timeline = zooid_proto::timeline::Timeline::default();
+    timeline.record_fork(8, EPOCH);
+    timeline.observe(last, head, &payload(1));
+    let lineage = Lineage::new(&dirs, timeline).unwrap();
+    let found = [8, 9, last, last + 1].map(|zxid| lineage.check_zxid(zxid, head));
+    assert_eq!(found, [Ancestor, Diverged, Ancestor, Diverged]);
+}

@@ -25,15 +25,12 @@ pub(super) fn restored(restored: &DirectoryRestoreResult, options: &DirectoryOpt
         expired_sessions,
         ..
     } = restored;
-    let timeline = point.timeline.as_deref().unwrap_or_default();
     let next = match options.server_id {
-        Some(_) => format!(
-            "Before you start it, copy its dataDir and dataLogDir to each other member and correct myid there. If all \
-             members run Zooid, you can instead restore each other member with --timeline {timeline} --at {:#x} and \
-             its own --myid",
-            point.zxid.0
-        ),
-        None => "Start a standalone server on it".to_owned(),
+        Some(_) => {
+            "Start it first, and then the other members with no data but myid. If one of them runs Apache ZooKeeper \
+             or an earlier release, copy this dataDir and dataLogDir to it beforehand and correct myid there"
+        }
+        None => "Start a standalone server on it",
     };
     format!(
         "{}: {nodes} nodes as of {point}; {expired_sessions} sessions expired\n\

@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use anyhow::{Context as _, bail};
-use zooid_backup::lineage::{TxnFingerprint, is_renewal};
+use zooid_backup::lineage::{Lineage, TxnFingerprint};
 use zooid_backup::{
     Archive, Catalog, LogSegment, StoredCheckpoint, Timeline, TimelineCheckpoint, TimelineEntry,
     payload_time, restored_from,
@@ -92,12 +92,13 @@ fn local_timeline<'a>(
     catalog: &'a Catalog,
     dirs: &DataDirs,
     head: i64,
-) -> Result<Option<&'a TimelineEntry>, StoreError> {
+) -> anyhow::Result<Option<&'a TimelineEntry>> {
+    let lineage = Lineage::read(dirs)?;
     let restored = restored_from(dirs.data_dir());
     for line in catalog.timelines.iter().rev() {
         if let Some(last) = line.last_position()
             && restored.as_ref() != Some(&line.timeline)
-            && !is_renewal(last.zxid, head)
+            && !lineage.has_forked_since(last.zxid, head)
             && line.conflicts().is_empty()
             && TxnFingerprint::find(dirs, last.zxid)? == last.fingerprint
         {

@@ -245,7 +245,9 @@ fn remove_data(dirs: &DataDirs) -> anyhow::Result<()> {
     let files = logs.into_iter().chain(snapshots).map(|file| file.path);
     let epoch_files = [epochs::CURRENT, epochs::ACCEPTED].map(|name| dirs.snap_dir().join(name));
     let lineage = dirs.data_dir().join(zooid_backup::lineage::LINEAGE);
-    for path in files.chain(epoch_files).chain([lineage]) {
+    let records =
+        [dirs.snap_dir(), dirs.log_dir()].map(|dir| dir.join(zooid_store::record::FILE_NAME));
+    for path in files.chain(records).chain(epoch_files).chain([lineage]) {
         match OsFileSystem.remove(&path) {
             Err(error) if error.kind() != std::io::ErrorKind::NotFound => {
                 return Err(error).with_context(|| format!("cannot remove {}", path.display()));

@@ -12,7 +12,7 @@ use super::writer_lease::{Holder, WriterLease, catch_up_ms};
 use crate::state::Server;
 use std::sync::Arc;
 use tokio::runtime::Handle;
-use zooid_backup::lineage::{Ancestry, HistoryPosition, Lineage};
+use zooid_backup::lineage::{Ancestry, HistoryPosition};
 use zooid_backup::{
     Archive, BackupError, Retention, StoredCheckpoint, Timeline, TimelineCheckpoint, TimelineEntry,
     last_logged_before,
@@ -166,7 +166,7 @@ impl Archiver {
         else {
             return Ok(());
         };
-        match Lineage::read(&self.server.dirs)?.check(position, committed)? {
+        match self.server.lineage()?.check(position, committed)? {
             Ancestry::Diverged => self.abandon(timeline, i64::MAX),
             // The search resumes the timeline only if the local log has its last transaction.
             Ancestry::Ahead | Ancestry::Unknown if position.zxid > writer.position => {
@@ -230,7 +230,7 @@ impl Archiver {
                 last
             }
         };
-        let check = |position: &HistoryPosition| Lineage::read(dirs)?.check(position, committed);
+        let check = |position: &HistoryPosition| self.server.lineage()?.check(position, committed);
         match standby.monitor.observe(
             checkpoint.clone(),
             last_commit,
@@ -267,7 +267,7 @@ impl Archiver {
         let Some(committed) = feed::committed(&self.server.shared) else {
             return Ok(());
         };
-        let selector = TimelineSelector::new(&self.server, committed, &self.excluded);
+        let selector = TimelineSelector::new(&self.server, committed, &self.excluded)?;
         if let Some(line) = selector.local_timeline(&catalog)? {
             let timeline = line.timeline.clone();
             let checkpoint = self.archive.checkpoint(&timeline).await?;
@@ -409,7 +409,7 @@ impl Archiver {
         let Some(own) = own else {
             return Ok(());
         };
-        let selector = TimelineSelector::new(&self.server, writer.position, &self.excluded);
+        let selector = TimelineSelector::new(&self.server, writer.position, &self.excluded)?;
         if self.has_peers
             && let Some(older) = selector.older(&catalog, own, now.wall_ms)?
         {

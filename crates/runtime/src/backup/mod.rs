@@ -30,6 +30,7 @@ use std::time::Duration;
 use tokio::runtime::{Builder, Handle, Runtime};
 use tokio::sync::oneshot;
 use writer_lease::WriterLease;
+use zooid_backup::lineage::Lineage;
 use zooid_backup::{Archive, BackupError, EncryptionKeys};
 use zooid_config::{BackupConfig, BackupWriterChoice, Config, Membership, Role};
 
@@ -46,6 +47,14 @@ const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(2);
 pub struct BackupHandle {
     stop: oneshot::Sender<()>,
     ended: oneshot::Receiver<()>,
+}
+
+impl Server {
+    /// Returns the history of this server's data. This reads files.
+    pub fn lineage(&self) -> Result<Lineage, BackupError> {
+        let provenance = self.shared.provenance.latest().unwrap_or_default();
+        Lineage::new(&self.dirs, provenance.timeline)
+    }
 }
 
 /// Opens the configured backup location without reading or writing it.

@@ -1,8 +1,10 @@
 //! Finds the timeline of a backup that belongs to this ensemble.
 
 use crate::state::Server;
-use zooid_backup::lineage::{TxnFingerprint, is_renewal};
-use zooid_backup::{Catalog, Timeline, TimelineEntry, last_logged_before, restored_from};
+use zooid_backup::lineage::{Lineage, TxnFingerprint};
+use zooid_backup::{
+    BackupError, Catalog, Timeline, TimelineEntry, last_logged_before, restored_from,
+};
 use zooid_proto::zxid::epoch;
 use zooid_store::{DataDirs, OsFileSystem, StoreError};
 
@@ -24,6 +26,7 @@ pub(super) struct ExcludedTimeline {
 /// Compares the timelines of a backup with the local history.
 pub(super) struct TimelineSelector<'a> {
     dirs: &'a DataDirs,
+    lineage: Lineage,
     committed: i64,
     restored_from: Option<Timeline>,
     excluded: &'a [ExcludedTimeline],
@@ -34,13 +37,14 @@ impl<'a> TimelineSelector<'a> {
         server: &'a Server,
         committed: i64,
         excluded: &'a [ExcludedTimeline],
-    ) -> TimelineSelector<'a> {
-        TimelineSelector {
+    ) -> Result<TimelineSelector<'a>, BackupError> {
+        Ok(TimelineSelector {
+            lineage: server.lineage()?,
             dirs: &server.dirs,
             committed,
             restored_from: restored_from(server.dirs.data_dir()),
             excluded,
-        }
+        })
     }
 
     /// Returns this ensemble's most advanced timeline.
@@ -143,7 +147,10 @@ impl<'a> TimelineSelector<'a> {
         let excludes =
             |one: &ExcludedTimeline| one.timeline == line.timeline && last < Some(one.until_zxid);
         self.restored_from.as_ref() != Some(&line.timeline)
-            && !last.is_some_and(|last| is_renewal(last, self.committed))
+            && !last.is_some_and(|last| {
+                self.lineage.is_abandoned(last)
+                    || self.lineage.has_forked_since(last, self.committed)
+            })
             && !self.excluded.iter().any(excludes)
             && line.conflicts().is_empty()
     }
@@ -257,6 +264,7 @@ mod tests {
         let deferral_ms = |committed| {
             let selector = TimelineSelector {
                 dirs: &dirs,
+                lineage: Lineage::read(&dirs).unwrap(),
                 committed,
                 restored_from: None,
                 excluded: &[],

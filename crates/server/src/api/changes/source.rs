@@ -11,7 +11,7 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicUsize;
 use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
 use std::time::Duration;
-use zooid_backup::lineage::{Ancestry, Lineage};
+use zooid_backup::lineage::Ancestry;
 use zooid_backup::payload_time;
 use zooid_history::{
     LocalLog, LogItem, ReadError, ReadItem, Snapshot, Storage, TimeSeekResult, TransactionReader,
@@ -272,7 +272,7 @@ pub(super) fn check_ancestry(server: &Server, zxid: i64) -> Result<(), StreamErr
     let Some(head) = committed(&server.shared) else {
         return Ok(());
     };
-    match Lineage::read(&server.dirs)?.check_zxid(zxid, head) {
+    match server.lineage()?.check_zxid(zxid, head) {
         Ancestry::Ancestor => Ok(()),
         // A member may still catch up with the cursor. A standalone server cannot lag.
         Ancestry::Ahead if server.ensemble.is_some() => Ok(()),
