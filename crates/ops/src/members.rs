@@ -1,6 +1,6 @@
 //! Finds the members of an ensemble that are still running.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::time::Duration;
 
@@ -8,7 +8,8 @@ use anyhow::bail;
 use tokio::net::{TcpStream, lookup_host};
 use tokio::task::JoinSet;
 use tokio::time::timeout;
-use zooid_health::{ProbeFailure, parse_srvr, srvr_zxid};
+use zooid_health::{ProbeFailure, parse_srvr, srvr_data_state, srvr_zxid};
+use zooid_model::api::integrity::MemberDataState;
 use zooid_probe::hosts::{self, ConfigHosts};
 use zooid_proto::members::Membership;
 
@@ -33,11 +34,13 @@ pub(crate) fn from_config_file(file: &Path) -> anyhow::Result<ConfigHosts> {
 }
 
 /// Probes all members concurrently. `client_port` applies to members without their own.
+///
+/// Also returns the server IDs of those that report being recovering.
 pub(crate) async fn find_running(
     membership: &Membership,
     client_port: Option<u16>,
     limit: Duration,
-) -> BTreeMap<i64, RunningMember> {
+) -> (BTreeMap<i64, RunningMember>, BTreeSet<i64>) {
     let mut probes = JoinSet::new();
     for member in membership.members.values() {
         for election in &member.addresses {
@@ -47,20 +50,26 @@ pub(crate) async fn find_running(
                 if !accepts_connections(&host, port, limit).await {
                     return None;
                 }
-                let status = match client_address {
+                let report = match client_address {
                     Some(address) => query_status(&address, limit).await,
                     None => None,
                 };
+                let status = report.as_deref().and_then(parse_status);
                 let member = RunningMember {
                     address: format!("{host}:{port}"),
                     is_serving: status.map(|(is_serving, _)| is_serving),
                     zxid: status.and_then(|(_, zxid)| zxid),
                 };
-                Some((id, member))
+                Some((id, member, report.as_deref().and_then(srvr_data_state)))
             });
         }
     }
-    probes.join_all().await.into_iter().flatten().collect()
+    let (mut running, mut recovering) = (BTreeMap::new(), BTreeSet::new());
+    for (id, member, state) in probes.join_all().await.into_iter().flatten() {
+        running.insert(id, member);
+        recovering.extend((state == Some(MemberDataState::Recovering)).then_some(id));
+    }
+    (running, recovering)
 }
 
 async fn accepts_connections(host: &str, port: u16, limit: Duration) -> bool {
@@ -73,11 +82,11 @@ async fn accepts_connections(host: &str, port: u16, limit: Duration) -> bool {
     false
 }
 
-async fn query_status(address: &str, limit: Duration) -> Option<(bool, Option<i64>)> {
+async fn query_status(address: &str, limit: Duration) -> Option<String> {
     // Java may reset the connection on the longer request and lose its answer.
     for request in ["srvr zooid\n", "srvr"] {
         let answer = zooid_probe::four_letter_word(address, request, None, limit).await;
-        if let Some(status) = answer.ok().and_then(|text| parse_status(&text)) {
+        if let Some(status) = answer.ok().filter(|text| parse_status(text).is_some()) {
             return Some(status);
         }
     }

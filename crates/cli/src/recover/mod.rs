@@ -15,8 +15,8 @@ use crate::{executor, output};
 
 /// Create a new ensemble from the most recent surviving member, after a quorum is permanently lost.
 ///
-/// Stop all members first. Without --yes nothing is changed: the command reports which member has the latest data, what
-/// may be lost, and what to do. A recovery expires all client sessions.
+/// Stop all members first, except other members that are recovering. Without --yes nothing is changed: the command
+/// reports which member has the latest data, what may be lost, and what to do. A recovery expires all client sessions.
 ///
 /// Exit codes: 0, done, or possible with --yes; 1, not safe now; 2, invalid arguments.
 #[derive(Args)]

@@ -80,9 +80,9 @@ fn describe_running(member: &RunningMember) -> String {
 fn possible_loss(assessment: &Assessment) -> String {
     match assessment.may_lose_writes {
         true => format!(
-            "Writes after {:#x} may be lost: {} form a quorum and may have acknowledged an unknown number of them.",
-            assessment.latest.last_zxid,
-            server_names(&assessment.absent)
+            "Writes after {:#x} may be lost: members that are absent or recovering form a quorum, and may have \
+             acknowledged an unknown number of them.",
+            assessment.latest.last_zxid
         ),
         false => {
             "No acknowledged write is lost: every quorum includes a member whose data is available."
@@ -125,13 +125,13 @@ fn next_steps(out: &mut String, assessment: &Assessment, recovery: &Recovery) {
         possible_loss(assessment),
         "Next, in this order:".to_owned(),
         format!(
-            "1. List the members of the new ensemble in each zoo.cfg, or in the file that its dynamicConfigFile names. \
+            "1. If the members change, list them in each zoo.cfg, or in the file that its dynamicConfigFile names. \
              This member is: server.{id}={}",
             assessment.membership.members[id]
         ),
         format!(
-            "2. Before you start any: copy {} to each other member, replacing what is there, and write that member's \
-             server ID to `myid`. Empty members could otherwise form a quorum with an empty tree.",
+            "2. If other members run Apache ZooKeeper or an earlier release, copy {} to each before you start any, \
+             replacing what is there. They could otherwise form a quorum with an empty tree.",
             dirs.snap_dir().display()
         ),
     ];
@@ -141,10 +141,10 @@ fn next_steps(out: &mut String, assessment: &Assessment, recovery: &Recovery) {
                 .to_owned(),
         );
     }
-    paragraphs.push("3. Start the members, and check them with: zooid status".to_owned());
+    paragraphs.push("3. Start this member first. Empty and recovering members then join it. Check them with: zooid status".to_owned());
     if !assessment.absent.is_empty() {
         paragraphs.push(format!(
-            "4. If {} ever return, move their `version-2` away before they start. To list the writes that only they \
+            "4. If {} ever return, run `zooid reset` on them before they start. To list the writes that only they \
              have, run: zooid restore --data-dir OLD --into HOST:PORT --keep-new --dry-run",
             server_names(&assessment.absent)
         ));

@@ -25,19 +25,22 @@ pub struct Assessment {
     pub absent: Vec<i64>,
     /// The absent voters that the operator has not declared lost.
     pub unconfirmed: Vec<i64>,
-    /// Set if the absent voters form a quorum, and so may have acknowledged later writes.
+    /// Set if the absent and the recovering voters form a quorum, and so may have acknowledged later writes.
     pub may_lose_writes: bool,
     /// Why a recovery must not run now, each with a remedy.
     pub blockers: Vec<String>,
 }
 
 impl Assessment {
+    /// `recovering` names the running members that are recovering. They join the new ensemble by themselves.
+    ///
     /// # Errors
     /// The options contradict each other or the membership.
     pub(super) fn new(
         membership: Membership,
         data: Vec<MemberData>,
         running: BTreeMap<i64, RunningMember>,
+        mut recovering: BTreeSet<i64>,
         options: &RecoverOptions,
     ) -> anyhow::Result<Assessment> {
         let lost = &options.lost;
@@ -60,6 +63,7 @@ impl Assessment {
                 "--lost {id}: that member cannot be declared lost, because its data directory was given"
             );
         }
+        recovering.extend(data.iter().filter(|it| it.is_recovering).map(|it| it.id));
         let latest = data.iter().max_by_key(|member| member.vote()).cloned();
         let voters = membership
             .members
@@ -67,7 +71,7 @@ impl Assessment {
             .filter(|member| member.role == Role::Participant);
         let absent: BTreeSet<i64> = voters
             .map(|member| member.id)
-            .filter(|id| !available.contains(id))
+            .filter(|id| !available.contains(id) && !recovering.contains(id))
             .collect();
         let mut assessment = Assessment {
             latest: latest.context("specify the data directory of a member")?,
@@ -76,14 +80,15 @@ impl Assessment {
                 .copied()
                 .filter(|id| !lost.contains(id))
                 .collect(),
-            may_lose_writes: is_quorum(&membership, &absent),
+            may_lose_writes: is_quorum(&membership, &(&absent | &recovering)),
             absent: absent.into_iter().collect(),
             blockers: Vec::new(),
             membership,
             data,
             running,
         };
-        assessment.blockers = assessment.find_blockers(&available, options.despite_running);
+        assessment.blockers =
+            assessment.find_blockers(&available, &recovering, options.despite_running);
         Ok(assessment)
     }
 
@@ -97,26 +102,32 @@ impl Assessment {
         (zxid > self.latest.last_zxid).then_some(id)
     }
 
-    fn find_blockers(&self, available: &BTreeSet<i64>, despite_running: bool) -> Vec<String> {
+    fn find_blockers(
+        &self,
+        available: &BTreeSet<i64>,
+        recovering: &BTreeSet<i64>,
+        despite_running: bool,
+    ) -> Vec<String> {
         let mut blockers = Vec::new();
-        if is_quorum(&self.membership, available) {
+        let intact = available - recovering;
+        if is_quorum(&self.membership, &intact) {
             blockers.push(format!(
                 "{} are available and form a quorum, so nothing is lost: start each of them on a host with its address",
-                server_names(available)
+                server_names(&intact)
             ));
         }
         let remote = self.running.keys().copied();
         let remote: BTreeSet<i64> = remote
             .filter(|id| !available.contains(id) && !despite_running)
             .collect();
-        if is_quorum(&self.membership, &remote) {
+        if is_quorum(&self.membership, &(&remote - recovering)) {
             let outlook = match self
                 .running
                 .values()
                 .any(|member| member.is_serving == Some(true))
             {
                 true => {
-                    "is serving and nothing is lost; start this member with an empty dataDir that contains only `myid`"
+                    "is serving and nothing is lost; run `zooid reset` on this member and start it"
                 }
                 false => "can resume once they reach each other; see their logs and `zooid status`",
             };
@@ -133,6 +144,7 @@ impl Assessment {
                     Some(zxid) if zxid > self.latest.last_zxid => {
                         format!("it has newer data, up to {zxid:#x}")
                     }
+                    Some(_) if recovering.contains(id) => continue,
                     Some(zxid) => format!("it has no newer data, up to {zxid:#x}"),
                     None => "it may have newer data".to_owned(),
                 };
@@ -186,6 +198,7 @@ mod tests {
             membership: String::new(),
             writer: None,
             is_log_missing: false,
+            is_recovering: false,
         }
     }
 
@@ -220,6 +233,7 @@ mod tests {
             Membership::parse(&lines, true).unwrap(),
             data.to_vec(),
             running.collect(),
+            BTreeSet::new(),
             options,
         )
     }
@@ -283,5 +297,14 @@ mod tests {
             let error = assess(3, &[data(1, 1, 1)], &[], &lost(&[id])).unwrap_err();
             assert!(error.to_string().contains(reason), "{error}");
         }
+    }
+
+    #[test]
+    fn a_recovering_member_completes_no_quorum_and_ranks_by_its_data() {
+        let mut data = [data(1, 1, 0x1_0000_0009), data(2, 2, 0x1_0000_0007)];
+        data[1].is_recovering = true;
+        let assessment = assess(3, &data, &[], &lost(&[3])).unwrap();
+        assert_eq!(assessment.latest.id, 1);
+        assert!(assessment.may_lose_writes && assessment.blockers.is_empty());
     }
 }

@@ -7,7 +7,7 @@ use anyhow::{Context as _, bail};
 use zooid_proto::path::CONFIG;
 use zooid_proto::zxid;
 use zooid_runtime::claim;
-use zooid_store::{DataDirs, OsFileSystem, epochs};
+use zooid_store::{DataDirs, OsFileSystem, epochs, record};
 
 use crate::data_dir::{RECOVERED, RecoveredState, is_unmodified_restore};
 
@@ -37,6 +37,8 @@ pub struct MemberData {
     /// Set if there are only snapshots and no restore explains that. The log may then be in a
     /// dataLogDir that was not copied.
     pub(super) is_log_missing: bool,
+    /// Set if the member may lack writes that it has acknowledged.
+    pub(super) is_recovering: bool,
 }
 
 impl MemberData {
@@ -61,7 +63,10 @@ impl MemberData {
         };
         let is_fresh_restore =
             is_unmodified_restore(&dirs)? && current_epoch == zxid::epoch(last_zxid);
+        let provenance = record::read_provenance(&OsFileSystem, &dirs)?;
+        let is_recovering = provenance.is_some_and(|it| it.recovery.is_some());
         Ok(MemberData {
+            is_recovering,
             id,
             current_epoch,
             highest_epoch: accepted.unwrap_or(0).max(current_epoch),
@@ -82,6 +87,11 @@ impl MemberData {
 
     /// Returns the key by which leader election orders members.
     pub(super) fn vote(&self) -> (i64, i64, i64) {
-        (self.current_epoch, self.last_zxid, self.id)
+        // A recovering member may have lost the history that its epoch stands for.
+        let epoch = match self.is_recovering {
+            true => zxid::epoch(self.last_zxid),
+            false => self.current_epoch,
+        };
+        (epoch, self.last_zxid, self.id)
     }
 }

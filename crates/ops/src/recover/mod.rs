@@ -80,8 +80,9 @@ pub async fn assess(options: &RecoverOptions) -> anyhow::Result<Assessment> {
         }
     }
     let (membership, client_port) = old_membership(options.config.as_deref(), &data)?;
-    let running = members::find_running(&membership, client_port, options.timeout).await;
-    Assessment::new(membership, data, running, options)
+    let (running, recovering) =
+        members::find_running(&membership, client_port, options.timeout).await;
+    Assessment::new(membership, data, running, recovering, options)
 }
 
 /// Returns the membership from the configuration or else from the latest data, and the client port

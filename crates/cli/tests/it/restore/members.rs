@@ -57,6 +57,14 @@ impl Ensemble {
         fs::write(self.config(id), format!("{text}{lines}\n")).expect("room");
     }
 
+    /// Adds the client ports to the membership, so that commands can query the other members.
+    pub(crate) fn list_client_ports(&self) {
+        for (member, [quorum, election, client]) in (1..).zip(&self.ports) {
+            let line = format!("server.{member}=127.0.0.1:{quorum}:{election};{client}");
+            (1..=self.ports.len()).for_each(|id| self.add_settings(id, &line));
+        }
+    }
+
     pub(crate) fn start(&self, id: usize) -> Server {
         let mut server = Server::launch(zooid().arg("serve").arg("-c").arg(self.config(id)));
         server.port = self.ports[id - 1][2];

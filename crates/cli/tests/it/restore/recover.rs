@@ -1,11 +1,14 @@
 //! Recovery from quorum loss, including old members that return.
 
 use std::fs;
+use std::time::{Duration, Instant};
 
+use rustix::process::{Pid, Signal, kill_process};
 use zooid_client::{Client, CreateMode, acl};
 
 use crate::restore::members::Ensemble;
 use crate::restore::servers::{Server, assert_says, connect, copy, run, zooid};
+use crate::server::WAIT_TIMEOUT;
 
 fn recover(ensemble: &Ensemble, id: usize, words: &[&str]) -> (Option<i32>, String) {
     run(zooid()
@@ -22,6 +25,21 @@ async fn put(client: &Client, path: &str) {
 
 async fn has(client: &Client, path: &str) -> bool {
     client.exists(path).await.expect(path).is_some()
+}
+
+/// Waits until a member's status report contains `line`.
+async fn await_report(member: &Server, line: &str) {
+    let (started, address) = (Instant::now(), member.address());
+    loop {
+        let report =
+            zooid_probe::four_letter_word(&address, "srvr zooid\n", None, WAIT_TIMEOUT).await;
+        let report = report.unwrap_or_default();
+        if report.contains(line) {
+            return;
+        }
+        assert!(started.elapsed() < WAIT_TIMEOUT, "no {line:?} in {report}");
+        tokio::time::sleep(Duration::from_millis(50)).await;
+    }
 }
 
 /// `/known` is durable on member 1, because every quorum included that member when it was written.
@@ -108,7 +126,7 @@ async fn a_member_with_old_data_follows_the_recovered_ensemble() {
     let (code, said) = recover(&ensemble, 1, &["--lost", "2,3", "--yes"]);
     assert_eq!(code, Some(0), "{said}");
     assert!(!kept.exists(), "a list of old members must not win");
-    assert_says(&said, &["Done.", "Before you start any: copy"]);
+    assert_says(&said, &["Done.", "Start this member first"]);
     let record = fs::read_to_string(ensemble.data(1).join("zooid-recovered")).expect("a record");
     assert_says(&record, &["\"given_up\":[2,3]"]);
 
@@ -167,13 +185,23 @@ async fn a_member_that_knows_more_of_the_past_does_not_win() {
     let client = connect(&format!("{},{}", two.address(), three.address())).await;
     put(&client, "/unknown").await;
     client.close().await;
-    drop((two, three));
+    // A clean stop records everything that member 2 knows to be committed.
+    two.client().await.close().await;
+    let mut two = two;
+    kill_process(Pid::from_child(&two.child), Signal::TERM).expect("it runs");
+    assert!(two.child.wait().expect("it exits").success());
+    drop(three);
     let (code, said) = recover(&ensemble, 1, &["--lost", "2,3", "--yes"]);
     assert_eq!(code, Some(0), "{said}");
 
-    // Member 2 wrongly starts with its old data before any new write. Member 1 must lead, although member 2 has more
-    // of the old epoch.
+    // Member 2 wrongly starts with its old data before any new write. It must not lead, although it has more of the old
+    // epoch. No quorum has served the fork yet, so it keeps its data until it is reset.
     let [one, two] = [1, 2].map(|id| ensemble.start(id));
+    await_report(&two, r#"{member="1",state="foreign"}"#).await;
+    drop(two);
+    let (code, said) = run(zooid().args(["reset", "-c"]).arg(ensemble.config(2)));
+    assert_eq!(code, Some(0), "{said}");
+    let two = ensemble.start(2);
     let client = one.client().await;
     put(&client, "/new").await;
     client.close().await;
@@ -184,4 +212,26 @@ async fn a_member_that_knows_more_of_the_past_does_not_win() {
         assert!(has(&client, "/known").await && !has(&client, "/unknown").await);
         client.close().await;
     }
+}
+
+#[tokio::test]
+async fn a_recovery_ends_the_wait_for_an_absent_member() {
+    let dir = tempfile::tempdir().expect("a temporary directory");
+    let ensemble = Ensemble::new(dir.path(), 3);
+    ensemble.list_client_ports();
+    let [one, two, three] = all_with_known(&ensemble).await;
+    drop(one);
+    put(&three.client().await, "/unknown").await;
+    drop((two, three));
+    fs::remove_dir_all(ensemble.data(2).join("version-2")).expect("it was there");
+    let [one, two] = [1, 2].map(|id| ensemble.start(id));
+    await_report(&two, r#"zk_data_recovery{cause="empty"}"#).await;
+
+    drop(one);
+    let (code, said) = recover(&ensemble, 1, &["--lost", "3", "--yes"]);
+    assert_eq!(code, Some(0), "{said}");
+    assert_says(&said, &["may be lost"]);
+    let _one = ensemble.start(1);
+    let client = two.client().await;
+    assert!(has(&client, "/known").await && !has(&client, "/unknown").await);
 }
