@@ -172,3 +172,16 @@ fn a_recovered_directory_starts_a_new_timeline() {
     assert!(back_up(root.path(), &[]).status.success());
     assert_eq!(stored_snapshots(root.path()), [[0], [renewed]]);
 }
+
+#[test]
+fn a_recovering_member_is_not_backed_up() {
+    let root = tempfile::tempdir().unwrap();
+    write_data(root.path(), &[(0, 0)], 5);
+    let mut provenance = zooid_proto::provenance::Provenance::default();
+    provenance.recovery = Some(zooid_proto::provenance::RecoveryCause::Diverged);
+    let dirs = zooid_store::DataDirs::new(root.path().join("data"), None);
+    zooid_store::record::rewrite(&zooid_store::OsFileSystem, &dirs, &provenance, 5).unwrap();
+    let output = back_up(root.path(), &[]);
+    assert_eq!(output.status.code(), Some(1), "{output:?}");
+    assert!(String::from_utf8_lossy(&output.stderr).contains("is recovering (diverged)"));
+}

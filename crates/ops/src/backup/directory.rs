@@ -15,7 +15,7 @@ use zooid_store::layout::ZxidFile;
 use zooid_store::log::MAX_PAYLOAD;
 use zooid_store::scan::LogScan;
 use zooid_store::snapshot::{DiscardingSink, passes_precheck, read_file};
-use zooid_store::{DataDirs, FileSystem as _, OsFileSystem, StoreError, epochs};
+use zooid_store::{DataDirs, FileSystem as _, OsFileSystem, StoreError, epochs, record};
 
 use super::{CreatedBackup, Server, TOOL_WRITER, now_ms};
 
@@ -43,6 +43,13 @@ pub(super) async fn back_up(
     let canonical = canonical.with_context(|| data_dir.display().to_string())?;
     let data_dir = DataDirs::outer(&canonical).unwrap_or(&canonical);
     let dirs = DataDirs::new(data_dir, log_dir.map(Path::to_path_buf));
+    if let Some(cause) = record::read_provenance(&OsFileSystem, &dirs)?.and_then(|it| it.recovery) {
+        bail!(
+            "{} belongs to a member that is recovering ({}): back up another member",
+            data_dir.display(),
+            cause.name()
+        );
+    }
     let started_ms = now_ms();
     // List the finished snapshots before asking for the commit point. The server applies only
     // committed transactions, so the answer then covers the fuzzy window of each of them.

@@ -78,6 +78,14 @@ impl Archiver {
         let (Some(committed), true) = (feed::committed(shared), is_running || is_last) else {
             return Ok(());
         };
+        // The final round also runs on a member that has stopped serving because its data is wrong.
+        if shared
+            .provenance
+            .latest()
+            .is_some_and(|it| it.recovery.is_some())
+        {
+            return Ok(());
+        }
         if committed == 0 {
             // No transaction has ever been committed.
             self.metrics.restorable(now.wall_ms);
