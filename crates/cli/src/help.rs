@@ -64,6 +64,7 @@ const GROUPS: [CommandGroup; 8] = [
         ("top", "Show live request rates, latencies and the busiest paths"),
         ("du", "Show the largest subtrees and nodes"),
         ("verify", "Check a data directory without changing it"),
+        ("truncate", "Discard the damaged part of a standalone server's data"),
         ("bench", "Measure the throughput and latency of a server"),
     ]),
     ("Java-compatible", &[

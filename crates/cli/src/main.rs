@@ -41,6 +41,7 @@ mod tls;
 mod tools;
 mod top;
 mod transfer_leader;
+mod truncate;
 mod verify;
 
 use std::ffi::OsString;
@@ -77,6 +78,7 @@ enum Command {
     Serve(ServeArgs),
     CheckConfig(CheckConfigArgs),
     Verify(VerifyArgs),
+    Truncate(truncate::TruncateArgs),
     Cli(shell::ShellArgs),
     Bench(bench::BenchArgs),
     Migrate(migrate::MigrateArgs),
@@ -158,6 +160,7 @@ fn run(selected: Command) -> anyhow::Result<ExitCode> {
         Command::Serve(args) => Ok(args.run()),
         Command::CheckConfig(args) => Ok(args.run()),
         Command::Verify(args) => Ok(args.run()),
+        Command::Truncate(args) => truncate::run(args),
         Command::Cli(args) => shell::run(args),
         Command::Bench(args) => bench::run(args),
         Command::Migrate(args) => migrate::run(args),

@@ -19,6 +19,7 @@ pub mod recover;
 pub mod reset;
 pub mod restore;
 pub mod shell;
+pub mod truncate;
 pub mod verify;
 
 pub use zooid_runtime::platform;
