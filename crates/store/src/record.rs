@@ -297,4 +297,22 @@ mod tests {
         let stored = read_bytes(&frame(&(FORMAT + 1).to_be_bytes()));
         assert!(stored.newest.is_none() && !stored.is_unreadable);
     }
+
+    #[test]
+    fn format_1_stays_readable() {
+        let hex = "\
+            5a4f4944000000b2772608a4000000010000000000000009000000000000004d0000000200000005\
+            01000000000000000200000000000000030100000000000000020000000200000005000000010000\
+            00000000001000000001000000020000000000000000000000100000000000000000000000000000\
+            000200000002000000040000000200000000000000010000000000000002ffffffffffffffff0000\
+            000200000001000000000000000200000000000000020000000200000003";
+        let byte = |at| u8::from_str_radix(&hex[at..at + 2], 16).unwrap();
+        let sample: Vec<u8> = (0..hex.len()).step_by(2).map(byte).collect();
+        let mut record = read_bytes(&sample).newest.unwrap();
+        assert_eq!((record.pair_id, record.synced), (77, 0x2_0000_0005));
+        assert_eq!(record.stopped_at, Some(Position::new(2, record.synced)));
+        assert_eq!(record.provenance.voters, Some([1, 2].into()));
+        record.sequence -= 1;
+        assert_eq!(record.next_frame(), sample);
+    }
 }

@@ -74,6 +74,8 @@ def test_entries_after_a_zeroed_sector_are_saved(folder):
     for number in range(100):
         client.create(f"/n{number}")
     server.kill()
+    # Without the record, as after an upgrade, nothing shows that the entries were synced.
+    Path(server.data, "version-2", "zooid-record").unlink()
     with files(server, "log")[1].open("r+b") as log:
         for offset in (2048, 8192):
             log.seek(offset)

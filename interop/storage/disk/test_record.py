@@ -1,0 +1,117 @@
+"""A server detects lost writes with its record, and rewrites files that it loses while it runs."""
+
+import re
+import shutil
+import subprocess
+from pathlib import Path
+
+import pytest
+
+from harness.ensemble import Ensemble
+from harness.expect import DEADLINE_S, require, same
+from harness.server import AGAINST_JAVA, ZOOID
+
+from .servers import contains, last_zxid, serve, wait_for_log
+
+__test__ = not AGAINST_JAVA
+
+
+def zooid(code, *words):
+    done = subprocess.run([ZOOID, *words], stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True, timeout=DEADLINE_S)
+    same(done.returncode, code, done.stdout)
+    return done.stdout
+
+
+def start(folder, kind="z", *lines):
+    return serve(kind, folder, f"dataLogDir={folder}/logs", "preAllocSize=64", *lines)
+
+
+def filled(folder):
+    server = start(folder)
+    client = server.client()
+    for number in range(100):
+        client.create(f"/n{number}", b"kept")
+    return server, Path(folder, "logs", "version-2", "log.1")
+
+
+def zero_sector(log):
+    with log.open("r+b") as file:
+        file.seek(4096)
+        file.write(bytes(512))
+
+
+@pytest.mark.parametrize("is_unmounted", [False, True])
+def test_the_advised_truncation_lets_a_damaged_server_start(folder, is_unmounted):
+    server, log = filled(folder)
+    config, lost = Path(folder, "zoo.cfg"), last_zxid(server)
+    contains(zooid(1, "truncate", "-c", config, "--yes"), "running server")
+    server.stop()
+    contains(zooid(0, "truncate", "-c", config, "--yes"), "intact")
+    zero_sector(log)
+    damaged = log.read_bytes()
+    if is_unmounted:
+        shutil.rmtree(log.parent)
+    contains(zooid(1, "truncate", "-c", config), "Nothing was changed")
+    contains(zooid(1, "verify", "-c", config), "would NOT start")
+    refusal = zooid(1, "serve", "--config", config)
+    contains(refusal, f"synced up to {lost:#x}", "dataLogDir", "backup")
+    zooid(0, *re.search(r"`zooid (truncate .*?)`", refusal)[1].split())
+    report = zooid(0, "verify", "-c", config)
+    server = start(folder)
+    require(last_zxid(server) > lost, "zxids are reused")
+    if not is_unmounted:
+        contains(report, "zooid-replaced.1")
+        same(Path(folder, "logs/zooid-replaced.1/version-2/log.1").read_bytes(), damaged)
+        same(server.read("/n0"), b"kept")
+
+
+def test_removed_directories_are_rewritten_before_a_stop(folder):
+    server, _ = filled(folder)
+    for name in ("data", "logs"):
+        Path(folder, name, "version-2").rename(Path(folder, name, "removed"))
+    server.stop()
+    same(start(folder).read("/n99"), b"kept")
+
+
+@pytest.mark.parametrize("fault", [Path.unlink, pytest.param(zero_sector, marks=pytest.mark.full)])
+def test_a_lost_log_is_rewritten_while_serving(folder, fault):
+    server, log = filled(folder)
+    fault(log)
+    wait_for_log(server, "rewritten from memory", str(log))
+    server.client().create("/later", b"kept")
+    server.kill()
+    server = start(folder)
+    same([server.read("/n99"), server.read("/later")], [b"kept"] * 2)
+
+
+@pytest.mark.full
+def test_java_ignores_the_record_when_it_appends_and_purges(folder):
+    server, log = filled(folder)
+    server.stop()
+    records = {path: path.read_bytes() for path in Path(folder).glob("*/version-2/zooid-record")}
+    same(len(records), 2)
+    for name in "ab":
+        server = start(folder, "j", "snapCount=10", "autopurge.purgeInterval=1")
+        client = server.client()
+        for number in range(200):
+            client.create(f"/{name}{number}", b"kept")
+        server.kill()
+    require(not log.exists(), "Java has purged nothing")
+    same({path: path.read_bytes() for path in records}, records)
+    same(start(folder).read("/b199"), b"kept")
+
+
+@pytest.mark.full
+def test_a_leader_with_a_damaged_old_log_synchronises_a_follower(folder):
+    with Ensemble("zzz", folder, {"snapCount": 200, "commitLogCount": 500, "snapshotSizeFactor": 0}) as ensemble:
+        leader, follower = ensemble.leader(), ensemble.followers()[0]
+        follower.client().create("/n")
+        follower.stop()
+        client = leader.client()
+        for number in range(1000):
+            client.set("/n", b"%d" % number)
+        zero_sector(min(Path(leader.data, "version-2").glob("log.*")))
+        ensemble.start(follower)
+        ensemble.wait_ready()
+        same(follower.read("/n"), b"999")
+        wait_for_log(leader, "cannot read the log for a learner")
