@@ -26,11 +26,11 @@ numbers = itertools.count()
 
 
 def on(*specs: str, full: tuple[str, ...] = (), slow: tuple[str, ...] = ()):
-    """Runs a test on each of the ensembles, which are written as `KINDS-MECHANISM-...`. `x` is the kind under test."""
+    """Runs a test on each of the ensembles, which are written as `KINDS-MECHANISM-...`. `u` is the kind under test."""
     params = []
     for spec in (*specs, *full, *slow):
         marks = [pytest.mark.slow] if spec in slow else [pytest.mark.full] if spec in full else []
-        spec = spec.replace("x", KIND)
+        spec = spec.replace("u", KIND)
         params.append(pytest.param(spec, marks=marks + java_mark(spec.partition("-")[0])))
     return pytest.mark.parametrize("secured", params, indirect=True)
 
@@ -114,7 +114,7 @@ def test_migration_from_java_and_back(secured: Secured) -> None:
 
 # --- live ensembles that change over --------------------------------------------------------------------------------
 
-@on("xxx-plain", slow=("jz8-plain",))
+@on("uuu-plain", slow=("jz8-plain",))
 def test_quorum_tls_is_enabled_and_disabled(secured: Secured) -> None:
     """The three steps of the manual, and the same ones backwards."""
     ensemble = secured.ensemble
@@ -131,7 +131,7 @@ def test_quorum_tls_is_enabled_and_disabled(secured: Secured) -> None:
     note(str(writes))
 
 
-@on("xxx-plain")
+@on("uuu-plain")
 def test_client_tls_is_enabled_and_disabled(secured: Secured) -> None:
     """The three steps of the manual for the ports of clients, new certificates there, and the same steps backwards."""
     ensemble = secured.ensemble
@@ -161,7 +161,7 @@ def test_client_tls_is_enabled_and_disabled(secured: Secured) -> None:
     note(str(writes))
 
 
-@on("xxx-plain", slow=("jz8-plain",))
+@on("uuu-plain", slow=("jz8-plain",))
 def test_quorum_sasl_is_enabled(secured: Secured) -> None:
     """The three steps for passwords: allow, say, ask."""
     ensemble = secured.ensemble
@@ -179,7 +179,7 @@ def shows(member: Server, wanted: bytes, port: int | None = None) -> bool:
     return certificate(member, port) == wanted
 
 
-@on("xxx-tls-passwords", slow=("jz8-tls-passwords",))
+@on("uuu-tls-passwords", slow=("jz8-tls-passwords",))
 def test_certificates_and_ca_are_rotated(secured: Secured) -> None:
     """All certificates are replaced, and the authority with them, while the members run."""
     ensemble = secured.ensemble
@@ -234,7 +234,7 @@ def foreign_principal(secured: Secured, member: Server) -> None:
 
 
 @zooid_only
-@on("xxx-tls-passwords")
+@on("uuu-tls-passwords")
 def test_stalled_handshakes_do_not_delay_a_member(secured: Secured) -> None:
     """Connections that begin and say no more hold up nobody. Apache ZooKeeper asks one after the other, each for up to
     30 s with these settings: a member that comes back would wait for 10 minutes."""
@@ -260,18 +260,18 @@ FAULTS = [
 ]
 
 
-@on("xxx-tls-passwords")
+@on("uuu-tls-passwords")
 @pytest.mark.parametrize(("fault", "leader_says", "it_says"), FAULTS, ids=[fault.__name__ for fault, *_ in FAULTS])
 def test_peer_is_rejected(secured, fault, leader_says, it_says):
     rejected(secured, fault, leader_says, it_says)
 
 
-@on("x8-tickets", "xjx-tls-tickets")
+@on("u8-tickets", "uju-tls-tickets")
 def test_members_authenticate_with_kerberos(secured):
     checks.serves(secured.ensemble, "/tickets")
 
 
-@on("xjx-tls-tickets")
+@on("uju-tls-tickets")
 def test_foreign_principal_is_rejected(secured):
     rejected(secured, foreign_principal, "is not a member", "SASL")
 
