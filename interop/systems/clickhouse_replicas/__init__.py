@@ -1,0 +1,1 @@
+"""ClickHouse ReplicatedMergeTree with two replicas."""

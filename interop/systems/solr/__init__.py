@@ -1,0 +1,1 @@
+"""SolrCloud with two nodes."""

@@ -1,0 +1,1 @@
+"""Failover of Spark's standalone master."""
