@@ -11,6 +11,8 @@ pub(crate) struct Part {
     pub(crate) stage: Stage,
     /// Its `install` uses the workspace's build. Other installs run during the build.
     pub(crate) installs_after_build: bool,
+    /// It runs when no part is named.
+    pub(crate) is_default: bool,
     tools: &'static [&'static str],
 }
 
@@ -87,6 +89,11 @@ impl Part {
         self.installs_after_build = true;
         self
     }
+
+    const fn only_by_name(mut self) -> Part {
+        self.is_default = false;
+        self
+    }
 }
 
 /// Several times the duration of the longest suite.
@@ -115,6 +122,7 @@ pub(crate) const BUILD: [&str; 4] = [
 
 const WORKSPACE_TOOLS: &[&str] = &["clippy", "c++", "openssl"];
 const JAVA: &[&str] = &["java", "mvn"];
+const ISOLATED_JAVA: &[&str] = &["java", "mvn", "ip", "unshare"];
 
 const fn part(
     stage: Stage,
@@ -129,6 +137,7 @@ const fn part(
         kind,
         stage,
         installs_after_build: false,
+        is_default: true,
         tools,
     }
 }
@@ -200,6 +209,8 @@ pub(crate) const PARTS: &[Part] = &[
 
     suite(Heavy, "ensemble", JAVA,
         "Zooid, Apache ZooKeeper 3.9 and 3.8, and mixed ensembles"),
+    suite(Heavy, "sample-310", &["java", "mvn", "apt-get"],
+        "tests of differential, disk, ensemble, secure-ensemble and migrate with Apache ZooKeeper 3.10").after_build(),
     suite(Heavy, "link-kafka", JAVA,
         "an ensemble mirrored through Kafka, while members, brokers and links are killed"),
     suite(Heavy, "observers", JAVA,
@@ -226,6 +237,14 @@ pub(crate) const PARTS: &[Part] = &[
         "HTTP commands, metrics, audit log and tools of Zooid and Java, in every role"),
     suite(Heavy, "recipes", JAVA,
         "Curator, kazoo and Zooid's recipes contending for the same locks under faults").after_build(),
+    suite(Heavy, "spark", ISOLATED_JAVA,
+        "only by name: Spark's standalone master failover during migration and leader kills").only_by_name(),
+    suite(Heavy, "hadoop", ISOLATED_JAVA,
+        "only by name: HDFS NameNode failover during migration and leader kills").only_by_name(),
+    suite(Heavy, "solr", ISOLATED_JAVA,
+        "only by name: SolrCloud during migration and leader kills").only_by_name(),
+    suite(Heavy, "clickhouse-replicas", &["java", "mvn", "ip", "unshare", "apt-get"],
+        "only by name: ClickHouse ReplicatedMergeTree during migration and leader kills").only_by_name(),
 
     suite(Parallel, "shell", &["apt-get", "java", "mvn", "tmux"],
         "zooid cli"),

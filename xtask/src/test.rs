@@ -170,7 +170,9 @@ impl Options {
         // The samples name layouts that a run against Java does not have.
         options.suites.is_sampled =
             is_sampled.unwrap_or(names.is_empty() && options.suites.server == "zooid");
-        let named = |part: &Part| names.is_empty() || names.contains(&part.name);
+        let named = |part: &Part| {
+            names.contains(&part.name) || names.is_empty() && (part.is_default || options.list)
+        };
         options.suites.builds_tests = names.is_empty() || names.contains(&"unit");
         // A suite must not test a stale binary.
         let server = std::env::var_os("ZOOID").is_none()
@@ -375,7 +377,18 @@ mod tests {
     #[test]
     fn parts_run_in_the_order_of_the_table() {
         assert_eq!(names(&["fmt", "tidy"]), ["tidy", "fmt"]);
-        assert_eq!(names(&[]).len(), PARTS.len());
+    }
+
+    #[test]
+    fn the_default_run_omits_only_the_systems_and_quick() {
+        let mut omitted = names(&["--list"]);
+        assert_eq!(omitted.len(), PARTS.len() + 1);
+        omitted.retain(|name| !names(&[]).contains(name));
+        assert_eq!(
+            omitted,
+            ["spark", "hadoop", "solr", "clickhouse-replicas", "quick"]
+        );
+        assert!(names(&["solr"]).contains(&"solr"));
     }
 
     #[test]
