@@ -72,10 +72,10 @@ fn client_trust(v: &mut Values, admin: Option<&TlsConfig>) -> Option<TlsConfig> 
     if has_client_tls || admin?.client_auth == ClientAuth::None {
         return None;
     }
-    let location = v.value_named(Key::SslTrustStoreLocation, "ssl.trustStore.location")?;
-    if location.text.is_empty() {
-        return None;
-    }
+    let locations = [Key::SslServerTrustStoreLocation, Key::SslTrustStoreLocation];
+    locations
+        .into_iter()
+        .find_map(|key| TlsScope::Clients.value(v, key))?;
     let tls = TlsConfig::read(v, TlsScope::Clients);
     // Verifying certificates takes no key.
     let needs_key = "needs ssl.keyStore.location";

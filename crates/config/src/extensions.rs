@@ -3,6 +3,7 @@
 use crate::java::strict_bool;
 use crate::keys::Key;
 use crate::read::only;
+use crate::tls::{OutboundStores, TlsScope};
 use crate::values::{Values, java_trim};
 
 /// The settings that [`Config::extensions`](crate::Config::extensions) returns. Every new setting is a
@@ -18,6 +19,10 @@ pub struct Extensions {
     pub failure_timeout_ms: u64,
     /// Whether a member confirms every read with a quorum.
     pub linearizable_reads: bool,
+    /// The stores for connections to the client ports of other members.
+    pub clients_outbound: Option<OutboundStores>,
+    /// The stores for connections to the quorum and election ports of other members.
+    pub members_outbound: Option<OutboundStores>,
     pub(crate) is_snap_count_set: bool,
     #[cfg(test)]
     test_password: Option<String>,
@@ -33,6 +38,8 @@ impl Extensions {
             failure_timeout_ms: u64::try_from(v.long(Key::FailureTimeout))
                 .unwrap_or(MIN_FAILURE_TIMEOUT_MS),
             linearizable_reads: v.bool(Key::LinearizableReads),
+            clients_outbound: OutboundStores::find(v, TlsScope::Clients),
+            members_outbound: OutboundStores::find(v, TlsScope::Members),
             is_snap_count_set: snap_count
                 .is_some_and(|text| Key::SnapCount.spec().parse(&text).is_ok()),
             #[cfg(test)]

@@ -314,6 +314,15 @@ keys! {
         SslAuthProvider, "ssl.authProvider", Property, Text, "x509", "", Honoured, "Scheme that authenticates TLS clients.";
         FipsMode, "fips-mode", Property, Bool, "true", "", NoEffect(JVM), "Uses the Java platform's own trust manager.";
         RejectRenegotiation, "jdk.tls.rejectClientInitiatedRenegotiation", CommandLine, Bool, "true", "", NoEffect(JVM), "Rejects client-initiated renegotiation.";
+        + SslServerTrustStoreLocation, "ssl.[quorum.]server.trustStore.location", Property, Path, "", "", Honoured, "Trust store for incoming connections, instead of trustStore. Since ZooKeeper 3.10.";
+        + SslServerTrustStorePassword, "ssl.[quorum.]server.trustStore.password", Property, Text, "", "", Honoured, "Password of that trust store.";
+        + SslServerTrustStorePasswordPath, "ssl.[quorum.]server.trustStore.passwordPath", Property, Path, "", "", Honoured, "File that contains its password.";
+        + SslServerTrustStoreType, "ssl.[quorum.]server.trustStore.type", Property, Text, "", "JKS, PEM, PKCS12", Honoured, "Type of that trust store.";
+        + SslClientKeyStoreLocation, "ssl.[quorum.]client.keyStore.location", Property, Path, "", "", Honoured, "Key store for outgoing connections, instead of keyStore. Since ZooKeeper 3.10.";
+        + SslClientKeyStorePassword, "ssl.[quorum.]client.keyStore.password", Property, Text, "", "", Honoured, "Password of that key store.";
+        + SslClientKeyStorePasswordPath, "ssl.[quorum.]client.keyStore.passwordPath", Property, Path, "", "", Honoured, "File that contains its password.";
+        + SslClientKeyStoreType, "ssl.[quorum.]client.keyStore.type", Property, Text, "", "JKS, PEM, PKCS12", Honoured, "Type of that key store.";
+        + CheckRevocation, "com.sun.net.ssl.checkRevocation", CommandLine, Bool, "false", "", Honoured, "Default of crl in ZooKeeper 3.10. Without crl.files, Zooid logs an error and checks no revocation.";
     }
     "Four-letter words and admin server" {
         FourLetterWhitelist, "4lw.commands.whitelist", Property, List, "srvr", "words, or *", Honoured, "Enabled four-letter words. `srvr` is always enabled.";

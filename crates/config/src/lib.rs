@@ -75,7 +75,7 @@ pub use rewrite::with_dynamic_file;
 pub use sasl::{SaslConfig, SaslCredentials, SaslCredentialsError};
 pub use security_keys::is_unknown_security_key;
 pub use settings::{ClientLimits, DigestAlgorithm, Settings, ThrottleSettings};
-pub use tls::{ClientAuth, ClientsTls, MembersTls, StoreConfig, TlsConfig};
+pub use tls::{ClientAuth, ClientsTls, MembersTls, OutboundStores, StoreConfig, TlsConfig};
 pub use zooid_proto::Compression;
 pub use zooid_proto::members::{ClientAddress, Member, MemberAddress, Membership, Role};
 pub use zooid_proto::properties;

@@ -338,6 +338,7 @@ mod tests {
         });
         let secured = format!(
             "{text}secureClientPort=2\nsslQuorum=true\nssl.keyStore.location=/a\nssl.trustStore.location=/b\n\
+             ssl.quorum.server.trustStore.location=/c\nssl.client.keyStore.location=/d\n\
              quorum.auth.enableSasl=true\nquorum.auth.learnerRequireSasl=true\n"
         );
         let logins = dir.path().join("jaas.conf");

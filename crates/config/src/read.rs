@@ -55,7 +55,8 @@ pub(crate) fn path(v: &mut Values, key: Key) -> Option<PathBuf> {
 pub(crate) fn path_of(v: &mut Values, value: &Value) -> PathBuf {
     let text = &value.text;
     let path = PathBuf::from(text);
-    let from_file = matches!(value.origin, ValueOrigin::File { .. });
+    // `Config::extensions` reads values again without their origin.
+    let from_file = matches!(value.origin, ValueOrigin::File { .. } | ValueOrigin::NoFile);
     let meant = as_utf8(text).filter(|_| from_file && !os::exists(&path));
     let Some(meant) = meant else {
         return path;

@@ -15,7 +15,7 @@ const STEMS: &str = "acl allowlist audit auth cert cipher credential crl encrypt
 const JVM_NAMESPACES: [&str; 7] = ["com.", "io.", "java.", "javax.", "jdk.", "org.", "sun."];
 
 /// Marks the warning, because the released [`Warning`] has no field for its kind.
-const NOTICE: &str =
+pub(crate) const NOT_ENFORCED: &str =
     "looks like a security setting, which this server does not enforce: correct or remove it";
 
 /// Whether a `zoo.cfg` key or a full property name is unknown and looks like a security setting.
@@ -27,7 +27,7 @@ pub fn is_unknown_security_key(name: &str) -> bool {
 impl Warning {
     /// Whether this reports an unknown key that looks like a security setting.
     pub fn is_unknown_security_key(&self) -> bool {
-        self.text.starts_with(NOTICE)
+        self.text.starts_with(NOT_ENFORCED)
     }
 }
 
@@ -38,7 +38,7 @@ pub(crate) fn describe_unknown(name: &str, suggestion: Option<&str>) -> (Warning
         None => format!("{name} is unknown and has no effect"),
     };
     match looks_like_security(name) {
-        true => (WarningSeverity::Danger, format!("{NOTICE} ({text})")),
+        true => (WarningSeverity::Danger, format!("{NOT_ENFORCED} ({text})")),
         false => (WarningSeverity::Warning, text),
     }
 }

@@ -9,6 +9,7 @@ use crate::keys::Key;
 use crate::problem::WarningSeverity;
 use crate::read::{if_set, part, path_of, port, positive};
 use crate::registry::ParsedValue;
+use crate::security_keys::NOT_ENFORCED;
 use crate::values::{Value, Values};
 
 part! {
@@ -16,8 +17,9 @@ part! {
     TlsConfig(v, side: TlsScope) {
         /// The key store. Members and servers always have one.
         keys: Option<StoreConfig> = keys(v, side),
-        /// The trust store.
-        trust: Option<StoreConfig> = store(v, side, TRUST_STORE),
+        /// The trust store. If `server.trustStore` is set, it is that one, and
+        /// [`OutboundStores`] has the one for outgoing connections.
+        trust: Option<StoreConfig> = store(v, side, SERVER_TRUST_STORE).or_else(|| store(v, side, TRUST_STORE)),
         /// The client certificate policy.
         client_auth: ClientAuth = client_auth(v, side, trust.is_some()),
         /// Protocol versions, such as `TLSv1.3`. Empty enables all supported versions.
@@ -85,6 +87,13 @@ pub struct StoreConfig {
     pub kind: Option<String>,
 }
 
+/// The stores for outgoing connections, where they differ from those of the listener.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct OutboundStores {
+    keys: Option<StoreConfig>,
+    trust: Option<StoreConfig>,
+}
+
 /// The client certificate policy of a listener.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum ClientAuth {
@@ -120,6 +129,18 @@ const TRUST_STORE: StoreKeys = [
     Key::SslTrustStorePasswordPath,
     Key::SslTrustStoreType,
 ];
+const SERVER_TRUST_STORE: StoreKeys = [
+    Key::SslServerTrustStoreLocation,
+    Key::SslServerTrustStorePassword,
+    Key::SslServerTrustStorePasswordPath,
+    Key::SslServerTrustStoreType,
+];
+const CLIENT_KEY_STORE: StoreKeys = [
+    Key::SslClientKeyStoreLocation,
+    Key::SslClientKeyStorePassword,
+    Key::SslClientKeyStorePasswordPath,
+    Key::SslClientKeyStoreType,
+];
 
 /// The store types that Java accepts. Like Java, Zooid detects the format from the content.
 const STORE_TYPES: [&str; 4] = ["JKS", "PEM", "PKCS12", "BCFKS"];
@@ -137,7 +158,7 @@ impl TlsScope {
         }
     }
 
-    fn value(self, v: &Values, key: Key) -> Option<Value> {
+    pub(crate) fn value(self, v: &Values, key: Key) -> Option<Value> {
         let value = v.value_named(key, &self.name(key))?;
         Some(value.clone()).filter(|value| !value.text.is_empty())
     }
@@ -195,6 +216,27 @@ impl TlsConfig {
             crl_files: crl_files(v, side),
             reload: side.reload(v),
         })
+    }
+}
+
+impl OutboundStores {
+    pub(crate) fn find(v: &mut Values, side: TlsScope) -> Option<OutboundStores> {
+        let keys = unchecked_store(v, side, CLIENT_KEY_STORE);
+        let differs = keys.is_some() || side.value(v, Key::SslServerTrustStoreLocation).is_some();
+        differs.then(|| OutboundStores {
+            keys,
+            trust: unchecked_store(v, side, TRUST_STORE),
+        })
+    }
+
+    /// Returns the settings for outgoing connections, given those of the listener.
+    pub fn apply_to(self, listener: &TlsConfig) -> TlsConfig {
+        TlsConfig {
+            keys: self.keys.or_else(|| listener.keys.clone()),
+            trust: self.trust,
+            client_auth: ClientAuth::None,
+            ..listener.clone()
+        }
     }
 }
 
@@ -278,14 +320,21 @@ fn refuse(v: &mut Values, side: TlsScope) {
 }
 
 fn store(v: &mut Values, side: TlsScope, keys: StoreKeys) -> Option<StoreConfig> {
-    let [location, password, password_path, kind] = keys;
-    let named = side.value(v, location)?;
+    let store = unchecked_store(v, side, keys)?;
+    let [.., kind] = keys;
     if let Some(value) = side.value(v, kind)
         && !STORE_TYPES.contains(&value.text.to_uppercase().as_str())
     {
         let text = format!("expected one of {}", STORE_TYPES.join(", "));
         v.problem_value(kind.spec(), &value, text);
     }
+    Some(store)
+}
+
+/// Reads a store that may never be opened, so that its type must not prevent startup.
+fn unchecked_store(v: &mut Values, side: TlsScope, keys: StoreKeys) -> Option<StoreConfig> {
+    let [location, password, password_path, kind] = keys;
+    let named = side.value(v, location)?;
     let password_file = side.value(v, password_path);
     Some(StoreConfig {
         location: path_of(v, &named),
@@ -375,6 +424,13 @@ fn names(text: &str) -> Vec<String> {
 fn crl_files(v: &mut Values, side: TlsScope) -> Vec<PathBuf> {
     let files = list(v, side, Key::SslCrlFiles);
     let asked = side.value(v, Key::SslCrl);
+    if v.bool(Key::CheckRevocation) && asked.is_none() && files.is_empty() {
+        let text = format!(
+            "{NOT_ENFORCED} (revocation checks need {})",
+            side.name(Key::SslCrlFiles)
+        );
+        v.warn_key(WarningSeverity::Danger, Key::CheckRevocation, text);
+    }
     if side.bool(v, Key::SslCrl, false)
         && files.is_empty()
         && let Some(value) = asked

@@ -15,7 +15,7 @@ use crate::warn;
 const SECURE: &str = "zookeeper.client.secure";
 
 /// The properties that this module applies.
-const SUPPORTED: [&str; 23] = [
+const SUPPORTED: [&str; 27] = [
     SECURE,
     "java.security.auth.login.config",
     "zookeeper.sasl.client",
@@ -23,6 +23,10 @@ const SUPPORTED: [&str; 23] = [
     "zookeeper.sasl.clientconfig",
     "zookeeper.server.principal",
     "zookeeper.ssl.ciphersuites",
+    "zookeeper.ssl.client.keyStore.location",
+    "zookeeper.ssl.client.keyStore.password",
+    "zookeeper.ssl.client.keyStore.passwordPath",
+    "zookeeper.ssl.client.keyStore.type",
     "zookeeper.ssl.commonNames",
     "zookeeper.ssl.context.supplier.class",
     "zookeeper.ssl.crl",
@@ -42,11 +46,16 @@ const SUPPORTED: [&str; 23] = [
 ];
 
 /// Namespaces in which an unknown property is probably a mistake.
-const SECURITY_PREFIXES: [&str; 3] = ["zookeeper.ssl.", "zookeeper.sasl.", "zookeeper.client."];
+const SECURITY_PREFIXES: [&str; 4] = [
+    "com.sun.net.ssl.",
+    "zookeeper.ssl.",
+    "zookeeper.sasl.",
+    "zookeeper.client.",
+];
 
 /// Prefixes of valid properties in those namespaces that do not affect a client's security. Most are server settings,
 /// which reach the client through the shared `JVMFLAGS`.
-const IRRELEVANT_PREFIXES: [&str; 14] = [
+const IRRELEVANT_PREFIXES: [&str; 15] = [
     "zookeeper.client.certReload",
     "zookeeper.client.portUnification",
     "zookeeper.sasl.client.canonicalize.hostname",
@@ -60,6 +69,7 @@ const IRRELEVANT_PREFIXES: [&str; 14] = [
     "zookeeper.ssl.clientHostnameVerification",
     "zookeeper.ssl.handshakeDetectionTimeoutMillis",
     "zookeeper.ssl.quorum.",
+    "zookeeper.ssl.server.trustStore.",
     "zookeeper.ssl.sslProvider",
 ];
 
@@ -196,6 +206,7 @@ impl JavaProperties {
         let stores = [
             "zookeeper.ssl.trustStore.location",
             "zookeeper.ssl.keyStore.location",
+            "zookeeper.ssl.client.keyStore.location",
         ];
         if let Some(store) = stores.into_iter().find(|name| self.text(name).is_some())
             && !uses_tls
@@ -253,7 +264,7 @@ impl JavaProperties {
             named => named,
         };
         Ok(Settings {
-            keys: store("keyStore"),
+            keys: store("client.keyStore").or_else(|| store("keyStore")),
             trust: store("trustStore"),
             protocols: versions,
             cipher_suites: list("ciphersuites"),

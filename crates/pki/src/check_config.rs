@@ -34,9 +34,20 @@ pub fn check(path: &Path, sources: ConfigSources, report: &mut Report) {
     let Some((ensemble, tls)) = ensemble.zip(members) else {
         return;
     };
-    let Some(context) = load(path, "members", &tls.tls, report) else {
+    let Some(mut context) = load(path, "members", &tls.tls, report) else {
         return;
     };
+    if let Some(stores) = config.extensions().members_outbound {
+        let Some(outbound) = load(
+            path,
+            "members (outgoing)",
+            &stores.apply_to(&tls.tls),
+            report,
+        ) else {
+            return;
+        };
+        context = context.with_outbound(outbound);
+    }
     let all = config
         .membership
         .iter()

@@ -51,8 +51,12 @@ impl TlsContexts {
         let admin = config.admin.tls.as_ref();
         let client_trust = config.admin.client_trust.as_ref();
         Ok(TlsContexts {
-            clients: clients.map(context).transpose()?,
-            members: members.map(context).transpose()?,
+            clients: clients
+                .map(|tls| clients_context(config, tls))
+                .transpose()?,
+            members: members
+                .map(|tls| members_context(config, tls))
+                .transpose()?,
             admin: admin.map(context).transpose()?,
             client_trust: client_trust.map(context).transpose()?,
             reload: [clients, members, admin, client_trust]
@@ -203,6 +207,29 @@ pub fn leave_no_core_dumps() {
     }
 }
 
+/// Apache ZooKeeper's server never opens the outgoing stores of the client ports, and they may be
+/// meant for `zkCli.sh`. Zooid needs them only to query other members, so a failure is not fatal.
+fn clients_context(config: &Config, tls: &TlsConfig) -> Result<Context, StartError> {
+    let inbound = context(tls)?;
+    let stores = config.extensions().clients_outbound;
+    Ok(match stores.map(|stores| context(&stores.apply_to(tls))) {
+        Some(Ok(outbound)) => inbound.with_outbound(outbound),
+        Some(Err(error)) => {
+            tracing::warn!(%error, "cannot load the stores for status queries to other members; using those of the client port");
+            inbound
+        }
+        None => inbound,
+    })
+}
+
+fn members_context(config: &Config, tls: &TlsConfig) -> Result<Context, StartError> {
+    let inbound = context(tls)?;
+    Ok(match config.extensions().members_outbound {
+        Some(stores) => inbound.with_outbound(context(&stores.apply_to(tls))?),
+        None => inbound,
+    })
+}
+
 /// Loads the TLS context for one kind of connection.
 fn context(config: &TlsConfig) -> Result<Context, StartError> {
     Context::load(settings(config)).map_err(|error| {
@@ -233,9 +260,24 @@ pub fn tls_ports(config: &Config) -> impl Iterator<Item = (&'static str, &TlsCon
     (ports.into_iter()).filter_map(|(name, tls)| Some((name, tls?)))
 }
 
+/// Like [`tls_ports`], and adds the settings from [`Config::extensions`] that a start depends on.
+pub fn tls_configs(config: &Config) -> Vec<(&'static str, TlsConfig)> {
+    let mut all: Vec<_> = tls_ports(config)
+        .map(|(name, tls)| (name, tls.clone()))
+        .collect();
+    let extensions = config.extensions();
+    let members = config.ensemble.as_ref().and_then(|own| own.tls.as_ref());
+    if let Some((members, stores)) = members.zip(extensions.members_outbound) {
+        all.push(("connections to members", stores.apply_to(&members.tls)));
+    }
+    all
+}
+
 /// Describes each certificate in the configured stores that Java accepts and Zooid refuses as weak.
 pub fn weak_certificates(config: &Config) -> BTreeSet<String> {
-    let weak = tls_ports(config).flat_map(|(_, tls)| zooid_tls::weak_certificates(&settings(tls)));
+    let weak = tls_configs(config)
+        .into_iter()
+        .flat_map(|(_, tls)| zooid_tls::weak_certificates(&settings(&tls)));
     weak.collect()
 }
 

@@ -29,7 +29,11 @@ use crate::{ClientAuth, Settings, TlsError};
 
 /// Creates TLS filters for connections. Clones share the loaded key material.
 #[derive(Debug, Clone)]
-pub struct Context(Arc<ContextInner>);
+pub struct Context {
+    inner: Arc<ContextInner>,
+    /// Takes over the client role: see [`Context::with_outbound`].
+    outbound: Option<Arc<Context>>,
+}
 
 #[derive(Debug)]
 struct ContextInner {
@@ -55,24 +59,54 @@ impl Context {
         // change.
         let seen = files::sample_metadata(&settings);
         let material = read(&settings, &choice)?;
-        Ok(Context(Arc::new(ContextInner {
+        let inner = Arc::new(ContextInner {
             settings,
             choice,
             material: RwLock::new(Arc::new(material)),
             file_stamps: Mutex::new(seen),
-        })))
+        });
+        Ok(Context {
+            inner,
+            outbound: None,
+        })
+    }
+
+    /// Uses the keys and the trust store of `outbound` to connect to servers and to verify them.
+    #[must_use]
+    pub fn with_outbound(self, outbound: Context) -> Context {
+        Context {
+            outbound: Some(Arc::new(outbound)),
+            ..self
+        }
+    }
+
+    fn outbound(&self) -> &Context {
+        self.outbound.as_deref().unwrap_or(self)
     }
 
     /// Reloads the files if any changed since the last call, and returns `None` otherwise. Only new
     /// connections are affected. After an error the previous material stays active, and the next
     /// file change triggers another attempt.
     pub fn reload(&self) -> Option<Result<ReloadResult, TlsError>> {
+        let outbound = self.outbound.as_deref().and_then(Context::reload);
+        self.reload_own()
+            .into_iter()
+            .chain(outbound)
+            .reduce(|own, outbound| {
+                let mut files = [own?.files, outbound?.files].concat();
+                files.sort();
+                files.dedup();
+                Ok(ReloadResult { files })
+            })
+    }
+
+    fn reload_own(&self) -> Option<Result<ReloadResult, TlsError>> {
         let mut seen = self
-            .0
+            .inner
             .file_stamps
             .lock()
             .unwrap_or_else(|broken| broken.into_inner());
-        let now = files::sample_metadata(&self.0.settings);
+        let now = files::sample_metadata(&self.inner.settings);
         if *seen == now {
             return None;
         }
@@ -81,21 +115,26 @@ impl Context {
         // `seen` stays locked until the swap, so concurrent reloads cannot install older
         // material over newer material.
         *seen = now;
-        Some(read(&self.0.settings, &self.0.choice).map(|mut material| {
-            let mut current = self
-                .0
-                .material
-                .write()
-                .unwrap_or_else(|broken| broken.into_inner());
-            material.keys = Arc::new(material.keys.with_fallback(&current.keys));
-            *current = Arc::new(material);
-            ReloadResult { files }
-        }))
+        Some(
+            read(&self.inner.settings, &self.inner.choice).map(|mut material| {
+                let mut current = self
+                    .inner
+                    .material
+                    .write()
+                    .unwrap_or_else(|broken| broken.into_inner());
+                material.keys = Arc::new(material.keys.with_fallback(&current.keys));
+                *current = Arc::new(material);
+                ReloadResult { files }
+            }),
+        )
     }
 
     /// Returns the earliest expiry time in the local certificate chains that are in use.
     pub fn expires(&self) -> Option<SystemTime> {
-        self.material().keys.expires()
+        [self, self.outbound()]
+            .into_iter()
+            .filter_map(|context| context.material().keys.expires())
+            .min()
     }
 
     /// Returns the subject of the local certificate.
@@ -111,7 +150,7 @@ impl Context {
 
     /// The chain that this end presents as a client to a server without preferences. Empty without a key store.
     pub fn client_chain(&self) -> Vec<CertificateDer<'static>> {
-        self.chain(Role::Client)
+        self.outbound().chain(Role::Client)
     }
 
     fn chain(&self, role: Role) -> Vec<CertificateDer<'static>> {
@@ -123,7 +162,7 @@ impl Context {
     /// Returns the subject of the local certificate if it has only a common name, and a peer with
     /// the same settings would reject it for that reason.
     pub fn unnamed(&self) -> Option<String> {
-        let settings = &self.0.settings;
+        let settings = &self.inner.settings;
         let is_refused = settings.check_server_name && !settings.common_names;
         let material = self.material();
         let leaf = material.leaf(Role::Server)?;
@@ -145,12 +184,12 @@ impl Context {
                 "no key store is configured, so TLS connections are impossible".to_owned(),
             );
         }
-        let settings = &self.0.settings;
+        let settings = &self.inner.settings;
         let names = settings.check_client_name.then(|| names.to_vec());
         let judge =
             Arc::new(self.peer_verifier(material.trust.clone(), settings.client_auth, names));
-        let builder = ServerConfig::builder_with_provider(self.0.choice.provider.clone());
-        let builder = builder.with_protocol_versions(&self.0.choice.versions);
+        let builder = ServerConfig::builder_with_provider(self.inner.choice.provider.clone());
+        let builder = builder.with_protocol_versions(&self.inner.choice.versions);
         let connection = builder.and_then(|builder| {
             let builder = builder.with_client_cert_verifier(judge.clone());
             let mut config = builder.with_cert_resolver(material.keys.clone());
@@ -169,9 +208,10 @@ impl Context {
 
     /// Creates the filter for an outbound connection to `host`, the dialled name or address.
     pub fn connect(&self, host: &str) -> Box<dyn Filter> {
-        let material = self.material();
+        let context = self.outbound();
+        let material = context.material();
         let keys = material.keys.clone();
-        match self.dial(host, material, keys) {
+        match context.dial(host, material, keys) {
             Ok((link, _)) => Box::new(link),
             Err(error) => refuse(error.to_string()),
         }
@@ -181,13 +221,14 @@ impl Context {
     ///
     /// The server is not authenticated. Use this only for health checks that send nothing confidential.
     pub fn connect_unverified(&self, host: &str) -> Box<dyn Filter> {
-        let material = self.material();
+        let context = self.outbound();
+        let material = context.material();
         let keys = material.keys.clone();
         let judge = PeerVerifier {
             is_unverified: true,
-            ..self.peer_verifier(None, ClientAuth::None, None)
+            ..context.peer_verifier(None, ClientAuth::None, None)
         };
-        match self.dial_with(host, material, keys, judge) {
+        match context.dial_with(host, material, keys, judge) {
             Ok((link, _)) => Box::new(link),
             Err(error) => refuse(error.to_string()),
         }
@@ -199,12 +240,13 @@ impl Context {
     ///
     /// Fails if no trust store is available or `host` is not a valid name.
     pub fn probe(&self, host: &str) -> Result<Probe, TlsError> {
-        let material = self.material();
+        let context = self.outbound();
+        let material = context.material();
         let keys = Arc::new(RecordingCertResolver {
             keys: material.keys.clone(),
             is_requested: AtomicBool::new(false),
         });
-        let (link, verifier) = self.dial(host, material, keys.clone())?;
+        let (link, verifier) = context.dial(host, material, keys.clone())?;
         Ok(Probe {
             link,
             verifier,
@@ -223,12 +265,13 @@ impl Context {
         chain: &[CertificateDer<'_>],
         host: Option<&str>,
     ) -> Result<(), TlsError> {
+        let context = host.map_or(self, |_| self.outbound());
         let Some((own, others)) = chain.split_first() else {
             return Err(TlsError::Settings("there is no certificate".to_owned()));
         };
         let names = host.map(|host| vec![strip_ipv6_decoration(host).to_owned()]);
-        let trust = self.trust(&self.material())?;
-        let judge = self.peer_verifier(Some(trust), ClientAuth::Need, names);
+        let trust = context.trust(&context.material())?;
+        let judge = context.peer_verifier(Some(trust), ClientAuth::Need, names);
         let now = UnixTime::now();
         let judged = match host {
             Some(host) => {
@@ -251,7 +294,7 @@ impl Context {
         material: Arc<KeyMaterial>,
         keys: Arc<dyn ResolvesClientCert>,
     ) -> Result<(TlsFilter<UnbufferedClientConnection>, Arc<PeerVerifier>), TlsError> {
-        let names = (self.0.settings.check_server_name)
+        let names = (self.inner.settings.check_server_name)
             .then(|| vec![strip_ipv6_decoration(host).to_owned()]);
         let judge = self.peer_verifier(Some(self.trust(&material)?), ClientAuth::None, names);
         self.dial_with(host, material, keys, judge)
@@ -267,8 +310,8 @@ impl Context {
         let name = ServerName::try_from(strip_ipv6_decoration(host).to_owned())
             .map_err(|_| no_name(host))?;
         let judge = Arc::new(judge);
-        let builder = ClientConfig::builder_with_provider(self.0.choice.provider.clone());
-        let builder = builder.with_protocol_versions(&self.0.choice.versions);
+        let builder = ClientConfig::builder_with_provider(self.inner.choice.provider.clone());
+        let builder = builder.with_protocol_versions(&self.inner.choice.versions);
         let connection = builder.and_then(|builder| {
             let builder = builder
                 .dangerous()
@@ -285,7 +328,7 @@ impl Context {
     fn trust(&self, material: &KeyMaterial) -> Result<Arc<TrustStore>, TlsError> {
         let system = || {
             let authorities = files::read_system()?;
-            trust(&self.0.settings, &authorities)
+            trust(&self.inner.settings, &authorities)
         };
         match &material.trust {
             Some(trust) => Ok(trust.clone()),
@@ -302,17 +345,19 @@ impl Context {
         PeerVerifier {
             trust,
             is_unverified: false,
-            signatures: HandshakeVerifier(self.0.choice.provider.signature_verification_algorithms),
+            signatures: HandshakeVerifier(
+                self.inner.choice.provider.signature_verification_algorithms,
+            ),
             client_auth,
             names,
-            common_names: self.0.settings.common_names,
+            common_names: self.inner.settings.common_names,
             refusal: OnceLock::new(),
             refused: OnceLock::new(),
         }
     }
 
     fn material(&self) -> Arc<KeyMaterial> {
-        let material = self.0.material.read();
+        let material = self.inner.material.read();
         material
             .unwrap_or_else(|broken| broken.into_inner())
             .clone()

@@ -67,3 +67,29 @@ fn the_advised_setting_removes_each_default_difference() {
         }
     }
 }
+
+const STORES: &str = "ssl.keyStore.location=/keys\nssl.trustStore.location=/trust";
+
+#[test]
+fn the_server_trust_store_also_verifies_callers_of_the_admin_port() {
+    let lines = "admin.forceHttps=true\nadmin.needClientAuth=true\nssl.quorum.keyStore.location=/k\n\
+                 ssl.quorum.trustStore.location=/t\nssl.server.trustStore.location=/clients";
+    let trust = load(lines).config.admin.client_trust.unwrap().trust;
+    assert_eq!(trust.unwrap().key, "ssl.server.trustStore.location");
+}
+
+#[test]
+fn revocation_checks_of_the_jvm_need_files() {
+    for (line, is_reported) in [
+        ("", true),
+        ("ssl.crl=false", false),
+        ("ssl.crl.files=/a", false),
+    ] {
+        let option = "-Dcom.sun.net.ssl.checkRevocation=true";
+        let warnings = load(&format!("secureClientPort=1\n{STORES}\n{option}\n{line}")).warnings;
+        assert_eq!(
+            warnings.iter().any(|one| one.is_unknown_security_key()),
+            is_reported
+        );
+    }
+}
