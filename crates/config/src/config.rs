@@ -15,14 +15,14 @@ use crate::backup::BackupConfig;
 use crate::ensemble::{EnsembleConfig, MembershipConfig};
 use crate::extensions::Extensions;
 use crate::keys::Key;
-use crate::metrics::MetricsConfig;
+use crate::metrics::{self, MetricsConfig};
 use crate::problem::WarningSeverity;
 use crate::quorum_sasl::check_steps;
 use crate::read::{at_least, at_least_one, directory, kib, only, part, port, positive};
 use crate::sasl::{self, SaslConfig};
 use crate::secrets;
 use crate::settings::{Settings, check_session_timeouts};
-use crate::tls::ClientsTls;
+use crate::tls::{ClientsTls, TlsConfig};
 use crate::values::{Values, java_trim};
 use crate::{Member, Membership, Role};
 
@@ -185,6 +185,12 @@ impl Config {
         Extensions::read(&mut Values::of_properties(|name| self.property(name)))
     }
 
+    /// Returns the HTTPS port of the Prometheus provider and its TLS settings.
+    pub fn metrics_https(&self) -> Option<(u16, TlsConfig)> {
+        let mut values = Values::of_properties(|name| self.property(name));
+        metrics::https(&mut values, self.metrics.provider)
+    }
+
     /// Returns a system property, and for a hidden password its real value.
     fn property(&self, name: &str) -> Option<&str> {
         let shown = self.properties.get(name)?;
@@ -264,6 +270,7 @@ pub(crate) fn build(v: &mut Values, file: Option<&Path>, text: &[u8]) -> Config 
     };
     let config = Config::read(v, source, place);
     check_session_timeouts(v, &config.settings);
+    metrics::https(v, config.metrics.provider);
     check_ports(v, &config);
     check_backup(v, &config);
     let has_secure_port = (config.clients_tls.as_ref()).is_some_and(|tls| tls.port.is_some());

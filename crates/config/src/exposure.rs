@@ -101,8 +101,13 @@ fn hot_paths(config: &Config) -> Option<String> {
     if config.admin.enabled {
         places.push(format!("/metrics on port {}", config.admin.port));
     }
-    if config.metrics.provider == MetricsProvider::Prometheus {
+    if config.metrics.provider == MetricsProvider::Prometheus && config.metrics.http_port >= 0 {
         places.push(format!("/metrics on port {}", config.metrics.http_port));
+    }
+    if let Some((port, tls)) = config.metrics_https()
+        && tls.client_auth != crate::ClientAuth::Need
+    {
+        places.push(format!("/metrics on HTTPS port {port}"));
     }
     if config.four_letter_words.allows("mntr") {
         places.push("`mntr zooid`".to_owned());

@@ -359,6 +359,21 @@ keys! {
         PathStatsSampleRate, "pathStats.sampleRate", Property, StrictDouble, "0.1", "0 to 1", NoEffect(STATISTICS), "Fraction of requests sampled.";
         PathStatsInitialDelay, "pathStats.initialDelay", Property, Long, "5", "min", NoEffect(STATISTICS), "Delay before the first report.";
         PathStatsDelay, "pathStats.delay", Property, Long, "5", "min", NoEffect(STATISTICS), "Interval between reports.";
+        + MetricsHttpsPort, "metricsProvider.httpsPort", Property, StrictInt, "-1", "0 to 65535; -1: off", Honoured, "HTTPS port of the Prometheus provider. With it, plaintext is served only if httpPort is set, which may be the same port. Since ZooKeeper 3.10, which reads this key and the following ones only from the file.";
+        + MetricsKeyStoreLocation, "metricsProvider.ssl.keyStore.location", Property, Path, "", "", Honoured, "Key store of the HTTPS port.";
+        + MetricsKeyStorePassword, "metricsProvider.ssl.keyStore.password", Property, Text, "", "", Honoured, "Password of that key store.";
+        + MetricsKeyStorePasswordPath, "metricsProvider.ssl.keyStore.passwordPath", Property, Path, "", "", Honoured, "File that contains its password. Only in Zooid.";
+        + MetricsKeyStoreType, "metricsProvider.ssl.keyStore.type", Property, Text, "", "JKS, PEM, PKCS12", Honoured, "Type of that key store.";
+        + MetricsTrustStoreLocation, "metricsProvider.ssl.trustStore.location", Property, Path, "", "", Honoured, "Trust store for the certificates of scrapers.";
+        + MetricsTrustStorePassword, "metricsProvider.ssl.trustStore.password", Property, Text, "", "", Honoured, "Password of that trust store.";
+        + MetricsTrustStorePasswordPath, "metricsProvider.ssl.trustStore.passwordPath", Property, Path, "", "", Honoured, "File that contains its password. Only in Zooid.";
+        + MetricsTrustStoreType, "metricsProvider.ssl.trustStore.type", Property, Text, "", "JKS, PEM, PKCS12", Honoured, "Type of that trust store.";
+        + MetricsNeedClientAuth, "metricsProvider.ssl.need.client.auth", Property, Bool, "true", "", Honoured, "Requires a client certificate.";
+        + MetricsWantClientAuth, "metricsProvider.ssl.want.client.auth", Property, Bool, "true", "", Honoured, "Requests a client certificate that is not required, if there is a trust store.";
+        + MetricsProtocols, "metricsProvider.ssl.enabledProtocols", Property, List, "", "TLSv1.2, TLSv1.3", Honoured, "Accepted TLS versions.";
+        + MetricsCiphersuites, "metricsProvider.ssl.ciphersuites", Property, List, "", "", Honoured, "Accepted cipher suites, by their Java names.";
+        + MetricsHttpVersion, "metricsProvider.httpVersion", File, Text, "11", "", NoEffect("the request determines the version"), "HTTP version of the TLS connector.";
+        + MetricsRotateInterval, "metricsProvider.prometheusMetricsSummaryRotateIntervalSeconds", File, Text, "60", "s", NoEffect("quantiles cover a fixed window"), "Window of the quantiles.";
     }
     "Watches" {
         WatchManagerName, "watchManagerName", Property, JavaClass, "org.apache.zookeeper.server.watch.WatchManager", "", NoEffect(WATCHES), "Watch manager of Apache ZooKeeper.";

@@ -339,6 +339,9 @@ mod tests {
         let secured = format!(
             "{text}secureClientPort=2\nsslQuorum=true\nssl.keyStore.location=/a\nssl.trustStore.location=/b\n\
              ssl.quorum.server.trustStore.location=/c\nssl.client.keyStore.location=/d\n\
+             metricsProvider.className=org.apache.zookeeper.metrics.prometheus.PrometheusMetricsProvider\n\
+             metricsProvider.httpsPort=3\nmetricsProvider.ssl.keyStore.location=/e\n\
+             metricsProvider.ssl.trustStore.location=/f\n\
              quorum.auth.enableSasl=true\nquorum.auth.learnerRequireSasl=true\n"
         );
         let logins = dir.path().join("jaas.conf");

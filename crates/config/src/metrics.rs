@@ -1,7 +1,8 @@
 //! Reads the `metricsProvider.*` settings.
 
 use crate::keys::Key;
-use crate::read::{part, text};
+use crate::read::{part, port, text};
+use crate::tls::TlsConfig;
 use crate::values::Values;
 
 part! {
@@ -12,7 +13,8 @@ part! {
         /// Host of the Prometheus exporter.
         http_host: String = text(v, Key::MetricsHttpHost),
         /// Port of the Prometheus exporter. A value outside 0 to 65535 is preserved as written.
-        http_port: i32 = v.int(Key::MetricsHttpPort),
+        /// It is -1 if only `httpsPort` is set.
+        http_port: i32 = http_port(v),
         /// Whether process metrics and their JVM equivalents are exported.
         export_jvm_info: bool = v.bool(Key::MetricsExportJvmInfo),
         /// Whether to use ZooKeeper 3.10's metric names, in which counters end in `_total`.
@@ -58,4 +60,19 @@ fn metrics_provider(v: &mut Values) -> MetricsProvider {
     let text = format!("metrics provider class was not found: expected one of {names}");
     v.problem_key(Key::MetricsProvider, text);
     MetricsProvider::Default
+}
+
+fn http_port(v: &Values) -> i32 {
+    match v.value(Key::MetricsHttpPort) {
+        None if v.int(Key::MetricsHttpsPort) != -1 => -1,
+        _ => v.int(Key::MetricsHttpPort),
+    }
+}
+
+/// Reads the HTTPS port of the Prometheus provider and its TLS settings.
+pub(crate) fn https(v: &mut Values, provider: MetricsProvider) -> Option<(u16, TlsConfig)> {
+    if provider != MetricsProvider::Prometheus || v.int(Key::MetricsHttpsPort) == -1 {
+        return None;
+    }
+    port(v, Key::MetricsHttpsPort).zip(TlsConfig::of_metrics(v))
 }

@@ -23,7 +23,7 @@ part! {
         /// The client certificate policy.
         client_auth: ClientAuth = client_auth(v, side, trust.is_some()),
         /// Protocol versions, such as `TLSv1.3`. Empty enables all supported versions.
-        protocols: Vec<String> = protocols(v, side),
+        protocols: Vec<String> = protocols(v, side, PROTOCOL_KEYS),
         /// Cipher suites by Java name. Empty enables all supported suites.
         cipher_suites: Vec<String> = list(v, side, Key::SslCiphersuites),
         /// Whether a server's certificate must match the dialled name.
@@ -141,6 +141,21 @@ const CLIENT_KEY_STORE: StoreKeys = [
     Key::SslClientKeyStorePasswordPath,
     Key::SslClientKeyStoreType,
 ];
+const METRICS_KEY_STORE: StoreKeys = [
+    Key::MetricsKeyStoreLocation,
+    Key::MetricsKeyStorePassword,
+    Key::MetricsKeyStorePasswordPath,
+    Key::MetricsKeyStoreType,
+];
+const METRICS_TRUST_STORE: StoreKeys = [
+    Key::MetricsTrustStoreLocation,
+    Key::MetricsTrustStorePassword,
+    Key::MetricsTrustStorePasswordPath,
+    Key::MetricsTrustStoreType,
+];
+
+/// As in Java, `ssl.protocol` applies only if `ssl.enabledProtocols` is unset.
+const PROTOCOL_KEYS: &[Key] = &[Key::SslEnabledProtocols, Key::SslProtocol];
 
 /// The store types that Java accepts. Like Java, Zooid detects the format from the content.
 const STORE_TYPES: [&str; 4] = ["JKS", "PEM", "PKCS12", "BCFKS"];
@@ -208,13 +223,55 @@ impl TlsConfig {
                 true => ClientAuth::Need,
                 false => ClientAuth::None,
             },
-            protocols: protocols(v, side),
+            protocols: protocols(v, side, PROTOCOL_KEYS),
             cipher_suites: list(v, side, Key::SslCiphersuites),
             check_server_name: false,
             check_client_name: false,
             common_names: side.bool(v, Key::SslCommonNames, false),
             crl_files: crl_files(v, side),
             reload: side.reload(v),
+        })
+    }
+
+    /// Reads `metricsProvider.ssl.*`. Returns `None` if a required store is not set.
+    pub(crate) fn of_metrics(v: &mut Values) -> Option<TlsConfig> {
+        // These keys have one name, which either scope selects.
+        let side = TlsScope::Clients;
+        let keys = store(v, side, METRICS_KEY_STORE);
+        let trust = store(v, side, METRICS_TRUST_STORE);
+        let client_auth = match (
+            v.bool(Key::MetricsNeedClientAuth),
+            v.bool(Key::MetricsWantClientAuth),
+        ) {
+            (true, _) => ClientAuth::Need,
+            (false, true) if trust.is_some() => ClientAuth::Want,
+            (false, _) => ClientAuth::None,
+        };
+        if keys.is_none() {
+            v.warn_key(
+                WarningSeverity::Danger,
+                Key::MetricsHttpsPort,
+                "stays closed without metricsProvider.ssl.keyStore.location",
+            );
+            return None;
+        }
+        if trust.is_none() && client_auth == ClientAuth::Need {
+            let text = "stays closed without metricsProvider.ssl.trustStore.location or \
+                        metricsProvider.ssl.need.client.auth=false";
+            v.warn_key(WarningSeverity::Danger, Key::MetricsHttpsPort, text);
+            return None;
+        }
+        Some(TlsConfig {
+            keys,
+            trust,
+            client_auth,
+            protocols: protocols(v, side, &[Key::MetricsProtocols]),
+            cipher_suites: list(v, side, Key::MetricsCiphersuites),
+            check_server_name: false,
+            check_client_name: false,
+            common_names: false,
+            crl_files: Vec::new(),
+            reload: true,
         })
     }
 }
@@ -370,13 +427,11 @@ fn client_auth(v: &mut Values, side: TlsScope, trusts: bool) -> ClientAuth {
     asked
 }
 
-/// Reads the protocol versions. As in Java, `ssl.protocol` applies only if `ssl.enabledProtocols`
-/// is unset.
-fn protocols(v: &mut Values, side: TlsScope) -> Vec<String> {
-    let listed = [Key::SslEnabledProtocols, Key::SslProtocol];
-    let Some((key, value)) = listed
-        .into_iter()
-        .find_map(|key| Some((key, side.value(v, key)?)))
+/// Reads the protocol versions from the first of `keys` that is set.
+fn protocols(v: &mut Values, side: TlsScope, keys: &[Key]) -> Vec<String> {
+    let Some((key, value)) = keys
+        .iter()
+        .find_map(|&key| Some((key, side.value(v, key)?)))
     else {
         return Vec::new();
     };

@@ -34,8 +34,10 @@ pub struct TlsContexts {
     pub admin: Option<Context>,
     /// The clients' trust store, if only the HTTP port uses it.
     client_trust: Option<Context>,
+    /// The TLS context of the Prometheus provider.
+    pub(crate) metrics: Option<Context>,
     /// Whether reloading is enabled, for each context above.
-    reload: [bool; 4],
+    reload: [bool; 5],
 }
 
 impl TlsContexts {
@@ -50,6 +52,7 @@ impl TlsContexts {
         let members = members.map(|members| &members.tls);
         let admin = config.admin.tls.as_ref();
         let client_trust = config.admin.client_trust.as_ref();
+        let metrics = config.metrics_https().map(|(_, tls)| tls);
         Ok(TlsContexts {
             clients: clients
                 .map(|tls| clients_context(config, tls))
@@ -59,7 +62,8 @@ impl TlsContexts {
                 .transpose()?,
             admin: admin.map(context).transpose()?,
             client_trust: client_trust.map(context).transpose()?,
-            reload: [clients, members, admin, client_trust]
+            metrics: metrics.as_ref().map(context).transpose()?,
+            reload: [clients, members, admin, client_trust, metrics.as_ref()]
                 .map(|tls| tls.is_some_and(|tls| tls.reload)),
         })
     }
@@ -109,6 +113,7 @@ impl TlsContexts {
             ("members", &self.members),
             ("admin", &self.admin),
             ("HTTP clients", &self.client_trust),
+            ("metrics", &self.metrics),
         ];
         let own = own.into_iter().zip(self.reload);
         own.filter_map(|((of, context), reload)| Some((of, context.as_ref()?, reload)))
@@ -270,6 +275,7 @@ pub fn tls_configs(config: &Config) -> Vec<(&'static str, TlsConfig)> {
     if let Some((members, stores)) = members.zip(extensions.members_outbound) {
         all.push(("connections to members", stores.apply_to(&members.tls)));
     }
+    all.extend(config.metrics_https().map(|(_, tls)| ("metrics", tls)));
     all
 }
 

@@ -93,3 +93,18 @@ fn revocation_checks_of_the_jvm_need_files() {
         );
     }
 }
+
+#[test]
+fn an_incomplete_https_port_for_metrics_never_falls_back_to_plaintext() {
+    let mut lines = format!("clientPort=1\n{PROMETHEUS}\nmetricsProvider.httpsPort=7001");
+    for advice in ["ssl.keyStore.location", "ssl.trustStore.location"] {
+        let LoadedConfig { config, warnings } = load(&lines);
+        assert_eq!(
+            (config.metrics.http_port, config.metrics_https()),
+            (-1, None)
+        );
+        assert!(warnings[0].text.contains(advice));
+        lines += &format!("\nmetricsProvider.{advice}=/a");
+    }
+    assert_eq!(load(&lines).config.metrics_https().unwrap().0, 7001);
+}

@@ -50,41 +50,61 @@ fn names(asked: &str) -> Vec<String> {
     names.collect()
 }
 
-/// Serves the Prometheus provider's port, if configured. A failure to bind it is not fatal.
+/// Serves the Prometheus provider's ports, if configured. A failure to bind one is not fatal.
 pub async fn serve(server: &Arc<Server>) -> Option<HttpServer> {
     let config = &server.config.metrics;
     if config.provider != MetricsProvider::Prometheus {
         return None;
     }
-    let (host, port) = (&config.http_host, config.http_port);
-    match listen(server).await {
-        Ok(http) => {
-            tracing::info!(host, port, "metrics for Prometheus are at /metrics");
-            Some(http)
+    let http = HttpServer::start()
+        .inspect_err(|error| tracing::error!(%error, "cannot serve Prometheus metrics"))
+        .ok()?;
+    let (host, mut is_serving) = (&config.http_host, false);
+    for (port, speaks) in ports(server) {
+        match listen(&http, server, port, speaks).await {
+            Ok(()) => {
+                tracing::info!(host, port, "metrics for Prometheus are at /metrics");
+                is_serving = true;
+            }
+            Err(error) => {
+                tracing::error!(host, port, %error, "cannot serve Prometheus metrics: choose another port with metricsProvider.httpPort or httpsPort");
+            }
         }
-        Err(error) => {
-            tracing::error!(host, port, %error, "cannot serve Prometheus metrics: choose another port with metricsProvider.httpPort");
-            None
-        }
+    }
+    is_serving.then_some(http)
+}
+
+fn ports(server: &Server) -> Vec<(i32, AcceptedProtocols)> {
+    use AcceptedProtocols::{Both, Plain, Tls};
+    let http = server.config.metrics.http_port;
+    let https = server.config.metrics_https().map(|(port, _)| port.into());
+    match https.zip(server.security.metrics.clone()) {
+        None => vec![(http, Plain)],
+        Some((https, tls)) if http == -1 => vec![(https, Tls(tls))],
+        Some((https, tls)) if http == https => vec![(https, Both(tls))],
+        Some((https, tls)) => vec![(http, Plain), (https, Tls(tls))],
     }
 }
 
-async fn listen(server: &Arc<Server>) -> io::Result<HttpServer> {
-    let config = &server.config.metrics;
-    let port = u16::try_from(config.http_port);
+async fn listen(
+    http: &HttpServer,
+    server: &Arc<Server>,
+    port: i32,
+    speaks: AcceptedProtocols,
+) -> io::Result<()> {
+    let port = u16::try_from(port);
     let port = port.map_err(|_| io::Error::other("the port must be between 0 and 65535"))?;
-    let sockets = BoundPort::new(Some(&config.http_host), port)
+    let sockets = BoundPort::new(Some(&server.config.metrics.http_host), port)
         .await?
         .into_sockets();
-    let http = HttpServer::start()?;
     let options = Options {
-        speaks: AcceptedProtocols::Plain,
+        speaks,
         idle: IDLE_TIMEOUT,
         connections: descriptors::for_http(),
         names: Vec::new(),
     };
     http.serve(sockets, router(server.clone()), options)?;
-    Ok(http)
+    Ok(())
 }
 
 #[cfg(test)]
