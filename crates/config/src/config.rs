@@ -4,6 +4,7 @@ use crate::BackupWriterChoice;
 use crate::ClientAuth;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
 use zooid_proto::Compression;
 use zooid_proto::address::is_wildcard;
@@ -14,6 +15,7 @@ use crate::audit::{AuditConfig, MessagesConfig};
 use crate::backup::BackupConfig;
 use crate::ensemble::{EnsembleConfig, MembershipConfig};
 use crate::extensions::Extensions;
+use crate::java::{HOUR_MS, time_interval_ms};
 use crate::keys::Key;
 use crate::metrics::{self, MetricsConfig};
 use crate::problem::WarningSeverity;
@@ -148,8 +150,8 @@ part! {
     PurgeConfig(v) {
         /// The number of snapshots to retain, at least 3.
         retain: u32 = at_least(v, Key::SnapRetainCount, 3),
-        /// The purge interval in hours; the first purge runs at startup. `None` disables purging.
-        interval_hours: Option<u32> = positive(v.int(Key::PurgeInterval)),
+        /// The purge interval in hours, rounded up; see [`Config::purge_interval`]. `None` disables purging.
+        interval_hours: Option<u32> = purge_hours(v),
         /// Whether `autopurge.purgeInterval` is set explicitly, even to 0.
         interval_is_set: bool = v.value(Key::PurgeInterval).is_some(),
     }
@@ -189,6 +191,17 @@ impl Config {
     pub fn metrics_https(&self) -> Option<(u16, TlsConfig)> {
         let mut values = Values::of_properties(|name| self.property(name));
         metrics::https(&mut values, self.metrics.provider)
+    }
+
+    /// Returns the configured purge interval. The first purge runs at startup.
+    pub fn purge_interval(&self) -> Option<Duration> {
+        // The released field has only hours, and a program may have assigned it.
+        let hours = u64::from(self.purge.interval_hours?);
+        let entries = crate::properties::parse_text(&self.initial_text).unwrap_or_default();
+        let entry = (entries.iter()).rfind(|entry| entry.key == Key::PurgeInterval.spec().name);
+        let exact = entry.and_then(|entry| time_interval_ms(java_trim(&entry.value)));
+        let exact = exact.filter(|ms| ms.div_ceil(HOUR_MS) == hours);
+        Some(Duration::from_millis(exact.unwrap_or(hours * HOUR_MS)))
     }
 
     /// Returns a system property, and for a hidden password its real value.
@@ -311,6 +324,16 @@ fn needs(v: &mut Values, key: Key, needed: Key) {
         );
         v.problem_key(key, text);
     }
+}
+
+fn purge_hours(v: &mut Values) -> Option<u32> {
+    let Some(ms) = time_interval_ms(&v.text(Key::PurgeInterval)?) else {
+        let text =
+            "expected a whole number of hours, or one with the unit ms, s, m, h or d, as in 30m";
+        v.problem_key(Key::PurgeInterval, text);
+        return None;
+    };
+    (ms > 0).then(|| u32::try_from(ms.div_ceil(HOUR_MS)).unwrap_or(u32::MAX))
 }
 
 fn force_sync(v: &mut Values) -> bool {

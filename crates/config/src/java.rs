@@ -78,6 +78,22 @@ pub(crate) fn split(text: &str, by: char) -> Vec<&str> {
     parts
 }
 
+pub(crate) const HOUR_MS: u64 = 3_600_000;
+
+/// Reads the syntax of ZooKeeper's `Time.parseTimeInterval`. A bare number is in hours, and a negative one is 0.
+pub(crate) fn time_interval_ms(text: &str) -> Option<u64> {
+    let number = text.trim_end_matches(char::is_alphabetic);
+    let unit_ms = match text[number.len()..].to_ascii_lowercase().as_str() {
+        "ms" => 1,
+        "s" => 1000,
+        "m" => 60_000,
+        "h" | "" => HOUR_MS,
+        "d" => 24 * HOUR_MS,
+        _ => return None,
+    };
+    Some(u64::try_from(decimal::<i32>(number)?).unwrap_or(0) * unit_ms)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

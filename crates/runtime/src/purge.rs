@@ -11,8 +11,7 @@ use zooid_config::Config;
 use zooid_store::layout::ZxidFile;
 use zooid_store::{DataDirs, FileSystem, purge};
 
-/// The default purge interval, in hours.
-const DEFAULT_HOURS: u32 = 1;
+const DEFAULT_INTERVAL: Duration = Duration::from_secs(3600);
 
 /// How often a member checks for externally removed logs.
 pub const LOG_CHECK_INTERVAL: Duration = Duration::from_secs(30);
@@ -20,9 +19,8 @@ pub const LOG_CHECK_INTERVAL: Duration = Duration::from_secs(30);
 /// Returns the purge interval, or `None` if purging is disabled. Unlike in Java it is enabled by
 /// default, because a full disk stops the server.
 pub fn interval(config: &Config) -> Option<Duration> {
-    let default = (!config.purge.interval_is_set).then_some(DEFAULT_HOURS);
-    let hours = config.purge.interval_hours.or(default)?;
-    Some(Duration::from_secs(u64::from(hours) * 3600))
+    let default = (!config.purge.interval_is_set).then_some(DEFAULT_INTERVAL);
+    config.purge_interval().or(default)
 }
 
 /// Purges now and at every `interval` until shutdown. After each purge, notifies a member of where

@@ -108,3 +108,16 @@ fn an_incomplete_https_port_for_metrics_never_falls_back_to_plaintext() {
     }
     assert_eq!(load(&lines).config.metrics_https().unwrap().0, 7001);
 }
+
+#[test]
+fn the_purge_interval_takes_a_unit() {
+    let seconds = |text| {
+        let loaded = Config::load(sources(&format!("autopurge.purgeInterval = {text} "))).ok()?;
+        Some(loaded.config.purge_interval().map(|time| time.as_secs()))
+    };
+    let texts = ["2", "2000ms", "45s", "90M", "3h", "30d"];
+    let expected = [7200, 2, 45, 5400, 10_800, 2_592_000];
+    assert_eq!(texts.map(seconds), expected.map(|time| Some(Some(time))));
+    assert_eq!(["0", "0s", "-1", "-5m"].map(seconds), [Some(None); 4]);
+    assert_eq!(["", "m", "1.5h", "5 m", "1w", "5µ"].map(seconds), [None; 6]);
+}
