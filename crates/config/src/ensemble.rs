@@ -12,7 +12,7 @@ use crate::quorum_sasl::MembersSasl;
 use crate::read::{at_least, at_least_one, if_set, part, path, port, positive};
 use crate::tls::MembersTls;
 use crate::values::{Value, Values};
-use crate::{Member, Membership, Role};
+use crate::{ClientAddress, Member, Membership, Role};
 
 part! {
     /// The settings of an ensemble member.
@@ -113,6 +113,7 @@ impl MembershipConfig {
             place.warn_if_members_differ(v);
             place.next_membership = next_membership(v, file, &place, data_dir);
             place.apply_member_client_address(v);
+            place.apply_member_secure_address(v);
             place.ensemble = quorum(v, &place, id, data_dir);
         }
         place
@@ -189,27 +190,55 @@ impl MembershipConfig {
         }
         let own = self.my_id.zip(self.membership.as_ref());
         let own = own.and_then(|(id, membership)| membership.members.get(&id));
-        let Some(client) = own.and_then(|member| member.client.clone()) else {
+        let Some(client) = own.and_then(Member::plaintext_client) else {
             return;
         };
-        if let Some(port) = self.client_port.filter(|_| !self.is_stored) {
-            // Host names are not resolved here, so only IP addresses can conflict.
-            let address = zooid_proto::address::ip;
-            let fixed = self.client_port_address.as_deref().unwrap_or("0.0.0.0");
-            let differ = match (address(fixed), address(&client.host)) {
-                (Some(fixed), Some(own)) => !fixed.is_unspecified() && fixed != own,
-                _ => false,
-            };
-            if port != client.port || differ {
-                let text = format!(
-                    "the client address {fixed}:{port} is different from {}:{} in this server's server.N line",
-                    client.host, client.port
-                );
-                return v.problem_key(Key::ClientPort, text);
-            }
+        if !self.is_stored {
+            require_same_address(v, Key::ClientPort, Key::ClientPortAddress, &client);
         }
         self.client_port = Some(client.port);
         self.client_port_address = Some(client.host).filter(|host| host != "0.0.0.0");
+    }
+
+    /// Sets `secureClientPort` and its address from this server's member entry, so that they
+    /// enable TLS like the static keys.
+    fn apply_member_secure_address(&self, v: &mut Values) {
+        let mut members = self.membership.iter().flat_map(|all| all.members.values());
+        // Without a server ID, any entry shows that the TLS settings need to be checked.
+        let own = members.find(|member| self.my_id.map_or(v.is_remote, |id| id == member.id));
+        let Some(secure) = own
+            .and_then(Member::secure_client)
+            .filter(|_| v.joins.is_none())
+        else {
+            return;
+        };
+        let (port, host) = (Key::SecureClientPort, Key::SecureClientPortAddress);
+        if !self.is_stored && self.my_id.is_some() {
+            require_same_address(v, port, host, &secure);
+        }
+        v.add_option(port, secure.port.to_string(), "server.N");
+        v.add_option(host, secure.host, "server.N");
+    }
+}
+
+/// Reports a static client address that contradicts the `listed` one.
+fn require_same_address(v: &mut Values, port_key: Key, host_key: Key, listed: &ClientAddress) {
+    let Some(port) = v.opt_int(port_key) else {
+        return;
+    };
+    // Host names are not resolved here, so only IP addresses can conflict.
+    let address = zooid_proto::address::ip;
+    let fixed = v.text(host_key).map_or("0.0.0.0".into(), without_brackets);
+    let differ = match (address(&fixed), address(&listed.host)) {
+        (Some(fixed), Some(own)) => !fixed.is_unspecified() && fixed != own,
+        _ => false,
+    };
+    if port != i32::from(listed.port) || differ {
+        let text = format!(
+            "the client address {fixed}:{port} is different from {}:{} in this server's server.N line",
+            listed.host, listed.port
+        );
+        v.problem_key(port_key, text);
     }
 }
 

@@ -192,7 +192,7 @@ keys! {
         FollowerSkipLearnerRequest, "follower.skipLearnerRequestToNextProcessor", Property, Bool, "false", "", NoEffect(PIPELINE), "Bypasses the follower's request processors for requests from observers.";
     }
     "Ensemble membership and timing" {
-        Server, "server.*", File, Text, "", "host:port:port[:role][;[host:]port]", Honoured, "Defines a member. With only one participant, the server runs standalone.";
+        Server, "server.*", File, Text, "", "host:port:port[:role][;[host:]port][;[host:]securePort]", Honoured, "Defines a member. A TLS address alone follows `;;`. ZooKeeper before 3.10 cannot read a line that has one. With only one participant, the server runs standalone.";
         Group, "group*", File, Text, "", "group.G=id:id", Honoured, "Defines a group of members for hierarchical quorums.";
         Weight, "weight*", File, Text, "", "weight.N=w", Honoured, "Weight of a member in its group.";
         InitLimit, "initLimit", File, Int, "", "ticks", Honoured, "Timeout for a member to connect to the leader and synchronise.";

@@ -71,7 +71,7 @@ pub use registry::{
     SettingScope, SupportLevel, UnimplementedFeature, UnsupportedKeyPolicy, ValueType,
 };
 pub use released_keys::{KeySpec, find};
-pub use rewrite::with_dynamic_file;
+pub use rewrite::{with_dynamic_file, with_dynamic_file_for};
 pub use sasl::{SaslConfig, SaslCredentials, SaslCredentialsError};
 pub use security_keys::is_unknown_security_key;
 pub use settings::{ClientLimits, DigestAlgorithm, Settings, ThrottleSettings};

@@ -1,5 +1,6 @@
 //! Rewrites the configuration file after a membership change.
 
+use crate::Member;
 use crate::keys::Key;
 use crate::properties;
 
@@ -8,6 +9,20 @@ use crate::properties;
 ///
 /// Set `erase_client` if this server's entry in the dynamic file has the client address.
 pub fn with_dynamic_file(text: &[u8], dynamic_file: &str, erase_client: bool) -> Vec<u8> {
+    rewrite(text, dynamic_file, [erase_client, false])
+}
+
+/// Like [`with_dynamic_file`], and erases each client address that this server's entry `own` has.
+pub fn with_dynamic_file_for(text: &[u8], dynamic_file: &str, own: Option<&Member>) -> Vec<u8> {
+    let listed = [Member::plaintext_client, Member::secure_client];
+    rewrite(
+        text,
+        dynamic_file,
+        listed.map(|address| own.and_then(address).is_some()),
+    )
+}
+
+fn rewrite(text: &[u8], dynamic_file: &str, [erase_client, erase_secure]: [bool; 2]) -> Vec<u8> {
     let mut gone = [
         "server.",
         "group",
@@ -18,6 +33,9 @@ pub fn with_dynamic_file(text: &[u8], dynamic_file: &str, erase_client: bool) ->
     .to_vec();
     if erase_client {
         gone.push("clientPort");
+    }
+    if erase_secure {
+        gone.push("secureClientPort");
     }
     let entries = properties::parse(text).unwrap_or_default();
     let dropped: Vec<usize> = entries

@@ -41,6 +41,7 @@ pub struct ConnHandle {
     pub since_ms: i64,
     /// Whether the client connected to the TLS-only port.
     pub is_secure: bool,
+    has_socket: bool,
     mailbox: Mutex<Mailbox>,
     /// Whether the mailbox has content. It spares the read path the lock.
     pending: AtomicBool,
@@ -294,6 +295,7 @@ impl ConnHandle {
             peer,
             since_ms,
             is_secure: false,
+            has_socket: false,
             mailbox: Mutex::default(),
             pending: AtomicBool::new(false),
             fenced: AtomicBool::new(false),
@@ -306,6 +308,23 @@ impl ConnHandle {
             counters: ConnCounters::new(),
             trace: WriteTrace::default(),
         }
+    }
+
+    /// Marks a connection to a client port, as opposed to an in-process session.
+    pub fn with_socket(mut self) -> ConnHandle {
+        self.has_socket = true;
+        self
+    }
+
+    /// See [`ConnHandle::with_socket`].
+    pub fn has_socket(&self) -> bool {
+        self.has_socket
+    }
+
+    /// Closes the connection at once. Its session can resume on any server.
+    pub fn disconnect(&self) {
+        self.close(CloseMode::Now);
+        self.wake();
     }
 
     /// Sets whether the client connected to the TLS-only port.

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::path::Path;
 
-use zooid_config::{Member, Membership, properties};
+use zooid_config::{ClientAddress, Member, Membership, properties};
 use zooid_health::{EnsembleSample, MemberSample};
 use zooid_proto::address::{is_wildcard, join, without_brackets};
 
@@ -91,7 +91,7 @@ pub fn from_file(file: &Path) -> Result<ConfigHosts, String> {
     let (mut hosts, mut secure_hosts) = (Vec::new(), Vec::new());
     for member in membership.members.values() {
         hosts.extend(client_address(member, client_port));
-        secure_hosts.extend(secure_port.and_then(|port| secure_address(member, port)));
+        secure_hosts.extend(address_of(member, member.secure_client(), secure_port));
     }
     // Members on one host yield the same address from the common port.
     for list in [&mut hosts, &mut secure_hosts] {
@@ -114,8 +114,17 @@ pub fn from_file(file: &Path) -> Result<ConfigHosts, String> {
 
 /// Returns a member's client address from its `server.N` line, or else from `common_port`.
 pub fn client_address(member: &Member, common_port: Option<u16>) -> Option<String> {
+    address_of(member, member.plaintext_client(), common_port)
+}
+
+/// Returns the address at which a client reaches `listed`, or else `common_port` of the member.
+pub(crate) fn address_of(
+    member: &Member,
+    listed: Option<ClientAddress>,
+    common_port: Option<u16>,
+) -> Option<String> {
     let host = &member.addresses.first()?.host;
-    let text = match &member.client {
+    let text = match &listed {
         Some(client) => {
             let is_any = client.host.is_empty() || is_wildcard(&client.host);
             join(if is_any { host } else { &client.host }, client.port)
@@ -126,10 +135,9 @@ pub fn client_address(member: &Member, common_port: Option<u16>) -> Option<Strin
     parse(&text).ok()?.pop()
 }
 
-/// Returns a member's TLS client address. Its `server.N` line can name only the plaintext port.
+/// Returns a member's TLS client address from its `server.N` line, or else from `port`.
 pub fn secure_address(member: &Member, port: u16) -> Option<String> {
-    let host = &member.addresses.first()?.host;
-    parse(&join(host, port)).ok()?.pop()
+    address_of(member, member.secure_client(), Some(port))
 }
 
 /// Returns the index in `sample.members` of the member with this server ID, client address or host.

@@ -73,21 +73,22 @@ impl Prober {
             .transpose()?
             .unwrap_or_default();
         let uses_tls = security.tls.is_some();
+        let has_secure_hosts = !file.secure_hosts.is_empty();
         let addresses = match servers {
             Some(list) => hosts::parse(list)?,
-            None if uses_tls && file.secure_port.is_some() => file.secure_hosts,
+            None if uses_tls && has_secure_hosts => file.secure_hosts,
             None => file.hosts,
         };
         if addresses.is_empty() {
             return Err(match file.missing {
                 Some(why) => format!("{why}: name the members as host:port,..."),
-                None if file.secure_port.is_some() => {
+                None if has_secure_hosts => {
                     "the configuration file has only a TLS port: use --tls-ca FILE or --tls".to_owned()
                 }
                 None => "the configuration file names no member with a client port: name the members as host:port,...".to_owned(),
             });
         }
-        // A `server.N` line cannot name a TLS port.
+        // A `server.N` line may omit the TLS port.
         let secure_port = file.secure_port.or(common_port(&addresses));
         Ok(Prober {
             addresses,
@@ -254,7 +255,7 @@ impl Prober {
                 .and_then(|conf| conf.get("clientPort")?.parse().ok());
             let listed = sample
                 .config_of(member)
-                .and_then(|one| Some(one.client.as_ref()?.port));
+                .and_then(|one| Some(one.plaintext_client()?.port));
             let port = reported
                 .or(listed)
                 .or(self.file_client_port)
@@ -411,13 +412,16 @@ impl Prober {
             self.membership = self.configured.take();
         }
         let is_unified = |port: &u16| {
-            let mut clients = self.listed().filter_map(|member| member.client.as_ref());
+            let mut clients = self.listed().filter_map(|member| member.plaintext_client());
             clients.any(|client| client.port == *port)
         };
         let secure_port = self.secure_port.filter(|port| !is_unified(port));
         let derived = self.listed().filter_map(|member| {
             let address = match secure_port {
                 Some(port) => hosts::secure_address(member, port),
+                None if self.security.tls.is_some() && member.secure_client().is_some() => {
+                    hosts::address_of(member, member.secure_client(), None)
+                }
                 None => hosts::client_address(member, self.client_port),
             };
             Some((member.id, address?))

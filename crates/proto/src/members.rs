@@ -13,7 +13,8 @@ use crate::properties;
 
 /// The syntax of a member line, for error messages.
 const GRAMMAR: &str = "host:quorumPort:electionPort[:participant|:observer], several of them \
-                       joined with |, then optionally ;[clientHost:]clientPort";
+                       joined with |, then optionally ;[clientHost:]clientPort and \
+                       ;[clientHost:]secureClientPort";
 
 /// The members of an ensemble and its quorum rules.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -39,7 +40,8 @@ pub struct Member {
     pub addresses: Vec<MemberAddress>,
     /// Whether the member votes.
     pub role: Role,
-    /// The client address, if one is configured.
+    /// The client part of the line. Read it with [`Member::plaintext_client`] and
+    /// [`Member::secure_client`].
     pub client: Option<ClientAddress>,
     /// Whether the client address comes from the static file. If so, formatting omits it.
     pub client_is_static: bool,
@@ -57,6 +59,10 @@ pub struct MemberAddress {
 }
 
 /// A member's address for client connections.
+///
+/// A line of ZooKeeper 3.10 can add a TLS address, for which no released type has a field. Such a
+/// pair has `PLAINTEXT_ADDRESS;TLS_HOST` in `host`, which never resolves, and the TLS port in
+/// `port`. [`ClientAddress::plaintext`] and [`ClientAddress::secure`] separate them.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ClientAddress {
     /// Host name or address, IPv6 without brackets; `0.0.0.0` where the line names none.
@@ -271,6 +277,7 @@ impl Member {
         let client = match halves[..] {
             [_] => None,
             [_, client] => Some(client_address(client)?),
+            [_, plaintext, secure] => Some(ClientAddress::parse_pair(plaintext, secure)?),
             _ => return Err(form()),
         };
         if servers.len() > 1 && !multi {
@@ -319,6 +326,53 @@ impl Member {
             client_is_static: false,
         })
     }
+
+    /// Returns the plaintext client address of the line.
+    pub fn plaintext_client(&self) -> Option<ClientAddress> {
+        self.client.as_ref()?.plaintext()
+    }
+
+    /// Returns the TLS client address of the line.
+    pub fn secure_client(&self) -> Option<ClientAddress> {
+        self.client.as_ref()?.secure()
+    }
+}
+
+impl ClientAddress {
+    fn parse_pair(plaintext: &str, secure: &str) -> Result<ClientAddress, String> {
+        let plaintext = match plaintext {
+            "" => String::new(),
+            text => client_address(text)?.text(),
+        };
+        let ClientAddress { host, port } = client_address(secure)?;
+        let host = format!("{plaintext};{host}");
+        Ok(ClientAddress { host, port })
+    }
+
+    /// Returns the plaintext address, unless there is only a TLS address.
+    pub fn plaintext(&self) -> Option<ClientAddress> {
+        match self.host.split_once(';') {
+            Some((plaintext, _)) => client_address(plaintext).ok(),
+            None => Some(self.clone()),
+        }
+    }
+
+    /// Returns the TLS address, if there is one.
+    pub fn secure(&self) -> Option<ClientAddress> {
+        let (_, host) = self.host.split_once(';')?;
+        Some(ClientAddress {
+            host: host.to_owned(),
+            port: self.port,
+        })
+    }
+
+    /// Formats the client part of a line as Java does.
+    fn text(&self) -> String {
+        let (plaintext, host) = self
+            .host
+            .split_at(self.host.find(';').map_or(0, |at| at + 1));
+        format!("{plaintext}{}:{}", bracketed(&canonical(host)), self.port)
+    }
 }
 
 impl Role {
@@ -365,10 +419,7 @@ impl fmt::Display for Membership {
 impl Member {
     /// Returns whether both members have the same server ID, addresses and role.
     pub fn is_same(&self, other: &Member) -> bool {
-        let client = |member: &Member| {
-            let client = member.client.as_ref()?;
-            Some((canonical(&client.host), client.port))
-        };
+        let client = |member: &Member| member.client.as_ref().map(ClientAddress::text);
         self.id == other.id
             && self.role == other.role
             && self.has_addresses_of(other)
@@ -416,14 +467,7 @@ impl fmt::Display for Member {
             Role::Observer => ":observer",
         })?;
         match &self.client {
-            Some(client) if !self.client_is_static => {
-                write!(
-                    f,
-                    ";{}:{}",
-                    bracketed(&canonical(&client.host)),
-                    client.port
-                )
-            }
+            Some(client) if !self.client_is_static => write!(f, ";{}", client.text()),
             _ => Ok(()),
         }
     }
@@ -523,7 +567,7 @@ mod tests {
         assert!(member.is_same(&Member::parse(1, java, false).unwrap()));
     }
 
-    /// Compares parsing and formatting with the recorded output of 3.9.5. See `testdata/README.md`.
+    /// Compares parsing and formatting with the recorded output of 3.9.5 and 3.10.0. See `testdata/README.md`.
     #[test]
     fn members_read_and_print_as_in_java() {
         let check = |answers: &str, read: fn(&str) -> Option<String>| {
@@ -533,9 +577,9 @@ mod tests {
                 assert_eq!(read(given), expected, "{given:?}");
             }
         };
-        check(include_str!("../testdata/members/lines.tsv"), |line| {
-            Some(Member::parse(1, line, true).ok()?.to_string())
-        });
+        let line = |line: &str| Some(Member::parse(1, line, true).ok()?.to_string());
+        check(include_str!("../testdata/members/lines.tsv"), line);
+        check(include_str!("../testdata/members/lines-3.10.tsv"), line);
         check(include_str!("../testdata/members/texts.tsv"), |text| {
             let text = text.replace("\\n", "\n");
             let text = Membership::parse(&text, true).ok()?.to_string();
@@ -626,7 +670,7 @@ mod tests {
             "a:x:2",
             "a:1:70000",
             "a:1:-2",
-            "a:1:2;b:3;4",
+            "a:1:2;b:3;4;5",
             "a:1:2;b:3:4",
             "a:1:2;x",
             "[::1:1:2",

@@ -249,6 +249,13 @@ impl CoreDependencies<'_> {
             port: config.client_port.unwrap_or_default(),
         };
         let members = config.membership.clone().unwrap_or_default();
+        let listed = members
+            .members
+            .get(&member.sid)
+            .and_then(|own| own.client.clone());
+        let client = listed
+            .filter(|listed| listed.secure().is_some())
+            .unwrap_or(client);
         let configured = (config.file.as_deref())
             .and_then(|file| crate::config_files::configured_members(file, &**files));
         if let Some(configured) = configured {

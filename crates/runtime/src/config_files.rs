@@ -2,7 +2,7 @@
 
 use std::io;
 use std::path::{Path, PathBuf};
-use zooid_config::{Membership, stored_membership_path, with_dynamic_file};
+use zooid_config::{Membership, stored_membership_path, with_dynamic_file_for};
 use zooid_store::error::IoContext;
 use zooid_store::files::DirectoryEntry;
 use zooid_store::{FileSystem, StoreError};
@@ -107,9 +107,8 @@ impl ConfigFiles {
             return self.forget_proposal(files, members.version);
         }
         let own = members.members.get(&self.sid);
-        let erase_client = own.is_some_and(|own| own.client.is_some());
         let named = std::fs::canonicalize(&dynamic).on("find", &dynamic)?;
-        let text = with_dynamic_file(&self.read(files)?, &named.to_string_lossy(), erase_client);
+        let text = with_dynamic_file_for(&self.read(files)?, &named.to_string_lossy(), own);
         self.replace(files, &self.path, &text)?;
         self.forget_proposal(files, members.version)
     }

@@ -39,7 +39,7 @@ pub struct Server {
     pub started: ClockReading,
     /// Where its files are.
     pub dirs: DataDirs,
-    /// The address of the TLS-only client port, if any.
+    /// The address of the TLS-only client port at startup, if any.
     pub secure_address: Option<SocketAddr>,
     /// Certificates.
     pub security: TlsContexts,
@@ -180,6 +180,14 @@ impl ObserverConnection {
 }
 
 impl Server {
+    /// Returns the current address of the TLS-only client port.
+    pub(crate) fn tls_address(&self) -> Option<SocketAddr> {
+        self.handshakes
+            .moved_address
+            .lock()
+            .unwrap_or(self.secure_address)
+    }
+
     /// Returns the ensemble status, or `None` on a standalone server.
     pub fn member_state(&self) -> Option<MemberState> {
         self.ensemble.as_ref().map(|seen| seen.lock().clone())

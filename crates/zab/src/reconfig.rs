@@ -175,26 +175,22 @@ fn addresses_conflict(a: &Member, b: &Member) -> bool {
                 .parse()
                 .is_ok_and(|ip: std::net::IpAddr| ip.is_unspecified() || ip.is_loopback())
     };
-    let mut ports = BTreeSet::new();
-    for address in &a.addresses {
-        ports.insert((address.host.as_str(), address.quorum_port));
-        ports.insert((address.host.as_str(), address.election_port));
-    }
-    if let Some(client) = &a.client {
-        ports.insert((client.host.as_str(), client.port));
-    }
-    let own = b.addresses.iter().flat_map(|address| {
-        [
-            (address.host.as_str(), address.quorum_port),
-            (address.host.as_str(), address.election_port),
-        ]
-    });
-    let client = b
-        .client
-        .iter()
-        .map(|client| (client.host.as_str(), client.port));
-    own.chain(client)
-        .any(|(host, port)| !is_machine_local(host) && ports.contains(&(host, port)))
+    let ports = |member: &Member| {
+        let mut ports = BTreeSet::new();
+        for address in &member.addresses {
+            ports.insert((address.host.clone(), address.quorum_port));
+            ports.insert((address.host.clone(), address.election_port));
+        }
+        let clients = member
+            .plaintext_client()
+            .into_iter()
+            .chain(member.secure_client());
+        ports.extend(clients.map(|client| (client.host, client.port)));
+        ports
+    };
+    ports(a)
+        .intersection(&ports(b))
+        .any(|(host, _)| !is_machine_local(host))
 }
 
 pub(crate) fn is_participant(member: &Member) -> bool {

@@ -41,6 +41,8 @@ const DIFFERENT: &[(&str, &str, &str)] = &[
         "",
         "the key says what is wanted",
     ),
+    ("purgeInterval 24h", "", "valid since 3.10"),
+    ("member two semicolons", "", "valid since 3.10"),
 ];
 
 #[test]

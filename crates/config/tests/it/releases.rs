@@ -121,3 +121,26 @@ fn the_purge_interval_takes_a_unit() {
     assert_eq!(["0", "0s", "-1", "-5m"].map(seconds), [Some(None); 4]);
     assert_eq!(["", "m", "1.5h", "5 m", "1w", "5µ"].map(seconds), [None; 6]);
 }
+
+#[test]
+fn a_member_line_sets_the_tls_port() {
+    let ports = |client: &str| {
+        let lines =
+            format!("{STORES}\ninitLimit=5\nsyncLimit=2\nserver.2=b:1:2\nserver.1=a:1:2{client}");
+        let config = Config::load(sources(&lines)).ok()?.config;
+        Some((
+            config.client_port,
+            config.clients_tls.and_then(|tls| tls.port),
+        ))
+    };
+    assert_eq!(ports(";3;4"), Some((Some(3), Some(4))));
+    assert_eq!(ports(";;[::1]:4"), Some((None, Some(4))));
+    assert_eq!(ports(";3;"), Some((Some(3), None)));
+    assert_eq!(
+        ports(";;4\nclientPort=3\nsecureClientPort=4"),
+        ports(";3;4")
+    );
+    for invalid in [";3;3", ";3;x", ";x;4", ";3;4;5", ";3;4\nsecureClientPort=5"] {
+        assert_eq!(ports(invalid), None, "{invalid}");
+    }
+}

@@ -115,7 +115,7 @@ fn observe_self(server: &Server, config: Option<&Member>) -> Observation {
             .first()
             .map(CandidateAddress::to_string)
     });
-    let bound = (*server.client_address.read()).or(server.secure_address);
+    let bound = (*server.client_address.read()).or(server.tls_address());
     let ask = CommandContext {
         server,
         conn: None,
@@ -158,7 +158,10 @@ async fn query_peers(server: &Server, membership: &Membership, own_id: i64) -> V
             // This server's port cannot be that of another member on the same host.
             let ports = own.zip(place.local_port());
             match ports.and_then(|(own, port)| colocated_client_port(own, port, peer)) {
-                Some(port) if peer.client.is_none() || place.uses_tls() => {
+                Some(port)
+                    if peer.client.is_none()
+                        || (place.uses_tls() && peer.secure_client().is_none()) =>
+                {
                     guesses.push(place.at_port(port))
                 }
                 _ => configured.push(place),

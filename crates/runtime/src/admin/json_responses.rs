@@ -314,7 +314,7 @@ fn client_address(ask: &CommandContext<'_>, member: &Member) -> String {
         .ensemble
         .as_ref()
         .is_some_and(|own| own.sid == member.id);
-    match (&member.client, *server.client_address.read()) {
+    match (member.plaintext_client(), *server.client_address.read()) {
         (Some(client), _) => address(&client.host, client.port),
         (None, Some(own)) if is_own => {
             let host = server.config.client_port_address.as_deref();

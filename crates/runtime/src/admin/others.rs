@@ -8,7 +8,7 @@ use std::net::SocketAddr;
 use std::time::Duration;
 use tokio::net::TcpStream;
 use zooid_proto::address;
-use zooid_proto::members::Member;
+use zooid_proto::members::{ClientAddress, Member};
 use zooid_tls::Context;
 
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(2);
@@ -32,29 +32,30 @@ impl fmt::Display for CandidateAddress {
     }
 }
 
-/// Returns a member's candidate addresses, plaintext first. The membership cannot name a TLS port, so this server's
-/// is assumed.
+/// Returns a member's candidate addresses, plaintext first. A port that the membership omits is assumed to be
+/// this server's.
 pub fn candidate_addresses(server: &Server, member: &Member) -> Vec<CandidateAddress> {
-    let own = *server.client_address.read();
     let known = (server.ensemble.as_ref()).map(|seen| seen.lock().hosts.of(member.id));
     let hosts = member_hosts(member, known.unwrap_or_default());
-    let plain = client_addresses(member, &hosts, own.map(|own| own.port())).into_iter();
-    let plain = plain.map(|(host, port)| CandidateAddress {
-        host,
-        port,
-        tls: None,
-        local_address: own.filter(|own| own.port() == port),
-    });
-    let secure = server.secure_address.zip(server.security.clients.clone());
-    let secure = secure.into_iter().flat_map(|(own, tls)| {
-        hosts.iter().cloned().map(move |host| CandidateAddress {
-            host,
-            port: own.port(),
-            tls: Some(tls.clone()),
-            local_address: Some(own),
-        })
-    });
-    plain.chain(secure).collect()
+    let mut candidates = Vec::new();
+    let mut add = |listed, own: Option<SocketAddr>, tls: Option<&Context>| {
+        for (host, port) in client_addresses(listed, &hosts, own.map(|own| own.port())) {
+            candidates.push(CandidateAddress {
+                host,
+                port,
+                tls: tls.cloned(),
+                local_address: own.filter(|own| own.port() == port),
+            });
+        }
+    };
+    // A line with only a TLS address implies no plaintext port.
+    let own = (*server.client_address.read())
+        .filter(|_| member.client.is_none() || member.plaintext_client().is_some());
+    add(member.plaintext_client(), own, None);
+    if let Some(tls) = &server.security.clients {
+        add(member.secure_client(), server.tls_address(), Some(tls));
+    }
+    candidates
 }
 
 /// A member's hosts. If it is listed with a wildcard, which would reach this machine, the `known` ones replace it.
@@ -68,10 +69,14 @@ fn member_hosts(member: &Member, known: Vec<String>) -> Vec<String> {
     }
 }
 
-/// Returns a member's plaintext addresses. A wildcard stands for its `hosts`, and a missing port for `own`.
-fn client_addresses(member: &Member, hosts: &[String], own: Option<u16>) -> Vec<(String, u16)> {
+/// Expands a member's `listed` address. A wildcard stands for its `hosts`, and a missing port for `own`.
+fn client_addresses(
+    listed: Option<ClientAddress>,
+    hosts: &[String],
+    own: Option<u16>,
+) -> Vec<(String, u16)> {
     let hosts = hosts.iter().cloned();
-    let Some(client) = &member.client else {
+    let Some(client) = listed else {
         return hosts.zip(own.into_iter().cycle()).collect();
     };
     if !address::is_wildcard(&client.host) {
@@ -139,7 +144,7 @@ mod tests {
         let members = Membership::parse(text, true).unwrap().members;
         for (id, expected) in [(1, "known"), (2, "zk2")] {
             let hosts = member_hosts(&members[&id], vec!["known".to_owned()]);
-            let addresses = client_addresses(&members[&id], &hosts, None);
+            let addresses = client_addresses(members[&id].plaintext_client(), &hosts, None);
             assert_eq!(addresses, [(expected.to_owned(), 2181)]);
         }
     }

@@ -116,7 +116,7 @@ pub(super) fn configuration(ask: &CommandContext<'_>) -> Fields {
     let (snapshots, logs) = (server.dirs.snap_dir(), server.dirs.log_dir());
     let mut out = fields! {
         "client_port": server.client_address.read().map_or(-1, |at| i32::from(at.port())),
-        "secure_client_port": server.secure_address.map_or(-1, |at| i32::from(at.port())),
+        "secure_client_port": server.tls_address().map_or(-1, |at| i32::from(at.port())),
         "data_dir": absolute(&snapshots),
         "data_dir_size": bytes_in(&snapshots),
         "data_log_dir": absolute(&logs),

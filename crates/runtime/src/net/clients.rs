@@ -10,6 +10,7 @@ use crate::net::greet::AcceptedConnection;
 use crate::net::keeper_stream::StreamFormat;
 use crate::net::listen::{BoundPort, Listener, listen};
 use crate::net::places::{ConnectionLimiter, PortSecurity};
+use crate::net::port_moves;
 use crate::net::room::{self, ConnectionBudget, MemoryBudget, TransferProgress};
 use crate::net::wire::{FilteredSocket, MAX_IDLE_BUFFER_BYTES};
 use crate::platform;
@@ -57,9 +58,9 @@ const MAX_IDLE_INPUT_BYTES: usize = 4 << 10;
 pub struct ClientListeners {
     /// `clientPort`.
     pub client: Listener,
-    /// New addresses for `clientPort` after a membership change.
+    /// The client part of this server's line after a membership change.
     pub moved: UnboundedReceiver<ClientAddress>,
-    /// `secureClientPort`, which never moves.
+    /// `secureClientPort`.
     pub secure: Listener,
 }
 
@@ -71,18 +72,26 @@ pub async fn accept(ports: ClientListeners, server: Arc<Server>) {
         true => PortSecurity::Both,
         false => PortSecurity::Plain,
     };
-    let (_, never) = unbounded_channel();
+    let (move_client, client_moved) = unbounded_channel();
+    let (move_secure, secure_moved) = unbounded_channel();
     tokio::join!(
-        accept_at(ports.client, ports.moved, door, &places, &server),
-        accept_at(ports.secure, never, PortSecurity::Secure, &places, &server),
+        port_moves::dispatch(&server.config, ports.moved, move_client, move_secure),
+        accept_at(ports.client, client_moved, door, &places, &server),
+        accept_at(
+            ports.secure,
+            secure_moved,
+            PortSecurity::Secure,
+            &places,
+            &server
+        ),
     );
 }
 
 /// Accepts connections on one port. An address from `moved` replaces the listener; established
-/// connections stay open.
+/// connections stay open. `None` closes the port and its connections.
 async fn accept_at(
     mut listener: Listener,
-    mut moved: UnboundedReceiver<ClientAddress>,
+    mut moved: UnboundedReceiver<Option<ClientAddress>>,
     door: PortSecurity,
     places: &Arc<ConnectionLimiter>,
     server: &Arc<Server>,
@@ -91,8 +100,7 @@ async fn accept_at(
         let accepted = tokio::select! {
             accepted = listener.accept() => accepted,
             Some(to) = moved.recv() => {
-                listener = rebind(listener, &to, server.config.client_port_listen_backlog).await;
-                *server.client_address.write() = listener.local_addr();
+                listener = move_port(listener, to, door == PortSecurity::Secure, server).await;
                 continue;
             }
         };
@@ -136,6 +144,35 @@ async fn accept_at(
 /// Limits the unsent bytes that the kernel buffers for a client.
 fn limit_unsent_bytes(stream: &TcpStream) {
     platform::limit_unsent_bytes(&SockRef::from(stream), MAX_UNSENT_BYTES);
+}
+
+/// Moves or closes a client port, and publishes its new address.
+async fn move_port(
+    old: Listener,
+    to: Option<ClientAddress>,
+    is_secure: bool,
+    server: &Server,
+) -> Listener {
+    let listener = match to {
+        Some(to) => rebind(old, &to, server.config.client_port_listen_backlog).await,
+        None => {
+            let links = server.shared.links.read();
+            let on_port = links
+                .values()
+                .filter(|link| link.has_socket() && link.is_secure == is_secure);
+            on_port.for_each(|link| link.disconnect());
+            tracing::info!(
+                tls = is_secure,
+                "closed a client port that the membership no longer lists"
+            );
+            Listener::default()
+        }
+    };
+    match is_secure {
+        true => *server.handshakes.moved_address.lock() = Some(listener.local_addr()),
+        false => *server.client_address.write() = listener.local_addr(),
+    }
+    listener
 }
 
 /// Moves the listener to `to`. Keeps the old address if the new one cannot be bound.
@@ -195,7 +232,9 @@ async fn serve(
     let wake = Box::new(NotifyTask(notify.clone()));
     let link = ConnHandle::new(shared.next_conn(), peer, now.wall_ms, wake);
     link.add_identities(certified(&shared.settings, wire.identities()));
-    let link = link.at_secure_port(door == PortSecurity::Secure);
+    let link = link
+        .with_socket()
+        .at_secure_port(door == PortSecurity::Secure);
     let link = link.with_memory_budget(shared.waiting_room.clone());
     let link = Arc::new(link.with_account(account));
     // Registered before the first request is read, so the core can deliver events to this

@@ -188,7 +188,7 @@ pub async fn listen(host: Option<&str>, port: u16, backlog: i32) -> io::Result<L
 }
 
 /// Accepts connections at all addresses of one port.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub struct Listener {
     /// Empty if the port is not configured.
     sockets: Vec<TcpListener>,

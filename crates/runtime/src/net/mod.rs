@@ -7,6 +7,7 @@ mod keeper_stream;
 pub mod listen;
 pub mod names;
 pub mod places;
+mod port_moves;
 pub mod refusals;
 pub mod room;
 pub mod wire;

@@ -105,7 +105,7 @@ fn connect_string(text: &str) -> String {
         } else if entry.key.starts_with("server.")
             && let Ok(member) = Member::parse(-1, value, true)
         {
-            let client = member.client;
+            let client = member.plaintext_client();
             addresses.extend(client.map(|client| format!("{}:{}", client.host, client.port)));
         }
     }

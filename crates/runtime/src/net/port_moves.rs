@@ -1,0 +1,71 @@
+//! Decides which client ports move, open or close when this server's `server.N` line changes.
+
+use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender};
+use zooid_config::{ClientAddress, Config, Member};
+
+/// Receives a port's new address, or `None` to close it.
+type MoveSender = UnboundedSender<Option<ClientAddress>>;
+
+/// Passes each change of the line's client part to the ports that it affects.
+pub(super) async fn dispatch(
+    config: &Config,
+    mut lines: UnboundedReceiver<ClientAddress>,
+    move_client: MoveSender,
+    move_secure: MoveSender,
+) {
+    let own = config.my_id.zip(config.membership.as_ref());
+    let own = own.and_then(|(id, membership)| membership.members.get(&id));
+    let listed = own.and_then(Member::plaintext_client);
+    let mut client = ClientPort::new(
+        config.client_port_address.as_deref(),
+        config.client_port,
+        listed,
+        move_client,
+    );
+    let listed = own.and_then(Member::secure_client);
+    let mut secure = (config.clients_tls.as_ref())
+        .map(|tls| ClientPort::new(tls.address.as_deref(), tls.port, listed, move_secure));
+    while let Some(line) = lines.recv().await {
+        client.follow(line.plaintext());
+        match (&mut secure, line.secure()) {
+            (Some(port), listed) => port.follow(listed),
+            (None, Some(listed)) => tracing::error!(
+                port = listed.port,
+                "cannot open the TLS port in the membership, because this server started without client TLS: \
+                 set ssl.keyStore.location and ssl.trustStore.location, and restart it"
+            ),
+            (None, None) => {}
+        }
+    }
+}
+
+struct ClientPort {
+    address: Option<ClientAddress>,
+    /// Whether only `zoo.cfg` had the port at startup. It then stays open if the line omits it.
+    is_static: bool,
+    moves: MoveSender,
+}
+
+impl ClientPort {
+    fn new(
+        host: Option<&str>,
+        port: Option<u16>,
+        listed: Option<ClientAddress>,
+        moves: MoveSender,
+    ) -> ClientPort {
+        let host = host.unwrap_or("0.0.0.0").to_owned();
+        ClientPort {
+            address: port.map(|port| ClientAddress { host, port }),
+            is_static: port.is_some() && listed.is_none(),
+            moves,
+        }
+    }
+
+    fn follow(&mut self, listed: Option<ClientAddress>) {
+        if listed != self.address && (listed.is_some() || !self.is_static) {
+            self.address.clone_from(&listed);
+            // The send fails only when the server is shutting down.
+            let _ = self.moves.send(listed);
+        }
+    }
+}
