@@ -101,6 +101,7 @@ commands! {
     "", ["observer_connection_stat_reset", "orst"], NeededByHttp, Changes, "Resets the counters of observer connections.", |ask| Some(json_responses::reset_observers(ask)), no_text;
     "", ["observers", "obsr"], NeededByHttp, Reads, "The observers of this server.", |ask| Some(json_responses::observers(ask)), no_text;
     "", ["restore", "rest"], NeededByHttp, Restore, "Replaces the server's state with a snapshot.", |_| None, no_text;
+    "", ["shed_connections", "shed"], NeededByHttp, Changes, "Closes a percentage of the client connections. Only for administrators.", |_| None, no_text;
     "", ["snapshot", "snap"], NeededByHttp, Snapshot, "Takes a snapshot and sends it.", |_| None, no_text;
     "", ["system_properties", "sysp"], NotNeeded, Reads, "What a Java server would have as system properties, without passwords.", |ask| Some(json_responses::system_properties(ask)), no_text;
     "", ["voting_view"], NeededByHttp, Reads, "The members that vote.", |ask| Some(json_responses::voting_view(ask)), no_text;

@@ -8,7 +8,7 @@
 //! - [`metrics`]: Java's metrics; [`own`]: Zooid-specific metrics; [`process`]: process metrics
 //! - [`prometheus`]: the Prometheus format; [`scrape`]: the `/metrics` endpoint
 //! - [`cluster`]: the reports of all members; `vitals`: the metrics in `srvr zooid`
-//! - [`quit`]: the state dump on `SIGQUIT`
+//! - [`quit`]: the state dump on `SIGQUIT`; [`shed`]: disconnecting clients
 //! - [`connections`], [`environment`], [`member`]: parts of responses
 //! - [`others`]: queries to other members
 
@@ -42,6 +42,7 @@ pub mod quit;
 mod responses;
 pub mod scrape;
 mod sequences;
+pub mod shed;
 pub mod text;
 pub mod value;
 

@@ -2,12 +2,13 @@
 //!
 //! - [`json`]: the response format
 //! - [`access`]: authentication and authorization; [`transfer`]: snapshot and restore
-//! - [`probes`]: `/livez`, `/readyz`, `/stopz`; [`level`]: `/loglevel`
+//! - [`probes`]: `/livez`, `/readyz`, `/stopz`; [`level`]: `/loglevel`; [`shed`]: `shed_connections`
 
 pub(crate) mod access;
 mod json;
 mod level;
 mod probes;
+mod shed;
 #[cfg(test)]
 mod testing;
 mod transfer;
@@ -211,16 +212,16 @@ async fn command(State(admin): State<Arc<AdminState>>, request: Request) -> Resp
         return refusal(StatusCode::OK, name, NOT_SERVING);
     }
     let mut user = String::new();
-    if matches!(
-        command.kind,
-        CommandEffect::Snapshot | CommandEffect::Restore
-    ) {
+    // The released `CommandEffect` has no variant for this command.
+    let sheds = command.names[0] == shed::NAME;
+    let needs_post = sheds || matches!(command.kind, CommandEffect::Restore);
+    if needs_post || matches!(command.kind, CommandEffect::Snapshot) {
         match authorize(&admin, &caller, &request, command.names[0]).await {
             Ok(proved) => user = proved,
             Err((status, why)) => return refusal(status, name, why),
         }
     }
-    if is_post != matches!(command.kind, CommandEffect::Restore) {
+    if is_post != needs_post {
         let right = if is_post { "GET, HEAD" } else { "POST" };
         let allowed = [(ALLOW, HeaderValue::from_static(right))];
         return (StatusCode::METHOD_NOT_ALLOWED, allowed).into_response();
@@ -257,6 +258,7 @@ async fn command(State(admin): State<Arc<AdminState>>, request: Request) -> Resp
         user,
     };
     match command.kind {
+        CommandEffect::Changes if sheds => shed::run(&admin.server, body, &by).await,
         CommandEffect::Reads | CommandEffect::Changes => {
             run(&admin.server, command, request.uri.query()).await
         }

@@ -254,7 +254,7 @@ async fn methods_and_foreign_pages() {
     }
     let (_, list) = ask(&server, "/commands", with(&[])).await;
     assert!(list.starts_with("<a href=\"/commands/configuration\">configuration</a>\n<br/>\n"));
-    assert_eq!(list.lines().count(), 56);
+    assert_eq!(list.lines().count(), 58);
 }
 
 #[tokio::test]

@@ -104,6 +104,7 @@ const ROUTES: &[(&str, &str, &str, &str, Rule)] = &[
 fn commands() -> impl Iterator<Item = (&'static str, String, Rule)> {
     COMMANDS.iter().map(|command| {
         let (method, rule) = match (&command.kind, command.word) {
+            _ if command.names[0] == "shed_connections" => ("POST", Administrator),
             (CommandEffect::Reads, "dump" | "wchc" | "wchp") => ("GET", Rule::PublicPaths),
             (CommandEffect::Reads, _) => ("GET", Public),
             (CommandEffect::Changes, _) => ("GET", Rule::SameOrigin),

@@ -1,0 +1,17 @@
+//! Disconnects a share of the clients, so that they spread over the other members.
+
+use std::hash::{BuildHasher, RandomState};
+
+use crate::state::Server;
+
+/// Closes `percentage` percent of the client connections, chosen at random, and returns their number.
+/// Their sessions stay alive. The in-process sessions of the HTTP API cannot move, and are exempt.
+pub fn shed_connections(server: &Server, percentage: u8) -> usize {
+    let mut links: Vec<_> = server.shared.links.read().values().cloned().collect();
+    links.retain(|link| link.has_socket());
+    let random = RandomState::new();
+    links.sort_by_cached_key(|link| random.hash_one(link.id));
+    links.truncate((links.len() * usize::from(percentage) + 50) / 100);
+    links.iter().for_each(|link| link.disconnect());
+    links.len()
+}
