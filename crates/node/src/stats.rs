@@ -25,6 +25,8 @@ pub struct Stats {
     pub events: EventCounters,
     /// Requests by operation, since the start.
     pub operations: OperationMetrics,
+    /// Sessions that clients have created on this server, since the start.
+    pub sessions_created: AtomicU64,
     /// Latency histograms for requests and write stages, since startup.
     pub stages: StageHistograms,
     /// The busiest paths and clients.

@@ -316,7 +316,9 @@ impl Tree {
             name,
             hash,
         };
+        let ttls = self.ttls.len();
         let id = self.attach(position, new.data, acl, &stat);
+        self.ttls_created += (self.ttls.len() - ttls) as u64;
         // The node now holds its own reference to the ACL.
         self.acls.release(acl);
         self.quota_created(new.path, new.data.map_or(0, <[u8]>::len));

@@ -51,6 +51,8 @@ pub struct Tree {
     pub(crate) ephemeral_count: usize,
     pub(crate) containers: BTreeSet<NodeId>,
     pub(crate) ttls: BTreeSet<NodeId>,
+    pub(crate) ttls_created: u64,
+    ttls_deleted: u64,
     /// Parents whose child counter is close to overflowing.
     pub(crate) high_counters: BTreeSet<NodeId>,
     pub(crate) quotas: Quotas,
@@ -120,6 +122,8 @@ impl Tree {
             ephemeral_count: 0,
             containers: BTreeSet::new(),
             ttls: BTreeSet::new(),
+            ttls_created: 0,
+            ttls_deleted: 0,
             high_counters: BTreeSet::new(),
             quotas: Quotas::default(),
             last_zxid: 0,
@@ -257,6 +261,16 @@ impl Tree {
     /// Returns the number of ephemeral nodes.
     pub fn ephemerals_count(&self) -> usize {
         self.ephemeral_count
+    }
+
+    /// The number of TTL nodes that transactions have created in this tree.
+    pub fn ttl_nodes_created(&self) -> u64 {
+        self.ttls_created
+    }
+
+    /// The number of TTL nodes that transactions have deleted from this tree.
+    pub fn ttl_nodes_deleted(&self) -> u64 {
+        self.ttls_deleted
     }
 
     /// Returns the paths of a session's ephemeral nodes. The order is unspecified, but identical on
@@ -596,7 +610,7 @@ impl Tree {
         match self.class_of(id) {
             EphemeralType::Void | EphemeralType::Illegal => {}
             EphemeralType::Container => drop(self.containers.remove(&id)),
-            EphemeralType::Ttl(_) => drop(self.ttls.remove(&id)),
+            EphemeralType::Ttl(_) => self.ttls_deleted += u64::from(self.ttls.remove(&id)),
             EphemeralType::Ephemeral(session) => {
                 if let Some(ids) = self.ephemerals.get_mut(&session) {
                     ids.remove(&id);

@@ -794,7 +794,8 @@ LEFT_OUT = {
 def names_of(member):
     """Without the numbers of learners."""
     found = {re.sub(r"_\d+_(?=learner_handler|ack_latency)", "_N_", name) for name in member.monitor()}
-    return {name for name in found if not name.endswith(tuple(LEFT_OUT))}
+    since_310 = ("zk_op_count_", "zk_ttl_node_")
+    return {name for name in found if not name.endswith(tuple(LEFT_OUT)) and not name.startswith(since_310)}
 
 
 @zooid_only

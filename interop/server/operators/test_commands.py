@@ -62,6 +62,7 @@ REVIEWED = Reviewed(
     ("other", r"host\.name", "Java asks for the name of an address, and Zooid for that of the machine"),
     ("other", r"java\..*|os\.memory\..*|user\..*", "there is no Java virtual machine"),
     ("java", r"(java|sun|jdk|jetty|native|file|user|logback|audit|os)\..*", "properties of the Java virtual machine"),
+    ("tested", r"jvm\.memory\..*", "the names of 3.10"),
     ("tested", r"initial_configuration\..*", "Java shows null on members"),
     ("java", r"initial_configuration", "the same"),
     ("value", r"initial_configuration\..*", "folders"),
@@ -154,7 +155,9 @@ def answers(server: Server) -> bool:
 
 
 def link(reply: HttpReply) -> list[str]:
-    return [reply.text, str(reply.status)]
+    """Omits the command that is new in 3.10."""
+    shed = '<a href="/commands/shed_connections">shed_connections</a>\n<br/>\n'
+    return [reply.text.replace(shed, ""), str(reply.status)]
 
 
 @zooid_only

@@ -20,6 +20,7 @@ NEW = (r"(request_seconds|request_stage_seconds|operation_|hot_|session_watches|
 REVIEWED = Reviewed(
     ("java", r"jvm_.*", "pools, collectors and states of threads that only a virtual machine has"),
     ("tested", r"jvm_.*", "the process stands for the virtual machine"),
+    ("tested", r"(zk_)?(op_count|ttl_node)_.*", "new in 3.10, and compared in the suite zk310"),
     ("tested", NEW, "new figures"),
     ("tested", r"(zk_\w+_1_)?ack_latency.*", "Java measures one acknowledgement in 1000, see docs/differences.md"),
 )

@@ -384,6 +384,8 @@ def test_mntr_has_the_keys_and_values_of_java(pair):
     def view(server):
         return {key: value for key, value in views.mntr(server).items()
                 if metric(key) not in NOT_MEASURED and not re.search("_(read|write)_per_namespace$", key)
+                # The suite zk310 compares these counters, which 3.9 lacks.
+                and not key.startswith(("zk_op_count_", "zk_ttl_node_"))
                 and metric(key) not in MEASURED_OTHERWISE}
     shown = pair.agree(view)
     if not AGAINST_JAVA:

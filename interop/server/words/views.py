@@ -5,6 +5,8 @@ import os
 import re
 import time
 
+from harness.server import REFERENCE
+
 DOUBLE = r"\d+\.\d+(E-?\d+)?"
 DATE = r"[A-Z][a-z]{2} [A-Z][a-z]{2} \d\d \d\d:\d\d:\d\d [A-Z][A-Za-z+\-0-9]* \d{4}"
 
@@ -77,7 +79,9 @@ def envi(server):
     """All keys in order, and the values that the machine gives."""
     title, *lines = server.ask("envi").split("\n")
     assert lines.pop() == "", "no line end at the end"
-    pairs = [line.split("=", 1) for line in lines]
+    # 3.10 renames these keys, and Zooid has both names.
+    renamed = "os.memory." if REFERENCE.startswith("3.10") else "jvm.memory."
+    pairs = [line.split("=", 1) for line in lines if not line.startswith(renamed)]
     return title, tuple((key, value if key in SAME_IN_ENVI else "") for key, value in pairs)
 
 

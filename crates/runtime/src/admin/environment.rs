@@ -40,6 +40,10 @@ pub fn fields() -> Fields {
         ("os.memory.free", megabytes(free)),
         ("os.memory.max", megabytes(total)),
         ("os.memory.total", megabytes(total)),
+        // The names since ZooKeeper 3.10.
+        ("jvm.memory.free", megabytes(free)),
+        ("jvm.memory.max", megabytes(total)),
+        ("jvm.memory.total", megabytes(total)),
     ];
     let mut out = Fields::default();
     for (key, value) in pairs {
@@ -82,7 +86,7 @@ mod tests {
         let expected = "zookeeper.version host.name java.version java.vendor \
             java.home java.class.path java.library.path java.io.tmpdir java.compiler os.name \
             os.arch os.version user.name user.home user.dir os.memory.free os.memory.max \
-            os.memory.total";
+            os.memory.total jvm.memory.free jvm.memory.max jvm.memory.total";
         assert_eq!(keys, expected.split_whitespace().collect::<Vec<_>>());
         let version = environment["zookeeper.version"].to_string();
         assert!(version.starts_with("3.9.5-"), "{version}");

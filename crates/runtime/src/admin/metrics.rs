@@ -14,6 +14,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use zooid_config::{MetricsConfig, MetricsProvider};
 use zooid_node::ClockReading;
 use zooid_node::stats::{Summary, SummaryView, Totals};
+use zooid_proto::OpCode;
 use zooid_proto::path::QUOTA;
 use zooid_tree::{QuotaStats, Tree};
 use zooid_zab::{LearnerStatus, Role};
@@ -189,6 +190,7 @@ macro_rules! metrics {
     };
 }
 
+const REQUESTS: &str = "Client requests of this type since the start, including rejected ones.";
 const MEMBERS: &str = "Java quorum internals; not measured.";
 const COMMITS: &str = "Java's commit processor; not applicable.";
 const OBSERVERS: &str = "Observer master timing; not measured.";
@@ -289,6 +291,32 @@ metrics! {
     Counter restore_error_count, |at| event(&at.server.transferred.restore_errors), "Restores over HTTP that failed.";
     Counter snapshot_rate_limited_count, |at| event(&at.server.transferred.snapshots_limited), "HTTP snapshots rejected by the rate limit.";
     Counter restore_rate_limited_count, |at| event(&at.server.transferred.restores_limited), "HTTP restores rejected by the rate limit.";
+    Counter ttl_node_created_count, |at| at.server.shared.tree.read().ttl_nodes_created(), "TTL nodes created since this server loaded a snapshot.";
+    Counter ttl_node_deleted_count, |at| at.server.shared.tree.read().ttl_nodes_deleted(), "TTL nodes deleted since this server loaded a snapshot.";
+    Counter op_count_total, all_requests, "Sessions created and client requests since the start, excluding authentication.";
+    Counter op_count_create_session, |at| event(&at.server.shared.stats.sessions_created), "Sessions created on this server since the start.";
+    Counter op_count_add_watch, |at| requests(at, &[OpCode::AddWatch]), REQUESTS;
+    Counter op_count_check, |at| requests(at, &[OpCode::Check]), REQUESTS;
+    Counter op_count_check_watches, |at| requests(at, &[OpCode::CheckWatches]), REQUESTS;
+    Counter op_count_close_session, |at| requests(at, &[OpCode::CloseSession]), REQUESTS;
+    Counter op_count_create, |at| requests(at, &[OpCode::Create, OpCode::Create2, OpCode::CreateContainer, OpCode::CreateTtl]), REQUESTS;
+    Counter op_count_delete, |at| requests(at, &[OpCode::Delete]), REQUESTS;
+    Counter op_count_exists, |at| requests(at, &[OpCode::Exists]), REQUESTS;
+    Counter op_count_get_acl, |at| requests(at, &[OpCode::GetAcl]), REQUESTS;
+    Counter op_count_get_all_children_number, |at| requests(at, &[OpCode::GetAllChildrenNumber]), REQUESTS;
+    Counter op_count_get_children, |at| requests(at, &[OpCode::GetChildren, OpCode::GetChildren2]), REQUESTS;
+    Counter op_count_get_data, |at| requests(at, &[OpCode::GetData]), REQUESTS;
+    Counter op_count_get_ephemerals, |at| requests(at, &[OpCode::GetEphemerals]), REQUESTS;
+    Counter op_count_multi, |at| requests(at, &[OpCode::Multi]), REQUESTS;
+    Counter op_count_multi_read, |at| requests(at, &[OpCode::MultiRead]), REQUESTS;
+    Counter op_count_ping, |at| requests(at, &[OpCode::Ping]), REQUESTS;
+    Counter op_count_reconfig, |at| requests(at, &[OpCode::Reconfig]), REQUESTS;
+    Counter op_count_remove_watches, |at| requests(at, &[OpCode::RemoveWatches]), REQUESTS;
+    Counter op_count_set_acl, |at| requests(at, &[OpCode::SetAcl]), REQUESTS;
+    Counter op_count_set_data, |at| requests(at, &[OpCode::SetData]), REQUESTS;
+    Counter op_count_set_watches, |at| requests(at, &[OpCode::SetWatches, OpCode::SetWatches2]), REQUESTS;
+    Counter op_count_sync, |at| requests(at, &[OpCode::Sync]), REQUESTS;
+    Counter op_count_who_am_i, |at| requests(at, &[OpCode::WhoAmI]), REQUESTS;
     Counter insecure_admin_count, |at| event(&at.server.transferred.plain), "Plaintext requests to an HTTP port that also accepts TLS.";
     Counter unsuccessful_handshake, |at| event(&at.server.handshakes.failed), "TLS handshakes that failed.";
     Counter tls_handshake_exceeded, |at| event(&at.server.handshakes.exceeded), "Connections closed because too many TLS handshakes were in flight.";
@@ -379,6 +407,20 @@ fn none(_: &MetricsSnapshot<'_>) -> u64 {
 
 fn no_samples(_: &MetricsSnapshot<'_>) -> SummaryView {
     SummaryView::default()
+}
+
+fn requests(at: &MetricsSnapshot<'_>, ops: &[OpCode]) -> u64 {
+    let totals = at.server.shared.stats.operations.totals();
+    totals
+        .filter(|(op, _)| ops.contains(op))
+        .map(|(_, traffic)| traffic.requests)
+        .sum()
+}
+
+fn all_requests(at: &MetricsSnapshot<'_>) -> u64 {
+    let mut ops = OpCode::ALL.to_vec();
+    ops.retain(|op| !matches!(op, OpCode::Auth | OpCode::Sasl));
+    requests(at, &ops) + event(&at.server.shared.stats.sessions_created)
 }
 
 fn event(counter: &AtomicU64) -> u64 {

@@ -14,10 +14,11 @@
 
 use super::Pipeline;
 use crate::conn::PendingHandshake;
-use crate::link::{CloseMode, CompletedRequest, Mailbox};
+use crate::link::{CloseMode, CompletedRequest, Mailbox, SESSION_OPENED};
 use crate::sessions::Session;
 use crate::time::ClockReading;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use zooid_zab::mutations::{PeerSafeguard, without};
 
 /// Holds the reads of a resumed session until it reaches the head of the core's queue.
@@ -107,6 +108,10 @@ impl Pipeline {
             ..
         } = handshake;
         drop(permit);
+        if op == SESSION_OPENED {
+            let created = &self.shared.stats.sessions_created;
+            created.fetch_add(1, Ordering::Relaxed);
+        }
         let wake = link.post(|mailbox| {
             outcome(mailbox);
             mailbox.answered.push(CompletedRequest {
