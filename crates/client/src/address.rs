@@ -18,6 +18,10 @@ pub(crate) struct ConnectString {
 
 impl ConnectString {
     pub(crate) fn parse(text: &str) -> Result<ConnectString, Error> {
+        if text.starts_with("dns-srv://") {
+            let reason = "SRV records are not supported: list the servers, or use a name that resolves to all of them";
+            return Err(invalid_address(text, reason));
+        }
         let (list, chroot) = match text.find('/') {
             Some(at) => text.split_at(at),
             None => (text, ""),
@@ -110,6 +114,12 @@ mod tests {
     fn parsed(text: &str) -> (Vec<String>, String) {
         let addresses = ConnectString::parse(text).unwrap();
         (addresses.hosts, addresses.chroot)
+    }
+
+    #[test]
+    fn an_srv_name_is_rejected_with_the_cause() {
+        let error = servers("dns-srv://zk.example/app").unwrap_err();
+        assert!(error.to_string().contains("SRV records"), "{error}");
     }
 
     #[test]

@@ -275,6 +275,7 @@ keys! {
         KerberosMinReLoginTime, "kerberos.minReLoginTimeMs", Property, Long, "60000", "ms", NoEffect(KERBEROS), "Minimum interval between Kerberos logins.";
         Kinit, "kinit", Property, Path, "/usr/bin/kinit", "", NoEffect(KERBEROS), "Command that renews tickets.";
         ServerRealm, "zookeeper.server.realm", CommandLine, Text, "", "", Honoured, "Realm of the other members, unless quorum.auth.kerberos.servicePrincipal includes one. Defaults to this member's realm.";
+        + KerberosShutdownTimeout, "kerberos.shutdownTimeoutMs", Property, Text, "", "ms", NoEffect(KERBEROS), "Shutdown timeout of the thread that renews tickets.";
     }
     "SASL between members" {
         QuorumSaslEnable, "quorum.auth.enableSasl", File, Bool, "false", "", Honoured, "Enables SASL authentication between members. The JAAS file lists the accepted credentials.";
@@ -430,6 +431,8 @@ keys! {
         ServerPrincipal, "zookeeper.server.principal", CommandLine, Text, "", "", NoEffect(JAVA_ONLY), "Principal that the Java client expects of a server.";
         DisableAutoWatchReset, "disableAutoWatchReset", Property, Text, "", "", NoEffect(JAVA_ONLY), "Watches of the Java client after a reconnect.";
         RequestTimeout, "request.timeout", Property, Text, "", "ms", NoEffect(JAVA_ONLY), "Timeout of requests of the Java client.";
+        + ShuffleDnsResponse, "shuffleDnsResponse", Property, Text, "", "", NoEffect(JAVA_ONLY), "Random choice among the addresses of a name in the Java client.";
+        + DnsSrvRefreshInterval, "hostProvider.dnsSrvRefreshIntervalSeconds", Property, Text, "", "s", NoEffect(JAVA_ONLY), "Interval between SRV lookups of the Java client.";
     }
 }
 
