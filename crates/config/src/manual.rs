@@ -69,7 +69,9 @@ Keys without a property are parsed strictly: a *number* must be decimal, and *tr
 other value. For the other keys, a leading `0x` means hexadecimal and a leading `0` octal. An invalid number
 selects the default, with a warning, and any value other than `true` is false.
 
-An unknown key causes a warning that suggests the closest known key. A key without effect causes a warning
+An unknown key causes a warning that suggests the closest known key. If it looks like a security setting, the server
+logs an error and still starts, `zooid doctor -c` warns, and `zooid migrate plan` reports a blocker.
+A key without effect causes a warning
 with the reason. A key that enables an unsupported security feature prevents startup. Changes
 require a restart, except for changes to certificate and user files
 ([security.md](security.md#replace-certificates-and-passwords)).

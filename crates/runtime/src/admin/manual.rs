@@ -11,7 +11,7 @@ const INTRODUCTION: &str = "\
 <!-- Generated from the tables in crates/runtime/src/admin; do not edit. -->
 
 Zooid exports all metrics of Apache ZooKeeper 3.9.5 with the same names, types and labels, so existing dashboards and alerts
-work unchanged.
+work unchanged. It also has the `op_count_*` and `ttl_node_*` counters of 3.10, which `srst` does not reset.
 
 | endpoint | content |
 |---|---|
@@ -31,7 +31,8 @@ metricsProvider.httpPort=7000
 - `?name[]=znode_count&name[]=uptime` selects metrics by name.
 - `metricsProvider.totalNames=true` selects the 3.10 names, where counters end in `_total`. Apache ZooKeeper ignores this setting.
 - If port 7000 is in use, the server logs that and starts anyway.
-- As in 3.9.5, port 7000 has no TLS. The HTTP port [supports it](admin.md#tls).
+- For TLS, replace `httpPort` with `metricsProvider.httpsPort`, and set `metricsProvider.ssl.keyStore.location` and
+  `metricsProvider.ssl.trustStore.location`. Scrapers then need a certificate. The HTTP port has [its own TLS settings](admin.md#tls).
 - `srst` resets the counters, except for the new metrics. With the Prometheus provider, it resets only the latency, packet and size gauges.
 
 ## New metrics
