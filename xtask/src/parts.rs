@@ -302,6 +302,8 @@ pub(crate) const PARTS: &[Part] = &[
         "the Helm chart: rendering, value validation and a real Kubernetes API server"),
     suite(Parallel, "words", JAVA,
         "four-letter words"),
+    suite(Parallel, "zk310", &["java", "mvn", "openssl-cli"],
+        "the settings, TLS stores, member lines, commands and metrics of ZooKeeper 3.10"),
     suite(Parallel, "book", &["micromamba"],
         "the documentation site: build, command reference, search index and links"),
     suite(Parallel, "bench", &[],

@@ -1,0 +1,1 @@
+"""What Apache ZooKeeper 3.10 adds to 3.9."""
