@@ -109,22 +109,24 @@ fn refused_member_certificate(config: &Config, security: &TlsContexts) -> Option
 
 /// Loads the key stores and trust stores of every port. One that is readable here and rejected stops the start.
 fn stores(config: &Config) -> Vec<SettingIssue> {
-    let rejected = security::tls_ports(config).filter_map(|(port, tls)| {
-        let error = Context::load(security::settings(tls)).err()?;
-        Some(match is_conclusive(tls, &error) {
-            true => SettingIssue {
-                severity: Severity::Refused,
-                text: format!("TLS for {port}: {error}"),
-            },
-            false => SettingIssue {
-                severity: Severity::Danger,
-                text: format!(
-                    "TLS for {port}: {error}; run `zooid check-config` on the \
+    let rejected = security::tls_configs(config)
+        .into_iter()
+        .filter_map(|(port, tls)| {
+            let error = Context::load(security::settings(&tls)).err()?;
+            Some(match is_conclusive(&tls, &error) {
+                true => SettingIssue {
+                    severity: Severity::Refused,
+                    text: format!("TLS for {port}: {error}"),
+                },
+                false => SettingIssue {
+                    severity: Severity::Danger,
+                    text: format!(
+                        "TLS for {port}: {error}; run `zooid check-config` on the \
                      server's host to confirm"
-                ),
-            },
-        })
-    });
+                    ),
+                },
+            })
+        });
     rejected.collect()
 }
 
