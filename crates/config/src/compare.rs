@@ -155,6 +155,7 @@ impl JavaSettings {
         let is_critical = affects_data_or_access(spec);
         let is_known = match spec.form {
             SettingScope::File | SettingScope::FileOrProperty => self.file.is_some(),
+            _ if secures_metrics(spec) => self.file.is_some(),
             _ => self.has_all_properties,
         };
         if old.is_none() && (!is_critical || !is_known || may_be_added(spec.key)) {
@@ -334,6 +335,7 @@ fn affects_data_or_access(spec: &KeySpec) -> bool {
         | SkipAcl
         | ClientPortUnification
         | AuditEnable => true,
+        _ if secures_metrics(spec) => true,
         AdminIdleTimeout
         | AdminRateLimiterInterval
         | SslHandshakeDetectionTimeout
@@ -343,6 +345,11 @@ fn affects_data_or_access(spec: &KeySpec) -> bool {
             .iter()
             .any(|key| key.spec().section == spec.section),
     }
+}
+
+/// Java reads these keys only from its file.
+fn secures_metrics(spec: &KeySpec) -> bool {
+    spec.key == Key::MetricsHttpsPort || spec.name.starts_with("metricsProvider.ssl.")
 }
 
 /// Keys that only Zooid has, or that its own checks advise to set for a migration.
@@ -455,6 +462,12 @@ mod tests {
             java.differences(RELEASE, None, Some(&zooid(&lines, &flags))),
             []
         );
+    }
+
+    #[test]
+    fn losing_tls_for_metrics_is_critical() {
+        let java = java("metricsProvider.httpsPort=7001", &[]);
+        assert_eq!(impacts(&java, None, &zooid("", "")), [Critical]);
     }
 
     #[test]
