@@ -142,8 +142,11 @@ def test_member_line_moves_and_closes_client_ports(kinds, folder, pki):
             eventually(lambda: f"{HOST}:{moved}" in subprocess.run(command, capture_output=True, text=True).stdout, "status finds it")
 
         if not member.is_java:
-            change(f";{member.connect_string}")
-            eventually(lambda: is_closed(moved) and member.mode(), "only the plaintext port is open")
+            member.port = moved
+            change(f";{HOST}:{moved}")
+            eventually(member.mode, "the same port serves plaintext")
+            change(f";;{HOST}:{moved}")
+            eventually(lambda: pki.admits(moved, pki.client), "the same port serves TLS")
 
 
 @pytest.mark.parametrize("plaintext", ["none", "same", "other"])

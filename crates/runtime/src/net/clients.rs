@@ -91,7 +91,7 @@ pub async fn accept(ports: ClientListeners, server: Arc<Server>) {
 /// connections stay open. `None` closes the port and its connections.
 async fn accept_at(
     mut listener: Listener,
-    mut moved: UnboundedReceiver<Option<ClientAddress>>,
+    mut moved: UnboundedReceiver<port_moves::PortMove>,
     door: PortSecurity,
     places: &Arc<ConnectionLimiter>,
     server: &Arc<Server>,
@@ -99,7 +99,7 @@ async fn accept_at(
     loop {
         let accepted = tokio::select! {
             accepted = listener.accept() => accepted,
-            Some(to) = moved.recv() => {
+            Some((to, _done)) = moved.recv() => {
                 listener = move_port(listener, to, door == PortSecurity::Secure, server).await;
                 continue;
             }

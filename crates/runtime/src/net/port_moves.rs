@@ -1,10 +1,13 @@
 //! Decides which client ports move, open or close when this server's `server.N` line changes.
 
 use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender};
+use tokio::sync::oneshot;
 use zooid_config::{ClientAddress, Config, Member};
 
-/// Receives a port's new address, or `None` to close it.
-type MoveSender = UnboundedSender<Option<ClientAddress>>;
+/// A port's new address, or `None` to close it, and a sender to drop when that is done.
+pub(super) type PortMove = (Option<ClientAddress>, oneshot::Sender<()>);
+
+type MoveSender = UnboundedSender<PortMove>;
 
 /// Passes each change of the line's client part to the ports that it affects.
 pub(super) async fn dispatch(
@@ -26,9 +29,13 @@ pub(super) async fn dispatch(
     let mut secure = (config.clients_tls.as_ref())
         .map(|tls| ClientPort::new(tls.address.as_deref(), tls.port, listed, move_secure));
     while let Some(line) = lines.recv().await {
-        client.follow(line.plaintext());
+        // A port closes first, because the other one may take over its number.
+        if let (Some(port), None) = (&mut secure, line.secure()) {
+            port.follow(None).await;
+        }
+        client.follow(line.plaintext()).await;
         match (&mut secure, line.secure()) {
-            (Some(port), listed) => port.follow(listed),
+            (Some(port), listed) => port.follow(listed).await,
             (None, Some(listed)) => tracing::error!(
                 port = listed.port,
                 "cannot open the TLS port in the membership, because this server started without client TLS: \
@@ -61,11 +68,13 @@ impl ClientPort {
         }
     }
 
-    fn follow(&mut self, listed: Option<ClientAddress>) {
+    async fn follow(&mut self, listed: Option<ClientAddress>) {
         if listed != self.address && (listed.is_some() || !self.is_static) {
             self.address.clone_from(&listed);
+            let (done, is_done) = oneshot::channel();
             // The send fails only when the server is shutting down.
-            let _ = self.moves.send(listed);
+            let _ = self.moves.send((listed, done));
+            let _ = is_done.await;
         }
     }
 }
