@@ -153,14 +153,23 @@ pub(crate) fn findings(integrity: &Integrity, has_quorum: bool) -> Vec<Finding> 
 }
 
 /// Names the voters that the ensemble waits for, if any.
-pub(crate) fn waiting(integrity: &Integrity) -> Option<Finding> {
+pub(crate) fn waiting(survey: &Survey, integrity: &Integrity) -> Option<Finding> {
     let awaited = &integrity.waiting_for;
     let names = server_names(awaited);
     let ids = Vec::from_iter(awaited.iter().map(i64::to_string)).join(",");
     let text = format!("waiting for {names}, which may have the only copy of acknowledged writes");
+    // A high zxid is worth nothing if the data is wrong.
+    let candidates = integrity.members.iter().filter(|data| {
+        data.state != MemberDataState::Foreign && data.cause.as_deref() != Some("diverged")
+    });
+    let positions = candidates.filter_map(|data| {
+        let zxid = survey.zxid_at(data.address.as_ref()?)?.max(0);
+        Some(format!("; server.{} is at zxid 0x{zxid:x}", data.id?))
+    });
     let advice = format!(
-        "start {names}. If that data is gone for good, accept the loss: stop the member with the latest data, and run \
-         `zooid recover -c zoo.cfg --lost {ids}` there, which shows its plan first"
+        "start {names}. If that data is gone for good, accept the loss: stop all remaining members, and run \
+         `zooid recover -c zoo.cfg --lost {ids}`, which shows its plan first, on the one with the latest data{}",
+        positions.collect::<String>()
     );
     (!awaited.is_empty()).then(|| Finding::new(Level::Blocker, "quorum", text, advice))
 }
@@ -274,7 +283,7 @@ mod tests {
     fn response(state: &str, series: &[&str]) -> String {
         let more: String = series.iter().map(|one| format!("zk_{one}\t1\n")).collect();
         format!(
-            "zk_data_state{{state=\"disputed\"}}\t0\nzk_data_state{{state=\"{state}\"}}\t1\n{more}"
+            "Zxid: 0x1f\nzk_data_state{{state=\"disputed\"}}\t0\nzk_data_state{{state=\"{state}\"}}\t1\n{more}"
         )
     }
 
@@ -335,6 +344,16 @@ mod tests {
         );
         let reason = srvr_data_fault(&response("recovering", &[WAITS_FOR_3])).unwrap();
         assert!(reason.contains("waits for server.3"), "{reason}");
+    }
+
+    #[test]
+    fn the_override_lists_the_zxids_of_usable_data() {
+        for (cause, is_listed) in [("damaged", true), ("diverged", false)] {
+            let cause = format!("data_recovery{{cause=\"{cause}\"}}");
+            let survey = with_idle(without_quorum(), "recovering", &[WAITS_FOR_3, &cause]);
+            let advice = &survey.evaluate().findings[0].advice;
+            assert_eq!(advice.ends_with("server.1 is at zxid 0x1f"), is_listed);
+        }
     }
 
     #[test]

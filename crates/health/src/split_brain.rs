@@ -62,8 +62,8 @@ pub(crate) fn finding(groups: &[Vec<&MemberSample>]) -> Finding {
             groups.join(" and ")
         ),
         "check the addresses. To form one ensemble, choose the group whose data to keep, and stop the other servers. \
-         Run `zooid reset -c zoo.cfg` on those, which preserves a copy. Give all servers the same server.N lines, and \
-         restart those that changed, the kept ones first",
+         Give all servers the same server.N lines, then run `zooid reset -c zoo.cfg` on the stopped ones, which \
+         preserves a copy. Restart those that changed, the kept ones first",
     )
 }
 

@@ -6,7 +6,7 @@ use zooid_proto::members::Membership;
 
 use crate::ensemble::{EnsembleSample, MemberSample};
 use crate::metrics::Metrics;
-use crate::report::srvr_server_id;
+use crate::report::{srvr_server_id, srvr_zxid};
 
 /// Everything that was collected from an ensemble. New inputs go here, because [`EnsembleSample`] cannot gain a field.
 #[derive(Debug, Clone)]
@@ -14,6 +14,8 @@ pub struct Survey {
     sample: EnsembleSample,
     /// The metrics of the members that run without serving, by client address.
     idle: BTreeMap<String, Metrics>,
+    /// The last zxid of each of those members.
+    idle_zxids: BTreeMap<String, i64>,
     /// The membership that each member reports, by client address.
     memberships: BTreeMap<String, Membership>,
 }
@@ -24,6 +26,7 @@ impl Survey {
         Survey {
             sample,
             idle: BTreeMap::new(),
+            idle_zxids: BTreeMap::new(),
             memberships: BTreeMap::new(),
         }
     }
@@ -42,6 +45,9 @@ impl Survey {
     pub fn add_idle_response(&mut self, address: &str, response: &str) {
         let metrics = Metrics::parse(response);
         self.idle.insert(address.to_owned(), metrics);
+        if let Some(zxid) = srvr_zxid(response) {
+            self.idle_zxids.insert(address.to_owned(), zxid);
+        }
         let members = &mut self.sample.members;
         // Such a member opens no session, so its server ID may still be unknown.
         if let Some(id) = srvr_server_id(response)
@@ -66,6 +72,16 @@ impl Survey {
             Ok(report) => Some(&report.health_metrics),
             Err(_) => self.idle.get(&member.address),
         }
+    }
+
+    /// Returns the last zxid of the member at `address`, whether it serves or not.
+    pub(crate) fn zxid_at(&self, address: &str) -> Option<i64> {
+        let serving = self
+            .sample
+            .serving()
+            .find(|(one, _)| one.address == address);
+        let zxid = serving.map(|(_, report)| report.zxid);
+        zxid.or(self.idle_zxids.get(address).copied())
     }
 
     pub(crate) fn membership_of(&self, member: &MemberSample) -> Option<&Membership> {

@@ -101,7 +101,7 @@ impl Survey {
         let members: Vec<MemberVerdict> = located.chain(unlocated).collect();
         let survives_one_loss = quorum.is_available && members.iter().all(|one| one.may_stop);
 
-        let mut findings = Vec::from_iter(integrity::waiting(&integrity));
+        let mut findings = Vec::from_iter(integrity::waiting(self, &integrity));
         findings.extend(integrity::findings(&integrity, quorum.is_available));
         findings.extend(absent_members(sample, &integrity, &quorum, &members));
         match quorum.is_split {
