@@ -93,7 +93,7 @@ function Row({ member, all }: { member: Member; all: EnsembleHealth }) {
         {group >= 0 && <span class="tag">ensemble {group + 1}</span>}
       </th>
       <td data-label="Role" class={trouble ? 'wide' : undefined}>
-        <Badge level={level}>{member.role ?? (hasFault && state === 'down' ? 'not serving' : state)}</Badge>
+        <Badge level={level}>{member.role ?? (data && state === 'down' ? 'waiting' : state)}</Badge>
         {trouble && (
           <div class="why">
             <SafeText text={trouble} />
