@@ -488,6 +488,25 @@ const CHECKS = {
     await control('start', home);
     await page.getByText('This server has not responded').waitFor({ state: 'detached' });
   },
+
+  'a recovering member names the member that it waits for': async ({ open, page, home, leader }) => {
+    await open('#/');
+    await page.getByRole('heading', { name: 'Healthy' }).waitFor();
+    await control('kill', home);
+    await control('kill', leader);
+    await control('start_empty', home);
+    await page.getByText(`no quorum, waiting for server.${leader.id}.`).waitFor();
+    await page.locator('code', { hasText: `zooid recover -c zoo.cfg --lost ${leader.id}` }).waitFor();
+    const row = ({ id }) => page.getByRole('row').filter({ hasText: `#${id} ` });
+    await row(home).locator('[data-label=Data]').getByText('recovering').waitFor();
+    await row(leader).getByText('awaited').waitFor();
+    const status = async (probe) => (await fetch(`${home.url}${probe}`)).status;
+    same(await Promise.all(['livez', 'readyz', 'stopz'].map(status)), [200, 503, 503], 'its probes');
+    await control('start', leader);
+    await page.getByRole('heading', { name: 'Healthy' }).waitFor();
+    await row(home).getByText('intact').waitFor();
+    same(await page.locator('.findings li').allTextContents(), [], 'findings after the repair');
+  },
 };
 
 /** Until nothing is being read for the first time. */

@@ -19,6 +19,13 @@ PROXY_NAMES = ["zk.example.test", "unlisted.example.test"]
 """The host names of nginx. Its server accepts only the first."""
 
 
+class WipingControl(Control):
+    def do_start_empty(self, port):
+        """Starts a member on a replaced disk, without waiting until it serves."""
+        self.servers[port].wipe()
+        self.servers[port].start_as_configured()
+
+
 def start_guarded(folder):
     """Starts a server whose HTTPS port requires a client certificate. That of `operator` belongs to a super user."""
     authority = Authority(folder, "authority")
@@ -69,5 +76,5 @@ def test_console(folder, run_checks, program_args, sampled):
         member.client_port_in_line = True
         servers["members"].append({"id": member.sid, "client": member.port, "url": f"http://127.0.0.1:{member.admin_port}/"})
     command = ["node", Path(__file__).with_name("suite.mjs"), *program_args]
-    with ensemble, Control(*ensemble.members) as control:
+    with ensemble, WipingControl(*ensemble.members) as control:
         run_checks(command, control.env | {"SERVERS": json.dumps(servers), "INTEROP_SAMPLE": "1" if sampled else ""})
