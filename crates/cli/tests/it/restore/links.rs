@@ -2,6 +2,7 @@
 
 use std::fs;
 
+use rustix::process::{Pid, Signal, WaitOptions, kill_process, waitpid};
 use serde_json::{Value, json};
 use zooid_client::{Acl, Client, acl, perms};
 
@@ -423,7 +424,12 @@ async fn a_rollback_across_an_election_needs_consent() {
     let (client, target) = (source.client().await, standby.client().await);
     put(&client, "/app").await;
     let link = Link::synced(&http, &standby, "");
+    // The image is taken within the epoch, so the source is only paused.
+    let pid = Pid::from_child(&source.child);
+    kill_process(pid, Signal::STOP).expect("it runs");
+    waitpid(Some(pid), WaitOptions::UNTRACED).expect("it stops");
     let old = copy(&ensemble.data(1), &dir.path().join("old"));
+    kill_process(pid, Signal::CONT).expect("it is stopped");
     client.set("/app", "newer", None).await.expect("it exists");
     await_value(&target, "newer").await;
     drop(source);
