@@ -11,6 +11,7 @@ use zooid_store::log_reader::LogReader;
 use zooid_store::recover::LogExtent;
 use zooid_store::snapshot::{SnapshotNode, SnapshotSink, read_file};
 use zooid_store::{FileSystem, StoreError};
+use zooid_zab::mutations::RepairSafeguard;
 
 /// The length of a snapshot node without its path and data.
 const NODE_OVERHEAD_BYTES: usize = 76;
@@ -18,6 +19,17 @@ const NODE_OVERHEAD_BYTES: usize = 76;
 /// Writes the record if it has changed. Only an urgent provenance is synced.
 pub fn flush_record(shared: &ServerState) -> Result<(), StoreError> {
     shared.write_record(false)
+}
+
+/// Makes the flushed record durable. The interval between two calls bounds how far a power failure
+/// can set it back.
+pub fn sync_record(shared: &ServerState) -> Result<(), StoreError> {
+    let recorder = shared.storage.recorder.get();
+    let needs_sync = recorder.is_some_and(|recorder| recorder.needs_sync());
+    match needs_sync && RepairSafeguard::RecordSynced.applies() {
+        true => shared.write_record(true),
+        false => Ok(()),
+    }
 }
 
 /// Whether a needed file is missing or short, or [`verify_files`] has found damage.

@@ -181,6 +181,8 @@ pub(crate) struct Recorder {
 struct WrittenRecord {
     record: Record,
     image: RecordImage,
+    /// Whether the record has been updated since it was last durable.
+    is_unsynced: bool,
 }
 
 impl Recorder {
@@ -199,7 +201,11 @@ impl Recorder {
             dirs,
             mode,
             is_committing: AtomicBool::new(false),
-            written: Mutex::new(WrittenRecord { record, image }),
+            written: Mutex::new(WrittenRecord {
+                record,
+                image,
+                is_unsynced: false,
+            }),
         })
     }
 
@@ -224,7 +230,11 @@ impl Recorder {
         must_sync: bool,
     ) -> Result<(), StoreError> {
         // The values are read under this lock, so an older one never overwrites a newer one.
-        let WrittenRecord { record, image } = &mut *self.written.lock();
+        let WrittenRecord {
+            record,
+            image,
+            is_unsynced,
+        } = &mut *self.written.lock();
         let has_failed = self.is_committing.swap(true, SeqCst);
         let is_urgent = slot.take_urgent() || has_failed;
         self.is_committing.store(is_urgent, SeqCst);
@@ -236,9 +246,11 @@ impl Recorder {
             return Ok(());
         }
         *record = next;
+        *is_unsynced = true;
         if must_sync {
             self.restore_directories();
             *image = record.commit(&*self.files, &self.dirs)?;
+            *is_unsynced = false;
             self.is_committing.store(false, SeqCst);
             return Ok(());
         }
@@ -247,6 +259,11 @@ impl Recorder {
             tracing::debug!(%error, "cannot update the record");
         }
         Ok(())
+    }
+
+    /// Whether a power failure could undo an update. With `forceSync=no`, that is accepted.
+    pub(crate) fn needs_sync(&self) -> bool {
+        !self.mode.skips_sync && self.written.lock().is_unsynced
     }
 
     /// Whether the record and the epoch files have the content that this server wrote.

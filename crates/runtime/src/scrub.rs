@@ -112,6 +112,8 @@ fn keep_record(
             checked = Instant::now();
             if scrub::needs_repair(files, shared) {
                 request_repair();
+            } else if let Err(error) = scrub::sync_record(shared) {
+                tracing::debug!(%error, "cannot sync the record");
             }
         }
         // While this thread sleeps, unparking it costs the log thread no system call.

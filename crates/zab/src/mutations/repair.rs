@@ -50,6 +50,8 @@ pub enum RepairSafeguard {
     TailPreserved,
     /// Lost or damaged files are rewritten from memory (`node::disk`).
     FilesRewritten,
+    /// The record becomes durable while the server runs (`node::scrub`).
+    RecordSynced,
 }
 
 #[cfg(feature = "mutations")]
