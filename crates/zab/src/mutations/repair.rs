@@ -26,6 +26,8 @@ pub enum RepairSafeguard {
     CommitsCompared,
     /// Histories conflict if a standalone server has continued one of them.
     DetourCompared,
+    /// A member that has served alone abstains until all voters have compared their histories.
+    DetourWaits,
     /// A learner refuses to discard a transaction that it knows to be committed.
     CommittedKept,
     /// A member whose digest differs from a quorum's recovers.

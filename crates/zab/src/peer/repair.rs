@@ -258,6 +258,8 @@ impl Peer {
             Eligibility::of_recovering(sid, max_acknowledged, &present, config)
         } else if core.is_blank() && !self.data.may_found {
             self.founding_eligibility()
+        } else if own.provenance.standalone_after.is_some() {
+            self.eligibility_after_detour()
         } else {
             Eligibility::Unrestricted
         };
@@ -289,6 +291,20 @@ impl Peer {
         let voters = core.committed.voters().iter().copied();
         let awaited: Vec<Sid> = voters.filter(is_awaited).collect();
         match !awaited.is_empty() && RepairSafeguard::FoundingWaits.applies() {
+            true => Eligibility::Waiting(awaited),
+            false => Eligibility::Unrestricted,
+        }
+    }
+
+    /// Any voter may have other transactions at the zxids that this member has assigned as a
+    /// standalone server. Once this member has led, nothing would tell them apart.
+    fn eligibility_after_detour(&self) -> Eligibility {
+        let is_awaited = |&sid: &Sid| {
+            sid != self.core.params.sid && !self.related_voters().any(|it| it.0 == sid)
+        };
+        let voters = self.core.committed.voters().iter().copied();
+        let awaited: Vec<Sid> = voters.filter(is_awaited).collect();
+        match !awaited.is_empty() && RepairSafeguard::DetourWaits.applies() {
             true => Eligibility::Waiting(awaited),
             false => Eligibility::Unrestricted,
         }
@@ -345,8 +361,8 @@ impl Peer {
             });
         }
         let summary = |it: &DataReport| {
-            let recovery = it.provenance.recovery;
-            (it.is_serving, recovery, it.digests.has_mismatch())
+            let origin = (it.provenance.recovery, it.provenance.standalone_after);
+            (it.is_serving, origin, it.digests.has_mismatch())
         };
         // A member with a mismatch keeps serving until the others have reported that zxid.
         let is_awaited = (core.elections.reports.reporting()).any(|(_, it)| {

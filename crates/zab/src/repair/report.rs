@@ -75,7 +75,9 @@ impl DataReport {
     /// Whether this member as a standalone server, and a leader, have assigned the same zxid.
     fn has_detour_from(&self, other: &DataReport) -> bool {
         let start = self.provenance.standalone_after;
-        start.is_some_and(|zxid| zxid < self.position.zxid.min(other.position.zxid))
+        // A serving member may pass that zxid before its next report.
+        let has_passed = |zxid| zxid < other.position.zxid || other.is_serving;
+        start.is_some_and(|zxid| zxid < self.position.zxid && has_passed(zxid))
             && other.provenance.standalone_after != start
             && !other.provenance.is_unreplicated()
     }
