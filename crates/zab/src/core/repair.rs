@@ -32,6 +32,15 @@ impl PeerContext {
         }
     }
 
+    /// Whether no DIFF can repair the tree. After serving an empty ensemble, it may be at that
+    /// epoch's initial zxid, which is above the transactions that it lacks.
+    pub(crate) fn needs_new_tree(&self) -> bool {
+        match self.recovery() {
+            Some(RecoveryCause::Empty) => self.store.current_epoch() > 0,
+            cause => cause == Some(RecoveryCause::Diverged),
+        }
+    }
+
     /// Whether this member's data allows it to take the role for which it was elected.
     pub(crate) fn may_lead(&mut self) -> bool {
         self.recovery() != Some(RecoveryCause::Diverged)

@@ -1,6 +1,6 @@
 //! Discovery: the learner identifies itself, accepts the leader's epoch and reports its position.
 
-use zooid_proto::provenance::{Position, RecoveryCause};
+use zooid_proto::provenance::Position;
 use zooid_proto::quorum::{
     EXTENDED_PROTOCOL_VERSION, FAST_FAILOVER_PROTOCOL_VERSION, LearnerInfo, LearnerPacket,
     PROTOCOL_VERSION,
@@ -117,7 +117,7 @@ impl Learner {
         // whose histories the leader has compared with its own.
         let last_zxid = if std::mem::take(&mut core.want_snapshot) {
             -1
-        } else if core.recovery() == Some(RecoveryCause::Diverged) {
+        } else if core.needs_new_tree() {
             SNAPSHOT_POSITION
         } else if self.has_separate_restore(core) {
             // The restore skipped this epoch, so the leader finds no common point and sends a
