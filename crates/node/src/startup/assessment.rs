@@ -309,6 +309,13 @@ fn check_epochs(
             return Ok((epochs, damage));
         }
     };
+    // A flipped bit can raise `currentEpoch` beyond anything that a leader would accept.
+    let is_accepted_plausible = record.epochs.is_some() && accepted >= recorded.accepted;
+    let current = if is_accepted_plausible {
+        current.min(accepted)
+    } else {
+        current
+    };
     let current = current
         .max(recorded.current)
         .max(zxid::epoch(recovered.last_zxid.max(0)));
