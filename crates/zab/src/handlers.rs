@@ -29,6 +29,10 @@ pub(crate) const MAX_LEARNERS: usize = 1024;
 /// The highest epoch. Zxids are signed, and packets carry the epoch in 32 bits.
 pub(crate) const MAX_EPOCH: i64 = i32::MAX as i64;
 
+/// The most epochs by which a voter's `acceptedEpoch` can plausibly exceed its leader's. Each
+/// failed attempt to lead adds one.
+pub(crate) const MAX_EPOCHS_AHEAD: i64 = 1000;
+
 /// The learners of one master by connection, and the tick counter for their timeouts.
 #[derive(Debug)]
 pub(crate) struct LearnerHandlers {

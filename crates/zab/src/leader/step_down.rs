@@ -6,12 +6,9 @@ use super::{Leader, Phase, Successor};
 use crate::cause::ElectionCause;
 use crate::core::{NextRole, PeerContext};
 use crate::handler::Stage;
+use crate::handlers::MAX_EPOCHS_AHEAD;
 use crate::io::ConnId;
 use crate::java::JavaQuirk;
-
-/// The most epochs by which a voter's `acceptedEpoch` can plausibly exceed its leader's. Each
-/// failed attempt to lead adds one.
-const MAX_EPOCHS_AHEAD: i64 = 1000;
 
 /// A rejected voter reconnects within this many ticks: one tick of election backoff in Zooid, or a
 /// second or two for an election in Java.

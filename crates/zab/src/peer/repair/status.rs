@@ -4,7 +4,8 @@ use tracing::{error, info, warn};
 use zooid_proto::provenance::RecoveryCause;
 
 use super::Peer;
-use crate::repair::{DataState, DataStatus, DigestVerdict, Eligibility};
+use crate::handlers::MAX_EPOCHS_AHEAD;
+use crate::repair::{DataReport, DataState, DataStatus, DigestVerdict, Eligibility};
 
 impl Peer {
     /// What this member knows about its own data and that of the others.
@@ -57,10 +58,16 @@ impl Peer {
     fn is_foreign(&self) -> bool {
         let (core, conflicting) = (&self.core, &self.data.conflicting);
         let mut reports = core.elections.reports.reporting();
+        // No leader steps down for such an epoch, which a separate restore or a corrupt file leaves.
+        let is_far_behind = |it: &DataReport| {
+            !it.is_empty() && it.accepted_epoch < core.store.accepted_epoch() - MAX_EPOCHS_AHEAD
+        };
         !self.is_serving()
             && (self.has_withdrawn
                 || core.repair.has_refused_leader
-                || reports.any(|(sid, report)| report.is_serving && conflicting.contains(&sid))
+                || reports.any(|(sid, report)| {
+                    report.is_serving && (conflicting.contains(&sid) || is_far_behind(report))
+                })
                 || !core.elections.is_quorum(|sid| !conflicting.contains(&sid)))
     }
 
