@@ -53,6 +53,11 @@ cargo xtask sim [defaults] [--for TIME | --hours N] [--seed N] [--threads N] [--
     --run N           replays one run and prints its trace (--tail LINES)
     --shrink N        reduces a failing run to the faults that cause the failure
 
+cargo xtask sim storage [--hours N] [--seed N] [--run N]
+    adds storage faults and operator mistakes, and prints how they ended
+    --seeds N         runs N seeds of each scenario instead (--only NAME)
+    --protections off imitates a release without self-repair
+
 cargo xtask dist [--machine amd64|arm64]... [--out DIR]
     builds all release artifacts reproducibly: static binaries, images, Debian packages, wheels,
     manual pages, completions, SBOMs, checksums, in target/dist

@@ -9,9 +9,11 @@ use crate::repo;
 /// Builds and runs the simulator, and returns true if it found no failure. Accepts `--for 8h --seed N --threads N`;
 /// `--run N`, `--shrink N` and `--tail N` for a single run; and `--java` for Java members.
 /// A leading `defaults` selects only the shipped defaults, and `--hours N` limits the simulated time.
+/// A leading `storage` adds storage faults, with the options of `simulator storage`.
 pub(crate) fn sim(words: &[&str]) -> Result<bool> {
     let (command, words) = match words {
         ["defaults", rest @ ..] => ("defaults", rest),
+        ["storage", rest @ ..] => ("storage", rest),
         _ => ("ensemble", words),
     };
     let mut arguments = Vec::new();
@@ -22,7 +24,8 @@ pub(crate) fn sim(words: &[&str]) -> Result<bool> {
             }
             ["--hours", hours] => arguments.extend(["--hours".to_owned(), hours.to_owned()]),
             [
-                name @ ("--seed" | "--threads" | "--run" | "--shrink" | "--tail" | "--java"),
+                name @ ("--seed" | "--threads" | "--run" | "--shrink" | "--tail" | "--java"
+                | "--seeds" | "--only" | "--protections"),
                 value,
             ] => {
                 arguments.extend([name.to_owned(), value.to_owned()]);
@@ -30,7 +33,7 @@ pub(crate) fn sim(words: &[&str]) -> Result<bool> {
             _ => bail!("what is {}? See cargo xtask help", pair.join(" ")),
         }
     }
-    if !words.contains(&"--threads") && !words.contains(&"--run") {
+    if command != "storage" && !words.contains(&"--threads") && !words.contains(&"--run") {
         let cores = std::thread::available_parallelism().map_or(1, usize::from);
         arguments.extend(["--threads".to_owned(), cores.to_string()]);
     }

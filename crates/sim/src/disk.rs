@@ -209,6 +209,11 @@ impl FaultyFileSystem {
         self.lock_shared().disk.clone()
     }
 
+    /// Applies [`Disk::corrupt`] under a running program.
+    pub(crate) fn corrupt(&self, path: &Path, range: Range<usize>, how: BitRotKind, seed: u64) {
+        self.lock_shared().disk.corrupt(path, range, how, seed);
+    }
+
     /// Sets the faults to inject.
     pub fn set_faults(&self, faults: Faults) {
         self.lock_shared().disk.faults = faults;
@@ -455,6 +460,19 @@ impl Disk {
         self.dirs.insert(path.to_path_buf(), Arc::default());
     }
 
+    /// Renames a closed file across directories, each of which persists its change separately.
+    fn move_file(&mut self, from: &Path, to: &Path) -> io::Result<()> {
+        // A copy of the inode, because a durable unlink frees the content.
+        let content = self.inodes[&self.file(from)?].clone();
+        self.next_inode += 1;
+        self.inodes.insert(self.next_inode, content);
+        let link = DirectoryChange::Link(name(to), Entry::File(self.next_inode));
+        self.dir_of(to)?.change(link);
+        self.dir_of(from)?
+            .change(DirectoryChange::Unlink(name(from)));
+        Ok(())
+    }
+
     fn inode(&mut self, number: u64) -> &mut Inode {
         Arc::make_mut(self.inodes.entry(number).or_default())
     }
@@ -666,9 +684,11 @@ impl FileSystem for FaultyFileSystem {
     }
 
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
-        assert_eq!(from.parent(), to.parent(), "renames stay in a directory");
         let (mut shared, answer) = self.begin(Op::Rename);
         answer?;
+        if from.parent() != to.parent() {
+            return shared.disk.move_file(from, to);
+        }
         let entry = Entry::File(shared.disk.file(from)?);
         let dir = shared.disk.dir_of(from)?;
         dir.change(DirectoryChange::Rename(name(from), name(to), entry));

@@ -3,24 +3,24 @@
 #[doc(hidden)]
 pub use crate::compat::server::*;
 use crate::dice::SimRng;
-use crate::disk::FaultyFileSystem;
+use crate::disk::{FaultCounts, FaultyFileSystem};
 use crate::history::History;
 use crate::workload::Client;
 use std::fmt;
 use std::sync::Arc;
-use zooid_node::disk::{Disk, DiskStepResult as Done, SnapshotFormat};
+use zooid_node::disk::{Disk, DiskStepResult as Done};
 use zooid_node::log::{Log, SnapshotPolicy};
-use zooid_node::recover::{RecoveredTree, Recovery};
+use zooid_node::recover::RecoveredTree;
+use zooid_node::scrub;
 use zooid_node::snapshot::SnapshotTask;
+use zooid_node::startup::{self, OpenedData, Redundancy, StartupOptions};
 use zooid_node::{ClockReading, CoreRequest, LogAppend, ServerCore, ServerState, Settings};
 use zooid_store::layout::{DirLocks, ZxidFile};
 use zooid_store::log::{LogOptions, LogWriter};
 use zooid_store::purge::{MIN_RETAIN, purge, verify};
-use zooid_store::recover::{
-    RecoverOptions, RecoveryBase, RecoveryResult, recover, remove_initialize_marker,
-};
+use zooid_store::recover::RecoveryResult;
 use zooid_store::snapshot::Compression;
-use zooid_store::{DataDirs, StoreError};
+use zooid_store::{DataDirs, FileSystem, StoreError};
 use zooid_tree::TreeOptions;
 
 /// How a server is configured.
@@ -69,6 +69,13 @@ impl Options {
             container_check_interval_ms: 5000,
             ..Settings::default()
         }
+    }
+
+    fn startup(&self, seed: u64) -> StartupOptions {
+        let mut options = StartupOptions::new(Redundancy::Standalone, seed);
+        options.recover.trust_empty = self.trust_empty;
+        options.format.compression = self.compression;
+        options
     }
 
     /// The matching tree options.
@@ -133,7 +140,7 @@ pub enum Step {
     Snapshot(usize),
     /// Old files are purged.
     Purge,
-    /// The core runs its timed work.
+    /// The core runs its timed work, the record is written, and the files are scrubbed.
     Tick,
 }
 
@@ -147,29 +154,34 @@ pub struct RecoveredServer {
 
 /// Recovers a data directory as a starting server does.
 pub fn open(files: &FaultyFileSystem, options: &Options) -> Result<RecoveredServer, String> {
-    let dirs = &options.dirs;
-    let locks = dirs.open(files, true).map_err(|error| error.to_string())?;
-    dirs.remove_unfinished(files)
-        .map_err(|error| error.to_string())?;
-    let opened = load(files, options);
-    drop(locks);
-    opened
+    // Startup keeps only the tree, so the details of its recovery come from a read-only pass.
+    let (settings, startup) = (options.settings(), options.startup(files.ops()));
+    let found = startup::assess(files, &options.dirs, &settings, &startup, &mut |_| {});
+    let now = ClockReading {
+        mono_ms: 0,
+        wall_ms: 0,
+    };
+    let (opened, _) = start_up(files, &options.dirs, &settings, &startup, now)?;
+    Ok(RecoveredServer {
+        recovered: opened.recovered,
+        tree: found.map_err(|error| error.to_string())?.tree,
+    })
 }
 
-fn load(files: &FaultyFileSystem, options: &Options) -> Result<RecoveredServer, String> {
-    let recovery_options = RecoverOptions {
-        max_payload: i32::MAX as usize,
-        trust_empty: options.trust_empty,
-        ..RecoverOptions::default()
-    };
-    let mut recovery = Recovery::new(&options.settings(), |_| {});
-    let recovered = recover(files, &options.dirs, &recovery_options, &mut recovery)
+/// Locks the directories and runs the real server's startup.
+pub(crate) fn start_up(
+    files: &FaultyFileSystem,
+    dirs: &DataDirs,
+    settings: &Settings,
+    options: &StartupOptions,
+    now: ClockReading,
+) -> Result<(OpenedData, DirLocks), String> {
+    let files: Arc<dyn FileSystem> = Arc::new(files.clone());
+    let locks = dirs
+        .open(&*files, true)
         .map_err(|error| error.to_string())?;
-    let tree = recovery.finish().map_err(|error| error.to_string())?;
-    recovered
-        .repair_directory(files, &options.dirs)
-        .map_err(|error| error.to_string())?;
-    Ok(RecoveredServer { recovered, tree })
+    let opened = startup::open(&files, dirs, settings, options, &mut |_| {}, || now);
+    Ok((opened.map_err(|error| error.to_string())?, locks))
 }
 
 impl Server {
@@ -191,13 +203,9 @@ impl Server {
         seed: u64,
         now: ClockReading,
     ) -> Result<Server, String> {
-        let text = |error: StoreError| error.to_string();
-        let dirs = &options.dirs;
-        let locks = dirs.open(&files, true).map_err(text)?;
-        dirs.remove_unfinished(&files).map_err(text)?;
-        let RecoveredServer { recovered, tree } = load(&files, options)?;
-        let shared = Arc::new(ServerState::new(options.settings(), tree.tree, now));
-        shared.backlog.record_recovery(&recovered);
+        let (dirs, startup) = (&options.dirs, options.startup(seed));
+        let (opened, locks) = start_up(&files, dirs, &options.settings(), &startup, now)?;
+        let (shared, recovered) = (opened.shared, opened.recovered);
         let mut writer = LogWriter::new(
             Arc::new(files.clone()),
             dirs.log_dir(),
@@ -211,23 +219,19 @@ impl Server {
         if tuning.proportional_snapshots {
             rule = rule.proportional(shared.backlog.clone());
         }
-        let format = SnapshotFormat {
-            compression: options.compression,
-            last_zxid_section: true,
-        };
         let disk = Disk::new(
             Arc::new(files.clone()),
             dirs.clone(),
             shared.clone(),
             Log::new(writer, rule),
-            format,
+            startup.format,
         );
         let mut server = Server {
             core: ServerCore::new(shared.clone(), now),
             disk,
             durable: None,
             snapshot: None,
-            written: Vec::new(),
+            written: Vec::from_iter(opened.snapshot),
             client: Client::new(seed),
             counts: ServerCounters::default(),
             _locks: locks,
@@ -235,13 +239,7 @@ impl Server {
             options: options.clone(),
             shared,
         };
-        if matches!(recovered.base, RecoveryBase::New) {
-            let mut task = server.begin_snapshot().map_err(text)?;
-            while task.step(&server.shared, 256).map_err(text)? {}
-            let file = task.finish(&server.shared, true).map_err(text)?;
-            server.written.push(file);
-            remove_initialize_marker(&server.files, dirs).map_err(text)?;
-        } else if recovered.log.entries > 0 {
+        if recovered.log.entries > 0 {
             server.snapshot = server.begin_snapshot().ok();
         }
         Ok(server)
@@ -263,7 +261,10 @@ impl Server {
                 while self.core.advance() {}
                 self.core.take_woken();
             }
-            Step::Tick => self.core.tick(now),
+            Step::Tick => {
+                self.core.tick(now);
+                self.scrub();
+            }
             Step::Log => {
                 self.log_step()?;
             }
@@ -387,6 +388,17 @@ impl Server {
             }
             Err(_) => self.counts.failed_snapshots += 1,
         }
+    }
+
+    fn scrub(&mut self) {
+        // As in the runtime, a failed write leaves the older record, which is still true.
+        let _ = scrub::sync_record(&self.shared).and_then(|()| scrub::flush_record(&self.shared));
+        scrub::verify_files(&self.files, &self.shared, &mut |_| true);
+        let is_intact = self.files.fault_counts() == FaultCounts::default();
+        assert!(
+            !is_intact || !scrub::needs_repair(&self.files, &self.shared),
+            "R6: the scrubber rejects intact files"
+        );
     }
 
     fn purge(&mut self) {

@@ -71,6 +71,27 @@ impl Client {
         }))
     }
 
+    /// Like [`Client::next`], but any write creates the empty node `path`.
+    pub(crate) fn next_create(
+        &mut self,
+        shared: &Arc<ServerState>,
+        path: &str,
+        now: ClockReading,
+    ) -> CoreRequest {
+        let mut request = self.next(shared, now);
+        if let CoreRequest::Write(write) = &mut request {
+            let create = CreateRequest {
+                path: Some(path.into()),
+                data: None,
+                acl: self.acl(),
+                flags: create_mode::PERSISTENT,
+            };
+            (write.op, write.body) = (OpCode::Create, Vec::new());
+            create.write(&mut Writer::for_network(&mut write.body));
+        }
+        request
+    }
+
     fn request(&mut self) -> (OpCode, Vec<u8>) {
         let mut body = Vec::new();
         let to = &mut Writer::for_network(&mut body);

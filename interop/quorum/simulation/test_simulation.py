@@ -17,3 +17,12 @@ def test_random_faults(pytestconfig, rounds, sampled):
         *("ensemble", "--runs", getenv("RUNS") or runs, "--for", getenv("FOR") or 0, "--upto", getenv("UPTO") or runs),
         *("--seed", (getenv("SEED") or 1) if seed is None else seed, "--threads", getenv("THREADS") or 2),
     )
+
+
+def test_storage_scenarios(sampled):
+    simulate("storage", "--seeds", 1 if sampled else 20)
+
+
+def test_random_storage_faults(pytestconfig, sampled):
+    seed = pytestconfig.getoption("seed")
+    simulate("storage", "--hours", 3 if sampled else 200, "--seed", (getenv("SEED") or 1) if seed is None else seed)

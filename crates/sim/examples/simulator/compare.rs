@@ -12,7 +12,7 @@
 use std::path::Path;
 use std::process::{Command, ExitCode};
 
-use crate::mutations::on_all_processors;
+use crate::parallel::on_all_processors;
 
 pub(crate) fn main(args: impl Iterator<Item = String>) -> ExitCode {
     let args: Vec<String> = args.collect();

@@ -9,7 +9,7 @@ use zooid_sim::ensemble::failover::FAILOVER_SCENARIOS;
 use zooid_sim::ensemble::run::run_with;
 use zooid_sim::ensemble::world::SimulationStats;
 
-use crate::mutations::on_all_processors;
+use crate::parallel::on_all_processors;
 
 /// The number of failures that are printed for each scenario.
 const MAX_PRINTED_FAILURES: usize = 3;

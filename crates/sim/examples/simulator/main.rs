@@ -6,7 +6,11 @@ mod crash_points;
 mod ensemble;
 mod failover;
 mod mutations;
+mod parallel;
 mod parity;
+#[cfg(feature = "mutations")]
+mod repair_mutations;
+mod storage;
 
 use std::process::ExitCode;
 
@@ -20,12 +24,15 @@ fn main() -> ExitCode {
         Some("ensemble") => ensemble::main(args, false),
         Some("defaults") => ensemble::main(args, true),
         Some("failover") => failover::main(args),
+        Some("storage") => storage::main(args),
         Some("compare") => compare::main(args),
         Some("parity") => parity::main(args),
         Some("mutations") => mutations::main(args),
         Some("crash-points") => crash_points::main(args),
         _ => {
-            eprintln!("simulator ensemble|defaults|failover|parity|compare|mutations|crash-points");
+            eprintln!(
+                "simulator ensemble|defaults|storage|failover|parity|compare|mutations|crash-points"
+            );
             ExitCode::from(2)
         }
     }

@@ -1,13 +1,15 @@
 //! Takes the guards of the protocol away one by one, and counts the seeds until that is found.
 //!
 //! `simulator mutations [--seeds N]`: at most N seeds for each guard (2000). Needs the feature `mutations`.
+//! `--only NAME` selects guards by name, and `--only repair` the rules of self-repair.
 
 use std::process::ExitCode;
-use std::sync::atomic::{AtomicUsize, Ordering};
 
 use zooid_sim::ensemble::failover::failover_scenario;
 use zooid_sim::ensemble::scenarios::{SCENARIOS, Safeguard, WATCHED, scenario};
 use zooid_sim::ensemble::world::SimulationStats;
+
+use crate::parallel::on_all_processors;
 
 pub(crate) fn main(mut args: impl Iterator<Item = String>) -> ExitCode {
     let mut seeds = 2000;
@@ -50,7 +52,12 @@ pub(crate) fn main(mut args: impl Iterator<Item = String>) -> ExitCode {
             }
         }
     }
-    let passed = (watched.len() + SCENARIOS.len()).saturating_sub(missed);
+    #[cfg(feature = "mutations")]
+    let detected = crate::repair_mutations::detect(&only, seeds);
+    #[cfg(not(feature = "mutations"))]
+    let detected: [bool; 0] = [];
+    missed += detected.iter().filter(|is_detected| !**is_detected).count();
+    let passed = (watched.len() + detected.len() + SCENARIOS.len()).saturating_sub(missed);
     println!("{passed} passed, {missed} failed");
     ExitCode::from(u8::from(missed > 0))
 }
@@ -139,36 +146,4 @@ fn scenarios() -> usize {
         failed += usize::from(!failures.is_empty());
     }
     failed
-}
-
-/// Runs the jobs, as many at a time as there are processors; what they return, in their order.
-#[expect(
-    clippy::disallowed_methods,
-    reason = "each run is in one thread and repeatable"
-)]
-pub(crate) fn on_all_processors<J: Sync, R: Send>(
-    jobs: &[J],
-    run: impl Fn(&J) -> R + Sync,
-) -> Vec<R> {
-    let next = AtomicUsize::new(0);
-    let worker = || {
-        let mut done = Vec::new();
-        loop {
-            let at = next.fetch_add(1, Ordering::Relaxed);
-            let Some(job) = jobs.get(at) else {
-                return done;
-            };
-            done.push((at, run(job)));
-        }
-    };
-    let workers = std::thread::available_parallelism().map_or(1, usize::from);
-    let mut done: Vec<(usize, R)> = std::thread::scope(|scope| {
-        let running: Vec<_> = (0..workers).map(|_| scope.spawn(worker)).collect();
-        let ended = running.into_iter();
-        ended
-            .flat_map(|worker| worker.join().expect("a run tells its panics"))
-            .collect()
-    });
-    done.sort_by_key(|(at, _)| *at);
-    done.into_iter().map(|(_, result)| result).collect()
 }

@@ -7,7 +7,7 @@ use std::process::ExitCode;
 
 use zooid_sim::ensemble::parity::DISTURBANCES;
 
-use crate::mutations::on_all_processors;
+use crate::parallel::on_all_processors;
 
 /// The number of failures that are printed for each disturbance.
 const MAX_PRINTED_FAILURES: usize = 3;

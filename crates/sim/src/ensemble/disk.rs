@@ -4,30 +4,27 @@
 use std::collections::VecDeque;
 use std::sync::Arc;
 
-use zooid_node::disk::{Disk as Worker, DiskJob, DiskStepResult, SnapshotFormat, load_epochs};
+use zooid_node::disk::{Disk as Worker, DiskJob, DiskStepResult, SnapshotFormat};
 use zooid_node::log::{Log, SnapshotPolicy};
-use zooid_node::recover::{CommittedLogTail, Recovery};
 use zooid_node::snapshot::SnapshotTask;
+use zooid_node::startup::StartupOptions;
 use zooid_node::transfer::IncomingSnapshot;
-use zooid_node::{ServerState, Settings};
-use zooid_store::epochs::{self, Epochs};
+use zooid_node::{ClockReading, ServerState, Settings};
 use zooid_store::layout::{DirLocks, ZxidFile};
 use zooid_store::log::{LogOptions, LogWriter};
 use zooid_store::purge::{MIN_RETAIN, purge, verify};
-use zooid_store::recover::{RecoverOptions, RecoveryBase, recover};
 use zooid_store::snapshot::Compression;
-use zooid_store::truncate::finish_emptying;
 use zooid_store::{DataDirs, StoreError};
-use zooid_tree::Tree;
 use zooid_zab::{DiskOp, DiskOpId};
 
 use super::durable_state::DurableState;
 use super::history::{EMPTY, Histories, HistoryId};
 use super::plan::DriverGuarantee;
+use super::volume::{FileContent, Volume};
 #[doc(hidden)]
 pub use crate::compat::ensemble_disk::*;
 use crate::dice::hash;
-use crate::disk::{Crash, Disk as RawDisk, Faults, FaultyFileSystem, Op};
+use crate::disk::{Crash, Faults, FaultyFileSystem, Op};
 
 /// A member's disk, which outlives its processes.
 pub struct Disk {
@@ -43,10 +40,9 @@ pub struct Disk {
     pub next_config: Option<String>,
     /// The histories that the last crash may have left.
     pub possible: Vec<HistoryId>,
-    /// Whether an operation has failed. No further one runs until the server restarts.
-    is_broken: bool,
-    pub(super) files: FaultyFileSystem,
-    pub(super) dirs: DataDirs,
+    /// Set by a failed operation or a clean stop. No further one runs until the server restarts.
+    is_closed: bool,
+    pub(super) volume: Volume,
     breaks: Option<DriverGuarantee>,
 }
 
@@ -82,17 +78,6 @@ pub struct CompletedDiskOps {
     pub snapshot_due: bool,
 }
 
-/// The result of recovery at startup.
-pub(super) struct RecoveredMember {
-    pub(super) tree: Tree,
-    pub(super) tail: CommittedLogTail,
-    pub(super) last_zxid: i64,
-    pub(super) is_new: bool,
-    pub(super) has_lost_data: bool,
-    pub(super) epochs: Epochs,
-    pub(super) locks: DirLocks,
-}
-
 /// The storage of a running server, including its snapshots.
 pub(super) struct OpenStorage {
     worker: Worker,
@@ -122,45 +107,27 @@ impl Disk {
             config: config.to_owned(),
             next_config: None,
             possible: vec![EMPTY],
-            is_broken: false,
-            files: FaultyFileSystem::new(RawDisk::new(seed, [])),
-            dirs: DataDirs::new("/data", None),
+            is_closed: false,
+            volume: Volume::empty(seed, seed.is_multiple_of(2)),
+
             breaks,
         }
     }
 
-    /// Recovers in the same order as a real server. The last `entries` log entries are retained for
-    /// learners.
-    pub(super) fn open(
-        &self,
+    /// Runs a start until the machine loses power at a random step of it.
+    pub(super) fn interrupt_start(
+        &mut self,
         settings: &Settings,
-        entries: usize,
-    ) -> Result<RecoveredMember, String> {
-        let text = |error: StoreError| error.to_string();
-        let (files, dirs) = (&self.files, &self.dirs);
-        let locks = dirs.open(files, true).map_err(text)?;
-        finish_emptying(files, dirs).map_err(text)?;
-        let mut recovery = Recovery::new(settings, |_| {});
-        recovery.retain_tail(entries, 1 << 20);
-        let options = RecoverOptions {
-            max_payload: i32::MAX as usize,
-            ..RecoverOptions::default()
-        };
-        let recovered = recover(files, dirs, &options, &mut recovery).map_err(text)?;
-        let found = recovery.finish().map_err(|error| error.to_string())?;
-        recovered.repair_directory(files, dirs).map_err(text)?;
-        dirs.remove_unfinished(files).map_err(text)?;
-        let is_new = matches!(recovered.base, RecoveryBase::New);
-        let has_lost_data = epochs::has_lost_data(files, &dirs.snap_dir(), is_new);
-        Ok(RecoveredMember {
-            tree: found.tree,
-            tail: found.tail,
-            last_zxid: recovered.last_zxid,
-            is_new,
-            has_lost_data: has_lost_data.map_err(text)?,
-            epochs: load_epochs(files, dirs, recovered.last_zxid).map_err(text)?,
-            locks,
-        })
+        options: &StartupOptions,
+        now: ClockReading,
+    ) {
+        self.volume.files.record();
+        // The next start reports any error.
+        let _ = self.volume.open(settings, options, now);
+        let steps = self.volume.files.take_boundaries();
+        let step = &steps[hash(options.seed, 3, 0) as usize % steps.len()];
+        self.volume.files = FaultyFileSystem::new(step.crash(Crash::Power(options.seed)));
+        self.volume.dirs = self.volume.reopened_dirs();
     }
 
     /// Starts the storage of a server that has recovered.
@@ -172,19 +139,19 @@ impl Disk {
         seed: u64,
         locks: DirLocks,
     ) -> OpenStorage {
-        let files = Arc::new(self.files.clone());
+        let files = Arc::new(self.volume.files.clone());
         let options = LogOptions {
             pre_alloc: 1024,
             ..LogOptions::default()
         };
-        let dir = self.dirs.log_dir();
+        let dir = self.volume.dirs.log_dir();
         let writer = LogWriter::new(files.clone(), dir, options, Some(last_zxid));
         let log = Log::new(writer, SnapshotPolicy::new(snapshot_every, None, seed));
         let format = SnapshotFormat {
             compression: Compression::Plain,
             last_zxid_section: true,
         };
-        let dirs = self.dirs.clone();
+        let dirs = self.volume.dirs.clone();
         OpenStorage {
             worker: Worker::new(files.clone(), dirs.clone(), shared.clone(), log, format),
             files,
@@ -220,6 +187,15 @@ impl Disk {
         done_us
     }
 
+    /// The current history and files, if the next operation may remove transactions.
+    pub(super) fn removable(&self) -> Option<(HistoryId, Vec<FileContent>)> {
+        let removes = matches!(
+            self.pending.front()?.op,
+            DiskOp::Truncate { .. } | DiskOp::InstallSnapshot { .. }
+        );
+        removes.then(|| (self.said.chain, self.volume.live_contents()))
+    }
+
     /// Executes the next due batch of appends, or one other operation. An error stops the server,
     /// and carries the downtime in µs.
     pub(super) fn work(
@@ -233,6 +209,9 @@ impl Disk {
             .front()
             .filter(|first| first.done_us <= now_us)?;
         let Some(lasts_us) = first.fails else {
+            if self.volume.is_damaged && !matches!(first.op, DiskOp::Append(_)) {
+                return Some(self.next_or_exit(disk, histories, None, 0));
+            }
             let done = self.next(disk, None);
             return Some(Ok(
                 done.unwrap_or_else(|error| panic!("the disk is good: {error}"))
@@ -256,11 +235,22 @@ impl Disk {
             DiskOp::Append(_) => &FAILING_OPS[..2],
             _ => &FAILING_OPS,
         };
-        let refused = refused[hash(lasts_us, 1, self.files.ops()) as usize % refused.len()];
+        let refused = refused[hash(lasts_us, 1, self.volume.files.ops()) as usize % refused.len()];
+        Some(self.next_or_exit(disk, histories, Some(refused), lasts_us))
+    }
+
+    /// Executes a batch that may fail, in which case the server is down for `lasts_us`.
+    fn next_or_exit(
+        &mut self,
+        disk: &mut OpenStorage,
+        histories: &mut Histories,
+        refused: Option<Op>,
+        lasts_us: u64,
+    ) -> Result<CompletedDiskOps, u64> {
         self.record_possible_histories(histories);
-        let done = self.next(disk, Some(refused));
-        self.is_broken = done.is_err();
-        Some(done.map_err(|_| lasts_us))
+        let done = self.next(disk, refused);
+        self.is_closed = done.is_err();
+        done.map_err(|_| lasts_us)
     }
 
     /// Executes the next batch. The first file operation of the kind `refused` fails.
@@ -272,7 +262,7 @@ impl Disk {
         let first = self.pending.front().expect("a disk operation is pending");
         let (token, done_us) = (first.token, first.done_us);
         let together = matches!(first.op, DiskOp::Append(_));
-        self.files.set_faults(Faults {
+        self.volume.files.set_faults(Faults {
             fails: refused.map(|refused| (refused, 0)),
             ignores: self.ignored(&first.op),
             ..Faults::default()
@@ -309,7 +299,7 @@ impl Disk {
                 | DiskStepResult::Closed(_) => {}
             }
         }
-        self.files.set_faults(Faults::default());
+        self.volume.files.set_faults(Faults::default());
         Ok(done)
     }
 
@@ -343,6 +333,20 @@ impl Disk {
         }
     }
 
+    /// Completes the queued operations, and records a clean stop.
+    pub(super) fn close(
+        &mut self,
+        disk: &mut OpenStorage,
+        histories: &mut Histories,
+    ) -> Result<(), StoreError> {
+        self.record_possible_histories(histories);
+        self.is_closed = true;
+        while !self.pending.is_empty() {
+            self.next(disk, None)?;
+        }
+        disk.worker.close()
+    }
+
     /// Simulates a crash. A random prefix of the queued operations completes, and the next one
     /// stops at a random step. On a power failure, any unsynced data may be lost as well. Returns
     /// `true` if some queued operation was not in that prefix.
@@ -353,12 +357,12 @@ impl Disk {
         power: bool,
         choice: u64,
     ) -> bool {
-        if self.is_broken {
+        if self.is_closed {
             self.pending.clear();
         } else {
             self.record_possible_histories(histories);
         }
-        self.is_broken = false;
+        self.is_closed = false;
         let all = self.pending.len();
         let kept = match choice % 4 {
             0 => 0,
@@ -366,13 +370,13 @@ impl Disk {
             _ => hash(choice, 1, 0) as usize % (all + 1),
         };
         while self.pending.len() > all - kept && self.next(disk, None).is_ok() {}
-        let mut raw = self.files.disk();
+        let mut raw = self.volume.files.disk();
         if !self.pending.is_empty() {
-            self.files.record();
+            self.volume.files.record();
             // The result is irrelevant, because the process is dead.
             let _ = self.next(disk, None);
-            let mut steps = self.files.take_boundaries();
-            steps.push(self.files.disk());
+            let mut steps = self.volume.files.take_boundaries();
+            steps.push(self.volume.files.disk());
             raw = steps.swap_remove(hash(choice, 2, 0) as usize % steps.len());
         }
         self.pending.clear();
@@ -383,7 +387,8 @@ impl Disk {
             (true, 1) => Crash::PowerAllKept,
             (true, _) => Crash::Power(choice),
         };
-        self.files = FaultyFileSystem::new(raw.crash(how));
+        self.volume.files = FaultyFileSystem::new(raw.crash(how));
+        self.volume.dirs = self.volume.reopened_dirs();
         kept < all
     }
 
@@ -409,6 +414,10 @@ impl Disk {
 }
 
 impl OpenStorage {
+    pub(super) fn repair_files(&mut self) -> Result<Option<i64>, StoreError> {
+        self.worker.repair_files()
+    }
+
     /// Writes a complete snapshot in one step.
     pub(super) fn snapshot(&mut self) -> Result<(), StoreError> {
         while self.snapshot_step()? {}

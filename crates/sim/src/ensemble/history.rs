@@ -4,12 +4,16 @@
 //! The digest in a history's last transaction identifies its data tree, so a tree recovered from
 //! disk or received from a leader can be mapped back to its history.
 
+use std::collections::BTreeMap;
+
 use foldhash::fast::FixedState;
 use hashbrown::HashMap;
 use zooid_proto::txn::LogEntry;
+use zooid_proto::zxid::counter;
 use zooid_tree::{Tree, TreeOptions};
 use zooid_zab::Proposal;
 
+use super::divergence::correct_digest;
 #[doc(hidden)]
 pub use crate::compat::ensemble_history::*;
 use crate::dice::hash;
@@ -20,12 +24,14 @@ pub type HistoryId = u64;
 /// The history without any transaction.
 pub const EMPTY: HistoryId = 0;
 
-#[derive(Debug, Clone, Copy)]
+#[derive(Debug)]
 struct HistoryEntry {
     before: HistoryId,
-    zxid: i64,
+    txn: Proposal,
     length: u64,
     digest: i64,
+    /// Whether the last digest that was logged up to here is wrong.
+    is_misstated: bool,
 }
 
 /// All histories of a run.
@@ -34,6 +40,8 @@ pub struct Histories {
     links: HashMap<HistoryId, HistoryEntry, FixedState>,
     /// Histories by last zxid and tree digest.
     states: HashMap<(i64, i64), HistoryId, FixedState>,
+    /// The tree digests that transactions do not state correctly, by the digest of their bytes.
+    overrides: BTreeMap<u64, i64>,
     /// The digest of a new tree.
     new: i64,
 }
@@ -46,6 +54,7 @@ impl Default for Histories {
         Histories {
             links: HashMap::with_hasher(FixedState::with_seed(1)),
             states,
+            overrides: BTreeMap::new(),
             new,
         }
     }
@@ -60,13 +69,15 @@ impl Histories {
         }
         // A rejected write changes nothing and has no digest.
         let entry = LogEntry::decode(&txn.bytes).ok();
-        let made = entry.and_then(|entry| entry.digest);
-        let digest = made.map_or(self.digest(before), |digest| digest.tree_digest);
+        let logged = entry.and_then(|entry| Some(entry.digest?.tree_digest));
+        let made = self.overrides.get(&digest(&txn.bytes)).copied().or(logged);
+        let digest = made.unwrap_or(self.digest(before));
         let link = HistoryEntry {
             before,
-            zxid: txn.zxid,
+            txn: txn.clone(),
             length: self.length(before) + 1,
             digest,
+            is_misstated: logged.map_or(self.is_misstated(before), |logged| logged != digest),
         };
         self.links.insert(chain, link);
         self.states.entry((txn.zxid, digest)).or_insert(chain);
@@ -80,8 +91,25 @@ impl Histories {
 
     /// The history that produced a tree, if any server had it.
     pub fn of_tree(&self, tree: &Tree) -> Option<HistoryId> {
-        let state = (tree.last_processed_zxid(), tree.digest());
+        let state = (tree.last_processed_zxid(), correct_digest(tree));
         self.states.get(&state).copied()
+    }
+
+    /// Whether `tree` can be the result of a history.
+    pub(crate) fn produces(&self, chain: HistoryId, tree: &Tree) -> bool {
+        let zxid = tree.last_processed_zxid();
+        (self.last(chain) == zxid || counter(zxid) == 0)
+            && self.digest(chain) == correct_digest(tree)
+    }
+
+    /// Whether a diverged leader wrote the last digest in a history.
+    pub(crate) fn is_misstated(&self, chain: HistoryId) -> bool {
+        self.links.get(&chain).is_some_and(|link| link.is_misstated)
+    }
+
+    /// Sets the tree digest after a transaction, before any history contains it.
+    pub(crate) fn override_digest(&mut self, txn: &Proposal, tree_digest: i64) {
+        self.overrides.insert(digest(&txn.bytes), tree_digest);
     }
 
     /// Also registers a history's tree under `zxid`, the initial zxid of a new epoch.
@@ -102,7 +130,7 @@ impl Histories {
 
     /// The last zxid of a history, or 0 if it is empty.
     pub fn last(&self, chain: HistoryId) -> i64 {
-        self.links.get(&chain).map_or(0, |link| link.zxid)
+        self.links.get(&chain).map_or(0, |link| link.txn.zxid)
     }
 
     /// The first `length` transactions of a history.
@@ -118,7 +146,7 @@ impl Histories {
     /// The transactions of a history up to `zxid`.
     pub fn upto(&self, mut chain: HistoryId, zxid: i64) -> HistoryId {
         while let Some(link) = self.links.get(&chain)
-            && link.zxid > zxid
+            && link.txn.zxid > zxid
         {
             chain = link.before;
         }
@@ -126,14 +154,32 @@ impl Histories {
     }
 
     /// The zxids that `chain` has after its prefix `prefix`, oldest first.
-    pub fn zxids_after(&self, mut chain: HistoryId, prefix: HistoryId) -> Vec<i64> {
-        let mut zxids = Vec::new();
+    pub fn zxids_after(&self, chain: HistoryId, prefix: HistoryId) -> Vec<i64> {
+        self.txns_after(chain, prefix)
+            .iter()
+            .map(|txn| txn.zxid)
+            .collect()
+    }
+
+    /// The transactions that `chain` has after its prefix `prefix`, oldest first.
+    pub(crate) fn txns_after(&self, mut chain: HistoryId, prefix: HistoryId) -> Vec<Proposal> {
+        let mut txns = Vec::new();
         while let Some(link) = self.links.get(&chain).filter(|_| chain != prefix) {
-            zxids.push(link.zxid);
+            txns.push(link.txn.clone());
             chain = link.before;
         }
-        zxids.reverse();
-        zxids
+        txns.reverse();
+        txns
+    }
+
+    /// The longest history with which both begin.
+    pub(crate) fn common_prefix(&self, one: HistoryId, other: HistoryId) -> HistoryId {
+        let mut one = self.prefix(one, self.length(other));
+        let mut other = self.prefix(other, self.length(one));
+        while one != other {
+            (one, other) = (self.links[&one].before, self.links[&other].before);
+        }
+        one
     }
 
     /// Whether `chain` begins with all of `prefix`.
@@ -147,7 +193,7 @@ impl Histories {
         while let Some(link) = self.links.get(&chain)
             && zxids.len() < count
         {
-            zxids.push(format!("{:x}", link.zxid));
+            zxids.push(format!("{:x}", link.txn.zxid));
             chain = link.before;
         }
         if chain != EMPTY {

@@ -8,11 +8,14 @@
 //! - [`check`]: the invariants
 //! - [`run`]: runs a plan, and shrinks a failing one
 //! - [`scenarios`] and [`failover`]: runs that target one rule of the protocol or of fast failover
+//! - [`storage`]: runs with storage faults and operator mistakes
 //! - [`parity`]: compares a run with the same run without fast failover
 
 pub mod check;
 pub mod disk;
+mod divergence;
 mod durable_state;
+mod episode;
 pub mod failover;
 pub mod history;
 pub mod parity;
@@ -20,4 +23,6 @@ pub mod plan;
 pub mod profile;
 pub mod run;
 pub mod scenarios;
+pub mod storage;
+mod volume;
 pub mod world;

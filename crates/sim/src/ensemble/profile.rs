@@ -7,6 +7,7 @@ use zooid_node::Settings;
 use zooid_proto::members::Membership;
 
 use super::check::quorum::is_quorum;
+use super::episode::Episode;
 use super::plan::Plan;
 use crate::dice::SimRng;
 
@@ -57,6 +58,12 @@ pub struct Profile {
     pub(crate) memory_shortages: Vec<Range<u64>>,
     /// The size of the data of an ordinary `setData`, beyond its ID.
     pub(crate) padding_bytes: usize,
+    /// The Zooid servers whose bit is set have self-repair. The others behave like a release.
+    pub(crate) self_repair: u64,
+    /// The storage episodes that have not begun, in order.
+    pub(crate) episodes: Vec<Episode>,
+    /// The wall-clock time at the start of the simulation, ms.
+    pub(crate) start_wall_ms: i64,
 }
 
 /// The value of [`Profile::fast_failover`] that selects every server.
@@ -112,6 +119,9 @@ impl Profile {
             slow_disk_us: None,
             memory_shortages: Vec::new(),
             padding_bytes: 0,
+            self_repair: ALL_SERVERS,
+            episodes: Vec::new(),
+            start_wall_ms: 1_700_000_000_000,
             client_delay_us: dice.of(&[0, 0, 500, 40_000]),
             sweep_interval_ms: plan.tick_ms as i64 * dice.of(&[1, 5, 30]),
             oversized_requests: (0..dice.of(&[0, 0, 1, 4]))

@@ -1,14 +1,18 @@
 //! The discrete-event simulation: a clock and one queue of events, processed in order.
 
 mod clients;
+mod condition;
 mod connections;
+mod episodes;
 mod expiry;
 pub(super) mod incidents;
 mod invariants;
 mod net;
+mod repair;
 mod replies;
 mod requests;
 mod resends;
+mod scrub;
 mod server;
 mod stats;
 mod tls;
@@ -29,9 +33,11 @@ use super::profile::Profile;
 pub use crate::compat::ensemble_world::*;
 use crate::dice::hash;
 use clients::Client;
+use episodes::ActiveEpisode;
 use expiry::ExpiryChecker;
 use incidents::Incidents;
 use net::Net;
+use repair::Succession;
 use resends::SentWrites;
 use server::{Server, led_epoch};
 use zooid_proto::members::Membership;
@@ -77,10 +83,16 @@ enum Event {
     ClientsDie,
     /// An operator moves the leadership.
     Transfer,
+    /// A storage episode takes its next step.
+    Episode,
     /// The fault phase ends.
     Calm,
     /// A server writes a part of a snapshot.
     Snapshot(usize, u64),
+    /// A server writes its record.
+    Record(usize, u64),
+    /// A server checks its files.
+    Scrub(usize, u64),
     /// Clients stop sending new requests.
     Quiet,
     /// The run ends.
@@ -150,6 +162,11 @@ pub struct Simulation {
     pub(super) incidents: Incidents,
     expiry: ExpiryChecker,
     sent_writes: SentWrites,
+    episode: Option<ActiveEpisode>,
+    /// Set from the moment that the served history is given up until another one is established.
+    succession: Option<Succession>,
+    /// When the last effect of the plan's faults so far ends, µs.
+    disturbed_until_us: u64,
     /// The broadcast transactions that are not committed, by zxid.
     uncommitted: BTreeMap<i64, Proposal>,
     /// The ID of the newest client request.
@@ -241,6 +258,9 @@ impl Simulation {
             incidents: Incidents::default(),
             expiry: ExpiryChecker::default(),
             sent_writes: SentWrites::default(),
+            episode: None,
+            succession: None,
+            disturbed_until_us: 0,
             uncommitted: BTreeMap::new(),
             requests: 0,
             reconfig_requests: BTreeMap::new(),
@@ -280,6 +300,9 @@ impl Simulation {
         }
         if let Some(at_us) = world.profile.clients_die_us {
             world.at(at_us, Event::ClientsDie);
+        }
+        if let Some(first) = world.profile.episodes.first() {
+            world.at(first.at_us, Event::Episode);
         }
         let calm = world.plan.storm_us;
         world.at(calm, Event::Calm);
@@ -333,12 +356,20 @@ impl Simulation {
                 self.snapshot(s, choice);
             }
             Event::Sockets(s, life) if lives(self, s, life) => self.sockets_due(s),
-            Event::Disk(..) | Event::Snapshot(..) | Event::Sockets(..) => {}
+            Event::Record(s, life) if lives(self, s, life) => self.write_record(s),
+            Event::Scrub(s, life) if lives(self, s, life) => self.scrub(s),
+            Event::Disk(..)
+            | Event::Record(..)
+            | Event::Scrub(..)
+            | Event::Snapshot(..)
+            | Event::Sockets(..) => {}
             Event::Start(s, life) => {
                 if self.servers[s].incarnation == life {
                     self.start(s);
                 }
             }
+            Event::Episode => self.advance_episode(),
+            Event::Fault(_) | Event::Transfer if self.is_undisturbed() => {}
             Event::Fault(n) => self.inject_fault(n),
             Event::FaultEnds(n) => self.end_fault(n),
             Event::Client(c) => self.client(c),
@@ -372,6 +403,8 @@ impl Simulation {
             Event::Wake(s, _)
             | Event::Disk(s, _)
             | Event::Snapshot(s, _)
+            | Event::Record(s, _)
+            | Event::Scrub(s, _)
             | Event::Sockets(s, _) => Some(s),
             _ => None,
         }
@@ -401,6 +434,9 @@ impl Simulation {
             Event::OversizedRequest => (22, 0, 0),
             Event::ExpirySample => (23, 0, 0),
             Event::ClientsDie => (24, 0, 0),
+            Event::Episode => (25, 0, 0),
+            Event::Record(s, life) => (26, s as u64, life),
+            Event::Scrub(s, life) => (27, s as u64, life),
         };
         kind << 56 ^ a << 40 ^ b << 16 ^ self.stats.effects
     }
@@ -506,6 +542,9 @@ impl Simulation {
         self.expiry.interrupt();
         let others = |s| (0..servers).filter(move |other| *other != s);
         let mut targets = vec![s];
+        // A crash or disk error that strikes at the end of its fault adds the same downtime.
+        let ends_us = self.now_us + 2 * fault.lasts_us + RECOVERY_GRACE_US;
+        self.disturbed_until_us = self.disturbed_until_us.max(ends_us);
         let faulty_until_us = &mut self.servers[s].faulty_until_us;
         *faulty_until_us = (self.now_us + fault.lasts_us + RECOVERY_GRACE_US).max(*faulty_until_us);
         match fault.kind {
@@ -764,6 +803,9 @@ impl Simulation {
         if self.profile.has_fast_failover_everywhere(&self.plan) {
             let seconds = self.stats.marks.entry(FAST_FAILOVER_SECONDS);
             *seconds.or_default() += self.now_us / 1_000_000;
+        }
+        if self.episode.is_some() {
+            return self.fail("R5: the last episode did not end".into());
         }
         if !self.is_healthy() {
             let roles: Vec<String> = self

@@ -8,4 +8,5 @@ mod past_bugs;
 mod replaced;
 mod rot;
 mod startup;
+mod storage;
 mod zero_fill;

@@ -132,6 +132,13 @@ impl CommittedState {
         self.sessions.entry(session).or_default().user = user;
     }
 
+    /// Forgets all transactions. The users of sessions remain, for a replay.
+    pub(crate) fn clear(&mut self) {
+        for (session, record) in std::mem::take(self).sessions {
+            self.authenticate(session, record.user);
+        }
+    }
+
     /// The owner of a key at `zxid`. For a deleted node, that is its last owner.
     pub(crate) fn owner(&self, key: usize, zxid: i64) -> User {
         match key {

@@ -55,6 +55,12 @@ impl EpochChecker {
         self.initial.get(&epoch).copied()
     }
 
+    /// Releases a server from the promises that a storage fault may have erased.
+    pub(crate) fn forget_promises(&mut self, server: usize) {
+        self.highest.remove(&server);
+        self.promised.retain(|(by, _), _| *by != server);
+    }
+
     /// Records an ACKEPOCH that counts as a promise.
     pub fn promises(
         &mut self,

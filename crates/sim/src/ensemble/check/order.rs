@@ -5,7 +5,7 @@
 //! Everything that any server ever delivered must form one sequence. A server delivers only while
 //! it is serving; what it applied before that may still be truncated.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use foldhash::fast::FixedState;
 use hashbrown::HashMap;
@@ -23,6 +23,8 @@ pub struct OrderChecker {
     delivered: HistoryId,
     /// The digests of the transactions that primaries broadcast, by zxid.
     broadcast: BTreeMap<i64, Vec<u64>>,
+    /// The digests of the transactions of standalone servers, restores and abandoned epochs.
+    inherited: BTreeSet<u64>,
     /// A checksum of the state after each history.
     sums: HashMap<HistoryId, u64, FixedState>,
     /// The initial history of each epoch whose leader was established.
@@ -34,6 +36,7 @@ impl Default for OrderChecker {
         OrderChecker {
             delivered: EMPTY,
             broadcast: BTreeMap::new(),
+            inherited: BTreeSet::new(),
             sums: HashMap::with_hasher(FixedState::with_seed(2)),
             established: BTreeMap::new(),
         }
@@ -49,6 +52,28 @@ impl OrderChecker {
     /// The longest delivered history.
     pub fn delivered(&self) -> HistoryId {
         self.delivered
+    }
+
+    /// Records a transaction that was written outside the ensemble.
+    pub(crate) fn inherit(&mut self, txn: &Proposal) {
+        self.inherited.insert(digest(&txn.bytes));
+    }
+
+    pub(crate) fn is_inherited(&self, txn: &Proposal) -> bool {
+        self.inherited.contains(&digest(&txn.bytes))
+    }
+
+    /// Allows epochs and zxids to be used again, by members that have lost all record of them.
+    pub(crate) fn forget_epochs(&mut self) {
+        self.inherited
+            .extend(std::mem::take(&mut self.broadcast).into_values().flatten());
+        self.established.clear();
+    }
+
+    /// Replaces the delivered history.
+    pub(crate) fn rebase(&mut self, chain: HistoryId) {
+        self.delivered = chain;
+        self.established.clear();
     }
 
     /// Records that a leader starts serving with this history.
@@ -91,7 +116,7 @@ impl OrderChecker {
     /// Checks a transaction that a server applies, whether or not it is serving.
     pub fn applied(&mut self, before: i64, txn: &Proposal) -> Result<(), String> {
         let known = self.broadcast.get(&txn.zxid);
-        if !known.is_some_and(|all| all.contains(&digest(&txn.bytes))) {
+        if !known.is_some_and(|all| all.contains(&digest(&txn.bytes))) && !self.is_inherited(txn) {
             return Err(format!(
                 "I4: no leader broadcast transaction {:x}",
                 txn.zxid
@@ -127,9 +152,12 @@ impl OrderChecker {
             self.delivered = new;
             let zxid = histories.last(new);
             // If an older epoch delivers a transaction late, every later leader must have started
-            // with it.
+            // with it. No leader could know those of a standalone server.
             for (&later, &initial) in self.established.range(epoch(zxid) + 1..) {
-                if !histories.contains(initial, new) {
+                let txns = histories.txns_after(new, old);
+                if !histories.contains(initial, new)
+                    && !txns.iter().all(|txn| self.is_inherited(txn))
+                {
                     return Err(format!(
                         "I9: zxid {zxid:x} was delivered, but the leader of epoch {later} started with the history {}",
                         histories.tail(initial, 6)

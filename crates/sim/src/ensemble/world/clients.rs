@@ -241,7 +241,7 @@ fn frame(write: impl FnOnce(&mut Writer<'_>)) -> Vec<u8> {
 impl Simulation {
     /// Runs a client's next step.
     pub(super) fn client(&mut self, c: usize) {
-        let now = self.now_us;
+        let (now, think_us, is_away) = (self.now_us, self.think_us(), self.are_clients_away());
         let client = &mut self.clients[c];
         if client.step_us.is_some_and(|at| at != now) {
             return;
@@ -249,7 +249,7 @@ impl Simulation {
         client.steps += 1;
         let choice = hash(hash(self.plan.seed, CLIENT, c as u64), 0, client.steps);
         let dice = &mut SimRng::new(choice, 1);
-        let mut wait = 1 + dice.below(self.plan.think_us);
+        let mut wait = 1 + dice.below(think_us);
         if self.calm {
             wait = wait.max(150_000);
         }
@@ -257,7 +257,7 @@ impl Simulation {
         let room = (self.profile.pipeline).saturating_sub(in_flight.unwrap_or(0)) as u64;
         let churn = self.profile.churn * if room == 0 { BLOCKED_CHURN_DIVISOR } else { 1 };
         if in_flight.is_none() {
-            if now >= client.away_until_us {
+            if now >= client.away_until_us && !is_away {
                 self.connect(c, dice);
             }
             wait = wait.min(self.plan.tick_ms * 500);
@@ -284,7 +284,7 @@ impl Simulation {
         self.schedule_step(c, now + wait);
     }
 
-    fn schedule_step(&mut self, c: usize, at_us: u64) {
+    pub(super) fn schedule_step(&mut self, c: usize, at_us: u64) {
         self.clients[c].step_us = Some(at_us);
         self.at(at_us, Event::Client(c));
     }
@@ -349,6 +349,18 @@ impl Simulation {
         }
         self.disconnect(c, 0, if is_silent { u64::MAX } else { 0 });
         self.clients[c].session = None;
+    }
+
+    /// Replaces a client by one that has seen nothing.
+    pub(super) fn restart_client(&mut self, c: usize) {
+        self.end_client(c, false);
+        let client = &mut self.clients[c];
+        (
+            client.last_zxid_seen,
+            client.write_epoch,
+            client.is_in_doubt,
+        ) = (0, 0, false);
+        self.schedule_step(c, self.now_us + 1);
     }
 
     fn connect(&mut self, c: usize, dice: &mut SimRng) {

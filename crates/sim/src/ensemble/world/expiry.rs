@@ -80,6 +80,10 @@ impl ExpiryChecker {
         }
     }
 
+    pub(super) fn clear(&mut self) {
+        self.sessions.clear();
+    }
+
     /// Discounts the current interval, in which a fault may begin and end unsampled.
     pub(super) fn interrupt(&mut self) {
         self.last = self.last.map(|_| Sample::default());

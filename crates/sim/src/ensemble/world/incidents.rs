@@ -1,7 +1,10 @@
 //! Records what clients lose during a run, for the comparison in [`parity`](crate::ensemble::parity).
 
+use std::collections::BTreeMap;
+
 use super::Simulation;
 use super::clients::RequestKind;
+use crate::ensemble::episode::{Ending, StorageFault};
 
 /// The losses of one run.
 #[derive(Debug, Default)]
@@ -11,6 +14,8 @@ pub(crate) struct Incidents {
     pub(crate) expiries: Vec<u64>,
     /// The sessions of the clients that the profile has killed, and when each expired, µs.
     pub(crate) locks: Vec<(i64, Option<u64>)>,
+    /// The number of storage episodes with each ending.
+    pub(crate) endings: BTreeMap<(StorageFault, Ending), u64>,
 }
 
 /// The loss of an established connection that its client did not choose.

@@ -3,6 +3,7 @@
 
 use std::collections::BTreeMap;
 
+use zooid_node::startup::OpenedData;
 use zooid_proto::ErrorCode;
 use zooid_proto::members::{Membership, Role as MemberRole};
 use zooid_proto::txn::{LogEntry, Txn};
@@ -12,14 +13,18 @@ use zooid_zab::{DiskOp, Port, Proposal, Role};
 use super::LinkId;
 use super::Simulation;
 use super::clients::ServerTerm;
-use super::requests::FILLER;
+use super::condition::Damage;
 use super::server::serving;
 use crate::dice::hash;
 use crate::ensemble::check;
 use crate::ensemble::check::committed::{TTL_KEY, WriteResult, key_of};
 use crate::ensemble::check::packets::{PacketSummary, SyncMode};
+use crate::ensemble::divergence::{FILLER, correct_digest};
+use crate::ensemble::durable_state::DurableState;
+use crate::ensemble::episode::CrashTrigger;
 use crate::ensemble::history::{EMPTY, HistoryId};
 use crate::ensemble::plan::DriverGuarantee;
+use crate::ensemble::volume::FileContent;
 
 impl Simulation {
     /// Checks the transactions that a server has applied since the last call.
@@ -42,6 +47,43 @@ impl Simulation {
         }
     }
 
+    /// Checks and records the state that a server has recovered from `old_files`.
+    pub(super) fn check_startup(
+        &mut self,
+        s: usize,
+        opened: &OpenedData,
+        old_files: &[FileContent],
+    ) -> Result<(), String> {
+        let zxid = opened.last_zxid;
+        let chain = self.identify(s, &opened.shared.tree.read());
+        let found = DurableState {
+            accepted: opened.epochs.accepted,
+            current: opened.epochs.current,
+            chain: chain
+                .ok_or_else(|| format!("D8: no server ever had its tree at zxid {zxid:x}"))?,
+            zxid,
+        };
+        let server = &mut self.servers[s];
+        let before = std::mem::replace(&mut server.disk.said, found);
+        server.awaits_first_sync |= found.chain == EMPTY;
+        if server.condition.damage == Some(Damage::Files) {
+            // The server may have run on after the damage.
+            server.condition.before_fault = Some(before);
+        } else if server.condition.damage.is_none() {
+            check::disk::check_recovered_state(
+                &found,
+                &before,
+                &server.disk.possible,
+                &self.histories,
+            )?;
+        }
+        // A server that lost its data reports that in its votes, and is exempt from this check.
+        if !opened.has_lost_data && server.condition.before_fault.is_none() {
+            check::disk::has_history(&found, self.epochs.initial(found.current), &self.histories)?;
+        }
+        self.check_removal(s, before.chain, old_files)
+    }
+
     /// D8: on every server, the tree is the one that its history produces.
     pub(super) fn check_tree(&mut self, s: usize) -> Result<(), String> {
         let process = self.servers[s]
@@ -49,7 +91,7 @@ impl Simulation {
             .as_ref()
             .expect("the server is running");
         let tree = process.shared.tree.read();
-        if tree.digest() != self.histories.digest(process.applied) {
+        if correct_digest(&tree) != self.histories.digest(process.applied) {
             return Err(format!(
                 "D8: the tree at zxid {:x} does not match the history {}",
                 tree.last_processed_zxid(),
@@ -77,6 +119,7 @@ impl Simulation {
         process.applied = chain;
         let role = process.role;
         self.log_event(|| format!("apply {}: {:x}", s + 1, txn.zxid));
+        self.check_same_history(s)?;
         self.order.applied(before, txn)?;
         if serving(role) {
             self.deliver(s, chain, Some(txn))?;
@@ -91,6 +134,7 @@ impl Simulation {
         chain: HistoryId,
         newest: Option<&Proposal>,
     ) -> Result<(), String> {
+        self.process(s).served = chain;
         let before = self.order.delivered();
         if !self.order.deliver(chain, &self.histories)? {
             return Ok(());
@@ -103,8 +147,8 @@ impl Simulation {
             ));
         }
         // Establishing a leader commits its whole initial history at once.
-        for zxid in self.histories.zxids_after(chain, before) {
-            self.commit(zxid)?;
+        for txn in self.histories.txns_after(chain, before) {
+            self.commit(&txn)?;
         }
         let Some(txn) = newest else {
             return Ok(());
@@ -127,7 +171,8 @@ impl Simulation {
                 ));
             }
             let servers = &self.servers;
-            let said = |id: i64| Some(servers.get(id as usize - 1)?.disk.said);
+            let holds = |said: &DurableState| self.histories.contains(said.chain, chain);
+            let said = |id: i64| servers.get(id as usize - 1)?.acknowledged().find(holds);
             let proposed = check::reconfig::proposed_config(txn);
             for text in [&process.config].into_iter().chain(&proposed) {
                 let members = self.configurations.parsed(text);
@@ -138,9 +183,11 @@ impl Simulation {
     }
 
     /// Records a committed transaction, and checks it against its session.
-    fn commit(&mut self, zxid: i64) -> Result<(), String> {
-        let txn = self.uncommitted.remove(&zxid);
-        let txn = txn.ok_or_else(|| format!("I4: no leader broadcast transaction {zxid:x}"))?;
+    fn commit(&mut self, txn: &Proposal) -> Result<(), String> {
+        let zxid = txn.zxid;
+        if self.uncommitted.remove(&zxid).is_none() && !self.order.is_inherited(txn) {
+            return Err(format!("I4: no leader broadcast transaction {zxid:x}"));
+        }
         let entry = LogEntry::decode(&txn.bytes)
             .map_err(|error| format!("transaction {zxid:x} cannot be read: {error}"))?;
         let (header, session) = (entry.header, entry.header.client_id);
@@ -226,6 +273,8 @@ impl Simulation {
 
     fn serves(&mut self, s: usize, role: Role) -> Result<(), String> {
         self.process(s).deposed = false;
+        self.servers[s].awaits_first_sync = false;
+        self.check_same_history(s)?;
         self.begin_term(s, role);
         let chain = self.process(s).applied;
         match role {
@@ -239,6 +288,7 @@ impl Simulation {
                         self.histories.tail(logged, 6)
                     ));
                 }
+                self.check_succession(s, epoch, chain)?;
                 self.order.established(epoch, chain, &self.histories)?;
                 self.check_epoch_on_quorum(s, epoch)?;
                 self.committed.establish(epoch);
@@ -309,7 +359,12 @@ impl Simulation {
         let config = self.process(s).config.clone();
         let members = self.configurations.read(&config);
         let servers = &self.servers;
-        let said = |id: i64| Some(servers.get(id as usize - 1)?.disk.said);
+        let said = |id: i64| {
+            servers
+                .get(id as usize - 1)?
+                .acknowledged()
+                .max_by_key(|said| said.current)
+        };
         check::commit::epoch_on_a_quorum(&members, epoch, said)
     }
 
@@ -342,6 +397,8 @@ impl Simulation {
                 let before = std::mem::replace(&mut self.process(s).proposed, txn.zxid);
                 self.log_event(|| format!("propose {}: {:x}", s + 1, txn.zxid));
                 self.stats.proposed += 1;
+                self.record_proposal(s, txn);
+                self.check_first_proposal()?;
                 self.uncommitted.insert(txn.zxid, txn.clone());
                 let last = self.plan.last_counter;
                 if last > 0 && counter(txn.zxid) + 1 == last {
@@ -408,6 +465,7 @@ impl Simulation {
             }
         }
         server.disk.said = now;
+        server.awaits_first_sync |= is_empty;
         check::disk::durable(&now, &op, &before)?;
         if matches!(op, DiskOp::Truncate { .. } | DiskOp::InstallSnapshot { .. }) {
             let process = self.process(s);
@@ -501,6 +559,11 @@ impl Simulation {
                     SyncMode::Trunc => "TRUNC",
                     SyncMode::Snap => "SNAP",
                 });
+                let server = &mut self.servers[s];
+                if server.crash_trigger == Some(CrashTrigger::Sync) {
+                    (server.crash_in, server.is_held_down) = (Some((0, true, 0)), true);
+                }
+                self.check_same_history(s)?;
                 if !master {
                     self.epochs.leads(epoch, me)?;
                 }

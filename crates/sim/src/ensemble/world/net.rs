@@ -288,7 +288,7 @@ impl Simulation {
         }
         for piece in pieces.into_iter().chain([rest]) {
             let mut delay = self.delay_us(from, to, dice.any());
-            if dice.once_in(stalls) && !self.calm {
+            if dice.once_in(stalls) && !self.calm && !self.is_undisturbed() {
                 delay += dice.below(self.plan.tick_ms * 1500);
             }
             self.put(id, 1 - side, delay, Segment::Bytes(piece));

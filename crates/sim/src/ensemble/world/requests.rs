@@ -15,9 +15,7 @@ use crate::dice::SimRng;
 use crate::ensemble::check::access::User;
 use crate::ensemble::check::committed::{ACL_KEY, CONTAINER_KEY, KEYS, TTL_KEY};
 use crate::ensemble::check::watches::Watch;
-
-/// A node whose data makes snapshots larger.
-pub(super) const FILLER: &str = "/filler";
+use crate::ensemble::divergence::FILLER;
 
 /// A version that no node reaches, so that a write which expects it fails.
 const WRONG_VERSION: i32 = i32::MAX;

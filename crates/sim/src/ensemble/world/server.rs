@@ -6,27 +6,31 @@ use std::sync::Arc;
 
 use zooid_node::disk::DiskJob;
 use zooid_node::member::{Member, MemberOutput};
+use zooid_node::startup::{OpenedData, Redundancy, StartupOptions};
 use zooid_node::transfer::{IncomingSnapshot, OutgoingSnapshot};
 use zooid_node::{ClockReading, CoreRequest, ServerState, Settings};
 use zooid_proto::quorum::LeaderPacket;
 use zooid_proto::zxid::counter;
+use zooid_store::layout::DirLocks;
 use zooid_store::scan::LogScan;
 use zooid_tree::{Tree, TreeOptions};
 use zooid_zab::{
-    ConnId, DiskOp, Effect, Input, LogSyncPolicy, Peer, PeerOptions, PeerSettings,
+    ConnId, DataState, DiskOp, Effect, Input, LogSyncPolicy, Peer, PeerOptions, PeerSettings,
     RecoveredPeerState, Role,
 };
 
 use super::LinkId;
 use super::clients::ServerTerm;
+use super::condition::Condition;
 use super::connections::ServerSocket;
+use super::scrub::PRESENCE_INTERVAL_US;
 use super::{Event, Simulation};
 use crate::dice::hash;
-use crate::ensemble::check;
 use crate::ensemble::check::access::User;
 use crate::ensemble::disk::{Disk, OpenStorage, PendingDiskOp};
 use crate::ensemble::durable_state::DurableState;
-use crate::ensemble::history::HistoryId;
+use crate::ensemble::episode::CrashTrigger;
+use crate::ensemble::history::{EMPTY, HistoryId};
 use crate::ensemble::plan::DriverGuarantee;
 use crate::ensemble::plan::{MemberImplementation as Kind, Plan};
 
@@ -54,6 +58,16 @@ pub(super) struct Server {
     pub(super) sent: Option<HistoryId>,
     /// Until when the availability targets do not apply to its clients, µs.
     pub(super) faulty_until_us: u64,
+    pub(super) condition: Condition,
+    /// Whether an episode keeps it from starting.
+    pub(super) is_held_down: bool,
+    pub(super) crash_trigger: Option<CrashTrigger>,
+    /// Whether an episode has installed software without self-repair.
+    pub(super) is_downgraded: bool,
+    /// Whether it has not served since its disk was last empty.
+    pub(super) awaits_first_sync: bool,
+    /// If its last process stopped cleanly, the history that it had served.
+    pub(super) stopped_with: Option<HistoryId>,
     disk_ops: u64,
 }
 
@@ -69,6 +83,7 @@ pub(super) struct Process {
     pub(super) submissions: Vec<CoreRequest>,
     /// Whether an [`Event::Sockets`] is scheduled for the runnable connections.
     pub(super) has_sockets_event: bool,
+    pub(super) has_record_event: bool,
     /// The current term, or else the most recent one.
     pub(super) term: ServerTerm,
     /// Whether it has served as a voter with fast failover, and joined no other kind of term since.
@@ -79,6 +94,9 @@ pub(super) struct Process {
     incoming: Option<Box<IncomingSnapshot<'static>>>,
     /// The history that its tree was built from.
     pub(super) applied: HistoryId,
+    /// The newest history that it has shown to clients.
+    pub(super) served: HistoryId,
+    pub(super) data_state: DataState,
     /// The zxid that its tree is at.
     pub(super) position: i64,
     /// The last zxid that it has proposed, while it leads.
@@ -90,6 +108,7 @@ pub(super) struct Process {
     /// Whether it has designated a successor, after which it must not commit.
     pub(super) deposed: bool,
     pub(super) stopping: bool,
+    pub(super) started_us: u64,
     /// When it last received data from its leader, µs.
     pub(super) leader_contact_us: u64,
 }
@@ -109,6 +128,12 @@ impl Server {
             disk_error: None,
             sent: None,
             faulty_until_us: 0,
+            condition: Condition::default(),
+            is_held_down: false,
+            crash_trigger: None,
+            is_downgraded: false,
+            awaits_first_sync: true,
+            stopped_with: None,
             disk_ops: 0,
         }
     }
@@ -116,6 +141,13 @@ impl Server {
     /// The server's role, or `None` while it is down.
     pub(super) fn role(&self) -> Option<Role> {
         self.process.as_ref().map(|process| process.role)
+    }
+
+    /// The states whose acknowledgement a leader may count.
+    pub(super) fn acknowledged(&self) -> impl Iterator<Item = DurableState> {
+        [self.disk.said]
+            .into_iter()
+            .chain(self.condition.before_fault)
     }
 
     /// Whether it leads and serves.
@@ -134,17 +166,14 @@ fn new_peer(
     plan: &Plan,
     s: usize,
     boot: RecoveredPeerState,
-    fast_failover: bool,
+    options: &PeerOptions,
     now: ClockReading,
 ) -> Peer {
-    let mut options = PeerOptions::default();
-    options.announces_extensions = !plan.kind(s).is_java();
-    options.fast_failover = fast_failover;
     #[cfg_attr(
         not(feature = "mutations"),
         allow(unused_mut, reason = "nothing changes it")
     )]
-    let mut peer = Peer::with_options(boot, &options, now.mono_ms as u64);
+    let mut peer = Peer::with_options(boot, options, now.mono_ms as u64);
     #[cfg(feature = "mutations")]
     {
         match plan.kind(s) {
@@ -188,9 +217,6 @@ const DISK: u64 = 0xD15C;
 const START: u64 = 0x57A7;
 const TRANSFER: u64 = 0x7A5F;
 
-/// The wall-clock time at the start of the simulation, ms.
-const START_WALL_MS: i64 = 1_700_000_000_000;
-
 /// The minimum downtime, µs. Session IDs are seeded from the start time, which must advance.
 const MIN_DOWNTIME_US: u64 = 2_000;
 
@@ -200,7 +226,7 @@ impl Simulation {
         let mono_ms = self.clock_ms(s) as i64;
         ClockReading {
             mono_ms,
-            wall_ms: START_WALL_MS + mono_ms,
+            wall_ms: self.profile.start_wall_ms + mono_ms,
         }
     }
 
@@ -210,7 +236,7 @@ impl Simulation {
         self.after(wait_us.max(MIN_DOWNTIME_US), Event::Start(s, life));
     }
 
-    fn settings(&self, s: usize) -> Settings {
+    pub(super) fn settings(&self, s: usize) -> Settings {
         Settings {
             tick_time_ms: self.plan.tick_ms as i32,
             min_session_timeout_ms: 1,
@@ -226,72 +252,76 @@ impl Simulation {
         }
     }
 
+    pub(super) fn startup_options(&self, s: usize, seed: u64) -> StartupOptions {
+        let mut options = StartupOptions::new(Redundancy::Replicated, seed);
+        options.tail = (self.plan.history_entries, 1 << 20);
+        options.keeps_record = self.has_self_repair(s);
+        options
+    }
+
+    /// Runs and checks a server's startup. Sometimes a power failure interrupts a first attempt.
+    fn open_data(&mut self, s: usize, seed: u64) -> Result<(OpenedData, DirLocks), String> {
+        let (now, settings, options) =
+            (self.now(s), self.settings(s), self.startup_options(s, seed));
+        let Server {
+            disk, condition, ..
+        } = &mut self.servers[s];
+        let old_files = disk.volume.live_contents();
+        if seed.is_multiple_of(if condition.damage.is_some() { 3 } else { 16 }) {
+            disk.interrupt_start(&settings, &options, now);
+        }
+        let invariant = if condition.may_alarm { "R5" } else { "R6" };
+        let opened = disk.volume.open(&settings, &options, now);
+        let (opened, locks) = opened.map_err(|error| format!("{invariant}: {error}"))?;
+        if let Some(damage) = &opened.damage {
+            self.log_event(|| format!("found {}: {damage}", s + 1));
+        }
+        self.check_startup(s, &opened, &old_files)?;
+        Ok((opened, locks))
+    }
+
     /// Starts a server by recovering from its files.
     pub(super) fn start(&mut self, s: usize) {
-        if self.servers[s].process.is_some() {
+        if self.servers[s].process.is_some() || self.servers[s].is_held_down {
             return;
         }
         // The host now answers the connections that a power failure left half open.
         self.reset_clients(s);
         self.edit_members(s);
-        let (now, settings) = (self.now(s), self.settings(s));
         let server = &mut self.servers[s];
         server.powered = true;
         server.incarnation += 1;
-        let entries = self.plan.history_entries;
-        let opened = match server.disk.open(&settings, entries) {
+        let choice = hash(self.plan.seed, START, (s as u64) << 32 | server.incarnation);
+        let (opened, locks) = match self.open_data(s, choice) {
             Ok(opened) => opened,
             Err(error) => return self.fail(format!("server {} failed to start: {error}", s + 1)),
         };
-        let Some(chain) = self.histories.of_tree(&opened.tree) else {
-            let zxid = opened.tree.last_processed_zxid();
-            return self.fail(format!(
-                "D8: server {} recovered a tree at zxid {zxid:x} that no server ever had",
-                s + 1
-            ));
-        };
-        let found = DurableState {
-            accepted: opened.epochs.accepted,
-            current: opened.epochs.current,
-            chain,
-            zxid: opened.last_zxid,
-        };
-        let disk = &mut server.disk;
-        let mut checked =
-            check::disk::check_recovered_state(&found, &disk.said, &disk.possible, &self.histories);
-        // A server that lost its data reports that in its votes, and is exempt from this check.
-        let is_lost = opened.has_lost_data;
-        if checked.is_ok() && !is_lost {
-            let initial = self.epochs.initial(found.current);
-            checked = check::disk::has_history(&found, initial, &self.histories);
-        }
-        if let Err(error) = checked {
-            return self.fail(format!("server {} failed during startup: {error}", s + 1));
-        }
-        disk.said = found;
-        let choice = hash(self.plan.seed, START, (s as u64) << 32 | server.incarnation);
-        let position = opened.tree.last_processed_zxid();
-        let shared = Arc::new(ServerState::new(settings, opened.tree, now));
+        let (now, server, shared) = (self.now(s), &self.servers[s], opened.shared);
+        let found = server.disk.said;
+        let position = shared.tree.read().last_processed_zxid();
         let every = self.plan.snapshot_every;
-        let mut running = disk.run(&shared, opened.last_zxid, every, choice, opened.locks);
-        if opened.is_new {
-            running.snapshot().expect("the disk is good");
-        }
+        let running = server
+            .disk
+            .run(&shared, opened.last_zxid, every, choice, locks);
         let config = if server.disk.config.contains("version=") {
             server.disk.config.clone()
         } else {
             format!("{}version=0", server.disk.config)
         };
+        let restore_epoch = server
+            .disk
+            .volume
+            .unused_restore_epoch(found.zxid, found.current);
         let boot = RecoveredPeerState {
             params: self.params(s, choice),
             config: config.clone(),
             next_config: self.servers[s].disk.next_config.clone(),
             accepted_epoch: found.accepted,
-            current_epoch: found.current,
+            current_epoch: restore_epoch.unwrap_or(found.current),
             last_zxid: opened.last_zxid,
             log: opened.tail.runs,
             recent: opened.tail.recent.into(),
-            may_have_lost_data: is_lost,
+            may_have_lost_data: opened.has_lost_data,
         };
         self.log_event(|| {
             format!(
@@ -304,7 +334,12 @@ impl Simulation {
         });
         self.configurations.starts(s);
         let fast_failover = self.profile.has_fast_failover(&self.plan, s);
-        let peer = new_peer(&self.plan, s, boot, fast_failover, now);
+        let mut options = PeerOptions::default();
+        options.announces_extensions = !self.plan.kind(s).is_java();
+        options.fast_failover = fast_failover;
+        options.is_unused_restore = restore_epoch.is_some();
+        shared.storage.configure(&mut options);
+        let peer = new_peer(&self.plan, s, boot, &options, now);
         if fast_failover && self.profile.linearizable_reads {
             shared.enable_linearizable_reads();
         }
@@ -319,20 +354,31 @@ impl Simulation {
             sockets: Vec::new(),
             submissions: Vec::new(),
             has_sockets_event: false,
+            has_record_event: false,
             term: ServerTerm::default(),
             knows_silences: false,
             role: Role::Looking,
             wake: None,
             incoming: None,
-            applied: chain,
+            applied: found.chain,
+            served: EMPTY,
+            data_state: DataState::Intact,
             position,
             proposed: 0,
             config,
             learner_epochs: BTreeMap::new(),
             deposed: false,
             stopping: false,
+            started_us: self.now_us,
             leader_contact_us: 0,
         });
+        if self.has_self_repair(s) {
+            self.after(
+                PRESENCE_INTERVAL_US,
+                Event::Scrub(s, self.servers[s].incarnation),
+            );
+        }
+        self.assess_damage(s);
         self.pump(s);
     }
 
@@ -401,6 +447,7 @@ impl Simulation {
         let choice = hash(self.plan.seed, DISK, self.counter());
         let server = &mut self.servers[s];
         server.powered = !power;
+        server.stopped_with = None;
         server.crash_in = None;
         // Keep the network events, which the host answers even without the process.
         server
@@ -481,6 +528,7 @@ impl Simulation {
                 return;
             }
         }
+        self.sample_data_status(s);
         let Some(process) = self.servers[s].process.as_ref() else {
             return;
         };
@@ -565,7 +613,16 @@ impl Simulation {
                 let member = &mut self.process(s).member;
                 member.take_woken().for_each(|link| link.wake());
                 self.run_sockets(s);
+                let server = &mut self.servers[s];
+                let process = server.process.as_mut().expect("the server is running");
+                let served = process.served;
+                let closed = server.disk.close(&mut process.disk, &mut self.histories);
+                assert!(
+                    closed.is_ok() || server.disk.volume.is_damaged,
+                    "{closed:?}"
+                );
                 self.crash(s, false);
+                self.servers[s].stopped_with = closed.is_ok().then_some(served);
                 self.starts_in(s, self.plan.tick_ms * 2000);
             }
             Effect::Fatal(why) => {
@@ -614,6 +671,9 @@ impl Simulation {
         let Some((link, side)) = self.end_of(s, conn) else {
             return;
         };
+        if self.digest_error(s).is_some() && !self.is_undisturbed() && !self.is_finished {
+            self.concede_divergence();
+        }
         let process = self.process(s);
         let mut outgoing = OutgoingSnapshot::begin(&process.shared);
         let (at, applied) = (outgoing.zxid(), process.applied);
@@ -653,6 +713,14 @@ impl Simulation {
                 self.check_sent_packets(s, link, side, &bytes);
                 self.send(link, side, bytes);
             }
+            Err(_) if self.servers[s].disk.volume.is_damaged => {
+                self.count_coverage("a log that could not be sent");
+                self.break_link(link, false);
+                let now = self.now(s);
+                self.process(s)
+                    .member
+                    .input(Input::LogStartsAt { zxid: upto + 1 }, now);
+            }
             Err(error) => self.fail(format!(
                 "server {}: zxids {after:x} to {upto:x} are not in its log: {error}",
                 s + 1
@@ -660,8 +728,14 @@ impl Simulation {
         }
     }
 
-    fn read_log(&self, s: usize, after: i64, upto: i64) -> Result<Vec<u8>, String> {
-        let disk = &self.servers[s].disk;
+    fn read_log(&mut self, s: usize, after: i64, upto: i64) -> Result<Vec<u8>, String> {
+        let provenance = self
+            .process(s)
+            .shared
+            .provenance
+            .latest()
+            .unwrap_or_default();
+        let disk = &self.servers[s].disk.volume;
         let logs = disk.dirs.logs(&disk.files);
         let logs = logs.map_err(|error| error.to_string())?;
         let max = i32::MAX as usize;
@@ -671,6 +745,9 @@ impl Simulation {
             let Some(entry) = scan.entry().filter(|entry| entry.zxid > last) else {
                 continue;
             };
+            if provenance.timeline.has_gap(last, entry.zxid, entry.payload) {
+                break;
+            }
             last = entry.zxid;
             let (zxid, txn) = (entry.zxid, entry.payload.into());
             LeaderPacket::Proposal { zxid, txn }.encode(&mut bytes);
@@ -732,6 +809,7 @@ impl Simulation {
         while self.failure.is_none()
             && let server = &mut self.servers[s]
             && let Some(process) = server.process.as_mut()
+            && let removable = server.disk.removable()
             && let Some(done) = server
                 .disk
                 .work(&mut process.disk, &mut self.histories, now)
@@ -744,11 +822,26 @@ impl Simulation {
                     return self.starts_in(s, lasts_us);
                 }
             };
+            let is_last = matches!(
+                (server.crash_trigger, &done.ops[0]),
+                (Some(CrashTrigger::Append), DiskOp::Append(_))
+                    | (Some(CrashTrigger::Truncate), DiskOp::Truncate { .. })
+            );
             for op in done.ops {
                 if let Err(error) = self.durable(s, op, done.whole, done.is_empty) {
                     return self.fail(format!("server {}: {error}", s + 1));
                 }
             }
+            if let Some((old, old_files)) = removable
+                && let Err(error) = self.check_removal(s, old, &old_files)
+            {
+                return self.fail(format!("server {}: {error}", s + 1));
+            }
+            if is_last {
+                self.servers[s].is_held_down = true;
+                return self.crash(s, true);
+            }
+            self.schedule_record(s);
             if done.snapshot_due {
                 self.after(0, Event::Snapshot(s, self.servers[s].incarnation));
             }

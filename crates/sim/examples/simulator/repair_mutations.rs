@@ -1,0 +1,71 @@
+//! Disables each rule of self-repair in turn, and counts the seeds until a scenario detects that.
+
+use zooid_sim::ensemble::storage::{StorageRun, StorageScenario};
+use zooid_zab::mutations::RepairSafeguard::{self, *};
+
+use crate::parallel::on_all_processors;
+
+/// Each rule, followed by those that would mask its absence, and the scenario that must detect it.
+const MUTATIONS: &[(&[RepairSafeguard], &str)] = &[
+    (&[EmptyMemberRecovers], "Wipe/Lagging"),
+    (&[FoundingWaits], "Growth/AllVoters"),
+    (&[EmptyEnsembleYields], "Growth/AllVoters"),
+    (&[WaitForVoters], "Wipe/Lagging"),
+    (&[MostCompleteWins], "Wipe/Lagging"),
+    (&[DamagedEpochLowered], "ShortFile/AllVoters"),
+    (&[PromisesInherited], "Wipe/Electing"),
+    (&[WitnessedPosition], "OldImage/Partitioned"),
+    (&[FingerprintsCompared], "ForeignVolume/Healthy"),
+    (&[CommitsCompared], "StrayRestore/Lagging"),
+    (&[DetourCompared], "StandaloneDetour/Healthy"),
+    (&[DetourWaits], "StandaloneDetour/Partitioned"),
+    (&[CommittedKept, CommitsCompared], "OldImage/Lagging"),
+    (&[DivergedMemberRecovers], "DivergedFollower/Healthy"),
+    (&[StaleProvenanceDropped], "StaleRecord/Healthy"),
+    (&[SyncedPositionChecked], "ShortFile/Lagging"),
+    (&[DirectoriesPaired], "ForeignLog/Healthy"),
+    (&[EpochGapsDetected], "MissingFile/Healthy"),
+    (&[DamageRecorded], "FlippedBit/Lagging"),
+    (&[StaleRecordDiscounted], "CrashAfterTrunc/Partitioned"),
+    (
+        &[RecordLoweredFirst, StaleRecordDiscounted],
+        "CrashAfterTrunc/Partitioned",
+    ),
+    (&[LoggedDigestsAdvisory], "DivergedLeader/Healthy"),
+    (&[TailPreserved], "CrashAfterTrunc/Partitioned"),
+    (&[RecordSynced], "UnmountedLog/Healthy"),
+    (&[FilesRewritten], "LiveLoss/Healthy"),
+];
+
+/// Tests the rules whose name contains `only`. Returns for each whether its absence was detected.
+pub(crate) fn detect(only: &str, seeds: u64) -> Vec<bool> {
+    let mut mutations = MUTATIONS.to_vec();
+    mutations.retain(|(rules, _)| format!("repair {rules:?}").contains(only));
+    on_all_processors(&mutations, |(rules, name)| {
+        let scenario = StorageScenario::all()
+            .into_iter()
+            .find(|one| one.to_string() == *name)
+            .expect("the scenario exists");
+        let found = (1..=seeds).find_map(|seed| {
+            let run = scenario.setup(seed);
+            let why = run_without(&run, rules)?;
+            // The failure must be due to the first rule.
+            run_without(&run, &rules[1..])
+                .is_none()
+                .then(|| format!("{seed:>6}  {why}"))
+        });
+        let rule = format!("{:?}", rules[0]);
+        println!(
+            "{rule:<34} {name} {}",
+            found.as_deref().unwrap_or("NOT FOUND")
+        );
+        found.is_some()
+    })
+}
+
+fn run_without(run: &StorageRun, rules: &[RepairSafeguard]) -> Option<String> {
+    RepairSafeguard::disable(rules.iter().copied());
+    let (outcome, _) = run.run(false);
+    RepairSafeguard::disable([]);
+    outcome.failure
+}

@@ -1,0 +1,185 @@
+//! Runs with storage faults and operator mistakes.
+
+use std::collections::BTreeMap;
+use std::fmt;
+
+use super::episode::{Ending, Episode, SECOND_US, Situation, StorageFault};
+use super::plan::{Plan, choose};
+use super::profile::Profile;
+use super::run::{Outcome, run_recorded};
+use crate::dice::SimRng;
+
+/// The simulated time of a random run, in minutes.
+pub const RUN_MINUTES: u64 = 30;
+
+/// The time after the start of the last episode, in which it must end, µs.
+const CALM_US: u64 = 180 * SECOND_US;
+
+const EPISODES_PER_RUN: usize = 12;
+const STORAGE: u64 = 0x5702;
+
+/// The plan and the episodes of one run.
+#[derive(Debug, Clone)]
+pub struct StorageRun {
+    plan: Plan,
+    profile: Profile,
+}
+
+/// One kind of fault in one situation. It displays as its name, such as `Wipe/Lagging`.
+#[derive(Debug, Clone, Copy)]
+pub struct StorageScenario(StorageFault, Situation);
+
+/// How often each kind of fault had each ending. It displays as a table.
+#[derive(Debug, Clone, Default)]
+pub struct StorageStats(BTreeMap<(StorageFault, Ending), u64>);
+
+impl StorageRun {
+    /// Random episodes, most of which coincide with crashes and network faults.
+    pub fn random(seed: u64) -> StorageRun {
+        let dice = &mut SimRng::new(seed, STORAGE);
+        let storm_us = RUN_MINUTES * 60 * SECOND_US - CALM_US;
+        let mut run = StorageRun::new(seed, storm_us, dice.of(&[40, 80, 160]), dice);
+        // Heartbeats are most of the cost of a run, and the rules must also hold without them.
+        if dice.once_in(3) {
+            run.profile.fast_failover = 0;
+        }
+        let scenarios = StorageScenario::all();
+        for _ in 0..EPISODES_PER_RUN {
+            let burst = run
+                .plan
+                .faults
+                .get(dice.below(run.plan.faults.len() as u64) as usize);
+            let at_us = burst.map_or(0, |fault| {
+                fault.at_us.saturating_sub(dice.below(25 * SECOND_US))
+            });
+            let episode = dice.of(&scenarios).episode(at_us, dice.once_in(3), dice);
+            run.profile.episodes.push(episode);
+        }
+        run.profile.episodes.sort_by_key(|episode| episode.at_us);
+        // After a downgrade, a member may no longer know how the earlier epochs began.
+        let mut knows_origin = true;
+        run.profile.episodes.retain(|episode| {
+            use StorageFault::*;
+            knows_origin &= !matches!(episode.fault, JavaPeriod | ReleasePeriod | StaleRecord);
+            knows_origin || episode.fault != ForeignVolume
+        });
+        run
+    }
+
+    fn new(seed: u64, storm_us: u64, faults: u64, dice: &mut SimRng) -> StorageRun {
+        let mut plan = Plan {
+            clients: 3,
+            think_us: 30 * SECOND_US,
+            filler: 100,
+            storm_us,
+            calm_us: CALM_US,
+            ..Plan::with_defaults(seed)
+        };
+        plan.faults = choose(&plan, dice.any() | dice.any(), faults);
+        let mut profile = Profile::of(&plan);
+        profile.oversized_requests.clear();
+        StorageRun { plan, profile }
+    }
+
+    /// Makes every member behave like a release without self-repair.
+    #[must_use]
+    pub fn unprotected(mut self) -> StorageRun {
+        self.profile.self_repair = 0;
+        self
+    }
+
+    /// Runs to the end. `story` requests the event log.
+    pub fn run(&self, story: bool) -> (Outcome, StorageStats) {
+        let (outcome, incidents) = run_recorded(&self.plan, &self.profile, story);
+        (outcome, StorageStats(incidents.endings))
+    }
+}
+
+impl fmt::Display for StorageRun {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}\n{}", self.plan.summary(), self.profile)
+    }
+}
+
+impl StorageScenario {
+    /// Every scenario.
+    pub fn all() -> Vec<StorageScenario> {
+        let of = |fault: StorageFault| {
+            fault
+                .situations()
+                .iter()
+                .map(move |one| StorageScenario(fault, *one))
+        };
+        StorageFault::ALL.into_iter().flat_map(of).collect()
+    }
+
+    /// A short run with this episode. With an odd seed, no other fault coincides with it.
+    pub fn setup(self, seed: u64) -> StorageRun {
+        let dice = &mut SimRng::new(seed, STORAGE + self.0 as u64);
+        let mut run = StorageRun::new(seed, 60 * SECOND_US, 6, dice);
+        run.profile.episodes = vec![self.episode(10 * SECOND_US, seed % 2 == 1, dice)];
+        run
+    }
+
+    fn episode(self, at_us: u64, is_undisturbed: bool, dice: &mut SimRng) -> Episode {
+        let StorageScenario(fault, situation) = self;
+        // These rely on particular members being up to date.
+        let needs_control = situation == Situation::Majority
+            || matches!(
+                fault,
+                StorageFault::CopiedDirectory
+                    | StorageFault::RestoreQuorum
+                    | StorageFault::StrayRestore
+                    | StorageFault::StaleRecord
+            );
+        Episode {
+            at_us,
+            fault,
+            situation,
+            is_undisturbed: is_undisturbed || needs_control,
+            seed: dice.any(),
+        }
+    }
+}
+
+impl fmt::Display for StorageScenario {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{:?}/{:?}", self.0, self.1)
+    }
+}
+
+impl StorageStats {
+    /// Adds another run.
+    pub fn add(&mut self, other: &StorageStats) {
+        for (key, count) in &other.0 {
+            *self.0.entry(*key).or_default() += count;
+        }
+    }
+
+    /// The number of episodes that ended.
+    pub fn episodes(&self) -> u64 {
+        self.0.values().sum()
+    }
+}
+
+impl fmt::Display for StorageStats {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        use Ending::*;
+        write!(
+            f,
+            "fault                injected unaffected   repaired     waited      reset       lost"
+        )?;
+        for fault in StorageFault::ALL {
+            let counts = [Unaffected, Repaired, Waited, Reset, Lost]
+                .map(|ending| self.0.get(&(fault, ending)).copied().unwrap_or(0));
+            let injected: u64 = counts.iter().sum();
+            if injected > 0 {
+                write!(f, "\n{:<18} {injected:>10}", format!("{fault:?}"))?;
+                counts
+                    .iter()
+                    .try_for_each(|count| write!(f, " {count:>10}"))?;
+            }
+        }
+        Ok(())
+    }
+}
