@@ -657,7 +657,7 @@ fn candidates(window: &[u8]) -> impl Iterator<Item = usize> + '_ {
             match i32::from_be_bytes([bytes[8], bytes[9], bytes[10], bytes[11]]) {
                 // Skip padding: the next length field cannot end within this run of zeros.
                 0 if bytes[4..8] == [0; 4] => {
-                    let zeros = window[here..].iter().take_while(|byte| **byte == 0).count();
+                    let zeros = leading_zeros(&window[here..]);
                     i = (here + zeros)
                         .saturating_sub(ENTRY_HEADER_BYTES)
                         .max(here + 1);
@@ -668,6 +668,21 @@ fn candidates(window: &[u8]) -> impl Iterator<Item = usize> + '_ {
         }
         None
     })
+}
+
+/// Counts the zeros at the start of `bytes`, in blocks, because a log has up to 64 MiB of padding.
+fn leading_zeros(bytes: &[u8]) -> usize {
+    const BLOCK: &[u8] = &[0; 512];
+    let skipped = BLOCK.len()
+        * bytes
+            .chunks(BLOCK.len())
+            .take_while(|block| *block == BLOCK)
+            .count();
+    skipped
+        + bytes[skipped..]
+            .iter()
+            .take_while(|byte| **byte == 0)
+            .count()
 }
 
 fn head(bytes: &[u8]) -> (u64, i32) {
