@@ -245,13 +245,13 @@ impl CorruptLog {
     pub fn help(&self) -> &'static str {
         match self.what {
             CorruptionKind::Hole { .. } => {
-                "the missing transactions must come from a backup or from another member"
+                "restore the missing files from a backup, unless another member has the data"
             }
             CorruptionKind::ShortHeader { .. } | CorruptionKind::Magic(_) => {
-                "if the file is not a log of this server, move it away; otherwise its transactions must come from \
-                 a backup or from another member"
+                "if the file is not a log of this server, move it away; otherwise restore it from a backup, \
+                 unless another member has the data"
             }
-            _ => "the damaged transactions must come from a backup or from another member",
+            _ => "restore the file from a backup, unless another member has the data",
         }
     }
 }

@@ -277,16 +277,16 @@ fn a_member_that_lost_its_data_does_not_lead_after_restarts() {
         fs::write(epochs.join(name), "5").expect("room for a file");
     }
     let start = || Server::launch(zooid(dir.path()).args(["-c", "zoo.cfg"]));
-    // The first start writes a snapshot, and the second one finds it.
-    for from in ["nothing", "snapshot.0"] {
-        let mut server = start();
-        server.wait_for(from);
-        server.wait_for("this member has lost its data");
-        server.wait_for("client port is open");
-        assert_eq!(server.stop(), Some(0));
+    for _ in 0..2 {
+        let (code, said) = run(zooid(dir.path()).args(["-c", "zoo.cfg"]));
+        assert_eq!(code, Some(1), "{said}");
+        assert_says(
+            &said,
+            &["this member has lost its data", "zooid truncate -c"],
+        );
     }
-    // Follow the log's advice for the case that no member has data.
-    fs::remove_file(epochs.join("currentEpoch")).expect("it is there");
+    let (code, said) = run(zooid(dir.path()).args(["truncate", "-c", "zoo.cfg", "--yes"]));
+    assert_eq!(code, Some(0), "{said}");
     let mut server = start();
     server.wait_for("LEADING: established");
     assert!(
