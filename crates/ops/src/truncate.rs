@@ -48,6 +48,7 @@ pub fn truncate(config: &Config, is_confirmed: bool) -> anyhow::Result<Option<Tr
              If they are lost, see `zooid recover --help`"
         );
     }
+    options.accepts_loss = true;
     let found = startup::assess(&*files, dirs, settings, &options, &mut |_| {})?;
     let Some(damage) = found.damage else {
         return Ok(None);
@@ -64,7 +65,6 @@ pub fn truncate(config: &Config, is_confirmed: bool) -> anyhow::Result<Option<Tr
     }
     let _locks = claim::claim(dirs, &*files, true)?;
     let older = kept::list_preserved(&*files, dirs)?;
-    options.accepts_loss = true;
     options.recover.autocreate = true;
     startup::open(
         &files,

@@ -154,7 +154,14 @@ fn check_data(config: &Config, files: &dyn FileSystem) -> Result<(), StartError>
     check_restore_finished(&dirs, files)?;
     if config.ensemble.is_some() {
         match epochs::read_both(files, &dirs.snap_dir()) {
-            // Invalid content is damage, which the assessment of the data reports.
+            Err(StoreError::Epoch { path, mut what })
+                if startup_options(config).redundancy == Redundancy::SoleVoter =>
+            {
+                what +=
+                    "; restore the file from a backup, or start a new epoch with `zooid truncate`";
+                return Err(StoreError::Epoch { path, what }.into());
+            }
+            // A member with peers repairs invalid content.
             Ok(_) | Err(StoreError::Epoch { .. }) => {}
             Err(error) => return Err(error.into()),
         }

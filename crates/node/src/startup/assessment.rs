@@ -139,10 +139,7 @@ pub fn assess(
 impl Assessment {
     /// Fails if the data is damaged and a server with these options cannot repair it.
     pub fn admit(mut self, options: &StartupOptions) -> Result<Assessment, StartupError> {
-        match self
-            .damage
-            .take_if(|_| !options.repairs_itself() && !options.accepts_loss)
-        {
+        match self.damage.take_if(|_| options.refuses_damage()) {
             None => Ok(self),
             Some(damage) => Err(StartupError::Damaged {
                 damage: Box::new(damage),

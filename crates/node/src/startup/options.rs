@@ -63,6 +63,10 @@ impl StartupOptions {
         }
     }
 
+    pub(super) fn refuses_damage(&self) -> bool {
+        !self.repairs_itself() && !self.accepts_loss
+    }
+
     pub(super) fn repairs_itself(&self) -> bool {
         self.redundancy == Redundancy::Replicated && self.keeps_record
     }

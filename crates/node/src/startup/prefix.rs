@@ -112,7 +112,18 @@ impl PrefixSearch<'_> {
                 self.damage.get_or_insert(Damage::Tree(error));
                 self.snapshots.retain(|file| Some(file) != base);
             }
-            Err(error) => return Err(error.into()),
+            // A refusal names the damage, which no change of settings would remove.
+            Err(error) => {
+                return Err(
+                    match self.damage.take().filter(|_| self.options.refuses_damage()) {
+                        Some(damage) => StartupError::Damaged {
+                            damage: Box::new(damage),
+                            last_zxid: recovered.last_zxid,
+                        },
+                        None => error.into(),
+                    },
+                );
+            }
         }
         Ok(None)
     }
