@@ -258,6 +258,8 @@ pub(crate) const PARTS: &[Part] = &[
         "one-way, two-way and ring links to Zooid and Java under crashes; switchover under load"),
     suite(Parallel, "backup", &["java", "mvn", "minio"],
         "backups to S3 with storage faults and killed members; Apache ZooKeeper on restored files"),
+    suite(Parallel, "repair", JAVA,
+        "damaged, wiped, foreign and diverged members; growth from one server; upgrades without false alarms"),
     suite(Parallel, "crash", &["gcc"],
         "killed servers, full disks and malformed input"),
     suite(Parallel, "differential", JAVA,

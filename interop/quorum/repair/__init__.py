@@ -1,0 +1,1 @@
+"""Storage faults and operator mistakes on real processes with default settings."""
