@@ -40,6 +40,9 @@ AFTER = {
 }
 """What may come after what: so there is one line for each change, and none is missing."""
 
+ELECTION_RESTART = re.compile("the other members have reported their data|this member must recover its data")
+"""The only reasons for which an election begins again before it has a result. It still counts as one."""
+
 
 def told(member, since=0):
     """(kind, match) of each line that is about roles, elections and syncs."""
@@ -82,6 +85,8 @@ def verify_role_changes(ensemble):
         for kind, match in told(member):
             if kind == SENT:
                 seen.add((SENT, match["kind"]))
+                continue
+            if before == kind == LOOKING and ELECTION_RESTART.search(match.string):
                 continue
             require(kind == RUN or kind in AFTER[before], lambda: "on %r behind %r: %s" % (member, before, match.string))
             before, looked = kind, (0 if kind == RUN else looked + (kind in (LOOKING, NAMED)))

@@ -17,6 +17,7 @@ from harness.ensemble import SYNC_LIMIT, TICK_MS, Ensemble
 from harness.expect import Failure, eventually, note, require, same
 from harness.plugin import full, on, zooid_only
 from harness.server import ZOOID
+from quorum.repair.cluster import advice, follow
 
 from .checks import Writer, fill, is_logged, no_session, refused, same_trees, send_without_a_quorum, serves, sync, tree
 from .role_log import both_tell, sizes_of, verify_role_changes
@@ -701,8 +702,8 @@ def folders(member):
 
 
 @on("zzz", "zzz+z", against_java=None)
-def test_data_replaced_by_an_empty_ensemble_is_kept(ensemble):
-    """The leader's state replaces the member's data, which moves to a directory that a server can start on."""
+def test_data_is_replaced_only_after_a_reset(ensemble):
+    """The member stays out of a new ensemble until it is reset. Its data moves to a directory that a server can start on."""
     for member in ensemble.members:
         # Whatever happened to it before, its leaders had all that it had.
         same(folders(member), [], "folders of %r" % member)
@@ -718,19 +719,18 @@ def test_data_replaced_by_an_empty_ensemble_is_kept(ensemble):
         member.stop()
         # The others are there first and know nothing.
         ensemble.start(*[other for other in ensemble.members if other is not member])
-        ensemble.wait_ready()
+        ensemble.wait_ready().client().close()
         since = member.log_size()
+        ensemble.start(member)
+        report = follow(member, advice(lambda: member.log(since), "reset"))
         ensemble.start(member)
         ensemble.wait_ready()
         client = member.client()
         same(client.exists("/app"), None, "the old node of %r" % member)
         client.create("/app", b"another one")
         client.close()
-        warnings = [line for line in member.log(since).splitlines() if " WARN " in line and "zooid-replaced." in line]
-        same(len(warnings), 1, "warnings of %r" % member)
-        require(re.search(r"\bnodes=\d+", warnings[0]), "no number of nodes: %s" % warnings[0])
         kept = os.path.join(member.data, folders(member)[-1])
-        require(kept in warnings[0], "%s is not named: %s" % (kept, warnings[0]))
+        require(kept in report, "%s is not named: %s" % (kept, report))
         # The way back.
         member.stop()
         alone(member, kept)

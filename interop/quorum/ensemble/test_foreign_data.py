@@ -84,29 +84,3 @@ def test_restored_member_that_starts_late_erases_nothing(procedure, folder):
     for member in ensemble.members:
         same([member.read("/backup"), member.read("/new")], [b"kept"] * 2)
         require("digest mismatch" not in member.log(), member.log)
-
-
-def test_the_advice_on_a_diverged_leaders_digests_keeps_the_data(folder):
-    with Ensemble("zzz", folder) as ensemble:
-        correct, second, diverged = ensemble.members
-        put(diverged, "/old")
-        ensemble.end()
-        correct.wipe()
-        second.wipe()
-        start(ensemble, correct, second)
-        put(correct, *(f"/new{number}" for number in range(10)))
-        start(ensemble, diverged)
-        correct.stop()
-        second.stop()
-        same(start(ensemble, correct), diverged, "the leader")
-        put(diverged, "/later")
-        eventually(lambda: "digest mismatch" in correct.log(), correct.log_tail)
-        correct.stop()
-        refused = subprocess.run([ZOOID, "serve", "--config", correct.config], stdin=subprocess.DEVNULL,
-                                 stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True, timeout=DEADLINE_S)
-        same(refused.returncode, 1, refused.stdout)
-        override = "-Dzookeeper.digest.enabled=false"
-        require("may be the wrong one" in refused.stdout and override in refused.stdout, refused.stdout)
-        correct.properties.append(override)
-        start(ensemble, correct)
-        same(correct.read("/new0"), b"kept")

@@ -1,4 +1,4 @@
-"""A member with inconsistent data refuses to start, explains the cause and the remedy, and changes no file."""
+"""A member with inconsistent data recovers from its peers. A sole voter explains why it cannot start, and changes no file."""
 
 import hashlib
 import os
@@ -12,6 +12,7 @@ from harness.expect import DEADLINE_S, eventually, require, same
 from harness.plugin import on
 from harness.server import ZOOID
 
+from .checks import tree
 from .role_log import verify_role_changes
 
 TAMPERED = b"what an operator wrote", b"what somebody wrote in"
@@ -38,20 +39,20 @@ def epoch(member, name, value=None):
 def promised_less(member):
     current = epoch(member, "currentEpoch")
     epoch(member, "acceptedEpoch", current - 1)
-    return ["acceptedEpoch", "epoch %d" % (current - 1), "epoch %d" % current, "leader"]
+    return ["acceptedEpoch", "epoch %d" % (current - 1), "epoch %d" % current]
 
 
 def other_epochs(member):
     """Both epochs are older than the data."""
     current = epoch(member, "currentEpoch", 0)
     epoch(member, "acceptedEpoch", 0)
-    return ["currentEpoch", "epoch 0", "epoch %d" % current, "leader"]
+    return ["currentEpoch", "epoch 0", "epoch %d" % current]
 
 
 def no_epoch(member):
     with open(os.path.join(member.data, "version-2", "currentEpoch"), "w") as file:
         file.write("three")
-    return ["currentEpoch", "three", "leader"]
+    return ["currentEpoch", "three"]
 
 
 def a_hole(member):
@@ -103,10 +104,9 @@ def sums(folder):
     return found
 
 
-@on("zzz", against_java=None)
-def test_inconsistent_data_prevents_startup(ensemble):
+def each_damage(ensemble, member):
+    """Stops the member, and yields the name and the expected words of each damage while its directory has it."""
     leader = ensemble.leader()
-    member = ensemble.followers()[0]
     client = leader.client()
     path = "/impossible-%x" % client.id
     client.create(path, b"")
@@ -118,27 +118,42 @@ def test_inconsistent_data_prevents_startup(ensemble):
         return sum(int(log.rpartition(".")[2], 16) > begin for log in files(member, "log.")) > 2
     eventually(several_logs, "several logs of %r" % member)
     client.set(path, TAMPERED[0])
+    client.close()
     ensemble.wait_in_sync()
     # No later transaction of another session on this member.
     member.stop()
     whole = member.data + ".whole"
     shutil.copytree(member.data, whole)
     for damage in (promised_less, other_epochs, no_epoch, a_hole, another_digest):
-        expected = damage(member)
-        before = sums(member.data)
-        done = subprocess.run([ZOOID, "serve", "--config", member.config], stdin=subprocess.DEVNULL,
-                              stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True, timeout=DEADLINE_S)
-        same(done.returncode, 1, "how %r ended with %s: %s" % (member, damage.__name__, done.stdout))
-        for words in expected:
-            require(words in done.stdout, "%s is not in what is said of %s: %s" % (words, damage.__name__, done.stdout))
-        after = sums(member.data)
-        changed = [name for name in before.keys() | after.keys() if before.get(name) != after.get(name)]
-        same(changed, [], "files that the refused start changed (%s)" % damage.__name__)
-        client.set(path, b"on")
+        yield damage.__name__, damage(member)
         shutil.rmtree(member.data)
         shutil.copytree(whole, member.data)
     shutil.rmtree(whole)
-    client.close()
     ensemble.start(member)
     ensemble.wait_ready()
+
+
+@on("zzz", against_java=None)
+def test_inconsistent_data_is_repaired(ensemble):
+    member = ensemble.followers()[0]
+    for _ in each_damage(ensemble, member):
+        ensemble.start(member)
+        ensemble.wait_ready()
+        same(tree(member), tree(ensemble.leader()))
+        member.stop()
     verify_role_changes(ensemble)
+
+
+@on("z", against_java=None, settings={"standaloneEnabled": "false"})
+def test_inconsistent_data_prevents_startup(ensemble):
+    member = ensemble.leader()
+    for damage, expected in each_damage(ensemble, member):
+        before = sums(member.data)
+        done = subprocess.run([ZOOID, "serve", "--config", member.config], stdin=subprocess.DEVNULL,
+                              stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True, timeout=DEADLINE_S)
+        same(done.returncode, 1, "how %r ended with %s: %s" % (member, damage, done.stdout))
+        for words in expected:
+            require(words in done.stdout, "%s is not in what is said of %s: %s" % (words, damage, done.stdout))
+        after = sums(member.data)
+        changed = [name for name in before.keys() | after.keys() if before.get(name) != after.get(name)]
+        same(changed, [], "files that the refused start changed (%s)" % damage)
