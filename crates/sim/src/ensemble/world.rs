@@ -163,6 +163,8 @@ pub struct Simulation {
     expiry: ExpiryChecker,
     sent_writes: SentWrites,
     episode: Option<ActiveEpisode>,
+    /// Whether `histories` may have different transactions with one zxid.
+    reuses_zxids: bool,
     /// Set from the moment that the served history is given up until another one is established.
     succession: Option<Succession>,
     /// When the last effect of the plan's faults so far ends, µs.
@@ -259,6 +261,7 @@ impl Simulation {
             expiry: ExpiryChecker::default(),
             sent_writes: SentWrites::default(),
             episode: None,
+            reuses_zxids: !profile.episodes.is_empty(),
             succession: None,
             disturbed_until_us: 0,
             uncommitted: BTreeMap::new(),

@@ -360,6 +360,7 @@ impl Simulation {
         };
         let mut other = Simulation::with_profile(plan, profile, false);
         other.histories = std::mem::take(&mut self.histories);
+        other.reuses_zxids = true;
         while !(other.calm && other.is_healthy() && other.servers[s].disk.said.chain != EMPTY)
             && other.step()
         {}

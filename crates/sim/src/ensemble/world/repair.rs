@@ -79,8 +79,7 @@ impl Simulation {
         // Different histories can share a zxid and a digest, so the disk's own come first.
         let own = self.servers[s].disk.possible.iter().rev();
         let mut own = own.map(|chain| self.histories.upto(*chain, tree.last_processed_zxid()));
-        let is_unique = self.episode.is_none() && self.incidents.endings.is_empty();
-        own.find(|chain| !is_unique && self.histories.produces(*chain, tree))
+        own.find(|chain| self.reuses_zxids && self.histories.produces(*chain, tree))
             .or_else(|| self.histories.of_tree(tree))
     }
 
