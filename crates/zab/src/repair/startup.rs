@@ -44,6 +44,10 @@ pub(crate) fn reconcile(stored: &Provenance, boot: &mut RecoveredPeerState) -> P
     if !has_commits {
         // The end of an older log may be a transaction that was never committed.
         *committed = Position::default();
+        if provenance.recovery.is_some() {
+            // An epoch that began right here is lost too, and may be lost on all members.
+            provenance.timeline.truncate(last - 1);
+        }
     }
     let has_written_alone = provenance.standalone_after.is_some_and(|zxid| zxid < last);
     if !has_written_alone {
