@@ -44,8 +44,13 @@ impl Disk {
             return self.preserve_files(None);
         }
         let last_zxid = self.last_logged();
-        if self.save_tail(committed, last_zxid)?
-            || contains_tree && self.save_tail(applied, last_zxid)?
+        // After a restart, the tree includes the tail, and the recorded commit may be absent or purged.
+        let snapshot = self.shared.storage.inventory.lock().snapshot.clone();
+        let base = snapshot.map_or(applied, |file| file.zxid.min(applied));
+        let is_known = self.committed > 0 || !contains_tree;
+        if is_known && self.save_tail(committed, last_zxid)?
+            || contains_tree
+                && (self.save_tail(base, last_zxid)? || self.save_tail(applied, last_zxid)?)
         {
             return Ok(());
         }
