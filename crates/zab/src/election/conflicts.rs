@@ -98,8 +98,8 @@ impl HistoryConflicts {
                     member_epoch = vote.peer_epoch,
                     epoch,
                     "ignoring the votes of a member with data from another history, such as an old volume or a \
-                     separate restore: stop it before you restart any other member, move its version-2 \
-                     directories away, and start it again"
+                     separate restore: stop it before you restart any other member, run `zooid reset -c zoo.cfg` \
+                     there, and start it again"
                 );
             }
         }

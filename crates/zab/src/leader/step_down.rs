@@ -70,7 +70,7 @@ impl Leader {
                 let what = format!(
                     "server {sid} claims to have promised epoch {accepted}, but the current epoch is \
                      {}: failed elections cannot explain the gap, so this server remains the leader; if \
-                     server {sid} was restored separately, stop it, move its version-2 directories away, and \
+                     server {sid} was restored separately, stop it, run `zooid reset -c zoo.cfg` there, and \
                      start it again",
                     self.epoch()
                 );
