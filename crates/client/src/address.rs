@@ -118,7 +118,7 @@ mod tests {
 
     #[test]
     fn an_srv_name_is_rejected_with_the_cause() {
-        let error = servers("dns-srv://zk.example/app").unwrap_err();
+        let error = servers("dns-srv://localhost/app").unwrap_err();
         assert!(error.to_string().contains("SRV records"), "{error}");
     }
 
