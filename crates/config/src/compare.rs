@@ -111,9 +111,11 @@ impl JavaSettings {
             Some(sources) => load::gather(sources.clone()),
             None => (file_values(self.file.as_deref()), None),
         };
-        let is_own_file = config
-            .as_ref()
-            .is_none_or(|config| id.is_none() || config.my_id == id);
+        // Without a `myid` in its `dataDir`, the file could be any member's.
+        let is_own_file = match &config {
+            Some(config) if id.is_some() => config.my_id.map(|own| Some(own) == id),
+            _ => Some(true),
+        };
         let all = self.values.all().chain(zooid.all());
         let mut keys: BTreeSet<_> = all
             .map(|(spec, value)| (spec.key, value.name.as_str()))
@@ -134,7 +136,7 @@ impl JavaSettings {
         spec: &KeySpec,
         name: &str,
         zooid: &Values,
-        is_own_file: bool,
+        is_own_file: Option<bool>,
     ) -> Option<SettingDifference> {
         let raised = self
             .raised_max_buffer()
@@ -149,7 +151,9 @@ impl JavaSettings {
             }
             _ => is_equivalent(spec, old, new),
         };
-        if is_same || spec.class != SupportLevel::Honoured || is_membership(spec.key) {
+        // A reconfiguration moves a client port into the member's line, so only two values can differ.
+        let is_moved = is_client_endpoint(spec.key) && old.zip(new).is_none();
+        if is_same || spec.class != SupportLevel::Honoured || is_membership(spec.key) || is_moved {
             return None;
         }
         let is_critical = affects_data_or_access(spec);
@@ -162,8 +166,9 @@ impl JavaSettings {
             return None;
         }
         // Another member keeps its own file, which need not equal the compared one in every line.
-        let may_vary = !is_own_file && (!is_critical || varies_by_host(spec));
-        if may_vary && old.is_none_or(is_in_file) {
+        let may_vary = is_own_file != Some(true) && (!is_critical || varies_by_host(spec));
+        let may_be_wrong = is_own_file.is_none() && spec.key == Key::DataDir;
+        if may_vary && old.is_none_or(is_in_file) && !may_be_wrong {
             return None;
         }
         let shown = |value: Option<&Value>| match (value, spec.default) {
@@ -294,17 +299,14 @@ fn is_equivalent(spec: &KeySpec, old: Option<&Value>, new: Option<&Value>) -> bo
 /// A reconfiguration rewrites these keys while the server runs.
 fn is_membership(key: Key) -> bool {
     use Key::*;
+    matches!(key, Server | Group | Weight | PeerType | DynamicConfigFile)
+}
+
+fn is_client_endpoint(key: Key) -> bool {
+    use Key::*;
     matches!(
         key,
-        Server
-            | Group
-            | Weight
-            | PeerType
-            | DynamicConfigFile
-            | ClientPort
-            | ClientPortAddress
-            | SecureClientPort
-            | SecureClientPortAddress
+        ClientPort | ClientPortAddress | SecureClientPort | SecureClientPortAddress
     )
 }
 
@@ -334,8 +336,11 @@ fn affects_data_or_access(spec: &KeySpec) -> bool {
         | ReconfigEnabled
         | SkipAcl
         | ClientPortUnification
+        | TickTime
+        | MinSessionTimeout
+        | MaxSessionTimeout
         | AuditEnable => true,
-        _ if secures_metrics(spec) => true,
+        _ if secures_metrics(spec) || is_client_endpoint(spec.key) => true,
         AdminIdleTimeout
         | AdminRateLimiterInterval
         | SslHandshakeDetectionTimeout
@@ -374,6 +379,7 @@ fn varies_by_host(spec: &KeySpec) -> bool {
         spec.key,
         Key::DataDir | Key::DataLogDir | Key::OraclePath | Key::LoginConfig
     ) || spec.section == Key::AdminEnableServer.spec().section
+        || is_client_endpoint(spec.key)
         || spec.name.contains("keyStore.")
         || spec.name.contains("trustStore.password")
 }
@@ -556,6 +562,8 @@ mod tests {
         let added = |lines| impacts(&java("", &[]), None, &zooid(lines, ""));
         assert_eq!(added("skipACL=yes"), [Critical]);
         assert_eq!(added("dataLogDir=/elsewhere"), [Critical]);
+        assert_eq!(added("tickTime=200"), [Critical]);
+        assert_eq!(added("clientPort=2199"), [Critical]);
         assert_eq!(
             added("api.access=none\nssl.quorum.commonNames=true\nsnapCount=5"),
             []
@@ -575,6 +583,11 @@ mod tests {
         let in_file = java("ssl.keyStore.location=/2.jks", &[]);
         assert_eq!(impacts(&in_file, Some(2), &first), []);
         assert_eq!(impacts(&in_file, None, &first), [Critical]);
+        let without_myid = zooid("dataDir=/elsewhere", "");
+        assert_eq!(
+            impacts(&java("", &[]), Some(2), &without_myid),
+            [Unconfirmed]
+        );
         let in_option = java("", &["zookeeper.ssl.keyStore.location=/2.jks"]);
         assert_eq!(impacts(&in_option, Some(2), &first), [Unconfirmed]);
         assert_eq!(impacts(&in_option, Some(2), &zooid("", "")), [Critical]);

@@ -75,6 +75,11 @@ def test_printed_lines_keep_the_options_of_java(folder):
             append_printed_lines(report.out, member)
         ran = migrate(folder, "plan", *words)
         assert "\nSafe." in ran.out and "Append" not in ran.out, ran.out
+        standalone = Path(first.config).with_name("standalone.cfg")
+        standalone.write_text("".join(line for line in Path(first.config).read_text().splitlines(True) if not line.startswith("server."))
+                              + f"clientPort={first.server.port}\n")
+        ran = migrate(folder, "plan", ensemble.addresses, "--config", str(standalone), *words[3:])
+        assert ran.code == 1 and "--accept-setting server" in " ".join(ran.out.split()), ran
         events = Path(folder, "follow.out")
         with events.open("w") as out, subprocess.Popen([ZOOID, "migrate", *follow, "--first", "2", "--json"], stdout=out) as process:
             try:

@@ -44,13 +44,13 @@ pub(super) fn report(
     let _ = match worst(found) {
         Level::Blocker => writeln!(
             out,
-            "\nNOT SAFE: {}. Fix this before you stop any member.",
+            "\nNOT SAFE: {}. Stop no member yet.",
             counted(count(Level::Blocker), "blocker")
         ),
         _ if steps.is_empty() => Ok(()),
         Level::Risk => writeln!(
             out,
-            "\nMigration is possible, with {}. Review them first. Next: zooid migrate follow",
+            "\nMigration is possible, with {} to review first. Next: zooid migrate follow",
             counted(count(Level::Risk), "risk")
         ),
         _ => writeln!(out, "\nSafe. Next: zooid migrate follow"),

@@ -1,11 +1,17 @@
 //! Rates the differences between the settings of the running Java members and those of Zooid.
 
+use std::collections::BTreeSet;
+
 use serde::Serialize;
-use zooid_config::{ConfigSources, SettingDifference, SettingImpact};
+use zooid_config::{ConfigSources, SettingDifference, SettingImpact, examine};
 use zooid_health::{EnsembleSample, Finding, Level, Version, merge_findings};
 use zooid_probe::Prober;
+use zooid_proto::members::Member;
 
 use super::java_server::{self, JavaServer};
+
+/// The name by which a difference in the `server.N` lines is accepted.
+const MEMBERSHIP_KEY: &str = "server";
 
 /// The result of comparing Zooid's configuration with the running Java members.
 #[derive(Debug, Clone, Default, Serialize)]
@@ -71,6 +77,10 @@ impl SettingsComparison {
         result
             .findings
             .extend(small_buffers(ensemble, required_max_buffer));
+        let unaccepted = sources.filter(|_| !accepted.iter().any(|key| key == MEMBERSHIP_KEY));
+        result
+            .findings
+            .extend(unaccepted.and_then(|sources| changed_membership(ensemble, sources)));
         result.findings = merge_findings(result.findings);
         result
     }
@@ -94,6 +104,48 @@ impl SettingsComparison {
             }
         }
     }
+}
+
+/// Returns a blocker if Zooid would start with other members than the running ensemble has.
+fn changed_membership(ensemble: &EnsembleSample, sources: &ConfigSources) -> Option<Finding> {
+    let running = &ensemble.membership.as_ref()?.members;
+    let mut sources = sources.clone();
+    sources.is_afar = true;
+    // An invalid configuration is a blocker of its own.
+    let configured = examine(sources)
+        .config?
+        .membership
+        .unwrap_or_default()
+        .members;
+    // Each member may name its own host by a wildcard, and have its client port outside its line.
+    let is_same = |old: &Member, new: &Member| {
+        let ports = |member: &Member| {
+            BTreeSet::from_iter(
+                member
+                    .addresses
+                    .iter()
+                    .map(|it| (it.quorum_port, it.election_port)),
+            )
+        };
+        let clients = old.plaintext_client().zip(new.plaintext_client());
+        old.role == new.role
+            && ports(old) == ports(new)
+            && clients.is_none_or(|(old, new)| old.port == new.port)
+    };
+    let mut ids: BTreeSet<i64> = running.keys().chain(configured.keys()).copied().collect();
+    ids.retain(|id| {
+        running
+            .get(id)
+            .zip(configured.get(id))
+            .is_none_or(|(old, new)| !is_same(old, new))
+    });
+    let names = Vec::from_iter(ids.iter().map(|id| format!("server.{id}")));
+    (!names.is_empty()).then(|| Finding::new(
+        Level::Blocker,
+        "membership",
+        format!("the configuration differs from the running ensemble in {}: Zooid could serve apart from the other members", names.join(", ")),
+        format!("use the server.N lines of the running servers, or pass --accept-setting {MEMBERSHIP_KEY}"),
+    ))
 }
 
 /// Reports whether all settings of a member were read.
