@@ -48,7 +48,9 @@ fn looks_like_security(name: &str) -> bool {
         return false;
     }
     let short = name.strip_prefix("zookeeper.").unwrap_or(name);
-    has_stem(short) || nearest(short).is_some_and(|intended| has_stem(&intended))
+    let protects =
+        |key: &str| has_stem(key) || key.ends_with("Address") || key == "admin.enableServer";
+    has_stem(short) || nearest(short).is_some_and(|intended| protects(&intended))
 }
 
 /// A word starts after punctuation or at a capital letter, so `oraclePath` does not contain `acl`.
@@ -57,4 +59,14 @@ fn has_stem(name: &str) -> bool {
     name.char_indices()
         .filter(|&(at, c)| c.is_ascii_uppercase() || !name[..at].ends_with(char::is_alphabetic))
         .any(|(at, _)| STEMS.split(' ').any(|stem| lower[at..].starts_with(stem)))
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn a_misspelt_key_that_leaves_a_port_open_is_a_security_key() {
+        for name in ["clientPortAdress", "admin.enableSever"] {
+            assert!(super::is_unknown_security_key(name), "{name}");
+        }
+    }
 }
