@@ -79,6 +79,12 @@ fn ports(server: &Server) -> Vec<(i32, AcceptedProtocols)> {
     let http = server.config.metrics.http_port;
     let https = server.config.metrics_https().map(|(port, _)| port.into());
     match https.zip(server.security.metrics.clone()) {
+        None if http == -1 => {
+            tracing::error!(
+                "cannot serve Prometheus metrics: set metricsProvider.httpPort, or httpsPort with metricsProvider.ssl.keyStore.location"
+            );
+            Vec::new()
+        }
         None => vec![(http, Plain)],
         Some((https, tls)) if http == -1 => vec![(https, Tls(tls))],
         Some((https, tls)) if http == https => vec![(https, Both(tls))],
