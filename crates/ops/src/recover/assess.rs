@@ -109,6 +109,9 @@ impl Assessment {
         despite_running: bool,
     ) -> Vec<String> {
         let mut blockers = Vec::new();
+        if self.latest.last_zxid <= 0 && self.latest.vote().0 == 0 {
+            blockers.push(format!("server.{} has no data, so the new ensemble would be empty: run this on a member with data", self.latest.id));
+        }
         let intact = available - recovering;
         if is_quorum(&self.membership, &intact) {
             blockers.push(format!(
@@ -286,6 +289,12 @@ mod tests {
         // A member whose directory is in use cannot be abandoned.
         let blockers = assess(3, &data, &running, &options).unwrap().blockers;
         assert_eq!(blockers, ["server.1 runs (h1:3888): stop it"]);
+    }
+
+    #[test]
+    fn an_empty_member_cannot_replace_the_others() {
+        let assessment = assess(3, &[data(2, 0, 0)], &[], &lost(&[1, 3])).unwrap();
+        assert!(assessment.blockers[0].starts_with("server.2 has no data"));
     }
 
     #[test]
