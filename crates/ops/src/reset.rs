@@ -58,8 +58,9 @@ impl Reset<'_> {
 
     /// Fails if a server is using the directories.
     pub fn require_stopped(&self) -> anyhow::Result<()> {
-        claim::check(&self.dirs, &OsFileSystem)
-            .context("cannot reset a running server: stop it, or add --on-restart")
+        claim::check(&self.dirs, &OsFileSystem).map_err(|error| {
+            anyhow::anyhow!("cannot reset a running server: stop it, or add --on-restart: {error}")
+        })
     }
 
     /// Makes the next start of the server perform the reset.
