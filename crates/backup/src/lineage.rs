@@ -211,6 +211,11 @@ impl Lineage {
 
     /// Returns whether transactions are known to lie between `previous` and `zxid`, which starts an epoch in the local log.
     pub(crate) fn has_gap(&self, previous: i64, zxid: i64) -> Result<bool, BackupError> {
+        // The record may not have this epoch yet, but a leader's snapshot names a transaction too.
+        let mut snapshots = self.dirs.snapshots(&OsFileSystem)?.into_iter();
+        if snapshots.any(|it| previous < it.zxid && it.zxid < zxid && counter(it.zxid) != 0) {
+            return Ok(true);
+        }
         let mut log = LogRangeReader::open(&OsFileSystem, &self.dirs, zxid - 1, zxid)?;
         Ok(match log.next_found(&OsFileSystem)? {
             Some(LogRangeItem::Transaction { payload, .. }) => {
