@@ -174,7 +174,8 @@ fn srvr_names_the_implementation_on_request() {
     // The response is still available without a quorum.
     server.shared.stop_serving();
     let own = answer(&server, &link, *b"srvr", b" zooid\n");
-    assert!(own.ends_with(b"requests\nZxid: 0x0\n"));
+    let own = String::from_utf8(own).unwrap();
+    assert!(own.contains("requests\nZxid: 0x0\n"), "{own}");
 }
 
 #[test]

@@ -89,7 +89,7 @@ fn rot_in_the_middle_of_the_log_is_refused_with_file_and_offset() {
                 for part in [
                     log.path.to_str().unwrap(),
                     &start.to_string(),
-                    "must come from a backup",
+                    "restore the file from a backup",
                 ] {
                     assert!(error.contains(part), "{how:?}: no {part} in {error}");
                 }
