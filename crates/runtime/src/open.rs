@@ -290,7 +290,9 @@ pub fn explain_refusal(error: StartupError, config: &Config) -> StartError {
     let (damage, last_zxid) = match error {
         StartupError::Store(source) => return source.into(),
         StartupError::Recovery(source) => return StartError::Recovery { dir, source },
-        StartupError::Damaged { damage, last_zxid } => (damage, last_zxid),
+        StartupError::Damaged {
+            damage, last_zxid, ..
+        } => (damage, last_zxid),
         error => return std::io::Error::other(error).into(),
     };
     let target = match &config.file {

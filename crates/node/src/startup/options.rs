@@ -87,6 +87,7 @@ pub enum Damage {
         "the data ends at zxid {last_zxid:#x}, but this server had synced up to {synced:#x}: a log in {} is missing \
          or damaged, or the volume of dataLogDir is not mounted", .log_dir.display()
     )]
+    #[non_exhaustive]
     Incomplete {
         /// The last readable zxid.
         last_zxid: i64,
@@ -124,6 +125,7 @@ pub enum StartupError {
     Recovery(#[from] RecoveryError),
     /// The data is damaged, and no peer can repair it. Nothing was changed.
     #[error("{damage}")]
+    #[non_exhaustive]
     Damaged {
         /// What was found.
         damage: Box<Damage>,
