@@ -356,7 +356,7 @@ def test_no_quorum(ensemble):
     # The default whitelist.
     pytest.param("zooid", "srvr", id="srvr")])
 def test_diverged_member_is_detected(folder, kind, words):
-    """A member that has other data under the same zxid, as a disk that was swapped has: no synchronisation sees it."""
+    """A member that has other data under the same zxid, as a disk that was swapped has. Java serves it, and Zooid stays out."""
     with contextlib.closing(ScriptedEnsemble(folder, 3, named=True)) as ensemble:
         for member in ensemble.members:
             member.words = words
@@ -371,10 +371,17 @@ def test_diverged_member_is_detected(folder, kind, words):
         second, third = (os.path.join(member.data, "version-2") for member in ensemble.members[1:])
         shutil.rmtree(second)
         shutil.copytree(third, second)
-        ensemble.begin([kind] * 3, ensemble.members[1:])
+        if kind == "java":
+            ensemble.begin([kind] * 3, ensemble.members[1:])
+        else:
+            for member in reversed(ensemble.members):
+                member.start(kind)
+            ensemble.await_roles(ensemble.members[1:])
+            log = ensemble.members[0].server.log
+            eventually(lambda: "stays out of the ensemble" in log(), log)
         # One is named; where the others are, the list of members says.
         ran = migrate(folder, "check", ensemble.members[1].address)
-        require(ran.code == 1 and "server.1 " in ran.out and "DIFFER" in ran.out, lambda: repr(ran))
+        require(ran.code == 1 and "server.1 " in ran.out and (kind != "java" or "DIFFER" in ran.out), lambda: repr(ran))
         to = "java" if kind == "zooid" else "zooid"
         marks = ["touch %s/touched" % folder] * 2
         ran = migrate(folder, "follow", ensemble.addresses, "--config", ensemble.members[1].config, "--to", to,

@@ -64,7 +64,8 @@ def test_restore_into_a_larger_ensemble(kinds, folder):
         with open(member.config, "w") as file:
             file.write(f"dataDir={member.data}\nclientPort={member.port}\nclientPortAddress={member.host}\n")
             file.writelines(other.line() + "\n" for other in new.members)
-    snapshot_alone(place, new.members[0], folder)
+    # A second restore of a directory takes a higher epoch, so this must be the member that is to lead.
+    snapshot_alone(place, new.members[-1], folder)
     for member in new.members:
         zooid("restore", "--backup", place, "--at", f"0x{then:x}", "-c", member.config, "--myid", str(member.sid))
     new.begin()
