@@ -168,7 +168,7 @@ impl LearnerHandlers {
     /// # Errors
     /// Returns the reason if an observer must retry later because too many synchronisations are in
     /// progress. Followers count toward the limit but are never rejected (`LearnerSyncThrottler` in
-    /// Java).
+    /// Java). Any learner with a conflicting history is rejected.
     pub(crate) fn start_sync(
         &mut self,
         conn: ConnId,
@@ -176,6 +176,9 @@ impl LearnerHandlers {
         epoch: i64,
         core: &mut PeerContext,
     ) -> Result<(), String> {
+        if core.conflicts_with(self.handler_mut(conn).sid) {
+            return Err("its data is from another history".to_owned());
+        }
         // Only committed transactions are part of the synchronisation. Outstanding ones are sent as
         // ordinary proposals, which the learner must acknowledge.
         let last_committed = core.store.applied();

@@ -81,6 +81,14 @@ impl PeerContext {
         }
     }
 
+    /// Whether the history of `learner` conflicts with this server's. The learner has checked that
+    /// against a report that may precede this server's latest transactions.
+    pub(crate) fn conflicts_with(&self, learner: Sid) -> bool {
+        let reports = &self.elections.reports;
+        let own = self.data_report(reports.own().is_some_and(|own| own.is_serving));
+        (reports.reporting()).any(|(sid, report)| sid == learner && own.conflicts_with(report))
+    }
+
     /// The lowest epoch of `leader` that this member may accept. A recovering voter may have
     /// promised, and forgotten, any epoch that another voter of that history has accepted.
     pub(crate) fn promised_epoch(&self, leader: Sid) -> i64 {

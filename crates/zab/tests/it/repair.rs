@@ -192,13 +192,19 @@ fn intact_member_keeps_the_writes_that_an_undetected_image_lost() {
 #[test]
 fn volume_of_another_ensemble_stays_out() {
     for epoch in [1, 7] {
-        let mut world = serving(3);
-        wipe(&mut world, 1);
-        let disk = &mut world.servers.get_mut(&1).unwrap().disk;
+        // It returns before the others have reported their first transactions.
+        let mut world = new_world(3);
+        start(&mut world, &[1, 2]);
+        let leader = world.settle(10_000);
+        for _ in 0..3 {
+            world.propose(leader);
+        }
+        world.deliver();
+        let disk = &mut world.servers.get_mut(&3).unwrap().disk;
         let mut first = txn(0x1_0000_0001, 1, b"old");
         first.bytes = [&[9], &first.bytes[1..]].concat().into();
         (disk.current, disk.accepted, disk.log) = (epoch, epoch, vec![first]);
-        assert_foreign(&mut world, 1);
+        assert_foreign(&mut world, 3);
     }
 }
 
