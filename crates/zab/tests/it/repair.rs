@@ -3,7 +3,7 @@
 use zooid_proto::provenance::{Position, Provenance, RecoveryCause};
 use zooid_zab::{DataState, DataStatus, DigestTrace, Peer, Sid};
 
-use crate::world::{Disk, World, txn};
+use crate::world::{Disk, Event, World, txn};
 
 /// An ensemble with self-repair that has not started.
 fn new_world(voters: i64) -> World {
@@ -90,9 +90,26 @@ fn served(world: &mut World) -> usize {
     world.servers[&leader].state.len()
 }
 
+/// Delivers consecutive sends in one read, so that a member answers them all from one state.
+fn deliver_coalesced(world: &mut World) {
+    while world.deliver_one() {
+        while let [
+            (to, Event::Bytes(conn, bytes)),
+            (next_to, Event::Bytes(next, more)),
+            ..,
+        ] = world.queue.make_contiguous()
+            && (*to, *conn) == (*next_to, *next)
+        {
+            bytes.append(more);
+            world.queue.remove(1);
+        }
+    }
+}
+
 fn assert_foreign(world: &mut World, sid: Sid) {
     let log = world.servers[&sid].disk.log.clone();
     world.start(sid);
+    deliver_coalesced(world);
     world.pass(30_000);
     // A cold start must not favour it either.
     for _ in 0..2 {
