@@ -245,7 +245,8 @@ impl CorruptLog {
     pub fn help(&self) -> &'static str {
         match self.what {
             CorruptionKind::Hole { .. } => {
-                "restore the missing files from a backup, unless another member has the data"
+                "an earlier log is missing or damaged: restore the file from a backup, unless another member \
+                 has the data"
             }
             CorruptionKind::ShortHeader { .. } | CorruptionKind::Magic(_) => {
                 "if the file is not a log of this server, move it away; otherwise restore it from a backup, \
