@@ -91,22 +91,18 @@ def opened(kind, folder, lines, known, relinked=None):
     server = serve(kind, folder, *lines, properties=NO_REAPING)
     seen = last_zxid(server), tree(server), sessions(server, known)
     relink(server, seen[1], relinked or {})
-    digests_agree(server, has_fuzzy_java_snapshot=relinked is not None)
+    digests_agree(server)
     server.kill()
     return seen
 
 
-def digests_agree(server, has_fuzzy_java_snapshot=False):
-    lines = server.log().lower().splitlines()
-    # Java can sample its snapshot's digest in the middle of a transaction, and then reports one mismatch with its own file.
-    own = [line for line in lines if has_fuzzy_java_snapshot and "digests are not matching" in line][:1]
-    for line in own:
-        lines.remove(line)
-    for line in lines:
+def digests_agree(server):
+    log = server.log().lower()
+    for line in log.splitlines():
         require("digest" not in line or "superdigest" in line or "digestauthenticationprovider" in line,
                 "%s complains of a digest: %s" % (server.kind, line))
     if server.kind == "j":
-        contains(wire.word(server.port, "mntr"), "zk_digest_mismatches_count\t%d\n" % len(own))
+        contains(wire.word(server.port, "mntr"), "zk_digest_mismatches_count\t0")
 
 
 def both_open(folder, lines, load, of_java=False):
