@@ -1,7 +1,7 @@
 //! What a member tells the others about its data, and when two such reports conflict.
 
 use zooid_proto::provenance::{Position, Provenance};
-use zooid_proto::zxid::counter;
+use zooid_proto::zxid::{counter, make};
 use zooid_proto::{JuteError, Reader, Writer};
 
 use super::digests::DigestTrace;
@@ -72,11 +72,13 @@ impl DataReport {
             && self.position.zxid < committed.zxid
     }
 
-    /// Whether this member as a standalone server, and a leader, have assigned the same zxid.
+    /// Whether this member as a standalone server has assigned zxids that a leader has passed.
     fn has_detour_from(&self, other: &DataReport) -> bool {
         let start = self.provenance.standalone_after;
-        // A serving member may pass that zxid before its next report.
-        let has_passed = |zxid| zxid < other.position.zxid || other.is_serving;
+        // A later epoch has begun without these writes, even if it has no transaction yet. A serving
+        // member may pass that zxid before its next report.
+        let reached = other.position.zxid.max(make(other.position.epoch, 0));
+        let has_passed = |zxid| zxid < reached || other.is_serving;
         start.is_some_and(|zxid| zxid < self.position.zxid && has_passed(zxid))
             && other.provenance.standalone_after != start
             && !other.provenance.is_unreplicated()
