@@ -95,6 +95,11 @@ impl Provenance {
         self.voters.as_ref().is_some_and(BTreeSet::is_empty)
     }
 
+    /// Whether the server has served in `epoch` or later, and knows of no committed transaction.
+    pub fn has_served_empty(&self, epoch: i64) -> bool {
+        self.committed.zxid == 0 && self.committed.epoch >= epoch.max(1)
+    }
+
     /// Records that a standalone server continues the data after `last_zxid`.
     pub fn serve_alone(&mut self, last_zxid: i64) {
         self.timeline.truncate(last_zxid);

@@ -207,7 +207,7 @@ impl Peer {
         {
             warn!(
                 sid,
-                "a restore or recovery has abandoned this member's last transactions"
+                "the quorum's history has abandoned this member's last transactions"
             );
             return Some(RecoveryCause::Diverged);
         }
