@@ -1,7 +1,7 @@
 //! What the roles ask before they vouch for this member's data or replace it.
 
 use zooid_proto::provenance::{Position, Provenance, RecoveryCause};
-use zooid_proto::zxid::counter;
+use zooid_proto::zxid::{counter, epoch};
 
 use super::{NextRole, PeerContext};
 use crate::handlers::MAX_EPOCH;
@@ -36,9 +36,24 @@ impl PeerContext {
     /// epoch's initial zxid, which is above the transactions that it lacks.
     pub(crate) fn needs_new_tree(&self) -> bool {
         match self.recovery() {
-            Some(RecoveryCause::Empty) => self.store.current_epoch() > 0,
-            cause => cause == Some(RecoveryCause::Diverged),
+            Some(RecoveryCause::Empty) if self.store.current_epoch() > 0 => true,
+            cause => cause == Some(RecoveryCause::Diverged) || self.repair.is_tree_ahead,
         }
+    }
+
+    /// Ends the role, and returns `true`, if the empty tree may already be beyond the transaction
+    /// `zxid`. The next attempt requests a snapshot.
+    #[cold]
+    pub(crate) fn refuses_first_transaction(&mut self, zxid: i64) -> bool {
+        let is_ahead = self.store.provenance.has_served_empty(epoch(zxid) + 1);
+        if is_ahead {
+            self.repair.is_tree_ahead = true;
+            self.leave(
+                NextRole::Look,
+                "the leader's history predates this member's epoch",
+            );
+        }
+        is_ahead
     }
 
     /// Whether this member's data allows it to take the role for which it was elected.
@@ -153,6 +168,7 @@ impl PeerContext {
             provenance.committed = Position::default();
         }
         self.repair.commit = None;
+        self.repair.is_tree_ahead = false;
         self.repair.digests = DigestTrace::default();
         self.elections.reports.needs_review = true;
     }

@@ -43,6 +43,9 @@ impl Learner {
                 format!("the leader sent transaction 0x{zxid:x} out of order, after 0x{end:x}");
             return core.leave(NextRole::Look, why);
         }
+        if end == 0 && core.refuses_first_transaction(zxid) {
+            return;
+        }
         // The configuration is written before the proposal, so the ACK covers both.
         core.record_config_of(&proposal);
         if core.next_role.is_some() {

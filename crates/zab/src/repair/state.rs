@@ -15,6 +15,8 @@ pub(crate) struct RepairState {
     pub(crate) digests: DigestTrace,
     /// The last commit of the current or previous role. It may not be durable here yet.
     pub(crate) commit: Option<Position>,
+    /// Set when a leader's first transaction precedes an epoch that this member has served empty.
+    pub(crate) is_tree_ahead: bool,
     /// Set when a leader has lacked a transaction that this member knows to be committed.
     pub(crate) has_refused_leader: bool,
     /// Set if that leader sends no reports, so that nothing else keeps the histories apart.
