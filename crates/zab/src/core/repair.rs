@@ -78,13 +78,14 @@ impl PeerContext {
         if self.is_unused_restore() {
             // Separate restores of one point differ only after it, and must not conflict.
             let fork = provenance.timeline.forks().last();
-            let recovery = provenance.recovery;
-            provenance = Provenance::default();
+            let stored = std::mem::take(&mut provenance);
             if let Some((last_zxid, _)) = fork {
+                provenance.timeline = stored.timeline;
+                provenance.timeline.truncate(last_zxid - 1);
                 provenance.fork(last_zxid, self.startup_epoch);
             }
             provenance.voters.get_or_insert_default();
-            provenance.recovery = recovery;
+            provenance.recovery = stored.recovery;
         }
         DataReport {
             provenance,
