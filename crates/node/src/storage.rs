@@ -68,7 +68,7 @@ pub(crate) struct Inventory {
     pub(crate) revision: u64,
     /// The snapshot that a restart would load.
     pub(crate) snapshot: Option<ZxidFile>,
-    /// The logs with entries after it.
+    /// The logs that a restart would read.
     pub(crate) logs: Vec<LogExtent>,
     /// Files in which scrubbing has found damage.
     pub(crate) damaged: Vec<PathBuf>,
@@ -82,7 +82,7 @@ pub(crate) struct Inventory {
 
 impl Inventory {
     pub(crate) fn record_recovery(&mut self, recovered: &RecoveryResult) {
-        self.logs = recovered.extents().to_vec();
+        self.logs = [recovered.covered_extents(), recovered.extents()].concat();
         if let RecoveryBase::Snapshot { file, .. } = &recovered.base {
             self.record_snapshot(file);
         }

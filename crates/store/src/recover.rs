@@ -144,6 +144,7 @@ pub struct RecoveryResult {
     replayed_bytes: u64,
     replayed_logs: Vec<i64>,
     extents: Vec<LogExtent>,
+    covered: Vec<LogExtent>,
     /// Files that the state was read from.
     sources: Vec<PathBuf>,
     /// The last log that has entries, and the byte range in it that may be unsynced.
@@ -292,6 +293,8 @@ pub fn recover_prefix(
         (end.file.clone(), from..end.offset)
     });
     let replayed_logs = extents.iter().map(|log| log.last_zxid).collect();
+    let mut covered = std::mem::take(&mut scan.skipped);
+    covered.retain(|log| extents.iter().all(|replayed| replayed.path != log.path));
     drop(scan);
     gather_warnings(
         &mut warnings,
@@ -311,6 +314,7 @@ pub fn recover_prefix(
         replayed_bytes,
         replayed_logs,
         extents,
+        covered,
         sources,
         unsynced,
     };
@@ -326,6 +330,11 @@ impl RecoveryResult {
     /// Returns the last zxid of each log file from which entries were replayed.
     pub fn replayed_logs(&self) -> &[i64] {
         &self.replayed_logs
+    }
+
+    /// Returns the log files that were read, although the snapshot has all their entries.
+    pub fn covered_extents(&self) -> &[LogExtent] {
+        &self.covered
     }
 
     /// Returns the log files from which entries were replayed.

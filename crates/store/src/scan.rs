@@ -6,6 +6,7 @@ use crate::files::FileSystem;
 use crate::layout::{DataDirs, ZxidFile};
 use crate::log::MAX_UNSYNCED;
 use crate::log_reader::{EndReason, LogEnd, LogEntry, LogReader};
+use crate::recover::LogExtent;
 use std::collections::VecDeque;
 use std::path::{Path, PathBuf};
 use zooid_proto::zxid::epoch;
@@ -31,6 +32,8 @@ pub struct LogScan<'f> {
     stats: ScanStats,
     /// The length of the entries that `stats.entries` counts.
     entry_bytes: u64,
+    /// The parts of files that were read only to reach `from`.
+    pub(crate) skipped: Vec<LogExtent>,
     indexed: Option<&'f DataDirs>,
 }
 
@@ -127,6 +130,7 @@ impl<'f> LogScan<'f> {
             end: None,
             stats: ScanStats::default(),
             entry_bytes: 0,
+            skipped: Vec::new(),
             indexed: None,
         }
     }
@@ -193,6 +197,7 @@ impl<'f> LogScan<'f> {
             let len = reader.position() - offset;
             if zxid < self.from {
                 self.stats.skipped += 1;
+                LogExtent::extend(&mut self.skipped, reader.path(), zxid, offset + len);
                 continue;
             }
             self.check_order(zxid)?;
