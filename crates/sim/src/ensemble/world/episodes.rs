@@ -62,6 +62,13 @@ impl Simulation {
             .is_some_and(|active| active.episode.is_undisturbed)
     }
 
+    /// Whether server `s` may still take an upgraded member for Java, because it has not heard from it.
+    pub(super) fn may_know_java_member(&self, s: usize) -> bool {
+        let is_upgrade = |active: &ActiveEpisode| active.episode.fault == StorageFault::JavaPeriod;
+        self.episode.as_ref().is_some_and(is_upgrade)
+            && (self.data_status(s)).is_some_and(|it| it.members.len() + 1 < self.servers.len())
+    }
+
     pub(super) fn are_clients_away(&self) -> bool {
         self.episode
             .as_ref()

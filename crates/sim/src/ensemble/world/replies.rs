@@ -451,6 +451,7 @@ impl Simulation {
         if trusts
             && connection.term.is_some_and(|term| term.has_fast_failover)
             && self.profile.enforces_leases(&self.plan)
+            && !self.may_know_java_member(connection.server)
         {
             return Err(format!(
                 "F1: session {session:x} has expired, but its {:?} client is connected to server {}, which sent a frame {silent_us} us ago; 2T/3 is {trust_us} us",
