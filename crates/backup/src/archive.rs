@@ -12,6 +12,7 @@ use crate::retention::{PruneResult, prune, verify};
 use crate::unpack::unpack;
 use std::io::Read;
 use std::sync::Arc;
+use zooid_proto::timeline::Timeline as EpochHistory;
 use zooid_store::DataDirs;
 use zooid_store::layout::ZxidFile;
 use zooid_store::recover::RecoveryTarget;
@@ -90,8 +91,15 @@ impl Archive {
         timeline: &Timeline,
     ) -> Result<Option<StoredCheckpoint>, BackupError> {
         let timeline = timeline.clone();
-        self.blocking(move |inner| inner.checkpoints.read(&timeline))
-            .await
+        let read = self.blocking(move |inner| inner.checkpoints.read(&timeline));
+        Ok(read.await?.map(|(checkpoint, _)| checkpoint))
+    }
+
+    /// Reads the identity of a timeline's history. It is empty if the last writer did not know it.
+    pub async fn epoch_history(&self, timeline: &Timeline) -> Result<EpochHistory, BackupError> {
+        let timeline = timeline.clone();
+        let read = self.blocking(move |inner| inner.checkpoints.read(&timeline));
+        Ok(read.await?.map(|(_, history)| history).unwrap_or_default())
     }
 
     /// Uploads a local snapshot after verifying it in full; a corrupt snapshot is rejected.
@@ -138,8 +146,19 @@ impl Archive {
         timeline: &Timeline,
         checkpoint: StoredCheckpoint,
     ) -> Result<(), BackupError> {
+        self.put_checkpoint_with(timeline, checkpoint, EpochHistory::default())
+            .await
+    }
+
+    /// Like [`Archive::put_checkpoint`], with the identity of the history, which a restore inherits.
+    pub async fn put_checkpoint_with(
+        &self,
+        timeline: &Timeline,
+        checkpoint: StoredCheckpoint,
+        history: EpochHistory,
+    ) -> Result<(), BackupError> {
         let timeline = timeline.clone();
-        self.blocking(move |inner| inner.checkpoints.write(&timeline, &checkpoint))
+        self.blocking(move |inner| inner.checkpoints.write(&timeline, &checkpoint, &history))
             .await
     }
 

@@ -1,7 +1,10 @@
 //! Encodes the `mark` object, a timeline's checkpoint.
 
+use base64::prelude::{BASE64_STANDARD, Engine as _};
 use serde::{Deserialize, Serialize};
 use zooid_model::id::HexId;
+use zooid_proto::timeline::Timeline as EpochHistory;
+use zooid_proto::{Reader, Writer};
 
 use crate::catalog::TimelineCheckpoint;
 use crate::lineage::{HistoryPosition, TxnFingerprint};
@@ -28,6 +31,8 @@ pub struct StoredCheckpoint {
 struct CheckpointJson {
     #[serde(skip_serializing_if = "Option::is_none")]
     continued_in: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    history: Option<String>,
     member: String,
     #[serde(skip_serializing_if = "Option::is_none")]
     position: Option<String>,
@@ -57,9 +62,14 @@ impl StoredCheckpoint {
         }
     }
 
-    pub(crate) fn encode(&self) -> String {
+    pub(crate) fn encode(&self, history: &EpochHistory) -> String {
+        let mut encoded = Vec::new();
+        history.encode(&mut Writer::for_network(&mut encoded));
         let record = CheckpointJson {
             continued_in: self.continued_in.as_ref().map(Timeline::to_string),
+            history: history
+                .last_epoch()
+                .map(|_| BASE64_STANDARD.encode(encoded)),
             member: self.mark.member.clone(),
             position: self.fingerprint.map(|_| self.position().to_string()),
             restorable_ms: Some(self.mark.restorable_ms),
@@ -70,11 +80,17 @@ impl StoredCheckpoint {
         serde_json::to_string(&record).expect("a checkpoint record serializes to JSON") + "\n"
     }
 
-    pub(crate) fn decode(text: &[u8]) -> Option<StoredCheckpoint> {
+    pub(crate) fn decode(text: &[u8]) -> Option<(StoredCheckpoint, EpochHistory)> {
         let record: CheckpointJson = serde_json::from_slice(text).ok()?;
         let position = record.position.map(|text| text.parse::<HistoryPosition>());
         let position = position.transpose().ok()?;
-        Some(StoredCheckpoint {
+        let history = match record.history {
+            Some(text) => {
+                EpochHistory::decode(&mut Reader::new(&BASE64_STANDARD.decode(text).ok()?)).ok()?
+            }
+            None => EpochHistory::default(),
+        };
+        let checkpoint = StoredCheckpoint {
             mark: TimelineCheckpoint {
                 zxid: record.zxid.0,
                 time_ms: record.time_ms,
@@ -84,7 +100,8 @@ impl StoredCheckpoint {
             fingerprint: position.and_then(|position| position.fingerprint),
             continued_in: record.continued_in.and_then(|name| name.parse().ok()),
             writer_id: record.writer_id.map(|id| id.0),
-        })
+        };
+        Some((checkpoint, history))
     }
 }
 
@@ -101,9 +118,17 @@ mod tests {
             let sample = format!(
                 r#"{{"member":"1",{position}"restorable_ms":4,"time_ms":5,{writer}"zxid":"0x1f"}}"#
             );
-            let checkpoint = StoredCheckpoint::decode(sample.as_bytes()).unwrap();
+            let (checkpoint, history) = StoredCheckpoint::decode(sample.as_bytes()).unwrap();
             assert_eq!(checkpoint.fingerprint.is_none(), position.is_empty());
-            assert_eq!(checkpoint.encode().trim_end(), sample);
+            assert_eq!(checkpoint.encode(&history).trim_end(), sample);
         }
+    }
+
+    #[test]
+    fn sample_with_a_history_round_trips() {
+        let sample = r#"{"history":"AAAAAQAAAAcAAAAAAAAAAAAAAB8AAAAAAAAAAA==","member":"1","restorable_ms":4,"time_ms":5,"zxid":"0x700000001"}"#;
+        let (checkpoint, history) = StoredCheckpoint::decode(sample.as_bytes()).unwrap();
+        assert_eq!(Vec::from_iter(history.forks()), [(0x1f, 7)]);
+        assert_eq!(checkpoint.encode(&history).trim_end(), sample);
     }
 }

@@ -14,6 +14,8 @@ use std::io::{self, ErrorKind};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
+use zooid_proto::timeline::Timeline as EpochHistory;
+
 use crate::checkpoint::StoredCheckpoint;
 use crate::error::BackupError;
 use crate::location::Location;
@@ -61,7 +63,7 @@ impl CheckpointStore {
     pub(crate) fn read(
         &self,
         timeline: &Timeline,
-    ) -> Result<Option<StoredCheckpoint>, BackupError> {
+    ) -> Result<Option<(StoredCheckpoint, EpochHistory)>, BackupError> {
         let mark = self.read_object(&mark_name(timeline))?;
         if !self.is_immutable()? {
             return Ok(mark);
@@ -73,15 +75,16 @@ impl CheckpointStore {
         // An earlier release may have replaced `mark` after its lock expired. On a tie, the appended
         // checkpoint wins.
         let candidates = mark.into_iter().chain(appended);
-        Ok(candidates.max_by_key(|checkpoint| checkpoint.mark.zxid))
+        Ok(candidates.max_by_key(|(checkpoint, _)| checkpoint.mark.zxid))
     }
 
     pub(crate) fn write(
         &self,
         timeline: &Timeline,
         checkpoint: &StoredCheckpoint,
+        history: &EpochHistory,
     ) -> Result<(), BackupError> {
-        let text = checkpoint.encode();
+        let text = checkpoint.encode(history);
         if !self.is_immutable.load(Ordering::Relaxed) {
             let refusal = match self.location.put_small(&mark_name(timeline), &text) {
                 Err(error) if error.is_refusal() => error,
@@ -98,7 +101,10 @@ impl CheckpointStore {
         self.location.put_small(&self.next_name(timeline)?, &text)
     }
 
-    fn read_object(&self, name: &str) -> Result<Option<StoredCheckpoint>, BackupError> {
+    fn read_object(
+        &self,
+        name: &str,
+    ) -> Result<Option<(StoredCheckpoint, EpochHistory)>, BackupError> {
         let text = self.location.read_small(name)?;
         Ok(text.and_then(|text| StoredCheckpoint::decode(&text)))
     }

@@ -73,7 +73,8 @@ impl Repository {
         let listed = self.list()?;
         let mut checkpoints = BTreeMap::new();
         for timeline in listed.timelines() {
-            checkpoints.insert(timeline.clone(), self.checkpoints.read(timeline)?);
+            let read = self.checkpoints.read(timeline)?;
+            checkpoints.insert(timeline.clone(), read.map(|(checkpoint, _)| checkpoint));
         }
         let catalog = listed.into_catalog(&checkpoints);
         // A writer may have added segments between the listing and the read of its checkpoint, which

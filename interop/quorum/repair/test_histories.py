@@ -1,12 +1,14 @@
 """Members with different histories are never merged, and a member whose tree is wrong repairs itself."""
 
+from pathlib import Path
+
 import pytest
 
 from harness.expect import eventually
 from harness.plugin import full
 
 from . import faults
-from .cluster import Cluster, advice, count, count_in_copy, fill, follow, preserved, require_not_serving, zooid
+from .cluster import Cluster, advice, count, count_in_copy, fill, follow, preserved, require_not_serving, succeed, zooid
 
 
 def rebuild_without(cluster, old, restarts):
@@ -46,6 +48,31 @@ def test_old_volume_stays_out_until_it_is_reset(folder, restarts, source):
     cluster.require_nodes(old=0, new=200)
     cluster.require_healthy()
     assert count_in_copy(preserved(old)[-1], "/old") == 5
+
+
+@pytest.mark.full
+@pytest.mark.parametrize("writer", ["command", "server"])
+def test_restored_ensemble_recognises_an_older_foreign_volume(folder, writer):
+    cluster, backup = Cluster(folder), f"{folder}/backup"
+    old = cluster.members[2]
+    first, second = rebuild_without(cluster, old, restarts=0)
+    if writer == "server":
+        first.stop()
+        first.settings["backup.place"] = backup
+        cluster.serve(first)
+        eventually(lambda: any(Path(backup).rglob("mark")), first.log_tail)
+        eventually(lambda: zooid("backup", "verify", "--backup", backup).returncode == 0, first.log_tail)
+        del first.settings["backup.place"]
+    else:
+        succeed("backup", "--backup", backup, "--data-dir", first.data)
+    cluster.stop()
+    for member in (first, second):
+        member.wipe()
+        succeed("restore", "--backup", backup, "-c", member.config)
+    cluster.serve(first, second)
+    cluster.start(old)
+    cluster.wait_for_finding(r"server\.3.*is foreign")
+    assert (old.mode(), preserved(old)) == (None, [])
 
 
 @pytest.mark.full

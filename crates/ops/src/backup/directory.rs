@@ -262,8 +262,9 @@ impl Upload<'_> {
         if known.is_none_or(|known| known.zxid <= mark.zxid && known.time_ms <= mark.time_ms) {
             let fingerprint = TxnFingerprint::find(dirs, mark.zxid)?;
             let checkpoint = StoredCheckpoint::new(mark, fingerprint);
+            let history = Lineage::read(dirs)?.into_timeline();
             self.archive
-                .put_checkpoint(&created.timeline, checkpoint)
+                .put_checkpoint_with(&created.timeline, checkpoint, history)
                 .await?;
         }
         Ok(created)

@@ -8,6 +8,7 @@ use serde::Serialize;
 use zooid_backup::{PointInTime, TimelineEntry};
 use zooid_model::id::HexId;
 use zooid_node::recover::RecoveryError;
+use zooid_proto::provenance::Provenance;
 use zooid_proto::zxid;
 use zooid_runtime::claim;
 use zooid_store::{DataDirs, FileSystem as _, OsFileSystem, epochs};
@@ -157,6 +158,9 @@ async fn fill(
         (warning, selection) = tokio::task::spawn_blocking(bypass).await?;
         warning?.into_iter().for_each(&mut *notify);
     };
+    let mut provenance = Provenance::default();
+    provenance.timeline = archive.epoch_history(&selection.chain.timeline).await?;
+    provenance.timeline.truncate(unpacked.zxid - 1);
     let source = backup.clone();
     let check = move || selection.require_monotonic_time(&source, &archive, unpacked.zxid);
     tokio::task::spawn_blocking(check).await??;
@@ -173,6 +177,8 @@ async fn fill(
         expired_sessions: 0,
     };
     if !options.exact {
+        // The fork continues this record, so that members can still recognise an unrelated history.
+        zooid_store::record::rewrite(&OsFileSystem, dirs, &provenance, unpacked.zxid)?;
         let started = fork::start_epoch(dirs, state, membership, used)?;
         (restored.epoch, restored.expired_sessions) = (started.epoch, started.expired_sessions);
     }

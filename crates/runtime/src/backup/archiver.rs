@@ -124,7 +124,12 @@ impl Archiver {
         let checkpointed = match is_running || self.server.ensemble.is_none() {
             true => {
                 writer
-                    .write_checkpoint(&to, &self.name, &mut self.lease)
+                    .write_checkpoint(
+                        &to,
+                        &self.name,
+                        &mut self.lease,
+                        self.server.epoch_history(),
+                    )
                     .await
             }
             false => Ok(()),
@@ -350,7 +355,10 @@ impl Archiver {
     ) -> Result<(), BackupError> {
         claim.mark.member.clone_from(&self.name);
         let claim = self.lease.sign(claim);
-        self.archive.put_checkpoint(timeline, claim).await
+        let history = self.server.epoch_history();
+        self.archive
+            .put_checkpoint_with(timeline, claim, history)
+            .await
     }
 
     fn catch_up_ms(&self) -> i64 {

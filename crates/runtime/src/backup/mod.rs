@@ -52,8 +52,11 @@ pub struct BackupHandle {
 impl Server {
     /// Returns the history of this server's data. This reads files.
     pub fn lineage(&self) -> Result<Lineage, BackupError> {
-        let provenance = self.shared.provenance.latest().unwrap_or_default();
-        Lineage::new(&self.dirs, provenance.timeline)
+        Lineage::new(&self.dirs, self.epoch_history())
+    }
+
+    fn epoch_history(&self) -> zooid_proto::timeline::Timeline {
+        self.shared.provenance.latest().unwrap_or_default().timeline
     }
 }
 

@@ -11,6 +11,7 @@ use zooid_backup::{
     Archive, BackupError, LogSegment, StoredCheckpoint, Timeline, TimelineCheckpoint,
 };
 use zooid_node::ClockReading;
+use zooid_proto::timeline::Timeline as EpochHistory;
 use zooid_proto::zxid::counter;
 use zooid_store::tail::LogPosition as LogCursor;
 
@@ -151,6 +152,7 @@ impl TimelineWriter {
         to: &Destination<'_>,
         member: &str,
         lease: &mut WriterLease,
+        history: EpochHistory,
     ) -> Result<(), BackupError> {
         let time_ms = to.now.wall_ms;
         if self.snapshots.are_complete() {
@@ -163,7 +165,9 @@ impl TimelineWriter {
             member: member.to_owned(),
         };
         let checkpoint = lease.sign(StoredCheckpoint::new(mark, self.fingerprint));
-        to.archive.put_checkpoint(&self.timeline, checkpoint).await
+        to.archive
+            .put_checkpoint_with(&self.timeline, checkpoint, history)
+            .await
     }
 }
 
