@@ -3,6 +3,7 @@
 import argparse
 import contextlib
 import json
+import math
 import os
 import statistics
 import tempfile
@@ -23,7 +24,7 @@ bench: Callable[..., None] = sync.bench
 
 
 def writes_per_second(cluster: Cluster) -> float:
-    load = ("--connections", "10", "--warm-up", "300ms", "--seconds", "1500ms", "--json")
+    load = ("--connections", "10", "--warm-up", "100ms", "--seconds", "500ms", "--json")
     report = json.loads(succeed("bench", "set", "--server", cluster.leader().connect_string, *load))
     same(report["errors"], 0, "failed requests")
     return float(report["rate"])
@@ -49,7 +50,10 @@ def compare(title: str, rounds: int, measure: Callable[[int], float]) -> None:
             samples[side].append(measure(side))
     quartiles = [statistics.quantiles(values, method="inclusive") for values in samples]
     cells = [f"{median:,.1f} ({low:,.1f} to {high:,.1f})" for low, median, high in quartiles]
-    print(f"| {title} | {' | '.join(cells)} | {quartiles[1][1] / quartiles[0][1] - 1:+.1%} |", flush=True)
+    # The machine's speed drifts, so each sample is compared with its neighbour.
+    changes = [math.log(new / old) for old, new in zip(*samples)]
+    change, error = math.expm1(statistics.mean(changes)), statistics.stdev(changes) / math.sqrt(rounds)
+    print(f"| {title} | {' | '.join(cells)} | {change:+.1%} ± {error:.1%} |", flush=True)
 
 
 def compare_small_trees(binaries: Sequence[str], rounds: int) -> None:
@@ -60,8 +64,8 @@ def compare_small_trees(binaries: Sequence[str], rounds: int) -> None:
             for member in cluster.members:
                 member.binary = binary
             clusters.append(stack.enter_context(cluster))
-        compare("failover after kill -9, ms", 4 * rounds, lambda side: failover_ms(clusters[side]))
-        compare("writes per second", 2 * rounds, lambda side: writes_per_second(clusters[side]))
+        compare("failover after kill -9, ms", 2 * rounds, lambda side: failover_ms(clusters[side]))
+        compare("writes per second", 4 * rounds, lambda side: writes_per_second(clusters[side]))
 
 
 def compare_starts(cluster: Cluster, binaries: Sequence[str], rounds: int) -> None:
@@ -97,12 +101,12 @@ def main() -> None:
     parser = argparse.ArgumentParser(prog="interop/run repair benchmark", description=__doc__)
     parser.add_argument("--baseline", help="the binary to compare ZOOID with; without it, only repairs are measured")
     parser.add_argument("--nodes", type=int, default=1_000_000, help="the size of the tree for starts and repairs")
-    parser.add_argument("--rounds", type=int, default=8, help="starts per binary; other measurements take a multiple")
+    parser.add_argument("--rounds", type=int, default=24, help="starts per binary; other measurements take a multiple")
     options = parser.parse_args()
     require(options.rounds > 1, "--rounds must be at least 2")
     binaries = options.baseline, ZOOID
     if options.baseline:
-        print("| median (quartiles) | baseline | ZOOID | change |\n|---|---|---|---|")
+        print("| median (quartiles) | baseline | ZOOID | change ± standard error |\n|---|---|---|---|")
         compare_small_trees(binaries, options.rounds)
     with tempfile.TemporaryDirectory(prefix="zooid-repair-") as folder, Cluster(folder) as cluster:
         bench(cluster.leader(), "fill", "--keys", str(options.nodes))
