@@ -574,7 +574,7 @@ pub(crate) fn write_snapshot(
 }
 
 /// Whether the tree has any node other than the built-in ones.
-fn has_nodes(tree: &Tree) -> bool {
+pub(crate) fn has_nodes(tree: &Tree) -> bool {
     tree.by_last_change().any(|node| node.persisted().czxid > 0)
 }
 

@@ -10,7 +10,7 @@ mod prefix;
 pub use assessment::{Assessment, assess};
 pub use options::{Damage, ProgressFn, Redundancy, StartupError, StartupOptions};
 
-use crate::disk::write_snapshot;
+use crate::disk::{has_nodes, write_snapshot};
 use crate::recover::{CommittedLogTail, RecoveredTree};
 use crate::shared::ServerState;
 use crate::storage::{Recorder, RecorderMode};
@@ -20,6 +20,7 @@ use std::sync::atomic::Ordering;
 use zooid_config::Settings;
 use zooid_proto::provenance::RecoveryCause;
 use zooid_proto::random::mix;
+use zooid_proto::zxid;
 use zooid_store::epochs::{self, Epochs};
 use zooid_store::layout::ZxidFile;
 use zooid_store::recover::{RecoveryBase, RecoveryResult, remove_initialize_marker};
@@ -127,6 +128,12 @@ fn complete(
     } = found;
     let (last_zxid, dir) = (recovered.last_zxid, dirs.snap_dir());
     let is_member = options.redundancy != Redundancy::Standalone;
+    // The snapshot of an ensemble without a transaction is named after its epoch's initial zxid.
+    // As a position, that would outrank the data of a server that joins later.
+    let is_unused = is_member
+        && zxid::counter(last_zxid) == 0
+        && provenance.has_served_empty(zxid::epoch(last_zxid))
+        && !has_nodes(&tree.tree);
     let is_new = recovered.base == RecoveryBase::New;
     let shared = Arc::new(ServerState::new(settings.clone(), tree.tree, now));
     shared.backlog.record_recovery(&recovered);
@@ -186,7 +193,7 @@ fn complete(
     }
     Ok(OpenedData {
         shared,
-        last_zxid,
+        last_zxid: if is_unused { 0 } else { last_zxid },
         tail: tree.tail,
         epochs,
         has_lost_data,

@@ -8,7 +8,7 @@ from harness.expect import eventually
 from harness.plugin import full
 from harness.server import Server
 
-from .cluster import advice, count_in_copy, fill, follow, preserved
+from .cluster import Cluster, advice, count_in_copy, fill, follow, preserved
 
 ORDERS = ["".join(order) for order in permutations("123")]
 ORIGINS = ("standalone", "one_member")
@@ -75,3 +75,18 @@ def test_old_server_stays_out_if_the_new_members_have_taken_writes(cluster, orig
     cluster.serve(*new)
     cluster.require_nodes(old=20, new=0)
     assert count_in_copy(preserved(new[-1])[-1], "/new") == 30
+
+
+@pytest.mark.full
+def test_snapshot_of_the_empty_members_does_not_outrank_the_data(folder):
+    cluster = Cluster(folder, admin=True)
+    old, *new = cluster.members
+    run_alone(old, "standalone")
+    cluster.serve(*new)
+    for member in new:
+        assert member.request("GET", "/commands/snapshot", Authorization="digest admin:secret").status == 200
+    cluster.stop()
+    grow(cluster, "321", "in_turn")
+    cluster.restart_all()
+    cluster.require_nodes(old=20)
+    cluster.require_healthy()
