@@ -6,7 +6,7 @@
 use super::Disk;
 use crate::lineage;
 use crate::storage::committed_up_to;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use zooid_proto::provenance::RecoveryCause;
 use zooid_proto::zxid;
 use zooid_store::truncate::TruncationPlan;
@@ -101,7 +101,7 @@ impl Disk {
         };
         let note = |kept: &DataDirs| {
             format!(
-                "This directory holds a ZooKeeper server's data up to zxid 0x{zxid:x} ({nodes} nodes). It was replaced by a snapshot, from the leader or from a restore, that does not include this data.\nTo read it, start a separate server on it:\n{}\nRemove it when it is no longer needed.\n",
+                "This directory holds a ZooKeeper server's data up to zxid 0x{zxid:x} ({nodes} nodes). It was replaced by a snapshot, from the leader or from a restore, that does not include this data.\nTo read it, serve a copy:\n{}\nRemove it when it is no longer needed.\n",
                 preserved_data_command(kept)
             )
         };
@@ -111,20 +111,23 @@ impl Disk {
             nodes,
             zxid = format_args!("0x{zxid:x}"),
             "this server's data is being replaced by a snapshot that does not include it; the old data is kept in \
-             {}: to read it, start a separate server there ({way_back})",
+             {}: to read it, serve a copy ({way_back})",
             kept.data_dir().display()
         );
         Ok(())
     }
 }
 
-/// The command that starts a server on preserved data.
+/// The command that serves a copy of preserved data. A server would add to, and purge, the original.
 fn preserved_data_command(kept: &DataDirs) -> String {
-    let (data, logs) = (kept.data_dir().display(), kept.data_log_dir().display());
-    if kept.data_dir() == kept.data_log_dir() {
-        return format!("zooid serve --data-dir {data} --client-port PORT");
-    }
+    let mut dirs = vec![kept.snap_dir(), kept.log_dir()];
+    dirs.dedup();
+    let copy = |dir: &PathBuf| {
+        let quoted = dir.to_string_lossy().replace('\'', r"'\''");
+        format!("cp -R '{quoted}' COPY && ")
+    };
     format!(
-        "zooid serve --config FILE, with dataDir={data} dataLogDir={logs} clientPort=PORT in it"
+        "mkdir COPY && {}zooid serve --data-dir COPY --client-port PORT -Dzookeeper.admin.enableServer=false",
+        dirs.iter().map(copy).collect::<String>()
     )
 }
