@@ -32,6 +32,7 @@ mod append;
 pub mod audit;
 pub mod auth;
 pub mod backlog;
+pub mod capacity;
 pub mod closed;
 mod compat;
 pub mod conn;

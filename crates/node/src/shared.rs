@@ -4,6 +4,7 @@ use crate::Settings;
 use crate::audit::Auditor;
 use crate::auth::sasl::SaslAcceptorFactory;
 use crate::backlog::LogBacklog;
+use crate::capacity::Capacity;
 #[doc(hidden)]
 pub use crate::compat::shared::*;
 use crate::ensemble_stats::EnsembleStats;
@@ -59,6 +60,8 @@ pub struct ServerState {
     pub feed: CommitFeed,
     /// How much log a restart would replay.
     pub backlog: Arc<LogBacklog>,
+    /// How much memory and disk space is left.
+    pub capacity: Capacity,
     /// What the data directories must contain.
     pub storage: StorageState,
     /// The connection rate limiter.
@@ -107,6 +110,7 @@ impl ServerState {
         ServerState {
             feed: CommitFeed::new(tree.last_processed_zxid()),
             backlog: Arc::default(),
+            capacity: Capacity::default(),
             throttle: Mutex::new(throttle),
             storage: StorageState::default(),
             exchanges: OnceLock::new(),
