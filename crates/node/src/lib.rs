@@ -38,6 +38,7 @@ mod compat;
 pub mod conn;
 mod continuity;
 pub mod core;
+pub mod cost;
 pub mod disk;
 pub mod ensemble_stats;
 pub mod feed;

@@ -13,6 +13,7 @@ use zooid_proto::records::Id;
 use crate::account::{ClientUsage, ExceededLimit};
 #[doc(hidden)]
 pub use crate::compat::link::*;
+use crate::cost::CostMeter;
 use crate::stages::WriteTrace;
 use session::Session;
 
@@ -58,6 +59,8 @@ pub struct ConnHandle {
     wake: Box<dyn ConnWaker>,
     /// The statistics that `cons` reports.
     pub counters: ConnCounters,
+    /// The cost of the connection, and its rate limits.
+    pub meter: CostMeter,
     /// The stage timings of this connection's traced write.
     pub(crate) trace: WriteTrace,
 }
@@ -306,6 +309,7 @@ impl ConnHandle {
             exceeded_limit: OnceLock::new(),
             wake,
             counters: ConnCounters::new(),
+            meter: CostMeter::default(),
             trace: WriteTrace::default(),
         }
     }
