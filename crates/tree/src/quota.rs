@@ -6,6 +6,7 @@ mod accounting;
 use crate::index::split;
 use std::collections::BTreeMap;
 use std::fmt;
+use std::ops::Bound::{Included, Unbounded};
 use zooid_proto::path::QUOTA;
 
 const LIMITS: &str = "zookeeper_limits";
@@ -137,10 +138,25 @@ impl Quotas {
     fn deepest(&self, path: &str) -> Option<(&str, &str)> {
         let mut at = path;
         while !self.stats_by_path.is_empty() && !at.is_empty() {
-            if let Some((top, stats)) = self.stats_by_path.get_key_value(at) {
+            // A quota above `at` is also a prefix of every key between the two. Skipping to the prefix
+            // shared with the preceding key avoids a search per ancestor.
+            let mut earlier = self
+                .stats_by_path
+                .range::<str, _>((Unbounded, Included(at)));
+            let (top, stats) = earlier.next_back()?;
+            let shared = top
+                .bytes()
+                .zip(at.bytes())
+                .take_while(|(a, b)| a == b)
+                .count();
+            if shared < at.len() {
+                at = &at[..at.as_bytes()[..=shared]
+                    .iter()
+                    .rposition(|&byte| byte == b'/')?];
+            }
+            if at.len() == top.len() {
                 return Some((top, stats));
             }
-            at = split(at)?.0;
         }
         None
     }
@@ -167,4 +183,24 @@ pub fn quota_subtree(path: &str) -> Option<&str> {
 fn split_quota_path(path: &str) -> Option<(&str, &str)> {
     let (dir, name) = split(path.strip_prefix(QUOTA)?)?;
     (dir.is_empty() || dir.starts_with('/')).then_some((dir, name))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use proptest::prelude::*;
+
+    const PATH: &str = "(/[!éè]{1,2}){1,3}";
+
+    proptest! {
+        #![proptest_config(ProptestConfig { failure_persistence: None, ..ProptestConfig::default() })]
+
+        #[test]
+        fn the_deepest_ancestor_has_the_quota(tops in prop::collection::vec(PATH, 0..30), path in PATH) {
+            let mut quotas = Quotas::default();
+            tops.iter().for_each(|top| quotas.add(top));
+            let covering = tops.iter().filter(|top| format!("{path}/").starts_with(&format!("{top}/")));
+            prop_assert_eq!(quotas.deepest(&path).map(|found| found.0), covering.max().map(String::as_str));
+        }
+    }
 }
