@@ -2,6 +2,7 @@
 //! ordering. It consumes and produces bytes, answers reads itself, and submits writes to the core.
 
 mod auth;
+mod burst;
 mod confirmation;
 mod dialect;
 mod flow;
@@ -222,6 +223,7 @@ pub struct Conn {
     sampler: Sampler,
     /// Bytes of watch events in the output of the current `receive` call.
     event_bytes: usize,
+    burst: Option<Box<burst::Burst>>,
     ids: Arc<[Id<'static>]>,
     exchange: SaslExchangeState,
     /// Credentials that the driver has yet to take for verification.
@@ -313,6 +315,7 @@ impl Conn {
             waits_since_ms: None,
             answered: ReadBatch::default(),
             event_bytes: 0,
+            burst: None,
             ids,
             exchange: SaslExchangeState::NotStarted,
             auth_request: None,
@@ -361,7 +364,7 @@ impl Conn {
     /// silent server. This does not extend the session; see [`Conn::touch`]. Like any reply, it
     /// requires [`Conn::has_lease`].
     pub fn append_keepalive(&self, out: &mut Vec<u8>) {
-        if let State::Open(_) = &self.state {
+        if let (State::Open(_), None) = (&self.state, &self.burst) {
             let zxid = self.link.counters.last_zxid.load(Ordering::Relaxed);
             reply::header(out, xid::PING, zxid.max(0), ErrorCode::Ok);
         }
@@ -425,6 +428,10 @@ impl Conn {
         };
         let judged = self.auth_result.take();
         let ended = judged.and_then(|judged| self.reply_to_auth(*judged, &mut batch));
+        let ended = match self.burst {
+            Some(_) => self.continue_burst(&mut batch),
+            None => ended,
+        };
         let next = loop {
             if let Some(next) = ended {
                 break next;
@@ -455,6 +462,10 @@ impl Conn {
                     self.request(frame, &mut batch)
                 }
             };
+            if self.burst.is_some() {
+                // A read has found events that must precede its reply. It is handled again.
+                break DriverAction::Again;
+            }
             if matches!(step, FrameResult::Blocked) {
                 break match batch.awaits_input {
                     true => DriverAction::More,
@@ -495,8 +506,13 @@ impl Conn {
 
     /// Unregisters the connection and removes its watches.
     pub fn closed(&self) {
+        while self.close_slice() {}
+    }
+
+    /// Does a bounded part of [`Conn::closed`], and returns whether more remains.
+    pub fn close_slice(&self) -> bool {
         self.shared.links.write().remove(&self.link.id);
-        self.shared.watches.lock().remove_conn(self.link.id);
+        self.shared.remove_watch_slice(self.link.id)
     }
 
     /// Collects the mailbox. It is usually empty, which is checked without a lock.
@@ -510,7 +526,10 @@ impl Conn {
     }
 
     fn empty_mailbox(&mut self, batch: &mut ReceiveContext<'_>) -> Option<DriverAction> {
-        let mailbox = self.link.collect()?;
+        let (mut mailbox, shared_events) = self.link.collect()?;
+        if !shared_events.is_empty() {
+            self.begin_burst(&mut mailbox, shared_events);
+        }
         let (now, out) = (batch.now, &mut *batch.out);
         // The handshake response must precede any reply or event in the same mailbox.
         if let Some(session) = mailbox.established {
@@ -569,6 +588,9 @@ impl Conn {
             .outstanding
             .store(self.unanswered as u64, Ordering::Relaxed);
         self.shared.stats.sent(self.link.id, sent);
+        if self.burst.is_some() {
+            return Some(DriverAction::Again);
+        }
         mailbox.close.map(|close| {
             DriverAction::Close(match close {
                 CloseMode::Flush => CloseReason::Flush,

@@ -1,5 +1,6 @@
 //! The state that a connection shares with the core: its mailbox, identities and counters.
 
+pub(crate) mod events;
 pub(crate) mod lease;
 pub(crate) mod session;
 
@@ -15,6 +16,7 @@ use crate::account::{ClientUsage, ExceededLimit};
 pub use crate::compat::link::*;
 use crate::cost::CostMeter;
 use crate::stages::WriteTrace;
+use events::{EventCursor, QueuedEvents};
 use session::Session;
 
 /// A connection ID, never reused by one server.
@@ -43,7 +45,7 @@ pub struct ConnHandle {
     /// Whether the client connected to the TLS-only port.
     pub is_secure: bool,
     has_socket: bool,
-    mailbox: Mutex<Mailbox>,
+    output: Mutex<Output>,
     /// Whether the mailbox has content. It spares the read path the lock.
     pending: AtomicBool,
     /// See [`ConnHandle::is_fenced`].
@@ -82,6 +84,17 @@ pub struct Mailbox {
     pub refused: bool,
     /// Whether the connection ends, and how.
     pub close: Option<CloseMode>,
+}
+
+/// A mailbox with the events that it shares with others. `Mailbox` is released, and cannot grow.
+#[derive(Default)]
+struct Output {
+    mailbox: Mailbox,
+    shared: Vec<QueuedEvents>,
+    /// The size of `shared`. It counts toward the connection's limit, but not toward its address's.
+    shared_bytes: usize,
+    /// The size of the collected events that the connection is still sending.
+    burst_bytes: usize,
 }
 
 /// The size of a reply with a stat, rounded up.
@@ -299,7 +312,7 @@ impl ConnHandle {
             since_ms,
             is_secure: false,
             has_socket: false,
-            mailbox: Mutex::default(),
+            output: Mutex::default(),
             pending: AtomicBool::new(false),
             fenced: AtomicBool::new(false),
             caught_up: AtomicBool::new(false),
@@ -386,11 +399,22 @@ impl ConnHandle {
     /// if the mailbox already had content. A close always needs a wake-up, because a connection
     /// that is blocked on sending checks for nothing else.
     pub fn post(&self, update: impl FnOnce(&mut Mailbox)) -> bool {
-        let mut mailbox = self.mailbox.lock();
+        self.post_with(None, update)
+    }
+
+    /// Like [`ConnHandle::post`], for shared events.
+    pub(crate) fn post_events(&self, events: EventCursor) -> bool {
+        self.post_with(Some(events), |_| {})
+    }
+
+    #[inline]
+    fn post_with(&self, events: Option<EventCursor>, update: impl FnOnce(&mut Mailbox)) -> bool {
+        let output = &mut *self.output.lock();
+        let mailbox = &mut output.mailbox;
         let before = mailbox.frames.len();
         let events_before = mailbox.event_bytes;
         let is_over = mailbox.close.is_some();
-        update(&mut mailbox);
+        update(mailbox);
         if is_over {
             // Nothing is sent after a close.
             mailbox.frames.truncate(before);
@@ -400,10 +424,21 @@ impl ConnHandle {
         let more = bytes as i64 - before as i64;
         let budget = self.budget.fetch_sub(more, Ordering::Relaxed) - more;
         let of_address = self.account.add(more);
+        let mut added = more;
+        if let Some(cursor) = events.filter(|_| !is_over) {
+            added += cursor.bytes as i64;
+            output.shared_bytes += cursor.bytes;
+            output.shared.push(QueuedEvents {
+                offset: bytes,
+                earlier_event_bytes: mailbox.event_bytes,
+                cursor,
+            });
+        }
+        let waiting = bytes + output.shared_bytes;
         let is_caught_up = self.caught_up.load(Ordering::Relaxed);
         let reached =
             self.account
-                .exceeded_limit(bytes, more, of_address, budget < 0, is_caught_up);
+                .exceeded_limit(waiting, added, of_address, budget < 0, is_caught_up);
         if let Some(reached) = reached {
             let _ = self.exceeded_limit.set(reached);
         }
@@ -411,6 +446,7 @@ impl ConnHandle {
         // more. This overrides an earlier request to flush.
         if reached.is_some() || mailbox.close == Some(CloseMode::Overflow) {
             self.release(bytes);
+            (output.shared, output.shared_bytes) = (Vec::new(), 0);
             mailbox.frames = Vec::new();
             mailbox.event_bytes = 0;
             mailbox.close = Some(CloseMode::Overflow);
@@ -438,7 +474,13 @@ impl ConnHandle {
 
     /// The unsent bytes in the mailbox. The driver polls this while the client is not reading.
     pub fn waiting(&self) -> usize {
-        self.mailbox.lock().frames.len()
+        let output = self.output.lock();
+        output.mailbox.frames.len() + output.shared_bytes + output.burst_bytes
+    }
+
+    /// Records that the connection has sent the shared events that it collected.
+    pub(crate) fn end_burst(&self) {
+        self.output.lock().burst_bytes = 0;
     }
 
     /// The number of replies in the mailbox.
@@ -446,7 +488,7 @@ impl ConnHandle {
         if !self.has_pending_output() {
             return 0;
         }
-        let mailbox = self.mailbox.lock();
+        let mailbox = &self.output.lock().mailbox;
         let answers = mailbox.answered.parts().map(<[CompletedRequest]>::len);
         answers.iter().sum::<usize>() as u64
     }
@@ -456,7 +498,7 @@ impl ConnHandle {
     pub fn ends_now(&self) -> bool {
         self.pending.load(Ordering::Acquire)
             && matches!(
-                self.mailbox.lock().close,
+                self.output.lock().mailbox.close,
                 Some(CloseMode::Now | CloseMode::Overflow)
             )
     }
@@ -493,26 +535,28 @@ impl ConnHandle {
 
     /// Inspects the mailbox without emptying it.
     pub(crate) fn peek<T>(&self, inspect: impl FnOnce(&Mailbox) -> T) -> T {
-        inspect(&self.mailbox.lock())
+        inspect(&self.output.lock().mailbox)
     }
 
     /// Empties the mailbox.
-    pub(crate) fn collect(&self) -> Option<Mailbox> {
+    pub(crate) fn collect(&self) -> Option<(Mailbox, Vec<QueuedEvents>)> {
         if !self.pending.load(Ordering::Acquire) {
             return None;
         }
-        let mut mailbox = self.mailbox.lock();
+        let mut output = self.output.lock();
         // Cleared under the lock, so a concurrent post is either taken here or triggers a wake-up.
         self.pending.store(false, Ordering::Relaxed);
-        self.release(mailbox.frames.len());
-        Some(std::mem::take(&mut *mailbox))
+        let taken = std::mem::take(&mut *output);
+        self.release(taken.mailbox.frames.len());
+        output.burst_bytes = taken.shared_bytes;
+        Some((taken.mailbox, taken.shared))
     }
 }
 
 impl Drop for ConnHandle {
     fn drop(&mut self) {
         // Output that was never collected is still charged to the shared budget.
-        let left = self.mailbox.get_mut().frames.len();
+        let left = self.output.get_mut().mailbox.frames.len();
         self.release(left);
     }
 }
@@ -537,7 +581,7 @@ mod tests {
         let link = link();
         assert!(link.post(|mailbox| mailbox.events += 1));
         assert!(!link.post(|mailbox| mailbox.events += 1));
-        assert_eq!(link.collect().unwrap().events, 2);
+        assert_eq!(link.collect().unwrap().0.events, 2);
         assert!(link.post(|mailbox| mailbox.events += 1));
         assert!(link.post(|mailbox| mailbox.close = Some(CloseMode::Now)));
     }
@@ -563,7 +607,7 @@ mod tests {
         budget.fetch_add(limit, Ordering::Relaxed);
         assert_eq!(budget.load(Ordering::Relaxed), limit - 2000);
         assert_eq!((reading.waiting(), stalled.waiting()), (2000, 0));
-        assert_eq!(reading.collect().unwrap().frames.len(), 2000);
+        assert_eq!(reading.collect().unwrap().0.frames.len(), 2000);
         assert_eq!(budget.load(Ordering::Relaxed), limit);
         post(&reading, 30);
         drop(reading);
@@ -622,7 +666,7 @@ mod tests {
             assert!(link.ends_now());
         }
         assert_eq!(link.exceeded_limit().unwrap().key, "waitingBytes.session");
-        let left = link.collect().unwrap();
+        let left = link.collect().unwrap().0;
         assert_eq!(left.close, Some(CloseMode::Overflow));
         assert_eq!(left.frames.capacity(), 0);
     }
@@ -633,7 +677,7 @@ mod tests {
         link.post(|mailbox| mailbox.frames.push(1));
         link.close(CloseMode::Flush);
         link.post(|mailbox| mailbox.frames.push(2));
-        assert_eq!(link.collect().unwrap().frames, [1]);
+        assert_eq!(link.collect().unwrap().0.frames, [1]);
     }
 
     #[test]

@@ -18,11 +18,15 @@ use crate::storage::StorageState;
 use crate::throttle::ConnectionThrottle;
 use crate::time::ClockReading;
 use hashbrown::HashMap;
-use parking_lot::{Mutex, RwLock};
+use parking_lot::{Mutex, MutexGuard, RwLock};
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock};
 use zooid_store::StoreError;
 use zooid_tree::{Tree, Watches};
+
+/// The number of watched paths that a closed connection releases under one lock. Every transaction
+/// needs that lock.
+const WATCHES_PER_LOCK: usize = 128;
 
 /// The shared state of one server.
 ///
@@ -172,6 +176,16 @@ impl ServerState {
     /// Allocates a connection ID.
     pub fn next_conn(&self) -> ConnId {
         self.next_conn.fetch_add(1, Ordering::Relaxed)
+    }
+
+    /// Removes some watches of a closed connection. Returns whether it has more.
+    pub(crate) fn remove_watch_slice(&self, conn: ConnId) -> bool {
+        let mut watches = self.watches.lock();
+        let has_more = watches.remove_conn_slice(conn, WATCHES_PER_LOCK);
+        if has_more {
+            MutexGuard::unlock_fair(watches);
+        }
+        has_more
     }
 
     /// Replaces the tree, and aborts all snapshots of the old one.

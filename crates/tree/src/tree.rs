@@ -11,6 +11,7 @@ use crate::payload::{Payload, PayloadStore, RelocatedPayload};
 use crate::quota::Quotas;
 use crate::walk::ActiveWalks;
 use std::collections::{BTreeMap, BTreeSet, BinaryHeap};
+use std::sync::Arc;
 use zooid_proto::path::{self};
 use zooid_proto::records::{Acl, Stat, StatPersisted, perms};
 
@@ -179,6 +180,11 @@ impl Tree {
         self.acls.get(id)
     }
 
+    /// Like [`Tree::acl`], for a caller that keeps the ACL after the tree has changed.
+    pub fn shared_acl(&self, id: AclId) -> Arc<[Acl<'static>]> {
+        self.acls.get(id).clone()
+    }
+
     /// Returns each distinct ACL in use, excluding the open ACL.
     pub fn acls(&self) -> impl Iterator<Item = &[Acl<'static>]> {
         self.acls.iter().map(|(_, list)| &**list)
@@ -276,8 +282,13 @@ impl Tree {
     /// Returns the paths of a session's ephemeral nodes. The order is unspecified, but identical on
     /// servers that applied the same transactions to the same tree.
     pub fn ephemerals(&self, session: i64) -> impl Iterator<Item = String> + '_ {
+        self.ephemeral_nodes(session).map(|node| node.path())
+    }
+
+    /// Returns the nodes of [`Tree::ephemerals`].
+    pub fn ephemeral_nodes(&self, session: i64) -> impl Iterator<Item = NodeRef<'_>> {
         let ids = self.ephemerals.get(&session);
-        ids.into_iter().flatten().map(|&id| self.path_of(id))
+        ids.into_iter().flatten().map(|&id| self.node(id))
     }
 
     /// Returns the number of a session's ephemeral nodes.

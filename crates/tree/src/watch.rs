@@ -5,6 +5,8 @@
 //! persistent watch is always in both and a recursive watch only in the data table, so one table
 //! with flags is equivalent.
 
+mod fanout;
+
 use crate::acl::AclId;
 use crate::apply::{Change, ChangeKind};
 use crate::arena::Slab;
@@ -12,8 +14,11 @@ use crate::arena::Slab;
 pub use crate::compat::watch::*;
 use crate::index::PathIndex;
 use crate::index::split;
+use fanout::EventSink;
+pub use fanout::{Fanout, FanoutEvent};
 use foldhash::quality::FixedState;
 use hashbrown::HashMap;
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use zooid_proto::client::event;
@@ -179,7 +184,9 @@ pub struct Watches {
     paths: Slab<PathWatches>,
     /// The watch lists of paths that have more than one watcher.
     watch_lists: Slab<Vec<Watch>>,
-    recursive: usize,
+    /// The number of recursive watches by path length. Only ancestors of these lengths are looked up,
+    /// because hashing every ancestor is quadratic in the depth.
+    recursive: BTreeMap<usize, usize>,
     data: WatchSummary,
     child_watches: usize,
     bytes: usize,
@@ -250,11 +257,29 @@ impl Watch {
     }
 }
 
-/// Whether an event concerns the changed node or its parent.
-#[derive(Clone, Copy)]
-enum EventTarget {
-    Node,
-    Parent,
+/// Collects one record per event and connection.
+struct EventRecords<'a> {
+    fired: &'a mut Vec<TriggeredEvent>,
+    event: (i32, &'a str, AclId),
+    /// The event's path, which is copied for its first watcher.
+    path: Option<Arc<str>>,
+}
+
+impl<'a> EventSink<'a> for EventRecords<'a> {
+    fn begin(&mut self, event_type: i32, path: &'a str, acl: AclId) {
+        (self.event, self.path) = ((event_type, path, acl), None);
+    }
+
+    fn notify(&mut self, conn: ConnId) {
+        let (event_type, path, acl) = self.event;
+        let path = self.path.get_or_insert_with(|| path.into()).clone();
+        self.fired.push(TriggeredEvent {
+            conn,
+            event_type,
+            path,
+            acl,
+        });
+    }
 }
 
 impl Default for Watches {
@@ -278,7 +303,7 @@ impl Watches {
             index: PathIndex::new(seed),
             paths: Slab::default(),
             watch_lists: Slab::default(),
-            recursive: 0,
+            recursive: BTreeMap::new(),
             data: WatchSummary::default(),
             child_watches: 0,
             bytes: 0,
@@ -354,36 +379,41 @@ impl Watches {
 
     /// Removes all watches of a connection.
     pub fn remove_conn(&mut self, conn: ConnId) {
-        let Some(slot) = self.slots.remove(&conn) else {
-            return;
+        self.remove_conn_slice(conn, usize::MAX);
+    }
+
+    /// Removes a connection's watches on up to `paths` paths. Returns whether it has more.
+    pub fn remove_conn_slice(&mut self, conn: ConnId, paths: usize) -> bool {
+        let Some(&slot) = self.slots.get(&conn) else {
+            return false;
         };
-        while let Some(&id) = self.conns[slot].paths.last() {
+        let kept = self.conns[slot].paths.len().saturating_sub(paths);
+        while let Some(&id) = self.conns[slot].paths[kept..].last() {
             self.count(slot, id, self.flags(id, slot), 0);
             self.remove_watch(id, slot);
         }
-        self.conns.remove(slot);
+        if kept == 0 {
+            self.slots.remove(&conn);
+            self.conns.remove(slot);
+        }
+        kept > 0
     }
 
     /// Appends the events for a change to `fired`. Triggered one-time watches are removed, even if
     /// the ACL check later drops their event.
     pub fn trigger(&mut self, change: &Change<'_>, fired: &mut Vec<TriggeredEvent>) {
-        let mut node: Option<Arc<str>> = None;
-        let mut parent: Option<Arc<str>> = None;
-        self.run(change, |conn, event_type, target, acl| {
-            let path = match target {
-                EventTarget::Node => node.get_or_insert_with(|| (&*change.path).into()),
-                EventTarget::Parent => {
-                    parent.get_or_insert_with(|| parent_path(&change.path).into())
-                }
-            };
-            let path = Arc::clone(path);
-            fired.push(TriggeredEvent {
-                conn,
-                event_type,
-                path,
-                acl,
-            });
-        });
+        if !self.slots.is_empty() {
+            let (event, path) = ((0, "", AclId::OPEN), None);
+            self.run(change, &mut EventRecords { fired, event, path });
+        }
+    }
+
+    /// Like [`Watches::trigger`], without a record per event and connection. No watch may be added or
+    /// removed between two calls with the same `fanout`.
+    pub fn trigger_into(&mut self, change: &Change<'_>, fanout: &mut Fanout) {
+        if !self.slots.is_empty() {
+            self.run(change, &mut fanout.sink());
+        }
     }
 
     /// Returns the number of data and child watches. A persistent watch counts as both.
@@ -472,74 +502,62 @@ impl Watches {
             })
     }
 
-    fn run(
-        &mut self,
-        change: &Change<'_>,
-        mut notify: impl FnMut(ConnId, i32, EventTarget, AclId),
-    ) {
-        if self.slots.is_empty() {
-            return;
-        }
+    fn run<'p>(&mut self, change: &'p Change<'_>, sink: &mut impl EventSink<'p>) {
         let path = &*change.path;
-        match change.kind {
-            ChangeKind::DataChanged => {
-                self.next_trigger();
-                self.fire_data(path, &mut |conn| {
-                    notify(conn, event::DATA_CHANGED, EventTarget::Node, change.acl);
-                });
-                return;
-            }
-            ChangeKind::Created => {
-                self.next_trigger();
-                self.fire_data(path, &mut |conn| {
-                    notify(conn, event::CREATED, EventTarget::Node, change.acl);
-                });
-            }
-            ChangeKind::Deleted => {
-                self.next_trigger();
-                let mut deleted =
-                    |conn| notify(conn, event::DELETED, EventTarget::Node, change.acl);
-                self.fire_data(path, &mut deleted);
-                // Reuse the trigger number, so that no connection receives the event twice.
-                self.fire_at(path, CHILD_TABLE, &mut deleted);
-            }
-        }
-        self.next_trigger();
-        self.fire_at(parent_path(path), CHILD_TABLE, &mut |conn| {
-            notify(
-                conn,
-                event::CHILDREN_CHANGED,
-                EventTarget::Parent,
-                change.parent_acl,
-            );
-        });
-    }
-
-    fn next_trigger(&mut self) {
+        let event_type = match change.kind {
+            ChangeKind::DataChanged => event::DATA_CHANGED,
+            ChangeKind::Created => event::CREATED,
+            ChangeKind::Deleted => event::DELETED,
+        };
         self.trigger += 1;
+        sink.begin(event_type, path, change.acl);
+        self.fire_at(path, DATA_TABLE, sink);
+        if !self.recursive.is_empty() {
+            self.fire_ancestors(path, sink);
+        }
+        match change.kind {
+            ChangeKind::DataChanged => return,
+            ChangeKind::Created => {}
+            // Reuse the trigger number, so that no connection receives the event twice.
+            ChangeKind::Deleted => self.fire_at(path, CHILD_TABLE, sink),
+        }
+        let parent = parent_path(path);
+        self.trigger += 1;
+        sink.begin(event::CHILDREN_CHANGED, parent, change.parent_acl);
+        self.fire_at(parent, CHILD_TABLE, sink);
     }
 
-    fn fire_data(&mut self, path: &str, notify: &mut impl FnMut(ConnId)) {
-        self.fire_at(path, DATA_TABLE, notify);
-        if self.recursive == 0 {
-            return;
-        }
-        let mut at = path;
-        while at.len() > 1 {
-            at = parent_path(at);
-            let Some(id) = self.find(at) else { continue };
+    /// Notifies the recursive watchers above `path`, nearest first.
+    fn fire_ancestors<'p>(&mut self, path: &str, sink: &mut impl EventSink<'p>) {
+        for ancestor in watched_ancestors(&self.recursive, path) {
+            let Some(id) = self.find(ancestor) else {
+                continue;
+            };
+            if sink.notify_group((id, RECURSIVE), || self.watchers(id, RECURSIVE)) {
+                continue;
+            }
             for watch in watches_of(&self.watch_lists, &self.paths[id]) {
                 if watch.flags() & RECURSIVE != 0 {
-                    notify_once(&mut self.conns[watch.conn], self.trigger, notify);
+                    notify_once(&mut self.conns[watch.conn], self.trigger, sink);
                 }
             }
         }
     }
 
+    /// Returns the connections that have one of `flags` on a path.
+    fn watchers(&self, id: u32, flags: u32) -> impl Iterator<Item = ConnId> {
+        let watches = self.watches(&self.paths[id]).iter();
+        let selected = watches.filter(move |watch| watch.flags() & flags != 0);
+        selected.map(|watch| self.conns[watch.conn].id)
+    }
+
     /// Notifies every connection that watches `path` in one of Java's tables, and clears its
     /// one-time watch in that table.
-    fn fire_at(&mut self, path: &str, table: u32, notify: &mut impl FnMut(ConnId)) {
+    fn fire_at<'p>(&mut self, path: &str, table: u32, sink: &mut impl EventSink<'p>) {
         let Some(id) = self.find(path) else { return };
+        if sink.notify_group((id, table), || self.watchers(id, table)) {
+            return;
+        }
         let once = table & (DATA_ONCE | CHILD_ONCE);
         let mut has_flagless = false;
         for i in 0..self.watches(&self.paths[id]).len() {
@@ -548,7 +566,7 @@ impl Watches {
             if before & table == 0 {
                 continue;
             }
-            notify_once(&mut self.conns[watch.conn], self.trigger, notify);
+            notify_once(&mut self.conns[watch.conn], self.trigger, sink);
             if before & once != 0 {
                 let after = before & !once;
                 self.count(watch.conn, id, before, after);
@@ -672,7 +690,14 @@ impl Watches {
     /// Updates the totals after a watch's flags change.
     fn count(&mut self, slot: u32, id: u32, before: u32, after: u32) {
         let step = |mask: u32| i32::from(after & mask != 0) - i32::from(before & mask != 0);
-        self.recursive = self.recursive.wrapping_add_signed(step(RECURSIVE) as isize);
+        if step(RECURSIVE) != 0 {
+            let length = self.paths[id].path.len();
+            let watches = self.recursive.entry(length).or_default();
+            *watches = watches.wrapping_add_signed(step(RECURSIVE) as isize);
+            if *watches == 0 {
+                self.recursive.remove(&length);
+            }
+        }
         self.child_watches = self
             .child_watches
             .wrapping_add_signed(step(CHILD_TABLE) as isize);
@@ -776,10 +801,10 @@ fn watches_of<'w>(watch_lists: &'w Slab<Vec<Watch>>, watched: &'w PathWatches) -
     }
 }
 
-fn notify_once(conn: &mut ConnWatches, trigger: u64, notify: &mut impl FnMut(ConnId)) {
+fn notify_once<'p>(conn: &mut ConnWatches, trigger: u64, sink: &mut impl EventSink<'p>) {
     if conn.last_trigger != trigger {
         conn.last_trigger = trigger;
-        notify(conn.id);
+        sink.notify(conn.id);
     }
 }
 
@@ -788,5 +813,37 @@ fn parent_path(path: &str) -> &str {
     match split(path) {
         None | Some(("", _)) => "/",
         Some((dir, _)) => dir,
+    }
+}
+
+/// Returns the ancestors of `path` whose length is a key of `lengths`, nearest first.
+fn watched_ancestors<'p>(
+    lengths: &BTreeMap<usize, usize>,
+    path: &'p str,
+) -> impl Iterator<Item = &'p str> {
+    lengths
+        .range(..path.len())
+        .rev()
+        .filter_map(|(&length, _)| match length {
+            0 => None,
+            1 => Some("/"),
+            _ => (path.as_bytes()[length] == b'/').then(|| &path[..length]),
+        })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn lookups_do_not_grow_with_the_depth() {
+        let (mut watches, path) = (Watches::new(), "/é".repeat(10_000));
+        for watched in ["", "/", "/a", "/other", &"/x".repeat(15_000)] {
+            watches.add(1, watched, Mode::Recursive);
+        }
+        let lookups: Vec<_> = watched_ancestors(&watches.recursive, &path).collect();
+        assert_eq!(lookups, ["/é/é", "/"]);
+        watches.remove_conn(1);
+        assert!(watches.recursive.is_empty());
     }
 }

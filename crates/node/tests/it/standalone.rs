@@ -6,6 +6,7 @@ mod closed;
 mod conditional;
 mod counters;
 mod driver;
+mod fanout;
 mod feed;
 mod flow;
 mod keeper;

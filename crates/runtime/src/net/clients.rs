@@ -247,7 +247,11 @@ async fn serve(
         budget: &server.room,
         notify: &notify,
     };
-    match drive(&mut flow, &mut wire, &around).await {
+    let ended = drive(&mut flow, &mut wire, &around).await;
+    while flow.conn().close_slice() {
+        tokio::task::yield_now().await;
+    }
+    match ended {
         Ok(DisconnectReason::Closed) => {}
         Ok(DisconnectReason::Slow(what)) => {
             tracing::warn!(

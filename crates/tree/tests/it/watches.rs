@@ -9,6 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use zooid_proto::client::event::{CHILDREN_CHANGED, CREATED, DATA_CHANGED, DELETED};
 use zooid_proto::records::Acl;
 use zooid_proto::txn::Txn;
+use zooid_tree::watch::Fanout;
 use zooid_tree::{AclId, Change, ChangeKind, ConnId, Mode, Tree, WatchSummary, WatchType, Watches};
 
 /// A tree with watches, observed through connection 1.
@@ -559,6 +560,34 @@ proptest! {
     #![proptest_config(ProptestConfig { failure_persistence: None, ..ProptestConfig::default() })]
 
     #[test]
+    fn a_fanout_has_the_events_of_two_tables(steps in prop::collection::vec(step(), 1..120)) {
+        let (mut watches, mut tables, mut changes) = (Watches::new(), Tables::default(), Vec::new());
+        for step in steps {
+            match step {
+                Step::Add(conn, path, mode) => {
+                    watches.add(conn, path, mode);
+                    tables.add(conn, path, mode);
+                }
+                Step::Change(kind, path) if path != "/" => changes.push(change(kind, path)),
+                _ => {}
+            }
+        }
+        let (mut fanout, mut expected, mut events) = (Fanout::default(), Vec::new(), Vec::new());
+        for change in &changes {
+            watches.trigger_into(change, &mut fanout);
+            expected.extend(tables.trigger(change));
+        }
+        expected.sort_by_key(|event| event.0);
+        for (&conn, streams) in &fanout.subscriptions {
+            let union: BTreeSet<_> = streams.iter().flat_map(|&it| &fanout.streams[it]).collect();
+            let received = union.into_iter().map(|&index| &fanout.events[index]);
+            events.extend(received.map(|it| (conn, it.event_type, it.path.to_string())));
+        }
+        prop_assert_eq!(events, expected);
+        prop_assert_eq!(watches.watch_count(), Tables::size(&tables.data) + Tables::size(&tables.child));
+    }
+
+    #[test]
     fn watches_do_what_two_tables_do(steps in prop::collection::vec(step(), 1..120)) {
         let (mut watches, mut tables) = (Watches::new(), Tables::default());
         for step in steps {
@@ -646,4 +675,47 @@ fn many_watchers_of_one_path_are_notified_and_removed() {
     );
     (0..10_000).for_each(|conn| watches.remove_conn(conn));
     assert_eq!(watches.watch_count(), 0);
+}
+
+fn change(kind: ChangeKind, path: &str) -> Change<'_> {
+    Change {
+        kind,
+        path: path.into(),
+        acl: AclId::OPEN,
+        parent_acl: AclId::OPEN,
+        zxid: 1,
+    }
+}
+
+#[test]
+fn a_fanout_grows_with_changes_plus_watchers() {
+    let (mut watches, mut fanout) = (Watches::new(), Fanout::default());
+    for conn in 0..300 {
+        watches.add(
+            conn,
+            "/app",
+            [Mode::Recursive, Mode::Persistent][conn as usize % 2],
+        );
+    }
+    for number in 0..1000 {
+        watches.trigger_into(
+            &change(ChangeKind::Deleted, &format!("/app/{number}")),
+            &mut fanout,
+        );
+    }
+    assert!(fanout.events.iter().all(|event| event.watchers == 150));
+    assert_eq!(fanout.streams.iter().flatten().count(), 300 + 2 * 999);
+}
+
+#[test]
+fn watches_are_removed_in_slices() {
+    let mut watches = Watches::new();
+    (0..25).for_each(|number| watches.add(1, &format!("/{number}"), Mode::StdData));
+    for expected in [(true, 15), (true, 5), (false, 0), (false, 0)] {
+        assert_eq!(
+            (watches.remove_conn_slice(1, 10), watches.watch_count()),
+            expected
+        );
+    }
+    assert_eq!(watches.bytes(), 0);
 }

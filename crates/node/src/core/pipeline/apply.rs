@@ -4,6 +4,8 @@ use super::replies::ReplyTarget;
 use super::{LogAppend, Pipeline};
 use crate::acl;
 use crate::audit::{AuditEntry, Operation, Outcome};
+use crate::link::ConnHandle;
+use crate::link::events::EventStreams;
 use crate::reply;
 use crate::service::ServingMode;
 use crate::shared::DigestLog;
@@ -13,7 +15,18 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use zooid_proto::records::perms;
 use zooid_proto::txn::{LogEntry, Txn};
+use zooid_tree::watch::Fanout;
 use zooid_tree::{AclId, Change, ChangeKind, ChangeListener, Tree, TriggeredEvent, Watches};
+
+/// The events that one transaction copies to mailboxes, in bytes. Those of its later changes are
+/// shared, which has a higher fixed cost.
+const MAX_COPIED_BYTES: usize = 64 << 10;
+
+/// The size of an event without its path.
+const EVENT_HEADER_BYTES: usize = 32;
+
+/// A connection copies shared events up to this size, which is cheaper than a cursor.
+const MAX_INLINED_BYTES: usize = 1 << 10;
 
 impl Pipeline {
     /// Applies a transaction, which `entry` is decoded from. `is_audited` says whether the ephemeral
@@ -32,10 +45,12 @@ impl Pipeline {
             watches: self.shared.watches.lock(),
             events: &self.shared.stats.events,
             fired: &mut self.fired,
+            copied_bytes: 0,
+            fanout: None,
             ended: audits_end.then(Vec::new),
         };
         let applied = tree.apply(&entry.header, &entry.txn, &mut watches);
-        let ended = watches.ended.take();
+        let (ended, fanout) = (watches.ended.take(), watches.fanout.take());
         // Lock order is tree, then watches. The watch lock is not held while events are delivered.
         drop(watches);
         self.audit_ephemeral_deletes(entry.header.client_id, ended.unwrap_or_default());
@@ -53,6 +68,9 @@ impl Pipeline {
         }
         // Events go out before the reply, and before any client can read the change.
         self.deliver(tree, append.zxid);
+        if let Some(fanout) = fanout {
+            self.deliver_shared(tree, append.zxid, *fanout);
+        }
         // Still under the tree's write lock, so a feed reader cannot register between the change
         // and its publication.
         self.shared.feed.applied(append);
@@ -143,16 +161,50 @@ impl Pipeline {
                 reply::notification(&mut frame, zxid, fired.event_type, &fired.path);
                 told = Some((fired.event_type, fired.path));
             }
-            let bytes = &self.shared.stats.events.watch_bytes;
-            bytes.fetch_add(frame.len() as u64, Ordering::Relaxed);
-            let wake = link.post(|mailbox| {
-                mailbox.events += 1;
-                mailbox.event_bytes += frame.len();
-                mailbox.frames.extend_from_slice(&frame);
-            });
+            let wake = post_frames(link, 1, &frame, &self.shared.stats.events);
             self.woken.extend(wake.then(|| link.clone()));
         }
     }
+
+    /// Like [`Pipeline::deliver`], without a copy of each event for each watcher.
+    #[cold]
+    fn deliver_shared(&mut self, tree: &Tree, zxid: i64, fanout: Fanout) {
+        let (settings, counters) = (&self.shared.settings, &self.shared.stats.events);
+        for event in &fanout.events {
+            counters.fired[event.event_type as usize - 1].add(event.watchers as i64);
+        }
+        let budget = &self.shared.waiting_room;
+        let streams =
+            EventStreams::encode(fanout.events, fanout.streams, zxid, tree, settings, budget);
+        let (links, mut frames) = (self.shared.links.read(), Vec::new());
+        for (conn, subscribed) in &fanout.subscriptions {
+            let Some(link) = links.get(conn) else {
+                continue;
+            };
+            let mut cursor = streams.cursor(subscribed, link.identities());
+            let wake = if cursor.bytes > MAX_INLINED_BYTES {
+                link.post_events(cursor)
+            } else {
+                frames.clear();
+                let events = cursor.write(settings, usize::MAX, &mut frames);
+                events > 0 && post_frames(link, events, &frames, counters)
+            };
+            self.woken.extend(wake.then(|| link.clone()));
+        }
+    }
+}
+
+/// Copies encoded events to a mailbox. Returns whether its connection must be woken.
+#[inline]
+fn post_frames(link: &ConnHandle, events: u64, frames: &[u8], counters: &EventCounters) -> bool {
+    counters
+        .watch_bytes
+        .fetch_add(frames.len() as u64, Ordering::Relaxed);
+    link.post(|mailbox| {
+        mailbox.events += events;
+        mailbox.event_bytes += frames.len();
+        mailbox.frames.extend_from_slice(frames);
+    })
 }
 
 /// Collects the events of a transaction while it is applied.
@@ -160,6 +212,11 @@ struct TriggeredWatches<'c> {
     watches: MutexGuard<'c, Watches>,
     events: &'c EventCounters,
     fired: &'c mut Vec<TriggeredEvent>,
+    /// The size of `fired` as frames. Each change counts as one more, because it also visits the watches
+    /// that it does not fire.
+    copied_bytes: usize,
+    /// The events that follow `fired`.
+    fanout: Option<Box<Fanout>>,
     /// The ephemeral nodes deleted with a session, collected only for the audit log.
     ended: Option<Vec<Box<str>>>,
 }
@@ -169,8 +226,18 @@ impl ChangeListener for TriggeredWatches<'_> {
         if let (Some(ended), ChangeKind::Deleted) = (&mut self.ended, change.kind) {
             ended.push(change.path.as_ref().into());
         }
+        let frame_bytes = EVENT_HEADER_BYTES + change.path.len();
+        if self.copied_bytes > MAX_COPIED_BYTES
+            || frame_bytes > MAX_INLINED_BYTES
+            || self.fanout.is_some()
+        {
+            return self
+                .watches
+                .trigger_into(&change, self.fanout.get_or_insert_default());
+        }
         let before = self.fired.len();
         self.watches.trigger(&change, self.fired);
+        self.copied_bytes += (1 + self.fired.len() - before) * frame_bytes;
         if self.fired.len() > before {
             count_fired(self.events, &self.fired[before..]);
         }

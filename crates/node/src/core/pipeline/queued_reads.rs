@@ -107,7 +107,8 @@ impl Pipeline {
         // registered here, it will remove the new watch too. Otherwise it may have missed it.
         let is_closed = !shared.links.read().contains_key(&link.id);
         if is_closed {
-            shared.watches.lock().remove_conn(link.id);
+            // If more than a slice remains, the connection is still removing them.
+            shared.remove_watch_slice(link.id);
         }
         self.queued_reads.record(shared, &request, &reply);
         let (op, zxid) = (request.op.code(), tree.last_processed_zxid());

@@ -188,6 +188,25 @@ impl World {
         self.settle();
     }
 
+    /// Makes all transactions in flight durable and applies them, but runs no connection. Returns the
+    /// number of batches.
+    pub(crate) fn apply(&mut self) -> usize {
+        for append in self.writing.drain(..) {
+            self.core.durable(append.zxid);
+            self.log.push(append.payload);
+        }
+        1 + std::iter::from_fn(|| self.core.advance().then_some(())).count()
+    }
+
+    /// Runs a connection once without input, and returns the size of the output, which is dropped.
+    pub(crate) fn step(&mut self, peer: PeerId) -> usize {
+        let mut output = Vec::new();
+        let _ = self.peers[peer]
+            .conn
+            .receive(&[], self.now, &mut output, &mut Vec::new());
+        output.len()
+    }
+
     /// The connection of a client breaks.
     pub(crate) fn hang_up(&mut self, peer: PeerId) {
         self.peers[peer].conn.closed();
