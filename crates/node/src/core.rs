@@ -3,6 +3,7 @@
 
 mod counters;
 mod deadlines;
+mod ephemerals;
 mod hold;
 mod leader;
 mod learner;
@@ -24,6 +25,7 @@ pub use crate::append::LogAppend;
 #[doc(hidden)]
 pub use crate::compat::core::*;
 use crate::conn::{CoreRequest, Request, Submission};
+use crate::cost::Cost;
 use crate::link::ConnHandle;
 use crate::sessions::SessionExpiryQueue;
 use crate::shared::ServerState;
@@ -38,9 +40,9 @@ use zooid_proto::txn::LogEntry;
 use zooid_tree::Tree;
 use zooid_zab::Peer;
 
-/// The maximum number of transactions applied under one write lock of the tree, which bounds how
-/// long a reader waits.
-const APPLIED_PER_LOCK: usize = 256;
+/// The work after which the core releases the tree's write lock, which bounds how long a reader waits.
+/// A transaction is never split.
+const COST_PER_LOCK: Cost = Cost::REQUEST.times(256);
 
 /// The write pipeline of a server. After each call, the driver collects the outputs with
 /// [`ServerCore::take_appends`] and [`ServerCore::take_woken`].
@@ -52,6 +54,7 @@ pub struct ServerCore {
     recent_holds: hold::RecentHolds,
     sweeps: sweep::SweepSchedule,
     next_counter_check_ms: i64,
+    ephemeral_warnings: ephemerals::EphemeralWarnings,
     listing_warnings: listings::ListingWarnings,
 }
 
@@ -69,6 +72,7 @@ impl ServerCore {
             recent_holds: hold::RecentHolds::default(),
             sweeps: sweep::SweepSchedule::new(interval, now),
             next_counter_check_ms: now.mono_ms,
+            ephemeral_warnings: ephemerals::EphemeralWarnings::default(),
             listing_warnings: listings::ListingWarnings::default(),
         }
     }
@@ -152,9 +156,10 @@ impl ServerCore {
         // Replies and watch events are posted while this lock is held, so a connection that can
         // read a change already has the corresponding event in its mailbox.
         let mut tree = shared.tree.write();
-        for _ in 0..APPLIED_PER_LOCK {
+        let mut cost = Cost::ZERO;
+        while cost < COST_PER_LOCK {
             let item = self.pipeline.queue.pop_front();
-            self.finish(&mut tree, item.expect("the queue has a ready item"));
+            cost += self.finish(&mut tree, item.expect("the queue has a ready item"));
             if !self.is_ready() {
                 return false;
             }
@@ -164,7 +169,7 @@ impl ServerCore {
 
     /// Completes the entry at the head of the queue. Every transaction passes through here exactly
     /// once.
-    fn finish(&mut self, tree: &mut Tree, item: QueuedOperation) {
+    fn finish(&mut self, tree: &mut Tree, item: QueuedOperation) -> Cost {
         match item {
             QueuedOperation::Apply(append, reply) => {
                 let entry = LogEntry::decode(&append.payload)
@@ -172,9 +177,11 @@ impl ServerCore {
                 // Of the transactions that a member applies before it serves, it audited most before it
                 // stopped.
                 let is_audited = !matches!(self.role, Role::Idle);
-                self.pipeline
+                let cost = self
+                    .pipeline
                     .apply(tree, &append, &entry, reply, is_audited);
                 self.role.applied(&mut self.pipeline, &entry);
+                return cost;
             }
             QueuedOperation::Answer(answer) => self.pipeline.answer(tree, answer),
             QueuedOperation::Confirm(answer) => {
@@ -184,6 +191,7 @@ impl ServerCore {
                 self.pipeline.answer(tree, answer);
             }
         }
+        Cost::REQUEST
     }
 
     /// Applies all that can be applied now.
@@ -209,6 +217,7 @@ impl ServerCore {
         }
         self.warn_of_high_counters(now);
         let pipeline = &mut self.pipeline;
+        self.ephemeral_warnings.tick(&pipeline.shared, now);
         self.listing_warnings.tick(&pipeline.shared.tree, now);
         if let Some(leases) = self.role.leases_mut() {
             leases.close_unconfirmed(pipeline, now);

@@ -7,11 +7,11 @@ use crate::auth::SUPER;
 use crate::closed::WriteFences;
 use foldhash::fast::FixedState;
 use hashbrown::{HashMap, HashSet};
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 use zooid_proto::records::{Acl, Id, Stat, StatPersisted};
 use zooid_proto::reserved::CLOSED;
-use zooid_proto::{ErrorCode, Jute};
+use zooid_proto::{ErrorCode, Jute, path};
 use zooid_tree::{
     AclId, EphemeralType, PathHash, Tree, client_cversion, digest_after_stat_change, node_digest,
 };
@@ -56,6 +56,10 @@ pub(crate) struct OutstandingChanges {
     /// The changes that leave a node with an owner, indexed by owner. Many sessions may expire at
     /// once, and each must find its nodes without scanning all changes.
     owned: HashMap<i64, VecDeque<u64>, FixedState>,
+    /// The sessions with a pending closeSession. Their nodes in the tree count as deleted.
+    closing: HashSet<i64, FixedState>,
+    /// The zxid and session of those transactions, oldest first.
+    closes: VecDeque<(i64, i64)>,
     /// The digest of the tree after the last pending change.
     digest: u64,
     /// The most recently copied ACL, cached because most clients reuse one list.
@@ -85,6 +89,8 @@ impl Default for OutstandingChanges {
             first: 1,
             chains: vec![0; INITIAL_CHAINS],
             owned: HashMap::default(),
+            closing: HashSet::default(),
+            closes: VecDeque::new(),
             digest: 0,
             acl: Arc::new([]),
             closed: None,
@@ -153,6 +159,9 @@ impl OutstandingChanges {
             return record.stat.is_some().then(|| record.clone());
         }
         let node = tree.get_hashed(path, hash)?;
+        if !self.closing.is_empty() && self.closing.contains(&node.owner_class().session()) {
+            return None;
+        }
         Some(PendingNodeState {
             stat: Some(node.persisted()),
             children: i32::try_from(node.child_count()).unwrap_or(i32::MAX),
@@ -331,6 +340,10 @@ impl OutstandingChanges {
             self.changes.pop_front();
             self.first += 1;
         }
+        while let Some(&(_, session)) = self.closes.front().filter(|first| first.0 <= zxid) {
+            self.closing.remove(&session);
+            self.closes.pop_front();
+        }
         if self.changes.is_empty() && self.chains.len() > INITIAL_CHAINS {
             self.chains = vec![0; INITIAL_CHAINS];
         }
@@ -359,26 +372,72 @@ impl OutstandingChanges {
         changes.map(|change| &*change.path)
     }
 
-    /// The ephemeral nodes that a session owns after all pending creates and deletes.
-    pub(crate) fn ephemerals(&self, tree: &Tree, session: i64) -> Vec<String> {
-        let owns = |record: &PendingNodeState| record.owner() == Some(session);
-        let mut paths: Vec<String> = tree
-            .ephemerals(session)
-            .filter(|path| self.pending(path, tree.hash(path)).is_none_or(owns))
-            .collect();
-        let Some(owned) = self.owned.get(&session) else {
-            return paths;
+    /// Deletes the ephemeral nodes that a session owns after all pending changes, and passes their paths
+    /// to `deleted`. It cannot be rolled back.
+    ///
+    /// A session may own millions, so only parents and nodes with pending changes get a record.
+    pub(crate) fn close_session(
+        &mut self,
+        tree: &Tree,
+        zxid: i64,
+        session: i64,
+        mut deleted: impl FnMut(String),
+    ) {
+        let mut parents: BTreeMap<String, i32> = BTreeMap::new();
+        let mut record = |path: String| {
+            let parent = path::parent(&path).unwrap_or("/");
+            match parents.get_mut(parent) {
+                Some(children) => *children += 1,
+                None => drop(parents.insert(parent.to_owned(), 1)),
+            }
+            deleted(path);
         };
-        let mut known: HashSet<String, FixedState> = paths.iter().cloned().collect();
-        for number in owned {
-            let OutstandingChange { path, record, .. } = self.change(*number);
-            // Another client may have deleted or recreated the node since.
-            let last = self.pending(path, record.hash);
-            if last.is_some_and(owns) && known.insert(path.to_string()) {
-                paths.push(path.to_string());
+        if tree.ephemeral_count_of(session) > 0 && !self.closing.contains(&session) {
+            for node in tree.ephemeral_nodes(session) {
+                let path = node.path();
+                if path != CLOSED && self.pending(&path, tree.hash(&path)).is_none() {
+                    self.digest = self.digest.wrapping_sub(node.digest());
+                } else if !self.delete_if_owned(tree, zxid, session, &path) {
+                    continue;
+                }
+                record(path);
+            }
+            self.closing.insert(session);
+            self.closes.push_back((zxid, session));
+        }
+        // Nodes whose creates are still in flight would otherwise outlive their session.
+        for number in self.owned.get(&session).cloned().unwrap_or_default() {
+            let path = self.change(number).path.to_string();
+            if self.delete_if_owned(tree, zxid, session, &path) {
+                record(path);
             }
         }
-        paths
+        for (path, children) in parents {
+            // Only foreign data has an ephemeral parent, which may be deleted too.
+            let Some(mut parent) = self.get(tree, &path) else {
+                continue;
+            };
+            // As in Java, the child count is not decremented, so the parent becomes deletable only
+            // after this transaction is applied.
+            parent.expired_children += children;
+            let stat = parent.stat.map(|stat| StatPersisted {
+                pzxid: zxid,
+                ..stat
+            });
+            self.set_stat(zxid, &path, stat, parent);
+        }
+    }
+
+    /// Returns `false` if a pending change has deleted the node, or recreated it for another owner.
+    fn delete_if_owned(&mut self, tree: &Tree, zxid: i64, session: i64, path: &str) -> bool {
+        let Some(node) = self
+            .get(tree, path)
+            .filter(|node| node.owner() == Some(session))
+        else {
+            return false;
+        };
+        self.set_stat(zxid, path, None, node);
+        true
     }
 }
 
@@ -425,7 +484,44 @@ impl PendingNodeState {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use zooid_proto::txn::{CreateTxn, Txn, TxnHeader};
     use zooid_tree::TreeOptions;
+
+    #[test]
+    fn closing_a_session_records_only_the_parent() {
+        let mut tree = Tree::new(TreeOptions::default());
+        let apply = |tree: &mut Tree, zxid, txn: Txn<'_>| {
+            let header = TxnHeader {
+                client_id: 7,
+                cxid: 0,
+                zxid,
+                time_ms: 0,
+                kind: txn.kind(),
+            };
+            assert_eq!(tree.apply(&header, &txn, &mut ()).err, 0);
+        };
+        for zxid in 1..=100 {
+            let create = CreateTxn {
+                path: format!("/{zxid}").into(),
+                data: None,
+                acl: None,
+                ephemeral: true,
+                parent_cversion: -1,
+            };
+            apply(&mut tree, zxid, Txn::Create(create));
+        }
+        let (mut view, mut deleted) = (OutstandingChanges::default(), 0);
+        for zxid in [101, 102] {
+            view.begin(&tree);
+            view.close_session(&tree, zxid, 7, |_| deleted += 1);
+        }
+        assert_eq!((deleted, view.changes.len()), (100, 1));
+        assert!(view.get(&tree, "/1").is_none());
+        apply(&mut tree, 101, Txn::CloseSession { paths: None });
+        assert_eq!(view.digest(), tree.digest());
+        view.applied(101);
+        assert!(view.closing.is_empty());
+    }
 
     #[test]
     fn the_newest_pending_change_of_a_path_wins() {

@@ -537,7 +537,7 @@ impl<'w> PrepContext<'w> {
         if node.children > 0 {
             return Err(ErrorCode::NotEmpty);
         }
-        self.push_delete(&path, parent_path, node, parent, true);
+        self.push_delete(&path, parent_path, node, parent);
         Ok(Txn::Delete(DeleteTxn { path }))
     }
 
@@ -556,7 +556,7 @@ impl<'w> PrepContext<'w> {
         let parent_path = &path[..slash];
         let node = self.existing(&path)?;
         let parent = self.existing(parent_path)?;
-        self.push_delete(&path, parent_path, node, parent, true);
+        self.push_delete(&path, parent_path, node, parent);
         Ok(Txn::DeleteContainer(DeleteTxn { path }))
     }
 
@@ -566,15 +566,13 @@ impl<'w> PrepContext<'w> {
         parent_path: &str,
         node: PendingNodeState,
         parent: PendingNodeState,
-        lower_children: bool,
     ) {
         let stat = StatPersisted {
             pzxid: self.zxid,
             ..parent.stat.expect("an existing node has a state")
         };
         let parent = PendingNodeState {
-            children: parent.children - i32::from(lower_children),
-            expired_children: parent.expired_children + i32::from(!lower_children),
+            children: parent.children - 1,
             ..parent
         };
         self.view
@@ -706,21 +704,15 @@ impl<'w> PrepContext<'w> {
     /// The session is not checked, because an expired session gets here already marked as closing.
     fn close_session<'b>(&mut self) -> Result<Txn<'b>, ErrorCode> {
         let session = self.requester.session.unwrap_or(0);
-        // This includes nodes whose creates are still in flight, which would otherwise outlive
-        // their session.
-        let paths = self.view.ephemerals(self.tree, session);
-        for path in &paths {
-            let node = self.existing(path)?;
-            let parent_path = path::parent(path).unwrap_or("/");
-            let parent = self.existing(parent_path)?;
-            // As in Java, the child count is not decremented, so the parent becomes deletable only
-            // after this transaction is applied.
-            self.push_delete(path, parent_path, node, parent, false);
-        }
-        let paths = paths
-            .into_iter()
-            .map(|path| Some(Cow::Owned(path)))
-            .collect();
+        let (mut paths, mut bytes, max_bytes) = (Vec::new(), 0, self.settings.max_txn_bytes());
+        self.view
+            .close_session(self.tree, self.zxid, session, |path| {
+                // A longer list is not logged.
+                if bytes <= max_bytes {
+                    bytes += path.len();
+                    paths.push(Some(Cow::Owned(path)));
+                }
+            });
         Ok(Txn::CloseSession {
             paths: self.settings.close_session_txn.then_some(paths),
         })

@@ -296,6 +296,13 @@ impl Tree {
         self.ephemerals.get(&session).map_or(0, |ids| ids.len())
     }
 
+    /// Returns each of [`Tree::ephemeral_sessions`] with the number of its nodes.
+    pub fn ephemeral_counts(&self) -> impl Iterator<Item = (i64, usize)> {
+        self.ephemerals
+            .iter()
+            .map(|(&session, ids)| (session, ids.len()))
+    }
+
     /// Returns the sessions that own or have owned ephemeral nodes, as listed by `dump`.
     pub fn ephemeral_sessions(&self) -> impl Iterator<Item = i64> + '_ {
         self.ephemerals.keys().copied()

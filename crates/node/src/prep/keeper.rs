@@ -178,7 +178,7 @@ impl<'w> PrepContext<'w> {
         for path in paths.into_iter().rev() {
             let parent_path = path::parent(&path).unwrap_or("/");
             let (node, parent) = (self.existing(&path)?, self.existing(parent_path)?);
-            self.push_delete(&path, parent_path, node, parent, true);
+            self.push_delete(&path, parent_path, node, parent);
             entries.push(Txn::Delete(DeleteTxn { path: path.into() }));
         }
         Ok(entries.pop().expect("the subtree has a root"))

@@ -4,6 +4,7 @@ use super::replies::ReplyTarget;
 use super::{LogAppend, Pipeline};
 use crate::acl;
 use crate::audit::{AuditEntry, Operation, Outcome};
+use crate::cost::Cost;
 use crate::link::ConnHandle;
 use crate::link::events::EventStreams;
 use crate::reply;
@@ -30,7 +31,7 @@ const MAX_INLINED_BYTES: usize = 1 << 10;
 
 impl Pipeline {
     /// Applies a transaction, which `entry` is decoded from. `is_audited` says whether the ephemeral
-    /// nodes that it deletes belong in the audit log.
+    /// nodes that it deletes belong in the audit log. Returns the cost of the work.
     pub(crate) fn apply(
         &mut self,
         tree: &mut Tree,
@@ -38,7 +39,7 @@ impl Pipeline {
         entry: &LogEntry<'_>,
         reply: ReplyTarget,
         is_audited: bool,
-    ) {
+    ) -> Cost {
         let ends_session = matches!(entry.txn, Txn::CloseSession { .. });
         let audits_end = ends_session && is_audited && self.shared.auditor.get().is_some();
         let mut watches = TriggeredWatches {
@@ -49,6 +50,7 @@ impl Pipeline {
             fanout: None,
             ended: audits_end.then(Vec::new),
         };
+        let nodes_before = tree.len();
         let applied = tree.apply(&entry.header, &entry.txn, &mut watches);
         let (ended, fanout) = (watches.ended.take(), watches.fanout.take());
         // Lock order is tree, then watches. The watch lock is not held while events are delivered.
@@ -66,9 +68,11 @@ impl Pipeline {
             let namespaces = &self.shared.stats.namespaces;
             namespaces.applied(&entry.txn, applied.err, weight);
         }
+        let mut events = self.fired.len();
         // Events go out before the reply, and before any client can read the change.
         self.deliver(tree, append.zxid);
         if let Some(fanout) = fanout {
+            events += fanout.events.iter().map(|it| it.watchers).sum::<usize>();
             self.deliver_shared(tree, append.zxid, *fanout);
         }
         // Still under the tree's write lock, so a feed reader cannot register between the change
@@ -77,11 +81,22 @@ impl Pipeline {
         if let Some(applied) = &mut self.applied {
             applied.push(append.clone());
         }
+        let fan_out = Cost::EVENT.times(events);
+        if events > 0
+            && let ReplyTarget::Write { request, .. } = &reply
+        {
+            request.link.meter.charge_fan_out(fan_out);
+        }
         self.reply(reply, append, entry, &applied);
         if ends_session {
             // After the reply: a client that closed its own session already has `CloseMode::Flush` set.
             self.end_session(entry.header.client_id);
         }
+        let nodes = match ends_session {
+            true => nodes_before - tree.len(),
+            false => applied.multi.len(),
+        };
+        Cost::of_request(append.payload.len()) + Cost::NODE.times(nodes) + fan_out
     }
 
     fn audit_ephemeral_deletes(&self, session: i64, paths: Vec<Box<str>>) {

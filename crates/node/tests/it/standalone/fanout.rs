@@ -3,9 +3,10 @@
 use super::driver::{Frame, PeerId, World, create, delete, exists, set};
 use std::sync::atomic::Ordering;
 use zooid_node::CloseReason;
+use zooid_node::cost::Cost;
 use zooid_proto::ErrorCode;
 use zooid_proto::client::event::{CREATED, DATA_CHANGED, DELETED};
-use zooid_proto::client::{AddWatchRequest, SetAclRequest, create_mode::EPHEMERAL};
+use zooid_proto::client::{AddWatchRequest, Empty, SetAclRequest, create_mode::EPHEMERAL};
 use zooid_proto::ops::Request;
 use zooid_proto::records::Acl;
 
@@ -63,7 +64,7 @@ fn watchers_share_one_copy_of_the_events() {
     let watchers: Vec<_> = (0..30).map(|_| watcher(world)).collect();
     watch(world, owner, "/app");
     let before = free_bytes(world);
-    let close = world.send(owner, &Request::CloseSession);
+    let close = world.send(owner, &Request::CloseSession(Empty {}));
     world.apply();
     let shared_bytes = before - free_bytes(world);
     assert!((NODES * EVENT_BYTES * 9 / 10..=NODES * EVENT_BYTES).contains(&shared_bytes));
@@ -87,7 +88,7 @@ fn shared_events_keep_their_place_among_replies() {
     world.send(watcher, &exists(&path(NODES - 1), true));
     watch(world, watcher, "/");
     let earlier = world.send(watcher, &set("/app", b""));
-    world.send(owner, &Request::CloseSession);
+    world.send(owner, &Request::CloseSession(Empty {}));
     let later = world.send(watcher, &create(&path(7), b"", 0));
     world.apply();
     let read = world.send(watcher, &exists(&path(8), false));
@@ -119,7 +120,7 @@ fn shared_events_need_read_permission() {
             }),
         );
     }
-    world.send(owner, &Request::CloseSession);
+    world.send(owner, &Request::CloseSession(Empty {}));
     // The next transaction removes the unused ACLs from the tree.
     world.connect(30_000);
     assert_eq!(world.frames(watcher), deletions()[..NODES - 1]);
@@ -132,7 +133,7 @@ fn shared_events_count_toward_the_limit_of_a_stalled_client() {
     settings.client_limits.session_bytes = 200_000;
     let world = &mut World::new(settings);
     let (owner, watcher, before) = (owner(world), watcher(world), free_bytes(world));
-    world.send(owner, &Request::CloseSession);
+    world.send(owner, &Request::CloseSession(Empty {}));
     world.sync();
     assert_eq!(world.ended(watcher), Some(&CloseReason::Overflow));
     assert_eq!(free_bytes(world), before);
@@ -142,7 +143,7 @@ fn shared_events_count_toward_the_limit_of_a_stalled_client() {
 fn nothing_follows_an_aborted_burst() {
     let world = &mut World::new(World::settings());
     let (owner, watcher, before) = (owner(world), watcher(world), free_bytes(world));
-    world.send(owner, &Request::CloseSession);
+    world.send(owner, &Request::CloseSession(Empty {}));
     world.apply();
     assert!(world.step(watcher) + world.step(watcher) > 0);
     world
@@ -173,7 +174,7 @@ fn writes_after_a_pending_close_see_none_of_its_nodes() {
         &[
             create("/new", b"", EPHEMERAL),
             set("/new", b"1"),
-            Request::CloseSession,
+            Request::CloseSession(Empty {}),
         ],
     );
     let later = [
@@ -189,4 +190,36 @@ fn writes_after_a_pending_close_see_none_of_its_nodes() {
     assert_eq!(errors, [Ok, Ok, Ok, NoNode, Ok, NoNode, NoNode, Ok]);
     assert_eq!(world.replayed().all_descendants("/app"), 2);
     assert_eq!(world.shared.digest_mismatches.load(Ordering::Relaxed), 0);
+}
+
+#[test]
+fn a_costly_transaction_ends_its_batch() {
+    let world = &mut World::new(World::settings());
+    let (owner, (other, _)) = (owner(world), world.connect(30_000));
+    for (request, batches) in [
+        (set("/app", b""), 1),
+        (set("/app", &[0; 300_000]), 2),
+        (Request::CloseSession(Empty {}), 2),
+    ] {
+        world.send(owner, &request);
+        world.send(other, &set("/app", b""));
+        assert_eq!(world.apply(), batches);
+        world.sync();
+    }
+}
+
+#[test]
+fn the_writer_is_charged_for_its_events() {
+    let cost = |watchers| {
+        let world = &mut World::new(World::settings());
+        let owner = owner(world);
+        let link = world.shared.links.read().values().next().unwrap().clone();
+        for _ in 0..watchers {
+            watcher(world);
+        }
+        world.send(owner, &Request::CloseSession(Empty {}));
+        world.sync();
+        link.meter.total()
+    };
+    assert_eq!(cost(3), cost(0) + Cost::EVENT.times(3 * NODES));
 }
