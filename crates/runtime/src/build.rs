@@ -18,7 +18,7 @@ use crate::open::{OpenedStorage, StartupContext, config_files, snapshot_format};
 use crate::snapshots::Snapshotter;
 use crate::state::SnapshotTransferMetrics;
 use crate::state::{MemberState, Server};
-use crate::{backup, logins, platform, purge, space};
+use crate::{backup, logins, platform, priority, purge, space};
 use parking_lot::{Mutex, RwLock};
 use std::hash::{BuildHasher, RandomState};
 use std::io;
@@ -207,7 +207,7 @@ impl CoreDependencies<'_> {
         let alone = StandaloneEngine::new(core, disk, clock.now());
         // Spawn the core, because a future polled outside the worker threads pays more for each
         // wake-up.
-        Ok(tokio::spawn(crate::core::run(alone, self.inputs, clock)))
+        Ok(priority::spawn(crate::core::run(alone, self.inputs, clock)))
     }
 
     fn member(
@@ -299,15 +299,16 @@ impl CoreDependencies<'_> {
         {
             provenance.timeline = lineage.into_timeline();
         }
+        let max_busy = Duration::from_millis(boot.params.tick_ms * boot.params.sync_limit);
         let (membership, now) = (boot.config.clone(), clock.now());
         let peer = Peer::with_options(boot, &options, now.mono_ms as u64);
         let member = Member::with_peer(self.shared.clone(), peer, membership, now);
         let runner = EnsembleEngine::new(member, self.shared, net, disk, ports, *clock, own.inputs);
         let seen = runner.member_state();
-        Ok((
-            tokio::spawn(crate::core::run(runner, self.inputs, *clock)),
-            seen,
-        ))
+        let watchdog = runner.watchdog.clone();
+        let core = crate::core::run(runner, self.inputs, *clock);
+        let core = watchdog.supervise(core, max_busy)?;
+        Ok((priority::spawn(core), seen))
     }
 
     fn disk(

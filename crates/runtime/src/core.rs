@@ -6,9 +6,9 @@ pub use crate::compat::core::*;
 use crate::disk::DiskThread;
 use crate::error::StartError;
 use crate::inbox::{CoreInput, RestoreRequest};
-use std::future::{Future, pending, poll_fn};
+use crate::priority;
+use std::future::{Future, pending};
 use std::pin::pin;
-use std::task::Poll;
 use std::time::{Duration, Instant};
 use tokio::sync::mpsc::UnboundedReceiver;
 use tokio::sync::oneshot;
@@ -72,6 +72,11 @@ pub async fn run(
             engine.into_disk().stop();
             return Ok(());
         }
+        // The connections that a turn wakes wait on this worker, and a full inbox would never release it.
+        // Turns cross a millisecond boundary about once per millisecond of work.
+        if clock.micros() / 1000 > now.mono_ms as u64 {
+            priority::requeue().await;
+        }
         let until = clock.instant(engine.next_turn_ms(now)).into();
         if timer.deadline() != until || timer.is_elapsed() {
             timer.as_mut().reset(until);
@@ -119,16 +124,7 @@ async fn gather_requests(inputs: &mut UnboundedReceiver<CoreInput>, batch: &mut 
     if batch.is_empty() || !batch.iter().all(is_request) {
         return;
     }
-    // Unlike `yield_now`, this requeues the task without a system call to poll for I/O.
-    let mut has_yielded = false;
-    poll_fn(|context| {
-        if std::mem::replace(&mut has_yielded, true) {
-            return Poll::Ready(());
-        }
-        context.waker().wake_by_ref();
-        Poll::Pending
-    })
-    .await;
+    priority::requeue().await;
     while batch.len() < MAX_INPUTS_PER_ITERATION
         && let Ok(input) = inputs.try_recv()
     {

@@ -11,6 +11,7 @@ pub mod roles;
 pub mod sasl;
 mod send_queue;
 pub mod unreached;
+mod watchdog;
 
 use crate::clock::Clock;
 #[doc(hidden)]
@@ -34,6 +35,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::mpsc::{self, UnboundedReceiver};
 use unreached::UnreachablePeers;
+use watchdog::Watchdog;
 use zooid_config::{Config, EnsembleConfig, Membership};
 use zooid_node::disk::DiskJob;
 use zooid_node::member::{Member, MemberOutput};
@@ -191,6 +193,7 @@ pub struct EnsembleEngine {
     published_ms: i64,
     /// Whether that status has a recovering member. The end of a recovery is published without delay.
     shows_recovery: bool,
+    pub(crate) watchdog: Arc<Watchdog>,
 }
 
 impl EnsembleEngine {
@@ -220,6 +223,7 @@ impl EnsembleEngine {
             member_state,
             published_ms: i64::MIN,
             shows_recovery: false,
+            watchdog: Watchdog::new(shared.clone()),
             member,
             settings: shared.settings.clone(),
             shared,
@@ -505,6 +509,7 @@ impl Engine for EnsembleEngine {
         self.execute_effects()?;
         // Coalesce the turn's output into one batch for the log and one write per member.
         self.flush_appends();
+        self.update_watchdog();
         self.links.values_mut().for_each(PeerConnHandle::flush);
         // Without a leader there are no heartbeats, so the next turn may be far away.
         self.show(!self.shared.is_running() || self.shows_recovery);
@@ -536,6 +541,18 @@ impl EnsembleEngine {
             let next = Vec::with_capacity(self.pending_appends.len());
             let appends = std::mem::replace(&mut self.pending_appends, next);
             self.disk.append_proposals(appends);
+        }
+    }
+
+    /// Replaces the watchdog's heartbeats before newer ones are sent, so that no older one follows.
+    fn update_watchdog(&self) {
+        let has_news =
+            |link: &PeerConnHandle| link.info.port == Port::Election && !link.buffered.is_empty();
+        if self.links.values().any(has_news) {
+            let frames = self.member.peer().busy_heartbeats().into_iter();
+            let heartbeats = frames
+                .filter_map(|(conn, frame)| Some((self.links.get(&conn)?.side_sender(), frame)));
+            self.watchdog.reset(heartbeats.collect());
         }
     }
 

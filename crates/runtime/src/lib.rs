@@ -49,6 +49,7 @@ pub mod open;
 pub mod operator;
 pub mod owners;
 pub mod platform;
+mod priority;
 pub mod purge;
 pub mod run;
 mod scrub;

@@ -5,8 +5,8 @@ pub use crate::compat::link::*;
 use crate::net::wire::WriteHalf;
 use std::net::SocketAddr;
 use std::ops::Range;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 use tokio::sync::Mutex;
 use tokio::sync::mpsc::UnboundedSender;
@@ -137,9 +137,10 @@ impl PeerConnHandle {
             return;
         }
         let (mut bytes, mut written) = (std::mem::take(&mut self.buffered), 0);
-        if self.backlog.jobs.load(Ordering::Acquire) == 0
-            && let Ok(mut to) = self.to.try_lock()
-        {
+        // Held until the remainder is queued, so that a `SideSender` cannot write inside a frame.
+        let is_idle = self.backlog.jobs.load(Ordering::Acquire) == 0;
+        let mut to = is_idle.then(|| self.to.try_lock());
+        if let Some(Ok(to)) = &mut to {
             // On an error, the writer hits the same error and handles it.
             written = to.try_write(&bytes).unwrap_or(0);
         }
@@ -149,6 +150,13 @@ impl PeerConnHandle {
                 Port::Election => SendJob::Bytes(bytes.split_off(written)),
                 Port::Quorum | Port::ObserverMaster => SendJob::Packets { bytes, written },
             });
+        }
+    }
+
+    pub(crate) fn side_sender(&self) -> SideSender {
+        SideSender {
+            to: Arc::downgrade(&self.to),
+            backlog: self.backlog.clone(),
         }
     }
 
@@ -206,6 +214,29 @@ impl PeerConnHandle {
 impl Drop for PeerConnHandle {
     fn drop(&mut self) {
         self.reader.iter().for_each(AbortHandle::abort);
+    }
+}
+
+/// Sends on an election connection without the help of the core or of any task.
+pub(crate) struct SideSender {
+    to: Weak<Mutex<WriteHalf>>,
+    backlog: Arc<SendBacklog>,
+}
+
+impl SideSender {
+    pub(crate) fn is_closed(&self) -> bool {
+        self.to.strong_count() == 0
+    }
+
+    /// Sends a small frame, unless the connection is closed or in the middle of another frame.
+    pub(crate) fn try_send(&self, frame: &[u8]) {
+        // With a filter, queued jobs are whole frames. They may be waiting for a blocked worker.
+        if let Some(to) = self.to.upgrade()
+            && let Ok(mut to) = to.try_lock()
+            && (to.is_filtered() || self.backlog.jobs.load(Ordering::Acquire) == 0)
+        {
+            to.write_or_shut_down(frame);
+        }
     }
 }
 

@@ -261,6 +261,10 @@ impl ConnectionManager {
             .is_some_and(|remote| remote.link.is_some())
     }
 
+    pub(crate) fn conn_to(&self, sid: Sid) -> Option<ConnId> {
+        Some(self.remotes.get(&sid)?.link?.0)
+    }
+
     pub(crate) fn is_member(&self, sid: Sid) -> bool {
         self.addresses.contains_key(&sid)
     }

@@ -57,6 +57,9 @@ struct Link {
     /// The member's clock in its last heartbeat, and the arrival time.
     last_heartbeat: Option<(u64, u64)>,
     report: Option<Report>,
+    /// Whether the member's last heartbeat was a busy one.
+    is_busy: bool,
+    last_sent: Option<Heartbeat>,
 }
 
 #[derive(Debug, Default)]
@@ -222,6 +225,7 @@ impl FailureDetector {
         if let Some(link) = &mut remote.link {
             link.last_frame = now;
             link.last_heartbeat = Some((heartbeat.sent_ms, now));
+            link.is_busy = heartbeat.is_busy;
             let previous = link.report.replace(heartbeat.report);
             has_news |= previous.is_none_or(|old| old.standing != heartbeat.report.standing);
         }
@@ -299,8 +303,10 @@ impl FailureDetector {
                         .map(|(sent, arrived)| sent + (now - arrived)),
                     silence_ms: now - remote.last_heard,
                     timeout_ms: self.timing.timeout_ms(),
+                    is_busy: false,
                     report,
                 };
+                link.last_sent = Some(heartbeat);
                 send(sid, heartbeat.frame());
             }
         }
@@ -312,6 +318,24 @@ impl FailureDetector {
             .filter(|&at| at > now)
             .fold(self.next_heartbeat, u64::min);
         self.timing.schedule(next);
+    }
+
+    /// The last heartbeat to each connected member, in a form that can be repeated.
+    pub(crate) fn busy_heartbeats(&self) -> impl Iterator<Item = (Sid, Vec<u8>)> {
+        self.remotes.iter().filter_map(|(&sid, remote)| {
+            let heartbeat = Heartbeat {
+                // An old echo would inflate the round-trip estimate.
+                echo_ms: None,
+                is_busy: true,
+                ..remote.link.as_ref()?.last_sent?
+            };
+            Some((sid, heartbeat.frame()))
+        })
+    }
+
+    /// Whether `sid` is alive, but handles no messages at present.
+    pub(crate) fn is_busy(&self, sid: Sid) -> bool {
+        self.link(sid).is_some_and(|link| link.is_busy)
     }
 
     fn link(&self, sid: Sid) -> Option<&Link> {

@@ -14,11 +14,12 @@ use crate::memory;
 use crate::net::listen::Listener;
 use crate::net::names::DnsResolver;
 use crate::net::wire::{ConnectionDirection, FilteredSocket, ReadHalf, WriteHalf};
+use crate::priority;
 use socket2::{SockRef, TcpKeepalive};
 use std::io;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 use tokio::net::TcpStream;
 use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
 use tokio::sync::{Mutex, Semaphore};
@@ -41,6 +42,9 @@ const MAX_QUEUED_VOTES: usize = 1 << 20;
 
 /// The number of nodes serialized per acquisition of the tree lock.
 const NODES_PER_LOCK: usize = 256;
+
+/// How long a snapshot transfer keeps its worker from the clients.
+const SNAPSHOT_SLICE: Duration = Duration::from_millis(2);
 
 /// The idle time before the first TCP keepalive probe, followed by the probe interval and count.
 /// Firewalls, NAT and cloud networks drop idle connections, most after 350 s or more.
@@ -177,7 +181,7 @@ impl PeerNetwork {
         // The core must learn of the connection before it receives any event from the reader.
         let (known, ready) = tokio::sync::oneshot::channel::<()>();
         let net = self.clone();
-        let reader = tokio::spawn(async move {
+        let reader = priority::spawn(async move {
             let _ = ready.await;
             net.send_to_core(match net.read(from, conn).await {
                 Err(error) => ended(conn, &error),
@@ -187,7 +191,7 @@ impl PeerNetwork {
         // The writer needs no such gate: it is idle until the core sends it a job.
         let net = self.clone();
         let (half, waiting, leaving) = (to.clone(), backlog.clone(), transferred_bytes.clone());
-        let writer = tokio::spawn(async move {
+        let writer = priority::spawn(async move {
             // The reader reports a close by the peer, after the peer's last packets.
             if let Err(error) = net.write(&half, inbox, &waiting, &leaving).await
                 && !is_closed_by_peer(&error)
@@ -276,12 +280,17 @@ impl PeerNetwork {
                         // wait behind it, so the learner receives them after the state that they
                         // apply to.
                         flush(to, &mut out).await?;
+                        let mut slice_start = Instant::now();
                         while outgoing
                             .step(&self.shared, NODES_PER_LOCK, &mut out)
                             .map_err(|_| io::ErrorKind::Interrupted)?
                         {
                             fed.fetch_add(out.len() as u64, Ordering::Relaxed);
                             flush(to, &mut out).await?;
+                            if slice_start.elapsed() >= SNAPSHOT_SLICE {
+                                priority::requeue().await;
+                                slice_start = Instant::now();
+                            }
                         }
                         backlog.transfers.fetch_sub(1, Ordering::Relaxed);
                     }

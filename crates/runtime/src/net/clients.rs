@@ -14,6 +14,7 @@ use crate::net::port_moves;
 use crate::net::room::{self, ConnectionBudget, MemoryBudget, TransferProgress};
 use crate::net::wire::{FilteredSocket, MAX_IDLE_BUFFER_BYTES};
 use crate::platform;
+use crate::priority;
 use crate::state::Server;
 use crate::strangers;
 use bytes::{Buf, BytesMut};
@@ -319,7 +320,7 @@ async fn drive(
     let mut format = StreamFormat::Undetected { max_request_bytes };
     let mut submit = Vec::new();
     loop {
-        let now = server.clock.now();
+        let now = priority::poll_if_due(|| server.clock.now());
         // Taken out, not borrowed: the task may await with it and resume on another thread.
         let mut output = OUTPUT.take();
         let progress = flow.receive(&input, now, &mut output, &mut submit);

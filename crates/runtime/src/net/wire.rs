@@ -308,6 +308,20 @@ impl WriteHalf {
         self.socket.write_all(&self.encoded).await
     }
 
+    pub(crate) fn is_filtered(&self) -> bool {
+        self.filter.is_some()
+    }
+
+    /// Sends all of `plain` without waiting. If the socket is full, the connection ends, because nothing
+    /// may follow a partial write.
+    pub(crate) fn write_or_shut_down(&mut self, plain: &[u8]) {
+        let context = &mut std::task::Context::from_waker(std::task::Waker::noop());
+        let written = std::pin::pin!(self.write_all(plain)).poll(context);
+        if !matches!(written, Poll::Ready(Ok(()))) {
+            let _ = SockRef::from(self.socket.as_ref()).shutdown(std::net::Shutdown::Both);
+        }
+    }
+
     /// Shuts down the write side. Nothing may be sent afterwards.
     pub async fn end(&mut self) -> io::Result<()> {
         if let Some(filter) = &self.filter {

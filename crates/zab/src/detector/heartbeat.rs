@@ -15,6 +15,7 @@ const HEARTBEAT_BYTES: usize = 60;
 const SERVING: u32 = 1;
 const REACHES_QUORUM: u32 = 2;
 const BACKLOG_FULL: u32 = 4;
+const BUSY: u32 = 8;
 
 /// The part of a heartbeat whose changes are sent at once.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -53,6 +54,8 @@ pub(super) struct Heartbeat {
     pub(super) silence_ms: u64,
     /// The suspicion timeout that the sender asks for.
     pub(super) timeout_ms: u64,
+    /// Whether this repeats an earlier heartbeat, because the sender is in a long operation.
+    pub(super) is_busy: bool,
     pub(super) report: Report,
 }
 
@@ -74,7 +77,8 @@ impl Heartbeat {
         let flag = |is_set: bool, bit: u32| if is_set { bit } else { 0 };
         let flags = flag(standing.serving, SERVING)
             | flag(standing.reaches_quorum, REACHES_QUORUM)
-            | flag(report.backlog_full, BACKLOG_FULL);
+            | flag(report.backlog_full, BACKLOG_FULL)
+            | flag(self.is_busy, BUSY);
         for int in [
             flags.into(),
             report.reach,
@@ -99,6 +103,7 @@ impl Heartbeat {
             echo_ms: u64::try_from(long(12)?).ok(),
             silence_ms: int(44)?.into(),
             timeout_ms: int(48)?.into(),
+            is_busy: flags & BUSY != 0,
             report: Report {
                 standing: Standing {
                     leader: Some(long(20)?).filter(|&sid| sid >= 0),
@@ -158,6 +163,7 @@ mod tests {
             echo_ms: None,
             silence_ms: 6,
             timeout_ms: 7,
+            is_busy: true,
             report: Report {
                 standing: Standing {
                     leader: Some(3),
@@ -174,7 +180,7 @@ mod tests {
         let mut expected = b"\0\0\0\x3cZHB1".to_vec();
         expected.extend([1i64, -1, 3, 4].iter().flat_map(|long| long.to_be_bytes()));
         expected.extend(
-            [5u32, 2, 6, 7, 8, 9]
+            [13u32, 2, 6, 7, 8, 9]
                 .iter()
                 .flat_map(|int| int.to_be_bytes()),
         );

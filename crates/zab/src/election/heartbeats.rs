@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use super::Elections;
 use crate::detector::{Report, announce};
-use crate::io::Sid;
+use crate::io::{ConnId, Sid};
 use crate::mutations::DetectorSafeguard;
 use crate::outbox::Outbox;
 use crate::vote::{ElectionEvent, ElectionOutput, Reachability};
@@ -126,6 +126,11 @@ impl Elections {
                 links.send(sid, frame, now, out);
             }
         });
+    }
+
+    pub(crate) fn busy_heartbeats(&self) -> impl Iterator<Item = (ConnId, Vec<u8>)> {
+        let frames = self.detector.busy_heartbeats();
+        frames.filter_map(|(sid, frame)| Some((self.links.conn_to(sid)?, frame)))
     }
 
     pub(super) fn on_heartbeat(&mut self, sid: Sid, body: &[u8], now: u64, out: &mut Outbox) {

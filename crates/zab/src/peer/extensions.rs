@@ -2,7 +2,7 @@
 
 use super::{Peer, State};
 use crate::cause::ElectionCause;
-use crate::io::Sid;
+use crate::io::{ConnId, Sid};
 use crate::java::JavaQuirk;
 use crate::options::PeerOptions;
 use crate::transfer_error::TransferError;
@@ -54,6 +54,14 @@ impl Peer {
     /// Whether [`PeerOptions::fast_failover`] is set.
     pub fn has_fast_failover(&self) -> bool {
         self.core.fast_failover
+    }
+
+    /// The frames that the driver may send, repeatedly, while a long operation keeps it from calling the
+    /// peer. Other members then do not suspect this one, but `syncLimit` still applies.
+    ///
+    /// They are valid until the peer next sends on an election connection.
+    pub fn busy_heartbeats(&self) -> Vec<(ConnId, Vec<u8>)> {
+        self.core.elections.busy_heartbeats().collect()
     }
 
     /// Whether this server has no leader and no prospect of one.

@@ -127,7 +127,9 @@ impl Peer {
             monitor.watch_outage(has_master, core);
         }
         if let Some(deadlines) = &mut core.deadlines {
-            let is_heard = |sid| detector.silence_ms(sid) < MAX_SERVING_SILENCE_MS;
+            // A busy member renews no session.
+            let is_heard =
+                |sid| detector.silence_ms(sid) < MAX_SERVING_SILENCE_MS && !detector.is_busy(sid);
             let has_contact = match leader.filter(|_| is_serving) {
                 Some(sid) if sid == core.params.sid => core.elections.is_quorum(is_heard),
                 leader => leader.is_some_and(is_heard),

@@ -41,6 +41,25 @@ pub(crate) fn frozen_leader_is_replaced_and_rejoins() {
 }
 
 #[test]
+fn busy_members_keep_their_roles() {
+    for sids in [&[3][..], &[1], &[1, 2], &[2, 3], &[1, 2, 3]] {
+        for ms in [700, 8_000] {
+            let mut net = Network::new(3, 1);
+            net.occupy(sids, ms);
+            net.pass(3_000);
+            assert_eq!(net.all_departures(), 0, "{sids:?} for {ms} ms");
+        }
+    }
+}
+
+#[test]
+fn busy_leader_is_replaced_once_it_freezes() {
+    let mut net = Network::new(3, 0);
+    net.occupy(&[3], 3_000);
+    replace_frozen_leader(&mut net, 7_000, FAILOVER_MS);
+}
+
+#[test]
 fn a_longer_failure_timeout_on_the_leader_tolerates_its_pauses() {
     let mut world = World::new(3, 0);
     world.servers.get_mut(&3).expect("a member").prepare = |peer| {

@@ -164,6 +164,19 @@ impl Network {
         self.paused_until.insert(sid, self.world.now + ms);
     }
 
+    /// Runs for `ms`, in which `sids` send only busy heartbeats.
+    pub(crate) fn occupy(&mut self, sids: &[Sid], ms: u64) {
+        sids.iter().for_each(|&sid| self.pause(sid, ms + 1));
+        for _ in 0..ms / 100 {
+            self.pass(100);
+            for &sid in sids {
+                for (conn, frame) in self.peer(sid).busy_heartbeats() {
+                    self.world.send(sid, conn, frame);
+                }
+            }
+        }
+    }
+
     pub(crate) fn set_disk_ms(&mut self, sid: Sid, ms: u64) {
         self.disk_ms.insert(sid, ms);
         self.world.servers.get_mut(&sid).unwrap().hold = true;

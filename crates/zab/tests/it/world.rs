@@ -672,7 +672,7 @@ impl World {
         }
     }
 
-    fn send(&mut self, sid: Sid, conn: ConnId, bytes: Vec<u8>) {
+    pub(crate) fn send(&mut self, sid: Sid, conn: ConnId, bytes: Vec<u8>) {
         if let Some(&(to, other)) = self.ends.get(&(sid, conn)) {
             if self.port[&(sid, conn)] == Port::Quorum {
                 self.wire.push((sid, to, bytes.clone()));

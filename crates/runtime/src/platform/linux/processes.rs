@@ -151,6 +151,12 @@ pub fn threads() -> Vec<Thread> {
     threads.collect()
 }
 
+/// Returns the [`Thread::id`] of the calling thread.
+pub(crate) fn thread_id() -> Option<u32> {
+    let path = fs::read_link("/proc/thread-self").ok()?;
+    path.file_name()?.to_str()?.parse().ok()
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -196,6 +196,11 @@ pub fn threads() -> Vec<Thread> {
     Vec::new()
 }
 
+/// Returns `None`, because threads are not listed.
+pub(crate) fn thread_id() -> Option<u32> {
+    None
+}
+
 /// Returns how many bytes of memory this process may use.
 pub fn memory_limit() -> Option<u64> {
     static TOTAL: LazyLock<Option<u64>> = LazyLock::new(|| utilities::sysctl("hw.memsize"));
