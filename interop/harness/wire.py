@@ -4,6 +4,7 @@ import itertools
 import socket
 import struct
 import threading
+from collections.abc import Iterable
 
 from .expect import eventually
 
@@ -22,7 +23,7 @@ STAT_FIELDS = ("czxid", "mzxid", "ctime", "mtime", "version", "cversion", "avers
                "numChildren", "pzxid")
 
 
-def buffer(data):
+def buffer(data: str | bytes | None) -> bytes:
     if data is None:
         return struct.pack(">i", -1)
     if isinstance(data, str):
@@ -35,7 +36,7 @@ def acl_list(acl):
         struct.pack(">i", perms) + buffer(scheme) + buffer(name) for perms, scheme, name in acl)
 
 
-def create(path, data=b"", acl=OPEN, flags=PERSISTENT):
+def create(path: str, data: bytes | None = b"", acl: list[tuple[int, str, str]] = OPEN, flags: int = PERSISTENT) -> bytes:
     return buffer(path) + buffer(data) + acl_list(acl) + struct.pack(">i", flags)
 
 
@@ -43,11 +44,11 @@ def create_ttl(path, data, acl, ttl_ms):
     return create(path, data, acl, WITH_TTL) + struct.pack(">q", ttl_ms)
 
 
-def versioned(path, version=-1):
+def versioned(path: str, version: int = -1) -> bytes:
     return buffer(path) + struct.pack(">i", version)
 
 
-def set_data(path, data, version=-1):
+def set_data(path: str, data: bytes | None, version: int = -1) -> bytes:
     return buffer(path) + buffer(data) + struct.pack(">i", version)
 
 
@@ -55,11 +56,11 @@ def set_acl(path, acl, version=-1):
     return buffer(path) + acl_list(acl) + struct.pack(">i", version)
 
 
-def reading(path):
+def reading(path: str) -> bytes:
     return buffer(path) + b"\0"
 
 
-def multi(parts):
+def multi(parts: Iterable[tuple[int, bytes]]) -> bytes:
     head = struct.Struct(">i?i")
     return b"".join(head.pack(op, False, -1) + body for op, body in parts) + head.pack(-1, True, -1)
 
@@ -124,7 +125,7 @@ class Client:
     tls = None
     """An `ssl.SSLContext`, if the servers want TLS."""
 
-    def __init__(self, port, timeout_ms=600_000, session=(0, bytes(16)), timeout_s=30, read_only=False,
+    def __init__(self, port: int, timeout_ms=600_000, session=(0, bytes(16)), timeout_s=30, read_only=False,
                  host="127.0.0.1", handshake_s=None):
         self._lock = threading.Lock()
         self._xid = first_xid(session)
@@ -194,13 +195,13 @@ class Client:
     def auth(self, scheme, name):
         self.call(AUTH, struct.pack(">i", 0) + buffer(scheme) + buffer(name), xid=-4)
 
-    def create(self, path, data=b"", acl=OPEN, flags=PERSISTENT):
+    def create(self, path: str, data=b"", acl=OPEN, flags=PERSISTENT) -> str:
         return self.call(CREATE, create(path, data, acl, flags)).text()
 
     def get(self, path):
         return self.call(GET, reading(path)).buffer()
 
-    def set(self, path, data):
+    def set(self, path: str, data: bytes | None) -> None:
         self.call(SET, set_data(path, data))
 
     def close(self):
@@ -213,7 +214,7 @@ class Client:
         # An `SSLSocket` has a `shutdown` of its own, and would go on in plain text.
         socket.socket.shutdown(self.socket, socket.SHUT_RDWR)
 
-    def drop(self):
+    def drop(self) -> None:
         """Leaves the session to its timeout, as a killed client does."""
         self._from.close()
         self.socket.close()
