@@ -13,19 +13,19 @@ use zooid_proto::client::RequestHeader;
 
 /// The capacity that one request occupies.
 #[derive(Clone, Copy)]
-pub(crate) struct Cost {
+pub(crate) struct RequestSize {
     /// The length of the frame, or 0 if the request is not large.
     large_bytes: i64,
 }
 
-impl Cost {
-    pub(crate) const HANDSHAKE: Cost = Cost { large_bytes: 0 };
+impl RequestSize {
+    pub(crate) const HANDSHAKE: RequestSize = RequestSize { large_bytes: 0 };
 
     #[inline]
-    pub(crate) fn of_request(settings: &Settings, body: &[u8]) -> Cost {
+    pub(crate) fn of_request(settings: &Settings, body: &[u8]) -> RequestSize {
         let length = (RequestHeader::MIN_BYTES + body.len()) as i64;
         let is_large = (0..length).contains(&settings.large_request_threshold);
-        Cost {
+        RequestSize {
             large_bytes: if is_large { length } else { 0 },
         }
     }
@@ -41,10 +41,10 @@ impl Cost {
 
 /// Takes the capacity for a request that is being submitted.
 #[inline]
-pub(crate) fn acquire(shared: &ServerState, cost: Cost) {
+pub(crate) fn acquire(shared: &ServerState, size: RequestSize) {
     shared.outstanding.fetch_add(1, Ordering::Relaxed);
-    if cost.large_bytes > 0 {
-        (shared.large_request_bytes).fetch_add(cost.large_bytes, Ordering::Relaxed);
+    if size.large_bytes > 0 {
+        (shared.large_request_bytes).fetch_add(size.large_bytes, Ordering::Relaxed);
     }
 }
 
@@ -59,10 +59,10 @@ impl Admission {
 
     /// Takes ownership of capacity that a connection has acquired.
     #[inline]
-    pub(crate) fn adopt(self: &Arc<Admission>, cost: Cost) -> Permit {
+    pub(crate) fn adopt(self: &Arc<Admission>, size: RequestSize) -> Permit {
         Permit {
             admission: self.clone(),
-            cost,
+            size,
         }
     }
 }
@@ -73,7 +73,7 @@ impl Admission {
 /// capacity of its previous one.
 pub(crate) struct Permit {
     admission: Arc<Admission>,
-    cost: Cost,
+    size: RequestSize,
 }
 
 impl Drop for Permit {
@@ -81,8 +81,8 @@ impl Drop for Permit {
     fn drop(&mut self) {
         let shared = &self.admission.0;
         shared.outstanding.fetch_sub(1, Ordering::Relaxed);
-        if self.cost.large_bytes > 0 {
-            (shared.large_request_bytes).fetch_sub(self.cost.large_bytes, Ordering::Relaxed);
+        if self.size.large_bytes > 0 {
+            (shared.large_request_bytes).fetch_sub(self.size.large_bytes, Ordering::Relaxed);
         }
     }
 }

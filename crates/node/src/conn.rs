@@ -26,7 +26,7 @@ pub(crate) use submission::{PendingHandshake, Request, RequestKind, SessionReque
 pub use verification::{AuthRequest, AuthResult};
 
 use crate::account::ExceededLimit;
-use crate::admission::{self, Cost};
+use crate::admission::{self, RequestSize};
 #[doc(hidden)]
 pub use crate::compat::conn::*;
 use crate::hottest::Sampler;
@@ -601,8 +601,8 @@ impl Conn {
     }
 
     /// Accounts for a request of `bytes` that was submitted to the core.
-    fn count_submitted(&mut self, bytes: u32, cost: Cost) {
-        admission::acquire(&self.shared, cost);
+    fn count_submitted(&mut self, bytes: u32, size: RequestSize) {
+        admission::acquire(&self.shared, size);
         self.unanswered += 1;
         self.in_flight_bytes += u64::from(bytes);
         self.link.account().add(bytes.into());

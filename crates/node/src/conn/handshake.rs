@@ -1,7 +1,7 @@
 //! Handles the connect request, which opens a new session or resumes an existing one.
 
 use super::{CloseReason, Conn, CoreRequest, FrameResult, ReceiveContext, State, count};
-use crate::admission::Cost;
+use crate::admission::RequestSize;
 use crate::reply;
 use crate::service::ServingMode;
 use crate::sessions::{Session, is_password, password};
@@ -149,7 +149,7 @@ impl Conn {
         batch: &mut ReceiveContext<'_>,
     ) -> FrameResult {
         self.state = State::Opening;
-        self.count_submitted(0, Cost::HANDSHAKE);
+        self.count_submitted(0, RequestSize::HANDSHAKE);
         batch.submit.push(submit);
         FrameResult::Done
     }

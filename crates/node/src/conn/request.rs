@@ -9,7 +9,7 @@ use super::{
     WriteRequest, count,
 };
 use crate::account::ExceededLimit;
-use crate::admission::Cost;
+use crate::admission::RequestSize;
 use crate::keeper::Dialect;
 use crate::link::{CompletedRequest, ConnHandle};
 use crate::read::{AddedWatches, ReadContext};
@@ -71,7 +71,7 @@ impl Conn {
             body = translated.as_deref().unwrap_or(body);
         }
         let shared = batch.shared;
-        if Cost::of_request(&shared.settings, body).exceeds_large_request_limit(shared)
+        if RequestSize::of_request(&shared.settings, body).exceeds_large_request_limit(shared)
             && !is_bulk_read
         {
             count(&shared.stats.events.large_requests_rejected);
@@ -93,7 +93,7 @@ impl Conn {
 
     /// Accounts for a request to the core that no frame carried.
     pub(super) fn count_submitted_without_body(&mut self) {
-        self.count_submitted(0, Cost::of_request(&self.shared.settings, &[]));
+        self.count_submitted(0, RequestSize::of_request(&self.shared.settings, &[]));
     }
 
     /// Submits a write or a queued read to the core.
@@ -153,8 +153,8 @@ impl Conn {
             received_ms,
             is_measured,
         })));
-        let cost = Cost::of_request(&shared.settings, body);
-        self.count_submitted(WriteRequest::counted(body), cost);
+        let size = RequestSize::of_request(&shared.settings, body);
+        self.count_submitted(WriteRequest::counted(body), size);
         self.link
             .counters
             .outstanding

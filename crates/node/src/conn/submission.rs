@@ -7,7 +7,7 @@
 use super::queued_reads::is_queueable;
 use super::{Conn, CoreRequest, WriteRequest};
 use crate::Settings;
-use crate::admission::{Admission, Cost, Permit};
+use crate::admission::{Admission, Permit, RequestSize};
 use crate::link::{ConnHandle, NO_OPERATION, SESSION_OPENED};
 use crate::sessions::Session;
 use crate::time::ClockReading;
@@ -82,7 +82,7 @@ impl Submission {
             timeout_ms,
             received_ms,
             op,
-            permit: admission.adopt(Cost::HANDSHAKE),
+            permit: admission.adopt(RequestSize::HANDSHAKE),
         };
         Submission::Request(match request {
             CoreRequest::Write(request) => Request::Session(SessionRequest {
@@ -96,7 +96,7 @@ impl Submission {
                     (op, _) if is_queueable(op.code()) => RequestKind::QueuedRead,
                     _ => RequestKind::Write,
                 },
-                permit: admission.adopt(Cost::of_request(settings, &request.body)),
+                permit: admission.adopt(RequestSize::of_request(settings, &request.body)),
                 request,
             }),
             CoreRequest::Open {
