@@ -2,9 +2,10 @@
 //!
 //! A connection calls [`acquire`] for each request that it submits. The released
 //! [`CoreRequest`](crate::CoreRequest) cannot carry a [`Permit`], so the core attaches one on arrival.
-//! Nothing else changes these counters.
+//! Nothing else changes these counters. The permit also holds the request's share of the write window.
 
 use crate::Settings;
+use crate::cost::Cost;
 use crate::shared::ServerState;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -39,13 +40,13 @@ impl RequestSize {
     }
 }
 
-/// Takes the capacity for a request that is being submitted.
+/// Takes the capacity for a request that is being submitted. Returns whether it is the only one.
 #[inline]
-pub(crate) fn acquire(shared: &ServerState, size: RequestSize) {
-    shared.outstanding.fetch_add(1, Ordering::Relaxed);
+pub(crate) fn acquire(shared: &ServerState, size: RequestSize) -> bool {
     if size.large_bytes > 0 {
         (shared.large_request_bytes).fetch_add(size.large_bytes, Ordering::Relaxed);
     }
+    shared.outstanding.fetch_add(1, Ordering::Relaxed) == 0
 }
 
 /// The core's handle to the counters. Permits share this handle and not the server state, whose
@@ -59,10 +60,11 @@ impl Admission {
 
     /// Takes ownership of capacity that a connection has acquired.
     #[inline]
-    pub(crate) fn adopt(self: &Arc<Admission>, size: RequestSize) -> Permit {
+    pub(crate) fn adopt(self: &Arc<Admission>, size: RequestSize, window_share: Cost) -> Permit {
         Permit {
             admission: self.clone(),
             size,
+            window_share,
         }
     }
 }
@@ -74,6 +76,7 @@ impl Admission {
 pub(crate) struct Permit {
     admission: Arc<Admission>,
     size: RequestSize,
+    window_share: Cost,
 }
 
 impl Drop for Permit {
@@ -84,5 +87,6 @@ impl Drop for Permit {
         if self.size.large_bytes > 0 {
             (shared.large_request_bytes).fetch_sub(self.size.large_bytes, Ordering::Relaxed);
         }
+        shared.scheduler.release_write(self.window_share);
     }
 }

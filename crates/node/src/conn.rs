@@ -9,6 +9,7 @@ mod flow;
 mod frame;
 mod handshake;
 mod operator;
+mod pacing;
 mod queued_reads;
 mod request;
 mod sampled;
@@ -17,6 +18,7 @@ mod submission;
 mod verification;
 
 pub use flow::{ConnFlow, FlowAction};
+use pacing::Pacing;
 use queued_reads::is_queueable;
 pub(crate) use request::log_refused_watch;
 pub(crate) use sampled::{SampledRead, first_path};
@@ -29,11 +31,13 @@ use crate::account::ExceededLimit;
 use crate::admission::{self, RequestSize};
 #[doc(hidden)]
 pub use crate::compat::conn::*;
+use crate::cost::Cost;
 use crate::hottest::Sampler;
 use crate::keeper::Dialect;
 use crate::link::{CloseMode, ConnHandle, NO_OPERATION, READ_BARRIER, bump};
 use crate::operations::TrafficAccumulator;
 use crate::reply;
+use crate::scheduler::READ_SLICE;
 use crate::sessions::Session;
 use crate::shared::ServerState;
 use crate::time::ClockReading;
@@ -45,10 +49,6 @@ use zooid_proto::client::xid;
 use zooid_proto::records::Id;
 use zooid_proto::{ErrorCode, OpCode};
 use zooid_tree::Tree;
-
-/// The maximum number of requests handled under one read lock of the tree, which bounds how long a
-/// writer waits.
-const REQUESTS_PER_LOCK: usize = 64;
 
 /// The output size, in bytes, at which control returns to the driver so that it can send.
 const OUTPUT_FLUSH_BYTES: usize = 64 * 1024;
@@ -127,10 +127,11 @@ pub struct ReceiveResult {
 pub enum DriverAction {
     /// Read more bytes, and call again with all remaining input when they arrive or when woken.
     More,
-    /// Call again with the remaining input: the output limit of one call was reached.
+    /// Call again with the remaining input: the limit on the output or the cost of one call was
+    /// reached.
     Again,
     /// Call again with the remaining input when woken: the next request is blocked, usually by an
-    /// unanswered write.
+    /// unanswered write. See also [`Conn::resume_ms`].
     Wait,
     /// Call [`Conn::take_auth_request`], verify the credentials on a thread that may block, pass the
     /// result to [`Conn::set_auth_result`], and then call again.
@@ -221,6 +222,7 @@ pub struct Conn {
     /// Requests not yet added to the per-operation statistics.
     run: TrafficAccumulator,
     sampler: Sampler,
+    pacing: Pacing,
     /// Bytes of watch events in the output of the current `receive` call.
     event_bytes: usize,
     burst: Option<Box<burst::Burst>>,
@@ -234,6 +236,8 @@ pub struct Conn {
     defer_large_replies: bool,
     /// See [`Conn::set_defer_bulk_replies`].
     defer_bulk_replies: bool,
+    /// Whether the current call has the turn for a large reply.
+    has_reply_turn: bool,
     /// Whether a read was deferred and is waiting for memory.
     has_deferred_reply: bool,
     /// Whether the next request was deferred before. Handling it again does not show that the
@@ -278,6 +282,12 @@ struct ReceiveContext<'t> {
     has_lease: bool,
     /// Whether a read must wait for a read barrier.
     needs_read_barrier: bool,
+    /// The cost of the requests so far.
+    cost: Cost,
+    /// The cost of the reads among them.
+    read_cost: Cost,
+    /// Whether the current frame waits for a rate limit or for its turn.
+    is_delayed: bool,
 }
 
 /// The result of handling one frame.
@@ -301,6 +311,7 @@ impl Conn {
         Conn {
             run: TrafficAccumulator::default(),
             sampler: shared.stats.sampler(link.id),
+            pacing: Pacing::default(),
             shared,
             link,
             state: State::Handshake,
@@ -322,6 +333,7 @@ impl Conn {
             auth_result: None,
             defer_large_replies: false,
             defer_bulk_replies: false,
+            has_reply_turn: false,
             has_deferred_reply: false,
             is_deferred: false,
             is_suspended: false,
@@ -409,7 +421,6 @@ impl Conn {
         } else {
             OUTPUT_FLUSH_BYTES
         };
-        let mut requests_under_lock = 0;
         let mut frames = 0;
         let shared = self.shared.clone();
         let mut batch = ReceiveContext {
@@ -425,6 +436,9 @@ impl Conn {
             awaits_input: false,
             has_lease: self.has_lease(now),
             needs_read_barrier: shared.has_linearizable_reads(),
+            cost: Cost::ZERO,
+            read_cost: Cost::ZERO,
+            is_delayed: false,
         };
         let judged = self.auth_result.take();
         let ended = judged.and_then(|judged| self.reply_to_auth(*judged, &mut batch));
@@ -439,14 +453,12 @@ impl Conn {
             if let Some(next) = self.collect(&mut batch) {
                 break next;
             }
-            if batch.out.len() >= max_output {
+            let is_slice_over = batch.cost >= READ_SLICE && batch.tree.is_some();
+            if is_slice_over || batch.out.len() >= max_output {
                 break DriverAction::Again;
             }
-            if requests_under_lock == REQUESTS_PER_LOCK {
-                // Release the read lock so that the core can apply writes. The next read takes it
-                // again.
-                batch.tree = None;
-                requests_under_lock = 0;
+            if self.is_throttled(&mut batch) {
+                break DriverAction::Wait;
             }
             let frame = match self.next_frame(&input[batch.consumed..]) {
                 Ok(Some(frame)) => frame,
@@ -457,10 +469,7 @@ impl Conn {
                 State::Handshake => self.handshake(frame, &mut batch),
                 State::Opening => FrameResult::Blocked,
                 State::Leaving(_) => FrameResult::Done,
-                State::Open(_) => {
-                    requests_under_lock += 1;
-                    self.request(frame, &mut batch)
-                }
+                State::Open(_) => self.request(frame, &mut batch),
             };
             if self.burst.is_some() {
                 // A read has found events that must precede its reply. It is handled again.
@@ -472,20 +481,18 @@ impl Conn {
                     false => DriverAction::Wait,
                 };
             }
-            self.is_deferred = false;
+            self.end_request(now);
             frames += 1;
             batch.consumed += 4 + frame.len();
             if let FrameResult::End(next) = step {
                 break next;
             }
         };
+        batch.tree = None;
+        self.end_slice(&next, &batch);
         let ReceiveContext {
-            woken,
-            tree,
-            consumed,
-            ..
+            woken, consumed, ..
         } = batch;
-        drop(tree);
         self.linearized_bytes = self.linearized_bytes.saturating_sub(consumed);
         if frames > 0 {
             bump(&self.link.counters.received, frames);
@@ -577,6 +584,9 @@ impl Conn {
         }
         stats.record_update_latency(link.id, latency_ms, alike);
         self.count_answered(answers, bytes);
+        if let [[first], _] = mailbox.answered.parts() {
+            self.record_replies(first, answers, now);
+        }
         self.queued_reads -= reads as usize;
         // The statistics of reads include their replies.
         self.reads += reads;
@@ -602,7 +612,9 @@ impl Conn {
 
     /// Accounts for a request of `bytes` that was submitted to the core.
     fn count_submitted(&mut self, bytes: u32, size: RequestSize) {
-        admission::acquire(&self.shared, size);
+        if admission::acquire(&self.shared, size) && self.unanswered == 0 {
+            self.pacing.record_idle_member(bytes);
+        }
         self.unanswered += 1;
         self.in_flight_bytes += u64::from(bytes);
         self.link.account().add(bytes.into());

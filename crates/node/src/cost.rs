@@ -6,8 +6,9 @@ use std::collections::VecDeque;
 use std::ops::{Add, AddAssign, SubAssign};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use zooid_proto::client::MultiRequest;
-use zooid_proto::{OpCode, Reader};
+use zooid_proto::client::MultiHeader;
+use zooid_proto::keeper::{Operation, WriteOp};
+use zooid_proto::{Jute, OpCode, Reader};
 
 /// An amount of work. The unit is one byte of a request or reply.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
@@ -47,10 +48,12 @@ impl Cost {
         let mut cost = Cost::of_request(body.len());
         if op == OpCode::Multi {
             // The core rejects a malformed multi.
-            let _ = MultiRequest::read_each(&mut Reader::of_request(body), |_| {
+            let from = &mut Reader::of_request(body);
+            while MultiHeader::read(from)
+                .is_ok_and(|it| !it.done && WriteOp::read(it.op, from).is_ok())
+            {
                 cost += Cost::NODE;
-                None::<()>
-            });
+            }
         }
         cost
     }

@@ -14,6 +14,7 @@
 //! - [`sessions`], [`auth`], [`acl`]: sessions, authentication and authorization
 //! - [`link`], [`shared`], [`service`]: state shared by connections and the core; [`account`]:
 //!   per-client limits; `admission`: the limits on requests in flight
+//! - [`cost`], [`scheduler`]: fair scheduling of reads and writes, with `conn/pacing`
 //! - [`feed`]: committed transactions for backups and change streams; [`audit`]: the audit log
 //! - [`throttle`]: connection rate limiting; [`time`]: clock values
 //! - [`stats`]: metrics, including [`operations`], [`stages`], [`hottest`] and [`namespaces`]
@@ -57,6 +58,7 @@ pub mod provenance;
 mod read;
 pub mod recover;
 mod reply;
+pub mod scheduler;
 pub mod scrub;
 pub mod service;
 pub mod sessions;

@@ -8,6 +8,7 @@ use crate::Settings;
 use crate::account::ExceededLimit;
 use crate::acl;
 use crate::auth;
+use crate::cost::Cost;
 use crate::link::ConnHandle;
 use crate::multi;
 use crate::reply;
@@ -35,6 +36,8 @@ pub(crate) struct ReadContext<'r> {
     pub session: i64,
     /// Set to the exceeded limit when a watch is rejected.
     pub exceeded_limit: Cell<Option<ExceededLimit>>,
+    /// The work that the sizes of the request and the reply do not show.
+    pub extra_cost: Cell<Cost>,
     /// Set if the reply may be discarded.
     pub added_watches: Option<&'r AddedWatches>,
 }
@@ -194,6 +197,10 @@ impl ReadContext<'_> {
         }
     }
 
+    fn charge(&self, cost: Cost) {
+        self.extra_cost.set(self.extra_cost.get() + cost);
+    }
+
     fn watch(&self, path: &str, mode: Mode) -> Result<(), ErrorCode> {
         self.register(path, mode, false)
     }
@@ -312,6 +319,7 @@ impl ReadContext<'_> {
         let mut budget = self.reply_budget();
         let mut paths: Vec<Str<'_>> = Vec::new();
         for path in self.tree.ephemerals(self.session) {
+            self.charge(Cost::NODE + Cost::of_bytes(path.len()));
             if all || path.starts_with(prefix) {
                 spend(&mut budget, LENGTH_BYTES + path.len())?;
                 paths.push(Some(Cow::Owned(path)));
@@ -326,6 +334,7 @@ impl ReadContext<'_> {
         let Ok(ops) = multi::decode(body) else {
             return unreadable(xid, zxid, out);
         };
+        self.charge(Cost::NODE.times(ops.len()));
         // Java stops at a null path or a write, and replies with the results so far.
         let reads = ops.iter().map_while(|op| match op {
             MultiOp::GetData(r) => Some((OpCode::GetData, r.path.as_deref()?)),
@@ -384,8 +393,10 @@ impl ReadContext<'_> {
         for (op, path) in reads {
             match self.readable(path) {
                 Ok(node) if op == OpCode::GetData => spend(&mut budget, node.data_len())?,
-                Ok(node) => (node.children_bytes())
-                    .try_for_each(|name| spend(&mut budget, LENGTH_BYTES + name.len()))?,
+                Ok(node) => (node.children_bytes()).try_for_each(|name| {
+                    self.charge(Cost::of_bytes(LENGTH_BYTES + name.len()));
+                    spend(&mut budget, LENGTH_BYTES + name.len())
+                })?,
                 Err(_) => {}
             }
         }
@@ -443,6 +454,7 @@ impl ReadContext<'_> {
     /// accepted.
     fn watch_all(&self, paths: List<Str<'_>>, mode: Mode) -> Result<(), ErrorCode> {
         for path in paths.ok_or(ErrorCode::MarshallingError)? {
+            self.charge(Cost::NODE);
             self.register(path.as_deref().unwrap_or(NULL_PATH), mode, true)?;
         }
         Ok(())
@@ -456,6 +468,7 @@ impl ReadContext<'_> {
         missed: impl Fn(Option<NodeRef<'_>>) -> Option<i32>,
     ) -> Result<(), ErrorCode> {
         for path in paths.ok_or(ErrorCode::MarshallingError)? {
+            self.charge(Cost::NODE);
             let path = path.ok_or(ErrorCode::MarshallingError)?;
             let node = self.tree.get(&path);
             let is_hidden = (node.as_ref()).is_some_and(|node| !self.allows(node, perms::READ));

@@ -11,6 +11,7 @@ use crate::ensemble_stats::EnsembleStats;
 use crate::feed::CommitFeed;
 use crate::link::{ConnHandle, ConnId, MAX_WAITING_BYTES_IN_ALL};
 use crate::provenance::ProvenanceSlot;
+use crate::scheduler::Scheduler;
 use crate::service::{AtomicServingState, ServingMode, ServingState};
 use crate::sessions::Sessions;
 use crate::stats::{Stats, Summary};
@@ -46,6 +47,8 @@ pub struct ServerState {
     pub stats: Stats,
     /// Writes and handshakes in the pipeline.
     pub outstanding: AtomicUsize,
+    /// Read permits and the write window.
+    pub scheduler: Scheduler,
     /// Bytes of large requests in the pipeline.
     pub large_request_bytes: AtomicI64,
     /// The remaining budget for unsent replies and events, in bytes.
@@ -130,6 +133,7 @@ impl ServerState {
             links: RwLock::default(),
             stats: Stats::default(),
             outstanding: AtomicUsize::new(0),
+            scheduler: Scheduler::new(),
             large_request_bytes: AtomicI64::new(0),
             waiting_room: Arc::new(AtomicI64::new(MAX_WAITING_BYTES_IN_ALL)),
             digest_mismatches: AtomicU64::new(0),
@@ -236,6 +240,7 @@ impl ServerState {
 
     /// Only the core calls this, once everything that the new role needs is ready.
     pub(crate) fn publish(&self, state: ServingState) {
+        self.scheduler.begin_term();
         self.service.set(state);
     }
 

@@ -37,8 +37,9 @@ impl Conn {
             // the session of a dead client alive. Once the session may have expired, for example while this
             // server was frozen, events wait for the renewal that the client's next request causes.
             State::Open(session) if self.unanswered == 0 && session.lease.covers_activity() => {
-                // A client whose request waits for memory is not idle: the C client then sends no ping.
-                return (self.is_suspended || session.lease.may_have_expired(batch.now.mono_ms))
+                // A client whose request waits is not idle: the C client then sends no ping.
+                let is_waiting = self.is_suspended || self.resume_ms().is_some();
+                return (is_waiting || session.lease.may_have_expired(batch.now.mono_ms))
                     && self.link.peek(|mailbox| mailbox.close.is_none());
             }
             // A client trusts its session until closeSession is answered.

@@ -40,7 +40,7 @@ struct Queued {
 /// What the driver does before it calls [`ConnFlow::receive`] again. A wake-up ends any wait.
 #[non_exhaustive]
 pub enum FlowAction {
-    /// Nothing.
+    /// Let other connections run.
     Continue,
     /// Wait for a wake-up, without reading the socket.
     AwaitWake,
@@ -57,6 +57,9 @@ pub enum FlowAction {
     Word([u8; 4]),
     /// Close the connection.
     Close(CloseReason),
+    /// Wait for a wake-up or [`ConnFlow::timeout_ms`], without reading the socket. Then let other
+    /// connections run.
+    AwaitTurn,
 }
 
 impl ConnFlow {
@@ -106,6 +109,7 @@ impl ConnFlow {
         // Only a reply that is larger than this is checked against the limit.
         conn.answered.reply_bytes = 0;
         conn.set_defer_large_replies(is_exhausted && !has_turn);
+        conn.has_reply_turn = has_turn;
         conn.set_defer_bulk_replies(!has_turn);
         // Events are delivered even while the connection's requests wait for memory.
         conn.is_suspended = self.queued.is_some();
@@ -127,6 +131,7 @@ impl ConnFlow {
         match next {
             DriverAction::Again => FlowAction::Continue,
             DriverAction::Wait if self.conn.has_deferred_reply() => self.queue(None),
+            DriverAction::Wait if self.conn.resume_ms().is_some() => FlowAction::AwaitTurn,
             DriverAction::Wait => FlowAction::AwaitWake,
             DriverAction::More => match (&self.queued, input.first_chunk()) {
                 (Some(queued), _) => queued.action(),
@@ -156,11 +161,14 @@ impl ConnFlow {
         self.queued.insert(queued).action()
     }
 
-    /// When the wait for input or memory times out, monotonic ms.
+    /// When the wait for input, memory or a turn times out, monotonic ms.
     #[inline]
     pub fn timeout_ms(&self) -> Option<i64> {
         let Some(queued) = &self.queued else {
-            return (!self.conn.has_session()).then_some(self.handshake_deadline_ms);
+            return match self.conn.has_session() {
+                true => self.conn.resume_ms(),
+                false => Some(self.handshake_deadline_ms),
+            };
         };
         // A client disconnects after receiving nothing for two thirds of its session timeout.
         let timeout_ms = self.conn.link.counters.timeout_ms.load(Ordering::Relaxed);
@@ -210,6 +218,11 @@ impl ConnFlow {
     /// memory, where it would block the connections behind it. The next action rejoins it.
     pub fn send_blocked(&mut self) {
         self.conn.link.set_caught_up(false);
+        if self.conn.resume_ms().is_some() {
+            self.conn.pacing.leave_queues();
+            // No grant will wake the connection, which must queue again after the send.
+            self.conn.link.wake();
+        }
     }
 
     /// Records that the socket has accepted more of a blocked output, of which `unsent` bytes remain.

@@ -10,6 +10,7 @@ use super::{
 };
 use crate::account::ExceededLimit;
 use crate::admission::RequestSize;
+use crate::cost::Cost;
 use crate::keeper::Dialect;
 use crate::link::{CompletedRequest, ConnHandle};
 use crate::read::{AddedWatches, ReadContext};
@@ -104,19 +105,19 @@ impl Conn {
         body: &[u8],
         batch: &mut ReceiveContext<'_>,
     ) -> FrameResult {
-        let State::Open(session) = &self.state else {
-            unreachable!("only a client with a session writes")
-        };
         let shared = batch.shared;
         let limit = shared.settings.outstanding_limit;
         let weight = if op == OpCode::Multi { MULTI_WEIGHT } else { 1 };
         let too_many = shared.outstanding.load(Ordering::Relaxed) > limit
             || self.link.account().must_wait(self.in_flight_bytes * weight);
-        // Backpressure applies only to a connection with a write in flight, whose reply will wake
-        // it. Every connection can therefore make progress.
-        if too_many && self.unanswered > 0 {
+        // The configured limits apply only to a connection with a write in flight, whose reply will
+        // wake it. Every connection can therefore make progress.
+        if too_many && self.unanswered > 0 || !self.admit_write((op, xid), body, batch) {
             return FrameResult::Blocked;
         }
+        let State::Open(session) = &self.state else {
+            unreachable!("only a client with a session writes")
+        };
         if !batch.is_touched {
             batch.is_touched = true;
             shared.sessions.touch(session, self.timeout_ms, batch.now);
@@ -197,6 +198,9 @@ impl Conn {
         if self.unanswered > 0 {
             return self.read_after_write(header, body, batch);
         }
+        if !self.admit_read(header.op, body, batch) {
+            return FrameResult::Blocked;
+        }
         let State::Open(session) = &self.state else {
             unreachable!("the mailbox does not end an open session")
         };
@@ -226,6 +230,7 @@ impl Conn {
             ids: &self.ids,
             session: session.id,
             exceeded_limit: Cell::new(None),
+            extra_cost: Cell::default(),
             added_watches: added_watches.as_deref(),
         };
         let xid = if op == OpCode::Ping {
@@ -297,10 +302,10 @@ impl Conn {
         self.link.counters.answered(&answered, batch.now.mono_ms);
         self.reads += 1;
         let reached = reading.exceeded_limit.take();
-        if is_extension || visits_many_nodes(op) {
-            // A small reply does not reach the output limit, so a pipeline of these requests would
-            // hold the lock and starve writers.
-            batch.tree = None;
+        if op != OpCode::Ping {
+            let cost = Cost::of_request(body.len() + reply_bytes) + reading.extra_cost.get();
+            batch.read_cost += cost;
+            self.charge(cost, batch);
         }
         match reached {
             Some(reached) => self.refused_watch(op, reached, batch),
@@ -387,14 +392,6 @@ fn is_for_core(op: OpCode, service: ServingMode, shared: &ServerState) -> bool {
         OpCode::Sync => !service.prepares_transactions() || shared.is_fast_failover_active(),
         _ => op.class() == OpClass::Write,
     }
-}
-
-fn visits_many_nodes(op: OpCode) -> bool {
-    use OpCode::{GetAllChildrenNumber, GetEphemerals, MultiRead, SetWatches, SetWatches2};
-    matches!(
-        op,
-        GetAllChildrenNumber | GetEphemerals | MultiRead | SetWatches | SetWatches2
-    )
 }
 
 /// Whether a read-only server rejects the operation, regardless of its arguments

@@ -8,6 +8,7 @@ use super::queued_reads::is_queueable;
 use super::{Conn, CoreRequest, WriteRequest};
 use crate::Settings;
 use crate::admission::{Admission, Permit, RequestSize};
+use crate::cost::Cost;
 use crate::link::{ConnHandle, NO_OPERATION, SESSION_OPENED};
 use crate::sessions::Session;
 use crate::time::ClockReading;
@@ -82,7 +83,7 @@ impl Submission {
             timeout_ms,
             received_ms,
             op,
-            permit: admission.adopt(RequestSize::HANDSHAKE),
+            permit: admission.adopt(RequestSize::HANDSHAKE, Cost::ZERO),
         };
         Submission::Request(match request {
             CoreRequest::Write(request) => Request::Session(SessionRequest {
@@ -96,7 +97,10 @@ impl Submission {
                     (op, _) if is_queueable(op.code()) => RequestKind::QueuedRead,
                     _ => RequestKind::Write,
                 },
-                permit: admission.adopt(RequestSize::of_request(settings, &request.body)),
+                permit: admission.adopt(
+                    RequestSize::of_request(settings, &request.body),
+                    request.link.meter.take_window_share(request.xid),
+                ),
                 request,
             }),
             CoreRequest::Open {

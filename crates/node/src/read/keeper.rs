@@ -4,6 +4,7 @@
 //! that exceeds the reply limit copies no data and registers no watch.
 
 use super::{LENGTH_BYTES, MULTI_HEADER_BYTES, ReadContext, read};
+use crate::cost::Cost;
 use std::collections::VecDeque;
 use zooid_proto::client::{CheckVersionRequest, MultiHeader};
 use zooid_proto::keeper::{
@@ -93,7 +94,7 @@ impl ReadContext<'_> {
             }
             _ => {
                 let op = ReadOp::read(code, from).map_err(|_| ErrorCode::MarshallingError)?;
-                Self::measured(limit, out, |output| self.run(&op, output))
+                self.measured(limit, out, |output| self.run(&op, output))
             }
         }
     }
@@ -107,7 +108,7 @@ impl ReadContext<'_> {
         out: &mut Vec<u8>,
     ) -> Result<(), ErrorCode> {
         // Each pass decodes the operations again, because a list of them could outgrow the request.
-        Self::measured(limit, out, |output| {
+        self.measured(limit, out, |output| {
             let from = &mut Reader::of_request(body);
             loop {
                 output.charge(MULTI_HEADER_BYTES)?;
@@ -124,14 +125,17 @@ impl ReadContext<'_> {
     }
 
     fn measured(
+        &self,
         limit: usize,
         out: &mut Vec<u8>,
         pass: impl Fn(&mut Output<'_>) -> Result<(), ErrorCode>,
     ) -> Result<(), ErrorCode> {
         let limit = limit.min(MAX_REPLY_BYTES);
         let mut first = Output::Measure { bytes: 0, limit };
-        pass(&mut first)?;
+        let result = pass(&mut first);
         if let Output::Measure { bytes, .. } = first {
+            self.charge(Cost::of_bytes(bytes));
+            result?;
             // Growing by doubling would take up to three times the reply.
             out.reserve(bytes);
         }
@@ -141,6 +145,7 @@ impl ReadContext<'_> {
     /// Runs one operation of a multiRead. Only the reply limit fails the whole request.
     fn run_part(&self, op: &ReadOp<'_>, output: &mut Output<'_>) -> Result<(), ErrorCode> {
         let Output::Write(out) = output else {
+            self.charge(Cost::NODE);
             return self.run(op, output).or_else(|_| output.check_limit());
         };
         let header = |err: ErrorCode| MultiHeader {

@@ -1,8 +1,10 @@
 //! Answers a request for one page of a node's children.
 
 use super::{LENGTH_BYTES, ReadContext, read};
+use crate::cost::Cost;
 use zooid_proto::paging::{ListPageRequest, ListPageResponse};
 use zooid_proto::{ErrorCode, Jute, Reader, Writer};
+use zooid_tree::listing::MAX_PAGE_CHILDREN;
 
 /// A page ends with the name that brings it to this size.
 const MAX_PAGE_BYTES: usize = 128 << 10;
@@ -16,6 +18,8 @@ impl ReadContext<'_> {
         };
         let stat = self.readable(path)?.stat();
         let page = self.tree.child_page(path, after).ok_or(ErrorCode::NoNode)?;
+        // A page sorts or indexes its children, even if it returns none.
+        self.charge(Cost::NODE.times((stat.num_children as usize).min(MAX_PAGE_CHILDREN)));
         let (mut children, mut bytes) = (Vec::new(), 0);
         let (mut cursor, mut has_more) = (after, page.has_more);
         for (name, child) in page.children {

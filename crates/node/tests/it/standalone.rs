@@ -20,3 +20,4 @@ mod rights;
 mod sessions;
 mod slow;
 mod workload;
+mod write_window;

@@ -32,6 +32,7 @@ use tokio::io::{AsyncWrite, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio::sync::Notify;
 use tokio::sync::mpsc::{UnboundedReceiver, unbounded_channel};
+use tokio::task::yield_now;
 use zooid_config::ClientAddress;
 use zooid_node::account::{ClientUsage, ExceededLimit};
 use zooid_node::auth::certified;
@@ -68,6 +69,8 @@ pub struct ClientListeners {
 /// Accepts connections until the runtime shuts down.
 pub async fn accept(ports: ClientListeners, server: Arc<Server>) {
     let places = Arc::new(ConnectionLimiter::new(room::limits(&server.config)));
+    let threads = tokio::runtime::Handle::current().metrics().num_workers();
+    server.shared.scheduler.set_threads(threads);
     let tls = server.config.clients_tls.as_ref();
     let door = match tls.is_some_and(|tls| tls.is_unified) {
         true => PortSecurity::Both,
@@ -365,7 +368,8 @@ async fn drive(
             drop(output);
         }
         match flow.next_action(progress.next, &input) {
-            FlowAction::Continue => {}
+            FlowAction::Continue => yield_now().await,
+            FlowAction::AwaitTurn => await_turn(server, notify, flow.timeout_ms()).await,
             FlowAction::AwaitWake => notify.notified().await,
             FlowAction::AwaitInput => {
                 if input.is_empty() && longest > MAX_IDLE_INPUT_BYTES {
@@ -437,6 +441,18 @@ async fn await_memory(
         () = around.notify.notified() => {}
     }
     Ok(())
+}
+
+/// Waits for a wake-up, or until [`Conn::resume_ms`].
+pub async fn await_turn(server: &Server, notify: &Notify, resume_ms: Option<i64>) {
+    tokio::select! {
+        biased;
+        () = notify.notified() => {}
+        () = timer(server, resume_ms) => {}
+    }
+    // Tokio runs a woken task next, so a permit would pass from one expensive read to another while
+    // no socket is polled. A yield lets the thread poll them first.
+    yield_now().await;
 }
 
 /// Completes at a monotonic time, if there is one.

@@ -25,6 +25,7 @@ use zooid_proto::client::{
 };
 use zooid_proto::records::Id;
 use zooid_proto::{ErrorCode, Jute, OpCode, Reader, Writer};
+use zooid_runtime::net::clients::await_turn;
 use zooid_tree::WatchType;
 
 /// The pool size. When it is full, a new caller evicts an idle session or is rejected.
@@ -401,8 +402,10 @@ impl Driver {
                 output = Vec::new();
             }
             match progress.next {
-                DriverAction::Again => {}
-                DriverAction::Wait => self.woken.notified().await,
+                DriverAction::Again => tokio::task::yield_now().await,
+                DriverAction::Wait => {
+                    await_turn(&self.server, &self.woken, self.conn.resume_ms()).await
+                }
                 DriverAction::More => {
                     let timeout_ms = self.conn.link().counters.timeout_ms.load(Ordering::Relaxed);
                     let touch = Duration::from_millis(u64::try_from(timeout_ms / 3).unwrap_or(0));

@@ -96,6 +96,7 @@ impl Pipeline {
             ids: &request.ids,
             session: request.session.id,
             exceeded_limit: Cell::new(None),
+            extra_cost: Cell::default(),
             added_watches: None,
         };
         let mut reply = std::mem::take(&mut self.queued_reads.reply);

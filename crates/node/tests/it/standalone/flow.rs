@@ -1,13 +1,15 @@
-//! A connection's flow control: waiting for memory, keepalives and the handshake timeout.
+//! A connection's flow control: waiting for memory, a turn or a rate limit, keepalives and timeouts.
 
 use super::driver::{OPTIONS, create, frame, get, handshake, set};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use zooid_node::conn::{ConnFlow, FlowAction};
+use zooid_node::cost::{Cost, RateLimit};
 use zooid_node::{
     ClockReading, Conn, ConnHandle, ConnWaker, DriverAction, ServerCore, ServerState, Settings,
 };
-use zooid_proto::client::xid;
+use zooid_proto::client::{GetChildrenRequest, xid};
+use zooid_proto::ops::Request;
 use zooid_tree::Tree;
 
 const SESSION_MS: i64 = 20_000;
@@ -93,6 +95,46 @@ impl Driver {
     fn step(&mut self) -> FlowAction {
         let next = self.receive();
         self.flow.next_action(next, &self.input)
+    }
+
+    /// Continues on a new connection, and returns the previous one.
+    fn connect_another(&mut self) -> ConnFlow {
+        let link = ConnHandle::new(
+            self.flow.conn().link().id + 1,
+            ([127, 0, 0, 1], 1).into(),
+            0,
+            Box::new(NoopWake),
+        );
+        let conn = Conn::new(self.shared.clone(), Arc::new(link));
+        let previous = std::mem::replace(&mut self.flow, ConnFlow::new(conn, 0, self.now));
+        self.open_session();
+        previous
+    }
+
+    /// A session on a server with one read permit.
+    fn scheduled() -> Driver {
+        let mut driver = Driver::new();
+        driver.shared.scheduler.set_threads(2);
+        driver.open_session();
+        driver
+    }
+
+    fn pipeline(&mut self, count: i32, request: &Request<'_>) {
+        (1..=count).for_each(|xid| frame(&mut self.input, xid, request));
+    }
+
+    /// Steps until the input is consumed, and lets time pass while a request is delayed.
+    fn drain(&mut self) {
+        while !self.input.is_empty() {
+            if let FlowAction::AwaitTurn = self.step() {
+                self.now.mono_ms = self.flow.timeout_ms().unwrap();
+            }
+        }
+    }
+
+    fn limit(&mut self, limits: &[&Arc<RateLimit>]) {
+        let limits = limits.iter().copied().cloned().collect();
+        self.flow.conn().link().meter.set_rate_limits(limits);
     }
 
     fn expiry_ms(&self) -> i64 {
@@ -190,4 +232,96 @@ fn a_waiting_client_that_does_not_ping_is_disconnected_in_time_to_resume() {
         assert_eq!(matches!(driver.step(), FlowAction::Close(_)), is_closed);
     }
     assert!(driver.expiry_ms() - driver.now.mono_ms >= SESSION_MS / 4);
+}
+
+#[test]
+fn only_reads_after_a_full_slice_wait_for_a_permit() {
+    let releases: [fn(ConnFlow) -> Option<ConnFlow>; 2] = [
+        |_closed| None,
+        |mut stalled| {
+            stalled.send_blocked();
+            Some(stalled)
+        },
+    ];
+    for release in releases {
+        let mut driver = Driver::scheduled();
+        driver.pipeline(600, &get("/", false));
+        assert!(matches!(driver.step(), FlowAction::Continue));
+        assert_eq!(driver.flow.conn().link().meter.total().requests(), 256);
+        assert!(matches!(driver.step(), FlowAction::AwaitTurn));
+        let holder = driver.connect_another();
+        for _ in 0..50 {
+            driver.pipeline(16, &get("/", false));
+            assert!(matches!(driver.step(), FlowAction::AwaitInput));
+        }
+        driver.pipeline(300, &get("/", false));
+        driver.step();
+        for _ in 0..3 {
+            assert!(matches!(driver.step(), FlowAction::AwaitTurn));
+        }
+        let _holder = release(holder);
+        assert!(matches!(driver.step(), FlowAction::AwaitInput));
+    }
+}
+
+#[test]
+fn the_first_long_listing_needs_a_permit() {
+    let mut driver = Driver::scheduled();
+    driver.pipeline(14_000, &create("/n", b"", 2));
+    driver.drain();
+    let (path, watch) = (Some("/".into()), false);
+    driver.pipeline(1, &Request::GetChildren(GetChildrenRequest { path, watch }));
+    assert!(matches!(driver.step(), FlowAction::AwaitTurn));
+    driver.step();
+    assert!(driver.input.is_empty());
+}
+
+#[test]
+fn a_client_that_does_not_read_holds_no_share_of_the_write_window() {
+    let mut driver = Driver::scheduled();
+    driver.pipeline(2, &set("/", &vec![7; 1_000_000]));
+    assert!(matches!(driver.step(), FlowAction::AwaitTurn));
+    assert!(driver.shared.scheduler.writes_in_flight() > Cost::ZERO);
+    driver.flow.send_blocked();
+    assert_eq!(driver.shared.scheduler.writes_in_flight(), Cost::ZERO);
+}
+
+#[test]
+fn a_rate_covers_reads_writes_and_reconnects() {
+    let (mut driver, limit) = (Driver::scheduled(), Arc::new(RateLimit::new(100)));
+    for _ in 0..100 {
+        driver.connect_another();
+        driver.limit(&[&limit]);
+        driver.pipeline(1, &get("/", false));
+        driver.pipeline(1, &set("/", b"x"));
+        driver.drain();
+    }
+    // The first request and a burst of 100 ms do not wait.
+    assert_eq!(driver.now.mono_ms, 1_890);
+}
+
+#[test]
+fn a_throttled_request_keeps_its_session_and_waits_for_one_timeout_at_most() {
+    let mut driver = Driver::scheduled();
+    driver.limit(&[&Arc::new(RateLimit::new(1))]);
+    driver.pipeline(1, &set("/", &[7; 60_000]));
+    driver.pipeline(1, &get("/", false));
+    driver.step();
+    while let FlowAction::AwaitTurn = driver.step() {
+        assert!(!driver.output.is_empty());
+        assert!(driver.expiry_ms() >= driver.now.mono_ms + SESSION_MS);
+        let next_ms = driver.flow.timeout_ms().unwrap();
+        assert!(next_ms - driver.now.mono_ms <= SESSION_MS / 6);
+        driver.now.mono_ms = next_ms;
+    }
+    assert!(driver.input.is_empty());
+    assert_eq!(
+        driver.flow.conn().link().meter.delayed_ms(),
+        SESSION_MS as u64
+    );
+
+    driver.pipeline(1, &get("/", false));
+    assert!(matches!(driver.step(), FlowAction::AwaitTurn));
+    driver.limit(&[]);
+    assert!(matches!(driver.step(), FlowAction::AwaitInput));
 }

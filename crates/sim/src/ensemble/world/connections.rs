@@ -37,6 +37,10 @@ pub(super) struct ServerSocket {
 enum Wait {
     Input,
     Wake,
+    /// The next keepalive of a delayed request, or the end of its throttling.
+    Turn {
+        until_us: u64,
+    },
     /// The end of a memory shortage or the next keepalive, whichever is first.
     Memory {
         until_us: u64,
@@ -50,7 +54,7 @@ impl ServerSocket {
             || match self.wait {
                 Wait::Input => is_readable || now_us >= self.closed_us,
                 Wait::Wake => false,
-                Wait::Memory { until_us } => now_us >= until_us,
+                Wait::Turn { until_us } | Wait::Memory { until_us } => now_us >= until_us,
             }
     }
 }
@@ -237,6 +241,15 @@ impl Simulation {
         Wait::Memory { until_us }
     }
 
+    fn await_turn(&mut self, s: usize, index: usize) -> Wait {
+        self.count_coverage("a delayed request");
+        let resume_ms = self.process(s).sockets[index].flow.timeout_ms();
+        let resume_us = self.at_clock(s, resume_ms.expect("the wait has a timeout") as u64);
+        let until_us = resume_us.max(self.now_us + 1);
+        self.at(until_us, Event::Sockets(s, self.servers[s].incarnation));
+        Wait::Turn { until_us }
+    }
+
     /// Runs one iteration of a connection's driver. Returns `false` if it removed the connection.
     fn run_socket(&mut self, s: usize, index: usize) -> bool {
         let (now, now_us) = (self.now(s), self.now_us);
@@ -257,6 +270,7 @@ impl Simulation {
                 };
                 socket.flow.keepalive_due(arrived, now);
             }
+            Wait::Turn { .. } => {}
             // As in the runtime, a wake-up takes precedence over the socket.
             _ if is_woken => {}
             _ if socket.unread.is_empty() => {
@@ -281,6 +295,7 @@ impl Simulation {
         let wait = match flow.next_action(progress.next, &socket.input) {
             FlowAction::AwaitInput => Some(Wait::Input),
             FlowAction::AwaitWake => Some(Wait::Wake),
+            FlowAction::AwaitTurn => Some(self.await_turn(s, index)),
             FlowAction::Continue => {
                 flow.conn().link().wake();
                 Some(Wait::Wake)

@@ -1,0 +1,314 @@
+//! Charges a connection for its requests, and delays them for a rate limit, a read permit or the
+//! write window.
+//!
+//! A delayed request stays at the start of the input, so the session's order is unaffected. The
+//! client's pings are stuck behind it, so the connection keeps the session alive meanwhile.
+
+use super::{Conn, DriverAction, ReceiveContext, State};
+use crate::cost::{Cost, RateLimit};
+use crate::link::{CompletedRequest, SESSION_OPENED};
+use crate::scheduler::{READ_SLICE, Ticket};
+use crate::time::ClockReading;
+use std::sync::Arc;
+use zooid_proto::client::RequestHeader;
+use zooid_proto::{Jute, OpClass, OpCode, Reader};
+
+/// A connection may have writes of this cost in flight outside the window.
+const WRITE_ALLOWANCE: Cost = Cost::REQUEST.times(8);
+
+/// Pipelined writes take up to this share of the window in one turn, so that they stay batched.
+const WRITE_QUANTUM: Cost = Cost::REQUEST.times(64);
+
+/// The expected cost of each child in a listing.
+const LISTED_CHILD: Cost = Cost::of_bytes(20);
+
+/// kazoo waits for less than a quarter of a short session timeout for the reply to a ping.
+const KEEPALIVES_PER_TIMEOUT: i64 = 6;
+
+/// The scheduling state of one connection.
+#[derive(Default)]
+pub(super) struct Pacing {
+    /// Between calls of [`Conn::receive`], only a delayed request has a ticket.
+    read_ticket: Option<Ticket>,
+    write_ticket: Option<Ticket>,
+    /// The cost of the most expensive recent slice of reads. It halves with each later one.
+    recent_reads: Cost,
+    /// The expected cost of the events of one write.
+    fan_out_per_write: Cost,
+    /// The meter's fan-out at the last reply.
+    fan_out_seen: Cost,
+    /// Whether the oldest unanswered request is small and found the member idle.
+    found_idle: bool,
+    rate_limits: Vec<Arc<RateLimit>>,
+    /// When the rate limits allow the next request, monotonic ms.
+    throttled_until_ms: Option<i64>,
+    delay: Option<Delay>,
+}
+
+/// The wait of the next request. All times are monotonic ms.
+struct Delay {
+    /// One session timeout after the wait began. Keepalives and throttling end then, because the
+    /// client may have died.
+    deadline_ms: i64,
+    /// The time up to which the meter has the wait.
+    recorded_ms: i64,
+    next_keepalive_ms: i64,
+    /// Set while a keepalive waits for the session's lease.
+    is_keepalive_due: bool,
+}
+
+impl Pacing {
+    /// Gives up the tickets, which block other connections unless they are used promptly.
+    #[inline]
+    pub(super) fn leave_queues(&mut self) {
+        (self.read_ticket, self.write_ticket) = (None, None);
+    }
+
+    pub(super) fn record_idle_member(&mut self, request_bytes: u32) {
+        self.found_idle = Cost::of_request(request_bytes as usize) <= WRITE_ALLOWANCE;
+    }
+}
+
+impl Conn {
+    /// While a request is delayed, the monotonic time in ms at which [`DriverAction::Wait`] ends even
+    /// without a wake-up. The driver should let other connections run before it calls again.
+    #[inline]
+    pub fn resume_ms(&self) -> Option<i64> {
+        let delay = self.pacing.delay.as_ref()?;
+        let throttled_ms = self.pacing.throttled_until_ms;
+        let due_ms = throttled_ms.map_or(i64::MAX, |ms| ms.min(delay.deadline_ms));
+        Some(due_ms.min(delay.next_keepalive_ms))
+    }
+
+    /// Charges the connection for a request that it has answered or submitted.
+    #[inline]
+    pub(super) fn charge(&mut self, cost: Cost, batch: &mut ReceiveContext<'_>) {
+        batch.cost += cost;
+        self.link.meter.charge_request(cost);
+        if !self.pacing.rate_limits.is_empty() {
+            self.charge_rate_limits(cost, batch.now);
+        }
+    }
+
+    #[cold]
+    fn charge_rate_limits(&mut self, cost: Cost, now: ClockReading) {
+        let limits = self.pacing.rate_limits.iter();
+        self.pacing.throttled_until_ms = limits.map(|limit| limit.charge(cost, now.mono_ms)).max();
+    }
+
+    /// Whether a rate limit delays the next request. This needs only its header, so a large request
+    /// waits before it takes memory.
+    #[inline]
+    pub(super) fn is_throttled(&mut self, batch: &mut ReceiveContext<'_>) -> bool {
+        if let Some(limits) = self.link.meter.new_rate_limits() {
+            self.pacing.rate_limits = limits;
+            // A new connection queues behind the others, so reconnecting gains nothing.
+            self.charge_rate_limits(Cost::ZERO, batch.now);
+        }
+        (self.pacing.throttled_until_ms).is_some_and(|until_ms| self.throttle(until_ms, batch))
+    }
+
+    #[cold]
+    fn throttle(&mut self, until_ms: i64, batch: &mut ReceiveContext<'_>) -> bool {
+        use OpCode::{Auth, CloseSession, Ping, Sasl};
+        let deadline_ms = (self.pacing.delay.as_ref()).map_or(i64::MAX, |delay| delay.deadline_ms);
+        if batch.now.mono_ms >= until_ms.min(deadline_ms) {
+            self.pacing.throttled_until_ms = None;
+            return false;
+        }
+        let frame = batch.input.get(batch.consumed + 4..).unwrap_or_default();
+        let header = RequestHeader::read(&mut Reader::of_request(frame));
+        let is_free = |op| {
+            matches!(
+                OpCode::from_i32(op),
+                Some(Ping | Auth | Sasl | CloseSession)
+            )
+        };
+        if !matches!(self.state, State::Open(_)) || !header.is_ok_and(|it| !is_free(it.op)) {
+            return false;
+        }
+        self.pacing.leave_queues();
+        self.delay(batch);
+        true
+    }
+
+    /// Whether a read may run now. It needs a permit if it is a long listing, or follows expensive
+    /// reads. The caller holds the tree's read lock.
+    #[inline]
+    pub(super) fn admit_read(
+        &mut self,
+        code: i32,
+        body: &[u8],
+        batch: &mut ReceiveContext<'_>,
+    ) -> bool {
+        let mut expected = self.pacing.recent_reads;
+        if code == OpCode::GetChildren.code() || code == OpCode::GetChildren2.code() {
+            // Otherwise all watchers of a large directory would list it at once.
+            expected = expected.max(listing_cost(body, batch).unwrap_or_default());
+        }
+        // The turn for a large reply is exclusive already, and waiting would forfeit it.
+        expected < READ_SLICE
+            || code == OpCode::Ping.code()
+            || self.has_reply_turn
+            || self.acquire_read_permit(expected, batch)
+    }
+
+    fn acquire_read_permit(&mut self, expected: Cost, batch: &mut ReceiveContext<'_>) -> bool {
+        if let Some(ticket) = &mut self.pacing.read_ticket {
+            if ticket.is_granted() {
+                return true;
+            }
+        } else {
+            let Some(ticket) = batch.shared.scheduler.request_read(&self.link, expected) else {
+                return true;
+            };
+            // Even a free permit is held across a return to the driver. With one thread, it would
+            // otherwise be free for every connection that is ready to run.
+            if self.pacing.read_ticket.insert(ticket).is_granted() {
+                self.link.wake();
+            }
+        }
+        self.pacing.write_ticket = None;
+        self.delay(batch);
+        false
+    }
+
+    /// Whether a request may go to the core now. If so, it is charged and must be submitted.
+    #[inline]
+    pub(super) fn admit_write(
+        &mut self,
+        (op, xid): (OpCode, i32),
+        body: &[u8],
+        batch: &mut ReceiveContext<'_>,
+    ) -> bool {
+        if (self.pacing.write_ticket.as_mut()).is_none_or(Ticket::is_granted) {
+            let cost = Cost::of_write(op, body);
+            let share = cost + self.pacing.fan_out_per_write;
+            let in_flight =
+                share.times(self.unanswered + 1) + Cost::of_bytes(self.in_flight_bytes as usize);
+            if in_flight <= WRITE_ALLOWANCE || self.enter_window(xid, share, body.len(), batch) {
+                self.charge(cost, batch);
+                return true;
+            }
+        }
+        self.pacing.read_ticket = None;
+        self.delay(batch);
+        false
+    }
+
+    fn enter_window(
+        &mut self,
+        xid: i32,
+        share: Cost,
+        body_bytes: usize,
+        batch: &ReceiveContext<'_>,
+    ) -> bool {
+        let slot = &mut self.pacing.write_ticket;
+        slot.take_if(|ticket| ticket.share() < share);
+        let ticket = slot.get_or_insert_with(|| {
+            // The rest of the input probably consists of similar writes.
+            let similar = (batch.input.len() - batch.consumed) / body_bytes.max(1);
+            let wanted = share.times(similar).min(WRITE_QUANTUM).max(share);
+            batch.shared.scheduler.request_write(&self.link, wanted)
+        });
+        let is_granted = ticket.is_granted();
+        if is_granted {
+            ticket.spend(share);
+            self.link.meter.push_window_share(xid, share);
+        }
+        is_granted
+    }
+
+    /// Learns the commit latency and the fan-out from `count` replies, of which `first` is the oldest.
+    pub(super) fn record_replies(
+        &mut self,
+        first: &CompletedRequest,
+        count: usize,
+        now: ClockReading,
+    ) {
+        let found_idle = std::mem::take(&mut self.pacing.found_idle);
+        // A failed write has no opcode here. It, a `sync` or a local session may need no commit.
+        let is_commit = match OpCode::from_i32(first.op) {
+            _ if first.op == SESSION_OPENED => !self.shared.settings.local_sessions,
+            Some(OpCode::CloseSession | OpCode::Sync) | None => false,
+            Some(op) => op.class() == OpClass::Write,
+        };
+        if is_commit {
+            (self.shared.scheduler).record_commit(first.received_ms, now.mono_ms, found_idle);
+        }
+        let pacing = &mut self.pacing;
+        let mut fan_out = self.link.meter.fan_out();
+        fan_out -= pacing.fan_out_seen;
+        pacing.fan_out_seen += fan_out;
+        pacing.fan_out_per_write = pacing.fan_out_per_write.divided_by(2);
+        if fan_out > Cost::ZERO {
+            pacing.fan_out_per_write = pacing.fan_out_per_write.max(fan_out.divided_by(count));
+            self.charge_rate_limits(fan_out, now);
+        }
+    }
+
+    /// Begins or continues the wait of the current request.
+    fn delay(&mut self, batch: &mut ReceiveContext<'_>) {
+        batch.is_delayed = true;
+        let (now_ms, timeout_ms) = (batch.now.mono_ms, i64::from(self.timeout_ms));
+        let next_keepalive_ms = now_ms + (timeout_ms / KEEPALIVES_PER_TIMEOUT).max(1);
+        let mut delay = self.end_delay(batch.now).unwrap_or_else(|| {
+            self.touch(batch.now);
+            Delay {
+                deadline_ms: now_ms + timeout_ms,
+                recorded_ms: now_ms,
+                next_keepalive_ms,
+                is_keepalive_due: false,
+            }
+        });
+        if now_ms >= delay.next_keepalive_ms {
+            delay.next_keepalive_ms = next_keepalive_ms;
+            delay.is_keepalive_due = now_ms < delay.deadline_ms;
+        }
+        if delay.is_keepalive_due && batch.has_lease {
+            delay.is_keepalive_due = false;
+            self.touch(batch.now);
+            self.append_keepalive(batch.out);
+        } else if delay.is_keepalive_due {
+            self.await_lease(batch);
+        }
+        self.pacing.delay = Some(delay);
+    }
+
+    #[inline]
+    fn end_delay(&mut self, now: ClockReading) -> Option<Delay> {
+        let mut delay = self.pacing.delay.take()?;
+        let since_ms = std::mem::replace(&mut delay.recorded_ms, now.mono_ms);
+        self.link.meter.record_delay(now.mono_ms - since_ms);
+        Some(delay)
+    }
+
+    /// Records that the current request has been consumed.
+    #[inline]
+    pub(super) fn end_request(&mut self, now: ClockReading) {
+        self.is_deferred = false;
+        self.end_delay(now);
+    }
+
+    /// Ends a call of [`Conn::receive`].
+    #[inline]
+    pub(super) fn end_slice(&mut self, next: &DriverAction, batch: &ReceiveContext<'_>) {
+        let pacing = &mut self.pacing;
+        if batch.read_cost > Cost::ZERO {
+            pacing.recent_reads = batch.read_cost.max(pacing.recent_reads.divided_by(2));
+        }
+        if *next == DriverAction::Again && batch.consumed == 0 {
+            // Events have filled the output. A delayed request keeps its position, but cannot use a grant.
+            pacing.read_ticket.take_if(Ticket::is_granted);
+            pacing.write_ticket.take_if(Ticket::is_granted);
+        } else if !batch.is_delayed {
+            pacing.leave_queues();
+            self.end_delay(batch.now);
+        }
+    }
+}
+
+fn listing_cost(body: &[u8], batch: &ReceiveContext<'_>) -> Option<Cost> {
+    let path = Reader::of_request(body).str().ok()??;
+    Some(LISTED_CHILD.times(batch.tree.as_ref()?.get(&path)?.child_count()))
+}
