@@ -143,6 +143,13 @@ impl Setup {
         });
     }
 
+    /// Delays requests for up to a whole session timeout.
+    fn throttle(&mut self) {
+        self.short_sessions(900);
+        (self.profile.rate_limit, self.profile.renegotiates) =
+            (Some(self.dice.of(&[1, 2, 5])), false);
+    }
+
     /// Repeatedly blocks the output of two members, which still post events, and then freezes them.
     fn mute_and_freeze(&mut self) {
         self.short_sessions(900);
@@ -194,6 +201,7 @@ const MAX_HANDOVER_GAP_US: u64 = 50 * MS;
 const MAX_DETECTION_GAP_US: u64 = SECOND;
 
 const WAITED_FOR_MEMORY: &str = "a reply that waited for memory";
+const DELAYED: &str = "a delayed request";
 const KEPT: &str = "a reply on a connection kept across an election";
 const KEPT_IN_EPOCH: &str = "a reply on a connection kept within an epoch";
 const ANSWERED_FROM_HISTORY: &str = "a write answered from the next leader's history";
@@ -452,6 +460,46 @@ pub const FAILOVER_SCENARIOS: &[FailoverScenario] = &[
         marks: &[WAITED_FOR_MEMORY],
         shape: |setup| {
             setup.memory_shortages();
+            setup.mute_and_freeze();
+        },
+    },
+    FailoverScenario {
+        name: "no_connection_starves_at_a_full_write_window",
+        marks: &[DELAYED],
+        shape: |setup| {
+            // Nine connections share half of the window, so each of four pipelined writes may wait
+            // for about 18 commits of 10 ms. A starved one would wait until the load ends.
+            setup.availability_target(SECOND);
+            setup.profile.pipeline = 4;
+            setup.plan.storm_us = STARTUP_US + 2 * SECOND;
+            (setup.plan.clients, setup.plan.think_us) = (12, 10 * MS);
+            (setup.plan.disk_us, setup.profile.max_fan_out) = ((2 * MS, 4 * MS), 20_000);
+        },
+    },
+    FailoverScenario {
+        name: "delayed_requests_keep_their_order_across_elections",
+        marks: &[DELAYED, KEPT],
+        shape: |setup| {
+            (setup.profile.rate_limit, setup.profile.max_fan_out) =
+                setup.dice.of(&[(Some(20), 0), (None, 100_000)]);
+            setup.profile.churn = 30;
+            setup.random_faults(&[KILL, RESET, ISOLATE, PAUSE, STOP], 10);
+        },
+    },
+    FailoverScenario {
+        name: "throttled_clients_keep_their_connections",
+        marks: &[DELAYED],
+        shape: |setup| {
+            setup.availability_target(u64::MAX);
+            (setup.plan.storm_us, setup.plan.calm_us) = (15 * SECOND, 10 * SECOND);
+            setup.throttle();
+        },
+    },
+    FailoverScenario {
+        name: "a_client_is_throttled_on_a_cut_off_member",
+        marks: &[DELAYED],
+        shape: |setup| {
+            setup.throttle();
             setup.mute_and_freeze();
         },
     },

@@ -52,6 +52,10 @@ pub struct Profile {
     pub(crate) is_busy_at_faults: bool,
     /// When all clients die silently, µs.
     pub(crate) clients_die_us: Option<u64>,
+    /// The requests per second of each connection, until the faults end.
+    pub(crate) rate_limit: Option<u64>,
+    /// The most events that a write is charged for, which fills the write window without large data.
+    pub(crate) max_fan_out: u64,
     /// What a slow disk adds to each operation, µs. By default, that is up to four ticks.
     pub(crate) slow_disk_us: Option<u64>,
     /// The times during which other clients hold all memory for replies, µs.
@@ -116,6 +120,8 @@ impl Profile {
             forbids_expiry: false,
             is_busy_at_faults: false,
             clients_die_us: None,
+            rate_limit: None,
+            max_fan_out: 0,
             slow_disk_us: None,
             memory_shortages: Vec::new(),
             padding_bytes: 0,

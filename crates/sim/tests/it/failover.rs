@@ -57,6 +57,10 @@ scenarios! {
     a_client_moves_behind_an_observer_master
     a_client_waits_for_memory_for_longer_than_its_timeout
     a_client_waits_for_memory_on_a_cut_off_member
+    no_connection_starves_at_a_full_write_window
+    delayed_requests_keep_their_order_across_elections
+    throttled_clients_keep_their_connections
+    a_client_is_throttled_on_a_cut_off_member
     members_with_and_without_fast_failover
     the_membership_changes_while_clients_are_held
     the_power_fails_while_a_voter_is_added

@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use zooid_node::conn::{ConnFlow, FlowAction};
+use zooid_node::cost::{Cost, RateLimit};
 use zooid_node::{Conn, ConnHandle, ConnWaker};
 
 use super::{Event, Simulation};
@@ -30,6 +31,10 @@ pub(super) struct ServerSocket {
     readable_us: u64,
     /// When the client's close arrives, µs.
     closed_us: u64,
+    /// The rate limit that the connection has, in requests per second.
+    rate: Option<u64>,
+    /// The number of writes whose fan-out has been charged.
+    charged_writes: u64,
 }
 
 /// What a connection's driver waits for, besides a wake-up.
@@ -48,6 +53,23 @@ enum Wait {
 }
 
 impl ServerSocket {
+    /// Applies the profile's rate limit, and charges events for watchers that are not simulated.
+    fn impose_load(&mut self, rate: Option<u64>, max_fan_out: u64, now_us: u64) {
+        let answered = self.flow.conn().answered_writes();
+        let writes = answered - std::mem::replace(&mut self.charged_writes, answered);
+        let link = self.flow.conn().link();
+        if std::mem::replace(&mut self.rate, rate) != rate {
+            link.meter
+                .set_rate_limits(Vec::from_iter(rate.map(RateLimit::new).map(Arc::new)));
+        }
+        if max_fan_out > 0 {
+            // Connections differ in cost, so that cheap ones could starve expensive ones.
+            let events = (hash(self.id, now_us, 0) % max_fan_out) >> (link.id % 3 * 2);
+            link.meter
+                .charge_fan_out(Cost::EVENT.times((writes * events) as usize));
+        }
+    }
+
     fn is_runnable(&self, now_us: u64) -> bool {
         let is_readable = !self.unread.is_empty() && now_us >= self.readable_us;
         self.is_woken.load(Ordering::Relaxed)
@@ -79,7 +101,7 @@ impl Simulation {
         let shared = &process.shared;
         let is_woken = Arc::new(AtomicBool::new(false));
         let waker = Box::new(WakeFlag(is_woken.clone()));
-        let address = ([127, 0, 0, 1], c as u16).into();
+        let address = ([127, 0, 0, 1 + u8::from(c.is_multiple_of(4))], c as u16).into();
         let link = ConnHandle::new(shared.next_conn(), address, now.wall_ms, waker);
         let link = Arc::new(link);
         shared.links.write().insert(link.id, link.clone());
@@ -95,6 +117,8 @@ impl Simulation {
             wait: Wait::Input,
             readable_us: 0,
             closed_us: u64::MAX,
+            rate: None,
+            charged_writes: 0,
         });
         Some(id)
     }
@@ -221,6 +245,24 @@ impl Simulation {
         while index < self.process(s).sockets.len() && self.failure.is_none() {
             index += usize::from(self.run_socket(s, index));
         }
+        self.check_write_window(s);
+    }
+
+    /// A4: the write window is empty unless a request is in flight, or a connection is about to use
+    /// its grant. A leaked share or a lost wake-up would starve other connections.
+    fn check_write_window(&mut self, s: usize) {
+        let process = self.process(s);
+        let is_idle = process.shared.outstanding.load(Ordering::Relaxed) == 0
+            && !process
+                .sockets
+                .iter()
+                .any(|it| it.is_woken.load(Ordering::Relaxed));
+        if is_idle && process.shared.scheduler.writes_in_flight() > Cost::ZERO {
+            self.fail(format!(
+                "A4: the write window of the idle server {} is in use",
+                s + 1
+            ));
+        }
     }
 
     /// When the current shortage of memory for replies ends, if there is one, µs.
@@ -254,6 +296,8 @@ impl Simulation {
     fn run_socket(&mut self, s: usize, index: usize) -> bool {
         let (now, now_us) = (self.now(s), self.now_us);
         let is_short = self.shortage_end_us().is_some();
+        let rate = self.profile.rate_limit.filter(|_| !self.calm);
+        let max_fan_out = self.profile.max_fan_out;
         let process = self.process(s);
         let socket = &mut process.sockets[index];
         if !socket.is_runnable(now_us) {
@@ -279,6 +323,7 @@ impl Simulation {
             }
             _ => socket.input.append(&mut socket.unread),
         }
+        socket.impose_load(rate, max_fan_out, now_us);
         let free_bytes = if is_short { -1 } else { i64::MAX };
         process
             .shared
