@@ -42,6 +42,8 @@ pub(crate) struct NodeExtension {
     /// The full path, from which children derive their own. Empty for the root and for leaves.
     pub(crate) path: Box<str>,
     pub(crate) children: Vec<NodeId>,
+    /// The number of nodes below this one. The root does not maintain it.
+    pub(crate) descendants: u32,
 }
 
 #[cfg(test)]

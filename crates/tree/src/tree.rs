@@ -216,16 +216,26 @@ impl Tree {
             .collect()
     }
 
-    /// Returns the number of descendants of `path`, or 0 if it does not exist. This traverses the
-    /// subtree, except for the root, which takes constant time.
+    /// Returns the number of descendants of `path`, or 0 if it does not exist.
     pub fn all_descendants(&self, path: &str) -> usize {
         let Some(id) = self.find(path) else { return 0 };
         if id == ROOT {
             return self.count - 1;
         }
-        let mut found = 0;
-        self.for_each_in_subtree(id, |_| found += 1);
-        found - 1
+        match self.nodes[id].ext {
+            NONE => 0,
+            ext => self.exts[ext].descendants as usize,
+        }
+    }
+
+    /// Adjusts the descendant counts of a node that has children, and of its ancestors.
+    fn count_descendants(&mut self, mut id: NodeId, change: i32) {
+        while id != ROOT {
+            let node = &self.nodes[id];
+            let count = &mut self.exts[node.ext].descendants;
+            *count = count.wrapping_add_signed(change);
+            id = node.parent;
+        }
     }
 
     /// Returns the zxid of the last applied transaction.
@@ -604,6 +614,7 @@ impl Tree {
         let nodes = &self.nodes;
         self.index.insert(hash, id, |id| nodes[id].tag);
         self.count += 1;
+        self.count_descendants(parent, 1);
         self.data_size += (utf16_len(path) + data.map_or(0, <[u8]>::len)) as i64;
         match self.class(stat.ephemeral_owner) {
             EphemeralType::Void | EphemeralType::Illegal => {}
@@ -648,6 +659,7 @@ impl Tree {
         }
         self.acls.release(node.acl);
         self.count -= 1;
+        self.count_descendants(node.parent, -1);
         self.data_size -= (utf16_len(path) + data_len) as i64;
         self.unlink_child(node.parent, node.pos);
     }
