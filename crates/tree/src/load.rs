@@ -115,7 +115,7 @@ impl TreeLoader {
         if tree.find_hashed(path, hash).is_some() {
             return Err(LoadError::Twice(path.to_owned()));
         }
-        let acl = acl_of(tree, &self.lists, &mut self.ids, acl_id);
+        let acl = acl_of(tree, &mut self.lists, &mut self.ids, acl_id);
         let position = InsertPosition {
             parent,
             path,
@@ -150,7 +150,7 @@ impl TreeLoader {
             return Err(LoadError::NoParent(path.to_owned()));
         }
         let mut tree = Tree::with_root_only(self.options, self.seed, data, AclId::OPEN);
-        let acl = acl_of(&mut tree, &self.lists, &mut self.ids, acl_id);
+        let acl = acl_of(&mut tree, &mut self.lists, &mut self.ids, acl_id);
         tree.make_root(acl, stat);
         self.tree = Some(tree);
         Ok(())
@@ -161,7 +161,7 @@ impl TreeLoader {
 /// finishes.
 fn acl_of(
     tree: &mut Tree,
-    lists: &HashMap<i64, Vec<Acl<'static>>, foldhash::quality::FixedState>,
+    lists: &mut HashMap<i64, Vec<Acl<'static>>, foldhash::quality::FixedState>,
     ids: &mut HashMap<i64, AclId, foldhash::quality::FixedState>,
     acl_id: i64,
 ) -> AclId {
@@ -169,8 +169,8 @@ fn acl_of(
         return AclId::OPEN;
     }
     *ids.entry(acl_id)
-        .or_insert_with(|| match lists.get(&acl_id) {
-            Some(list) => tree.acls.intern(Some(list)),
+        .or_insert_with(|| match lists.remove(&acl_id) {
+            Some(list) => tree.acls.intern(Some(&list)),
             None => tree.acls.add_use(AclId::UNRESOLVED),
         })
 }
