@@ -1,5 +1,6 @@
 //! Interns access control lists (ACLs), so that each distinct list is stored once.
 
+use crate::allocation::allocated;
 use foldhash::quality::FixedState;
 use hashbrown::HashTable;
 use std::hash::{BuildHasher, Hasher};
@@ -48,6 +49,8 @@ pub(crate) struct AclTable {
     /// The most recently interned ACL. Consecutive nodes usually have the same one.
     recent: AclId,
     state: FixedState,
+    /// The sum of [`acl_bytes`] over the ACLs that are not reclaimed.
+    pub(crate) used_bytes: usize,
 }
 
 impl AclTable {
@@ -69,6 +72,7 @@ impl AclTable {
             unused: Vec::new(),
             recent: AclId::OPEN,
             state: FixedState::with_seed(seed),
+            used_bytes: 0,
         }
     }
 
@@ -108,15 +112,11 @@ impl AclTable {
             return self.add_use(self.recent);
         }
         let hash = hash_list(&self.state, list);
-        let entries = &self.entries;
-        let known = self.by_value.find(hash, |&id| {
-            let known = entries[id as usize].list.as_deref();
-            known.is_some_and(|known| same(known, list))
-        });
-        if let Some(&id) = known {
-            self.recent = AclId(id);
-            return self.add_use(AclId(id));
+        if let Some(id) = self.find(hash, list) {
+            self.recent = id;
+            return self.add_use(id);
         }
+        self.used_bytes += acl_bytes(list);
         let list: Vec<Acl<'static>> = list.iter().cloned().map(owned).collect();
         let entry = Entry {
             list: Some(list.into()),
@@ -139,6 +139,18 @@ impl AclTable {
         });
         self.recent = AclId(id);
         AclId(id)
+    }
+
+    pub(crate) fn contains(&self, list: &[Acl<'_>]) -> bool {
+        self.find(hash_list(&self.state, list), list).is_some()
+    }
+
+    fn find(&self, hash: u64, list: &[Acl<'_>]) -> Option<AclId> {
+        let found = self.by_value.find(hash, |&id| {
+            let known = self.entries[id as usize].list.as_deref();
+            known.is_some_and(|known| same(known, list))
+        });
+        found.copied().map(AclId)
     }
 
     pub(crate) fn add_use(&mut self, id: AclId) -> AclId {
@@ -171,9 +183,20 @@ impl AclTable {
             if let Ok(found) = self.by_value.find_entry(hash, |&other| other == id) {
                 found.remove();
             }
+            self.used_bytes -= acl_bytes(&list);
             self.free.push(id);
         }
     }
+}
+
+/// Returns the memory that an interned ACL takes.
+pub(crate) fn acl_bytes(list: &[Acl<'_>]) -> usize {
+    /// Its share of the tables, and of the copy that a snapshot makes of them.
+    const TABLE_BYTES: usize = 3 * size_of::<Entry>();
+    const REFERENCE_COUNT_BYTES: usize = 2 * size_of::<usize>();
+    let text = |acl: &Acl<'_>| allocated(acl.id.scheme().len()) + allocated(acl.id.name().len());
+    let texts: usize = list.iter().map(text).sum();
+    TABLE_BYTES + allocated(REFERENCE_COUNT_BYTES + size_of_val(list)) + texts
 }
 
 fn hash_list(state: &FixedState, list: &[Acl<'_>]) -> u64 {

@@ -10,9 +10,11 @@
 //! - [`listing`]: children in name order, one page at a time
 //! - [`load`]: building a tree from a snapshot
 //! - [`acl`], [`owner`], [`quota`], [`digest`]: ACLs, node lifetimes, quotas and the tree digest
+//! - `memory`: the estimate of a tree's memory
 //! - [`watch`]: watches and the events that they produce
 
 pub mod acl;
+mod allocation;
 pub mod apply;
 mod arena;
 mod compat;
@@ -21,6 +23,7 @@ pub mod digest;
 mod index;
 pub mod listing;
 pub mod load;
+mod memory;
 mod name_index;
 pub mod owner;
 mod payload;

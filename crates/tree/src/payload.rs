@@ -4,6 +4,7 @@
 //! entries in the index. This storage also compacts itself when values change size or nodes are
 //! deleted: the last slot of a size class fills the freed one, and empty chunks are released.
 
+use crate::allocation::allocated;
 use crate::slab::{NodeId, Slab};
 
 /// A handle to a node's name and data. Vacant arena slots have no payload.
@@ -47,6 +48,8 @@ pub(crate) struct PayloadStore {
     size_classes: Vec<Vec<Vec<u8>>>,
     large: Slab<LargePayload>,
     scratch: Vec<u8>,
+    /// The sum of [`stored_bytes`] over all payloads.
+    pub(crate) used_bytes: usize,
 }
 
 #[derive(Debug, Default)]
@@ -83,6 +86,7 @@ impl PayloadStore {
         let pieces = [&head[..head_len], name, data.unwrap_or_default()];
         let bytes: usize = pieces.iter().map(|piece| piece.len()).sum();
         let len = u32::try_from(bytes).expect("a node is shorter than 4 GiB");
+        self.used_bytes += stored_bytes(bytes);
         if bytes > MAX_PACKED_LEN {
             let bytes = pieces.concat().into();
             let at = self.large.insert(LargePayload { digest: 0, bytes });
@@ -118,6 +122,7 @@ impl PayloadStore {
     /// Frees a payload. The last slot of its size class may move into the freed slot.
     pub(crate) fn remove(&mut self, payload: Payload) -> Option<RelocatedPayload> {
         assert!(!payload.is_vacant(), "a node is removed once");
+        self.used_bytes -= stored_bytes(payload.len as usize);
         if payload.len as usize > MAX_PACKED_LEN {
             self.large.remove(payload.at);
             return None;
@@ -272,6 +277,15 @@ fn name_range(bytes: &[u8]) -> (usize, usize) {
     }
     let len = u32::from_le_bytes([bytes[1], bytes[2], bytes[3], bytes[4]]);
     (5, 5 + len as usize)
+}
+
+/// Returns the memory that a payload of the given length takes.
+#[inline]
+pub(crate) fn stored_bytes(payload: usize) -> usize {
+    match payload > MAX_PACKED_LEN {
+        true => size_of::<LargePayload>() + allocated(payload),
+        false => slot_len(payload),
+    }
 }
 
 /// Returns the slot size for a payload of the given length.

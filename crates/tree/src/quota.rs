@@ -131,6 +131,8 @@ pub struct QuotaView {
 #[derive(Debug, Default)]
 pub(crate) struct Quotas {
     stats_by_path: BTreeMap<Box<str>, Box<str>>,
+    /// The memory of that map.
+    pub(crate) used_bytes: usize,
 }
 
 impl Quotas {
@@ -166,8 +168,24 @@ impl Quotas {
         // crashes Java.
         if !path.is_empty() {
             let stats = format!("{QUOTA}{path}/{STATS}");
-            self.stats_by_path.insert(path.into(), stats.into());
+            if self
+                .stats_by_path
+                .insert(path.into(), stats.into())
+                .is_none()
+            {
+                self.used_bytes += Self::entry_bytes(path);
+            }
         }
+    }
+
+    fn remove(&mut self, path: &str) {
+        if self.stats_by_path.remove(path).is_some() {
+            self.used_bytes -= Self::entry_bytes(path);
+        }
+    }
+
+    fn entry_bytes(path: &str) -> usize {
+        2 * (size_of::<Box<str>>() + path.len()) + QUOTA.len() + STATS.len()
     }
 }
 

@@ -35,6 +35,11 @@ impl<T: Default> Slab<T> {
         }
     }
 
+    /// Returns the number of values.
+    pub(crate) fn len(&self) -> usize {
+        self.end() as usize - self.free.len()
+    }
+
     pub(crate) fn insert(&mut self, value: T) -> u32 {
         if let Some(id) = self.free.pop() {
             self[id] = value;

@@ -1,6 +1,7 @@
 //! Defines the data tree, its read API and the primitives that modify it.
 
 use crate::acl::{AclId, AclTable};
+use crate::allocation::allocated;
 use crate::arena::{NONE, Node, NodeExtension, NodeId, ROOT, Slab};
 use crate::digest::{child_digest, is_internal_dir, node_digest, with_new_stat};
 use crate::index::split;
@@ -61,6 +62,8 @@ pub struct Tree {
     pub(crate) digest: u64,
     pub(crate) count: usize,
     pub(crate) data_size: i64,
+    /// The memory of the full paths that parents keep.
+    pub(crate) dir_path_bytes: usize,
     pub(crate) walks: ActiveWalks,
     pub(crate) listings: Listings,
 }
@@ -132,6 +135,7 @@ impl Tree {
             count: 1,
             // Java counts the root under both of its names, "" and "/".
             data_size: 1 + data.map_or(0, |data| data.len() as i64),
+            dir_path_bytes: 0,
             walks: ActiveWalks::default(),
             listings: Listings::default(),
         };
@@ -673,6 +677,7 @@ impl Tree {
         }
         if self.exts[ext].path.is_empty() && id != ROOT {
             self.exts[ext].path = self.path_of(id).into();
+            self.dir_path_bytes += allocated(self.exts[ext].path.len());
         }
         ext
     }
@@ -684,6 +689,7 @@ impl Tree {
         if let Some(&moved) = children.get(pos as usize) {
             self.nodes[moved].pos = pos;
         } else if children.is_empty() {
+            self.dir_path_bytes -= allocated(self.exts[ext].path.len());
             if self.exts[ext].owner == 0 {
                 self.exts.remove(ext);
                 self.nodes[parent].ext = NONE;

@@ -39,7 +39,7 @@ impl Tree {
 
     pub(crate) fn quota_deleted(&mut self, path: &str, bytes: usize) {
         if let Some((dir, LIMITS)) = split_quota_path(path) {
-            self.quotas.stats_by_path.remove(dir);
+            self.quotas.remove(dir);
         }
         self.quota_used(path, -1, -(bytes as i64));
     }
