@@ -12,6 +12,7 @@ use zooid_proto::quorum::{LeaderPacket, LearnerPacket, Limits};
 use crate::boot::PeerSettings;
 use crate::deadlines::DeadlineTable;
 use crate::election::{ElectionEvent, Elections, Vote};
+use crate::headroom::HeadroomReport;
 use crate::io::{ConnId, Effect, Port, Proposal, Sid};
 use crate::java::ImplementationModel;
 use crate::master_rotation::MasterRotation;
@@ -55,6 +56,7 @@ pub(crate) struct PeerContext {
     pub(crate) store: Store,
     pub(crate) elections: Elections,
     pub(crate) repair: RepairState,
+    pub(crate) headroom: HeadroomReport,
     /// Election events that the peer has not handled yet.
     pub(crate) events: VecDeque<ElectionEvent>,
     /// The active configuration.
@@ -125,6 +127,7 @@ impl PeerContext {
             store,
             elections,
             repair: RepairState::default(),
+            headroom: HeadroomReport::default(),
             events: VecDeque::new(),
             committed,
             proposed_config,

@@ -17,6 +17,7 @@ mod election;
 mod election_fixtures;
 mod handler;
 mod handlers;
+mod headroom;
 mod history;
 pub mod io;
 #[cfg(feature = "mutations")]
@@ -50,6 +51,7 @@ pub use boot::{LogSyncPolicy, PeerSettings, RecoveredPeerState};
 pub use cause::ElectionCause;
 #[doc(hidden)]
 pub use compat::*;
+pub use headroom::Headroom;
 pub use io::{
     ConnId, DiskOp, DiskOpId, Effect, Input, LearnerRequest, Port, Proposal, Role, Sid, SyncReport,
 };

@@ -2,6 +2,7 @@
 
 mod exclusion;
 mod extensions;
+mod headroom;
 mod monitor;
 mod repair;
 mod sessions;

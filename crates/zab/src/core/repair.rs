@@ -94,6 +94,7 @@ impl PeerContext {
             is_serving,
             tolerates_loss: self.repair.tolerates_loss,
             digests: self.repair.digests.clone(),
+            headroom: self.headroom,
         }
     }
 

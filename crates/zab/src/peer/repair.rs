@@ -82,6 +82,7 @@ impl Peer {
             return;
         }
         self.record_commit();
+        self.review_headroom();
         if self.is_serving() {
             self.record_service();
         } else if matches!(self.state, State::Leading(_)) {
@@ -362,7 +363,12 @@ impl Peer {
         }
         let summary = |it: &DataReport| {
             let origin = (it.provenance.recovery, it.provenance.standalone_after);
-            (it.is_serving, origin, it.digests.has_mismatch())
+            (
+                it.is_serving,
+                origin,
+                it.digests.has_mismatch(),
+                it.headroom,
+            )
         };
         // A member with a mismatch keeps serving until the others have reported that zxid.
         let is_awaited = (core.elections.reports.reporting()).any(|(_, it)| {

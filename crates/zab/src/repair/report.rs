@@ -5,6 +5,7 @@ use zooid_proto::zxid::{counter, make};
 use zooid_proto::{JuteError, Reader, Writer};
 
 use super::digests::DigestTrace;
+use crate::headroom::HeadroomReport;
 use crate::mutations::RepairSafeguard;
 
 /// Starts a report, either as a frame of its own or at the end of a notification.
@@ -21,6 +22,7 @@ pub(crate) struct DataReport {
     /// Whether the sender's settings allow committed transactions to be lost.
     pub(crate) tolerates_loss: bool,
     pub(crate) digests: DigestTrace,
+    pub(crate) headroom: HeadroomReport,
 }
 
 impl DataReport {
@@ -110,6 +112,7 @@ impl DataReport {
         to.bool(self.is_serving);
         to.bool(self.tolerates_loss);
         self.digests.encode(to);
+        self.headroom.encode(to);
         let length = frame.len() as u32 - 4;
         frame[..4].copy_from_slice(&length.to_be_bytes());
     }
@@ -125,6 +128,7 @@ impl DataReport {
             is_serving: from.bool()?,
             tolerates_loss: from.bool()?,
             digests: DigestTrace::decode(from)?,
+            headroom: HeadroomReport::decode(from)?,
         })
     }
 }
