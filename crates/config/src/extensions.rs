@@ -19,6 +19,8 @@ pub struct Extensions {
     pub failure_timeout_ms: u64,
     /// Whether a member confirms every read with a quorum.
     pub linearizable_reads: bool,
+    /// The memory for the tree, if it is configured. 0 means no limit.
+    pub max_tree_bytes: Option<u64>,
     /// The stores for connections to the client ports of other members.
     pub clients_outbound: Option<OutboundStores>,
     /// The stores for connections to the quorum and election ports of other members.
@@ -38,6 +40,7 @@ impl Extensions {
             failure_timeout_ms: u64::try_from(v.long(Key::FailureTimeout))
                 .unwrap_or(MIN_FAILURE_TIMEOUT_MS),
             linearizable_reads: v.bool(Key::LinearizableReads),
+            max_tree_bytes: max_tree_bytes(v),
             clients_outbound: OutboundStores::find(v, TlsScope::Clients),
             members_outbound: OutboundStores::find(v, TlsScope::Members),
             is_snap_count_set: snap_count
@@ -58,6 +61,19 @@ fn availability_zone(v: &mut Values) -> Option<String> {
     );
     let zone = java_trim(&v.text(Key::AvailabilityZone)?).to_owned();
     (!zone.is_empty()).then_some(zone)
+}
+
+/// A smaller limit is a mistake about the unit, and would refuse nearly every write.
+const MIN_TREE_BYTES: u64 = 1 << 20;
+
+fn max_tree_bytes(v: &mut Values) -> Option<u64> {
+    let parse = |text: &str| {
+        let bytes = java_trim(text).parse().ok();
+        bytes.filter(|&bytes| bytes == 0 || bytes >= MIN_TREE_BYTES)
+    };
+    let expected = "expected a number of bytes without a unit, at least 1048576, or 0 for no limit";
+    only(v, Key::MaxTreeBytes, |text| parse(text).is_some(), expected);
+    parse(&v.text(Key::MaxTreeBytes)?)
 }
 
 /// A shorter timeout would not outlast the retransmission of a lost TCP segment.
@@ -127,6 +143,17 @@ mod tests {
                 matches!(spec.form, SettingScope::File | SettingScope::FileOrProperty);
             assert!(!is_file_key && !spec.name.ends_with('*'), "{}", spec.name);
         }
+    }
+
+    #[test]
+    fn a_tree_limit_is_a_plausible_number_of_bytes() {
+        let load = |value| Config::load(sources(&format!("maxTreeBytes={value}"))).ok();
+        let limit = |value| load(value).map(|it| it.config.extensions().max_tree_bytes);
+        assert_eq!(
+            ["0", "1048576"].map(limit),
+            [Some(Some(0)), Some(Some(1 << 20))]
+        );
+        assert_eq!(["512", "-1", "2G"].map(limit), [None; 3]);
     }
 
     #[test]

@@ -157,6 +157,7 @@ keys! {
         ContainerMaxPerMinute, "znode.container.maxPerMinute", CommandLine, Int, "10000", "nodes a minute", Honoured, "Maximum deletion rate of container and TTL nodes.";
         ContainerMaxNeverUsed, "znode.container.maxNeverUsedIntervalMs", CommandLine, Long, "0", "ms; 0: never", Honoured, "Time after which a container node that never had a child is deleted.";
         EnforceQuota, "enforceQuota", Property, Bool, "false", "", Honoured, "Rejects writes that exceed a hard quota.";
+        + MaxTreeBytes, "maxTreeBytes", Property, DecimalLong, "", "bytes, at least 1048576; 0: no limit; default: 85% of the memory less 48 MiB, but at least half", Honoured, "Memory for nodes, ACLs and sessions. When no quorum has room, writes that add data fail with error -125. Only in Zooid.";
     }
     "Request pipeline and throttling" {
         GlobalOutstandingLimit, "globalOutstandingLimit", Property, Int, "1000", "requests", Honoured, "Maximum number of requests in flight. Above it, the server stops reading from connections.";

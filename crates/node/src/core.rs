@@ -1,6 +1,7 @@
 //! The write pipeline: turns requests into transactions and applies transactions to the tree. It
 //! never blocks. Its outputs are the transactions to log and the connections to wake.
 
+mod capacity;
 mod counters;
 mod deadlines;
 mod ephemerals;
@@ -147,6 +148,7 @@ impl ServerCore {
         self.pipeline.begin_batch();
         let has_more = self.apply_batch();
         self.pipeline.end_batch();
+        self.update_alarms();
         has_more
     }
 
@@ -215,6 +217,7 @@ impl ServerCore {
         if matches!(self.role, Role::Leading(_) | Role::Learning(_)) {
             self.sweeps.extend_term(now);
         }
+        self.update_alarms();
         self.warn_of_high_counters(now);
         let pipeline = &mut self.pipeline;
         self.ephemeral_warnings.tick(&pipeline.shared, now);

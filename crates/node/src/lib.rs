@@ -15,6 +15,7 @@
 //! - [`link`], [`shared`], [`service`]: state shared by connections and the core; [`account`]:
 //!   per-client limits; `admission`: the limits on requests in flight
 //! - [`cost`], [`scheduler`]: fair scheduling of reads and writes, with `conn/pacing`
+//! - [`capacity`]: the memory and disk space that is left; `alarms`: refusing writes without it
 //! - [`feed`]: committed transactions for backups and change streams; [`audit`]: the audit log
 //! - [`throttle`]: connection rate limiting; [`time`]: clock values
 //! - [`stats`]: metrics, including [`operations`], [`stages`], [`hottest`] and [`namespaces`]
@@ -29,6 +30,7 @@
 pub mod account;
 pub mod acl;
 mod admission;
+mod alarms;
 mod append;
 pub mod audit;
 pub mod auth;

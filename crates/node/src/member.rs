@@ -359,6 +359,7 @@ impl Member {
             if idle
                 && !self.core.has_peer_output()
                 && !self.report_digest_change()
+                && !self.core.exchange_headroom(&mut self.peer)
                 && !self.end_drain(now)
             {
                 self.shared.feed.logged(self.peer.logged());

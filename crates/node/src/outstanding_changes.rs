@@ -1,6 +1,8 @@
 //! The tree as it will be once all in-flight transactions are applied (`outstandingChanges` in
 //! Java). Writes are validated against this view.
 
+mod growth;
+
 use crate::Settings;
 use crate::acl;
 use crate::auth::SUPER;
@@ -178,7 +180,17 @@ impl OutstandingChanges {
         if self.changes.is_empty() {
             return None;
         }
-        let mut number = self.chains[self.chain(hash)];
+        self.find_in_chain(self.chains[self.chain(hash)], path, hash)
+    }
+
+    /// The newest pending change of a path, from the change `number` of its chain backwards.
+    #[inline]
+    fn find_in_chain(
+        &self,
+        mut number: u64,
+        path: &str,
+        hash: PathHash,
+    ) -> Option<&PendingNodeState> {
         while number >= self.first {
             let change = self.change(number);
             // Chains run from newest to oldest, so the first match is the path's final state.

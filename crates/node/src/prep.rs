@@ -6,6 +6,7 @@ mod leadership;
 
 use crate::Settings;
 use crate::acl;
+use crate::alarms::{Alarms, Author};
 use crate::append::LogAppend;
 use crate::keeper::multi::Form;
 use crate::multi::{self, MultiDecodeFailure};
@@ -42,6 +43,8 @@ pub(crate) struct Requester<'r> {
     pub ids: &'r [Id<'static>],
     /// The ZAB peer, which validates reconfig requests. `None` on a standalone server.
     pub peer: Option<&'r Peer>,
+    /// The capacity alarms, if one is raised and applies to this requester.
+    pub alarms: Option<&'r Alarms>,
 }
 
 impl Requester<'_> {
@@ -54,6 +57,7 @@ impl Requester<'_> {
             xid: 0,
             ids: &[],
             peer: None,
+            alarms: None,
         }
     }
 }
@@ -170,6 +174,7 @@ impl PrepProcessor {
         // After the other checks, so that NoNode and NoAuth take precedence.
         let made = match made {
             Ok(txn) if is_other_node && !is_failed_multi(&txn) => Err(ErrorCode::BadVersion),
+            Ok(_) if work.exceeds_capacity(op) => Err(ErrorCode::QuotaExceeded),
             made => made,
         };
         let refused = made.is_err();
@@ -320,6 +325,17 @@ impl<'w> PrepContext<'w> {
             Request::CloseSession(_) => self.close_session(),
             other => unreachable!("{:?} is not a write", other.op()),
         }
+    }
+
+    /// Whether a capacity alarm refuses the changes that this transaction has made to the view.
+    #[inline]
+    fn exceeds_capacity(&self, op: OpCode) -> bool {
+        let (Some(alarms), Some(session)) = (self.requester.alarms, self.requester.session) else {
+            return false;
+        };
+        let author = Author::new(session, self.requester.ids);
+        !matches!(op, OpCode::CloseSession | OpCode::Reconfig)
+            && alarms.refuses_growth(self.tree, self.view, self.zxid, author)
     }
 
     fn session(&self) -> Result<(), ErrorCode> {

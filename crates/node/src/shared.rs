@@ -117,7 +117,7 @@ impl ServerState {
         ServerState {
             feed: CommitFeed::new(tree.last_processed_zxid()),
             backlog: Arc::default(),
-            capacity: Capacity::default(),
+            capacity: Capacity::new(tree.memory_bytes()),
             throttle: Mutex::new(throttle),
             storage: StorageState::default(),
             exchanges: OnceLock::new(),

@@ -94,6 +94,7 @@ pub fn build(
         shared.feed.retain_log_after(Some(0));
     }
     spawn_maintenance_tasks(&setup, &snapshots, &member_inbox);
+    (shared.capacity).set_max_tree_bytes(crate::memory::for_tree(&setup.config));
     logins::start(&setup.config, &shared)?;
     let clock = setup.clock;
     (shared.stats.stages).set_clock(Box::new(move || clock.micros()));

@@ -3,6 +3,8 @@
 
 use crate::platform;
 use std::sync::LazyLock;
+use zooid_config::Config;
+use zooid_node::capacity::default_max_tree_bytes;
 
 /// Returns `wanted` bytes, capped at `1 / parts` of the memory limit.
 pub fn at_most(wanted: usize, parts: u64) -> usize {
@@ -14,4 +16,11 @@ pub fn at_most(wanted: usize, parts: u64) -> usize {
 /// Returns how many concurrent HTTP data requests fit in memory.
 pub fn for_http() -> usize {
     at_most(usize::MAX, 4) / zooid_http::BYTES_PER_REQUEST
+}
+
+/// Returns the memory for the tree, or `None` if it is unlimited.
+pub(crate) fn for_tree(config: &Config) -> Option<u64> {
+    let default = || platform::memory_limit().map(default_max_tree_bytes);
+    let limit = config.extensions().max_tree_bytes.or_else(default);
+    limit.filter(|&bytes| bytes > 0)
 }

@@ -5,6 +5,7 @@ use super::LogAppend;
 use super::leases::LeaseRenewals;
 use super::pipeline::{PendingReply, Pipeline, QueuedOperation, ReplyTarget, UnloggedReply};
 use super::proposer::Proposer;
+use crate::alarms::Author;
 use crate::conn::{PendingHandshake, Request, RequestKind};
 use crate::prep::Requester;
 use crate::sessions::SessionOwner;
@@ -154,7 +155,12 @@ impl Leader {
             op.class() == OpClass::Write && !matches!(op, OpCode::Check) || *op == OpCode::Sync
         });
         let Some(op) = op else {
-            return self.refuse_learner(pipeline, learner, request, ErrorCode::Unimplemented, now);
+            tracing::warn!(
+                learner,
+                op = request.op,
+                "a learner forwarded a request with an unknown operation code"
+            );
+            return self.refuse_learner(pipeline, request, ErrorCode::Unimplemented, now);
         };
         if op == OpCode::Sync {
             let turn = (self.proposer.appends.len(), learner);
@@ -188,7 +194,13 @@ impl Leader {
             xid: request.cxid,
             ids: &request.identities,
             peer: Some(peer),
+            alarms: pipeline.alarms.raised(),
         };
+        // The learner is Java or an earlier release, or has yet to learn of the alarm.
+        let author = Author::new(request.session, &request.identities);
+        if session_check.is_ok() && pipeline.alarms.refuses_request(author, op, &request.body) {
+            return self.refuse_learner(pipeline, request, ErrorCode::QuotaExceeded, now);
+        }
         let tree = pipeline.shared.tree.read();
         let settings = &pipeline.shared.settings;
         let made = match session_check {
@@ -239,16 +251,10 @@ impl Leader {
     fn refuse_learner(
         &mut self,
         pipeline: &mut Pipeline,
-        learner: u64,
         request: &LearnerRequest,
         code: ErrorCode,
         now: ClockReading,
     ) {
-        tracing::warn!(
-            learner,
-            op = request.op,
-            "a learner forwarded a request with an unknown operation code"
-        );
         let requester = Requester {
             xid: request.cxid,
             ..Requester::internal(Some(request.session))
@@ -256,6 +262,9 @@ impl Leader {
         let tree = pipeline.shared.tree.read();
         let append = self.proposer.prep.refuse(&tree, &requester, code, now);
         drop(tree);
+        if let Some(session) = pipeline.shared.sessions.get(request.session) {
+            session.proposed(append.zxid);
+        }
         self.proposer
             .enqueue(pipeline, append, ReplyTarget::NoClient);
     }

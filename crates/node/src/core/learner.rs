@@ -6,6 +6,7 @@ use super::pipeline::{
     PendingReply, Pipeline, ReplyTarget, SessionUpgradeCheck, UnloggedReply, refusal,
 };
 use super::waiting::{WaitReason, WaitingRequests};
+use crate::alarms::Author;
 use crate::conn::{PendingHandshake, Request, RequestKind};
 use crate::keeper::multi::Form;
 use crate::sessions::Session;
@@ -219,6 +220,11 @@ impl Learner {
             _ => ops::Request::decode(op, &body).is_ok(),
         };
         let refusal_here = unaudited.or((!is_readable).then_some(ErrorCode::MarshallingError));
+        let refusal_here = refusal_here.or_else(|| {
+            let author = Author::new(session.id, &request.ids);
+            let is_refused = pipeline.alarms.refuses_request(author, op, &body);
+            is_refused.then_some(ErrorCode::QuotaExceeded)
+        });
         // Even a local rejection waits its turn: a client expects replies in request order.
         if let Some(code) = refusal_here {
             let answer = UnloggedReply::Refusal(request, code);

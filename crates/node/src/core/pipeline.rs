@@ -13,6 +13,7 @@ pub(super) use local_sessions::{SessionUpgradeCheck, refusal};
 pub(super) use replies::{PendingReply, ReplyTarget};
 
 use super::LogAppend;
+use crate::alarms::Alarms;
 use crate::conn::{Conn, PendingHandshake, SessionRequest};
 use crate::hottest::Sampler;
 use crate::link::ConnHandle;
@@ -46,6 +47,7 @@ pub(super) struct Pipeline {
     pub applied: Option<Vec<LogAppend>>,
     /// How the tree has compared with the digests of the applied transactions.
     pub digests: DigestTrace,
+    pub alarms: Alarms,
     /// The number of traced writes in flight.
     pub measured: usize,
     /// When the current batch of transactions became ready to apply, µs.
@@ -89,6 +91,7 @@ impl Pipeline {
         Pipeline {
             sampler: shared.stats.sampler(0),
             queued_reads: QueuedReads::new(shared.stats.sampler(0), now),
+            alarms: Alarms::new(shared.clone()),
             shared,
             queue: VecDeque::new(),
             durable_zxid: 0,

@@ -6,6 +6,7 @@ use super::deadlines::DeadlineChanges;
 use super::pipeline::{
     PendingReply, Pipeline, QueuedOperation, ReplyTarget, SessionUpgradeCheck, UnloggedReply,
 };
+use crate::alarms::Author;
 use crate::conn::{PendingHandshake, Request, RequestKind, WriteRequest};
 use crate::prep::{PrepProcessor, Requester};
 use crate::sessions::{Session, SessionOwner};
@@ -144,6 +145,9 @@ impl Proposer {
         now: ClockReading,
     ) -> Result<LogAppend, ErrorCode> {
         let (session, op, body) = (&request.session, request.op, &request.body[..]);
+        if (pipeline.alarms).refuses_request(Author::new(session.id, &request.ids), op, body) {
+            return Err(ErrorCode::QuotaExceeded);
+        }
         let need = pipeline.need(session, op, body);
         if need == SessionUpgradeCheck::Upgrade
             && pipeline.shared.sessions.make_global(session, now)
@@ -166,6 +170,7 @@ impl Proposer {
             xid: request.xid,
             ids: &request.ids,
             peer,
+            alarms: pipeline.alarms.raised(),
         };
         let settings = &pipeline.shared.settings;
         let made = (self.prep).request(settings, &tree, &requester, op, body, now);

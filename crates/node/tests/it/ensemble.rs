@@ -1,6 +1,7 @@
 //! Tests of an ensemble on one thread, with ordered in-memory streams, disks that
 //! complete immediately, and a manual clock.
 
+mod capacity;
 mod disturbances;
 mod expiry;
 mod failover;

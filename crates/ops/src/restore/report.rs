@@ -80,7 +80,9 @@ fn explain(code: Option<ErrorCode>) -> String {
         Some(ErrorCode::Unimplemented) => {
             "the server does not allow TTL nodes: set extendedTypesEnabled=true".to_owned()
         }
-        Some(ErrorCode::QuotaExceeded) => "it would exceed a quota".to_owned(),
+        Some(ErrorCode::QuotaExceeded) => {
+            "it would exceed a quota, or the disk or memory is full".to_owned()
+        }
         code => format!(
             "the server rejected it: {}",
             code.map_or("unknown error", ErrorCode::name)

@@ -30,6 +30,13 @@ const ZOOID_GAUGES: [&str; 10] = [
     "backup_writes",
 ];
 
+const CAPACITY_GAUGES: [&str; 4] = [
+    "tree_memory_bytes",
+    "tree_memory_limit_bytes",
+    "capacity_level",
+    "capacity_alarm",
+];
+
 /// The metrics that a member also reports while it does not serve.
 const DATA_METRICS: [&str; 9] = [
     "data_state",
@@ -57,6 +64,7 @@ pub(super) fn collect(at: &MetricsSnapshot<'_>) -> Fields {
         }
     }
     add_own(at, &ZOOID_GAUGES, &mut out);
+    add_own(at, &CAPACITY_GAUGES, &mut out);
     add_own(at, &DATA_METRICS, &mut out);
     for (peers, days) in at.server.security.days_left() {
         out.add(format!("{peers}_certificate_days_left"), days);

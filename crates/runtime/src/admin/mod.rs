@@ -15,6 +15,7 @@
 #![allow(missing_docs)]
 
 pub mod ask;
+mod capacity_metrics;
 pub mod cluster;
 pub mod commands;
 pub mod connections;

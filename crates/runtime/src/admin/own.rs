@@ -1,5 +1,6 @@
 //! Defines the Zooid-specific metrics, which `/metrics` and `mntr zooid` report.
 
+use crate::admin::capacity_metrics as capacity;
 use crate::admin::connections;
 use crate::admin::data_metrics as data;
 use crate::admin::election_metrics as elections;
@@ -54,6 +55,11 @@ own! {
     Gauge client_memory_limit_bytes { "kind" }, |at| memory(at, |(_, limit)| limit), "The limit on client_memory_bytes. Beyond it, large replies and requests are queued.";
     Gauge max_buffer_bytes { "" }, max_buffer, "The value of jute.maxbuffer, which must be the same on all members.";
     Gauge sequence_numbers_left { "path" }, sequence_numbers, "Children that can still be created below a parent before its sequential creates fail. Only parents that have used three quarters of their 2^31 numbers are listed.";
+    Gauge tree_memory_bytes { "" }, capacity::tree_bytes, "Estimated memory of the nodes, ACLs, sessions and their indexes.";
+    Gauge tree_memory_limit_bytes { "" }, capacity::tree_limit, "This server's maxTreeBytes. Absent without a limit.";
+    Gauge capacity_level { "resource" }, capacity::levels, "0 if this server has room, 1 if it is running low, 2 if it is full. resource is memory or disk.";
+    Gauge capacity_alarm { "resource" }, capacity::alarms, "1 while writes are refused because no quorum has room.";
+    Counter capacity_refused_writes_total { "" }, capacity::refused_writes, "Writes that this server refused because of a capacity alarm.";
     Gauge leader_id { "" }, |at| elections::leadership(at, |current| current.leader), "Server ID of the leader. Absent while this member has none.";
     Gauge leader_epoch { "" }, |at| elections::leadership(at, |current| current.epoch), "Epoch of that leader.";
     Gauge fast_failover_enabled { "" }, elections::fast_failover_enabled, "1 if fastFailover is enabled on this member.";

@@ -118,7 +118,7 @@ fn status_and_description(code: ErrorCode) -> (StatusCode, &'static str) {
         ),
         ErrorCode::QuotaExceeded => (
             S::INSUFFICIENT_STORAGE,
-            "the quota of the subtree or of the client is exceeded",
+            "the quota of the subtree or of the client is exceeded, or the disk or memory is full",
         ),
         ErrorCode::AuthFailed | ErrorCode::SessionClosedRequireSaslAuth => (
             S::UNAUTHORIZED,

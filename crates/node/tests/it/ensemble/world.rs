@@ -30,7 +30,8 @@ use zooid_store::snapshot::Compression;
 use zooid_store::{DataDirs, FileSystem};
 use zooid_tree::{Tree, TreeOptions};
 use zooid_zab::{
-    ConnId, DiskOp, DiskOpId, Effect, Input, Peer, PeerSettings, Port, RecoveredPeerState, Role,
+    ConnId, DiskOp, DiskOpId, Effect, Input, Peer, PeerOptions, PeerSettings, Port,
+    RecoveredPeerState, Role,
 };
 
 /// Length of a tick, ms.
@@ -53,6 +54,10 @@ pub(crate) enum Kind {
     Plain,
     /// Only the packets of Apache ZooKeeper.
     WithoutExtensions,
+    /// Sends data reports, as the server does.
+    Reporting {
+        fast_failover: bool,
+    },
 }
 
 pub(crate) struct World {
@@ -708,6 +713,14 @@ impl Running {
                 Kind::WithoutExtensions => {
                     let config = boot.config.clone();
                     let peer = Peer::new(boot, now.mono_ms as u64);
+                    Member::with_peer(shared.clone(), peer, config, now)
+                }
+                Kind::Reporting { fast_failover } => {
+                    let (config, mut options) = (boot.config.clone(), PeerOptions::default());
+                    options.announces_extensions = true;
+                    options.fast_failover = fast_failover;
+                    options.provenance = Some(Default::default());
+                    let peer = Peer::with_options(boot, &options, now.mono_ms as u64);
                     Member::with_peer(shared.clone(), peer, config, now)
                 }
                 Kind::Fast => Member::new(shared.clone(), boot, now),
