@@ -60,6 +60,8 @@ pub struct Profile {
     pub(crate) slow_disk_us: Option<u64>,
     /// The times during which other clients hold all memory for replies, µs.
     pub(crate) memory_shortages: Vec<Range<u64>>,
+    /// Whether members run out of memory and disk space from time to time during the faults.
+    pub(crate) exhausts_capacity: bool,
     /// The size of the data of an ordinary `setData`, beyond its ID.
     pub(crate) padding_bytes: usize,
     /// The Zooid servers whose bit is set have self-repair. The others behave like a release.
@@ -124,6 +126,7 @@ impl Profile {
             max_fan_out: 0,
             slow_disk_us: None,
             memory_shortages: Vec::new(),
+            exhausts_capacity: false,
             padding_bytes: 0,
             self_repair: ALL_SERVERS,
             episodes: Vec::new(),

@@ -1,5 +1,6 @@
 //! The discrete-event simulation: a clock and one queue of events, processed in order.
 
+mod capacity;
 mod clients;
 mod condition;
 mod connections;

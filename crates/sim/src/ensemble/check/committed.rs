@@ -303,6 +303,10 @@ impl CommittedState {
         ))
     }
 
+    pub(crate) fn txn(&self, zxid: i64) -> Option<CommittedTxn> {
+        self.txns.get(&zxid).copied()
+    }
+
     /// Checks the reply to write `id`, which reports the transaction `reply` at `zxid`.
     pub(crate) fn check_write(
         &mut self,

@@ -397,6 +397,9 @@ impl Simulation {
             xid: request.xid,
             result,
         };
+        if self.is_unlogged_refusal(zxid, txn) {
+            return self.committed.reject(session, id);
+        }
         self.committed.check_write(id, zxid, txn)?;
         if let RequestKind::Set(key) = request.kind {
             self.check_access(&reply, key)?;

@@ -474,6 +474,7 @@ impl Simulation {
 
     /// Fires a server's timer.
     pub(super) fn wake(&mut self, s: usize, at_us: u64) {
+        self.vary_capacity(s);
         let now = self.now(s);
         let Some(process) = self.servers[s].process.as_mut() else {
             return;
