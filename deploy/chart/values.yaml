@@ -104,6 +104,8 @@ terminationGracePeriodSeconds: 30
 # How long a member may take to load its data.
 startupMinutes: 30
 
+# With 1Gi, members warn at a tree of about 650 MiB and refuse growth at 822 MiB (docs/capacity.md). Keep the volume
+# at least four times as large as the memory.
 resources:
   requests:
     cpu: 250m

@@ -183,11 +183,49 @@ tests:
               summary: "zk1 encountered an unrecoverable error."
               runbook_url: docs/alerts.md#zookeeperunrecoverableerror
 
+  - name: ZooKeeperCapacityAlarm
+    interval: 30s
+    input_series:
+      - {series: 'capacity_alarm{job="zookeeper", instance="zk1", resource="memory"}', values: '0x10 1x10 0x10'}
+      - {series: 'capacity_alarm{job="zookeeper", instance="zk2", resource="memory"}', values: '0x10 1x10 0x10'}
+      - {series: 'capacity_alarm{job="zookeeper", instance="zk1", resource="disk"}', values: '0x32'}
+    alert_rule_test:
+      - {alertname: ZooKeeperCapacityAlarm, eval_time: 4m, exp_alerts: []}
+      - alertname: ZooKeeperCapacityAlarm
+        eval_time: 10m
+        exp_alerts:
+          - exp_labels: {job: zookeeper, resource: memory, severity: critical}
+            exp_annotations:
+              summary: "The ensemble refuses writes because its memory is full."
+              runbook_url: docs/alerts.md#zookeepercapacityalarm
+      - {alertname: ZooKeeperCapacityAlarm, eval_time: 14m, exp_alerts: []}
+
+  - name: ZooKeeperMemoryNearlyFull
+    interval: 1m
+    input_series:
+      - {series: 'tree_memory_bytes{job="zookeeper", instance="zk1"}', values: '9e8x20'}
+      - {series: 'tree_memory_limit_bytes{job="zookeeper", instance="zk1"}', values: '1e9x20'}
+      - {series: 'tree_memory_bytes{job="zookeeper", instance="zk2"}', values: '9e8x20'}
+      - {series: 'tree_memory_limit_bytes{job="zookeeper", instance="zk2"}', values: '2e9x20'}
+    alert_rule_test:
+      - {alertname: ZooKeeperMemoryNearlyFull, eval_time: 3m, exp_alerts: []}
+      - alertname: ZooKeeperMemoryNearlyFull
+        eval_time: 20m
+        exp_alerts:
+          - exp_labels: {instance: zk1, job: zookeeper, severity: warning}
+            exp_annotations:
+              summary: "The tree on zk1 uses 90% of maxTreeBytes."
+              runbook_url: docs/alerts.md#zookeepermemorynearlyfull
+
   - name: ZooKeeperDiskNearlyFull
     interval: 1m
     input_series:
       - {series: 'disk_free_bytes{job="zookeeper", instance="zk1", dir="log"}', values: '1e9x20'}
       - {series: 'disk_free_bytes{job="zookeeper", instance="zk1", dir="data"}', values: '9e9x20'}
+      - {series: 'disk_free_bytes{job="zookeeper", instance="small", dir="data"}', values: '1.5e9x20'}
+      - {series: 'capacity_level{job="zookeeper", instance="small", resource="disk"}', values: '0x20'}
+      - {series: 'disk_free_bytes{job="zookeeper", instance="large", dir="data"}', values: '4294967296x20'}
+      - {series: 'capacity_level{job="zookeeper", instance="large", resource="disk"}', values: '1x20'}
     alert_rule_test:
       - {alertname: ZooKeeperDiskNearlyFull, eval_time: 3m, exp_alerts: []}
       - alertname: ZooKeeperDiskNearlyFull
@@ -195,7 +233,11 @@ tests:
         exp_alerts:
           - exp_labels: {dir: log, instance: zk1, job: zookeeper, severity: critical}
             exp_annotations:
-              summary: "zk1 has 953.7MiB free in its log directory. The server exits when the disk is full."
+              summary: "zk1 has 953.7MiB free in its log directory."
+              runbook_url: docs/alerts.md#zookeeperdisknearlyfull
+          - exp_labels: {dir: data, instance: large, job: zookeeper, severity: critical}
+            exp_annotations:
+              summary: "large has 4GiB free in its data directory."
               runbook_url: docs/alerts.md#zookeeperdisknearlyfull
 
   - name: ZooKeeperAuditLinesLost

@@ -93,12 +93,31 @@ groups:
           summary: "{{ $labels.instance }} encountered an unrecoverable error."
           runbook_url: docs/alerts.md#zookeeperunrecoverableerror
 
+      - alert: ZooKeeperCapacityAlarm
+        expr: max by (job, cluster, resource) (max_over_time(capacity_alarm{job="zookeeper"}[1m])) == 1
+        for: 2m
+        labels: {severity: critical}
+        annotations:
+          summary: "The ensemble refuses writes because its {{ $labels.resource }} is full."
+          runbook_url: docs/alerts.md#zookeepercapacityalarm
+
+      - alert: ZooKeeperMemoryNearlyFull
+        expr: tree_memory_bytes{job="zookeeper"} / tree_memory_limit_bytes{job="zookeeper"} >= 0.8
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "The tree on {{ $labels.instance }} uses {{ $value | humanizePercentage }} of maxTreeBytes."
+          runbook_url: docs/alerts.md#zookeepermemorynearlyfull
+
+      # The server's level scales with the volume and the tree. The fixed threshold is for releases without it.
       - alert: ZooKeeperDiskNearlyFull
-        expr: disk_free_bytes{job="zookeeper"} < 2e9
+        expr: |
+          (disk_free_bytes{job="zookeeper"} and ignoring (dir, resource) capacity_level{job="zookeeper", resource="disk"} > 0)
+            or (disk_free_bytes{job="zookeeper"} < 2e9 unless ignoring (dir, resource) capacity_level{job="zookeeper"})
         for: 5m
         labels: {severity: critical}
         annotations:
-          summary: "{{ $labels.instance }} has {{ $value | humanize1024 }}B free in its {{ $labels.dir }} directory. The server exits when the disk is full."
+          summary: "{{ $labels.instance }} has {{ $value | humanize1024 }}B free in its {{ $labels.dir }} directory."
           runbook_url: docs/alerts.md#zookeeperdisknearlyfull
 
       - alert: ZooKeeperAuditLinesLost

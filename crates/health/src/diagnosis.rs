@@ -116,6 +116,7 @@ impl Survey {
             configuration(sample, setup),
             certificates(sample),
             exposure(sample, setup),
+            memory(sample),
             disk_space(sample),
             disk_sync(sample),
             volumes(sample),
@@ -307,6 +308,20 @@ fn exposure(sample: &EnsembleSample, setup: &DiagnosisInputs) -> Check {
     Check::new("exposure", examined, findings)
 }
 
+fn memory(sample: &EnsembleSample) -> Check {
+    let describe = |usage: Vec<(i64, i64)>| {
+        let (percent, _) = usage.into_iter().max().unwrap_or_default();
+        format!("the tree uses at most {percent}% of maxTreeBytes")
+    };
+    per_member(
+        "memory",
+        sample,
+        resources::tree_usage,
+        describe,
+        resources::memory,
+    )
+}
+
 fn disk_space(sample: &EnsembleSample) -> Check {
     let free = |report: &ServerReport| {
         resources::per_directory(report, "disk_free_bytes")
@@ -468,6 +483,9 @@ mod tests {
         for (name, value) in [
             ("clients_certificate_days_left", "4"),
             ("disk_free_bytes{dir=\"log\"}", "5000000"),
+            ("tree_memory_bytes", "90000000"),
+            ("tree_memory_limit_bytes", "100000000"),
+            ("capacity_level{resource=\"memory\"}", "1"),
             ("cnt_fsynctime", "100"),
             ("sum_fsynctime", "9000"),
             ("disk_volatile{dir=\"data\"}", "1"),
@@ -492,13 +510,30 @@ mod tests {
         let diagnosis = run(&sample, &setup);
         assert_eq!(
             diagnosis.summary,
-            "Degraded: 1 of 11 checks passed, 10 with warnings, 0 skipped."
+            "Degraded: 1 of 12 checks passed, 11 with warnings, 0 skipped."
         );
         for check in &diagnosis.checks[1..] {
             assert_eq!(check.findings.len(), 1, "{check:?}");
             assert_ne!(check.findings[0].advice, "");
         }
         assert_eq!(diagnosis.checks[0].findings, []);
+    }
+
+    #[test]
+    fn an_alarm_degrades_the_ensemble_but_allows_a_rolling_restart() {
+        for (metric, topic) in [
+            ("capacity_alarm{resource=\"memory\"}", "memory"),
+            ("capacity_alarm{resource=\"disk\"}", "disk space"),
+            ("capacity_level{resource=\"disk\"}", "disk space"),
+        ] {
+            let mut sample = ensemble();
+            set_metric(&mut sample, 3, "disk_free_bytes{dir=\"log\"}", "5000000000");
+            set_metric(&mut sample, 3, metric, "1");
+            let diagnosis = run(&sample, &DiagnosisInputs::default());
+            assert_eq!(names(&diagnosis, CheckOutcome::Warning), [topic]);
+            let verdict = evaluate(&sample);
+            assert!(verdict.state == HealthState::Degraded && verdict.survives_one_loss);
+        }
     }
 
     #[test]

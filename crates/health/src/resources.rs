@@ -18,10 +18,11 @@ pub(crate) type Problem = (String, &'static str);
 pub(crate) type Check = fn(&ServerReport) -> Vec<Problem>;
 
 /// The checks that are part of the verdict.
-pub(crate) const CHECKS: [Check; 6] = [
+pub(crate) const CHECKS: [Check; 7] = [
     backlog,
     descriptors,
     disk_space,
+    memory,
     sequences,
     certificates,
     linearizable_reads,
@@ -83,14 +84,47 @@ pub(crate) fn per_directory(
     })
 }
 
+/// Whether a capacity gauge is above 0. Apache ZooKeeper and earlier releases have none.
+fn is_set(report: &ServerReport, gauge: &str, resource: &str) -> bool {
+    report.metric(&format!("{gauge}{{resource=\"{resource}\"}}")) > Some(0)
+}
+
 pub(crate) fn disk_space(report: &ServerReport) -> Vec<Problem> {
-    let problems = per_directory(report, "disk_free_bytes").filter_map(|(setting, free)| {
-        let text = format!("has {} MB free on the disk of {setting}", free / 1_000_000);
-        let advice = "free disk space, because the server stops on a full disk; \
-                      autopurge.purgeInterval=1 removes old snapshots and logs";
-        (free < MIN_FREE_BYTES).then_some((text, advice))
+    const ADVICE: &str = "free disk space, enlarge the volume or delete nodes; \
+                          autopurge.purgeInterval=1 removes old snapshots and logs (docs/capacity.md)";
+    let alarm = is_set(report, "capacity_alarm", "disk").then(|| {
+        "disk alarm: writes other than deletes, sessions and locks fail with QuotaExceeded"
+            .to_owned()
     });
-    problems.collect()
+    let directories = || per_directory(report, "disk_free_bytes");
+    let least = directories().map(|(_, free)| free).min();
+    let least = least.filter(|_| is_set(report, "capacity_level", "disk"));
+    let low = directories().filter(|(_, free)| *free < MIN_FREE_BYTES || Some(*free) == least);
+    let low = low.map(|(setting, free)| {
+        format!("has {} MB free on the disk of {setting}", free / 1_000_000)
+    });
+    Vec::from_iter(alarm.into_iter().chain(low).map(|text| (text, ADVICE)))
+}
+
+/// Returns the share of `maxTreeBytes` that the tree uses, in percent, and that limit.
+pub(crate) fn tree_usage(report: &ServerReport) -> Option<(i64, i64)> {
+    let limit = report.metric("tree_memory_limit_bytes")?;
+    let used = report.metric("tree_memory_bytes")?;
+    Some((used.saturating_mul(100).checked_div(limit)?, limit))
+}
+
+pub(crate) fn memory(report: &ServerReport) -> Vec<Problem> {
+    const ADVICE: &str = "find the data with zooid top or zooid du, then delete nodes or add memory (docs/capacity.md)";
+    let alarm = is_set(report, "capacity_alarm", "memory")
+        .then(|| "memory alarm: writes that add data fail with QuotaExceeded".to_owned());
+    let usage = tree_usage(report).filter(|_| is_set(report, "capacity_level", "memory"));
+    let low = usage.map(|(percent, limit)| {
+        format!(
+            "the tree uses {percent}% of maxTreeBytes ({} MB)",
+            limit / 1_000_000
+        )
+    });
+    Vec::from_iter(alarm.into_iter().chain(low).map(|text| (text, ADVICE)))
 }
 
 pub(crate) fn sequences(report: &ServerReport) -> Vec<Problem> {

@@ -3,11 +3,13 @@
 use std::collections::BTreeSet;
 
 use zooid_health::{
-    EnsembleSample, Finding, Level, MemberSample, ServerImplementation, check_consistency,
-    whitelist_findings,
+    EnsembleSample, Finding, Level, MemberSample, ServerImplementation, ServerReport,
+    check_consistency, whitelist_findings,
 };
 use zooid_node::auth::{SUPER, Scheme};
+use zooid_node::capacity::memory_for_tree;
 use zooid_proto::reserved::CLOSED;
+use zooid_tree::Tree;
 
 use super::health::unknown_address;
 use super::inspection::Inspection;
@@ -54,6 +56,7 @@ pub fn assess(inspection: &Inspection, to: Target) -> Vec<Finding> {
         settings(inspection, &mut findings);
         schemes(inspection, &mut findings);
         findings.extend(closed_node(inspection));
+        memory(ensemble, &mut findings);
     } else {
         findings.push(Finding::new(
             Level::Note,
@@ -147,6 +150,41 @@ fn settings(inspection: &Inspection, findings: &mut Vec<Finding>) {
             "Zooid supports the configuration file",
             "",
         ));
+    }
+}
+
+/// A smaller tree fits wherever a JVM does.
+const NOTABLE_TREE_BYTES: u64 = 32 << 20;
+
+/// Java does not report its host's memory, so only members that run Zooid can be checked.
+fn memory(ensemble: &EnsembleSample, findings: &mut Vec<Finding>) {
+    let metric = |server: &ServerReport, name| u64::try_from(server.metric(name)?).ok();
+    let servers = || ensemble.serving().map(|(_, server)| server);
+    let reported = servers().filter_map(|server| metric(server, "tree_memory_bytes"));
+    let estimated = servers().filter_map(|server| {
+        let mean = metric(server, "approximate_data_size")?.checked_div(server.nodes)?;
+        let mean = u32::try_from(mean).ok()? as usize;
+        Some(server.nodes.saturating_mul(Tree::leaf_bytes(0, mean)))
+    });
+    let Some(tree_bytes) = reported.max().or(estimated.max()) else {
+        return;
+    };
+    let size = format!("the tree takes about {} MiB in Zooid", tree_bytes >> 20);
+    let advice = format!(
+        "give each member at least {} MiB of memory, and leave maxTreeBytes unset (docs/capacity.md)",
+        memory_for_tree(tree_bytes) >> 20
+    );
+    for (member, server) in ensemble.serving() {
+        if metric(server, "tree_memory_limit_bytes").is_some_and(|limit| tree_bytes >= limit) {
+            let text = format!(
+                "{size}, more than its maxTreeBytes: under a Zooid leader, writes that add data can fail"
+            );
+            findings.push(Finding::new(Level::Risk, member.name(), text, &advice));
+        }
+    }
+    if tree_bytes >= NOTABLE_TREE_BYTES {
+        let text = format!("{size}, which refuses to add data beyond maxTreeBytes");
+        findings.push(Finding::new(Level::Note, "memory", text, advice));
     }
 }
 
@@ -428,5 +466,28 @@ mod tests {
                 && notes[0].contains("does not answer cons: its clients were not checked"),
             "{notes:?}"
         );
+    }
+
+    #[test]
+    fn a_large_tree_is_compared_with_the_memory() {
+        let mut inspection = healthy();
+        change(&mut inspection.ensemble, 3, |it| it.nodes = 1_000_000);
+        set_metric(
+            &mut inspection.ensemble,
+            3,
+            "approximate_data_size",
+            "140000000",
+        );
+        let notes = at(&findings(&inspection), Level::Note);
+        assert!(notes[0].contains("about 236 MiB"), "{notes:?}");
+        for (limit, risks) in [("300000000", 0), ("200000000", 1)] {
+            set_metric(
+                &mut inspection.ensemble,
+                1,
+                "tree_memory_limit_bytes",
+                limit,
+            );
+            assert_eq!(obstacles(&inspection, Target::Zooid).len(), risks);
+        }
     }
 }
