@@ -59,6 +59,10 @@ impl Conn {
             }));
         }
         if burst.is_continued {
+            if !self.admit_events(batch) {
+                self.burst = Some(burst);
+                return Some(DriverAction::Wait);
+            }
             // The client's pings are not read meanwhile, so its reading keeps the session alive.
             self.touch(batch.now);
         }

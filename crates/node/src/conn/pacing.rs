@@ -75,7 +75,11 @@ impl Conn {
     #[inline]
     pub fn resume_ms(&self) -> Option<i64> {
         let delay = self.pacing.delay.as_ref()?;
-        let throttled_ms = self.pacing.throttled_until_ms;
+        // No request is handled during a burst, so the end of its throttling would not end the wait.
+        let throttled_ms = self
+            .pacing
+            .throttled_until_ms
+            .filter(|_| self.burst.is_none());
         let due_ms = throttled_ms.map_or(i64::MAX, |ms| ms.min(delay.deadline_ms));
         Some(due_ms.min(delay.next_keepalive_ms))
     }
@@ -151,6 +155,16 @@ impl Conn {
             || code == OpCode::Ping.code()
             || self.has_reply_turn
             || self.acquire_read_permit(expected, batch)
+    }
+
+    /// Whether a further slice of a burst may be sent now. It needs a permit like a slice of reads, or
+    /// other clients would wait for one slice of every watcher.
+    pub(super) fn admit_events(&mut self, batch: &mut ReceiveContext<'_>) -> bool {
+        let is_admitted = self.acquire_read_permit(READ_SLICE, batch);
+        if is_admitted {
+            self.end_delay(batch.now);
+        }
+        is_admitted
     }
 
     fn acquire_read_permit(&mut self, expected: Cost, batch: &mut ReceiveContext<'_>) -> bool {

@@ -8,7 +8,7 @@ use zooid_node::cost::{Cost, RateLimit};
 use zooid_node::{
     ClockReading, Conn, ConnHandle, ConnWaker, DriverAction, ServerCore, ServerState, Settings,
 };
-use zooid_proto::client::{GetChildrenRequest, xid};
+use zooid_proto::client::{AddWatchRequest, GetChildrenRequest, MultiOp, MultiRequest, xid};
 use zooid_proto::ops::Request;
 use zooid_tree::Tree;
 
@@ -324,4 +324,29 @@ fn a_throttled_request_keeps_its_session_and_waits_for_one_timeout_at_most() {
     assert!(matches!(driver.step(), FlowAction::AwaitTurn));
     driver.limit(&[]);
     assert!(matches!(driver.step(), FlowAction::AwaitInput));
+}
+
+#[test]
+fn a_long_burst_of_events_takes_turns_with_reads() {
+    let mut driver = Driver::scheduled();
+    let link = driver.flow.conn().link().clone();
+    driver.shared.links.write().insert(link.id, link);
+    let (path, mode) = (Some("/".into()), 1);
+    driver.pipeline(1, &Request::AddWatch(AddWatchRequest { path, mode }));
+    let Request::Create(op) = create(&format!("/{:0500}", 0), b"", 2) else {
+        unreachable!()
+    };
+    let ops = vec![MultiOp::Create(op); 1000];
+    driver.pipeline(1, &Request::Multi(MultiRequest { ops }));
+    driver.drain();
+    let (mut turns, mut bytes) = (0, 0);
+    for _ in 0..30 {
+        turns += usize::from(matches!(driver.step(), FlowAction::AwaitTurn));
+        bytes += driver.output.len();
+    }
+    assert!(
+        turns >= 5 && bytes > 2 * 500 * 1000,
+        "{turns} turns, {bytes} bytes"
+    );
+    assert_eq!(driver.flow.timeout_ms(), None);
 }
