@@ -48,51 +48,104 @@ pub fn purge_before(
     dirs: &DataDirs,
     retain: usize,
     needed: Option<i64>,
-    mut is_good: impl FnMut(&ZxidFile) -> bool,
+    is_good: impl FnMut(&ZxidFile) -> bool,
 ) -> Result<PurgeResult, StoreError> {
-    let snapshots = dirs.snapshots(files)?;
-    let mut purged = PurgeResult::default();
-    let mut good = 0;
-    for snapshot in &snapshots {
-        if good == retain.max(MIN_RETAIN) {
-            break;
-        }
-        if is_good(snapshot) {
-            purged.oldest_kept = Some(snapshot.zxid);
-            good += 1;
-        } else {
-            purged.bad.push(snapshot.path.clone());
-        }
-    }
-    let Some(oldest) = purged.oldest_kept else {
-        return Ok(purged);
-    };
-    // Retain the last log that starts at or before the snapshot: it may hold later transactions.
-    let logs = dirs.logs(files)?;
-    let from = needed.map_or(oldest, |needed| needed.min(oldest));
-    let first_log = logs
-        .iter()
-        .rev()
-        .find(|log| log.zxid <= from)
-        .map_or(0, |log| log.zxid);
-    let old_logs = logs.iter().filter(|log| log.zxid < first_log);
-    let old_snapshots = snapshots
-        .iter()
-        .rev()
-        .filter(|snapshot| snapshot.zxid < oldest);
-    // Remove snapshots before logs, so that an interrupted purge leaves no snapshot whose logs are
-    // gone. Logs are removed oldest first, so that it leaves no gap either.
-    for old in old_snapshots.chain(old_logs) {
-        files.remove(&old.path).on("remove", &old.path)?;
-        purged.removed.push(old.path.clone());
-        purged.bytes += old.len;
-    }
-    if !purged.removed.is_empty() {
-        for dir in [dirs.log_dir(), dirs.snap_dir()] {
-            files.sync_dir(&dir).on("sync directory", &dir)?;
+    Retention::new(retain.max(MIN_RETAIN), needed).purge(files, dirs, is_good)
+}
+
+/// What a purge keeps. Unlike [`purge`], it can keep as little as one snapshot.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Retention {
+    snapshots: usize,
+    needed: Option<i64>,
+    /// See [`Retention::with_covered_logs`].
+    covered: Option<(i64, i64)>,
+}
+
+impl Retention {
+    /// Keeps this many valid `snapshots`, their logs, and the logs from zxid `needed` onwards.
+    pub fn new(snapshots: usize, needed: Option<i64>) -> Retention {
+        Retention {
+            snapshots,
+            needed,
+            covered: None,
         }
     }
-    Ok(purged)
+
+    /// States that the snapshot at `snapshot_zxid` contains all of the logs that are named up to
+    /// `log_zxid`. File names alone cannot show that for the last of them.
+    pub fn with_covered_logs(mut self, snapshot_zxid: i64, log_zxid: i64) -> Retention {
+        self.covered = Some((snapshot_zxid, log_zxid));
+        self
+    }
+
+    /// Whether a purge would remove any of these files, if all snapshots are valid.
+    pub fn removes_any(&self, snapshots: &[ZxidFile], logs: &[ZxidFile]) -> bool {
+        let oldest = snapshots.iter().take(self.snapshots).next_back();
+        oldest.is_some_and(|oldest| !self.expired(oldest.zxid, snapshots, logs).is_empty())
+    }
+
+    /// Removes the files that are not kept. See [`purge`] for `is_good`.
+    pub fn purge(
+        &self,
+        files: &dyn FileSystem,
+        dirs: &DataDirs,
+        mut is_good: impl FnMut(&ZxidFile) -> bool,
+    ) -> Result<PurgeResult, StoreError> {
+        let snapshots = dirs.snapshots(files)?;
+        let mut purged = PurgeResult::default();
+        let mut good = 0;
+        for snapshot in &snapshots {
+            if good == self.snapshots {
+                break;
+            }
+            if is_good(snapshot) {
+                purged.oldest_kept = Some(snapshot.zxid);
+                good += 1;
+            } else {
+                purged.bad.push(snapshot.path.clone());
+            }
+        }
+        let Some(oldest) = purged.oldest_kept else {
+            return Ok(purged);
+        };
+        for old in self.expired(oldest, &snapshots, &dirs.logs(files)?) {
+            files.remove(&old.path).on("remove", &old.path)?;
+            purged.removed.push(old.path.clone());
+            purged.bytes += old.len;
+        }
+        if !purged.removed.is_empty() {
+            for dir in [dirs.log_dir(), dirs.snap_dir()] {
+                files.sync_dir(&dir).on("sync directory", &dir)?;
+            }
+        }
+        Ok(purged)
+    }
+
+    /// Returns the files to remove if the snapshot at `oldest` stays.
+    fn expired<'a>(
+        &self,
+        oldest: i64,
+        snapshots: &'a [ZxidFile],
+        logs: &'a [ZxidFile],
+    ) -> Vec<&'a ZxidFile> {
+        // Retain the last log that starts at or before a zxid: it may hold later transactions.
+        let log_at = |zxid| {
+            logs.iter()
+                .rfind(|log| log.zxid <= zxid)
+                .map_or(0, |log| log.zxid)
+        };
+        let first_log = match self.covered {
+            Some((snapshot, log)) if snapshot <= oldest => log_at(oldest).max(log + 1),
+            _ => log_at(oldest),
+        };
+        let first_log = first_log.min(self.needed.map_or(i64::MAX, log_at));
+        let old_logs = logs.iter().filter(|log| log.zxid < first_log);
+        let old_snapshots = snapshots.iter().rev().filter(|file| file.zxid < oldest);
+        // Remove snapshots before logs, so that an interrupted purge leaves no snapshot whose logs are
+        // gone. Logs are removed oldest first, so that it leaves no gap either.
+        old_snapshots.chain(old_logs).collect()
+    }
 }
 
 /// Reads an entire snapshot and verifies its seals.

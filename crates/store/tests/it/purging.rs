@@ -4,7 +4,7 @@ use crate::model::{edit, load, start};
 use std::collections::BTreeSet;
 use std::path::Path;
 use zooid_store::files::FileSystem;
-use zooid_store::purge::{purge, purge_before, verify};
+use zooid_store::purge::{Retention, purge, purge_before, verify};
 
 fn names(files: &zooid_store::mem::MemFileSystem) -> BTreeSet<String> {
     let names = files.list(Path::new("/data/version-2")).unwrap();
@@ -54,6 +54,41 @@ fn logs_are_retained_for_a_lagging_reader() {
             .map(|log| log.zxid)
             .collect();
         assert_eq!(left, all[first..], "{needed:#x}");
+    }
+}
+
+#[test]
+fn one_snapshot_keeps_only_the_logs_that_may_follow_it() {
+    let one = |needed| Retention::new(1, needed);
+    // The retention, the snapshot that is damaged, and the oldest snapshot and log that remain.
+    for (retention, damaged, oldest) in [
+        (one(None), None, (0x89, 0x6c)),
+        (one(None).with_covered_logs(0x89, 0x6c), None, (0x89, 0x8b)),
+        (
+            one(None).with_covered_logs(0x89, 0x6c),
+            Some(0x89),
+            (0x6a, 0x49),
+        ),
+        (
+            one(Some(0x70)).with_covered_logs(0x89, 0x6c),
+            None,
+            (0x89, 0x6c),
+        ),
+        (one(Some(0x30)), None, (0x89, 0x2c)),
+    ] {
+        let (files, dirs) = load("rolled-logs");
+        let list = || (dirs.snapshots(&files).unwrap(), dirs.logs(&files).unwrap());
+        assert!(retention.removes_any(&list().0, &list().1));
+        retention
+            .purge(&files, &dirs, |file| Some(file.zxid) != damaged)
+            .unwrap();
+        let (snapshots, logs) = list();
+        assert_eq!(
+            (snapshots.last().unwrap().zxid, logs[0].zxid),
+            oldest,
+            "{retention:?}"
+        );
+        assert_eq!(retention.removes_any(&snapshots, &logs), damaged.is_some());
     }
 }
 
