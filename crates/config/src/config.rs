@@ -204,6 +204,15 @@ impl Config {
         Some(Duration::from_millis(exact.unwrap_or(hours * HOUR_MS)))
     }
 
+    /// Whether `autopurge.snapRetainCount` is set, even to its default. If not, a nearly full disk
+    /// retains fewer snapshots.
+    pub fn has_snap_retain_count(&self) -> bool {
+        let spec = Key::SnapRetainCount.spec();
+        let entries = crate::properties::parse_text(&self.initial_text).unwrap_or_default();
+        spec.default.parse() != Ok(self.purge.retain)
+            || entries.iter().any(|entry| entry.key == spec.name)
+    }
+
     /// Returns a system property, and for a hidden password its real value.
     fn property(&self, name: &str) -> Option<&str> {
         let shown = self.properties.get(name)?;

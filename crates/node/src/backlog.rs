@@ -123,7 +123,8 @@ impl LogBacklog {
         self.state.lock().replayed
     }
 
-    pub(crate) fn is_snapshot_in_progress(&self) -> bool {
+    /// Whether a snapshot is being written.
+    pub fn is_snapshot_in_progress(&self) -> bool {
         self.state.lock().snapshots_in_progress > 0
     }
 

@@ -6,6 +6,7 @@
 //! other operation runs on its own. Operations complete in the order in which they were queued.
 
 mod preserve;
+mod reclaim;
 mod repair;
 
 use crate::append::LogAppend;

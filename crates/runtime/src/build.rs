@@ -15,6 +15,7 @@ use crate::net::handshakes::TlsHandshakeTracker;
 use crate::net::listen::BoundPort;
 use crate::net::room::MemoryBudget;
 use crate::open::{OpenedStorage, StartupContext, config_files, snapshot_format};
+use crate::reclaim::SpaceReclaimer;
 use crate::snapshots::Snapshotter;
 use crate::state::SnapshotTransferMetrics;
 use crate::state::{MemberState, Server};
@@ -324,6 +325,8 @@ impl CoreDependencies<'_> {
             ..
         } = self.setup;
         let (files, dirs, shared) = (files.clone(), dirs.clone(), self.shared.clone());
+        let reclaimer =
+            SpaceReclaimer::new(config, dirs.clone(), self.snapshots.clone(), member.clone());
         let slow_sync_ms = u64::try_from(config.log.fsync_warning_threshold_ms).unwrap_or(0);
         let parts = disk::DiskThreadContext {
             disk: Disk::new(files, dirs, shared, self.log(), snapshot_format(config)),
@@ -333,7 +336,7 @@ impl CoreDependencies<'_> {
             stats: self.stats.clone(),
             write_config,
         };
-        DiskThread::start_for(parts, self.core.clone(), member)
+        DiskThread::start_for(parts, self.core.clone(), member, Some(reclaimer))
     }
 
     fn log(&self) -> Log {

@@ -4,12 +4,13 @@
 #[doc(hidden)]
 pub use crate::compat::disk::*;
 use crate::inbox::{CoreInput, MemberInput};
+use crate::reclaim::SpaceReclaimer;
 use crate::scrub::Scrubber;
 use crate::snapshots::Snapshotter;
 use std::collections::VecDeque;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::mpsc::{Receiver, Sender, channel};
+use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, channel};
 use std::thread::{JoinHandle, Thread};
 use std::time::{Duration, Instant};
 use tokio::sync::mpsc::UnboundedSender;
@@ -138,7 +139,7 @@ impl DiskThread {
         parts: DiskThreadContext,
         core: UnboundedSender<CoreInput>,
     ) -> std::io::Result<DiskThread> {
-        DiskThread::start_for(parts, core, None)
+        DiskThread::start_for(parts, core, None, None)
     }
 
     /// Like [`DiskThread::start`]. A `member` is told when a repair has shortened its log.
@@ -146,7 +147,11 @@ impl DiskThread {
         parts: DiskThreadContext,
         core: UnboundedSender<CoreInput>,
         member: Option<UnboundedSender<MemberInput>>,
+        mut reclaimer: Option<SpaceReclaimer>,
     ) -> std::io::Result<DiskThread> {
+        if let Some(reclaimer) = &mut reclaimer {
+            reclaimer.publish_initial_level(&parts.disk);
+        }
         let (jobs, inbox) = channel();
         let repairs = jobs.clone();
         let scrubber = Scrubber::start(
@@ -170,6 +175,7 @@ impl DiskThread {
                     flushing: None,
                     written_count: 0,
                     member,
+                    reclaimer,
                     record_thread,
                     is_repair_due: false,
                     next_repair: Instant::now(),
@@ -258,6 +264,7 @@ struct Worker {
     /// Transactions written since the start.
     written_count: u64,
     member: Option<UnboundedSender<MemberInput>>,
+    reclaimer: Option<SpaceReclaimer>,
     record_thread: Thread,
     is_repair_due: bool,
     /// The earliest time of the next repair.
@@ -267,9 +274,14 @@ struct Worker {
 
 impl Worker {
     fn run(&mut self, inbox: &Receiver<Job>) -> Result<(), StoreError> {
-        while let Ok(job) = inbox.recv() {
-            self.take(job);
+        while self.wait(inbox) {
             loop {
+                if self.flushing.is_none()
+                    && !self.is_closing
+                    && let Some(reclaimer) = &mut self.reclaimer
+                {
+                    reclaimer.poll(&mut self.parts.disk, Instant::now())?;
+                }
                 // Jobs that arrived during the last step join the next batch. A repair needs an empty
                 // queue, which a busy server would otherwise never have.
                 while !self.is_repair_due
@@ -289,6 +301,7 @@ impl Worker {
                 self.repair()?;
             }
         }
+        self.finish_purge();
         if self.is_closing
             && let Err(error) = self.parts.disk.close()
         {
@@ -297,7 +310,23 @@ impl Worker {
         Ok(())
     }
 
+    /// Waits for a job, or for the next check of disk space. Returns `false` once the channel is closed.
+    fn wait(&mut self, inbox: &Receiver<Job>) -> bool {
+        let reclaimer = self.reclaimer.as_ref().filter(|_| !self.is_closing);
+        let timeout = reclaimer.map_or(Duration::MAX, |reclaimer| {
+            reclaimer.next_check() - Instant::now()
+        });
+        inbox.recv_timeout(timeout).map(|job| self.take(job)) != Err(RecvTimeoutError::Disconnected)
+    }
+
+    fn finish_purge(&mut self) {
+        if let Some(reclaimer) = &mut self.reclaimer {
+            reclaimer.finish_purge();
+        }
+    }
+
     fn repair(&mut self) -> Result<(), StoreError> {
+        self.finish_purge();
         let start = Instant::now();
         if let (Some(zxid), Some(member)) = (self.parts.disk.repair_files()?, &self.member) {
             let _ = member.send(MemberInput::LogStartsAt(zxid));
@@ -319,6 +348,14 @@ impl Worker {
             self.parts.stats.queue_ms.add_many(waited, count);
             self.waiting.push_back((queued, count));
         }
+        if let DiskJobKind::Job(DiskJob { op, .. }, _) | DiskJobKind::Op(_, op, _) = &work
+            && matches!(
+                op,
+                DiskOp::Truncate { .. } | DiskOp::InstallSnapshot { .. } | DiskOp::Keep { .. }
+            )
+        {
+            self.finish_purge();
+        }
         match work {
             DiskJobKind::Appends(appends) => {
                 for append in appends {
@@ -339,7 +376,13 @@ impl Worker {
     }
 
     fn start_snapshot(&self) {
-        if self.parts.shared.is_running() {
+        if self
+            .reclaimer
+            .as_ref()
+            .is_some_and(SpaceReclaimer::forbids_snapshot)
+        {
+            tracing::warn!("skipping a snapshot because the disk has no room for it");
+        } else if self.parts.shared.is_running() {
             self.parts.snapshots.start_in_background();
         }
     }

@@ -51,6 +51,7 @@ pub mod owners;
 pub mod platform;
 mod priority;
 pub mod purge;
+mod reclaim;
 pub mod run;
 mod scrub;
 pub mod security;

@@ -11,7 +11,7 @@ use crate::error::StartError;
 use crate::net::wire::Filters;
 use crate::security::TlsContexts;
 use crate::snapshots::Snapshotter;
-use crate::{logins, purge, space};
+use crate::{logins, purge, reclaim, space};
 use std::hash::{BuildHasher, RandomState};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -111,6 +111,7 @@ pub async fn open(setup: &StartupContext) -> Result<OpenedStorage, StartError> {
         }
     } else if recovered.log.entries > 0
         && config.ensemble.is_none()
+        && fits_snapshot(dirs, &shared)
         && (config.has_snap_count()
             || shared.backlog.justifies_startup_snapshot()
             || shared.backlog.is_snapshot_old(setup.clock.now().wall_ms))
@@ -126,6 +127,12 @@ pub async fn open(setup: &StartupContext) -> Result<OpenedStorage, StartError> {
         tail: opened.tail,
         has_lost_data: opened.has_lost_data,
     })
+}
+
+/// Whether an uncompressed snapshot leaves room for the log, which is written at the same time.
+fn fits_snapshot(dirs: &DataDirs, shared: &ServerState) -> bool {
+    let wanted = reclaim::node_bytes(&shared.tree.read()) + space::FULL_BYTES;
+    !space::writable_bytes(&dirs.snap_dir()).is_ok_and(|free| free < wanted)
 }
 
 /// Checks that a server could use the files in this configuration, without starting it.

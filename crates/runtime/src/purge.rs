@@ -4,6 +4,7 @@
 pub use crate::compat::purge::*;
 use crate::inbox::MemberInput;
 use crate::snapshots::Snapshotter;
+use std::ops::RangeInclusive;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::mpsc::UnboundedSender;
@@ -21,6 +22,38 @@ pub const LOG_CHECK_INTERVAL: Duration = Duration::from_secs(30);
 pub fn interval(config: &Config) -> Option<Duration> {
     let default = (!config.purge.interval_is_set).then_some(DEFAULT_INTERVAL);
     config.purge_interval().or(default)
+}
+
+/// Returns how many snapshots a nearly full disk may be left with, or `None` if purging is disabled.
+pub(crate) fn retain_range(config: &Config) -> Option<RangeInclusive<usize>> {
+    let max = (config.purge.retain as usize).max(purge::MIN_RETAIN);
+    let min = if config.has_snap_retain_count() {
+        max
+    } else {
+        1
+    };
+    interval(config).map(|_| min..=max)
+}
+
+/// Purges because space is low, and logs the lost history. If anything was removed, returns the
+/// zxid of the oldest remaining snapshot.
+pub(crate) fn for_space(
+    files: &dyn FileSystem,
+    dirs: &DataDirs,
+    retention: purge::Retention,
+    is_good: impl FnMut(&ZxidFile) -> bool,
+) -> Option<i64> {
+    let purged = retention
+        .purge(files, dirs, is_good)
+        .inspect_err(|error| tracing::warn!(%error, "cannot purge old snapshots and logs"))
+        .ok()?;
+    let oldest = purged.oldest_kept.filter(|_| !purged.removed.is_empty())?;
+    tracing::warn!(
+        removed = purged.removed.len(),
+        history_from = format_args!("0x{oldest:x}"),
+        "purged old snapshots and logs early to free disk space"
+    );
+    Some(oldest)
 }
 
 /// Purges now and at every `interval` until shutdown. After each purge, notifies a member of where
@@ -48,7 +81,7 @@ pub async fn run(
     }
 }
 
-fn log_start(dirs: &DataDirs, files: &dyn FileSystem) -> Option<i64> {
+pub(crate) fn log_start(dirs: &DataDirs, files: &dyn FileSystem) -> Option<i64> {
     let logs = dirs.logs(files).ok()?;
     logs.iter().map(|log| log.zxid).min()
 }
@@ -107,6 +140,27 @@ pub async fn once(
 mod tests {
     use super::*;
     use zooid_store::OsFileSystem;
+
+    #[test]
+    fn only_explicit_settings_limit_a_purge_for_space() {
+        for (line, expected) in [
+            ("", Some(1..=3)),
+            ("autopurge.purgeInterval=24", Some(1..=3)),
+            ("autopurge.purgeInterval=0", None),
+            ("autopurge.snapRetainCount=3", Some(3..=3)),
+            ("autopurge.snapRetainCount=10", Some(10..=10)),
+        ] {
+            let sources = zooid_config::ConfigSources {
+                text: Some(format!("dataDir=/data\nclientPort=2181\n{line}").into()),
+                ..Default::default()
+            };
+            assert_eq!(
+                retain_range(&Config::load(sources).unwrap().config),
+                expected,
+                "{line}"
+            );
+        }
+    }
 
     #[tokio::test]
     async fn a_member_is_notified_of_externally_removed_logs() {

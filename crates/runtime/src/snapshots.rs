@@ -33,6 +33,8 @@ pub struct Snapshotter {
     /// Whether the last-zxid section is written.
     last_zxid_section: bool,
     running: AtomicBool,
+    /// Set while disk space is low: snapshots are not paced.
+    is_urgent: AtomicBool,
     /// Snapshots written by this process: they are known to be good.
     written: Mutex<Vec<ZxidFile>>,
     /// How long each one took, ms.
@@ -55,6 +57,7 @@ impl Snapshotter {
             compression,
             last_zxid_section,
             running: AtomicBool::new(false),
+            is_urgent: AtomicBool::new(false),
             written: Mutex::default(),
             time_ms: Summary::default(),
         }
@@ -66,6 +69,15 @@ impl Snapshotter {
             .lock()
             .iter()
             .any(|known| known.path == file.path && known.len == file.len)
+    }
+
+    /// The number of snapshots that this process has completed.
+    pub(crate) fn written_count(&self) -> usize {
+        self.written.lock().len()
+    }
+
+    pub(crate) fn set_urgent(&self, is_urgent: bool) {
+        self.is_urgent.store(is_urgent, Ordering::Relaxed);
     }
 
     /// Records a snapshot that the log thread has written.
@@ -164,6 +176,7 @@ impl Snapshotter {
                 return Ok(());
             }
             match pacer.after_step(backlog.logged_bytes(), start, Instant::now()) {
+                _ if self.is_urgent.load(Ordering::Relaxed) => {}
                 // Let requests run first, even with fewer CPUs than threads.
                 Pace::FullSpeed => std::thread::yield_now(),
                 Pace::Burst => {}

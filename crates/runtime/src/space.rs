@@ -30,6 +30,9 @@ pub const RESERVE_BYTES: u64 = 8 << 20;
 /// The reserve is allocated only if this multiple of its size is free.
 const RESERVE_FREE_FACTOR: u64 = 4;
 
+/// ext4 withholds up to this much free space even from root.
+const METADATA_RESERVE_BYTES: u64 = 16 << 20;
+
 /// The reserve's file name. It is next to the lock file, where Java reads no files.
 pub const RESERVE_FILE: &str = "zooid.reserve";
 
@@ -68,6 +71,27 @@ pub fn free(path: &Path) -> io::Result<FreeSpace> {
     Ok(FreeSpace {
         bytes: if counted { bytes } else { u64::MAX },
         files: (stat.f_files > 0).then_some(stat.f_favail),
+    })
+}
+
+/// Returns how many bytes this process can write to `dir`.
+///
+/// A file system with reserved blocks reports none while root can still write, so a write probe
+/// decides whether they count.
+pub(crate) fn writable_bytes(dir: &Path) -> io::Result<u64> {
+    let bytes = free(dir)?.bytes;
+    if bytes > 0 {
+        return Ok(bytes);
+    }
+    let stat = statvfs(dir)?;
+    let reserved = stat
+        .f_bfree
+        .saturating_mul(stat.f_frsize)
+        .saturating_sub(METADATA_RESERVE_BYTES);
+    Ok(if reserved > 0 && try_to_write(dir).is_ok() {
+        reserved
+    } else {
+        0
     })
 }
 

@@ -3,7 +3,7 @@
 
 use super::metrics::BackupMetrics;
 use crate::state::Server;
-use crate::{purge, space};
+use crate::{purge, reclaim, space};
 use parking_lot::Mutex;
 use std::os::unix::fs::MetadataExt;
 use std::sync::Arc;
@@ -103,8 +103,9 @@ impl LogRetentionHold {
         };
         let set = self.server.config.backup.as_ref();
         let set = set.and_then(|config| config.max_log_bytes);
+        let headroom = self.server.shared.backlog.snapshot_bytes() + reclaim::AMPLE_BYTES;
         let Some(needed) = first_within_limit(&logs, stored, |unarchived_bytes| {
-            limit(set, unarchived_bytes, free.bytes)
+            limit(set, unarchived_bytes, free.bytes, headroom)
         }) else {
             return;
         };
@@ -195,9 +196,14 @@ fn first_within_limit(
 }
 
 /// Returns the limit on unarchived log, given its current size and the `free` space.
-fn limit(set: Option<u64>, unarchived_bytes: u64, free: u64) -> u64 {
+fn limit(set: Option<u64>, unarchived_bytes: u64, free: u64, headroom: u64) -> u64 {
     let all = unarchived_bytes.saturating_add(free);
-    let max = set.unwrap_or_else(|| DEFAULT_MAX_BYTES.min(all / FREE_SPACE_DIVISOR));
+    let share = all / FREE_SPACE_DIVISOR;
+    let max = match set {
+        None => DEFAULT_MAX_BYTES.min(share),
+        // A backup outage must not raise the capacity alarm, so a high setting leaves `headroom`.
+        Some(set) => set.min(all.saturating_sub(headroom).max(share)),
+    };
     // This cap overrides the setting, because a full disk stops the server.
     max.min(all.saturating_sub(space::LOW_BYTES))
 }
@@ -244,6 +250,9 @@ mod tests {
 
     #[test]
     fn the_limit_leaves_free_disk_space() {
+        assert_eq!(limit(Some(9 << 30), 0, 8 << 30, 2 << 30), 6 << 30);
+        assert_eq!(limit(Some(9 << 30), 0, 2 << 30, 2 << 30), 512 * MB);
+        let limit = |set, unarchived, free| limit(set, unarchived, free, 0);
         assert_eq!(limit(None, 0, 1 << 40), 4 << 30);
         assert_eq!(limit(None, 1000 * MB, 3000 * MB), 1000 * MB);
         assert_eq!(limit(Some(9 << 30), 0, 1 << 40), 9 << 30);
