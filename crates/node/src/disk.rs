@@ -562,7 +562,7 @@ impl Disk {
 }
 
 /// Writes a snapshot without pausing.
-pub(crate) fn write_snapshot(
+pub fn write_snapshot(
     files: &Arc<dyn FileSystem>,
     dirs: &DataDirs,
     shared: &ServerState,

@@ -5,6 +5,7 @@
 
 pub mod backup;
 pub mod bootstrap;
+pub mod compact;
 pub mod container;
 pub mod data_dir;
 pub mod endpoint;

@@ -24,6 +24,7 @@ use zooid_node::startup::{self, OpenedData, Redundancy, StartupError, StartupOpt
 use zooid_proto::members::Role;
 use zooid_store::layout::DirLocks;
 use zooid_store::log::MAX_UNSYNCED;
+use zooid_store::purge::{Retention, verify};
 use zooid_store::recover::{Progress, RecoverOptions, RecoveryBase};
 use zooid_store::{DataDirs, FileSystem, StoreError, epochs};
 
@@ -350,14 +351,27 @@ async fn ensure_free_space(setup: &StartupContext) -> Result<(), StartError> {
         ..
     } = setup;
     dirs.remove_unfinished(&**files)?;
-    if space::explain_full(dirs).is_some() && purge::interval(config).is_some() {
+    if space::explain_full(dirs).is_some()
+        && let Some(retain) = purge::retain_range(config)
+    {
         // A refused start must purge nothing.
         let options = startup_options(config);
         startup::assess(&**files, dirs, &config.settings, &options, &mut |_| {})
             .and_then(|found| found.admit(&options))
             .map_err(|error| explain_refusal(error, config))?;
-        let retain = config.purge.retain as usize;
-        purge::once(files, dirs, retain, None, |_| false).await;
+        let (files, dirs) = (files.clone(), dirs.clone());
+        // The backup's progress is not known yet, so only the ordinary purge removes its logs.
+        let (max, needed) = (*retain.end(), config.backup.as_ref().map(|_| 0));
+        let purging = tokio::task::spawn_blocking(move || {
+            for count in retain
+                .rev()
+                .take_while(|_| space::explain_full(&dirs).is_some())
+            {
+                let retention = Retention::new(count, needed.filter(|_| count < max));
+                purge::for_space(&*files, &dirs, retention, |file| verify(&*files, file));
+            }
+        });
+        purging.await.map_err(std::io::Error::other)?;
     }
     match space::explain_full(dirs) {
         None => Ok(()),

@@ -56,6 +56,19 @@ pub(crate) fn for_space(
     Some(oldest)
 }
 
+/// Returns the command that compacts this server's data, for messages.
+pub(crate) fn compact_command(config: &Config) -> String {
+    let target = match &config.file {
+        Some(file) => format!("--config {}", file.display()),
+        None => format!(
+            "{} {}",
+            config.data_log_dir.display(),
+            config.data_dir.display()
+        ),
+    };
+    format!("zooid purge {target} --compact DIR")
+}
+
 /// Purges now and at every `interval` until shutdown. After each purge, notifies a member of where
 /// its log starts.
 pub async fn run(

@@ -52,6 +52,7 @@ pub(crate) struct SpaceReclaimer {
     member: Option<UnboundedSender<MemberInput>>,
     /// See [`purge::retain_range`].
     retain: Option<RangeInclusive<usize>>,
+    compact_remedy: String,
     has_one_volume: bool,
     /// The last measurement.
     usage: Option<Usage>,
@@ -86,6 +87,10 @@ impl SpaceReclaimer {
         let (shared, now) = (snapshots.shared.clone(), Instant::now());
         SpaceReclaimer {
             retain: purge::retain_range(config),
+            compact_remedy: format!(
+                "add space, or stop the server and run `{}`",
+                purge::compact_command(config)
+            ),
             has_one_volume: volumes::are_shared(&dirs),
             usage: None,
             next_check: now,
@@ -345,11 +350,9 @@ impl SpaceReclaimer {
         }
     }
 
-    fn remedy(&self, usage: &Usage) -> &'static str {
+    fn remedy(&self, usage: &Usage) -> &str {
         match &self.retain {
-            _ if !usage.fits_snapshot() => {
-                "add space, or stop the server and run `zooid purge --config FILE --compact DIR`"
-            }
+            _ if !usage.fits_snapshot() => &self.compact_remedy,
             None => "add space, run `zooid purge`, or remove autopurge.purgeInterval=0",
             Some(retain) if *retain.start() > 1 => {
                 "add space, delete nodes, or remove autopurge.snapRetainCount"

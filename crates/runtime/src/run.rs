@@ -17,6 +17,7 @@ use crate::net::listen::BoundPort;
 use crate::net::wire::Filters;
 use crate::open::{self, StartupContext, directories, open};
 use crate::owners;
+use crate::purge;
 use crate::security::leave_no_core_dumps;
 use crate::space;
 use crate::state::Server;
@@ -84,8 +85,9 @@ async fn serve_audited<A: Future>(
     clock: Clock,
     audit: Option<Arc<AuditLog>>,
 ) -> Result<(), StartError> {
+    let compact_command = purge::compact_command(&config);
     let security = open::preflight(&config, &OsFileSystem);
-    let security = security.map_err(|error| explain(error, &dirs))?;
+    let security = security.map_err(|error| explain(error, &dirs, &compact_command))?;
     let setup = StartupContext {
         config,
         security,
@@ -118,13 +120,19 @@ async fn serve_audited<A: Future>(
         }
         run(built, stop, application).await
     };
-    ended.await.map_err(|error| explain(error, &dirs))
+    ended
+        .await
+        .map_err(|error| explain(error, &dirs, &compact_command))
 }
 
 /// Adds the cause to an error that comes from a full disk.
-fn explain(error: StartError, dirs: &DataDirs) -> StartError {
-    let error = space::explained(error, dirs);
-    if let StartError::DiskFull { .. } = &error {
+fn explain(error: StartError, dirs: &DataDirs, compact_command: &str) -> StartError {
+    let mut error = space::explained(error, dirs);
+    if let StartError::DiskFull { why, .. } = &mut error {
+        *why += &format!(
+            ". To keep only the current data, run `{compact_command}`, where DIR is on another disk with room for \
+             one snapshot"
+        );
         // The next start may need this space in order to purge.
         space::release_reserve(dirs);
     }

@@ -273,7 +273,11 @@ impl FileSystem for OsFileSystem {
             Err(fs::TryLockError::Error(error)) => return Err(error.into()),
         }
         file.set_len(0)?;
-        file.write_all(format!("{}\n", std::process::id()).as_bytes())?;
+        match file.write_all(format!("{}\n", std::process::id()).as_bytes()) {
+            // The ID only improves a message, and the lock is needed to free the space.
+            Err(error) if error.kind() == io::ErrorKind::StorageFull => {}
+            written => written?,
+        }
         Ok(Box::new(OsLock { _file: file }))
     }
 }

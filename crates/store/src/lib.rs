@@ -20,6 +20,7 @@
 //! never with a length declared in a file.
 
 mod atomic_file;
+pub mod compact;
 mod compat;
 pub mod cut_entries;
 mod durable;

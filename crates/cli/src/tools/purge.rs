@@ -7,14 +7,14 @@ use std::process::ExitCode;
 
 use anyhow::bail;
 use clap::Args;
-use zooid_config::examine;
+use zooid_config::{ConfigSources, examine};
 use zooid_server::{StartError, claim};
 use zooid_store::layout::DirLocks;
 use zooid_store::{DataDirs, FileSystem, OsFileSystem, StoreError, purge};
 
 use super::stdout;
-use crate::output::print_error;
-use crate::server_config::Properties;
+use crate::output::{print_error, printed};
+use crate::server_config::{self, Properties};
 use zooid_inspect::format::{MEDIUM, time};
 
 /// Delete old snapshots and logs (zkCleanup.sh).
@@ -26,7 +26,8 @@ use zooid_inspect::format::{MEDIUM, time};
 #[command(after_help = "\
 Examples:
   zooid purge --config /etc/zookeeper/zoo.cfg -n 3
-  zooid purge /var/lib/zookeeper -n 5")]
+  zooid purge /var/lib/zookeeper -n 5
+  zooid purge --config /etc/zookeeper/zoo.cfg --compact /var/tmp")]
 pub(crate) struct PurgeArgs {
     /// Transaction log directory (dataLogDir).
     #[arg(required_unless_present = "config", conflicts_with = "config")]
@@ -37,13 +38,22 @@ pub(crate) struct PurgeArgs {
     #[arg(short, long, value_name = "FILE")]
     config: Option<PathBuf>,
     /// Number of snapshots to retain, at least 3.
-    #[arg(short = 'n', value_name = "COUNT", value_parser = clap::value_parser!(u32).range(3..))]
-    count: u32,
+    #[arg(short = 'n', value_name = "COUNT", value_parser = clap::value_parser!(u32).range(3..), required_unless_present = "compact")]
+    count: Option<u32>,
+    /// Replace all snapshots and logs of a stopped server with one new snapshot.
+    ///
+    /// This works on a full disk: the snapshot waits in DIR, on another disk, while the old files are removed. If the
+    /// command is interrupted, keep DIR and run it again.
+    #[arg(long, value_name = "DIR", conflicts_with = "count")]
+    compact: Option<PathBuf>,
     #[command(flatten)]
     properties: Properties,
 }
 
 pub(super) fn run(args: PurgeArgs) -> anyhow::Result<ExitCode> {
+    let Some(count) = args.count else {
+        return compact(args);
+    };
     let dirs = match (args.config, args.log_dir) {
         (Some(file), _) => {
             let (sources, _) = args.properties.sources(Some(file));
@@ -73,7 +83,7 @@ pub(super) fn run(args: PurgeArgs) -> anyhow::Result<ExitCode> {
         }
     }
     let is_good = |file: &_| purge::verify(&OsFileSystem, file);
-    let purged = purge::purge(&OsFileSystem, &dirs, args.count as usize, is_good)?;
+    let purged = purge::purge(&OsFileSystem, &dirs, count as usize, is_good)?;
     let mut out = stdout();
     for path in &purged.removed {
         let seconds = modified.get(path).copied().unwrap_or(0);
@@ -94,6 +104,23 @@ pub(super) fn run(args: PurgeArgs) -> anyhow::Result<ExitCode> {
         ));
     }
     Ok(ExitCode::SUCCESS)
+}
+
+fn compact(args: PurgeArgs) -> anyhow::Result<ExitCode> {
+    let scratch = args.compact.expect("either -n or --compact is required");
+    let sources = ConfigSources {
+        data_dir: args.data_dir.or(args.log_dir.clone()),
+        ..args.properties.sources(args.config).0
+    };
+    let mut config = server_config::load(sources)?.config;
+    config.data_log_dir = args.log_dir.unwrap_or(config.data_log_dir);
+    let snapshot = zooid_ops::compact::compact(&config, &scratch)?;
+    let report = format!(
+        "Compacted into {} ({} bytes). Start the server.\n",
+        snapshot.path.display(),
+        snapshot.len
+    );
+    Ok(printed(&report, ExitCode::SUCCESS))
 }
 
 /// Locks the directories so that no server starts during the purge. A running server needs none of the purged files.

@@ -13,6 +13,7 @@ use std::path::PathBuf;
 use zooid_config::Settings;
 use zooid_proto::provenance::{Provenance, RecoveryCause};
 use zooid_proto::zxid;
+use zooid_store::compact::PendingCompaction;
 use zooid_store::epochs::{self, Epochs};
 use zooid_store::error::IoContext;
 use zooid_store::layout::ZxidFile;
@@ -54,6 +55,15 @@ pub fn assess(
     options: &StartupOptions,
     progress: &mut ProgressFn<'_>,
 ) -> Result<Assessment, StartupError> {
+    if let Some(pending) = PendingCompaction::find(files, dirs)? {
+        let what = format!(
+            "has an unfinished compaction, whose snapshot is in {}: run `zooid purge --compact DIR` again with \
+             the same arguments",
+            pending.staging_dirs("DIR".as_ref()).data_dir().display()
+        );
+        let path = dirs.data_dir().to_owned();
+        return Err(StoreError::Directory { path, what }.into());
+    }
     // The record is read first, so that it is also a lower bound beside a running server.
     let stored = match options.keeps_record {
         true => record::read(files, dirs)?,

@@ -3,7 +3,7 @@
 
 use std::path::Path;
 use std::sync::Arc;
-use zooid_node::disk::{Disk, DiskStepResult, SnapshotFormat};
+use zooid_node::disk::{Disk, DiskStepResult, SnapshotFormat, write_snapshot};
 use zooid_node::log::{Log, SnapshotPolicy};
 use zooid_node::recover::Recovery;
 use zooid_node::snapshot::SnapshotTask;
@@ -11,6 +11,7 @@ use zooid_node::transfer::{IncomingSnapshot, OutgoingSnapshot};
 use zooid_node::{ClockReading, LogAppend, ServerState, Settings};
 use zooid_proto::txn::{CreateTxn, LogEntry, Txn, TxnHeader};
 use zooid_sim::disk::{Crash, Disk as Platter, FaultyFileSystem};
+use zooid_store::compact::{PendingCompaction, keep_only, staging_dirs};
 use zooid_store::layout::ZxidFile;
 use zooid_store::log::{LogOptions, LogWriter};
 use zooid_store::recover::{RecoverOptions, recover};
@@ -322,5 +323,99 @@ fn a_snapshot_of_a_replaced_state_gets_no_name() {
     assert_eq!(
         names(&load(&files, &dirs()).unwrap()),
         names(&tree("theirs", 1..=3))
+    );
+}
+
+/// Returns what each kind of crash leaves, before each operation of `change` and after the last.
+fn crashes(files: &FaultyFileSystem, change: impl FnOnce()) -> Vec<FaultyFileSystem> {
+    files.record();
+    change();
+    let mut moments = files.take_boundaries();
+    moments.push(files.disk());
+    let ways = || {
+        (0..2)
+            .map(Crash::Power)
+            .chain([Crash::Kill, Crash::PowerNothingKept])
+    };
+    let crashed = moments
+        .iter()
+        .flat_map(|moment| ways().map(|how| moment.crash(how)));
+    crashed.map(FaultyFileSystem::new).collect()
+}
+
+#[test]
+fn a_compaction_survives_two_crashes_at_any_step() {
+    let (files, scratch) = (with_data(), Path::new("/scratch"));
+    files.create_dirs(scratch).unwrap();
+    files.sync_dir(Path::new("/")).unwrap();
+    let shared = Server::start(&files).shared;
+    let expected = names(&shared.tree.read());
+    let resume = |files: &FaultyFileSystem| {
+        // A release that ignores the marker refuses the directory, or finds all of the data.
+        if let Ok(tree) = load(&FaultyFileSystem::new(files.disk()), &dirs()) {
+            assert_eq!(names(&tree), expected);
+        }
+        if let Some(pending) = PendingCompaction::find(files, &dirs()).unwrap() {
+            pending.finish(files, &dirs(), scratch).unwrap();
+            assert_eq!(dirs().logs(files).unwrap(), []);
+        }
+    };
+    let crashed = crashes(&files, || {
+        let staging = staging_dirs(scratch, 7);
+        files.create_dirs(&staging.snap_dir()).unwrap();
+        let staged =
+            write_snapshot(&(Arc::new(files.clone()) as _), &staging, &shared, FORMAT).unwrap();
+        PendingCompaction::begin(&files, &dirs(), &staged, 7).unwrap();
+        let marker = Path::new("/data/version-2/snapshot.5.zooid-compact1-0000000000000007");
+        assert!(files.stat(marker).unwrap().is_some());
+        resume(&files);
+    });
+    assert!(
+        crashed
+            .iter()
+            .any(|files| load(&FaultyFileSystem::new(files.disk()), &dirs()).is_err())
+    );
+    for files in &crashed {
+        for files in crashes(files, || resume(files)) {
+            resume(&files);
+            assert_eq!(names(&load(&files, &dirs()).unwrap()), expected);
+        }
+    }
+}
+
+#[test]
+fn a_compaction_in_place_survives_a_crash_at_any_step() {
+    let files = with_data();
+    let server = Server::start(&files);
+    let compact = || keep_only(&files, &dirs(), &snapshot(&server, &files).unwrap()).unwrap();
+    for files in crashes(&files, compact) {
+        assert_eq!(
+            names(&load(&files, &dirs()).unwrap()),
+            names(&server.shared.tree.read())
+        );
+    }
+    assert_eq!(dirs().logs(&files).unwrap(), []);
+}
+
+#[test]
+fn a_log_is_released_only_when_it_is_closed_and_covered() {
+    let files = with_data();
+    let mut server = Server::start(&files);
+    let covered = |server: &Server| {
+        server
+            .disk
+            .release_covered_logs(&dirs().logs(&files).unwrap())
+    };
+    server.log("ours", 6..=7);
+    snapshot(&server, &files).unwrap();
+    assert_eq!(covered(&server), Some((7, 4)), "log.6 is open");
+    server.log("ours", 8..=9);
+    assert_eq!(server.disk.roll_for_snapshot().unwrap(), 9);
+    assert_eq!(covered(&server), Some((7, 4)), "log.6 has later entries");
+    assert!(server.disk.needed_log_bytes() > 0);
+    snapshot(&server, &files).unwrap();
+    assert_eq!(
+        (covered(&server), server.disk.needed_log_bytes()),
+        (Some((9, 6)), 0)
     );
 }
