@@ -439,6 +439,9 @@ impl Disk {
                 .record_truncation(before, &done, zxid);
             return Ok(true);
         }
+        if !self.shared.capacity.fits_second_tree() {
+            self.shared.replace_tree(self.empty());
+        }
         // Transactions cannot be undone in memory, so the tree is rebuilt from the remaining files,
         // exactly as a restart would rebuild it.
         let mut recovery = Recovery::new(&self.shared.settings, |_| {});
@@ -484,12 +487,23 @@ impl Disk {
         zxid: i64,
         incoming: IncomingSnapshot<'static>,
     ) -> Result<(), StoreError> {
-        let nodes = incoming.nodes();
+        let bad_state = |what| StoreError::BadState { zxid, what };
         // Validate the received state before touching the tree or any file.
-        let tree = incoming
-            .finish(zxid)
-            .map_err(|what| StoreError::BadState { zxid, what })?;
-        self.preserve_replaced(&tree)?;
+        let tree = match incoming.outline(&self.shared).map_err(bad_state)? {
+            None => {
+                let tree = incoming.finish(zxid).map_err(bad_state)?;
+                self.preserve_replaced(&tree, zxid)?;
+                tree
+            }
+            Some(outline) => {
+                self.preserve_replaced(&outline, zxid)?;
+                drop(outline);
+                // No client reads the empty tree. If loading fails, the server stops with its files intact.
+                self.shared.replace_tree(self.empty());
+                incoming.finish(zxid).map_err(bad_state)?
+            }
+        };
+        let nodes = tree.len();
         // This also aborts snapshots of the old tree. Until the new snapshot is durable, a crash
         // recovers the old state, and the installation has not been reported as complete.
         self.shared.replace_tree(tree);

@@ -1,5 +1,7 @@
 //! Determines whether another server's state descends from this server's state.
 
+use parking_lot::RwLock;
+use std::hash::BuildHasher;
 use zooid_proto::records::StatPersisted;
 use zooid_tree::Tree;
 
@@ -12,7 +14,7 @@ use zooid_tree::Tree;
 ///
 /// The scan starts with our newest change, so for a server that merely lags it ends after a few
 /// nodes.
-pub(crate) fn descends_from(theirs: &Tree, ours: &Tree, committed: i64) -> bool {
+pub(crate) fn descends_from(theirs: &dyn OtherState, ours: &Tree, committed: i64) -> bool {
     let mut has_nodes = false;
     let mut common = None;
     for node in ours.by_last_change() {
@@ -30,10 +32,10 @@ pub(crate) fn descends_from(theirs: &Tree, ours: &Tree, committed: i64) -> bool 
             NodeLineage::Replaced => {}
             NodeLineage::Lost if last_change(&stat) <= committed => return false,
             // The lost change may be uncommitted. A committed creation must still be shared.
-            NodeLineage::Lost => match theirs.get(&node.path()) {
-                Some(now) if is_same_node(&now.persisted(), &stat) => {
-                    common = common.max(Some(stat.czxid))
-                }
+            NodeLineage::Lost => match theirs.compare(ours, &node.path()) {
+                Some(Difference {
+                    is_same_node: true, ..
+                }) => common = common.max(Some(stat.czxid)),
                 _ if stat.czxid <= committed => return false,
                 _ => {}
             },
@@ -50,28 +52,23 @@ enum NodeLineage {
     Lost,
 }
 
-fn find(theirs: &Tree, ours: &Tree, path: &str, stat: &StatPersisted) -> NodeLineage {
-    let newest = ours.last_processed_zxid();
-    let Some(now) = theirs.get(path).map(|node| node.persisted()) else {
+fn find(theirs: &dyn OtherState, ours: &Tree, path: &str, stat: &StatPersisted) -> NodeLineage {
+    let Some(difference) = theirs.compare(ours, path) else {
         return match is_deleted(theirs, ours, path) {
             true => NodeLineage::Replaced,
             false => NodeLineage::Lost,
         };
     };
-    if !is_same_node(&now, stat) {
-        return match now.czxid > newest {
+    if !difference.is_same_node {
+        return match difference.explains_deletes {
             true => NodeLineage::Replaced,
             false => NodeLineage::Lost,
         };
     }
-    let same_data = (now.mzxid, now.mtime, now.version) == (stat.mzxid, stat.mtime, stat.version);
-    let same_children = (now.pzxid, now.cversion) == (stat.pzxid, stat.cversion);
-    let data = same_data || now.mzxid > newest && now.version > stat.version;
-    let children = same_children || now.pzxid > newest && now.cversion >= stat.cversion;
-    if !data || !children {
+    if !difference.includes_ours {
         return NodeLineage::Lost;
     }
-    NodeLineage::Common(match (same_data, same_children) {
+    NodeLineage::Common(match (difference.same_data, difference.same_children) {
         (true, true) => last_change(stat),
         (true, false) => stat.mzxid,
         (false, _) => stat.czxid,
@@ -80,26 +77,92 @@ fn find(theirs: &Tree, ours: &Tree, path: &str, stat: &StatPersisted) -> NodeLin
 
 /// Whether a delete newer than our state explains a missing node. The evidence is in the nearest
 /// ancestor that exists in both trees.
-fn is_deleted(theirs: &Tree, ours: &Tree, path: &str) -> bool {
-    let newest = ours.last_processed_zxid();
+fn is_deleted(theirs: &dyn OtherState, ours: &Tree, path: &str) -> bool {
     let mut path = path;
     while let Some(slash) = path.rfind('/').filter(|_| path != "/") {
         path = if slash == 0 { "/" } else { &path[..slash] };
-        let before = ours.get(path).map(|node| node.persisted());
-        let now = theirs.get(path).map(|node| node.persisted());
-        if let (Some(before), Some(now)) = (before, now) {
-            let changed = match is_same_node(&now, &before) {
-                true => now.pzxid,
-                false => now.czxid,
-            };
-            return changed > newest;
+        if let Some(difference) = theirs.compare(ours, path) {
+            return difference.explains_deletes;
         }
     }
     false
 }
 
-fn is_same_node(a: &StatPersisted, b: &StatPersisted) -> bool {
-    (a.czxid, a.ctime) == (b.czxid, b.ctime)
+/// How their node differs from ours at the same path.
+#[derive(Clone, Copy)]
+pub(crate) struct Difference {
+    is_same_node: bool,
+    same_data: bool,
+    same_children: bool,
+    /// Whether its data and its children are each the same as ours, or newer than our state.
+    includes_ours: bool,
+    /// Whether it was recreated, or its children changed, after our state.
+    explains_deletes: bool,
+}
+
+impl Difference {
+    fn of(now: &StatPersisted, ours: &Tree, path: &str) -> Option<Difference> {
+        let (stat, newest) = (ours.get(path)?.persisted(), ours.last_processed_zxid());
+        let is_same_node = (now.czxid, now.ctime) == (stat.czxid, stat.ctime);
+        let same_data =
+            (now.mzxid, now.mtime, now.version) == (stat.mzxid, stat.mtime, stat.version);
+        let same_children = (now.pzxid, now.cversion) == (stat.pzxid, stat.cversion);
+        let data = same_data || now.mzxid > newest && now.version > stat.version;
+        let children = same_children || now.pzxid > newest && now.cversion >= stat.cversion;
+        Some(Difference {
+            is_same_node,
+            same_data,
+            same_children,
+            includes_ours: data && children,
+            explains_deletes: newest < if is_same_node { now.pzxid } else { now.czxid },
+        })
+    }
+}
+
+/// Another server's state.
+pub(crate) trait OtherState {
+    /// Returns `None` unless both states have `path`.
+    fn compare(&self, ours: &Tree, path: &str) -> Option<Difference>;
+}
+
+impl OtherState for Tree {
+    fn compare(&self, ours: &Tree, path: &str) -> Option<Difference> {
+        Difference::of(&self.get(path)?.persisted(), ours, path)
+    }
+}
+
+/// A state that does not fit in memory beside ours, as 16 bytes for each path that both have.
+pub(crate) struct StateOutline {
+    /// Sorted by the hash of the path.
+    nodes: Vec<(u64, Difference)>,
+}
+
+impl StateOutline {
+    /// Compares the nodes that `visit` passes to its argument with `ours`.
+    pub(crate) fn build<E>(
+        ours: &RwLock<Tree>,
+        visit: impl FnOnce(&mut dyn FnMut(&str, &StatPersisted)) -> Result<(), E>,
+    ) -> Result<StateOutline, E> {
+        let mut nodes = Vec::with_capacity(ours.read().len());
+        visit(&mut |path, stat| {
+            // A snapshot names the root with the empty path.
+            let path = if path.is_empty() { "/" } else { path };
+            nodes.extend(Difference::of(stat, &ours.read(), path).map(|found| (hash(path), found)));
+        })?;
+        nodes.sort_unstable_by_key(|node| node.0);
+        Ok(StateOutline { nodes })
+    }
+}
+
+impl OtherState for StateOutline {
+    fn compare(&self, _ours: &Tree, path: &str) -> Option<Difference> {
+        let index = self.nodes.binary_search_by_key(&hash(path), |node| node.0);
+        Some(self.nodes[index.ok()?].1)
+    }
+}
+
+fn hash(path: &str) -> u64 {
+    foldhash::quality::FixedState::default().hash_one(path)
 }
 
 fn last_change(stat: &StatPersisted) -> i64 {

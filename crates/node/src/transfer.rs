@@ -4,11 +4,15 @@
 use crate::Settings;
 #[doc(hidden)]
 pub use crate::compat::transfer::*;
+use crate::lineage::StateOutline;
 use crate::recover::Recovery;
 use crate::shared::ServerState;
+use std::sync::Arc;
 use zooid_proto::quorum::{Limits, SnapshotDecoder, SnapshotEncoder, SnapshotItem, Touch};
 use zooid_store::recover::RecoveryTarget;
 use zooid_store::snapshot::{SnapshotMeta, SnapshotNode, SnapshotSink};
+use zooid_store::spool::Spool;
+use zooid_store::{DataDirs, FileSystem, StoreError};
 use zooid_tree::{SnapshotWalk, Tree};
 
 /// A point-in-time state that is being sent incrementally.
@@ -95,6 +99,8 @@ pub struct TreeReplacedError;
 pub struct IncomingSnapshot<'p> {
     decoder: SnapshotDecoder,
     recovery: Recovery<'p>,
+    /// If set, the bytes are stored here and decoded later.
+    spool: Option<Spool>,
     nodes: u64,
     ended: bool,
 }
@@ -105,14 +111,44 @@ impl<'p> IncomingSnapshot<'p> {
         let mut recovery = Recovery::new(settings, |_| {});
         recovery.begin();
         IncomingSnapshot {
-            // The peer has already validated the field lengths.
-            decoder: SnapshotDecoder::new(Limits {
-                field: i32::MAX as usize,
-            }),
+            decoder: decoder(),
+            spool: None,
             recovery,
             nodes: 0,
             ended: false,
         }
+    }
+
+    /// Creates a receiver that stores the state in a temporary file in `dirs`, so that the
+    /// installation can free the old tree before it builds the new one.
+    pub fn spooled(
+        settings: &Settings,
+        files: Arc<dyn FileSystem>,
+        dirs: &DataDirs,
+    ) -> Result<IncomingSnapshot<'p>, StoreError> {
+        let mut incoming = IncomingSnapshot::new(settings);
+        incoming.spool = Some(Spool::create(files, &dirs.snap_dir())?);
+        Ok(incoming)
+    }
+
+    /// Compares a spooled state with the tree of `shared`. Returns `None` for any other.
+    pub(crate) fn outline(&self, shared: &ServerState) -> Result<Option<StateOutline>, String> {
+        let Some(spool) = &self.spool else {
+            return Ok(None);
+        };
+        let mut decoder = decoder();
+        let outline = StateOutline::build(&shared.tree, |visit| {
+            spool.read(|bytes| {
+                decoder.push(bytes);
+                while let Some(item) = decoder.next_item().map_err(|error| error.to_string())? {
+                    if let SnapshotItem::Node(node) = item {
+                        visit(&node.path, &node.stat);
+                    }
+                }
+                Ok(())
+            })
+        });
+        outline.map(Some)
     }
 
     /// Loads the state and its zxid from a snapshot, which `read` feeds into the sink.
@@ -135,8 +171,11 @@ impl<'p> IncomingSnapshot<'p> {
     /// Decodes the next chunk, which may be split at any byte.
     ///
     /// # Errors
-    /// If the data is malformed.
+    /// If the data is malformed, or cannot be spooled.
     pub fn take(&mut self, bytes: &[u8]) -> Result<(), String> {
+        if let Some(spool) = &mut self.spool {
+            return spool.append(bytes).map_err(|error| error.to_string());
+        }
         self.decoder.push(bytes);
         while let Some(item) = self
             .decoder
@@ -174,6 +213,10 @@ impl<'p> IncomingSnapshot<'p> {
     /// # Errors
     /// If the state is incomplete, inconsistent, or followed by extra bytes.
     pub fn finish(mut self, zxid: i64) -> Result<Tree, String> {
+        // The file is removed here, which makes room for the snapshot of this state.
+        if let Some(spool) = self.spool.take() {
+            spool.read(|bytes| self.take(bytes))?;
+        }
         if !self.ended {
             return Err(format!(
                 "the snapshot is truncated after {} nodes",
@@ -189,6 +232,13 @@ impl<'p> IncomingSnapshot<'p> {
         self.recovery.end_snapshot(zxid, &SnapshotMeta::default())?;
         Ok(self.recovery.into_tree())
     }
+}
+
+fn decoder() -> SnapshotDecoder {
+    // The peer has already validated the field lengths.
+    SnapshotDecoder::new(Limits {
+        field: i32::MAX as usize,
+    })
 }
 
 #[cfg(test)]
@@ -242,5 +292,38 @@ mod tests {
         let mut incoming = IncomingSnapshot::new(&Settings::default());
         incoming.take(&bytes[..bytes.len() - 1]).unwrap();
         assert!(incoming.finish(100).is_err());
+    }
+
+    #[test]
+    fn a_spooled_transfer_builds_nothing_early_and_detects_damage() {
+        let shared = ServerState::new(Settings::default(), tree(), ClockReading::default());
+        let (mut outgoing, mut bytes) = (OutgoingSnapshot::begin(&shared), Vec::new());
+        while outgoing.step(&shared, 3, &mut bytes).unwrap() {}
+        let files = Arc::new(zooid_store::mem::MemFileSystem::default());
+        let dirs = DataDirs::new("/data", None);
+        files.create_dirs(&dirs.snap_dir()).unwrap();
+        let [damaged, intact] = [7, 1000].map(|cut| {
+            let mut incoming =
+                IncomingSnapshot::spooled(&shared.settings, files.clone(), &dirs).unwrap();
+            bytes
+                .chunks(cut)
+                .for_each(|part| incoming.take(part).unwrap());
+            assert_eq!(incoming.nodes(), 0);
+            incoming
+        });
+        let (path, _) = files.contents().pop_first().unwrap();
+        let in_data = bytes.windows(9).position(|data| data == [99; 9]).unwrap();
+        files
+            .open_write(&path)
+            .unwrap()
+            .write_at(&[0], in_data as u64)
+            .unwrap();
+        assert!(
+            damaged
+                .finish(100)
+                .is_err_and(|what| what.contains("has changed"))
+        );
+        assert_eq!(intact.finish(100).unwrap().digest(), tree().digest());
+        assert!(files.contents().is_empty());
     }
 }

@@ -429,6 +429,13 @@ impl EnsembleEngine {
                     }
                 }
                 Effect::Disk { .. } => unreachable!("disk operations arrive as jobs"),
+                Effect::SnapshotBegin if !self.shared.capacity.fits_second_tree() => {
+                    tracing::info!(
+                        "spooling the leader's snapshot to disk because memory is short"
+                    );
+                    let (files, dirs) = (self.net.files.clone(), &self.net.dirs);
+                    self.incoming = Some(IncomingSnapshot::spooled(&self.settings, files, dirs)?);
+                }
                 Effect::SnapshotBegin => {
                     self.incoming = Some(IncomingSnapshot::new(&self.settings))
                 }

@@ -39,6 +39,7 @@ pub mod record;
 pub mod recover;
 pub mod scan;
 pub mod snapshot;
+pub mod spool;
 pub mod tail;
 pub mod truncate;
 mod zero_fill;

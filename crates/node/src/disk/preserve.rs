@@ -11,7 +11,6 @@ use zooid_proto::provenance::RecoveryCause;
 use zooid_proto::zxid;
 use zooid_store::truncate::TruncationPlan;
 use zooid_store::{DataDirs, StoreError, cut_entries, kept};
-use zooid_tree::Tree;
 use zooid_zab::mutations::RepairSafeguard;
 
 impl Disk {
@@ -30,7 +29,11 @@ impl Disk {
     }
 
     /// Preserves whatever `theirs`, which is about to be installed, may lack.
-    pub(super) fn preserve_replaced(&self, theirs: &Tree) -> Result<(), StoreError> {
+    pub(super) fn preserve_replaced(
+        &self,
+        theirs: &dyn lineage::OtherState,
+        their_zxid: i64,
+    ) -> Result<(), StoreError> {
         let ours = self.shared.tree.read();
         let (applied, has_nodes) = (ours.last_processed_zxid(), super::has_nodes(&ours));
         let contains_tree = lineage::descends_from(theirs, &ours, i64::MAX);
@@ -40,7 +43,7 @@ impl Disk {
             .min(applied);
         let contains_committed = contains_tree || lineage::descends_from(theirs, &ours, committed);
         drop(ours);
-        if !contains_committed || has_nodes && self.loses_committed(theirs.last_processed_zxid()) {
+        if !contains_committed || has_nodes && self.loses_committed(their_zxid) {
             return self.preserve_files(None);
         }
         let last_zxid = self.last_logged();

@@ -146,11 +146,14 @@ impl Server {
 
 /// The state of another server, as it comes in.
 pub(crate) fn incoming(tree: Tree) -> IncomingSnapshot<'static> {
+    receive(tree, IncomingSnapshot::new(&Settings::default()))
+}
+
+fn receive(tree: Tree, mut incoming: IncomingSnapshot<'static>) -> IncomingSnapshot<'static> {
     let from = ServerState::new(Settings::default(), tree, ClockReading::default());
     let mut outgoing = OutgoingSnapshot::begin(&from);
     let mut bytes = Vec::new();
     while outgoing.step(&from, 100, &mut bytes).unwrap() {}
-    let mut incoming = IncomingSnapshot::new(&Settings::default());
     incoming.take(&bytes).unwrap();
     incoming
 }
@@ -255,6 +258,18 @@ fn a_server_that_was_away_keeps_nothing() {
         let op = DiskOp::InstallSnapshot { zxid: 9 };
         server.ask(op, Some(incoming(tree("ours", 1..=9))));
     });
+}
+
+#[test]
+fn a_spooled_snapshot_preserves_only_another_history() {
+    for (keeps, ensemble) in [(false, "ours"), (true, "theirs")] {
+        crash_everywhere(keeps, |server| {
+            let files = server.disk.files().clone();
+            let spooled = IncomingSnapshot::spooled(&Settings::default(), files, &dirs()).unwrap();
+            let incoming = receive(tree(ensemble, 1..=9), spooled);
+            server.ask(DiskOp::InstallSnapshot { zxid: 9 }, Some(incoming));
+        });
+    }
 }
 
 #[test]
