@@ -16,6 +16,9 @@ use zooid_zab::mutations::RepairSafeguard;
 /// The length of a snapshot node without its path and data.
 const NODE_OVERHEAD_BYTES: usize = 76;
 
+/// How much of a file is verified before checking that it still exists.
+const PRESENCE_CHECK_BYTES: usize = 64 << 10;
+
 /// Writes the record if it has changed. Only an urgent provenance is synced.
 pub fn flush_record(shared: &ServerState) -> Result<(), StoreError> {
     shared.write_record(false)
@@ -52,10 +55,6 @@ pub fn verify_files(
     pace: &mut dyn FnMut(usize) -> bool,
 ) {
     let inventory = shared.storage.inventory.lock().clone();
-    let mut reader = PacedReader {
-        pace,
-        is_cancelled: false,
-    };
     let snapshot = inventory
         .snapshot
         .iter()
@@ -66,12 +65,25 @@ pub fn verify_files(
         .map(|log| (&log.path, log.len, Some(log)));
     for (path, len, log) in logs.chain(snapshot) {
         files.evict(path, len);
+        let (mut unchecked, mut is_purged) = (0, false);
+        let mut reader = PacedReader {
+            // A purged file keeps its space for as long as it is open.
+            pace: &mut |bytes| {
+                unchecked += bytes;
+                if unchecked >= PRESENCE_CHECK_BYTES {
+                    (unchecked, is_purged) = (0, matches!(files.stat(path), Ok(None)));
+                }
+                !is_purged && pace(bytes)
+            },
+            is_cancelled: false,
+        };
         let result = match log {
             Some(log) => reader.read_log(files, log),
             None => read_file(files, path, &mut reader).map(drop),
         };
         let damage = result.err().filter(is_damage);
-        if reader.is_cancelled || !report(shared, inventory.revision, path, len, damage) {
+        let is_cancelled = reader.is_cancelled;
+        if !is_purged && (is_cancelled || !report(shared, inventory.revision, path, len, damage)) {
             return;
         }
     }

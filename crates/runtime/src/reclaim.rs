@@ -35,6 +35,10 @@ const BUSY_INTERVAL: Duration = Duration::from_millis(10);
 /// The longest delay of one batch. It is well below the failure timeout.
 const MAX_LOG_DELAY: Duration = Duration::from_millis(100);
 
+/// The space of a purged file returns only once the scrubber has closed it, and on some file
+/// systems later. The alarm waits this long for it.
+const RELEASE_TIMEOUT: Duration = Duration::from_millis(300);
+
 /// The pause after a snapshot or purge that has failed.
 const RETRY_INTERVAL: Duration = Duration::from_secs(10);
 
@@ -67,6 +71,7 @@ pub(crate) struct SpaceReclaimer {
     /// Returns whether it has removed anything.
     purge: Option<JoinHandle<bool>>,
     next_purge: Instant,
+    release_deadline: Instant,
 }
 
 #[derive(Clone, Copy)]
@@ -102,6 +107,7 @@ impl SpaceReclaimer {
             next_snapshot: now,
             purge: None,
             next_purge: now,
+            release_deadline: now,
             shared,
             snapshots,
             dirs,
@@ -160,10 +166,10 @@ impl SpaceReclaimer {
     /// Waits for the purge. Call it before files are cut or replaced, which could remove the one
     /// snapshot that the purge keeps.
     pub(crate) fn finish_purge(&mut self) {
-        if let Some(purge) = self.purge.take()
-            && !purge.join().unwrap_or(false)
-        {
-            self.next_purge = Instant::now() + RETRY_INTERVAL;
+        match self.purge.take().map(JoinHandle::join) {
+            None => {}
+            Some(Ok(true)) => self.release_deadline = Instant::now() + RELEASE_TIMEOUT,
+            Some(_) => self.next_purge = Instant::now() + RETRY_INTERVAL,
         }
     }
 
@@ -182,7 +188,10 @@ impl SpaceReclaimer {
             }
         };
         let (purge, steps) = self.plan_purge(disk, &usage);
-        let decision = usage.decide(snapshot, purge);
+        let mut decision = usage.decide(snapshot, purge);
+        if decision.level > usage.level && Instant::now() < self.release_deadline {
+            decision = usage.decide(snapshot, Remedy::Running);
+        }
         self.publish(usage, decision.level);
         self.snapshots.set_urgent(usage.is_under_pressure());
         if decision.starts_purge {

@@ -342,7 +342,7 @@ pub fn unfinished(path: &Path) -> PathBuf {
 }
 
 /// Start of the names of unfinished files.
-pub(crate) const UNFINISHED: &str = "zooid-unfinished.";
+pub const UNFINISHED: &str = "zooid-unfinished.";
 
 #[cfg(test)]
 mod tests {

@@ -149,7 +149,7 @@ impl Usage {
         } else {
             Level::Normal
         };
-        let is_nearly_full = self.log_volume.free < full + self.log_volume.margin() / 2;
+        let is_nearly_full = self.log_volume.free < self.log_threshold(Level::Full, Level::Full);
         Decision {
             level,
             starts_snapshot,
@@ -231,7 +231,7 @@ mod tests {
             ("purging is off", [249, 551, 50, 30], Normal, Ready, Disabled, "Low"),
             ("the log outruns a snapshot", [199, 601, 50, 30], Normal, Running, Unavailable, "Normal delay"),
             ("it has outrun it", [149, 651, 50, 30], Normal, Running, Unavailable, "Full delay"),
-            ("two large snapshots", [200, 600, 300, 0], Low, Ready, Ready, "Low purge"),
+            ("two large snapshots", [200, 600, 300, 0], Low, Ready, Ready, "Low purge delay"),
             ("the log outruns a purge", [99, 701, 300, 0], Low, Ready, Running, "Full delay"),
             ("the largest tree", [450, 350, 350, 0], Low, Ready, Unavailable, "Low"),
             ("too large", [449, 351, 351, 0], Low, Ready, Unavailable, "Full"),
