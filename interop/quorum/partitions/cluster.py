@@ -22,7 +22,8 @@ FAKETIME = "/usr/lib/%s-linux-gnu/faketime/libfaketimeMT.so.1" % os.uname().mach
 
 # With a syncLimit of four seconds, members detect a fault while it lasts but tolerate a brief stall of the machine.
 SETTINGS = {"tickTime": 500, "initLimit": 40, "syncLimit": 8, "maxSessionTimeout": 120_000, "snapCount": 1000,
-            "clientPortAddress": None}
+            # A purge could save the member whose disk a fault fills.
+            "autopurge.purgeInterval": 0, "clientPortAddress": None}
 
 
 def set_clock(member: Server, offset_s: int) -> str:

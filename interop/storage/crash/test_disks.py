@@ -1,5 +1,7 @@
 """Disks that are full, read-only or somebody else's."""
 
+import contextlib
+import glob
 import os
 import shutil
 import signal
@@ -66,9 +68,10 @@ class Disk:
 @pytest.mark.root
 def test_full_disk(folder):
     with Disk(folder) as disk:
+        settings = "preAllocSize=64", "autopurge.purgeInterval=0"
         note("full disk: %s of %d MiB" % (disk.kind, DISK_MIB))
         data = os.path.join(disk.at, "data")
-        server = launch(folder, "preAllocSize=64", "snapCount=1000000", data=data)
+        server = launch(folder, *settings, "snapCount=1000000", data=data)
         server.wait_ready()
         eventually(lambda: "disk space is low" in server.log(), "a warning below the bound of free space")
         reserve = os.path.join(data, "zooid.reserve")
@@ -80,16 +83,24 @@ def test_full_disk(folder):
             writer.create("/f%d" % at, b"0")
 
         def write(at):
-            try:
+            with contextlib.suppress(wire.Gone):
+                with contextlib.suppress(wire.Refused):
+                    while True:
+                        writers[at].set("/f%d" % at, b"%d " % (acked[at] + 1) + bytes(100_000))
+                        acked[at] += 1
+                # The capacity alarm refuses data, but sessions are still logged.
+                is_filled.wait(DEADLINE_S)
                 while True:
-                    writers[at].set("/f%d" % at, b"%d " % (acked[at] + 1) + bytes(100_000))
-                    acked[at] += 1
-            except wire.Gone:
-                pass
+                    wire.Client(server.port).close()
 
+        is_filled = threading.Event()
         threads = [threading.Thread(target=write, args=(at,)) for at in range(len(writers))]
         for thread in threads:
             thread.start()
+        wait_for_log(server, "the disk has no room for more data")
+        eventually(lambda: not glob.glob(data + "/version-2/zooid-unfinished.snapshot*"), "no snapshot holds space")
+        disk.fill()
+        is_filled.set()
         code = exit_code(server)
         for thread in threads:
             thread.join(timeout=DEADLINE_S)
@@ -101,7 +112,7 @@ def test_full_disk(folder):
         require(min(acked) > 0, "nothing was acknowledged before the disk was full")
 
         # Nothing but the reserve is free, and a start has to do with it: the operator gets in.
-        server = launch(folder, "preAllocSize=64", data=data)
+        server = launch(folder, *settings, data=data)
         server.wait_ready()
         there(server.port, acked)
         client = wire.Client(server.port)
@@ -109,12 +120,12 @@ def test_full_disk(folder):
         same(signal_server(server, signal.SIGTERM), 0, "exit code of an orderly stop")
 
         disk.fill()
-        server = launch(folder, "preAllocSize=64", data=data)
+        server = launch(folder, *settings, data=data)
         code = exit_code(server)
         require(code not in (0, None), "a start on a full disk ends with %s" % code)
         contains(server.log(), "is full", "bytes are free", data)
         disk.unfill()
-        server = launch(folder, "preAllocSize=64", data=data)
+        server = launch(folder, *settings, data=data)
         server.wait_ready()
         there(server.port, [None] + acked[1:])
         same(signal_server(server, signal.SIGTERM), 0, "exit code of an orderly stop")
