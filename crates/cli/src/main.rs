@@ -3,6 +3,8 @@
 // The print macros panic when the output is closed or full.
 #![deny(clippy::print_stdout, clippy::print_stderr)]
 
+#[cfg(feature = "jemalloc")]
+mod allocator;
 mod argv;
 mod backup;
 mod bench;
@@ -142,6 +144,8 @@ fn parse(words: &[OsString]) -> Result<Cli, clap::Error> {
 }
 
 fn main() -> ExitCode {
+    #[cfg(feature = "jemalloc")]
+    zooid_server::disk::set_memory_release(allocator::release_freed_memory);
     let words = argv::normalize(std::env::args_os().collect());
     match parse(&words) {
         Ok(cli) => exit_code(run(cli.command.unwrap_or(Command::Serve(cli.serve)))),

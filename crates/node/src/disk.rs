@@ -70,6 +70,7 @@ pub struct Disk {
     mode: RecorderMode,
     /// The last logged zxid that is known to be committed.
     committed: i64,
+    release_memory: fn(),
 }
 
 enum QueuedJob {
@@ -125,6 +126,7 @@ impl Disk {
                 .map(|recorder| recorder.mode)
                 .unwrap_or_default(),
             committed: 0,
+            release_memory: || {},
             files,
             dirs,
             shared,
@@ -138,6 +140,12 @@ impl Disk {
         };
         disk.track_commit();
         disk
+    }
+
+    /// Sets the function that returns freed memory to the operating system. It is called between
+    /// freeing a tree and building the next, if both do not fit.
+    pub fn set_memory_release(&mut self, release: fn()) {
+        self.release_memory = release;
     }
 
     /// Queues a transaction to be logged.
@@ -440,7 +448,7 @@ impl Disk {
             return Ok(true);
         }
         if !self.shared.capacity.fits_second_tree() {
-            self.shared.replace_tree(self.empty());
+            self.free_tree();
         }
         // Transactions cannot be undone in memory, so the tree is rebuilt from the remaining files,
         // exactly as a restart would rebuild it.
@@ -498,8 +506,7 @@ impl Disk {
             Some(outline) => {
                 self.preserve_replaced(&outline, zxid)?;
                 drop(outline);
-                // No client reads the empty tree. If loading fails, the server stops with its files intact.
-                self.shared.replace_tree(self.empty());
+                self.free_tree();
                 incoming.finish(zxid).map_err(bad_state)?
             }
         };
@@ -563,6 +570,13 @@ impl Disk {
             self.files.sync_dir(&dir).on("sync directory", &dir)?;
         }
         Ok(())
+    }
+
+    /// Makes room for the next tree. No client reads the empty one, and if loading fails, the server
+    /// stops with its files intact.
+    fn free_tree(&self) {
+        self.shared.replace_tree(self.empty());
+        (self.release_memory)();
     }
 
     fn empty(&self) -> Tree {

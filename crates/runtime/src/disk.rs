@@ -8,9 +8,9 @@ use crate::reclaim::SpaceReclaimer;
 use crate::scrub::Scrubber;
 use crate::snapshots::Snapshotter;
 use std::collections::VecDeque;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, channel};
+use std::sync::{Arc, OnceLock};
 use std::thread::{JoinHandle, Thread};
 use std::time::{Duration, Instant};
 use tokio::sync::mpsc::UnboundedSender;
@@ -24,6 +24,14 @@ use zooid_zab::{DiskOp, DiskOpId};
 
 /// A repair blocks the log, so the next one waits for this multiple of its duration.
 const REPAIR_BACKOFF_FACTOR: u32 = 10;
+
+static MEMORY_RELEASE: OnceLock<fn()> = OnceLock::new();
+
+/// Registers the global allocator's function for [`Disk::set_memory_release`]. Call it before a
+/// server starts.
+pub fn set_memory_release(release: fn()) {
+    MEMORY_RELEASE.get_or_init(|| release);
+}
 
 /// A handle to the log thread.
 pub struct DiskThread {
@@ -144,11 +152,14 @@ impl DiskThread {
 
     /// Like [`DiskThread::start`]. A `member` is told when a repair has shortened its log.
     pub(crate) fn start_for(
-        parts: DiskThreadContext,
+        mut parts: DiskThreadContext,
         core: UnboundedSender<CoreInput>,
         member: Option<UnboundedSender<MemberInput>>,
         mut reclaimer: Option<SpaceReclaimer>,
     ) -> std::io::Result<DiskThread> {
+        if let Some(&release) = MEMORY_RELEASE.get() {
+            parts.disk.set_memory_release(release);
+        }
         if let Some(reclaimer) = &mut reclaimer {
             reclaimer.publish_initial_level(&parts.disk);
         }

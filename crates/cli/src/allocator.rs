@@ -1,0 +1,14 @@
+//! Makes jemalloc return freed memory to the operating system.
+#![allow(unsafe_code)]
+
+use std::ptr::null_mut;
+
+/// Releases the unused pages of all arenas. They would otherwise stay resident for ten seconds or
+/// longer, and only threads of the same arena could reuse them.
+pub(crate) fn release_freed_memory() {
+    // 4096 is MALLCTL_ARENAS_ALL.
+    let name = c"arena.4096.purge";
+    // SAFETY: the name is NUL-terminated, and this control neither reads nor writes a value, for
+    // which mallctl takes null pointers. It is thread-safe and touches no live allocation.
+    unsafe { tikv_jemalloc_sys::mallctl(name.as_ptr(), null_mut(), null_mut(), null_mut(), 0) };
+}
