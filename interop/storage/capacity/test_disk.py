@@ -148,6 +148,15 @@ def test_growth_raises_the_alarm_and_deletes_clear_it(count, folder, mount):
             assert "damaged" not in server.log()
 
 
+@pytest.mark.full
+def test_pipelined_writes_do_not_outrun_the_alarm(folder, mount):
+    with running(3, folder, mount, mib=128) as servers:
+        creates = [(wire.CREATE, wire.create(f"/n{number}", bytes(1_000_000))) for number in range(150)]
+        replies = servers[0].client().pipeline(creates, window=len(creates))
+        assert {reply.code for reply in replies} == {0, QUOTA_EXCEEDED}
+        assert all(server.read("/n0") for server in servers)
+
+
 def test_a_mostly_full_shared_volume_keeps_its_history(folder, mount):
     volume = mount("data", 500)
     volume.fill(leave_mib=50)
@@ -179,6 +188,8 @@ def test_other_files_raise_and_clear_the_alarm(folder, mount):
         client = server.client()
         volume.fill(leave_mib=2)
         eventually(lambda: FULL in server.log(), "an idle server notices")
+        # An idle core reads the level only with its next write or tick.
+        assert until_refused(lambda _: client.set("/", VALUE)) <= 1
         zxid = server.zxid()
         assert not any(accepted(client.set, "/", VALUE) for _ in range(20))
         assert server.zxid() == zxid and volume.files("snapshot") == ["snapshot.0"]
