@@ -47,6 +47,7 @@ pub(crate) struct Alarms {
 struct Reserve {
     start_bytes: u64,
     /// The last transaction from before the alarm, until it is applied. The start moves until then.
+    /// A learner does not know it, and has `i64::MAX` until it leads.
     in_flight: Option<i64>,
 }
 
@@ -111,11 +112,12 @@ impl Alarms {
         }
         let reserve = self.reserve.get_or_insert(Reserve {
             start_bytes: tree_bytes,
-            in_flight: prepared_zxid,
+            in_flight: Some(i64::MAX),
         });
-        if reserve.in_flight.is_some() {
+        if let Some(zxid) = reserve.in_flight {
+            let zxid = prepared_zxid.map_or(zxid, |prepared| prepared.min(zxid));
             reserve.start_bytes = reserve.start_bytes.max(tree_bytes);
-            reserve.in_flight.take_if(|zxid| *zxid <= applied_zxid);
+            reserve.in_flight = (zxid > applied_zxid).then_some(zxid);
         }
     }
 

@@ -167,6 +167,21 @@ fn leaks_during_an_alarm_are_bounded_and_leave_room_for_locks() {
 }
 
 #[test]
+fn writes_in_flight_do_not_use_up_a_followers_reserve() {
+    let world = &mut new_world([FAST; 3]);
+    limit_memory(world, &[0, 1, 2], LIMIT);
+    let (client, _) = world.client(0, NEW);
+    world.stall_disks();
+    world.ask(client, &[set("/", 100_000)]);
+    set_disks(world, &[0, 1, 2], Level::Full);
+    world.resume_disks();
+    assert_eq!(codes(world, client, &[create("/a", EPHEMERAL)]), [Ok, Ok]);
+    world.isolate(LEADER);
+    world.until_replaced(LEADER);
+    expect(world, client, &[(create("/b", EPHEMERAL), Ok)]);
+}
+
+#[test]
 fn a_tree_far_above_a_new_limit_still_takes_locks() {
     let world = &mut new_world([FAST; 3]);
     let (client, _) = world.client(0, NEW);
