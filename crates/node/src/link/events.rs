@@ -67,7 +67,7 @@ impl EventStreams {
                 index,
                 frame: frame[..].into(),
                 acl: (!is_open).then(|| tree.shared_acl(event.acl)),
-                _charge: MemoryCharge::new(budget, frame.len()),
+                _charge: MemoryCharge::new(budget, size_of::<SharedEvent>() + frame.len()),
             })
         };
         let events: Vec<_> = events.into_iter().enumerate().map(encode).collect();

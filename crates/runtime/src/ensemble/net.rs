@@ -537,6 +537,23 @@ mod tests {
     }
 
     #[tokio::test]
+    async fn a_side_sender_never_writes_inside_a_frame() {
+        let (mut handle, _told, mut other) = connected(None).await;
+        let (side, mut received) = (handle.side_sender(), vec![0; 4 << 20]);
+        handle.send(vec![7; received.len()]);
+        handle.flush();
+        side.try_send(b"early");
+        other.read_exact(&mut received).await.unwrap();
+        assert!(received.iter().all(|&byte| byte == 7));
+        // The writer task sees that the socket is writable again.
+        handle.send(vec![7]);
+        handle.flush();
+        other.read_u8().await.unwrap();
+        side.try_send(b"!");
+        assert_eq!(other.read_u8().await.unwrap(), b'!');
+    }
+
+    #[tokio::test]
     async fn a_send_failure_reports_its_reason() {
         let (mut handle, mut told, _other) = connected(Some(Box::new(ExhaustedKeyFilter))).await;
         handle.send(b"a proposal".to_vec());
