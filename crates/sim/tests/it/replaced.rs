@@ -434,3 +434,24 @@ fn a_log_is_released_only_when_it_is_closed_and_covered() {
         (Some((9, 6)), 0)
     );
 }
+
+#[test]
+fn scrubbing_closes_a_purged_log() {
+    let files = with_data();
+    let mut server = Server::start(&files);
+    server.log("ours", 6..=500);
+    let scrubbed = |purges: bool| {
+        let mut total = 0;
+        zooid_node::scrub::verify_files(&files, &server.shared, &mut |bytes| {
+            if purges && total == 0 {
+                files.remove(Path::new("/data/version-2/log.6")).unwrap();
+            }
+            total += bytes;
+            true
+        });
+        total
+    };
+    assert!(scrubbed(false) > 70_000);
+    assert!(scrubbed(true) < 70_000);
+    assert!(!server.shared.storage.scrub_stats().needs_repair);
+}
