@@ -19,6 +19,7 @@ const GROUPS: [CommandGroup; 8] = [
         ("ready", "Readiness probe for the server in this container"),
         ("leave", "Remove the server in this container from the ensemble"),
         ("transfer-leader", "Move leadership to another member"),
+        ("limit", "Throttle or block a client, or enforce quotas, at run time"),
     ]),
     ("Data", &[
         ("ls", "List the children of a node"),

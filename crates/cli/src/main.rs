@@ -19,6 +19,7 @@ mod ensemble;
 mod executor;
 mod help;
 mod history;
+mod limit;
 mod link;
 mod logging;
 mod migrate;
@@ -105,6 +106,7 @@ enum Command {
     Reset(reset::ResetArgs),
     Restore(restore::RestoreArgs),
     Top(top::TopArgs),
+    Limit(limit::LimitArgs),
     Backup(backup::BackupArgs),
     Changes(changes::ChangesArgs),
     Link(link::LinkArgs),
@@ -179,6 +181,7 @@ fn run(selected: Command) -> anyhow::Result<ExitCode> {
         Command::Reset(args) => reset::run(args),
         Command::Restore(args) => restore::run(&args),
         Command::Top(args) => top::run(args),
+        Command::Limit(args) => limit::run(args),
         Command::Backup(args) => backup::run(args),
         Command::Changes(args) => changes::run(&args),
         Command::Link(args) => link::run(&args),

@@ -374,10 +374,13 @@ fn volumes(sample: &EnsembleSample) -> Check {
 
 fn descriptors(sample: &EnsembleSample) -> Check {
     let spare = |report: &ServerReport| {
+        if let Some(limit) = report.metric("client_connections_limit") {
+            return Some(limit.saturating_sub_unsigned(report.connections).max(0));
+        }
         let max = report.metric("max_file_descriptor_count")?;
         Some(max.saturating_sub(report.metric("open_file_descriptor_count")?))
     };
-    let describe = |spare| format!("at least {} file descriptors available", lowest(spare));
+    let describe = |spare| format!("room for {} more client connections", lowest(spare));
     per_member(
         "descriptors",
         sample,

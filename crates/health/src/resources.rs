@@ -58,6 +58,19 @@ fn linearizable_reads(report: &ServerReport) -> Vec<Problem> {
 }
 
 pub(crate) fn descriptors(report: &ServerReport) -> Vec<Problem> {
+    let connections = report.connections as i64;
+    if let Some(limit) = report.metric("client_connections_limit")
+        && connections.saturating_mul(100) >= limit.saturating_mul(MAX_DESCRIPTOR_PERCENT)
+    {
+        // The count includes reserved connections, such as the one that asked for it.
+        let used = connections.min(limit);
+        return vec![(
+            format!(
+                "has {used} of {limit} client connections open; at the limit it refuses clients"
+            ),
+            "block a client that leaks connections with zooid limit, or raise maxCnxns and LimitNOFILE (ulimit -n)",
+        )];
+    }
     let open = report.metric("open_file_descriptor_count");
     let usage = open.zip(report.metric("max_file_descriptor_count"));
     let usage = usage

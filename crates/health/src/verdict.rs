@@ -113,6 +113,7 @@ impl Survey {
         }
         findings.extend(BackupHealth::of(sample).and_then(|backup| backup.finding()));
         findings.extend(whitelist::missing_metrics(sample));
+        findings.extend(crate::limits::findings(sample));
         let findings = merge(findings);
 
         let state = match findings.iter().any(|one| one.level.is_warning()) {

@@ -126,6 +126,22 @@ pub(crate) fn by_key(tree: &Tree, number: &[u8]) -> Option<Vec<Id<'static>>> {
     key::divides(key, number).then(|| vec![identity("key", String::new())])
 }
 
+/// Whether a connection belongs to the super user. Neither an ACL nor `skipACL` grants this.
+pub(crate) fn is_administrator(ids: &[Id<'_>]) -> bool {
+    ids.iter().any(|id| id.scheme() == SUPER)
+}
+
+/// Returns the identities of the server's own operator: the super user, and one for each enforced
+/// scheme, to pass mandatory authentication.
+pub fn administrator_ids(settings: &Settings) -> Vec<Id<'static>> {
+    let schemes = settings.enforced_schemes.iter().cloned();
+    let ids = schemes.chain([SUPER.to_owned()]).map(|scheme| Id {
+        scheme: Some(scheme.into()),
+        id: Some(SUPER.into()),
+    });
+    ids.collect()
+}
+
 /// Returns the part of an identity that may be logged: for a digest, only the user name.
 pub fn user_of<'a>(id: &'a Id<'_>) -> &'a str {
     match id.scheme() {

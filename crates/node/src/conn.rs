@@ -8,6 +8,7 @@ mod dialect;
 mod flow;
 mod frame;
 mod handshake;
+mod limit;
 mod operator;
 mod pacing;
 mod queued_reads;
@@ -223,10 +224,12 @@ pub struct Conn {
     run: TrafficAccumulator,
     sampler: Sampler,
     pacing: Pacing,
+    ranked: sampled::RankedTotals,
     /// Bytes of watch events in the output of the current `receive` call.
     event_bytes: usize,
     burst: Option<Box<burst::Burst>>,
     ids: Arc<[Id<'static>]>,
+    limits: limit::ConnLimits,
     exchange: SaslExchangeState,
     /// Credentials that the driver has yet to take for verification.
     auth_request: Option<Box<AuthRequest>>,
@@ -312,6 +315,7 @@ impl Conn {
             run: TrafficAccumulator::default(),
             sampler: shared.stats.sampler(link.id),
             pacing: Pacing::default(),
+            ranked: sampled::RankedTotals::default(),
             shared,
             link,
             state: State::Handshake,
@@ -328,6 +332,7 @@ impl Conn {
             event_bytes: 0,
             burst: None,
             ids,
+            limits: limit::ConnLimits::default(),
             exchange: SaslExchangeState::NotStarted,
             auth_request: None,
             auth_result: None,
@@ -450,6 +455,7 @@ impl Conn {
             if let Some(next) = ended {
                 break next;
             }
+            self.refresh_rules(now);
             if let Some(next) = self.collect(&mut batch) {
                 break next;
             }
@@ -483,6 +489,7 @@ impl Conn {
             }
             self.end_request(now);
             frames += 1;
+            self.rank_cost(frame, now);
             batch.consumed += 4 + frame.len();
             if let FrameResult::End(next) = step {
                 break next;

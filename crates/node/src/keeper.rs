@@ -13,6 +13,7 @@ use zooid_proto::keeper::{
     MAX_REQUEST_SIZE,
 };
 use zooid_proto::paging;
+use zooid_proto::reserved::ENFORCE_QUOTA;
 
 /// Divides `waitingBytes.all` to give the request limit of a Keeper connection. The result is half
 /// of the budget for requests, so one request never excludes all others.
@@ -82,6 +83,10 @@ pub(crate) fn virtual_node<'s>(
         paging::FEATURES => Some(paging::LIST_PAGE_FEATURE.as_bytes().into()),
         API_VERSION => Some(decimal(CURRENT_API_VERSION)),
         MAX_REQUEST_SIZE => Some(decimal(max_frame_bytes)),
+        ENFORCE_QUOTA => {
+            let is_enforced = shared.settings.enforce_quota || shared.limits.has_quota_rule();
+            Some(is_enforced.to_string().into_bytes().into())
+        }
         AVAILABILITY_ZONE => Some(shared.availability_zone.get()?.as_bytes().into()),
         _ => None,
     }

@@ -17,8 +17,8 @@
 //! - [`cost`], [`scheduler`]: fair scheduling of reads and writes, with `conn/pacing`
 //! - [`capacity`]: the memory and disk space that is left; `alarms`: refusing writes without it
 //! - [`feed`]: committed transactions for backups and change streams; [`audit`]: the audit log
-//! - [`throttle`]: connection rate limiting; [`time`]: clock values
-//! - [`stats`]: metrics, including [`operations`], [`stages`], [`hottest`] and [`namespaces`]
+//! - [`throttle`]: connection rate limiting; [`limits`]: the rules of `zooid limit`; [`time`]: clock values
+//! - [`stats`]: metrics, including [`operations`], [`stages`], [`hottest`], [`ranking`] and [`namespaces`]
 //!
 //! For a read, `conn` parses the frame, takes the tree's read lock and drains its mailbox, and then
 //! `read` appends the reply.
@@ -47,6 +47,7 @@ pub mod ensemble_stats;
 pub mod feed;
 pub mod hottest;
 pub mod keeper;
+pub mod limits;
 mod lineage;
 pub mod link;
 pub mod log;
@@ -57,6 +58,7 @@ pub mod operations;
 mod outstanding_changes;
 mod prep;
 pub mod provenance;
+pub mod ranking;
 mod read;
 pub mod recover;
 mod reply;

@@ -8,7 +8,9 @@ use crate::Settings;
 use crate::acl;
 use crate::alarms::{Alarms, Author};
 use crate::append::LogAppend;
+use crate::auth::is_administrator;
 use crate::keeper::multi::Form;
+use crate::limits::{self, Rule};
 use crate::multi::{self, MultiDecodeFailure};
 use crate::outstanding_changes::{OutstandingChanges, PendingNodeState};
 use crate::time::ClockReading;
@@ -361,6 +363,9 @@ impl<'w> PrepContext<'w> {
     }
 
     fn open(&self, path: &str) -> Result<(), ErrorCode> {
+        if limits::is_guarded(path) && !is_administrator(self.requester.ids) {
+            return Err(ErrorCode::NoAuth);
+        }
         self.view.check_open(path, self.requester.session)
     }
 
@@ -427,7 +432,14 @@ impl<'w> PrepContext<'w> {
         let path = path.ok_or(ErrorCode::MarshallingError)?;
         let slash = path::last_slash(&path).filter(|_| !path.contains('\0'));
         let slash = slash.ok_or(ErrorCode::BadArguments)?;
-        let list = self.accept_acl(list)?;
+        let is_rule = limits::is_guarded(&path)
+            && flags == create_mode::PERSISTENT
+            && op != OpCode::CreateContainer;
+        let list = match list {
+            // `may_change` below requires an administrator.
+            Some(list) if is_rule && list == Rule::acl() => list,
+            list => self.accept_acl(list)?,
+        };
         // Keep the requested path, because a sequential create appends a suffix to `path`.
         let asked = path.clone();
         let parent_path = &asked[..slash];
@@ -608,7 +620,7 @@ impl<'w> PrepContext<'w> {
         self.allowed(&node, perms::WRITE)?;
         self.may_change(&path)?;
         check_quota_node(&path, data.as_deref())?;
-        if self.settings.enforce_quota {
+        if limits::checks_quotas(self.settings, self.tree) {
             let old = OutstandingChanges::data_len(self.tree, &path, &node) as i64;
             let new = data.as_deref().map_or(0, <[u8]>::len) as i64;
             self.quota(&path, new - old, 0)?;
@@ -788,7 +800,8 @@ impl<'w> PrepContext<'w> {
 
     /// As in Java, hard limits are checked against applied usage, not against writes in flight.
     fn quota(&self, path: &str, bytes: i64, count: i64) -> Result<(), ErrorCode> {
-        if !self.settings.enforce_quota {
+        // A quota on `/zookeeper` must not prevent new rules.
+        if !limits::checks_quotas(self.settings, self.tree) || limits::is_guarded(path) {
             return Ok(());
         }
         let Some(quota) = self.tree.quota_for(path) else {

@@ -9,8 +9,10 @@ use crate::capacity::Capacity;
 pub use crate::compat::shared::*;
 use crate::ensemble_stats::EnsembleStats;
 use crate::feed::CommitFeed;
+use crate::limits::LimitRules;
 use crate::link::{ConnHandle, ConnId, MAX_WAITING_BYTES_IN_ALL};
 use crate::provenance::ProvenanceSlot;
+use crate::ranking::Rankings;
 use crate::scheduler::Scheduler;
 use crate::service::{AtomicServingState, ServingMode, ServingState};
 use crate::sessions::Sessions;
@@ -73,6 +75,12 @@ pub struct ServerState {
     pub storage: StorageState,
     /// The connection rate limiter.
     pub throttle: Mutex<ConnectionThrottle>,
+    /// The clients and subtrees with the highest cost and growth.
+    pub rankings: Rankings,
+    /// The rules of `zooid limit`.
+    pub limits: LimitRules,
+    /// The secret with which a local process becomes an administrator. Unset if none is published.
+    pub admin_token: OnceLock<[u8; 16]>,
     /// Starts SASL exchanges. Unset if SASL is not configured.
     pub exchanges: OnceLock<Arc<dyn SaslAcceptorFactory>>,
     /// The audit log. Unset if auditing is disabled.
@@ -112,6 +120,8 @@ impl ServerState {
             now.wall_ms as u64,
             now.mono_ms,
         );
+        let limits = LimitRules::default();
+        limits.load(&tree);
         let load_ms = Summary::default();
         load_ms.add(now.mono_ms);
         ServerState {
@@ -120,6 +130,9 @@ impl ServerState {
             capacity: Capacity::new(tree.memory_bytes()),
             throttle: Mutex::new(throttle),
             storage: StorageState::default(),
+            rankings: Rankings::default(),
+            limits,
+            admin_token: OnceLock::new(),
             exchanges: OnceLock::new(),
             auditor: OnceLock::new(),
             availability_zone: OnceLock::new(),
@@ -196,6 +209,7 @@ impl ServerState {
     pub fn replace_tree(&self, tree: Tree) {
         let mut current = self.tree.write();
         *current = tree;
+        self.limits.load(&current);
         self.generation.fetch_add(1, Ordering::Relaxed);
         drop(current);
         // Wait for any snapshot that has already passed its last generation check.

@@ -3,6 +3,7 @@
 //!
 //! Nothing here parses command lines or prints. Progress is reported through callbacks.
 
+pub mod administrator;
 pub mod backup;
 pub mod bootstrap;
 pub mod compact;
@@ -13,6 +14,7 @@ mod files;
 mod fork;
 pub mod java_env;
 pub mod leadership;
+pub mod limits;
 pub mod members;
 pub mod migrate;
 pub mod progress;

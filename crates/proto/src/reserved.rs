@@ -1,6 +1,6 @@
 //! The paths under which Zooid stores its own state in the tree.
 
-/// The parent of all paths in this module.
+/// The parent of the state of links.
 pub const ROOT: &str = "/zooid";
 /// Lists the subtrees whose writes are fenced, one per line.
 pub const CLOSED: &str = "/zooid/closed";
@@ -8,5 +8,10 @@ pub const CLOSED: &str = "/zooid/closed";
 pub const ID: &str = "/zooid/id";
 /// Has one child per link, with its checkpoint and status.
 pub const LINKS: &str = "/zooid/links";
+/// Has one child per rule of `zooid limit`. It is not below [`ROOT`], which any client could occupy
+/// with an ephemeral node.
+pub const LIMITS: &str = "/zookeeper/limits";
+/// A virtual node: `true` or `false`, for whether the server enforces hard quotas.
+pub const ENFORCE_QUOTA: &str = "/zooid/enforce-quota";
 /// The subtrees that are never replicated or fenced.
 pub const SYSTEM_SUBTREES: [&str; 2] = [ROOT, "/zookeeper"];

@@ -10,6 +10,10 @@ use zooid_http::MAX_CONNECTIONS;
 /// would have to stop.
 const RESERVED_DESCRIPTORS: u64 = 64;
 
+/// Connections beyond the limits for probes and operators: this many from the server's own host,
+/// and as many from others. `zooid status` opens three at a time.
+pub(crate) const RESERVED_CONNECTIONS: u64 = 8;
+
 /// Raises the soft limit to the hard limit, as the JVM does (`MaxFDLimit`). Service managers start
 /// programs with a soft limit of 1024.
 pub fn raise() {
@@ -61,7 +65,9 @@ fn reserved_per_http_port(limit: u64) -> u64 {
 }
 
 fn clients_of(limit: u64) -> u64 {
-    let others = RESERVED_DESCRIPTORS + HTTP_PORTS * reserved_per_http_port(limit);
+    let others = RESERVED_DESCRIPTORS
+        + 2 * RESERVED_CONNECTIONS
+        + HTTP_PORTS * reserved_per_http_port(limit);
     limit.saturating_sub(others).max(limit / 2)
 }
 
@@ -79,7 +85,7 @@ mod tests {
     #[test]
     fn all_ports_together_leave_some_for_files() {
         for limit in [256, 1024, 4096, LOW_DESCRIPTOR_LIMIT - 1, 65_536, 1 << 20] {
-            let taken = clients_of(limit) + HTTP_PORTS * http_of(limit);
+            let taken = clients_of(limit) + 2 * RESERVED_CONNECTIONS + HTTP_PORTS * http_of(limit);
             assert!(taken + RESERVED_DESCRIPTORS <= limit, "{limit}: {taken}");
             assert!(clients_of(limit) >= limit / 2, "{limit}");
         }

@@ -24,6 +24,7 @@
 //! - [`platform`]: what differs between Linux and macOS
 
 pub mod admin;
+pub mod admin_token;
 pub mod audit;
 pub mod backup;
 pub mod build;

@@ -8,11 +8,10 @@ use crate::state::Server;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::Arc;
 use tokio::sync::Notify;
-use zooid_node::auth::SUPER;
+use zooid_node::auth::administrator_ids;
 use zooid_node::sessions::password;
 use zooid_node::{Conn, ConnHandle, ConnWaker, CoreRequest, DriverAction};
 use zooid_proto::client::{ConnectRequest, ReplyHeader, RequestHeader};
-use zooid_proto::records::Id;
 use zooid_proto::{ErrorCode, Jute, OpCode, Writer};
 
 /// The session timeout. The session is normally closed right after the reply.
@@ -76,13 +75,7 @@ fn connect(server: &Server) -> (Conn, Arc<Notify>) {
     let shared = &server.shared;
     let wake = Box::new(Waker(notify.clone()));
     let link = ConnHandle::new(shared.next_conn(), peer, server.clock.now().wall_ms, wake);
-    // Add an identity for each enforced scheme, to pass mandatory authentication.
-    let schemes = shared.settings.enforced_schemes.iter().cloned();
-    let ids = schemes.chain([SUPER.to_owned()]).map(|scheme| Id {
-        scheme: Some(scheme.into()),
-        id: Some(SUPER.into()),
-    });
-    link.add_identities(ids.collect());
+    link.add_identities(administrator_ids(&shared.settings));
     let link = Arc::new(link);
     shared.links.write().insert(link.id, link.clone());
     (Conn::new(shared.clone(), link), notify)

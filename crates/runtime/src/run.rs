@@ -2,6 +2,7 @@
 //! serve.
 
 use crate::admin;
+use crate::admin_token;
 use crate::audit::AuditLog;
 use crate::backup;
 use crate::build::{AssembledServer, ReservedPorts, build};
@@ -229,6 +230,7 @@ async fn run<A: Future>(
         leave_no_core_dumps();
     }
     admin::quit::listen(server.clone())?;
+    admin_token::publish(&server);
     let address = *server.client_address.read();
     tracing::info!(
         address = address.map(tracing::field::display),
@@ -271,6 +273,7 @@ async fn run<A: Future>(
         ended = &mut running => ended,
     };
     accepting.abort();
+    admin_token::remove(&server);
     if let Some(backup) = backup {
         backup.end().await;
     }

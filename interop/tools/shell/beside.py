@@ -190,6 +190,8 @@ def alike(result, root):
     code, out, err = result
 
     def plain(text):
+        # The operators suite checks this addition to zkCli.sh's output.
+        text = re.sub(r"\[Warning\]: hard quotas are not enforced.*\n", "", text)
         text = re.sub(r"Zxid = 0x[0-9a-f]+", "Zxid = 0xN", text)
         text = re.sub(r"Owner = 0x[1-9a-f]\w+", "Owner = 0xS", text)
         return re.sub(r"time = .*", "time = T", text).replace(root, "/R")

@@ -2,6 +2,7 @@
 
 use super::{CloseReason, Conn, CoreRequest, FrameResult, ReceiveContext, State, count};
 use crate::admission::RequestSize;
+use crate::auth::is_administrator;
 use crate::reply;
 use crate::service::ServingMode;
 use crate::sessions::{Session, is_password, password};
@@ -30,6 +31,10 @@ impl Conn {
         if !batch.shared.is_serving() {
             return FrameResult::close(CloseReason::NotServing);
         }
+        self.accept_admin_token(&request);
+        if !self.admits_handshake(request.session_id, batch.now) {
+            return FrameResult::close(CloseReason::Now);
+        }
         let service = batch.shared.service();
         if let Some(closing) = self.refusal(&request, service, batch) {
             return FrameResult::close(closing);
@@ -55,7 +60,7 @@ impl Conn {
         let admitted = throttle.admit(request.session_id != 0, batch.now.mono_ms);
         events.token_deficit.add(throttle.deficit());
         drop(throttle);
-        if !admitted {
+        if !admitted && !is_administrator(&self.ids) {
             count(&events.connections_dropped);
             return Some(CloseReason::Throttled);
         }

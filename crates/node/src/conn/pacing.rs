@@ -25,6 +25,9 @@ const LISTED_CHILD: Cost = Cost::of_bytes(20);
 /// kazoo waits for less than a quarter of a short session timeout for the reply to a ping.
 const KEEPALIVES_PER_TIMEOUT: i64 = 6;
 
+/// How soon a throttled request notices that its rule was removed or has expired.
+const RULE_CHECK_INTERVAL_MS: i64 = 1000;
+
 /// The scheduling state of one connection.
 #[derive(Default)]
 pub(super) struct Pacing {
@@ -80,7 +83,10 @@ impl Conn {
             .pacing
             .throttled_until_ms
             .filter(|_| self.burst.is_none());
-        let due_ms = throttled_ms.map_or(i64::MAX, |ms| ms.min(delay.deadline_ms));
+        let latest_ms = delay
+            .deadline_ms
+            .min(delay.recorded_ms + RULE_CHECK_INTERVAL_MS);
+        let due_ms = throttled_ms.map_or(i64::MAX, |ms| ms.min(latest_ms));
         Some(due_ms.min(delay.next_keepalive_ms))
     }
 

@@ -65,6 +65,9 @@ impl Conn {
             return FrameResult::close(self.missing_identity());
         }
         let is_closing = session.is_closing();
+        if self.is_blocked(session.id, batch.now) {
+            return FrameResult::close(CloseReason::Now);
+        }
         let (mut op, mut body) = (op, from.rest());
         let translated;
         if self.dialect != Dialect::ZooKeeper {

@@ -2,12 +2,13 @@
 //! latencies.
 
 use super::{Conn, ReceiveContext};
+use crate::cost::Cost;
 use crate::hottest::Access;
 use crate::link::ConnHandle;
 use crate::shared::ServerState;
 use crate::time::ClockReading;
 use std::borrow::Cow;
-use zooid_proto::client::{MultiHeader, MultiOp, MultiRequest};
+use zooid_proto::client::{MultiHeader, MultiOp, MultiRequest, RequestHeader};
 use zooid_proto::{Jute, OpCode, Reader};
 
 /// The maximum number of paths recorded for one multi.
@@ -15,6 +16,20 @@ const MAX_PATHS: usize = 16;
 
 /// The size of a reply header in bytes, including the length prefix.
 const REPLY_HEADER_BYTES: usize = 20;
+
+/// A connection adds its cost to the rankings after this much, or after this time. The request that
+/// crosses the amount gets all of it, so a path is sampled in proportion to its cost. A prime avoids
+/// aliasing with a client that repeats a sequence.
+const RANKING_STEP: Cost = Cost::REQUEST.times(251);
+const RANKING_INTERVAL_MS: i64 = 250;
+
+/// The part of a connection's meter that the rankings already have.
+#[derive(Default)]
+pub(super) struct RankedTotals {
+    cost: Cost,
+    delayed_ms: u64,
+    due_ms: i64,
+}
 
 /// A read and its reply.
 pub(crate) struct SampledRead<'r> {
@@ -66,6 +81,53 @@ impl SampledRead<'_> {
 }
 
 impl Conn {
+    /// Updates the rankings if that is due. `frame` has just been handled and charged.
+    #[inline]
+    pub(super) fn rank_cost(&mut self, frame: &[u8], now: ClockReading) {
+        let total = self.link.meter.total();
+        if total >= self.ranked.cost + RANKING_STEP || now.mono_ms >= self.ranked.due_ms {
+            self.update_rankings(total, frame, now);
+        }
+    }
+
+    #[inline(never)]
+    fn update_rankings(&mut self, mut cost: Cost, frame: &[u8], now: ClockReading) {
+        use OpCode::{Create, Create2, CreateContainer, CreateTtl, Delete};
+        if cost == self.ranked.cost || self.shared.stats.hottest.shown() == 0 {
+            return;
+        }
+        let totals = RankedTotals {
+            cost,
+            delayed_ms: self.link.meter.delayed_ms(),
+            due_ms: now.mono_ms + RANKING_INTERVAL_MS,
+        };
+        let before = std::mem::replace(&mut self.ranked, totals);
+        cost -= before.cost;
+        let mut from = Reader::of_request(frame);
+        let header = RequestHeader::read(&mut from).ok();
+        let op = header.and_then(|header| OpCode::from_i32(header.op));
+        let path = match op {
+            Some(OpCode::MultiRead) => first_path(OpCode::Multi, from.rest()),
+            // The extensions begin with a path too.
+            op => first_path(op.unwrap_or(OpCode::GetData), from.rest()),
+        };
+        let subtree = path.as_deref().and_then(|path| match op {
+            // Each of these names another child.
+            Some(Create | Create2 | CreateContainer | CreateTtl | Delete) => {
+                zooid_proto::path::parent(path)
+            }
+            _ => Some(path),
+        });
+        let (rankings, client) = (&self.shared.rankings, self.link.peer.ip());
+        rankings.record_cost(client, subtree, cost, now.wall_ms);
+        let delayed_ms = (self.ranked.delayed_ms - before.delayed_ms) as i64;
+        if delayed_ms > 0 {
+            rankings
+                .delay
+                .add(Some(client), None, delayed_ms, now.wall_ms);
+        }
+    }
+
     /// The start time of the next read on the stage clock, including any time that it was blocked.
     #[inline(never)]
     pub(super) fn read_started_us(&self, batch: &ReceiveContext<'_>) -> u64 {

@@ -10,6 +10,7 @@ mod fanout;
 mod feed;
 mod flow;
 mod keeper;
+mod limits;
 mod malformed;
 mod order;
 mod oversized;

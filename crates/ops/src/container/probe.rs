@@ -129,7 +129,7 @@ fn readyz_mode(status: u16, body: &str) -> Option<&str> {
 ///
 /// The port's trust store holds the clients' CAs, so it cannot verify the server, and a probe sends
 /// nothing confidential. The key store is used only if the port requires a certificate.
-fn unverified_context(server: &TlsConfig) -> anyhow::Result<Context> {
+pub(crate) fn unverified_context(server: &TlsConfig) -> anyhow::Result<Context> {
     let mut settings = security::settings(server);
     settings.keys = settings
         .keys

@@ -1,6 +1,6 @@
 //! Selects the metrics that `srvr zooid` includes, so that health checks work under the default whitelist.
 //!
-//! `srvr` needs no authentication, so nothing here may depend on paths, data or clients.
+//! `srvr` needs no authentication, so nothing here may reveal paths, data or clients.
 
 use crate::admin::metrics::{METRICS, MetricSource, MetricsSnapshot};
 use crate::admin::value::Fields;
@@ -50,6 +50,12 @@ const DATA_METRICS: [&str; 9] = [
     "preserved_data_bytes",
 ];
 
+const LIMIT_METRICS: [&str; 3] = [
+    "client_limit_rules",
+    "client_connections_limit",
+    "hard_quotas_unenforced",
+];
+
 /// Returns the metrics under the names that `mntr zooid` gives them with the default provider.
 pub(super) fn collect(at: &MetricsSnapshot<'_>) -> Fields {
     let mut out = Fields::default();
@@ -66,6 +72,7 @@ pub(super) fn collect(at: &MetricsSnapshot<'_>) -> Fields {
     add_own(at, &ZOOID_GAUGES, &mut out);
     add_own(at, &CAPACITY_GAUGES, &mut out);
     add_own(at, &DATA_METRICS, &mut out);
+    add_own(at, &LIMIT_METRICS, &mut out);
     for (peers, days) in at.server.security.days_left() {
         out.add(format!("{peers}_certificate_days_left"), days);
     }

@@ -246,7 +246,7 @@ metrics! {
     Counter bytes_received_count, |at| at.totals.received_bytes, "Bytes of packets received.";
     Counter response_bytes, |at| at.totals.reply_bytes, "Bytes of replies.";
     Counter watch_bytes, |at| event(&at.server.shared.stats.events.watch_bytes), "Bytes of watch events.";
-    Counter connection_rejected, |at| event(&at.server.shared.stats.events.connections_rejected), "Connections rejected by a connection limit.";
+    Counter connection_rejected, |at| event(&at.server.shared.stats.events.connections_rejected), "Connections beyond a connection limit. All but those of probes and administrators are rejected.";
     Counter sessionless_connections_expired, |at| event(&at.server.shared.stats.events.sessionless_expired), "Connections closed because they opened no session.";
     Counter cnxn_closed_without_zk_server_running, |at| event(&at.server.shared.stats.events.closed_not_serving), "Connections closed because there is no leader.";
     Counter prep_processor_request_queued, none, PREP;

@@ -40,6 +40,7 @@ pub mod process;
 pub mod prometheus;
 pub mod query;
 pub mod quit;
+mod ranking_metrics;
 mod responses;
 pub mod scrape;
 mod sequences;

@@ -6,14 +6,17 @@ use crate::admin::data_metrics as data;
 use crate::admin::election_metrics as elections;
 use crate::admin::metric_family::{Labels, MetricFamily, MetricType, Sample, histogram};
 use crate::admin::metrics::MetricsSnapshot;
+use crate::admin::ranking_metrics::{self as ranking, COST, DELAY, GROWTH};
 use crate::admin::sequences;
 use crate::backup::BackupMetricsSnapshot;
 #[doc(hidden)]
 pub use crate::compat::admin_own::*;
+use crate::descriptors;
 use crate::space;
 use crate::visibility::ReadPermissions;
 use std::borrow::Cow;
 use zooid_node::hottest::{Access, Hotspot, HotspotReport};
+use zooid_node::limits::has_unenforced_quota;
 use zooid_node::operations::Traffic;
 use zooid_node::stages::Stage;
 
@@ -50,6 +53,14 @@ own! {
     Gauge hot_path_bytes_per_second { "path, kind" }, |at| paths(at, |hot| hot.bytes), "Throughput of the busiest paths: reply bytes for reads, request bytes for writes.";
     Gauge hot_client_requests_per_second { "client" }, |at| clients(at, |hot| hot.requests), "Request rate of the busiest client addresses over the last 10 to 20 seconds, excluding pings.";
     Gauge hot_client_bytes_per_second { "client" }, |at| clients(at, |hot| hot.bytes), "Throughput of the busiest client addresses: reply bytes for reads, request bytes for writes.";
+    Gauge hot_client_cost_per_second { "client" }, |at| ranking::clients(at, COST), "Work caused by the most expensive client addresses over the last 10 to 20 seconds. A small request costs 1.";
+    Gauge hot_client_growth_bytes_per_second { "client" }, |at| ranking::clients(at, GROWTH), "Net bytes of paths and data added by the client addresses that add the most.";
+    Gauge hot_client_delayed_connections { "client" }, |at| ranking::clients(at, DELAY), "Average number of an address's connections that wait for a rate limit or for their turn.";
+    Gauge hot_subtree_cost_per_second { "path" }, |at| ranking::subtrees(at, COST), "Cost of this server's requests by subtree, excluding listed subtrees below it.";
+    Gauge hot_subtree_growth_bytes_per_second { "path" }, |at| ranking::subtrees(at, GROWTH), "Net growth of the fastest-growing subtrees. Every member reports the writes of the whole ensemble.";
+    Gauge client_limit_rules { "" }, limit_rules, "Active rules of `zooid limit` that throttle or block clients.";
+    Gauge client_connections_limit { "" }, connections_limit, "Number of connections at which new clients are refused: the lower of maxCnxns and the clients' share of the open file limit.";
+    Gauge hard_quotas_unenforced { "" }, unenforced_quotas, "1 if a hard quota is set, but neither enforceQuota nor `zooid limit set quotas` enforces it.";
     Gauge session_watches { "session, client" }, watches, "Watched paths of the sessions with the most watches.";
     Gauge client_memory_bytes { "kind" }, |at| memory(at, |(used, _)| used), "Memory held for clients. kind is replies (unsent replies and events) or requests (large requests that are partly received or unanswered).";
     Gauge client_memory_limit_bytes { "kind" }, |at| memory(at, |(_, limit)| limit), "The limit on client_memory_bytes. Beyond it, large replies and requests are queued.";
@@ -199,6 +210,23 @@ fn clients(at: &MetricsSnapshot<'_>, value: fn(&Hotspot<std::net::IpAddr>) -> f6
         Sample::new("", labels, value(&hot))
     });
     samples.collect()
+}
+
+fn limit_rules(at: &MetricsSnapshot<'_>) -> Vec<Sample> {
+    let count = at.server.shared.limits.client_rules(at.now);
+    vec![Sample::new("", Vec::new(), count as f64)]
+}
+
+fn connections_limit(at: &MetricsSnapshot<'_>) -> Vec<Sample> {
+    let configured = at.server.config.max_cnxns.unwrap_or(u32::MAX);
+    let limit = descriptors::for_clients().min(configured.into());
+    vec![Sample::new("", Vec::new(), limit as f64)]
+}
+
+fn unenforced_quotas(at: &MetricsSnapshot<'_>) -> Vec<Sample> {
+    let shared = &at.server.shared;
+    let has_one = has_unenforced_quota(&shared.settings, &shared.tree.read());
+    vec![Sample::new("", Vec::new(), f64::from(has_one))]
 }
 
 fn watches(at: &MetricsSnapshot<'_>) -> Vec<Sample> {

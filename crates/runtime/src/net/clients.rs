@@ -2,6 +2,7 @@
 //! it to the node and sends the replies in one write.
 
 use crate::admin;
+use crate::admin_token;
 #[doc(hidden)]
 pub use crate::compat::net_clients::*;
 use crate::inbox::CoreInput;
@@ -9,7 +10,7 @@ use crate::logins;
 use crate::net::greet::AcceptedConnection;
 use crate::net::keeper_stream::StreamFormat;
 use crate::net::listen::{BoundPort, Listener, listen};
-use crate::net::places::{ConnectionLimiter, PortSecurity};
+use crate::net::places::{Admission, ConnectionLimiter, PortSecurity};
 use crate::net::port_moves;
 use crate::net::room::{self, ConnectionBudget, MemoryBudget, TransferProgress};
 use crate::net::wire::{FilteredSocket, MAX_IDLE_BUFFER_BYTES};
@@ -22,7 +23,7 @@ use socket2::SockRef;
 use std::cell::Cell;
 use std::future::{pending, poll_fn};
 use std::io;
-use std::net::SocketAddr;
+use std::net::{Ipv4Addr, SocketAddr};
 use std::pin::Pin;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -34,7 +35,7 @@ use tokio::sync::Notify;
 use tokio::sync::mpsc::{UnboundedReceiver, unbounded_channel};
 use tokio::task::yield_now;
 use zooid_config::ClientAddress;
-use zooid_node::account::{ClientUsage, ExceededLimit};
+use zooid_node::account::ExceededLimit;
 use zooid_node::auth::certified;
 use zooid_node::conn::{ConnFlow, FlowAction};
 use zooid_node::{CloseReason, Conn, ConnHandle, ConnWaker, DriverAction};
@@ -125,7 +126,10 @@ async fn accept_at(
         if server.config.client_tcp_keep_alive {
             let _ = SockRef::from(&stream).set_keepalive(true);
         }
-        let begun = places.take(server, peer.ip(), door).and_then(|place| {
+        let own = stream.local_addr().map(|own| own.ip().to_canonical());
+        let is_local = peer.ip() == Ipv4Addr::LOCALHOST || own.is_ok_and(|own| own == peer.ip());
+        let place = places.admit(server, peer.ip(), door, is_local);
+        let begun = place.and_then(|place| {
             let greeting = AcceptedConnection::begin(server, peer, door)?;
             Some((place, greeting))
         });
@@ -136,10 +140,11 @@ async fn accept_at(
         };
         let server = server.clone();
         tokio::spawn(async move {
-            if let Some(wire) = greeting.end(stream).await {
+            let timeout_ms = place.handshake_timeout_ms(&server);
+            if let Some(wire) = greeting.end_within(stream, timeout_ms).await {
                 // The permit lives in this task, so it covers the handshake and is released on
                 // every exit.
-                serve(wire, peer, door, place.account(), &server).await;
+                serve(wire, peer, door, &place, is_local, &server).await;
             }
         });
     }
@@ -176,6 +181,7 @@ async fn move_port(
         true => *server.handshakes.moved_address.lock() = Some(listener.local_addr()),
         false => *server.client_address.write() = listener.local_addr(),
     }
+    admin_token::publish(server);
     listener
 }
 
@@ -227,7 +233,8 @@ async fn serve(
     mut wire: FilteredSocket,
     peer: SocketAddr,
     door: PortSecurity,
-    account: Arc<ClientUsage>,
+    admission: &Admission,
+    is_local: bool,
     server: &Arc<Server>,
 ) {
     let notify = Arc::new(Notify::new());
@@ -240,12 +247,14 @@ async fn serve(
         .with_socket()
         .at_secure_port(door == PortSecurity::Secure);
     let link = link.with_memory_budget(shared.waiting_room.clone());
-    let link = Arc::new(link.with_account(account));
+    let link = Arc::new(link.with_account(admission.account()));
     // Registered before the first request is read, so the core can deliver events to this
     // connection and close it when the term ends.
     shared.links.write().insert(link.id, link.clone());
-    let conn = Conn::new(shared.clone(), link);
-    let mut flow = ConnFlow::new(conn, server.config.sessionless_timeout_ms, now);
+    let mut conn = Conn::new(shared.clone(), link);
+    conn.set_local(is_local);
+    conn.set_reserved(matches!(admission, Admission::Reserved { .. }));
+    let mut flow = ConnFlow::new(conn, admission.handshake_timeout_ms(server), now);
     let around = ConnectionContext {
         server,
         budget: &server.room,

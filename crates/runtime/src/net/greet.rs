@@ -77,8 +77,17 @@ impl AcceptedConnection {
     }
 
     /// Detects the transport and completes the handshake. Returns `None` if the connection ended.
-    pub async fn end(mut self, stream: TcpStream) -> Option<FilteredSocket> {
-        let timeout = Duration::from_millis(self.server.config.sessionless_timeout_ms);
+    pub async fn end(self, stream: TcpStream) -> Option<FilteredSocket> {
+        let timeout_ms = self.server.config.sessionless_timeout_ms;
+        self.end_within(stream, timeout_ms).await
+    }
+
+    pub(super) async fn end_within(
+        mut self,
+        stream: TcpStream,
+        timeout_ms: u64,
+    ) -> Option<FilteredSocket> {
+        let timeout = Duration::from_millis(timeout_ms);
         let greeted = self.negotiate(stream, timeout).await;
         let handshakes = &self.server.handshakes;
         let why = match greeted {

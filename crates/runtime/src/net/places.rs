@@ -2,7 +2,7 @@
 
 #[doc(hidden)]
 pub use crate::compat::net_places::*;
-use crate::descriptors;
+use crate::descriptors::{self, RESERVED_CONNECTIONS};
 pub use crate::net::refusals::RejectionLogLimiter;
 use crate::state::Server;
 use parking_lot::Mutex;
@@ -11,6 +11,7 @@ use std::net::IpAddr;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Instant;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use zooid_config::ClientLimits;
 use zooid_node::account::ClientUsage;
 
@@ -19,6 +20,9 @@ pub struct ConnectionLimiter {
     limits: ClientLimits,
     counts: Mutex<ConnectionCounts>,
     refused: RejectionLogLimiter,
+    /// The reserved connections for other hosts and for this one. They are separate, so that no
+    /// remote client can fail a local probe.
+    reserved: [Arc<Semaphore>; 2],
 }
 
 #[derive(Default)]
@@ -62,6 +66,36 @@ impl ConnectionPermit {
     }
 }
 
+/// The right of a connection to stay open.
+pub(super) enum Admission {
+    Ordinary(ConnectionPermit),
+    /// Beyond a limit, only for a four-letter word or an administrator.
+    Reserved {
+        _permit: OwnedSemaphorePermit,
+        account: Arc<ClientUsage>,
+    },
+}
+
+/// How long a reserved connection may stay silent, so that idle sockets cannot hold the reserve.
+const RESERVED_TIMEOUT_MS: u64 = 2000;
+
+impl Admission {
+    pub(super) fn account(&self) -> Arc<ClientUsage> {
+        match self {
+            Admission::Ordinary(permit) => permit.account(),
+            Admission::Reserved { account, .. } => account.clone(),
+        }
+    }
+
+    /// The time allowed for the TLS handshake, and again for the session's.
+    pub(super) fn handshake_timeout_ms(&self, server: &Server) -> u64 {
+        match self {
+            Admission::Ordinary(_) => server.config.sessionless_timeout_ms,
+            Admission::Reserved { .. } => RESERVED_TIMEOUT_MS,
+        }
+    }
+}
+
 impl ConnectionLimiter {
     /// Creates a limiter with no connections.
     pub fn new(limits: ClientLimits) -> ConnectionLimiter {
@@ -73,6 +107,7 @@ impl ConnectionLimiter {
             limits,
             counts: Mutex::new(taken),
             refused: RejectionLogLimiter::default(),
+            reserved: [(); 2].map(|()| Arc::new(Semaphore::new(RESERVED_CONNECTIONS as usize))),
         }
     }
 
@@ -119,6 +154,34 @@ impl ConnectionLimiter {
             address,
             security,
             account: here.account.clone(),
+        })
+    }
+
+    /// Like [`ConnectionLimiter::take`], but falls back to a reserved connection.
+    pub(super) fn admit(
+        self: &Arc<Self>,
+        server: &Server,
+        address: IpAddr,
+        security: PortSecurity,
+        is_local: bool,
+    ) -> Option<Admission> {
+        if let Some(permit) = self.take(server, address, security) {
+            return Some(Admission::Ordinary(permit));
+        }
+        // A remote host with many connections is probably the cause, and would use up the reserve.
+        let held =
+            (self.counts.lock().by_address.get(&address)).map_or(0, |it| it.at[security as usize]);
+        let is_at_limit = server
+            .config
+            .client_connection_limit()
+            .is_some_and(|limit| held >= limit);
+        if !is_local && (is_at_limit || u64::from(held) >= RESERVED_CONNECTIONS) {
+            return None;
+        }
+        let reserve = self.reserved[usize::from(is_local)].clone();
+        Some(Admission::Reserved {
+            _permit: reserve.try_acquire_owned().ok()?,
+            account: Arc::new(ClientUsage::new(self.limits.clone())),
         })
     }
 

@@ -89,9 +89,18 @@ impl ApiState {
         refusal.map_or(Ok(()), |why| Err(Problem::new(StatusCode::FORBIDDEN, why)))
     }
 
-    /// Rejects a caller that lacks an identity which the client port requires.
+    /// Rejects a caller that is blocked, or lacks an identity which the client port requires.
     fn check_identity(&self, who: &Principal) -> Result<(), Problem> {
         let ids = who.all_ids();
+        if self
+            .server
+            .shared
+            .limits
+            .blocks(&ids, self.server.clock.now())
+        {
+            let why = "an administrator has blocked this address or user (zooid limit list)";
+            return Err(Problem::new(StatusCode::FORBIDDEN, why));
+        }
         let has = |scheme: &str| ids.iter().any(|id| id.scheme() == scheme);
         if self.server.config.api_requires_certificate() && !has("x509") {
             let why = "this server accepts only clients with a trusted certificate, and so does its data API: send one \

@@ -1,5 +1,6 @@
 //! `setquota`, `listquota` and `delquota`, with the messages of zkCli.sh.
 
+use zooid_proto::reserved::ENFORCE_QUOTA;
 use zooid_subtree::quota::{self, Limits};
 
 use super::{argument_count_error, exactly};
@@ -27,10 +28,20 @@ pub(super) async fn setquota(shell: &mut Shell, args: Args) -> ShellResult {
         return Err(argument_count_error());
     }
     require_no_chroot(shell)?;
-    let (limits, Some(usage)) = quota::set(&shell.client, path, limits).await? else {
+    let (limits, usage) = quota::set(&shell.client, path, limits).await?;
+    let [count, bytes, hard_count, hard_bytes] = limits;
+    // Other servers do not have this node.
+    if hard_count.or(hard_bytes).is_some()
+        && let Ok((Some(is_enforced), _)) = shell.client.get(ENFORCE_QUOTA).await
+        && is_enforced == b"false"
+    {
+        print_error(
+            "[Warning]: hard quotas are not enforced: run `zooid limit set quotas` on a member's host",
+        );
+    }
+    let Some(usage) = usage else {
         return Ok(());
     };
-    let [count, bytes, hard_count, hard_bytes] = limits;
     for (kind, limits, used) in [
         ("count", [count, hard_count], usage.count()),
         ("bytes", [bytes, hard_bytes], usage.bytes()),

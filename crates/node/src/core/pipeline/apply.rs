@@ -51,12 +51,22 @@ impl Pipeline {
             ended: audits_end.then(Vec::new),
         };
         let nodes_before = tree.len();
+        let size_before = tree.approximate_data_size();
         let applied = tree.apply(&entry.header, &entry.txn, &mut watches);
         let (ended, fanout) = (watches.ended.take(), watches.fanout.take());
         // Lock order is tree, then watches. The watch lock is not held while events are delivered.
         drop(watches);
         self.audit_ephemeral_deletes(entry.header.client_id, ended.unwrap_or_default());
         self.check_digest(tree, entry);
+        self.shared.limits.applied(tree, &entry.txn);
+        let growth = tree.approximate_data_size() - size_before;
+        if growth != 0 && self.shared.stats.hottest.shown() > 0 {
+            let client = match &reply {
+                ReplyTarget::Write { request, .. } => Some(request.link.peer.ip()),
+                _ => None,
+            };
+            (self.shared.rankings).record_growth(client, &entry.txn, growth, self.wall_ms);
+        }
         let service = self.shared.service();
         // An ensemble member records this latency itself, by role.
         if service == ServingMode::Alone && self.wall_ms >= entry.header.time_ms {

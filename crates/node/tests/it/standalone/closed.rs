@@ -28,7 +28,7 @@ fn world() -> (World, PeerId) {
 }
 
 /// Sends the requests as one batch, so that each is validated while earlier ones are in flight.
-fn ask(world: &mut World, client: PeerId, requests: &[Request<'_>]) -> Vec<ErrorCode> {
+pub(super) fn ask(world: &mut World, client: PeerId, requests: &[Request<'_>]) -> Vec<ErrorCode> {
     world.send_all(client, requests);
     world.sync();
     let frames = world.frames(client);

@@ -460,6 +460,7 @@ async fn check(setup: Setup) {
         failures.extend(<[_; 4]>::from(found).concat());
     }
     owner.close().await;
+    super::limits::check(&server, dir.path(), owner_tls.as_ref()).await;
     server.stop().await;
     assert!(failures.is_empty(), "{}", failures.join("\n"));
 }

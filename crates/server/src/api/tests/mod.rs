@@ -1,5 +1,6 @@
 //! Tests of the API against running servers.
 
+mod limits;
 mod matrix;
 mod requests;
 #[path = "../../../../tls/tests/it/support.rs"]

@@ -1,0 +1,34 @@
+//! Reports the rules of `zooid limit`, and limits that have no effect.
+
+use crate::ensemble::EnsembleSample;
+use crate::finding::{Finding, Level};
+
+const RULES: &str = "client_limit_rules";
+
+pub(crate) fn findings(sample: &EnsembleSample) -> Vec<Finding> {
+    let mut findings = Vec::new();
+    let counts = sample.serving().filter_map(|(_, one)| one.metric(RULES));
+    let rules = counts.max().unwrap_or(0);
+    if rules > 0 {
+        let text = format!("rules that throttle or block clients: {rules}");
+        findings.push(Finding::new(
+            Level::Note,
+            "limits",
+            text,
+            "zooid limit list shows them",
+        ));
+    }
+    for (member, report) in sample.serving() {
+        if rules > 0 && report.metric(RULES).is_none() {
+            let (text, advice) = ("ignores the rules of zooid limit", "upgrade this member");
+            findings.push(Finding::new(Level::Note, member.name(), text, advice));
+        }
+        // Only a note: Java has the same default, and such an ensemble works as it always has.
+        if report.metric("hard_quotas_unenforced") == Some(1) {
+            let text = "has hard quotas that are not enforced";
+            let advice = "run zooid limit set quotas on a member's host";
+            findings.push(Finding::new(Level::Note, member.name(), text, advice));
+        }
+    }
+    findings
+}

@@ -1,0 +1,118 @@
+//! Applies the rules of `zooid limit` to a connection, and admits a local administrator.
+
+use super::Conn;
+use crate::auth::{administrator_ids, is_administrator};
+use crate::limits::{Action, RuleState};
+use crate::time::ClockReading;
+use std::sync::Arc;
+use subtle::ConstantTimeEq;
+use zooid_proto::client::ConnectRequest;
+
+/// The limits of one connection.
+#[derive(Default)]
+pub(super) struct ConnLimits {
+    is_local: bool,
+    is_reserved: bool,
+    /// The version of the rules and the number of identities from which `rules` was selected.
+    /// Identities are only ever added.
+    selected_at: (u64, usize),
+    rules: Vec<Arc<RuleState>>,
+}
+
+impl Conn {
+    /// Marks a connection from the server's own host, which may present the administrator token.
+    pub fn set_local(&mut self, is_local: bool) {
+        self.limits.is_local = is_local;
+    }
+
+    /// Marks a connection beyond a connection limit. It may send a four-letter word, or the
+    /// handshake of an administrator.
+    pub fn set_reserved(&mut self, is_reserved: bool) {
+        self.limits.is_reserved = is_reserved;
+    }
+
+    /// Makes the client an administrator if it presents the token as the password of a new session.
+    /// Unlike an auth packet, this identifies it before any limit applies.
+    pub(super) fn accept_admin_token(&mut self, request: &ConnectRequest<'_>) {
+        let password = request.password.as_deref().unwrap_or_default();
+        if let Some(token) = self.shared.admin_token.get()
+            && self.limits.is_local
+            && request.session_id == 0
+            && bool::from(token[..].ct_eq(password))
+        {
+            self.link
+                .add_identities(administrator_ids(&self.shared.settings));
+            self.ids = self.link.identities();
+        }
+    }
+
+    /// Whether the handshake for `session`, which is 0 for a new one, may proceed.
+    pub(super) fn admits_handshake(&self, session: i64, now: ClockReading) -> bool {
+        if self.limits.is_reserved {
+            return is_administrator(&self.ids);
+        }
+        // A super user with a password needs a session to log in. Any other client is then blocked
+        // at its first request.
+        let settings = &self.shared.settings;
+        let has_login =
+            settings.super_digest.is_some() || !settings.auth.sasl_super_users.is_empty();
+        if session == 0 && has_login {
+            return true;
+        }
+        let rules = self.shared.limits.matching(&self.ids, session, now);
+        self.find_block(&rules, now).is_none()
+    }
+
+    /// Keeps the connection's rules current. Call it before each frame.
+    #[inline]
+    pub(super) fn refresh_rules(&mut self, now: ClockReading) {
+        let current = (self.shared.limits.version(), self.ids.len());
+        let has_expired = |one: &Arc<RuleState>| !one.rule.is_active(now.wall_ms);
+        if self.limits.selected_at != current || self.limits.rules.iter().any(has_expired) {
+            self.limits.selected_at = current;
+            self.select_rules(now);
+        }
+    }
+
+    #[cold]
+    fn select_rules(&mut self, now: ClockReading) {
+        let rules = self.shared.limits.matching(&self.ids, 0, now);
+        if !rules
+            .iter()
+            .map(Arc::as_ptr)
+            .eq(self.limits.rules.iter().map(Arc::as_ptr))
+        {
+            let rates = rules.iter().filter_map(|one| one.rate.clone());
+            self.link.meter.set_rate_limits(rates.collect());
+            self.limits.rules = rules;
+        }
+    }
+
+    /// Whether a rule blocks the connection. If so, its session cannot be resumed here either.
+    #[inline]
+    pub(super) fn is_blocked(&self, session: i64, now: ClockReading) -> bool {
+        let rules = &self.limits.rules;
+        !rules.is_empty()
+            && self
+                .find_block(rules, now)
+                .inspect(|block| block.block_session(session))
+                .is_some()
+    }
+
+    /// Returns the rule that blocks the connection, and logs it.
+    fn find_block<'r>(
+        &self,
+        rules: &'r [Arc<RuleState>],
+        now: ClockReading,
+    ) -> Option<&'r RuleState> {
+        let block = rules.iter().find(|one| one.rule.action == Action::Block)?;
+        if self.shared.may_log_rejection(now) {
+            tracing::warn!(
+                peer = %self.link.peer,
+                subject = %block.rule.subject,
+                "connection closed: a rule blocks this client (zooid limit list)"
+            );
+        }
+        Some(block)
+    }
+}

@@ -1,0 +1,228 @@
+//! The rules of `zooid limit`: who may set them, and whom they affect.
+
+use super::closed::ask;
+use crate::standalone::driver::{OPTIONS, PeerId, World, create, delete, get, handshake, set};
+use zooid_node::Settings;
+use zooid_node::auth::administrator_ids;
+use zooid_node::limits::{Rule, has_unenforced_quota};
+use zooid_proto::ErrorCode::{InvalidAcl, NoAuth, Ok, QuotaExceeded};
+use zooid_proto::client::{AuthPacket, CreateRequest, SetAclRequest};
+use zooid_proto::ops::Request;
+use zooid_proto::reserved::LIMITS;
+use zooid_proto::txn::{CreateTxn, SetDataTxn, Txn, TxnHeader};
+use zooid_tree::Tree;
+
+const LOCAL: &str = "/zookeeper/limits/ip:127.0.0.1";
+const BLOCK: &str = "format=1 block";
+
+fn rule(path: &'static str, data: &'static str) -> Request<'static> {
+    Request::Create(CreateRequest {
+        path: Some(path.into()),
+        data: Some(data.as_bytes().into()),
+        acl: Some(Rule::acl().into()),
+        flags: 0,
+    })
+}
+
+fn login(credentials: &'static str) -> Request<'static> {
+    Request::Auth(AuthPacket {
+        kind: 0,
+        scheme: Some("digest".into()),
+        auth: Some(credentials.as_bytes().into()),
+    })
+}
+
+/// A server and an administrator's session.
+fn world(settings: Settings) -> (World, PeerId) {
+    let mut world = World::new(settings);
+    let admin = world.accept_as(administrator_ids(&world.shared.settings));
+    world.bytes(admin, &handshake(60_000, 0, [0; 16]));
+    world.sync();
+    world.frames(admin);
+    assert_eq!(ask(&mut world, admin, &[rule(LIMITS, "")]), [Ok]);
+    (world, admin)
+}
+
+fn is_refused(world: &mut World, session: i64, password: [u8; 16]) -> bool {
+    let peer = world.accept();
+    world.bytes(peer, &handshake(60_000, session, password));
+    world.sync();
+    world.ended(peer).is_some() && world.output(peer).is_empty()
+}
+
+#[test]
+fn only_an_administrator_changes_rules_even_with_skip_acl() {
+    let (mut world, admin) = world(Settings {
+        skip_acl: true,
+        ..World::settings()
+    });
+    let bob = "/zookeeper/limits/sasl:bob";
+    let (client, _) = world.connect(60_000);
+    let open = Request::SetAcl(SetAclRequest {
+        path: Some(bob.into()),
+        acl: Some(zooid_node::acl::open()),
+        version: -1,
+    });
+    for request in [
+        rule(bob, BLOCK),
+        set(bob, b""),
+        open,
+        delete(bob),
+        delete(LIMITS),
+        create(LIMITS, b"", 0),
+    ] {
+        let request = [request];
+        assert_eq!(ask(&mut world, client, &request), [NoAuth], "{request:?}");
+        assert_eq!(ask(&mut world, admin, &request), [Ok], "{request:?}");
+    }
+    let beside = "/zookeeper/limits2";
+    assert_eq!(
+        ask(
+            &mut world,
+            client,
+            &[rule(beside, ""), create(beside, b"", 0)]
+        ),
+        [InvalidAcl, Ok]
+    );
+}
+
+#[test]
+fn a_node_that_another_leader_let_a_client_write_is_no_rule() {
+    let data = || Some(BLOCK.as_bytes().into());
+    let node = |path: &'static str, acl| {
+        Txn::Create(CreateTxn {
+            path: path.into(),
+            data: data(),
+            acl: Some(acl),
+            ephemeral: false,
+            parent_cversion: -1,
+        })
+    };
+    let genuine = |path| node(path, Rule::acl().into());
+    let edit = Txn::SetData(SetDataTxn {
+        path: LOCAL.into(),
+        data: data(),
+        version: 1,
+    });
+    for (txns, blocks) in [
+        (vec![genuine(LIMITS), genuine(LOCAL)], true),
+        (
+            vec![genuine(LIMITS), node(LOCAL, zooid_node::acl::open())],
+            false,
+        ),
+        (vec![genuine(LIMITS), genuine(LOCAL), edit], false),
+    ] {
+        let mut tree = Tree::new(OPTIONS);
+        for (zxid, txn) in (1..).zip(&txns) {
+            let header = TxnHeader {
+                client_id: 1,
+                cxid: 1,
+                zxid,
+                time_ms: 1,
+                kind: txn.kind(),
+            };
+            assert_eq!(tree.apply(&header, txn, &mut ()).err, 0);
+        }
+        let mut world = World::new(World::settings());
+        world.restore(tree);
+        assert_eq!(is_refused(&mut world, 0, [0; 16]), blocks, "{txns:?}");
+    }
+}
+
+#[test]
+fn a_block_survives_a_restart_and_expires() {
+    let (mut world, admin) = world(World::settings());
+    let (client, session) = world.connect(60_000);
+    assert_eq!(
+        ask(
+            &mut world,
+            admin,
+            &[rule(LOCAL, "format=1 block for_ms=5000")]
+        ),
+        [Ok]
+    );
+    assert_eq!(ask(&mut world, client, &[create("/a", b"", 0)]), []);
+    assert_eq!(ask(&mut world, admin, &[create("/a", b"", 0)]), [Ok]);
+    let mut world = World::around(world.replayed(), World::settings());
+    world.pass(4999);
+    assert!(is_refused(&mut world, 0, [0; 16]));
+    assert!(is_refused(&mut world, session.session_id, session.password));
+    world.pass(1);
+    assert!(!is_refused(
+        &mut world,
+        session.session_id,
+        session.password
+    ));
+}
+
+#[test]
+fn a_blocked_user_cannot_keep_its_session_alive() {
+    let (mut world, admin) = world(World::settings());
+    assert_eq!(
+        ask(
+            &mut world,
+            admin,
+            &[rule("/zookeeper/limits/digest:bob", BLOCK)]
+        ),
+        [Ok]
+    );
+    let (client, session) = world.connect(60_000);
+    assert_eq!(
+        ask(&mut world, client, &[login("bobby:pw"), get("/", false)]),
+        [Ok, Ok]
+    );
+    assert_eq!(
+        ask(&mut world, client, &[login("bob:pw"), get("/", false)]),
+        [Ok]
+    );
+    assert!(is_refused(&mut world, session.session_id, session.password));
+    assert!(!is_refused(&mut world, 0, [0; 16]));
+}
+
+#[test]
+fn the_super_user_logs_in_from_a_blocked_address() {
+    let super_digest = Some("super:lK75jTNcA+U9vtVEw5vB51mj/w4=".into());
+    let (mut world, admin) = world(Settings {
+        super_digest,
+        ..World::settings()
+    });
+    assert_eq!(ask(&mut world, admin, &[rule(LOCAL, BLOCK)]), [Ok]);
+    for (credentials, replies) in [("super:wrong", &[Ok][..]), ("super:secret", &[Ok, Ok])] {
+        let (client, _) = world.connect(60_000);
+        assert_eq!(
+            ask(&mut world, client, &[login(credentials), delete(LOCAL)]),
+            replies
+        );
+    }
+}
+
+#[test]
+fn a_rule_enforces_hard_quotas() {
+    let (mut world, admin) = world(World::settings());
+    let is_reported =
+        |world: &World| has_unenforced_quota(&world.shared.settings, &world.shared.tree.read());
+    let (limits, quotas) = (
+        "/zookeeper/quota/a/zookeeper_limits",
+        "/zookeeper/limits/quotas",
+    );
+    for (request, code, is_unenforced) in [
+        (create("/a", b"", 0), Ok, false),
+        (create("/zookeeper/quota/a", b"", 0), Ok, false),
+        (create(limits, b"count=1,bytes=1", 0), Ok, false),
+        (
+            create("/zookeeper/quota/a/zookeeper_stats", b"count=0,bytes=0", 0),
+            Ok,
+            false,
+        ),
+        (set(limits, b"count=-1,bytes=-1=;byteHardLimit=2"), Ok, true),
+        (rule(quotas, "format=1 enforce"), Ok, false),
+        (set("/a", b"123"), QuotaExceeded, false),
+        (create("/a/b", b"123", 0), QuotaExceeded, false),
+        (delete(quotas), Ok, true),
+        (set("/a", b"123"), Ok, true),
+    ] {
+        let request = [request];
+        assert_eq!(ask(&mut world, admin, &request), [code], "{request:?}");
+        assert_eq!(is_reported(&world), is_unenforced, "{request:?}");
+    }
+}
