@@ -1,24 +1,38 @@
-/** The paths and clients with the highest request rates on this server. */
+/** The clients, subtrees and paths with the highest cost, growth and request rates on this server. */
 
 import { NodeLink, Table } from '../components';
 import type { Sample, Scrape } from '../metrics';
-import { SafeText } from '../text';
+import { bytes, SafeText } from '../text';
 import { rounded } from './series';
+
+const COST = { heading: 'Cost/s', format: rounded, empty: 'No recent traffic.' };
+const GROWTH = { heading: 'Growth/s', format: (value: number) => bytes(Math.ceil(value)), empty: 'No recent growth.' };
+const REQUESTS = { ...COST, heading: 'Requests/s' };
+
+const LISTS = [
+  { title: 'Clients by cost', metric: 'hot_client_cost_per_second', label: 'client', ...COST },
+  { title: 'Clients by growth', metric: 'hot_client_growth_bytes_per_second', label: 'client', ...GROWTH },
+  { title: 'Busiest clients', metric: 'hot_client_requests_per_second', label: 'client', ...REQUESTS },
+  { title: 'Subtrees by cost', metric: 'hot_subtree_cost_per_second', label: 'path', ...COST },
+  { title: 'Subtrees by growth', metric: 'hot_subtree_growth_bytes_per_second', label: 'path', ...GROWTH },
+  { title: 'Busiest paths', metric: 'hot_path_requests_per_second', label: 'path', ...REQUESTS },
+];
 
 export const Busiest = ({ now }: { now: Scrape | undefined }) => (
   <div class="columns halves">
-    <List title="Busiest paths" samples={now?.all.get('hot_path_requests_per_second')} label="path" />
-    <List title="Busiest clients" samples={now?.all.get('hot_client_requests_per_second')} label="client" />
+    {LISTS.map((list) => (
+      <List key={list.metric} {...list} samples={now?.all.get(list.metric) ?? []} />
+    ))}
   </div>
 );
 
-function List({ title, samples = [], label }: { title: string; samples: Sample[] | undefined; label: 'path' | 'client' }) {
+function List({ title, samples, label, heading, format, empty }: (typeof LISTS)[number] & { samples: Sample[] }) {
   const most = Math.max(1, ...samples.map(({ value }) => value));
   const head = (
     <>
       <th scope="col">{label === 'path' ? 'Path' : 'Client'}</th>
       <th scope="col" class="number">
-        Requests/s
+        {heading}
       </th>
     </>
   );
@@ -26,7 +40,7 @@ function List({ title, samples = [], label }: { title: string; samples: Sample[]
     <section class="card">
       <h2>{title}</h2>
       {samples.length === 0 ? (
-        <p class="pending">No recent traffic.</p>
+        <p class="pending">{empty}</p>
       ) : (
         <Table label={title} head={head}>
           {samples
@@ -41,7 +55,7 @@ function List({ title, samples = [], label }: { title: string; samples: Sample[]
                   </th>
                   <td class="number bar">
                     <span class="fill" style={{ width: `${(value / most) * 100}%` }} aria-hidden="true" />
-                    <span>{rounded(value)}</span>
+                    <span>{format(value)}</span>
                   </td>
                 </tr>
               );

@@ -69,9 +69,10 @@ impl AdminPort {
         })
     }
 
-    /// Returns the equivalent of `mntr`.
-    pub(crate) async fn metrics(&self) -> Option<Metrics> {
-        let Value::Object(values) = self.command("monitor").await? else {
+    /// Returns the equivalent of `mntr`, or of `mntr zooid`.
+    pub(crate) async fn metrics(&self, is_zooid: bool) -> Option<Metrics> {
+        let command = if is_zooid { "monitor?zooid" } else { "monitor" };
+        let Value::Object(values) = self.command(command).await? else {
             return None;
         };
         let values = values.into_iter().map(|(name, value)| match value {

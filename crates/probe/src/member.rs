@@ -60,7 +60,7 @@ impl MemberProbe {
         report.set_metrics(match use_http {
             true => self
                 .admin
-                .metrics()
+                .metrics(is_zooid)
                 .await
                 .map_or(metrics, FourLetterReply::Received),
             false => metrics,

@@ -230,6 +230,8 @@ const CHECKS = {
       const chart = page.getByRole('figure').filter({ has: page.getByRole('heading', { name, exact: true }) });
       await chart.getByText(/p99 \d.* [µm]?s$/).waitFor();
     }
+    await page.getByRole('region', { name: 'Subtrees by cost' }).getByText('/orders').first().waitFor();
+    await page.getByRole('region', { name: 'Clients by cost' }).getByText('127.0.0.1').waitFor();
     await page.getByRole('region', { name: 'Busiest paths' }).getByText('/orders').first().waitFor();
     await end(load);
   },

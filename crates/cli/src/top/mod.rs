@@ -11,6 +11,7 @@ use serde::Serialize;
 use tokio::time::{Instant, sleep_until};
 use zooid_health::HealthState;
 use zooid_health::activity::Activity;
+use zooid_health::ranking::Rankings;
 use zooid_probe::{ProbeDepth, Prober};
 
 use crate::ensemble::args::{EnsembleArgs, finish, positive_seconds, state_code};
@@ -24,7 +25,7 @@ const SAMPLES_PER_DISCOVERY: u64 = 30;
 /// The length of each list if the output is not a terminal.
 const LIST_ENTRIES: usize = 10;
 
-/// Show request rates, write latency by stage, and the busiest paths and clients.
+/// Show request rates, write latency by stage, and the clients and subtrees with the highest cost and growth.
 ///
 /// One address is enough to discover the other members. For Apache ZooKeeper it shows what mntr and cons provide.
 /// Press q to quit. Without a terminal, it prints one screen after another.
@@ -53,6 +54,8 @@ struct JsonLine<'a> {
     time: u64,
     #[serde(flatten)]
     activity: &'a Activity,
+    #[serde(flatten)]
+    rankings: &'a Rankings,
 }
 
 pub(crate) fn run(args: TopArgs) -> anyhow::Result<ExitCode> {
@@ -68,7 +71,7 @@ async fn top(args: &TopArgs, mut prober: Prober) -> anyhow::Result<u8> {
     let mut sampled_at = Instant::now();
     let mut screen = Screen::open(!args.json && !args.once)?;
     let idle = Activity::between(&previous, &previous, 0.0);
-    screen.draw(|columns, lines| print::text(&idle, columns, lines))?;
+    screen.draw(|columns, lines| print::text(&idle, &Rankings::of(&previous), columns, lines))?;
     let mut deadline = Instant::now();
     for count in 1.. {
         deadline = (deadline + args.interval).max(Instant::now());
@@ -81,18 +84,26 @@ async fn top(args: &TopArgs, mut prober: Prober) -> anyhow::Result<u8> {
             _ => prober.sample(ProbeDepth::Live).await,
         };
         let activity = Activity::between(&previous, &sample, sampled_at.elapsed().as_secs_f64());
+        let rankings = &Rankings::of(&sample);
         (previous, sampled_at) = (sample, Instant::now());
         if args.json {
             let time = SystemTime::UNIX_EPOCH
                 .elapsed()
                 .map_or(0, |time| time.as_millis() as u64);
             let activity = &activity;
-            print(&(serde_json::to_string(&JsonLine { time, activity })? + "\n"))?;
+            print(
+                &(serde_json::to_string(&JsonLine {
+                    time,
+                    activity,
+                    rankings,
+                })? + "\n"),
+            )?;
         } else if screen.is_live() {
-            screen.draw(|columns, lines| print::text(&activity, columns, lines))?;
+            screen.draw(|columns, lines| print::text(&activity, rankings, columns, lines))?;
         } else {
             let lines = print::text(
                 &activity,
+                rankings,
                 SCREEN_WIDTH,
                 print::height(&activity, LIST_ENTRIES),
             );

@@ -2,12 +2,16 @@
 
 use zooid_health::WHITELIST;
 use zooid_health::activity::{Activity, MemberActivity};
+use zooid_health::ranking::{Load, Rankings};
 
 use crate::text::{self, ColumnAlignment, fit, table};
 
+/// Clients, subtrees, paths and watchers.
+const LISTS: usize = 4;
+
 /// Returns the number of lines needed if each list has `entries` entries.
 pub(super) fn height(activity: &Activity, entries: usize) -> usize {
-    header_height(activity) + 3 * (entries + 2)
+    header_height(activity) + LISTS * (entries + 2)
 }
 
 /// The totals, and two tables with a heading and a blank line each.
@@ -16,7 +20,12 @@ fn header_height(activity: &Activity) -> usize {
 }
 
 /// Returns at most `lines` lines of at most `columns` columns.
-pub(super) fn text(activity: &Activity, columns: usize, lines: usize) -> Vec<String> {
+pub(super) fn text(
+    activity: &Activity,
+    rankings: &Rankings,
+    columns: usize,
+    lines: usize,
+) -> Vec<String> {
     let total = |rate: fn(&MemberActivity) -> Option<f64>| {
         // `sum` would return -0 for no values.
         let rates = activity.members.iter().filter_map(rate);
@@ -35,8 +44,9 @@ pub(super) fn text(activity: &Activity, columns: usize, lines: usize) -> Vec<Str
     out.extend(members(activity, columns));
     out.push(String::new());
     out.extend(stages(activity, columns));
-    let entries = lines.saturating_sub(header_height(activity)) / 3;
+    let entries = lines.saturating_sub(header_height(activity)) / LISTS;
     let entries = entries.saturating_sub(2).max(1);
+    out.extend(loads(activity, rankings, entries, columns));
     let mut list = |unit, title, ranked: &mut dyn Iterator<Item = (f64, &str, &str)>| {
         let rows = ranked.map(|(value, name, detail)| {
             [text::count(value), text::shown(name), text::shown(detail)]
@@ -58,7 +68,9 @@ pub(super) fn text(activity: &Activity, columns: usize, lines: usize) -> Vec<Str
     list("requests/s", "busiest paths", &mut paths);
     let clients = activity.clients.iter();
     let mut clients = clients.map(|one| (one.requests_per_second, &*one.client, ""));
-    list("requests/s", "busiest clients", &mut clients);
+    if rankings.client_loads.is_empty() {
+        list("requests/s", "busiest clients", &mut clients);
+    }
     let watchers = activity.watchers.iter();
     let mut watchers = watchers.map(|one| (one.watches, &*one.session, &*one.client));
     list("watches", "sessions with most watches", &mut watchers);
@@ -84,6 +96,49 @@ pub(super) fn text(activity: &Activity, columns: usize, lines: usize) -> Vec<Str
     lines
         .map(|line| fit(line, columns).trim_end().to_owned())
         .collect()
+}
+
+/// Returns the tables of clients and subtrees by cost and growth, each after a blank line.
+fn loads(activity: &Activity, rankings: &Rankings, entries: usize, columns: usize) -> Vec<String> {
+    use ColumnAlignment::{Number, Text};
+    let cells = |load: &Load| {
+        let growth = text::bytes(load.growth_bytes_per_second as u64);
+        [
+            text::count(load.cost_per_second),
+            growth,
+            text::shown(&load.name),
+        ]
+    };
+    let mut out = Vec::new();
+    if !rankings.client_loads.is_empty() {
+        let rows = rankings.client_loads.iter().take(entries).map(|load| {
+            let [cost, growth, name] = cells(load);
+            let rate = activity.clients.iter().find(|one| one.client == load.name);
+            let requests = rate.map_or("-".to_owned(), |one| text::count(one.requests_per_second));
+            let delayed = format!("{:.1}", load.delayed_connections.unwrap_or(0.0));
+            [cost, growth, requests, delayed, name]
+        });
+        let head = [
+            Number("cost/s"),
+            Number("growth/s"),
+            Number("requests/s"),
+            Number("delayed"),
+            Text("busiest clients"),
+        ];
+        out.push(String::new());
+        out.extend(table(head, &Vec::from_iter(rows), columns));
+    }
+    if !rankings.subtree_loads.is_empty() {
+        let rows = rankings.subtree_loads.iter().take(entries).map(cells);
+        let head = [
+            Number("cost/s"),
+            Number("growth/s"),
+            Text("busiest subtrees"),
+        ];
+        out.push(String::new());
+        out.extend(table(head, &Vec::from_iter(rows), columns));
+    }
+    out
 }
 
 fn members(activity: &Activity, columns: usize) -> Vec<String> {
@@ -155,7 +210,7 @@ mod tests {
         let activity = Activity::between(&sample, &sample, 0.0);
         assert_eq!(activity.paths.len(), 50);
         for (columns, lines) in [(80, 24), (40, 10), (200, 60)] {
-            let screen = text(&activity, columns, lines);
+            let screen = text(&activity, &Rankings::of(&sample), columns, lines);
             assert!(screen.len() <= lines, "{screen:#?}");
             assert!(
                 screen.iter().all(|line| text::width(line) <= columns),
