@@ -1,0 +1,205 @@
+"""`zooid top`, `zooid limit` and the reserved connections, on default settings."""
+
+import json
+import shlex
+import socket
+import subprocess
+import time
+from contextlib import ExitStack
+from functools import partial
+from pathlib import Path
+from unittest.mock import patch
+
+import pytest
+
+from harness import wire
+from harness.ensemble import Ensemble
+from harness.expect import eventually, require, same
+from harness.plugin import on, zooid_only
+from harness.server import ZOOID, Server
+
+from .test_transfer_leader import zooid
+
+GUIDE = Path(__file__).parents[3] / "docs" / "overload.md"
+DEFAULTS = dict.fromkeys(["4lw.commands.whitelist", "maxClientCnxns"])
+FAULTY = "127.0.0.7"
+LIMITS = "/zookeeper/limits"
+NO_AUTH, INVALID_ACL, QUOTA_EXCEEDED = -102, -114, -125
+
+
+class DefaultEnsemble(Ensemble):
+    def synced(self, leader):
+        """`mntr` is not allowed. A Zooid follower reports its mode only once it is synchronised."""
+        return True
+
+
+def prepare(member):
+    member.admin = member.client_port_in_line = True
+
+
+def succeeds(*words):
+    done = zooid(*words)
+    same(done.returncode, 0, f"{words}: {done.stdout}{done.stderr}")
+    return done.stdout + done.stderr
+
+
+def says(text, part):
+    require(part in " ".join(text.split()), f"no {part!r} in {text}")
+
+
+def connect(server, source=FAULTY, **options):
+    with patch("socket.create_connection", partial(socket.create_connection, source_address=(source, 0))):
+        return wire.Session(server.port, **options)
+
+
+def refusal(call, *arguments, **options):
+    with pytest.raises(wire.Refused) as raised:
+        call(*arguments, **options)
+    return raised.value.code
+
+
+@zooid_only
+@on("zzz", settings=DEFAULTS, setup=prepare, factory=DefaultEnsemble)
+def test_guide(ensemble):
+    operated, used = ensemble.followers()
+    commands = [line for line in GUIDE.read_text().splitlines() if line.startswith("zooid ")]
+
+    def step(*more):
+        line = commands.pop(0).replace("10.0.0.7", FAULTY).replace("zk1:2181", used.connect_string)
+        output = succeeds(*shlex.split(line.replace("zoo.cfg", operated.config))[1:], *more)
+        ensemble.wait_in_sync()
+        return output
+
+    def status():
+        return zooid("status", used.connect_string).stdout
+
+    victim, faulty = used.client(), connect(used)
+    for path in ("/app", "/app/jobs", "/config"):
+        victim.create(path)
+    for _ in range(200):
+        victim.get("/config")
+    for number in range(30):
+        faulty.create(f"/app/jobs/{number}", bytes(300_000))
+    screen = step("--admin-port", used.admin_port, "-i", "100ms")
+    for title, name in (("busiest clients", FAULTY), ("busiest subtrees", "/app/jobs")):
+        first = screen.partition(title + "\n")[2].partition("\n")[0]
+        require(first.endswith(name) and " 0 B" not in first, screen)
+
+    says(step(), "Throttled")
+    says(step(), f"ip:{FAULTY} rate=100 20")
+    says(status(), "rules that throttle or block clients: 1")
+    began = time.monotonic()
+    for _ in range(70):
+        faulty.get("/config")
+    require(time.monotonic() - began > 0.5, "the client is not throttled")
+
+    says(step(), "Blocked")
+    pytest.raises(wire.Gone, faulty.get, "/config")
+    for member in ensemble.members:
+        pytest.raises(wire.Gone, connect, member)
+    says(zooid("limit", "rm", f"ip:{FAULTY}", "--server", used.connect_string).stderr, "only an administrator")
+    says(step(), "Removed")
+    faulty = connect(used)
+
+    says(step(), "not enforced: run `zooid limit set quotas`")
+    says(status(), "hard quotas that are not enforced")
+    step()
+    same(refusal(faulty.create, "/app/more", b"x"), QUOTA_EXCEEDED)
+    same(succeeds("cli", "--server", used.connect_string, "setquota", "-N", "9", "/config"), "")
+    require("quotas" not in status(), "status still reports the quota")
+    same(commands, [], "commands of the guide that did not run")
+
+
+@zooid_only
+@pytest.mark.parametrize("limit", ["descriptors", "maxCnxns", "maxClientCnxns"])
+def test_probes_and_operators_pass_a_connection_leak(folder, limit):
+    server = Server(folder, settings={"4lw.commands.whitelist": None})
+    if limit == "descriptors":
+        server.prefix = ["sh", "-c", 'ulimit -n 256 && exec "$@"', "sh"]
+    else:
+        server.settings[limit] = 20
+    with server, ExitStack() as leaked:
+        with pytest.raises(wire.Gone):
+            for _ in range(256):
+                leaked.callback(connect(server, "127.0.0.1").drop)
+        succeeds("live", "--config", server.config)
+        if limit != "maxClientCnxns":
+            says(zooid("doctor", server.connect_string, "--admin-port", 0).stdout, "client connections open")
+        for words in (["set", "ip:0.0.0.0/0", "--block"], ["rm", "ip:0.0.0.0/0"]):
+            succeeds("limit", *words, "--data-dir", server.data)
+
+
+@zooid_only
+def test_the_token_works_only_on_its_host_and_until_a_restart(folder):
+    with Server(folder) as server:
+        file = Path(server.data, "zooid.admin")
+        session = (0, bytes.fromhex(file.read_text().split()[1]))
+        connect(server, "127.0.0.1", session=session).create(LIMITS)
+        same(refusal(connect(server, session=session).delete, LIMITS), NO_AUTH)
+        server.stop()
+        says(zooid("limit", "list", "--config", server.config).stderr, "host of a running member")
+        server.start().wait_ready()
+        same(refusal(connect(server, "127.0.0.1", session=session).delete, LIMITS), NO_AUTH)
+
+
+@zooid_only
+def test_the_local_administrator_needs_no_certificate_or_login(folder):
+    subprocess.run([ZOOID, "tls", "init", "--member", "localhost"], cwd=folder, check=True, capture_output=True)
+    server = Server(folder)
+    server.settings = {"clientPort": None, "clientPortAddress": None, "secureClientPort": server.port,
+                       "secureClientPortAddress": server.host, "ssl.keyStore.location": f"{folder}/tls/localhost.pem",
+                       "ssl.trustStore.location": f"{folder}/tls/ca.pem",
+                       "enforce.auth.enabled": "true", "enforce.auth.schemes": "digest"}
+    try:
+        server.start()
+        eventually(lambda: zooid("ready", "--config", server.config).returncode == 0, "the server")
+        succeeds("limit", "set", "x509:CN=localhost", "--block", "--config", server.config)
+        says(succeeds("limit", "list", "--config", server.config), "x509:CN=localhost block never")
+    finally:
+        server.kill()
+
+
+@zooid_only
+@pytest.mark.parametrize("end", ["rm", "expiry"])
+def test_the_end_of_a_rule_releases_a_waiting_request(folder, end):
+    with Server(folder) as server:
+        client = connect(server)
+        expiry = ["--for", "1s"] if end == "expiry" else []
+        succeeds("limit", "set", f"ip:{FAULTY}", "--rate", 1, *expiry, "--config", server.config)
+        # At this rate, the next request would wait for minutes.
+        client.create("/large", bytes(500_000))
+        client.send(wire.SET, wire.set_data("/large", b"done"))
+        if end == "rm":
+            require(server.read("/large") != b"done", "the client is not throttled")
+            succeeds("limit", "rm", f"ip:{FAULTY}", "--config", server.config)
+        eventually(lambda: server.read("/large") == b"done", "the delayed write")
+
+
+@zooid_only
+@pytest.mark.java
+@pytest.mark.full
+def test_nodes_written_under_java_are_not_rules(folder):
+    def listed():
+        return [rule["subject"] for rule in json.loads(succeeds("limit", "list", "--json", "--config", server.config))]
+
+    def switch(kind):
+        server.stop()
+        server.kind = kind
+        server.start().wait_ready()
+
+    with Server(folder, "j", properties=["-Dzookeeper.skipACL=yes"]) as server:
+        client = server.client()
+        same(refusal(client.create, LIMITS, acl=[(1, "world", "anyone"), (1, "super", "")]), INVALID_ACL)
+        for path in (LIMITS, f"{LIMITS}/ip:{FAULTY}"):
+            client.create(path, b"format=1 block")
+        says(zooid("limit", "set", "quotas", "--server", server.connect_string).stderr, "does not support rules")
+        switch("z")
+        same(listed(), [])
+        connect(server).get("/")
+        for subject in (f"ip:{FAULTY}", "sasl:bob"):
+            succeeds("limit", "set", subject, "--rate", 1000, "--config", server.config)
+        switch("j")
+        server.client().set(f"{LIMITS}/ip:{FAULTY}", b"format=1 block")
+        switch("z")
+        same(listed(), ["sasl:bob"])
+        connect(server).get("/")
