@@ -8,6 +8,9 @@ use std::sync::Arc;
 use subtle::ConstantTimeEq;
 use zooid_proto::client::ConnectRequest;
 
+/// How soon a throttled request notices that its rule was removed or has expired.
+const RULE_CHECK_INTERVAL_MS: i64 = 1000;
+
 /// The limits of one connection.
 #[derive(Default)]
 pub(super) struct ConnLimits {
@@ -17,6 +20,16 @@ pub(super) struct ConnLimits {
     /// Identities are only ever added.
     selected_at: (u64, usize),
     rules: Vec<Arc<RuleState>>,
+}
+
+impl ConnLimits {
+    /// When a throttled connection must check its rules again, if it has any.
+    pub(super) fn next_check_ms(&self, checked_ms: i64) -> i64 {
+        match self.rules.is_empty() {
+            true => i64::MAX,
+            false => checked_ms + RULE_CHECK_INTERVAL_MS,
+        }
+    }
 }
 
 impl Conn {

@@ -25,9 +25,6 @@ const LISTED_CHILD: Cost = Cost::of_bytes(20);
 /// kazoo waits for less than a quarter of a short session timeout for the reply to a ping.
 const KEEPALIVES_PER_TIMEOUT: i64 = 6;
 
-/// How soon a throttled request notices that its rule was removed or has expired.
-const RULE_CHECK_INTERVAL_MS: i64 = 1000;
-
 /// The scheduling state of one connection.
 #[derive(Default)]
 pub(super) struct Pacing {
@@ -85,7 +82,7 @@ impl Conn {
             .filter(|_| self.burst.is_none());
         let latest_ms = delay
             .deadline_ms
-            .min(delay.recorded_ms + RULE_CHECK_INTERVAL_MS);
+            .min(self.limits.next_check_ms(delay.recorded_ms));
         let due_ms = throttled_ms.map_or(i64::MAX, |ms| ms.min(latest_ms));
         Some(due_ms.min(delay.next_keepalive_ms))
     }
