@@ -118,18 +118,20 @@ def require_peak_below_cap(server):
 
 @pytest.mark.full
 @pytest.mark.root
-def test_default_limit_keeps_an_ensemble_within_its_memory(folder):
-    with Ensemble("zzz", folder, DEFAULTS, setup=cap_memory) as ensemble:
+@pytest.mark.parametrize("sync", ["DIFF", "SNAP"])
+def test_default_limit_keeps_an_ensemble_within_its_memory(folder, sync):
+    settings = DEFAULTS | {"forceSnapshotSync": "true" if sync == "SNAP" else None}
+    with Ensemble("zzz", folder, settings, setup=cap_memory) as ensemble:
         writer, lagging = ensemble.followers()
         client = writer.client()
         leak(client, lambda n: wire.create(f"/leak/{n}", bytes(1000)), 200)
-        # The member misses more than the leader sends from its log, and receives a second full tree.
         ensemble.wait_in_sync()
         require_peak_below_cap(lagging)
+        # The member returns with a full tree, and receives 80 MB of log or a second full tree.
         lagging.kill()
         for _ in range(400):
             client.call(wire.MULTI, wire.multi([(wire.SET, wire.set_data("/leak/0", bytes(1000)))] * 200))
-        assert "SNAP" in ensemble.rejoin(lagging)
+        assert sync in ensemble.rejoin(lagging)
         for member in ensemble.members:
             require_only_growth_refused(member)
             require_peak_below_cap(member)
