@@ -88,7 +88,7 @@ impl Alarms {
 
     /// Follows a change of the tree or the headroom. `prepared_zxid` is that of the last transaction
     /// that this server has prepared. The caller must hold no lock.
-    pub(crate) fn update(&mut self, prepared_zxid: Option<i64>) {
+    pub(crate) fn update(&mut self, prepared_zxid: Option<i64>, wall_ms: i64) {
         let (capacity, tree) = (&self.shared.capacity, self.shared.tree.read());
         let (tree_bytes, applied_zxid) = (tree.memory_bytes(), tree.last_processed_zxid());
         drop(tree);
@@ -97,7 +97,7 @@ impl Alarms {
         let level = before.next(tree_bytes, capacity.headroom().max_tree_bytes);
         if level != before {
             capacity.set_level(Resource::Memory, level);
-            self.log_level(before, level, tree_bytes);
+            self.log_level(before, level, tree_bytes, wall_ms);
         }
         self.memory = self.memory.next(tree_bytes, self.headroom.max_tree_bytes);
         let (memory, disk) = (self.memory == Level::Full, self.headroom.is_disk_full);
@@ -122,12 +122,14 @@ impl Alarms {
     }
 
     #[cold]
-    fn log_level(&self, before: Level, level: Level, tree_bytes: u64) {
+    fn log_level(&self, before: Level, level: Level, tree_bytes: u64, wall_ms: i64) {
         let max_tree_bytes = self.shared.capacity.max_tree_bytes();
         if level > before {
+            let fastest = self.shared.rankings.growth.subtrees(1, wall_ms).pop();
             tracing::warn!(
                 tree_bytes,
                 max_tree_bytes,
+                fastest_growing = fastest.map(|(path, _)| path),
                 "memory is low: writes that add data fail once the tree reaches maxTreeBytes on a quorum; \
                  find the growth with zooid top, then delete nodes or add memory"
             );

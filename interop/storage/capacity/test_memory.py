@@ -58,7 +58,7 @@ def test_alarm_outlasts_the_leader_and_deletes_clear_it(folder):
         for member in ensemble.members:
             require_only_growth_refused(member)
             eventually(lambda member=member: "capacity alarm raised" in member.log(), "the alarm is logged")
-            assert "memory is low" in member.log()
+            assert re.search('memory is low.* fastest_growing="/leak"', member.log())
         for command in ("status", "doctor"):
             code, text = zooid(command, ensemble.connect_string)
             assert code != 0 and "memory alarm" in text and "of maxTreeBytes" in text, text

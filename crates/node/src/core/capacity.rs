@@ -22,6 +22,8 @@ impl ServerCore {
             self.pipeline.alarms.headroom = self.pipeline.shared.capacity.headroom();
         }
         let prepared_zxid = self.role.proposer_mut().map(|it| it.prep.last_zxid());
-        self.pipeline.alarms.update(prepared_zxid);
+        self.pipeline
+            .alarms
+            .update(prepared_zxid, self.pipeline.wall_ms);
     }
 }

@@ -53,7 +53,7 @@ pub(super) struct Pipeline {
     /// When the current batch of transactions became ready to apply, µs.
     ready_us: u64,
     fired: Vec<TriggeredEvent>,
-    wall_ms: i64,
+    pub wall_ms: i64,
     sampler: Sampler,
     /// Replies not yet added to the per-operation statistics.
     replies: TrafficAccumulator,
