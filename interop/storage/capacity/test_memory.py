@@ -63,6 +63,8 @@ def test_alarm_outlasts_the_leader_and_deletes_clear_it(folder):
             code, text = zooid(command, ensemble.connect_string)
             assert code != 0 and "memory alarm" in text and "of maxTreeBytes" in text, text
         assert "/leak" in zooid("du", follower.connect_string)[1]
+        code, text = zooid("limit", "set", "ip:127.0.0.7", "--block", "--config", follower.config)
+        assert code == 0, text
 
         leader.kill()
         ensemble.wait_ready()
@@ -118,7 +120,7 @@ def require_peak_below_cap(server):
 
 @pytest.mark.full
 @pytest.mark.root
-@pytest.mark.parametrize("sync", ["DIFF", "SNAP"])
+@pytest.mark.parametrize("sync", [pytest.param("DIFF", marks=pytest.mark.slow), "SNAP"])
 def test_default_limit_keeps_an_ensemble_within_its_memory(folder, sync):
     settings = DEFAULTS | {"forceSnapshotSync": "true" if sync == "SNAP" else None}
     with Ensemble("zzz", folder, settings, setup=cap_memory) as ensemble:
