@@ -397,7 +397,7 @@ impl Simulation {
             xid: request.xid,
             result,
         };
-        if self.is_unlogged_refusal(zxid, txn) {
+        if self.is_unlogged_refusal(zxid, txn, request.committed.max(reply.seen)) {
             return self.committed.reject(session, id);
         }
         self.committed.check_write(id, zxid, txn)?;
