@@ -176,6 +176,17 @@ def test_the_end_of_a_rule_releases_a_waiting_request(folder, end):
 
 
 @zooid_only
+def test_rules_can_be_set_during_the_memory_alarm(folder):
+    with Server(folder, settings={"maxTreeBytes": 2 << 20}) as server:
+        client = connect(server)
+        with pytest.raises(wire.Refused):
+            for number in range(100):
+                client.create(f"/{number}", bytes(100_000))
+        succeeds("limit", "set", f"ip:{FAULTY}", "--block", "--config", server.config)
+        pytest.raises(wire.Gone, client.get, "/")
+
+
+@zooid_only
 @pytest.mark.java
 @pytest.mark.full
 def test_nodes_written_under_java_are_not_rules(folder):

@@ -33,6 +33,7 @@ const JSON_RUNS: &[(&str, &str)] = &[
     ("elect", "--list /l"),
     ("members", "/g"),
     ("du", "{}"),
+    ("limit list", "--server {}"),
     ("status", "{} --admin-port {http}"),
     ("doctor", "{} --admin-port {http}"),
     ("top", "{} --admin-port {http}"),
