@@ -89,9 +89,9 @@ class Kind:
         self.sessions: dict[Server, wire.Session] = {}
 
     def begin(self) -> None:
-        self.lone.start()
+        # It has the same server ID as the follower, so a start in the same millisecond gives both the same session IDs.
+        self.lone.start().wait_ready()
         self.ensemble.begin()
-        self.lone.wait_ready()
         self.sessions = {server: requests(server) for server in self.servers}
         self.ensemble.wait_in_sync()
 
