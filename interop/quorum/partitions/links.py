@@ -10,6 +10,7 @@ import contextlib
 import itertools
 import random
 import sys
+from collections.abc import Awaitable, Callable
 
 PORTS = (2888, 3888)
 """Those of `cluster.py`."""
@@ -23,14 +24,14 @@ def entrance(sender, receiver):
 
 
 class Links:
-    def __init__(self):
-        self.delay_s, self.jitter_s = 0.0, 0.0
+    def __init__(self, delay_s: float = 0.0) -> None:
+        self.delay_s, self.jitter_s = delay_s, 0.0
         self.open = set()
 
-    def entered(self, receiver, port):
+    def entered(self, host: str, port: int) -> Callable[[asyncio.StreamReader, asyncio.StreamWriter], Awaitable[None]]:
         async def pass_on(reader, writer):
             try:
-                far_reader, far_writer = await asyncio.open_connection("10.77.0.%d" % receiver, port)
+                far_reader, far_writer = await asyncio.open_connection(host, port)
             except OSError:
                 writer.transport.abort()
                 return
@@ -82,7 +83,7 @@ async def main(count):
     links = Links()
     for sender, receiver in itertools.permutations(range(1, count + 1), 2):
         for port in PORTS:
-            await asyncio.start_server(links.entered(receiver, port), entrance(sender, receiver), port)
+            await asyncio.start_server(links.entered("10.77.0.%d" % receiver, port), entrance(sender, receiver), port)
     print("ready", flush=True)
     while line := await asyncio.get_running_loop().run_in_executor(None, sys.stdin.readline):
         words = line.split()

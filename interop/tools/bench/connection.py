@@ -80,6 +80,8 @@ class Connection(asyncio.BufferedProtocol):
             await self._changed.wait()
 
     def send(self, batch: Batch) -> None:
+        if self.transport.is_closing():
+            raise ConnectionError("the server closed the connection")
         self.sent += batch.count
         self.transport.write(batch.data)
 
