@@ -1,8 +1,8 @@
 //! Interns access control lists (ACLs), so that each distinct list is stored once.
 
 use crate::allocation::allocated;
+use crate::index::{PathHash, PathIndex};
 use foldhash::quality::FixedState;
-use hashbrown::HashTable;
 use std::hash::{BuildHasher, Hasher};
 use std::sync::Arc;
 use zooid_proto::records::Acl;
@@ -36,6 +36,8 @@ struct Entry {
     /// `None` in a free slot.
     list: Option<Arc<[Acl<'static>]>>,
     uses: u32,
+    /// The part of the hash that the index needs to grow.
+    tag: u32,
 }
 
 /// Reference-counted ACLs, indexed by ID and by value.
@@ -43,7 +45,8 @@ struct Entry {
 pub(crate) struct AclTable {
     entries: Vec<Entry>,
     free: Vec<u32>,
-    by_value: HashTable<u32>,
+    /// Sharded like the index of paths, so that no insert rehashes all ACLs.
+    by_value: PathIndex,
     /// ACLs whose use count dropped to zero since the last [`AclTable::reclaim`].
     unused: Vec<AclId>,
     /// The most recently interned ACL. Consecutive nodes usually have the same one.
@@ -61,14 +64,16 @@ impl AclTable {
                 Entry {
                     list: Some(Arc::new([])),
                     uses: 0,
+                    tag: 0,
                 },
                 Entry {
                     list: Some(deny),
                     uses: 0,
+                    tag: 0,
                 },
             ],
             free: Vec::new(),
-            by_value: HashTable::new(),
+            by_value: PathIndex::new(seed),
             unused: Vec::new(),
             recent: AclId::OPEN,
             state: FixedState::with_seed(seed),
@@ -121,6 +126,7 @@ impl AclTable {
         let entry = Entry {
             list: Some(list.into()),
             uses: 1,
+            tag: hash.tag(),
         };
         let id = match self.free.pop() {
             Some(id) => {
@@ -132,11 +138,9 @@ impl AclTable {
                 (self.entries.len() - 1) as u32
             }
         };
-        let (entries, state) = (&self.entries, &self.state);
-        self.by_value.insert_unique(hash, id, |&id| {
-            let list = entries[id as usize].list.as_deref();
-            hash_list(state, list.expect("only lists in place are indexed"))
-        });
+        let entries = &self.entries;
+        self.by_value
+            .insert(hash, id, |id| entries[id as usize].tag);
         self.recent = AclId(id);
         AclId(id)
     }
@@ -145,12 +149,12 @@ impl AclTable {
         self.find(hash_list(&self.state, list), list).is_some()
     }
 
-    fn find(&self, hash: u64, list: &[Acl<'_>]) -> Option<AclId> {
-        let found = self.by_value.find(hash, |&id| {
+    fn find(&self, hash: PathHash, list: &[Acl<'_>]) -> Option<AclId> {
+        let found = self.by_value.find(hash, |id| {
             let known = self.entries[id as usize].list.as_deref();
             known.is_some_and(|known| same(known, list))
         });
-        found.copied().map(AclId)
+        found.map(AclId)
     }
 
     pub(crate) fn add_use(&mut self, id: AclId) -> AclId {
@@ -180,9 +184,7 @@ impl AclTable {
                 continue;
             };
             let hash = hash_list(&self.state, &list);
-            if let Ok(found) = self.by_value.find_entry(hash, |&other| other == id) {
-                found.remove();
-            }
+            self.by_value.remove(hash, id);
             self.used_bytes -= acl_bytes(&list);
             self.free.push(id);
         }
@@ -199,7 +201,7 @@ pub(crate) fn acl_bytes(list: &[Acl<'_>]) -> usize {
     TABLE_BYTES + allocated(REFERENCE_COUNT_BYTES + size_of_val(list)) + texts
 }
 
-fn hash_list(state: &FixedState, list: &[Acl<'_>]) -> u64 {
+fn hash_list(state: &FixedState, list: &[Acl<'_>]) -> PathHash {
     let mut hasher = state.build_hasher();
     for acl in list {
         hasher.write_i32(acl.perms);
@@ -208,7 +210,7 @@ fn hash_list(state: &FixedState, list: &[Acl<'_>]) -> u64 {
         hasher.write(acl.id.name().as_bytes());
         hasher.write_u8(0xFF);
     }
-    hasher.finish()
+    PathHash(hasher.finish())
 }
 
 fn same(known: &[Acl<'static>], list: &[Acl<'_>]) -> bool {

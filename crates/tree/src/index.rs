@@ -19,7 +19,7 @@ const SHARDS: usize = 1024;
 
 /// The hash of a path. Trees with the same seed produce the same hash.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct PathHash(u64);
+pub struct PathHash(pub(crate) u64);
 
 impl PathHash {
     /// Returns a pseudo-random index below `end`, for use in external tables.
