@@ -18,6 +18,9 @@ use zooid_proto::records::{Acl, Stat, StatPersisted};
 use zooid_proto::txn::{SetDataTxn, Txn, TxnHeader};
 use zooid_proto::{Buf, ErrorCode};
 
+/// The nodes of a closing session whose index entries are prefetched together.
+const CLOSE_BATCH: usize = 64;
+
 /// The kind of change to a node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum ChangeKind {
@@ -474,17 +477,21 @@ impl Tree {
             // Missing nodes are ignored.
             let _ = self.delete(ctx, path, changes);
         }
-        // Each deletion removes the node from this index, so the loop terminates.
-        while let Some(&id) = self
-            .ephemerals
-            .get(&ctx.session)
-            .and_then(|ids| ids.first())
-        {
-            let path = self.path_of(id);
-            let gone = self.delete(ctx, &path, changes);
-            assert_eq!(gone, Ok(()), "an indexed ephemeral node exists");
+        let mut ids = self.ephemerals.remove(&ctx.session).into_iter().flatten();
+        loop {
+            // In a fuzzy snapshot, one of the nodes can be below another and go with it.
+            let live = ids
+                .by_ref()
+                .filter(|&id| !self.nodes[id].payload.is_vacant());
+            let batch: Vec<_> = live.take(CLOSE_BATCH).map(|id| self.path_of(id)).collect();
+            if batch.is_empty() {
+                break;
+            }
+            self.index.prefetch(&batch);
+            for path in &batch {
+                let _ = self.delete(ctx, path, changes);
+            }
         }
-        self.ephemerals.remove(&ctx.session);
         self.sessions.remove(&ctx.session);
     }
 }

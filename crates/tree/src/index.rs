@@ -82,6 +82,15 @@ impl PathIndex {
         shard.find(spread(hash.tag()), |&id| is_match(id)).copied()
     }
 
+    /// Loads the entries of `paths` into the CPU's cache. The misses overlap in this short loop, whereas
+    /// full lookups would wait for one after the other.
+    pub(crate) fn prefetch(&self, paths: &[String]) {
+        let hashes: Vec<_> = paths.iter().map(|path| self.hash(path)).collect();
+        for hash in hashes {
+            std::hint::black_box(self.find(hash, |_| true));
+        }
+    }
+
     /// Inserts a path that is not yet in the index. `tag_of` returns the tag of an indexed ID.
     pub(crate) fn insert(&mut self, hash: PathHash, id: NodeId, tag_of: impl Fn(NodeId) -> u32) {
         let shard = &mut self.shards[hash.shard()];
