@@ -285,7 +285,7 @@ impl ReadContext<'_> {
         if watch {
             self.watch(&path, Mode::StdChild)?;
         }
-        write_children(&node, &mut Writer::for_network(out));
+        node.write_children(&mut Writer::for_network(out));
         Ok(node)
     }
 
@@ -365,7 +365,7 @@ impl ReadContext<'_> {
                             to.buf(node.data());
                             to.raw(&node.stat().bytes());
                         } else {
-                            write_children(&node, to);
+                            node.write_children(to);
                         }
                     }
                     Err(code) => {
@@ -478,14 +478,6 @@ impl ReadContext<'_> {
             }
         }
         Ok(())
-    }
-}
-
-#[inline]
-fn write_children(node: &NodeRef<'_>, to: &mut Writer<'_>) {
-    to.count(Some(node.child_count()));
-    for name in node.children_bytes() {
-        to.buf(Some(name));
     }
 }
 

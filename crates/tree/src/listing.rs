@@ -6,7 +6,8 @@
 use crate::arena::NodeId;
 use crate::name_index::{IndexedDirectory, NameIndex};
 use crate::tree::{NodeRef, Tree, text};
-use std::sync::PoisonError;
+use std::sync::{Arc, PoisonError};
+use zooid_proto::Writer;
 
 /// The most children that one call of [`Tree::child_page`] returns, and the most that it indexes.
 pub const MAX_PAGE_CHILDREN: usize = 2048;
@@ -21,6 +22,10 @@ const MIN_IDLE_CHANGES: usize = 1 << 20;
 
 /// A listing's size is estimated whenever the child count reaches a multiple of this.
 const ESTIMATE_INTERVAL: usize = 128;
+/// A cached directory must be large enough for [`Tree::track_child`] to see its changes.
+const MIN_CACHED_CHILDREN: usize = 64 * ESTIMATE_INTERVAL;
+/// Bounds the cached listing, which `maxTreeBytes` does not count.
+const MAX_CACHED_BYTES: usize = 8 << 20;
 
 /// The number of names that an estimate reads.
 const ESTIMATE_SAMPLES: usize = 16;
@@ -46,6 +51,48 @@ pub struct LargeListing {
     pub children: usize,
     /// Estimated size of a getChildren reply.
     pub bytes: usize,
+}
+
+impl NodeRef<'_> {
+    /// Appends the names of the children as a jute list. A long listing is cached, because all
+    /// watchers of a directory request it after each change.
+    #[inline]
+    pub fn write_children(&self, to: &mut Writer<'_>) {
+        to.count(Some(self.child_count()));
+        if self.child_count() < MIN_CACHED_CHILDREN || !self.write_cached_names(to) {
+            self.write_names(to);
+        }
+    }
+
+    #[inline]
+    fn write_names(&self, to: &mut Writer<'_>) {
+        self.children_bytes().for_each(|name| to.buf(Some(name)));
+    }
+
+    /// Returns `false` if the listing is too long to cache.
+    fn write_cached_names(&self, to: &mut Writer<'_>) -> bool {
+        let cache = || {
+            self.tree
+                .listings
+                .cached
+                .lock()
+                .unwrap_or_else(PoisonError::into_inner)
+        };
+        let cached = cache().clone();
+        if let Some((_, names)) = cached.filter(|(id, _)| *id == self.id) {
+            to.raw(&names);
+            return true;
+        }
+        let estimate = self.tree.estimate_listing(self.id);
+        if estimate > MAX_CACHED_BYTES {
+            return false;
+        }
+        let mut names = Vec::with_capacity(estimate);
+        self.write_names(&mut Writer::for_network(&mut names));
+        to.raw(&names);
+        *cache() = (names.len() <= MAX_CACHED_BYTES).then(|| (self.id, Arc::new(names)));
+        true
+    }
 }
 
 impl Tree {
@@ -120,6 +167,8 @@ impl Tree {
     /// A directory loses its listing state before it shrinks below [`ESTIMATE_INTERVAL`] children.
     /// Smaller ones can therefore skip this, and a reused node ID inherits nothing.
     fn track_child(&mut self, parent: NodeId, child: NodeId, is_added: bool) {
+        let cached = self.listings.cached.get_mut();
+        (cached.unwrap_or_else(PoisonError::into_inner)).take_if(|(id, _)| *id == parent);
         let count = self.children_of(parent).len();
         if count.is_multiple_of(ESTIMATE_INTERVAL) {
             let is_leaving = !is_added && count == ESTIMATE_INTERVAL;

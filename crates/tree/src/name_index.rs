@@ -2,7 +2,7 @@
 
 use crate::arena::NodeId;
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Mutex;
+use std::sync::{Arc, Mutex};
 
 /// A full chunk is split in two, which bounds the IDs that an insert moves.
 const MAX_CHUNK: usize = 512;
@@ -15,6 +15,8 @@ pub(crate) struct Listings {
     pub(crate) indexes: Mutex<BTreeMap<NodeId, IndexedDirectory>>,
     /// Directories whose listing is close to the reply limit of Java clients.
     pub(crate) large: BTreeSet<NodeId>,
+    /// The encoded children of the last long listing, until that directory changes.
+    pub(crate) cached: Mutex<Option<(NodeId, Arc<Vec<u8>>)>>,
 }
 
 #[derive(Debug)]

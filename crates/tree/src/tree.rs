@@ -717,9 +717,9 @@ pub(crate) struct InsertPosition<'p> {
 /// A read-only reference to a node.
 #[derive(Debug, Clone, Copy)]
 pub struct NodeRef<'t> {
-    tree: &'t Tree,
+    pub(crate) tree: &'t Tree,
     node: &'t Node,
-    id: NodeId,
+    pub(crate) id: NodeId,
 }
 
 impl<'t> NodeRef<'t> {
