@@ -12,6 +12,7 @@ use crate::time::ClockReading;
 use std::sync::Arc;
 use zooid_proto::client::RequestHeader;
 use zooid_proto::{Jute, OpClass, OpCode, Reader};
+use zooid_tree::NodeRef;
 
 /// A connection may have writes of this cost in flight outside the window.
 const WRITE_ALLOWANCE: Cost = Cost::REQUEST.times(8);
@@ -139,7 +140,7 @@ impl Conn {
         true
     }
 
-    /// Whether a read may run now. It needs a permit if it is a long listing, or follows expensive
+    /// Whether a read may run now. It needs a permit if its reply is long, or it follows expensive
     /// reads. The caller holds the tree's read lock.
     #[inline]
     pub(super) fn admit_read(
@@ -149,9 +150,14 @@ impl Conn {
         batch: &mut ReceiveContext<'_>,
     ) -> bool {
         let mut expected = self.pacing.recent_reads;
+        // Otherwise all watchers of a large directory or node would read it at once.
         if code == OpCode::GetChildren.code() || code == OpCode::GetChildren2.code() {
-            // Otherwise all watchers of a large directory would list it at once.
-            expected = expected.max(listing_cost(body, batch).unwrap_or_default());
+            let children = target(body, batch).map_or(0, |node| node.child_count());
+            expected = expected.max(LISTED_CHILD.times(children));
+        } else if code == OpCode::GetData.code() && batch.read_cost == Cost::ZERO {
+            // Pipelined reads are spared the second lookup.
+            let bytes = target(body, batch).map_or(0, |node| node.data_len());
+            expected = expected.max(Cost::of_bytes(bytes));
         }
         // The turn for a large reply is exclusive already, and waiting would forfeit it.
         expected < READ_SLICE
@@ -325,7 +331,8 @@ impl Conn {
     }
 }
 
-fn listing_cost(body: &[u8], batch: &ReceiveContext<'_>) -> Option<Cost> {
+/// The node that a request names.
+fn target<'t>(body: &[u8], batch: &'t ReceiveContext<'_>) -> Option<NodeRef<'t>> {
     let path = Reader::of_request(body).str().ok()??;
-    Some(LISTED_CHILD.times(batch.tree.as_ref()?.get(&path)?.child_count()))
+    batch.tree.as_ref()?.get(&path)
 }
