@@ -483,6 +483,11 @@ impl ConnHandle {
         self.output.lock().burst_bytes = 0;
     }
 
+    /// Whether the mailbox holds no reply and no close.
+    pub fn has_only_events(&self) -> bool {
+        self.peek(|mailbox| mailbox.close.is_none() && mailbox.frames.len() == mailbox.event_bytes)
+    }
+
     /// The number of replies in the mailbox.
     pub(crate) fn answers(&self) -> u64 {
         if !self.has_pending_output() {

@@ -7,6 +7,7 @@ use crate::disk::DiskThread;
 use crate::error::StartError;
 use crate::inbox::{CoreInput, RestoreRequest};
 use crate::priority;
+use crate::wake::wake_all;
 use std::future::{Future, pending};
 use std::pin::pin;
 use std::time::{Duration, Instant};
@@ -204,7 +205,7 @@ impl Engine for StandaloneEngine {
             let more = self.core.advance();
             // Wake after each batch, outside the tree lock, so early replies do not wait for the
             // rest.
-            self.core.take_woken().for_each(|link| link.wake());
+            wake_all(self.core.take_woken());
             if !more {
                 break;
             }

@@ -24,6 +24,7 @@ use crate::link::{PeerConnHandle, PeerConnInfo};
 use crate::memory;
 use crate::state::{LeadershipRequest, MemberState, ObserverConnection, PacketCounts};
 use crate::systemd;
+use crate::wake::wake_all;
 use elections::ElectionLog;
 use members::MemberListeners;
 use net::PeerNetwork;
@@ -469,7 +470,7 @@ impl EnsembleEngine {
                 other => unreachable!("{other:?} is the member's own"),
             }
         }
-        self.member.take_woken().for_each(|link| link.wake());
+        wake_all(self.member.take_woken());
         Ok(())
     }
 }

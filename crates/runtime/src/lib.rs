@@ -64,6 +64,7 @@ pub mod systemd;
 #[doc(hidden)]
 pub mod testing;
 pub mod visibility;
+mod wake;
 
 pub use dry_run::dry_run;
 pub use error::StartError;
