@@ -364,11 +364,29 @@ impl Tree {
         let parent = self.find_dir(dir).ok_or(ErrorCode::NoNode)?;
         // Update pzxid even if the node is missing: a fuzzy snapshot may have serialised the parent
         // before the deletion.
-        if ctx.zxid > self.nodes[parent].pzxid {
-            self.update_stat(parent, |node| node.pzxid = ctx.zxid);
-        }
+        self.raise_pzxid(parent, ctx.zxid);
         let hash = self.index.hash(path);
         let id = self.find_hashed(path, hash).ok_or(ErrorCode::NoNode)?;
+        self.delete_node(ctx, id, path, hash, changes);
+        Ok(())
+    }
+
+    #[inline]
+    fn raise_pzxid(&mut self, parent: NodeId, zxid: i64) {
+        if zxid > self.nodes[parent].pzxid {
+            self.update_stat(parent, |node| node.pzxid = zxid);
+        }
+    }
+
+    fn delete_node(
+        &mut self,
+        ctx: TxnContext,
+        id: NodeId,
+        path: &str,
+        hash: PathHash,
+        changes: &mut impl ChangeListener,
+    ) {
+        let parent = self.nodes[id].parent;
         // Read the ACLs while the node still exists: the change reports them.
         let (acl, parent_acl) = (self.nodes[id].acl, self.nodes[parent].acl);
         self.remove_descendants(id);
@@ -380,7 +398,6 @@ impl Tree {
             parent_acl,
             zxid: ctx.zxid,
         });
-        Ok(())
     }
 
     /// Removes the descendants of a node that is being deleted. They exist only during replay, when
@@ -477,19 +494,21 @@ impl Tree {
             // Missing nodes are ignored.
             let _ = self.delete(ctx, path, changes);
         }
-        let mut ids = self.ephemerals.remove(&ctx.session).into_iter().flatten();
-        loop {
-            // In a fuzzy snapshot, one of the nodes can be below another and go with it.
-            let live = ids
-                .by_ref()
-                .filter(|&id| !self.nodes[id].payload.is_vacant());
-            let batch: Vec<_> = live.take(CLOSE_BATCH).map(|id| self.path_of(id)).collect();
-            if batch.is_empty() {
-                break;
-            }
-            self.index.prefetch(&batch);
-            for path in &batch {
-                let _ = self.delete(ctx, path, changes);
+        let ids = Vec::from_iter(self.ephemerals.remove(&ctx.session).unwrap_or_default());
+        // In a fuzzy snapshot, one of the nodes can be below another and go with it.
+        let exists = |tree: &Tree, id: NodeId| !tree.nodes[id].payload.is_vacant();
+        for ids in ids.chunks(CLOSE_BATCH) {
+            let locate = |&id: &NodeId| {
+                let path = exists(self, id).then(|| self.path_of(id))?;
+                Some((self.index.hash(&path), id, path))
+            };
+            let batch: Vec<_> = ids.iter().filter_map(locate).collect();
+            self.index.prefetch(batch.iter().map(|(hash, ..)| *hash));
+            for (hash, id, path) in batch {
+                if exists(self, id) {
+                    self.raise_pzxid(self.nodes[id].parent, ctx.zxid);
+                    self.delete_node(ctx, id, &path, hash, changes);
+                }
             }
         }
         self.sessions.remove(&ctx.session);

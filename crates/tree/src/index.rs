@@ -82,10 +82,9 @@ impl PathIndex {
         shard.find(spread(hash.tag()), |&id| is_match(id)).copied()
     }
 
-    /// Loads the entries of `paths` into the CPU's cache. The misses overlap in this short loop, whereas
+    /// Loads entries into the CPU's cache. The misses overlap in this short loop, whereas
     /// full lookups would wait for one after the other.
-    pub(crate) fn prefetch(&self, paths: &[String]) {
-        let hashes: Vec<_> = paths.iter().map(|path| self.hash(path)).collect();
+    pub(crate) fn prefetch(&self, hashes: impl Iterator<Item = PathHash>) {
         for hash in hashes {
             std::hint::black_box(self.find(hash, |_| true));
         }
