@@ -30,3 +30,38 @@ async fn wake_in_groups(watchers: Vec<Arc<ConnHandle>>) {
         tokio::task::yield_now().await;
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use tokio::sync::mpsc::{UnboundedSender, unbounded_channel};
+
+    struct Report(u64, UnboundedSender<u64>);
+
+    impl zooid_node::ConnWaker for Report {
+        fn wake(&self) {
+            self.1.send(self.0).unwrap();
+        }
+    }
+
+    #[tokio::test]
+    async fn a_reply_overtakes_a_herd_and_every_watcher_is_woken() {
+        const WRITER: u64 = 1000;
+        let (sender, mut woken) = unbounded_channel();
+        let link = move |id| {
+            let waker = Box::new(Report(id, sender.clone()));
+            let link = ConnHandle::new(id, ([127, 0, 0, 1], 1).into(), 0, waker);
+            link.post(|mailbox| {
+                mailbox.frames.push(0);
+                mailbox.event_bytes += usize::from(id != WRITER);
+            });
+            Arc::new(link)
+        };
+        wake_all(Vec::from_iter((0..=WRITER).map(link)).into_iter());
+        assert_eq!(woken.try_recv(), Ok(WRITER));
+        for id in 0..WRITER {
+            assert!(woken.len() <= 2 * WATCHERS_PER_WORKER);
+            assert_eq!(woken.recv().await, Some(id));
+        }
+    }
+}

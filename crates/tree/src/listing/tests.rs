@@ -137,3 +137,27 @@ fn a_directory_is_reported_while_its_listing_is_large() {
         assert_eq!(tree.large_listings().next(), None);
     }
 }
+
+#[test]
+fn a_cached_listing_follows_changes_and_belongs_to_one_directory() {
+    let names = names(MIN_CACHED_CHILDREN + 1);
+    let mut tree = directory(&names);
+    (0..MIN_CACHED_CHILDREN).for_each(|n| create(&mut tree, &format!("/{n}")));
+    let check = |tree: &Tree, path| {
+        let (node, mut expected) = (tree.get(path).unwrap(), Vec::new());
+        Writer::for_network(&mut expected).count(Some(node.child_count()));
+        node.write_names(&mut Writer::for_network(&mut expected));
+        for _ in 0..2 {
+            let mut listed = Vec::new();
+            node.write_children(&mut Writer::for_network(&mut listed));
+            assert!(listed == expected, "the listing of {path} is stale");
+            assert!(tree.listings.cached.lock().unwrap().is_some());
+        }
+    };
+    check(&tree, "/d");
+    delete(&mut tree, &format!("/d/{}", names[0]));
+    check(&tree, "/d");
+    create(&mut tree, "/d/new");
+    check(&tree, "/d");
+    check(&tree, "/");
+}

@@ -265,6 +265,18 @@ fn only_reads_after_a_full_slice_wait_for_a_permit() {
 }
 
 #[test]
+fn the_first_read_of_a_large_node_needs_a_permit() {
+    let mut driver = Driver::scheduled();
+    driver.pipeline(1, &set("/", &vec![7; 300_000]));
+    driver.drain();
+    driver.connect_another();
+    driver.pipeline(1, &get("/", false));
+    assert!(matches!(driver.step(), FlowAction::AwaitTurn));
+    driver.step();
+    assert!(driver.input.is_empty());
+}
+
+#[test]
 fn the_first_long_listing_needs_a_permit() {
     let mut driver = Driver::scheduled();
     driver.pipeline(14_000, &create("/n", b"", 2));
