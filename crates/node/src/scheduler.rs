@@ -14,6 +14,10 @@ use std::sync::atomic::{AtomicI64, AtomicUsize, Ordering::Relaxed};
 /// The reads that a connection answers before it releases the tree and its thread.
 pub(crate) const READ_SLICE: Cost = Cost::REQUEST.times(256);
 
+/// The reads that have a permit at once, for each thread. With one slice, the thread would idle until
+/// the next connection wakes. A longer read counts as this much, because it occupies one thread.
+const READS_PER_THREAD: Cost = READ_SLICE.times(4);
+
 /// The write window on a fast network and disk. It holds the default `globalOutstandingLimit` of
 /// small writes, or one write of the default maximum size with room to spare.
 const MIN_WINDOW: Cost = Cost::of_bytes(1280 << 10);
@@ -29,7 +33,7 @@ const UNKNOWN_MS: i64 = i64::MAX;
 /// The scheduling state of one member.
 pub struct Scheduler {
     reads: Arc<FairQueue>,
-    read_permits: AtomicUsize,
+    read_threads: AtomicUsize,
     writes: Arc<FairQueue>,
     /// The latency of a write that does not queue.
     base_latency_ms: AtomicI64,
@@ -41,17 +45,17 @@ impl Scheduler {
     pub(crate) fn new() -> Scheduler {
         Scheduler {
             reads: Arc::default(),
-            read_permits: AtomicUsize::new(0),
+            read_threads: AtomicUsize::new(0),
             writes: Arc::default(),
             base_latency_ms: AtomicI64::new(UNKNOWN_MS),
             term_start_ms: AtomicI64::new(i64::MIN),
         }
     }
 
-    /// Limits expensive reads to all but one of the threads that drive connections. Without this
+    /// Limits long reads to all but one of the threads that drive connections. Without this
     /// call they need no permit.
     pub fn set_threads(&self, threads: usize) {
-        self.read_permits.store(threads.max(2) - 1, Relaxed);
+        self.read_threads.store(threads.max(2) - 1, Relaxed);
     }
 
     /// The cost of the writes that may be in flight: a bandwidth-delay product, so that distant
@@ -71,9 +75,10 @@ impl Scheduler {
     /// Queues for one slice of reads, which is `expected` to cost this much. Returns `None` if no
     /// permit is needed.
     pub(crate) fn request_read(&self, link: &Arc<ConnHandle>, expected: Cost) -> Option<Ticket> {
-        let permits = self.read_permits.load(Relaxed);
-        let capacity = READ_SLICE.times(permits);
-        (permits > 0).then(|| self.reads.request(link, READ_SLICE, expected, capacity))
+        let threads = self.read_threads.load(Relaxed);
+        let share = expected.clamp(READ_SLICE, READS_PER_THREAD);
+        let capacity = READS_PER_THREAD.times(threads);
+        (threads > 0).then(|| self.reads.request(link, share, expected, capacity))
     }
 
     /// Queues for a share of the write window.

@@ -111,7 +111,7 @@ impl Driver {
         previous
     }
 
-    /// A session on a server with one read permit.
+    /// A session on a server with permits for four slices of reads.
     fn scheduled() -> Driver {
         let mut driver = Driver::new();
         driver.shared.scheduler.set_threads(2);
@@ -245,11 +245,13 @@ fn only_reads_after_a_full_slice_wait_for_a_permit() {
     ];
     for release in releases {
         let mut driver = Driver::scheduled();
-        driver.pipeline(600, &get("/", false));
-        assert!(matches!(driver.step(), FlowAction::Continue));
-        assert_eq!(driver.flow.conn().link().meter.total().requests(), 256);
-        assert!(matches!(driver.step(), FlowAction::AwaitTurn));
-        let holder = driver.connect_another();
+        let [holder, _others @ ..] = [(); 4].map(|()| {
+            driver.pipeline(600, &get("/", false));
+            assert!(matches!(driver.step(), FlowAction::Continue));
+            assert_eq!(driver.flow.conn().link().meter.total().requests(), 256);
+            assert!(matches!(driver.step(), FlowAction::AwaitTurn));
+            driver.connect_another()
+        });
         for _ in 0..50 {
             driver.pipeline(16, &get("/", false));
             assert!(matches!(driver.step(), FlowAction::AwaitInput));
