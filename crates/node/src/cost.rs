@@ -22,7 +22,7 @@ impl Cost {
     pub const REQUEST: Cost = Cost(1024);
 
     /// Looking up or changing one node of many, as in a multi. It covers the node's part of the reply.
-    pub const NODE: Cost = Cost(512);
+    pub const NODE: Cost = Cost(256);
 
     /// Sending one event to one watcher.
     pub const EVENT: Cost = Cost(64);
