@@ -49,6 +49,8 @@ async def main() -> None:
             stack.callback(ensemble.end)
             ports.append((await start(ensemble, binary, options.round_trip_ms)).port)
         await asyncio.to_thread(compare, options.after, ("before", "after"), ports, LOADS, options.rounds)
+    # The connections of the proxies end with the members.
+    await asyncio.gather(*asyncio.all_tasks() - {asyncio.current_task()}, return_exceptions=True)
 
 
 if __name__ == "__main__":
