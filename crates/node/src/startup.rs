@@ -133,7 +133,8 @@ fn complete(
     let is_unused = is_member
         && zxid::counter(last_zxid) == 0
         && provenance.has_served_empty(zxid::epoch(last_zxid))
-        && !has_nodes(&tree.tree);
+        && !has_nodes(&tree.tree)
+        && RepairSafeguard::EmptySnapshotIgnored.applies();
     let is_new = recovered.base == RecoveryBase::New;
     let shared = Arc::new(ServerState::new(settings.clone(), tree.tree, now));
     shared.backlog.record_recovery(&recovered);

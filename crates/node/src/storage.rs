@@ -17,6 +17,7 @@ use zooid_store::recover::{LogExtent, RecoveryBase, RecoveryResult};
 use zooid_store::truncate::TruncationResult;
 use zooid_store::{DataDirs, FileSystem, StoreError};
 use zooid_zab::PeerOptions;
+use zooid_zab::mutations::RepairSafeguard;
 
 /// The number of snapshots that the record lists.
 const MAX_RECORDED_SNAPSHOTS: usize = 32;
@@ -82,7 +83,10 @@ pub(crate) struct Inventory {
 
 impl Inventory {
     pub(crate) fn record_recovery(&mut self, recovered: &RecoveryResult) {
-        self.logs = [recovered.covered_extents(), recovered.extents()].concat();
+        self.logs = match RepairSafeguard::CoveredLogScrubbed.applies() {
+            true => [recovered.covered_extents(), recovered.extents()].concat(),
+            false => recovered.extents().to_vec(),
+        };
         if let RecoveryBase::Snapshot { file, .. } = &recovered.base {
             self.record_snapshot(file);
         }

@@ -45,7 +45,8 @@ impl PeerContext {
     /// `zxid`. The next attempt requests a snapshot.
     #[cold]
     pub(crate) fn refuses_first_transaction(&mut self, zxid: i64) -> bool {
-        let is_ahead = self.store.provenance.has_served_empty(epoch(zxid) + 1);
+        let is_ahead = self.store.provenance.has_served_empty(epoch(zxid) + 1)
+            && RepairSafeguard::EmptyTreeReplaced.applies();
         if is_ahead {
             self.repair.is_tree_ahead = true;
             self.leave(
@@ -80,7 +81,9 @@ impl PeerContext {
             let fork = provenance.timeline.forks().last();
             let stored = std::mem::take(&mut provenance);
             if let Some((last_zxid, _)) = fork {
-                provenance.timeline = stored.timeline;
+                if RepairSafeguard::RestoreOriginReported.applies() {
+                    provenance.timeline = stored.timeline;
+                }
                 provenance.timeline.truncate(last_zxid - 1);
                 provenance.fork(last_zxid, self.startup_epoch);
             }

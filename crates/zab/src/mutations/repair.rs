@@ -54,6 +54,18 @@ pub enum RepairSafeguard {
     FilesRewritten,
     /// The record becomes durable while the server runs (`node::scrub`).
     RecordSynced,
+    /// A standalone server's writes also conflict with a later epoch that has no transaction.
+    IdleEpochCompared,
+    /// The uncommitted proposals of an empty ensemble give way to a history that a quorum serves.
+    FoundingSuperseded,
+    /// A member that has served empty takes a snapshot instead of earlier transactions.
+    EmptyTreeReplaced,
+    /// An unused restore reports the epochs before its fork.
+    RestoreOriginReported,
+    /// Scrubbing includes a log that startup reads without replaying it (`node::storage`).
+    CoveredLogScrubbed,
+    /// The snapshot of an ensemble without a transaction is no history (`node::startup`).
+    EmptySnapshotIgnored,
 }
 
 #[cfg(feature = "mutations")]

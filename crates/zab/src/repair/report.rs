@@ -70,6 +70,7 @@ impl DataReport {
             && !other.is_serving
             && self.position.epoch > other.position.epoch
             && other.provenance.has_served_empty(other.position.epoch)
+            && RepairSafeguard::FoundingSuperseded.applies()
     }
 
     fn lacks_commits_of(&self, other: &DataReport) -> bool {
@@ -95,7 +96,10 @@ impl DataReport {
         let start = self.provenance.standalone_after;
         // A later epoch has begun without these writes, even if it has no transaction yet. A serving
         // member may pass that zxid before its next report.
-        let reached = other.position.zxid.max(make(other.position.epoch, 0));
+        let reached = match RepairSafeguard::IdleEpochCompared.applies() {
+            true => other.position.zxid.max(make(other.position.epoch, 0)),
+            false => other.position.zxid,
+        };
         let has_passed = |zxid| zxid < reached || other.is_serving;
         start.is_some_and(|zxid| zxid < self.position.zxid && has_passed(zxid))
             && other.provenance.standalone_after != start
