@@ -42,6 +42,9 @@ pub fn preserve(
 ) -> Result<DataDirs, StoreError> {
     remove_matching(files, dirs, |preserved| !preserved.is_complete)?;
     let number = find(files, dirs)?.last().map_or(1, |last| last.number + 1);
+    let oldest = number.saturating_sub(MAX_PRESERVED_DIRS as u64);
+    // A crash may have kept the previous call from removing these.
+    remove_matching(files, dirs, |preserved| preserved.number < oldest)?;
     let to = numbered(dirs, number);
     if let Err(source) = preserve_into(files, dirs, &to, &note(&to), cut) {
         // A partial copy may be what has filled the disk.
@@ -52,7 +55,6 @@ pub fn preserve(
         });
     }
     // Remove old directories only once the new one is complete and durable.
-    let oldest = number.saturating_sub(MAX_PRESERVED_DIRS as u64);
     remove_matching(files, dirs, |preserved| preserved.number <= oldest)?;
     Ok(to)
 }
@@ -252,12 +254,16 @@ fn remove_matching(
     Ok(())
 }
 
+/// Durably removes the files in `dir`, which may be missing.
 fn remove_files(files: &dyn FileSystem, dir: &Path) -> Result<(), StoreError> {
+    if files.stat(dir).on("look at", dir)?.is_none() {
+        return Ok(());
+    }
     for entry in list(files, dir)?.iter().filter(|entry| !entry.is_dir) {
         let path = dir.join(&entry.name);
         files.remove(&path).on("remove", &path)?;
     }
-    Ok(())
+    files.sync_dir(dir).on("sync directory", dir)
 }
 
 #[cfg(test)]
