@@ -18,7 +18,7 @@ use crate::time::ClockReading;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use zooid_config::Settings;
-use zooid_proto::provenance::RecoveryCause;
+use zooid_proto::provenance::{Provenance, RecoveryCause};
 use zooid_proto::random::mix;
 use zooid_proto::zxid;
 use zooid_store::epochs::{self, Epochs};
@@ -171,6 +171,13 @@ fn complete(
             provenance
                 .recovery
                 .take_if(|cause| *cause == RecoveryCause::Empty);
+            // Only a member records its epochs.
+            if record.epochs.is_some()
+                && epochs.current > 0
+                && RepairSafeguard::DetourRecorded.applies()
+            {
+                record_detour(&mut provenance, epochs.current, last_zxid.max(0));
+            }
             provenance.serve_alone(last_zxid.max(0));
         }
         // If the log volume is merely unmounted, its logs must not match when it returns.
@@ -202,6 +209,19 @@ fn complete(
         recovered,
         snapshot,
     })
+}
+
+/// Records that a standalone server continues the data of a member of `epoch` after `last_zxid`.
+fn record_detour(provenance: &mut Provenance, epoch: i64, last_zxid: i64) {
+    // The member stopped before it recorded that epoch's voters. Its next start must not conclude
+    // that it has entered the epoch after the detour.
+    if epoch > provenance.committed.epoch {
+        provenance.committed.epoch = epoch;
+        (provenance.voters, provenance.standalone_after) = (None, None);
+    }
+    if !provenance.is_unreplicated() {
+        provenance.standalone_after.get_or_insert(last_zxid);
+    }
 }
 
 fn log_warnings(recovered: &RecoveryResult, tree: &RecoveredTree, is_damaged: bool) {

@@ -104,8 +104,8 @@ impl Provenance {
     pub fn serve_alone(&mut self, last_zxid: i64) {
         self.timeline.truncate(last_zxid);
         self.committed.epoch = self.committed.epoch.max(zxid::epoch(last_zxid));
-        if !self.voters.get_or_insert_default().is_empty() {
-            self.standalone_after.get_or_insert(last_zxid);
+        if self.standalone_after.is_none() && !self.voters.get_or_insert_default().is_empty() {
+            self.standalone_after = Some(last_zxid);
         }
     }
 

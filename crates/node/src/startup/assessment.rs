@@ -281,7 +281,8 @@ fn discount_stale(
     let is_replaced =
         !record.snapshots.is_empty() && !snapshots.is_empty() && snapshots.iter().all(is_restored);
     if is_replaced && redundancy == Redundancy::Standalone {
-        (record.synced, record.provenance) = (0, Provenance::default());
+        (record.synced, record.epochs) = (0, None);
+        record.provenance = Provenance::default();
     }
 }
 
@@ -299,7 +300,9 @@ fn check_epochs(
         accepted: 0,
     });
     if options.redundancy == Redundancy::Standalone {
-        return Ok((recorded, None));
+        let current = (on_disk.current.min(on_disk.accepted)).unwrap_or(recorded.current);
+        let accepted = recorded.accepted.max(current);
+        return Ok((Epochs { current, accepted }, None));
     }
     let (current, accepted) = (on_disk.current.unwrap_or(0), on_disk.accepted.unwrap_or(0));
     let damage = match resolve_epochs(files, dirs, recovered.last_zxid) {

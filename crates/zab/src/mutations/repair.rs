@@ -66,6 +66,8 @@ pub enum RepairSafeguard {
     CoveredLogScrubbed,
     /// The snapshot of an ensemble without a transaction is no history (`node::startup`).
     EmptySnapshotIgnored,
+    /// A detour is recorded even if the member has not served in its last epoch (`node::startup`).
+    DetourRecorded,
 }
 
 #[cfg(feature = "mutations")]
