@@ -109,6 +109,16 @@ impl PeerContext {
         (reports.reporting()).any(|(sid, report)| sid == learner && own.conflicts_with(report))
     }
 
+    /// Whether this voter has data, and has had no chance to compare it with that of `leader`. Another
+    /// voter can pass on a vote, and an empty one conflicts with neither history.
+    pub(crate) fn awaits_report_of(&self, leader: Sid) -> bool {
+        self.repair.is_enabled
+            && !self.is_observer()
+            && self.data_position().zxid > 0
+            && !self.elections.reports.has_heard_from(leader)
+            && RepairSafeguard::LeaderHeardFirst.applies()
+    }
+
     /// The lowest epoch of `leader` that this member may accept. A recovering voter may have
     /// promised, and forgotten, any epoch that another voter of that history has accepted.
     pub(crate) fn promised_epoch(&self, leader: Sid) -> i64 {

@@ -49,6 +49,10 @@ impl Learner {
         self.leader_has_extensions = protocol_version >= EXTENDED_PROTOCOL_VERSION;
         self.has_fast_failover =
             core.fast_failover && protocol_version >= FAST_FAILOVER_PROTOCOL_VERSION;
+        if self.leader_has_extensions && core.awaits_report_of(self.leader()) {
+            let why = "the leader has not answered on the election port, so its history is unknown";
+            return core.leave(NextRole::Look, why);
+        }
         let accepted = core.promised_epoch(self.leader());
         // This server has promised to reject older epochs. The quorum of a newer leader may depend
         // on that promise.

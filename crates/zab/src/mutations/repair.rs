@@ -68,6 +68,8 @@ pub enum RepairSafeguard {
     EmptySnapshotIgnored,
     /// A detour is recorded even if the member has not served in its last epoch (`node::startup`).
     DetourRecorded,
+    /// A voter with data follows no leader that it knows only from the votes of others.
+    LeaderHeardFirst,
 }
 
 #[cfg(feature = "mutations")]

@@ -102,6 +102,11 @@ impl MemberReports {
         (self.members.get(&sid)).is_some_and(|entry| entry.is_conflicting)
     }
 
+    /// Whether `sid` has sent a notification or a report, on any connection.
+    pub(crate) fn has_heard_from(&self, sid: Sid) -> bool {
+        self.members.contains_key(&sid)
+    }
+
     /// The last report that `sid` has sent, on any connection.
     pub(crate) fn last_of(&self, sid: Sid) -> Option<&DataReport> {
         let entry = self.members.get(&sid)?;
