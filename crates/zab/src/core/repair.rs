@@ -167,7 +167,11 @@ impl PeerContext {
 
     /// Updates the provenance after a TRUNC or SNAP has changed the data.
     pub(crate) fn on_data_replaced(&mut self, leader: Sid) {
-        if self.is_unused_restore() {
+        // The leader has continued neither a separate restore nor the proposals of an empty ensemble.
+        let was_superseded = self.recovery() == Some(RecoveryCause::Diverged)
+            && self.store.provenance.has_served_empty(1)
+            && RepairSafeguard::FoundingForgotten.applies();
+        if self.is_unused_restore() || was_superseded {
             self.store.provenance.timeline = Default::default();
             self.store.provenance.committed = Position::default();
         }

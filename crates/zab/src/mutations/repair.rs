@@ -56,8 +56,10 @@ pub enum RepairSafeguard {
     RecordSynced,
     /// A standalone server's writes also conflict with a later epoch that has no transaction.
     IdleEpochCompared,
-    /// The uncommitted proposals of an empty ensemble give way to a history that a quorum serves.
+    /// The uncommitted proposals of an empty ensemble give way to the history of a quorum.
     FoundingSuperseded,
+    /// The timeline of such proposals is discarded with them.
+    FoundingForgotten,
     /// A member that has served empty takes a snapshot instead of earlier transactions.
     EmptyTreeReplaced,
     /// An unused restore reports the epochs before its fork.

@@ -215,6 +215,13 @@ impl Peer {
         if own.is_recovering() {
             return None;
         }
+        if self.is_founding_superseded(own) && RepairSafeguard::FoundingSuperseded.applies() {
+            warn!(
+                sid,
+                "the empty ensemble has given way to a history without this member's proposals"
+            );
+            return Some(RecoveryCause::Diverged);
+        }
         self.related_voters().find_map(|(_, other)| {
             let has_history = other.position > Position::default() || other.is_recovering();
             let witnessed = other.provenance.witnessed.get(&sid);
@@ -230,6 +237,28 @@ impl Peer {
                     && RepairSafeguard::WitnessedPosition.applies();
                 is_outdated.then_some(RecoveryCause::Outdated)
             }
+        })
+    }
+
+    /// Whether this member has only proposals of an empty ensemble, and a quorum has given way to
+    /// another history without them.
+    fn is_founding_superseded(&self, own: &DataReport) -> bool {
+        if own.is_serving || !own.provenance.has_served_empty(own.position.epoch) {
+            return false;
+        }
+        let (elections, reports) = (&self.core.elections, &self.core.elections.reports);
+        let lacks_proposals = |sid| {
+            let is_empty = |it: &DataReport| {
+                it.is_empty() && it.provenance.recovery == Some(RecoveryCause::Empty)
+            };
+            reports.is_conflicting(sid) || reports.last_of(sid).is_some_and(is_empty)
+        };
+        let mut others = reports
+            .reporting()
+            .filter(|&(sid, _)| reports.is_conflicting(sid));
+        others.any(|(_, other)| match other.is_serving {
+            true => other.position.epoch > own.position.epoch,
+            false => other.provenance.committed.zxid > 0 && elections.is_quorum(lacks_proposals),
         })
     }
 

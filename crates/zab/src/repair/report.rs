@@ -40,37 +40,22 @@ impl DataReport {
         if self.is_empty() || other.is_empty() {
             return false;
         }
-        let either = |test: fn(&Self, &Self) -> bool| test(self, other) || test(other, self);
-        if self.has_other_origin(other) {
-            return !either(Self::supersedes_founding);
+        let (ours, theirs) = (&self.provenance.timeline, &other.provenance.timeline);
+        if ours.conflicts_with(theirs) && RepairSafeguard::FingerprintsCompared.applies() {
+            return true;
         }
+        let either = |test: fn(&Self, &Self) -> bool| test(self, other) || test(other, self);
         !either(Self::supersedes)
             && (either(Self::lacks_commits_of) && RepairSafeguard::CommitsCompared.applies()
                 || either(Self::has_detour_from) && RepairSafeguard::DetourCompared.applies())
     }
 
-    fn has_other_origin(&self, other: &DataReport) -> bool {
-        (self.provenance.timeline).conflicts_with(&other.provenance.timeline)
-            && RepairSafeguard::FingerprintsCompared.applies()
-    }
-
-    /// Whether a quorum serves a history for which `other` must give up its own, such as a restore or
-    /// recovery that has abandoned the commits of `other`.
+    /// Whether a quorum serves a restore or recovery that has abandoned the commits of `other`.
     pub(crate) fn supersedes(&self, other: &DataReport) -> bool {
         let timeline = &self.provenance.timeline;
-        match self.has_other_origin(other) {
-            true => self.supersedes_founding(other),
-            false => self.is_serving && timeline.is_superseded(other.provenance.committed.zxid),
-        }
-    }
-
-    /// Whether `other` has only proposals of an empty ensemble, which has given way to this history.
-    fn supersedes_founding(&self, other: &DataReport) -> bool {
         self.is_serving
-            && !other.is_serving
-            && self.position.epoch > other.position.epoch
-            && other.provenance.has_served_empty(other.position.epoch)
-            && RepairSafeguard::FoundingSuperseded.applies()
+            && timeline.is_superseded(other.provenance.committed.zxid)
+            && !timeline.conflicts_with(&other.provenance.timeline)
     }
 
     fn lacks_commits_of(&self, other: &DataReport) -> bool {

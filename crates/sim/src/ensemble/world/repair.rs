@@ -261,6 +261,14 @@ impl Simulation {
             ));
         }
         let Some(succession) = self.succession.take() else {
+            // An empty ensemble can still give way while none of its proposals is committed.
+            let mut adopted = self
+                .servers
+                .iter()
+                .filter_map(|it| it.condition.own_history);
+            if delivered == EMPTY && adopted.any(|own| self.histories.contains(chain, own)) {
+                return self.rebase(s, chain);
+            }
             return Ok(());
         };
         if !matches!(succession, Succession::Adoption(_))
