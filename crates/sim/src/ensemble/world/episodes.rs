@@ -37,6 +37,8 @@ pub(super) struct ActiveEpisode {
     /// The number of leader changes and of disconnects at the injection, if both must stay.
     pub(super) quiet_since: Option<(u64, usize)>,
     busy_until_us: u64,
+    /// The servers that were upgraded from Java, and when, µs.
+    java_upgrades: Vec<(usize, u64)>,
     pub(super) dismisses_clients: bool,
     pub(super) ending: Ending,
 }
@@ -64,9 +66,16 @@ impl Simulation {
 
     /// Whether server `s` may still take an upgraded member for Java, because it has not heard from it.
     pub(super) fn may_know_java_member(&self, s: usize) -> bool {
-        let is_upgrade = |active: &ActiveEpisode| active.episode.fault == StorageFault::JavaPeriod;
-        self.episode.as_ref().is_some_and(is_upgrade)
-            && (self.data_status(s)).is_some_and(|it| it.members.len() + 1 < self.servers.len())
+        let (Some(active), Some(process), Some(status)) =
+            (&self.episode, &self.servers[s].process, self.data_status(s))
+        else {
+            return false;
+        };
+        active.java_upgrades.iter().any(|&(other, at_us)| {
+            other < self.plan.voters
+                && process.started_us < at_us
+                && !status.members.contains_key(&(other as i64 + 1))
+        })
     }
 
     pub(super) fn are_clients_away(&self) -> bool {
@@ -146,6 +155,7 @@ impl Simulation {
             unhealthy_us: 0,
             quiet_since: None,
             busy_until_us: 0,
+            java_upgrades: Vec::new(),
             dismisses_clients: false,
             ending: Ending::Unaffected,
         });
@@ -196,7 +206,11 @@ impl Simulation {
                     ));
                 }
             }
-            Step::Upgrade(s) => self.install_software(s, MemberImplementation::Zooid, false),
+            Step::Upgrade(s) => {
+                let upgrade = self.plan.kind(s).is_java().then_some((s, self.now_us));
+                self.active().java_upgrades.extend(upgrade);
+                self.install_software(s, MemberImplementation::Zooid, false);
+            }
             Step::Adopt(s) => {
                 let floor = match self.active().image {
                     Some((_, backup)) => backup,
