@@ -8,7 +8,7 @@ use zooid_node::log::{Log, SnapshotPolicy};
 use zooid_node::snapshot::SnapshotTask;
 use zooid_node::startup::{self, Redundancy, StartupError, StartupOptions};
 use zooid_node::{ClockReading, LogAppend, ServerState, Settings, scrub};
-use zooid_proto::provenance::{Position, RecoveryCause};
+use zooid_proto::provenance::{Position, Provenance, RecoveryCause};
 use zooid_sim::disk::{Crash, Disk as Platter, FaultyFileSystem};
 use zooid_store::log::{LogOptions, LogWriter};
 use zooid_store::snapshot::Compression;
@@ -17,6 +17,7 @@ use zooid_zab::{DiskOp, PeerOptions};
 
 const E1: i64 = 1 << 32;
 const E2: i64 = 2 << 32;
+const E3: i64 = 3 << 32;
 const COMMITTED: i64 = E2 + 8;
 const LAST: i64 = E2 + 10;
 const OLD_LOG: &str = "/logs/version-2/log.100000001";
@@ -47,6 +48,7 @@ fn java() -> StartupOptions {
 struct Server {
     shared: Arc<ServerState>,
     disk: Disk,
+    started_at_zxid: i64,
 }
 
 impl Server {
@@ -72,6 +74,7 @@ impl Server {
         Ok(Server {
             shared: opened.shared,
             disk,
+            started_at_zxid: opened.last_zxid,
         })
     }
 
@@ -116,6 +119,12 @@ impl Server {
         }
         self.shared.provenance.publish(provenance, false);
         self.finish();
+    }
+
+    fn change_provenance(&self, change: impl FnOnce(&mut Provenance)) {
+        let mut provenance = self.shared.provenance.latest().unwrap();
+        change(&mut provenance);
+        self.shared.provenance.publish(provenance, true);
     }
 
     fn snapshot(&self) {
@@ -375,7 +384,7 @@ fn only_the_loss_of_committed_data_gets_a_full_copy() {
         assert_eq!(copies(&files), [is_routine]);
     }
     let (files, mut server) = running(1);
-    server.install(history(COMMITTED).chain([(3 << 32) + 1]));
+    server.install(history(COMMITTED).chain([E3 + 1]));
     assert_eq!(copies(&files), [true]);
 }
 
@@ -420,5 +429,92 @@ fn a_running_server_rewrites_its_files() {
             (LAST + 1, None),
             "{name}"
         );
+    }
+}
+
+#[test]
+fn a_log_that_startup_reads_without_replaying_is_scrubbed() {
+    let (files, server) = running(1);
+    server.snapshot();
+    let mut server = Server::start(&files, &member());
+    server.run(DiskOp::AcceptedEpoch(3));
+    server.run(DiskOp::CurrentEpoch(3));
+    server.log([E3 + 1]);
+    edit(&files, LOG, |bytes| bytes[650] ^= 1);
+    scrub::verify_files(&files, &server.shared, &mut |_| true);
+    server.disk.close().unwrap();
+    assert_eq!(Server::start(&files, &member()).state(), (E3 + 1, None));
+}
+
+#[test]
+fn the_snapshot_of_an_empty_ensemble_is_no_history() {
+    let files = Files::new(Platter::new(5, ["/data/version-2", "/logs/version-2"]));
+    let mut server = Server::start(&files, &member());
+    server.run(DiskOp::AcceptedEpoch(1));
+    server.run(DiskOp::CurrentEpoch(1));
+    server.change_provenance(|it| it.committed = Position::new(1, 0));
+    server.shared.tree.write().set_last_processed_zxid(E1);
+    server.snapshot();
+    server.disk.close().unwrap();
+    let mut server = Server::start(&files, &member());
+    assert_eq!(server.started_at_zxid, 0);
+    server.install(1..=3);
+    assert_eq!(Server::start(&files, &member()).state(), (3, None));
+}
+
+#[test]
+fn a_detour_is_recorded_in_an_epoch_that_the_member_has_not_served() {
+    let alone = StartupOptions::new(Redundancy::Standalone, 0);
+    for voters in [None, Some([].into()), Some([1, 2, 3].into())] {
+        let (files, mut server) = running(1);
+        server.change_provenance(|it| it.voters = voters);
+        server.run(DiskOp::AcceptedEpoch(3));
+        server.run(DiskOp::CurrentEpoch(3));
+        for options in [&alone, &alone, &member()] {
+            let found = Server::start(&files, options)
+                .peer_options()
+                .provenance
+                .unwrap();
+            assert_eq!(
+                (found.standalone_after, found.committed.epoch, found.voters),
+                (Some(LAST), 3, None)
+            );
+        }
+    }
+}
+
+#[test]
+fn preserved_directories_stay_bounded_across_crashes() {
+    let preserve =
+        |files: &Files| drop(kept::preserve(files, &dirs(), |_| String::new(), None).unwrap());
+    let mut files = stopped();
+    (0..5).for_each(|_| preserve(&files));
+    for seed in 0..20 {
+        let crashed = Files::new(files.disk().crash(Crash::Power(seed)));
+        assert_eq!(copies(&crashed).len(), kept::MAX_PRESERVED_DIRS);
+    }
+    for _ in 0..2 {
+        let crashed = crashes(&files, || preserve(&files)).into_iter();
+        files = crashed.max_by_key(|files| copies(files).len()).unwrap();
+        assert_eq!(copies(&files).len(), kept::MAX_PRESERVED_DIRS + 1);
+    }
+}
+
+/// Covers the rules that random faults rarely need. `simulator mutations` covers the others.
+#[cfg(feature = "mutations")]
+#[test]
+fn removal_of_each_rule_is_caught() {
+    use zooid_zab::mutations::RepairSafeguard::{self, *};
+    #[rustfmt::skip]
+    let tests: &[(RepairSafeguard, fn())] = &[
+        (CoveredLogScrubbed, a_log_that_startup_reads_without_replaying_is_scrubbed),
+        (EmptySnapshotIgnored, the_snapshot_of_an_empty_ensemble_is_no_history),
+        (DetourRecorded, a_detour_is_recorded_in_an_epoch_that_the_member_has_not_served),
+    ];
+    for &(rule, test) in tests {
+        RepairSafeguard::disable([rule]);
+        let result = std::panic::catch_unwind(test);
+        RepairSafeguard::disable([]);
+        assert!(result.is_err(), "{rule:?}");
     }
 }

@@ -1,7 +1,7 @@
 //! Members with missing, old, foreign or wrong data.
 
 use zooid_proto::provenance::{Position, Provenance, RecoveryCause};
-use zooid_zab::{DataState, DataStatus, DigestTrace, Peer, Sid};
+use zooid_zab::{DataState, DataStatus, DigestTrace, Peer, Port, Proposal, Sid};
 
 use crate::world::{Disk, Event, World, txn};
 
@@ -72,6 +72,34 @@ fn write_alone(world: &mut World, sid: Sid) {
     (server.disk.log).extend([1, 2].map(|n| txn(last + n, 1, b"alone")));
 }
 
+/// The first transaction of another ensemble.
+fn foreign_txn() -> Proposal {
+    let mut first = txn(0x1_0000_0001, 1, b"old");
+    first.bytes = [&[9], &first.bytes[1..]].concat().into();
+    first
+}
+
+/// The volume of a member that has served another ensemble, and knows the commits up to `committed`.
+fn foreign_volume(committed: i64) -> Volume {
+    let (mut disk, mut provenance) = (volume(&new_world(3), 1).0, Provenance::default());
+    (disk.current, disk.accepted, disk.log) = (1, 1, vec![foreign_txn()]);
+    provenance.committed = Position::new(1, committed);
+    (disk, Some(provenance))
+}
+
+/// Continues the first three transactions of a stopped member in epoch 100.
+fn fork(world: &mut World, sid: Sid) {
+    let server = world.servers.get_mut(&sid).unwrap();
+    let disk = &mut server.disk;
+    disk.base = std::mem::take(&mut disk.log);
+    (disk.base_zxid, disk.current, disk.accepted) = (100 << 32, 100, 100);
+    (server.options.provenance.as_mut().unwrap()).fork(0x1_0000_0003, 100);
+}
+
+fn crash_all(world: &mut World) {
+    (1..=world.servers.len() as Sid).for_each(|sid| world.crash(sid));
+}
+
 fn start(world: &mut World, sids: &[Sid]) {
     sids.iter().for_each(|&sid| world.start(sid));
 }
@@ -117,7 +145,7 @@ fn assert_foreign(world: &mut World, sid: Sid) {
         assert_eq!(status(world, sid).state, DataState::Foreign);
         assert_eq!(status(world, leader).members[&sid], DataState::Foreign);
         assert_eq!(world.servers[&sid].disk.log, log);
-        (1..=3).for_each(|sid| world.crash(sid));
+        crash_all(world);
         world.start_all();
         world.pass(5_000);
     }
@@ -218,9 +246,7 @@ fn volume_of_another_ensemble_stays_out() {
         }
         world.deliver();
         let disk = &mut world.servers.get_mut(&3).unwrap().disk;
-        let mut first = txn(0x1_0000_0001, 1, b"old");
-        first.bytes = [&[9], &first.bytes[1..]].concat().into();
-        (disk.current, disk.accepted, disk.log) = (epoch, epoch, vec![first]);
+        (disk.current, disk.accepted, disk.log) = (epoch, epoch, vec![foreign_txn()]);
         assert_foreign(&mut world, 3);
     }
 }
@@ -237,11 +263,7 @@ fn standalone_detour_stays_out() {
 fn recorded_fork_ends_the_wait_and_supersedes_the_absent_member() {
     let mut world = with_lagging_member(serving(3));
     wipe(&mut world, 2);
-    let server = world.servers.get_mut(&1).unwrap();
-    let disk = &mut server.disk;
-    disk.base = std::mem::take(&mut disk.log);
-    (disk.base_zxid, disk.current, disk.accepted) = (100 << 32, 100, 100);
-    (server.options.provenance.as_mut().unwrap()).fork(0x1_0000_0003, 100);
+    fork(&mut world, 1);
     start(&mut world, &[1, 2]);
     assert_eq!(served(&mut world), 3);
     world.start(3);
@@ -266,6 +288,113 @@ fn growth_keeps_the_data_in_any_order() {
             }
         }
     }
+}
+
+#[test]
+fn standalone_detour_below_an_idle_epoch_stays_out() {
+    let mut world = serving(3);
+    crash_all(&mut world);
+    world.start_all();
+    world.settle(10_000);
+    crash_all(&mut world);
+    write_alone(&mut world, 1);
+    start(&mut world, &[1, 2]);
+    world.pass(5_000);
+    assert_eq!(status(&mut world, 2).members[&1], DataState::Foreign);
+    world.start(3);
+    world.until(10_000, |world| world.serves(2));
+    assert_eq!(world.servers[&2].state.len(), 3);
+}
+
+#[test]
+fn uncommitted_proposal_of_an_empty_ensemble_is_replaced() {
+    for sid in 1..=3 {
+        let others = [sid % 3 + 1, (sid + 1) % 3 + 1];
+        let mut world = new_world(3);
+        start(&mut world, &others);
+        write(&mut world);
+        crash_all(&mut world);
+        start(&mut world, &others);
+        write(&mut world);
+        mount(&mut world, sid, foreign_volume(0));
+        world.start(sid);
+        deliver_coalesced(&mut world);
+        assert_eq!(served(&mut world), 6);
+        assert_eq!(status(&mut world, sid).repairs, 1);
+    }
+}
+
+#[test]
+fn uncommitted_proposal_of_an_empty_ensemble_does_not_block_growth() {
+    let mut world = new_world(3);
+    write_alone(&mut world, 1);
+    start(&mut world, &[2, 3]);
+    assert_eq!(world.settle(10_000), 3);
+    world.crash(2);
+    world.propose(3);
+    world.pass(5_000);
+    start(&mut world, &[1, 2]);
+    world.pass(5_000);
+    assert_eq!(served(&mut world), 2);
+}
+
+#[test]
+fn member_that_missed_the_growth_of_its_empty_ensemble_takes_a_snapshot() {
+    let mut world = new_world(3);
+    write_alone(&mut world, 1);
+    start(&mut world, &[2, 3]);
+    world.settle(10_000);
+    world.crash(3);
+    world.start(1);
+    assert_eq!(served(&mut world), 2);
+    world.pass(2_000);
+    world.start(3);
+    assert_eq!(served(&mut world), 2);
+    assert_eq!(world.servers[&3].disk.base.len(), 2);
+}
+
+#[test]
+fn unused_restore_does_not_replace_a_newly_founded_ensemble() {
+    let mut world = serving(3);
+    crash_all(&mut world);
+    fork(&mut world, 1);
+    world.servers.get_mut(&1).unwrap().options.is_unused_restore = true;
+    mount(&mut world, 2, foreign_volume(0x1_0000_0001));
+    start(&mut world, &[1, 2]);
+    world.pass(10_000);
+    assert_eq!(world.servers[&2].disk.log, [foreign_txn()]);
+    assert_eq!(status(&mut world, 1).members[&2], DataState::Foreign);
+}
+
+#[test]
+fn vote_that_an_empty_member_passes_on_merges_no_histories() {
+    let mut world = serving(3);
+    crash_all(&mut world);
+    mount(&mut world, 1, foreign_volume(0x1_0000_0001));
+    wipe(&mut world, 2);
+    world.servers.get_mut(&2).unwrap().options.provenance = None;
+    for server in world.servers.values_mut() {
+        server.options.fast_failover = false;
+        server.options.announces_extensions = true;
+    }
+    world.start_all();
+    for _ in 0..100 {
+        // Members 1 and 3 reach each other only on the quorum port.
+        while let Some((to, event)) = world.queue.front() {
+            let end = (*to, event.conn());
+            if matches!(event, Event::Bytes(..))
+                && world.port[&end] == Port::Election
+                && ![*to, world.dials[&end].remote.0].contains(&2)
+            {
+                world.queue.pop_front();
+            } else {
+                world.deliver_one();
+            }
+        }
+        world.skip(50);
+    }
+    assert_eq!(world.leader(), Some(3));
+    assert_eq!(world.servers[&1].disk.log, [foreign_txn()]);
 }
 
 /// Gives member N the Nth digest after the leader's last transaction.
@@ -315,4 +444,28 @@ fn second_repair_waits_unless_the_quorum_needs_it() {
     assert!(!world.serves(1));
     world.crash(3);
     assert_eq!(served(&mut world), 3);
+}
+
+/// Covers the rules that random faults rarely need. `simulator mutations` covers the others.
+#[cfg(feature = "mutations")]
+#[test]
+fn removal_of_each_rule_is_caught() {
+    use zooid_zab::mutations::RepairSafeguard::{self, *};
+    #[rustfmt::skip]
+    let tests: &[(RepairSafeguard, fn())] = &[
+        (IdleEpochCompared, standalone_detour_below_an_idle_epoch_stays_out),
+        (FoundingSuperseded, uncommitted_proposal_of_an_empty_ensemble_is_replaced),
+        (FoundingSuperseded, uncommitted_proposal_of_an_empty_ensemble_does_not_block_growth),
+        (FoundingForgotten, uncommitted_proposal_of_an_empty_ensemble_does_not_block_growth),
+        (EmptyTreeReplaced, member_that_missed_the_growth_of_its_empty_ensemble_takes_a_snapshot),
+        (RestoreOriginReported, unused_restore_does_not_replace_a_newly_founded_ensemble),
+        (LeaderHeardFirst, vote_that_an_empty_member_passes_on_merges_no_histories),
+    ];
+    let missed = tests.iter().filter_map(|&(rule, test)| {
+        RepairSafeguard::disable([rule]);
+        let result = std::panic::catch_unwind(test);
+        RepairSafeguard::disable([]);
+        result.is_ok().then_some(rule)
+    });
+    assert_eq!(missed.collect::<Vec<_>>(), []);
 }
