@@ -26,6 +26,7 @@ pub mod cut_entries;
 mod durable;
 pub mod epochs;
 pub mod error;
+mod extent;
 pub mod files;
 pub mod kept;
 pub mod layout;

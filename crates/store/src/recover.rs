@@ -5,6 +5,7 @@
 pub use crate::compat::recover::*;
 use crate::cut_entries;
 use crate::error::{CorruptLog, CorruptionKind, IoContext, StoreError};
+pub use crate::extent::LogExtent;
 use crate::files::FileSystem;
 use crate::layout::{DataDirs, ZxidFile};
 use crate::log::{MAX_PAYLOAD, MAX_UNSYNCED};
@@ -149,34 +150,6 @@ pub struct RecoveryResult {
     sources: Vec<PathBuf>,
     /// The last log that has entries, and the byte range in it that may be unsynced.
     unsynced: Option<(PathBuf, Range<u64>)>,
-}
-
-/// The part of a log file that is known to hold intact entries.
-#[derive(Debug, Clone, PartialEq, Eq)]
-#[non_exhaustive]
-pub struct LogExtent {
-    /// The log file.
-    pub path: PathBuf,
-    /// The last zxid.
-    pub last_zxid: i64,
-    /// The offset at which that entry ends.
-    pub len: u64,
-}
-
-impl LogExtent {
-    /// Extends the last of `extents`, or adds one if `path` is another file.
-    pub fn extend(extents: &mut Vec<LogExtent>, path: &Path, last_zxid: i64, len: u64) {
-        match extents.last_mut() {
-            Some(last) if last.path.as_os_str() == path.as_os_str() => {
-                (last.last_zxid, last.len) = (last_zxid, len);
-            }
-            _ => extents.push(LogExtent {
-                path: path.to_owned(),
-                last_zxid,
-                len,
-            }),
-        }
-    }
 }
 
 /// A non-fatal problem found during recovery.

@@ -2,11 +2,11 @@
 //! as clean, torn or corrupt.
 
 use crate::error::{CorruptLog, CorruptionKind, StoreError};
+use crate::extent::LogExtent;
 use crate::files::FileSystem;
 use crate::layout::{DataDirs, ZxidFile};
 use crate::log::MAX_UNSYNCED;
 use crate::log_reader::{EndReason, LogEnd, LogEntry, LogReader};
-use crate::recover::LogExtent;
 use std::collections::VecDeque;
 use std::path::{Path, PathBuf};
 use zooid_proto::zxid::epoch;

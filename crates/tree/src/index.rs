@@ -1,4 +1,4 @@
-//! Maps the hash of a full path to a node ID.
+//! Maps the hash of a full path to a node ID, or that of an ACL to its ID.
 //!
 //! The index is split into 1024 tables. A resize moves only one table's entries, which bounds the
 //! worst-case insert latency in a large tree.
@@ -9,7 +9,6 @@
 //! The tables hold only IDs, because up to half of their slots are empty. Part of the hash (the
 //! tag) is stored with the owner of the path, where it takes no extra space.
 
-use crate::arena::NodeId;
 use foldhash::quality::FixedState;
 use hashbrown::HashTable;
 use std::hash::{BuildHasher, Hasher};
@@ -55,7 +54,7 @@ impl PathHasher {
 
 #[derive(Debug)]
 pub(crate) struct PathIndex {
-    shards: Vec<HashTable<NodeId>>,
+    shards: Vec<HashTable<u32>>,
     hasher: PathHasher,
 }
 
@@ -77,7 +76,7 @@ impl PathIndex {
 
     /// Looks up a path. The closure compares a candidate's path; about one candidate in a hundred
     /// is a false match, so it should compare the tag first.
-    pub(crate) fn find(&self, hash: PathHash, is_match: impl Fn(NodeId) -> bool) -> Option<NodeId> {
+    pub(crate) fn find(&self, hash: PathHash, is_match: impl Fn(u32) -> bool) -> Option<u32> {
         let shard = &self.shards[hash.shard()];
         shard.find(spread(hash.tag()), |&id| is_match(id)).copied()
     }
@@ -91,13 +90,13 @@ impl PathIndex {
     }
 
     /// Inserts a path that is not yet in the index. `tag_of` returns the tag of an indexed ID.
-    pub(crate) fn insert(&mut self, hash: PathHash, id: NodeId, tag_of: impl Fn(NodeId) -> u32) {
+    pub(crate) fn insert(&mut self, hash: PathHash, id: u32, tag_of: impl Fn(u32) -> u32) {
         let shard = &mut self.shards[hash.shard()];
         shard.insert_unique(spread(hash.tag()), id, |&id| spread(tag_of(id)));
     }
 
     /// Removes a path, which must be in the index.
-    pub(crate) fn remove(&mut self, hash: PathHash, id: NodeId) {
+    pub(crate) fn remove(&mut self, hash: PathHash, id: u32) {
         let entry = self.shards[hash.shard()]
             .find_entry(spread(hash.tag()), |&entry| entry == id)
             .expect("every node but the root is in the index");
