@@ -246,7 +246,9 @@ impl Alarms {
                 create_mode::is_ephemeral(flags) && self.admits_ephemerals(tree, owned)
             }
         };
-        is_small && is_for_lock || author.administers(path)
+        // A lock that comes and goes takes no memory, but it does fill the log.
+        let has_room = !self.shared.capacity.is_disk_exhausted();
+        is_small && is_for_lock && has_room || author.administers(path)
     }
 
     fn admits_ephemerals(&self, tree: &Tree, owned: usize) -> bool {

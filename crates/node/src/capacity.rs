@@ -101,6 +101,7 @@ pub struct Capacity {
     pub(crate) tree_bytes: AtomicU64,
     levels: [AtomicU8; Resource::ALL.len()],
     alarms: [AtomicBool; Resource::ALL.len()],
+    is_disk_exhausted: AtomicBool,
     refused_writes: AtomicU64,
 }
 
@@ -111,6 +112,7 @@ impl Capacity {
             tree_bytes: AtomicU64::new(tree_bytes),
             levels: Default::default(),
             alarms: Default::default(),
+            is_disk_exhausted: AtomicBool::new(false),
             refused_writes: AtomicU64::new(0),
         }
     }
@@ -129,6 +131,15 @@ impl Capacity {
     /// Sets the level of this server's disks. The caller applies hysteresis.
     pub fn set_disk(&self, level: Level) {
         self.set_level(Resource::Disk, level);
+    }
+
+    /// Sets whether the log has used up the reserve of a full disk, which cannot be freed.
+    pub fn set_disk_exhausted(&self, is_exhausted: bool) {
+        self.is_disk_exhausted.store(is_exhausted, Relaxed);
+    }
+
+    pub(crate) fn is_disk_exhausted(&self) -> bool {
+        self.is_disk_exhausted.load(Relaxed)
     }
 
     /// The level of this server's disks.

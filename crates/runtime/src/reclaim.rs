@@ -193,6 +193,9 @@ impl SpaceReclaimer {
             decision = usage.decide(snapshot, Remedy::Running);
         }
         self.publish(usage, decision.level);
+        self.shared
+            .capacity
+            .set_disk_exhausted(decision.is_exhausted);
         self.snapshots.set_urgent(usage.is_under_pressure());
         if decision.starts_purge {
             self.start_purge(disk, steps);

@@ -123,6 +123,26 @@ def test_overwriting_one_node_never_fills_the_disk(count, folder, mount):
             assert PURGED in server.log() and "damaged" not in server.log()
 
 
+def test_locks_do_not_use_up_a_disk_that_cannot_be_purged(folder, mount):
+    server = Server(folder, settings={"autopurge.purgeInterval": 0})
+    mount(server.data, 24)
+    with server:
+        client = server.client()
+        client.create("/held", b"", flags=wire.EPHEMERAL)
+        until_refused(lambda _: client.set("/", VALUE))
+        locks = 0
+        while accepted(lambda: client.create("/lock", VALUE[:3000], flags=wire.EPHEMERAL)):
+            client.delete("/lock")
+            locks += 1
+            assert locks * 3000 < 24 * MIB
+        assert locks > 100
+        server.client().delete("/held")
+        server.kill()
+        del server.settings["autopurge.purgeInterval"]
+        client = server.start().wait_ready().client()
+        eventually(lambda: accepted(client.set, "/", VALUE), "a purge clears the alarm")
+
+
 @pytest.mark.parametrize("count", [1, 3])
 def test_growth_raises_the_alarm_and_deletes_clear_it(count, folder, mount):
     with running(count, folder, mount) as servers:

@@ -14,6 +14,9 @@ const SHARE_DIVISOR: u64 = 8;
 const MIN_MARGIN_BYTES: u64 = 4 << 20;
 const MAX_MARGIN_BYTES: u64 = 512 << 20;
 
+/// The last space on a disk that cannot be freed is for sessions and deletes, about 20,000 of them.
+const EXHAUSTED_BYTES: u64 = MIN_MARGIN_BYTES / 2;
+
 /// With this much space beside the next snapshot, no volume is under pressure.
 pub(crate) const AMPLE_BYTES: u64 = MAX_MARGIN_BYTES * 5 / 2;
 
@@ -85,6 +88,8 @@ pub(super) struct Decision {
     pub(super) starts_purge: bool,
     /// Whether the log should wait for the snapshot or purge, which it is about to outrun.
     pub(super) delays_log: bool,
+    /// Whether the log has no room for new locks either.
+    pub(super) is_exhausted: bool,
 }
 
 impl Usage {
@@ -118,7 +123,7 @@ impl Usage {
 
     /// How much may be logged before the next measurement.
     pub(super) fn check_interval_bytes(&self) -> u64 {
-        self.log_volume.margin() / CHECKS_PER_MARGIN
+        self.log_volume.margin().min(self.log_volume.free) / CHECKS_PER_MARGIN
     }
 
     pub(super) fn decide(&self, snapshot: Remedy, purge: Remedy) -> Decision {
@@ -155,6 +160,7 @@ impl Usage {
             starts_snapshot,
             starts_purge,
             delays_log: is_reclaiming && is_nearly_full,
+            is_exhausted: !is_reclaiming && self.log_volume.free < EXHAUSTED_BYTES,
         }
     }
 
