@@ -165,7 +165,8 @@ pub(crate) fn run(args: LimitArgs) -> anyhow::Result<ExitCode> {
                 (None, false) => (Action::Enforce, "Hard quotas are enforced.".to_owned()),
             };
             target.run(async |client| limits::set(client, &subject, action, duration).await)?;
-            print(&format!("{done}\n"))?;
+            let expiry = duration.map(|it| format!(" The rule ends in {} s.", it.as_secs_f64()));
+            print(&format!("{done}{}\n", expiry.unwrap_or_default()))?;
         }
         LimitCommand::List { json, target } => {
             let mut rules = target.run(limits::list)?;

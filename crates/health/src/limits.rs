@@ -15,7 +15,7 @@ pub(crate) fn findings(sample: &EnsembleSample) -> Vec<Finding> {
             Level::Note,
             "limits",
             text,
-            "zooid limit list shows them",
+            "zooid limit list --server HOST:PORT shows them",
         ));
     }
     for (member, report) in sample.serving() {

@@ -104,7 +104,7 @@ fn is_set(report: &ServerReport, gauge: &str, resource: &str) -> bool {
 
 pub(crate) fn disk_space(report: &ServerReport) -> Vec<Problem> {
     const ADVICE: &str = "free disk space, enlarge the volume or delete nodes; \
-                          autopurge.purgeInterval=1 removes old snapshots and logs (docs/capacity.md)";
+                          the server's log says if a purge is prevented (docs/capacity.md)";
     let alarm = is_set(report, "capacity_alarm", "disk").then(|| {
         "disk alarm: writes other than deletes, sessions and locks fail with QuotaExceeded"
             .to_owned()

@@ -197,7 +197,7 @@ fn attempt(attempt: &FailedAttempt) -> String {
         "The host name does not resolve. Check its spelling, or use an IP address."
     } else if reason.contains("closed") || reason.contains("reset") {
         "The server closed the connection. Check in its log that it is serving, that the port is its \
-         clientPort, and that this host is below maxClientCnxns."
+         clientPort, and that this host is below maxClientCnxns and not blocked by `zooid limit`."
     } else if reason.contains("no answer") || reason.contains("timed out") {
         "Check the address and any firewalls."
     } else {

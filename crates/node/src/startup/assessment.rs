@@ -58,7 +58,7 @@ pub fn assess(
     if let Some(pending) = PendingCompaction::find(files, dirs)? {
         let what = format!(
             "has an unfinished compaction, whose snapshot is in {}: run `zooid purge --compact DIR` again with \
-             the same arguments",
+             the same DIR and other arguments",
             pending.staging_dirs("DIR".as_ref()).data_dir().display()
         );
         let path = dirs.data_dir().to_owned();
