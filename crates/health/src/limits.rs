@@ -23,6 +23,12 @@ pub(crate) fn findings(sample: &EnsembleSample) -> Vec<Finding> {
             let (text, advice) = ("ignores the rules of zooid limit", "upgrade this member");
             findings.push(Finding::new(Level::Note, member.name(), text, advice));
         }
+        if let Some(count @ 1..) = report.metric("client_addresses_at_limit") {
+            let text = format!("client addresses that have reached maxClientCnxns: {count}");
+            let advice =
+                "the server's log names those that it refuses; fix a leak or raise the limit";
+            findings.push(Finding::new(Level::Note, member.name(), text, advice));
+        }
         // Only a note: Java has the same default, and such an ensemble works as it always has.
         if report.metric("hard_quotas_unenforced") == Some(1) {
             let text = "has hard quotas that are not enforced";

@@ -125,6 +125,8 @@ def test_probes_and_operators_pass_a_connection_leak(folder, limit):
         succeeds("live", "--config", server.config)
         if limit != "maxClientCnxns":
             says(zooid("doctor", server.connect_string, "--admin-port", 0).stdout, "client connections open")
+        else:
+            says(zooid("status", server.connect_string, "--admin-port", 0).stdout, "have reached maxClientCnxns: 1")
         for words in (["set", "ip:0.0.0.0/0", "--block"], ["rm", "ip:0.0.0.0/0"]):
             succeeds("limit", *words, "--data-dir", server.data)
 

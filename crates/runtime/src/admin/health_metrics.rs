@@ -50,7 +50,8 @@ const DATA_METRICS: [&str; 9] = [
     "preserved_data_bytes",
 ];
 
-const LIMIT_METRICS: [&str; 3] = [
+const LIMIT_METRICS: [&str; 4] = [
+    "client_addresses_at_limit",
     "client_limit_rules",
     "client_connections_limit",
     "hard_quotas_unenforced",

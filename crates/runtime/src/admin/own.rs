@@ -15,6 +15,7 @@ use crate::descriptors;
 use crate::space;
 use crate::visibility::ReadPermissions;
 use std::borrow::Cow;
+use std::collections::HashMap;
 use zooid_node::hottest::{Access, Hotspot, HotspotReport};
 use zooid_node::limits::has_unenforced_quota;
 use zooid_node::operations::Traffic;
@@ -60,6 +61,7 @@ own! {
     Gauge hot_subtree_growth_bytes_per_second { "path" }, |at| ranking::subtrees(at, GROWTH), "Net growth of the fastest-growing subtrees. Every member reports the writes of the whole ensemble.";
     Gauge client_limit_rules { "" }, limit_rules, "Active rules of `zooid limit` that throttle or block clients.";
     Gauge client_connections_limit { "" }, connections_limit, "Number of connections at which new clients are refused: the lower of maxCnxns and the clients' share of the open file limit.";
+    Gauge client_addresses_at_limit { "" }, addresses_at_limit, "Client addresses that have maxClientCnxns connections, so that their next one is refused.";
     Gauge hard_quotas_unenforced { "" }, unenforced_quotas, "1 if a hard quota is set, but neither enforceQuota nor `zooid limit set quotas` enforces it.";
     Gauge session_watches { "session, client" }, watches, "Watched paths of the sessions with the most watches.";
     Gauge client_memory_bytes { "kind" }, |at| memory(at, |(used, _)| used), "Memory held for clients. kind is replies (unsent replies and events) or requests (large requests that are partly received or unanswered).";
@@ -221,6 +223,21 @@ fn connections_limit(at: &MetricsSnapshot<'_>) -> Vec<Sample> {
     let configured = at.server.config.max_cnxns.unwrap_or(u32::MAX);
     let limit = descriptors::for_clients().min(configured.into());
     vec![Sample::new("", Vec::new(), limit as f64)]
+}
+
+fn addresses_at_limit(at: &MetricsSnapshot<'_>) -> Vec<Sample> {
+    let mut counts = HashMap::<_, u32>::new();
+    for link in at.server.shared.links.read().values() {
+        *counts.entry((link.peer.ip(), link.is_secure)).or_default() +=
+            u32::from(link.has_socket());
+    }
+    let limit = at
+        .server
+        .config
+        .client_connection_limit()
+        .unwrap_or(u32::MAX);
+    let full = counts.values().filter(|count| **count >= limit).count();
+    vec![Sample::new("", Vec::new(), full as f64)]
 }
 
 fn unenforced_quotas(at: &MetricsSnapshot<'_>) -> Vec<Sample> {
