@@ -1,14 +1,17 @@
 """Members with different histories are never merged, and a member whose tree is wrong repairs itself."""
 
+import re
+import shlex
 from pathlib import Path
 
 import pytest
 
 from harness.expect import eventually
 from harness.plugin import full
+from harness.server import ZOOID, Server
 
 from . import faults
-from .cluster import Cluster, advice, count, count_in_copy, fill, follow, preserved, require_not_serving, succeed, zooid
+from .cluster import Cluster, advice, count, count_in_copy, fill, follow, preserved, require_not_serving, separate_logs, succeed, zooid
 
 
 def rebuild_without(cluster, old, restarts):
@@ -163,6 +166,36 @@ def test_diverged_follower_repairs_itself(cluster):
     cluster.start(diverged)
     fill(leader, "/new", 5)
     require_repair(cluster, diverged)
+
+
+@pytest.mark.full
+@pytest.mark.parametrize("logs", ["shared", "separate"])
+def test_advice_serves_a_copy_of_preserved_data(cluster, folder, logs):
+    diverged, *others = cluster.members
+    with_diverged(cluster, diverged)
+    if logs == "separate":
+        separate_logs(diverged)
+        target = diverged.settings["dataLogDir"] / "version-2"
+        target.mkdir(parents=True)
+        for log in faults.files(diverged, "log"):
+            log.rename(target / log.name)
+    leader = cluster.serve(*others)
+    cluster.start(diverged)
+    fill(leader, "/new", 5)
+    command = eventually(lambda: re.search(r"to read it, [^(]*\((.*)\)", diverged.log()), diverged.log_tail)[1]
+    cluster.require_healthy()
+    cluster.stop()
+    assert command in (preserved(diverged)[0] / "README").read_text()
+
+    def contents():
+        return {path: path.read_bytes() for path in Path(diverged.folder).glob("*/zooid-replaced.*/version-2/*")}
+
+    before, reader = contents(), Server(f"{folder}/reader", "z")
+    command = command.replace("zooid serve", f"exec {shlex.quote(ZOOID)} serve").replace(" PORT", f" {reader.port}")
+    reader.launch(["sh", "-c", command], cwd=reader.folder)
+    assert reader.wait_ready().read("/app/0") == b"wrong"
+    reader.stop()
+    assert before and contents() == before
 
 
 def test_diverged_leader_repairs_itself_once_a_majority_disagrees(cluster):

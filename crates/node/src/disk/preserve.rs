@@ -122,6 +122,7 @@ impl Disk {
 }
 
 /// The command that serves a copy of preserved data. A server would add to, and purge, the original.
+/// A diverged tree does not match the digests in its log.
 fn preserved_data_command(kept: &DataDirs) -> String {
     let mut dirs = vec![kept.snap_dir(), kept.log_dir()];
     dirs.dedup();
@@ -130,7 +131,7 @@ fn preserved_data_command(kept: &DataDirs) -> String {
         format!("cp -R '{quoted}' COPY && ")
     };
     format!(
-        "mkdir COPY && {}zooid serve --data-dir COPY --client-port PORT -Dzookeeper.admin.enableServer=false",
+        "mkdir COPY && {}zooid serve --data-dir COPY --client-port PORT -Dzookeeper.admin.enableServer=false -Dzookeeper.digest.enabled=false",
         dirs.iter().map(copy).collect::<String>()
     )
 }
