@@ -17,6 +17,7 @@ use crate::detector::{FailureDetector, is_announcement, is_heartbeat};
 use crate::io::{ConnId, Sid};
 #[cfg(feature = "mutations")]
 use crate::java::ImplementationModel;
+use crate::mutations::RepairSafeguard;
 use crate::outbox::Outbox;
 use crate::quorum::QuorumVerifier;
 use crate::repair::{MemberReports, is_report};
@@ -245,11 +246,13 @@ impl Elections {
     }
 
     /// Maintains the connections that votes need. Voters always stay connected to each other. A
-    /// non-voter connects to all voters while it is looking, and otherwise only to those that send
-    /// heartbeats.
-    fn update_connections(&mut self, now: u64, out: &mut Outbox) {
+    /// non-voter connects to all voters while it is looking or needs their digests, and otherwise only
+    /// to those that send heartbeats.
+    pub(crate) fn update_connections(&mut self, now: u64, out: &mut Outbox) {
         let looking = self.fle.is_looking();
-        let wants_all = looking || self.fle.is_voter();
+        let needs_digests = (self.reports.own()).is_some_and(|own| own.digests.has_mismatch())
+            && RepairSafeguard::ObserverReconnects.applies();
+        let wants_all = looking || needs_digests || self.fle.is_voter();
         let voters = self.fle.electorate().iter().copied();
         let wanted: BTreeSet<Sid> = voters
             .filter(|&sid| wants_all || self.detector.sends_heartbeats(sid))

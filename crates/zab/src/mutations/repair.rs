@@ -72,6 +72,8 @@ pub enum RepairSafeguard {
     DetourRecorded,
     /// A voter with data follows no leader that it knows only from the votes of others.
     LeaderHeardFirst,
+    /// An observer with a digest mismatch connects to all voters, to receive their digests.
+    ObserverReconnects,
 }
 
 #[cfg(feature = "mutations")]

@@ -97,6 +97,10 @@ impl Peer {
             own = self.core.data_report(false);
             self.core.elections.reports.set_own(own.clone());
         }
+        if own.is_serving && own.digests.has_mismatch() != self.data.sent.digests.has_mismatch() {
+            let core = &mut self.core;
+            core.elections.update_connections(core.now, &mut core.out);
+        }
         self.update_eligibility(&own);
         self.check_role(&own);
         self.update_data_status(verdict);

@@ -426,6 +426,21 @@ fn minority_digest_is_repaired_even_on_the_leader() {
 }
 
 #[test]
+fn diverged_observer_without_heartbeats_reconnects_to_the_voters() {
+    let mut world = World::new(3, 1);
+    for server in world.servers.values_mut() {
+        server.options.provenance = Some(Provenance::default());
+    }
+    world.start_all();
+    write(&mut world);
+    let leader = world.leader().unwrap();
+    world.disconnect(|from, to| from == 4 && to != leader);
+    world.pass(2_000);
+    set_digests(&mut world, &[0, 0, 0, 1]);
+    assert_eq!(status(&mut world, 4).repairs, 1);
+}
+
+#[test]
 fn digests_without_a_majority_change_nothing() {
     let mut world = serving(3);
     set_digests(&mut world, &[1, 2, 3]);
@@ -459,6 +474,7 @@ fn removal_of_each_rule_is_caught() {
         (FoundingForgotten, uncommitted_proposal_of_an_empty_ensemble_does_not_block_growth),
         (EmptyTreeReplaced, member_that_missed_the_growth_of_its_empty_ensemble_takes_a_snapshot),
         (RestoreOriginReported, unused_restore_does_not_replace_a_newly_founded_ensemble),
+        (ObserverReconnects, diverged_observer_without_heartbeats_reconnects_to_the_voters),
         (LeaderHeardFirst, vote_that_an_empty_member_passes_on_merges_no_histories),
     ];
     let missed = tests.iter().filter_map(|&(rule, test)| {
