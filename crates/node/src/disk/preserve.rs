@@ -51,9 +51,13 @@ impl Disk {
         let snapshot = self.shared.storage.inventory.lock().snapshot.clone();
         let base = snapshot.map_or(applied, |file| file.zxid.min(applied));
         let is_known = self.committed > 0 || !contains_tree;
-        if is_known && self.save_tail(committed, last_zxid)?
-            || contains_tree
-                && (self.save_tail(base, last_zxid)? || self.save_tail(applied, last_zxid)?)
+        // An earlier state contains this tree if the transactions since have changed no node.
+        let is_same_epoch = zxid::epoch(their_zxid) == zxid::epoch(last_zxid)
+            && RepairSafeguard::RewoundTailPreserved.applies();
+        let shared = if is_same_epoch { their_zxid } else { last_zxid };
+        let save_after = |zxid: i64| self.save_tail(zxid.min(shared), last_zxid);
+        if is_known && save_after(committed)?
+            || contains_tree && (save_after(base)? || save_after(applied)?)
         {
             return Ok(());
         }

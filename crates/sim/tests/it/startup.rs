@@ -484,6 +484,15 @@ fn a_detour_is_recorded_in_an_epoch_that_the_member_has_not_served() {
 }
 
 #[test]
+fn a_transaction_that_only_a_snapshot_has_is_preserved() {
+    let (files, server) = running(1);
+    server.shared.tree.write().set_last_processed_zxid(LAST + 1);
+    server.snapshot();
+    Server::start(&files, &member()).install(history(LAST));
+    assert_eq!(copies(&files), [false]);
+}
+
+#[test]
 fn preserved_directories_stay_bounded_across_crashes() {
     let preserve =
         |files: &Files| drop(kept::preserve(files, &dirs(), |_| String::new(), None).unwrap());
@@ -509,6 +518,7 @@ fn removal_of_each_rule_is_caught() {
     let tests: &[(RepairSafeguard, fn())] = &[
         (CoveredLogScrubbed, a_log_that_startup_reads_without_replaying_is_scrubbed),
         (EmptySnapshotIgnored, the_snapshot_of_an_empty_ensemble_is_no_history),
+        (RewoundTailPreserved, a_transaction_that_only_a_snapshot_has_is_preserved),
         (DetourRecorded, a_detour_is_recorded_in_an_epoch_that_the_member_has_not_served),
     ];
     for &(rule, test) in tests {

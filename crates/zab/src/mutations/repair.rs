@@ -74,6 +74,8 @@ pub enum RepairSafeguard {
     LeaderHeardFirst,
     /// An observer with a digest mismatch connects to all voters, to receive their digests.
     ObserverReconnects,
+    /// Transactions beyond a leader's snapshot are preserved even if they changed no node (`node::disk`).
+    RewoundTailPreserved,
 }
 
 #[cfg(feature = "mutations")]
