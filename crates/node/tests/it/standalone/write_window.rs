@@ -71,7 +71,7 @@ fn a_multi_counts_its_operations() {
     };
     let ops = vec![MultiOp::SetData(op); 1000];
     world.send_all(peer, &vec![Request::Multi(MultiRequest { ops }); 5]);
-    assert_eq!(world.writing().len(), 2);
+    assert_eq!(world.writing().len(), 4);
     world.sync();
     assert_eq!(answered(&mut world, peer), [1, 2, 3, 4, 5]);
 }
