@@ -14,8 +14,9 @@ use zooid_proto::client::RequestHeader;
 use zooid_proto::{Jute, OpClass, OpCode, Reader};
 use zooid_tree::NodeRef;
 
-/// A connection may have writes of this cost in flight outside the window.
-const WRITE_ALLOWANCE: Cost = Cost::REQUEST.times(8);
+/// A connection may have writes of this cost in flight outside the window. It spares a pipeline of 16
+/// small writes the window's lock.
+const WRITE_ALLOWANCE: Cost = Cost::REQUEST.times(20);
 
 /// Pipelined writes take up to this share of the window in one turn, so that they stay batched.
 const WRITE_QUANTUM: Cost = Cost::REQUEST.times(64);
