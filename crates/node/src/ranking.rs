@@ -27,6 +27,7 @@ const MAX_PATH_BYTES: usize = 256;
 
 /// The rankings of one server.
 #[derive(Debug, Default)]
+#[non_exhaustive]
 pub struct Rankings {
     /// [`Cost::units`] of this server's clients.
     pub cost: Ranking,
