@@ -241,6 +241,13 @@ impl DiskThread {
         self.send(DiskJobKind::Op(token, op, incoming));
     }
 
+    /// Has the record written now, instead of after the next disk operation or poll.
+    pub(crate) fn request_record(&self) {
+        if let Some(scrubber) = &self.scrubber {
+            scrubber.record_thread().unpark();
+        }
+    }
+
     /// Starts a snapshot in the background, if the server still serves.
     pub(crate) fn request_snapshot(&self) {
         self.send(DiskJobKind::Snapshot);

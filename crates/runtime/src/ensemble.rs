@@ -737,6 +737,14 @@ impl EnsembleEngine {
         let is_there = |conn: &ConnId| self.links.contains_key(conn);
         seen.counted_before.retain(|conn, _| is_there(conn));
         seen.observers = observers;
+        if seen
+            .data
+            .as_ref()
+            .is_some_and(|old| old.state != data.state)
+        {
+            // Until the record has the end of a recovery, a power failure repeats it.
+            self.disk.request_record();
+        }
         seen.data = Some(data);
         if status.role == Role::Looking && seen.status.role != Role::Looking {
             seen.elections += 1;

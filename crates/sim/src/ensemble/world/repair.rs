@@ -98,6 +98,7 @@ impl Simulation {
         let state = status.state;
         if std::mem::replace(&mut self.process(s).data_state, state) != state {
             self.log_event(|| format!("data {}: {status:x?}", s + 1));
+            self.schedule_record(s);
         }
         let server = &self.servers[s];
         let fault = self.episode.as_ref().map(|active| active.episode.fault);

@@ -9,7 +9,7 @@ use crate::ensemble::episode::{Ending, SECOND_US};
 
 const SCRUB: u64 = 0x5C2B;
 
-/// The longest delay of the record after a disk operation, µs.
+/// The longest delay of the record after a disk operation or a change of the data state, µs.
 const MAX_RECORD_DELAY_US: u64 = 250_000;
 
 pub(super) const PRESENCE_INTERVAL_US: u64 = 2 * SECOND_US;
