@@ -285,6 +285,13 @@ impl Simulation {
                     .stopped_with
                     .filter(|own| is_intact && is_abandoned(own));
             }
+        } else if succession == Succession::Undetectable {
+            // A forgotten promise lets this leader reuse an epoch. A member with the first leader's
+            // proposals then has other transactions under the same zxids.
+            for server in &mut self.servers {
+                let reused = make(epoch, 1)..make(epoch + 1, 0);
+                server.condition.may_be_foreign |= reused.contains(&server.disk.said.zxid);
+            }
         }
         self.rebase(s, chain)
     }
