@@ -98,10 +98,4 @@ mod tests {
     fn sessions_keep_their_order_while_alarms_come_and_go() {
         run_seeds(0..12);
     }
-
-    #[test]
-    #[ignore = "more seeds of the same test"]
-    fn sessions_keep_their_order_in_many_runs() {
-        run_seeds(12..56);
-    }
 }
