@@ -192,6 +192,8 @@ def main() -> int:
             note(f"skipping {name}: it needs root")
             continue
         for server, binary in servers.items():
+            # The previous row's deleted files must not delay this row's syncs.
+            os.sync()
             try:
                 cells = asyncio.run(run(name, binary, options))
             except (Failure, OSError, EOFError) as error:
