@@ -189,7 +189,8 @@ def main() -> int:
     status = 0
     for name in options.loads or LOADS:
         if name in NEED_ROOT and os.geteuid():
-            note(f"skipping {name}: it needs root")
+            print_row(f"`{name}`: {LOADS[name].title}", "", "not measured: it needs root")
+            status = 1
             continue
         for server, binary in servers.items():
             # The previous row's deleted files must not delay this row's syncs.
