@@ -37,7 +37,7 @@ pub use node::{ChangeKind, Node, NodeChange};
 pub use reader::{LocalLog, LogItem, ReadItem, TransactionReader};
 pub use replay::{
     ChainError, HistoryEvent, SizeLimit, Transaction, TreeAt, Visitor, replay_chain,
-    replay_verified_chain,
+    replay_exact_chain, replay_verified_chain,
 };
 pub use restore::{NodeState, RestoreAction, RestorePreview, restore_action};
 pub use segment::{Segment, SegmentItem};

@@ -104,6 +104,11 @@ impl Replay {
         self.tree().last_processed_zxid()
     }
 
+    /// See [`Recovery::is_inexact`].
+    pub(crate) fn is_inexact(&self) -> bool {
+        self.recovery.is_inexact()
+    }
+
     /// Applies a transaction, and reports the selected nodes to the observer if there is one.
     pub(crate) fn apply(
         &mut self,
@@ -192,7 +197,16 @@ pub fn replay_chain(
     chain: &RestoreChain,
     limit: Option<SizeLimit>,
 ) -> Result<TreeAt, ChainError> {
-    rebuild(archive, chain, limit, true)
+    Ok(rebuild(archive, chain, limit, true)?.0)
+}
+
+/// Like [`replay_chain`], but returns `None` if the chain's snapshot is not exact at the restore point.
+pub fn replay_exact_chain(
+    archive: &Archive,
+    chain: &RestoreChain,
+) -> Result<Option<TreeAt>, ChainError> {
+    let (state, is_inexact) = rebuild(archive, chain, None, true)?;
+    Ok((!is_inexact).then_some(state))
 }
 
 /// Like [`replay_chain`], but ignores the digests. Use it only where a replay to a later point has verified the chain.
@@ -200,15 +214,16 @@ pub fn replay_verified_chain(
     archive: &Archive,
     chain: &RestoreChain,
 ) -> Result<TreeAt, ChainError> {
-    rebuild(archive, chain, None, false)
+    Ok(rebuild(archive, chain, None, false)?.0)
 }
 
+/// Also returns [`Recovery::is_inexact`].
 fn rebuild(
     archive: &Archive,
     chain: &RestoreChain,
     limit: Option<SizeLimit>,
     verifies_digests: bool,
-) -> Result<TreeAt, ChainError> {
+) -> Result<(TreeAt, bool), ChainError> {
     let replay = |extended_types| {
         let mut recovery = recovery(extended_types, verifies_digests);
         if let Some(limit) = limit {
@@ -218,14 +233,16 @@ fn rebuild(
             Err(_) if recovery.is_too_large() => return Err(ChainError::TooLarge),
             end => end.map_err(ChainError::Backup)?,
         };
+        let is_inexact = recovery.is_inexact();
         let recovered = recovery
             .finish()
             .map_err(|error| ChainError::Inconsistent(error.to_string()))?;
-        Ok(TreeAt {
+        let state = TreeAt {
             tree: recovered.tree,
             zxid: end.zxid,
             time_ms: Some(end.time_ms),
-        })
+        };
+        Ok((state, is_inexact))
     };
     replay(true).or_else(|error| match error {
         ChainError::Backup(BackupError::Damaged { .. }) => replay(false).map_err(|_| error),

@@ -266,7 +266,16 @@ fn load_base(storage: &Storage, zxid: i64) -> anyhow::Result<Replay> {
     let (mut errors, mut fuzzy) = (Vec::new(), None);
     for snapshot in earlier {
         match Replay::load(snapshot) {
-            Ok(replay) if replay.exact_from <= zxid => return Ok(replay),
+            Ok(base) if base.exact_from == zxid => {
+                let (mut base, _) =
+                    replay(storage, base, (i64::MAX, zxid), &|_| false, &mut |_| Ok(()))?;
+                base.exact_from += i64::from(base.is_inexact());
+                if base.exact_from <= zxid {
+                    return Ok(base);
+                }
+                fuzzy = Some(base);
+            }
+            Ok(replay) if replay.exact_from < zxid => return Ok(replay),
             Ok(replay) => fuzzy = Some(replay),
             Err(error) => errors.push(format!("{error:#}")),
         }

@@ -278,6 +278,13 @@ impl<'p> Recovery<'p> {
         }
     }
 
+    /// Whether the tree is at the end of its snapshot's fuzzy window and contradicts that snapshot's
+    /// digest. It may then contain part of the next transaction, which Java was applying.
+    pub fn is_inexact(&self) -> bool {
+        let mismatch = self.digests.mismatches.snapshot;
+        mismatch.is_some() && mismatch == self.tree().map(Tree::last_processed_zxid)
+    }
+
     /// Applies one decoded transaction, as [`RecoveryTarget::txn`] does for an encoded one.
     ///
     /// # Panics

@@ -45,6 +45,8 @@ pub(crate) struct RecoveredState {
     /// The Unix time in milliseconds of the last transaction, if it follows the snapshot.
     pub(crate) time_ms: Option<i64>,
     pub(crate) settings: Settings,
+    /// See [`Recovery::is_inexact`].
+    pub(crate) is_inexact: bool,
 }
 
 impl RecoveredState {
@@ -86,6 +88,7 @@ impl RecoveredState {
         let mut recovery = Recovery::new(&config.settings, |_| {});
         recovery.retain_tail(1, usize::MAX);
         let recovered = recover(&OsFileSystem, dirs, &options, &mut recovery)?;
+        let is_inexact = recovery.is_inexact();
         Ok(recovery.finish().map(|done| {
             let last = done.tail.recent.back();
             let entry = last.and_then(|last| LogEntry::decode(&last.bytes).ok());
@@ -94,6 +97,7 @@ impl RecoveredState {
                 recovered,
                 time_ms: entry.map(|entry| entry.header.time_ms),
                 settings: config.settings.clone(),
+                is_inexact,
             }
         }))
     }

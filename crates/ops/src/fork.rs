@@ -94,6 +94,7 @@ pub(crate) fn start_epoch(
         recovered,
         time_ms,
         settings,
+        ..
     } = state;
     let last_zxid = recovered.last_zxid;
     used.add(zxid::epoch(last_zxid), time_ms);

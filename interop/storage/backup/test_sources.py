@@ -42,6 +42,10 @@ def test_backup_of_a_running_server(kind, trees, samples, seed, folder):
     history = oracle.merged([server.data], merged)
     chosen = moments(place, history, samples, seed)
     require(chosen[-1] == history[-1].zxid, f"the backup ends with 0x{chosen[-1]:x}, the log with 0x{history[-1].zxid:x}")
+    first = place.run("restore", "--at", hex(chosen[0]), "--data-dir", os.path.join(folder, "first"), code=None)
+    if kind != "z" and "contains part of it" in first.err:
+        # Java was applying the next transaction as its snapshot ended: see test_fuzzy_snapshot.py.
+        chosen = sorted({int(first.err.split()[-1], 16), *chosen[1:]})
     compare_moments(trees, place, merged, chosen, folder)
     note(f"{len(chosen)} moments of {len(history)} transactions")
 

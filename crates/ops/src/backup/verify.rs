@@ -161,7 +161,9 @@ impl Verifier<'_> {
         match self.replay(&chain, [snapshot.upto()].into()) {
             Ok(replayed) => {
                 self.intact.insert(snapshot.name());
-                if replayed.digests != [expected] {
+                if replayed.digests != [expected]
+                    && !(replayed.is_inexact && self.is_exact_after_window(catalog, snapshot))
+                {
                     self.result.problems.push(format!(
                         "{} has digest {:x}, but replaying the log gives {expected:x}: one of them is wrong, and \
                          `zooid restore` starts from the snapshot",
@@ -177,6 +179,14 @@ impl Verifier<'_> {
             // The replay of the whole range has covered the segments.
             Err(_) => Ok(()),
         }
+    }
+
+    /// Whether the transaction after a snapshot's fuzzy window gives the digest in the log.
+    fn is_exact_after_window(&self, catalog: &Catalog, snapshot: &BackupObject) -> bool {
+        let next = PointInTime::Zxid(snapshot.upto() + 1);
+        let chain = catalog.chain(&next, Some(&snapshot.timeline));
+        let replayed = chain.and_then(|chain| self.replay(&chain, VecDeque::new()));
+        replayed.is_ok_and(|replayed| replayed.inconsistency.is_none())
     }
 
     /// Reads the objects that no replay needed, such as superseded segments.
@@ -223,6 +233,7 @@ impl Verifier<'_> {
         Ok(ReplayResult {
             transactions: summary.transactions,
             digests: sampler.digests,
+            is_inexact: sampler.recovery.is_inexact(),
             inconsistency: sampler
                 .recovery
                 .finish()
@@ -243,6 +254,8 @@ struct ReplayResult {
     transactions: u64,
     /// The tree's digest at each requested zxid.
     digests: Vec<i64>,
+    /// See [`Recovery::is_inexact`].
+    is_inexact: bool,
     /// Why the final state is invalid, if it is.
     inconsistency: Option<String>,
 }

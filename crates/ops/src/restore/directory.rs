@@ -150,6 +150,10 @@ async fn fill(
         record.write(dirs)?;
         let mismatch = match RecoveredState::read_with(dirs, !selection.is_verified) {
             Err(error) if matches!(error.downcast_ref(), Some(RecoveryError::Digest(_))) => error,
+            Ok(state) if state.is_inexact => {
+                selection.bypass_inexact_snapshot()?;
+                continue;
+            }
             state => break (unpacked, state?),
         };
         let archive = archive.clone();

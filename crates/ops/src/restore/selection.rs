@@ -85,7 +85,7 @@ pub(super) struct SelectedObjects {
     /// The catalog without the objects found to be damaged.
     pub(super) catalog: Catalog,
     pub(super) chain: RestoreChain,
-    /// Set if a later digest has confirmed the chain, although the one at the restore point is wrong.
+    /// Set if the chain is accepted, although the digest at the restore point is wrong.
     pub(super) is_verified: bool,
 }
 
@@ -241,6 +241,40 @@ impl SelectedObjects {
             ),
             None => bail!("{error}; no earlier point of this timeline can be restored"),
         }
+    }
+
+    /// Handles a snapshot that contains part of the transaction after the restore point.
+    ///
+    /// # Errors
+    /// No older snapshot leads to that point, but the next one can be restored.
+    pub(super) fn bypass_inexact_snapshot(&mut self) -> anyhow::Result<()> {
+        let (timeline, zxid) = (&self.chain.timeline, self.chain.snapshot.upto());
+        let older = self.catalog.without(&[self.chain.snapshot.name()]);
+        if let Ok(chain) = older.chain(&PointInTime::Zxid(zxid), Some(timeline)) {
+            // The requested time is still needed to detect a clock that was set back.
+            (self.catalog, self.chain) = (
+                older,
+                RestoreChain {
+                    at: self.chain.at,
+                    ..chain
+                },
+            );
+            return Ok(());
+        }
+        let next = zxid + 1;
+        if self
+            .catalog
+            .chain(&PointInTime::Zxid(next), Some(timeline))
+            .is_ok()
+        {
+            bail!(
+                "the only snapshot for {zxid:#x} was taken while the next transaction was applied, and contains part of \
+                 it: restore the next point with --timeline {timeline} --at {next:#x}"
+            );
+        }
+        // A downloaded snapshot has no log, so no better state exists. `zooid backup` has warned about it.
+        self.is_verified = true;
+        Ok(())
     }
 
     /// Handles a state that contradicts the digest in the log. Blocks.

@@ -5,7 +5,8 @@ use std::path::PathBuf;
 use anyhow::{Context as _, bail};
 use zooid_backup::{Archive, Catalog, PointInTime};
 use zooid_history::{
-    ChainError, HistoryEvent, Sources, TreeAt, replay_chain, replay_verified_chain,
+    ChainError, HistoryEvent, Sources, TreeAt, replay_chain, replay_exact_chain,
+    replay_verified_chain,
 };
 use zooid_model::id::HexId;
 use zooid_proto::path::{CONFIG, QUOTA};
@@ -99,8 +100,8 @@ impl Source {
                 selection.require_complete(|point| format!("restore that with {point}"))?;
                 let state = loop {
                     let replayed = match selection.is_verified {
-                        true => replay_verified_chain(&archive, &selection.chain),
-                        false => replay_chain(&archive, &selection.chain, None),
+                        true => replay_verified_chain(&archive, &selection.chain).map(Some),
+                        false => replay_exact_chain(&archive, &selection.chain),
                     };
                     match replayed {
                         Err(error @ ChainError::Inconsistent(_)) => {
@@ -113,7 +114,9 @@ impl Source {
                         Err(ChainError::Backup(error)) => {
                             selection.bypass_damaged_object(error, notify)?
                         }
-                        state => break state?,
+                        Err(error) => return Err(error.into()),
+                        Ok(None) => selection.bypass_inexact_snapshot()?,
+                        Ok(Some(state)) => break state,
                     }
                 };
                 selection.require_monotonic_time(backup, &archive, state.zxid)?;
