@@ -220,10 +220,11 @@ pub async fn large_data(env: Env) {
     assert_eq!(client.get_data(&env.path).await.unwrap().0, b"");
 
     let session = client.session_id();
-    fails(
-        client.set_data(&env.path, &[0; 1_100_000], None).await,
-        Error::ConnectionLoss,
-    );
+    // Zooid and Java close at the length. The library passes on the socket's error if it is still writing.
+    let error = client.set_data(&env.path, &[0; 1_100_000], None).await;
+    let error = format!("{:?}", error.expect_err("an error"));
+    let closed = ["ConnectionLoss", "BrokenPipe", "ConnectionReset"];
+    assert!(closed.iter().any(|kind| error.contains(kind)), "{error}");
     eventually("connected again", || async {
         client.state() == SessionState::SyncConnected
     })
