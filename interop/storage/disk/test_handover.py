@@ -1,13 +1,14 @@
 """One directory handed from Zooid to Apache ZooKeeper and back: each must find what the other acknowledged."""
 
 import os
+import re
 
 import pytest
 from harness import wire
 from harness.expect import eventually, require, same
 
 from .load import Load, settle
-from .servers import NO_REAPING, compare, contains, copy_of, last_zxid, serve, sessions, superuser, tree, wait_for_log
+from .servers import NO_REAPING, compare, copy_of, last_zxid, serve, sessions, superuser, tree, wait_for_log
 
 pytestmark = pytest.mark.java
 
@@ -91,18 +92,22 @@ def opened(kind, folder, lines, known, relinked=None):
     server = serve(kind, folder, *lines, properties=NO_REAPING)
     seen = last_zxid(server), tree(server), sessions(server, known)
     relink(server, seen[1], relinked or {})
-    digests_agree(server)
+    digests_agree(server, own_java_snapshot=relinked is not None)
     server.kill()
     return seen
 
 
-def digests_agree(server):
-    log = server.log().lower()
-    for line in log.splitlines():
-        require("digest" not in line or "superdigest" in line or "digestauthenticationprovider" in line,
+def digests_agree(server, own_java_snapshot=False):
+    """Java's own snapshot can contain part of the transaction after its digest's zxid, and Java then reports that zxid once.
+    A mismatch at a transaction logs a second line, "First digest mismatch on txn", which is never accepted."""
+    lines = server.log().lower().splitlines()
+    fuzzy = [line for line in lines if own_java_snapshot and "digests are not matching" in line][:1]
+    for line in lines:
+        require("digest" not in line or "superdigest" in line or "digestauthenticationprovider" in line or line in fuzzy,
                 "%s complains of a digest: %s" % (server.kind, line))
     if server.kind == "j":
-        contains(wire.word(server.port, "mntr"), "zk_digest_mismatches_count\t0")
+        counts = re.findall(r"zk_digest_mismatches_count\t(\d+)", wire.word(server.port, "mntr"))
+        require(counts == ["0"] or fuzzy and counts == ["1"], "digest mismatches: %s" % counts)
 
 
 def both_open(folder, lines, load, of_java=False):
