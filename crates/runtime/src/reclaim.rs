@@ -60,6 +60,7 @@ pub(crate) struct SpaceReclaimer {
     has_one_volume: bool,
     /// The last measurement.
     usage: Option<Usage>,
+    measurement_failed: bool,
     next_check: Instant,
     next_check_bytes: u64,
     applied_zxid: i64,
@@ -98,6 +99,7 @@ impl SpaceReclaimer {
             ),
             has_one_volume: volumes::are_shared(&dirs),
             usage: None,
+            measurement_failed: false,
             next_check: now,
             next_check_bytes: 0,
             applied_zxid: 0,
@@ -180,10 +182,15 @@ impl SpaceReclaimer {
             self.finish_purge();
         }
         let snapshot = self.advance_snapshot(disk);
-        let usage = match self.measure(disk) {
+        let usage = self.measure(disk);
+        let had_failed = std::mem::replace(&mut self.measurement_failed, usage.is_err());
+        let usage = match usage {
             Ok(usage) => usage,
             Err(error) => {
-                tracing::debug!(%error, "cannot measure disk space");
+                // Raising the alarm would refuse writes on a disk that may have room.
+                if !had_failed {
+                    tracing::error!(%error, "cannot measure disk space: the disk alarm keeps its state, and no space is reclaimed");
+                }
                 return Ok(false);
             }
         };
