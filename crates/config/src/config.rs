@@ -390,7 +390,7 @@ fn compression(v: &mut Values) -> Compression {
     compression
 }
 
-fn four_letter_words(v: &mut Values) -> FourLetterWords {
+pub(crate) fn four_letter_words(v: &mut Values) -> FourLetterWords {
     let mut known = FourLetterWords {
         words: ["srvr".to_owned()].into(),
         all: false,

@@ -32,6 +32,8 @@ mod quorum_sasl;
 mod read;
 mod registry;
 mod released_keys;
+mod reload;
+mod reloadable;
 mod rewrite;
 mod sasl;
 mod secrets;
@@ -71,7 +73,9 @@ pub use registry::{
     SettingScope, SupportLevel, UnimplementedFeature, UnsupportedKeyPolicy, ValueType,
 };
 pub use released_keys::{KeySpec, find};
-pub use rewrite::{with_dynamic_file, with_dynamic_file_for};
+pub use reload::{ActiveValues, ReloadedConfig, SettingChange, check_reloadable};
+pub use reloadable::OVERRIDES_FILE;
+pub use rewrite::{with_dynamic_file, with_dynamic_file_for, with_setting};
 pub use sasl::{SaslConfig, SaslCredentials, SaslCredentialsError};
 pub use security_keys::is_unknown_security_key;
 pub use settings::{ClientLimits, DigestAlgorithm, Settings, ThrottleSettings};

@@ -9,6 +9,8 @@ use crate::flags::{self, SystemProperty};
 use crate::keys::Key;
 use crate::os;
 use crate::problem::{ConfigError, Problem, ValueOrigin, Warning, WarningSeverity};
+use crate::read;
+use crate::reloadable::{OVERRIDES_FILE, add_overrides};
 use crate::values::{Values, display_value};
 use zooid_proto::members::Member;
 
@@ -186,7 +188,43 @@ pub fn config_file_from_environment(env: &[(String, String)]) -> Option<PathBuf>
     Some(Path::new(variable("ZOOCFGDIR")?).join(variable("ZOOCFG").unwrap_or("zoo.cfg")))
 }
 
+/// Where the content of [`OVERRIDES_FILE`] comes from.
+pub(crate) enum Overrides<'a> {
+    Ignored,
+    Stored,
+    Text(&'a [u8]),
+}
+
+impl Overrides<'_> {
+    fn add_to(&self, values: &mut Values) {
+        let Some(dir) = values.value(Key::DataDir) else {
+            return;
+        };
+        // Warnings about the path are reported when the configuration is built.
+        let path = read::path_of(&mut Values::default(), dir).join(OVERRIDES_FILE);
+        match self {
+            Overrides::Ignored => {}
+            Overrides::Text(text) => add_overrides(values, &path, text),
+            Overrides::Stored => match os::read_if_file(&path).transpose() {
+                Ok(text) => add_overrides(values, &path, &text.unwrap_or_default()),
+                Err(error) => values.problem(None, format!("{}: {error}", path.display())),
+            },
+        }
+    }
+}
+
 pub(crate) fn gather(sources: ConfigSources) -> (Values, Option<Config>) {
+    // A tool that is given only a data directory lacks the settings on which the overrides depend.
+    match sources.file.is_some() || sources.text.is_some() || sources.variables.is_some() {
+        true => gather_with(sources, Overrides::Stored),
+        false => gather_with(sources, Overrides::Ignored),
+    }
+}
+
+pub(crate) fn gather_with(
+    sources: ConfigSources,
+    overrides: Overrides<'_>,
+) -> (Values, Option<Config>) {
     let mut values = Values::default();
     let file = sources.file.as_deref();
     values.is_remote = sources.is_afar;
@@ -275,6 +313,7 @@ pub(crate) fn gather(sources: ConfigSources) -> (Values, Option<Config>) {
             &zooid_proto::defaults::CLIENT_PORT.to_string(),
         );
     }
+    overrides.add_to(&mut values);
     values.validate();
     let config = config::build(&mut values, file, text.as_deref().unwrap_or_default());
     let jaas = config.sasl.login_config.as_ref();

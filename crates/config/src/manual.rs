@@ -4,6 +4,7 @@ use std::fmt::Write as _;
 
 use crate::keys::{KEYS, KeySpec, MANUAL_NAMES};
 use crate::registry::{SettingScope, SupportLevel, ValueType};
+use crate::reloadable::RELOADABLE;
 
 const INTRODUCTION: &str = "\
 # Configuration
@@ -24,8 +25,9 @@ directories that a running server holds, contacts no KDC, and does not read the 
 In order of precedence:
 
 1. `--data-dir` and `--client-port` on the command line.
-2. The configuration file.
-3. System properties (`-Dname=value`), read in the order of the next table. The last definition wins.
+2. `zooid.overrides.cfg` in `dataDir`, which [`zooid reload --set`](reload.md) writes if the configuration file is read-only.
+3. The configuration file.
+4. System properties (`-Dname=value`), read in the order of the next table. The last definition wins.
 
 | source of system properties, lowest precedence first | passed to Java by |
 |---|---|
@@ -133,6 +135,9 @@ fn row(page: &mut String, spec: &KeySpec) {
         default => format!("`{default}`"),
     };
     let class = match spec.class {
+        SupportLevel::Honoured if RELOADABLE.contains(&spec.key) => {
+            "honoured, [reloadable](reload.md)".to_owned()
+        }
         SupportLevel::Honoured => "honoured".to_owned(),
         SupportLevel::NoEffect(reason) => format!("no effect: {reason}"),
         SupportLevel::NotYet(area, _) => format!("not yet: {}", area.text()),

@@ -1,4 +1,4 @@
-//! Rewrites the configuration file after a membership change.
+//! Rewrites the configuration file after a change of the membership or of a setting.
 
 use crate::Member;
 use crate::keys::Key;
@@ -37,27 +37,59 @@ fn rewrite(text: &[u8], dynamic_file: &str, [erase_client, erase_secure]: [bool;
     if erase_secure {
         gone.push("secureClientPort");
     }
+    let is_gone = |name: &str| gone.iter().any(|key| name.starts_with(key));
+    let (rest, _) = without(text, is_gone);
+    with_setting(
+        &rest,
+        Key::DynamicConfigFile.spec().name,
+        Some(dynamic_file),
+    )
+}
+
+/// Returns the configuration file with `key` set to `value`, or without `key` if that is `None`.
+/// All other lines are preserved.
+pub fn with_setting(text: &[u8], key: &str, value: Option<&str>) -> Vec<u8> {
+    let (mut out, offset) = without(text, |name| name == key);
+    let Some(value) = value else {
+        return out;
+    };
+    let offset = offset.unwrap_or_else(|| {
+        let continues = natural_lines(&out)
+            .last()
+            .is_some_and(|line| is_continued(line));
+        if out.last().is_some_and(|&last| last != b'\n') {
+            out.push(b'\n');
+        }
+        out.extend(continues.then_some(b'\n'));
+        out.len()
+    });
+    out.splice(
+        offset..offset,
+        format!("{key}={}\n", escaped(value)).bytes(),
+    );
+    out
+}
+
+/// Removes the entries with matching keys. Also returns the offset at which the first one was.
+fn without(text: &[u8], matches: impl Fn(&str) -> bool) -> (Vec<u8>, Option<usize>) {
     let entries = properties::parse(text).unwrap_or_default();
     let dropped: Vec<usize> = entries
         .iter()
-        .filter(|entry| gone.iter().any(|key| entry.key.trim().starts_with(key)))
+        .filter(|entry| matches(entry.key.trim()))
         .map(|entry| entry.line)
         .collect();
-    let mut out = Vec::with_capacity(text.len() + dynamic_file.len() + 32);
+    let (mut out, mut offset) = (Vec::with_capacity(text.len()), None);
     let mut dropping = false;
     for (index, line) in natural_lines(text).into_iter().enumerate() {
         dropping |= dropped.contains(&(index + 1));
-        if !dropping {
+        if dropping {
+            offset.get_or_insert(out.len());
+        } else {
             out.extend_from_slice(line);
         }
         dropping &= is_continued(line);
     }
-    if out.last().is_some_and(|&last| last != b'\n') {
-        out.push(b'\n');
-    }
-    let key = Key::DynamicConfigFile.spec().name;
-    out.extend_from_slice(format!("{key}={}\n", escaped(dynamic_file)).as_bytes());
-    out
+    (out, offset)
 }
 
 /// Splits text into lines, keeping their terminators.
@@ -81,8 +113,11 @@ fn natural_lines(text: &[u8]) -> Vec<&[u8]> {
 }
 
 fn is_continued(line: &[u8]) -> bool {
-    let line = line.trim_ascii_end();
-    line.iter().rev().take_while(|&&byte| byte == b'\\').count() % 2 == 1
+    let ending = line
+        .iter()
+        .rev()
+        .skip_while(|byte| matches!(byte, b'\r' | b'\n'));
+    ending.take_while(|&&byte| byte == b'\\').count() % 2 == 1
 }
 
 /// Escapes a value for a properties file, which readers decode as ISO-8859-1.

@@ -22,7 +22,7 @@ pub(crate) struct Value {
 }
 
 /// The values of all keys, and the errors and warnings found so far.
-#[derive(Debug, Default)]
+#[derive(Debug, Clone, Default)]
 pub(crate) struct Values {
     values: BTreeMap<Key, Vec<Value>>,
     /// What `System.getProperties` would hold of ZooKeeper in a Java server.
@@ -483,6 +483,16 @@ impl Values {
             Some(own) => *own = value,
             None => values.push(value),
         }
+    }
+
+    /// Sets or unsets a key and the property of its `name`, as they are in `other`.
+    pub(crate) fn copy_from(&mut self, other: &Values, key: Key, name: &str) {
+        self.values.insert(key, other.family(key));
+        let property = format!("zookeeper.{name}");
+        match other.properties.get(&property) {
+            Some(text) => self.properties.insert(property, text.clone()),
+            None => self.properties.remove(&property),
+        };
     }
 
     /// All values of a family.

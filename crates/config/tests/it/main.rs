@@ -10,6 +10,7 @@ mod members_sasl;
 mod people;
 mod properties;
 mod releases;
+mod reload;
 mod settings;
 mod tls;
 mod vulnerabilities;

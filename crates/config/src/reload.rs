@@ -1,0 +1,223 @@
+//! Computes the configuration that a running server has after a reload.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::Path;
+
+use crate::admin::AdminConfig;
+use crate::audit::MessagesConfig;
+use crate::config::{Config, four_letter_words};
+use crate::java::strict_bool;
+use crate::keys::Key;
+use crate::load::{ConfigSources, LoadedConfig, Overrides, gather_with};
+use crate::problem::{ConfigError, Warning, WarningSeverity};
+use crate::read::positive;
+use crate::registry::{SupportLevel, ValueType};
+use crate::reloadable::RELOADABLE;
+use crate::sasl::{self, SaslConfig};
+use crate::settings::{Settings, check_session_timeouts};
+use crate::values::{Values, display_value};
+use crate::{lookup, secrets};
+
+/// The sources of a running server, and the values that it uses.
+#[derive(Clone)]
+pub struct ActiveValues {
+    sources: ConfigSources,
+    values: Values,
+}
+
+/// A setting whose configured value differs from the one in use. Secrets are hidden.
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct SettingChange {
+    /// The key.
+    pub key: String,
+    /// The value in use, if the key is set.
+    pub old: Option<String>,
+    /// The configured value, if the key is set.
+    pub new: Option<String>,
+    /// Whether a reload keeps the old value.
+    pub needs_restart: bool,
+}
+
+/// A validated reload.
+#[non_exhaustive]
+pub struct ReloadedConfig {
+    /// The running configuration, with the new values of reloadable keys.
+    pub live: Config,
+    /// The values of `live`, from which the next reload starts.
+    pub values: ActiveValues,
+    /// The configuration after the next restart.
+    pub stored: Config,
+    /// The differences.
+    pub changes: Vec<SettingChange>,
+    /// The warnings about the sources.
+    pub warnings: Vec<Warning>,
+}
+
+impl ActiveValues {
+    /// Like [`Config::load`], for a server that can reload.
+    ///
+    /// # Errors
+    /// As [`Config::load`].
+    pub fn load(sources: ConfigSources) -> Result<(LoadedConfig, ActiveValues), ConfigError> {
+        let (values, config) = valid(gather_with(sources.clone(), Overrides::Stored))?;
+        let warnings = values.warnings.clone();
+        Ok((
+            LoadedConfig { config, warnings },
+            ActiveValues { sources, values },
+        ))
+    }
+
+    /// Returns the configuration file, unless there is none or a container's variables replace it.
+    pub fn file(&self) -> Option<&Path> {
+        let variables = self.sources.variables.as_ref();
+        let is_read = variables.is_none_or(|it| it.text().is_empty());
+        self.sources.file.as_deref().filter(|_| is_read)
+    }
+
+    /// Returns the reloadable settings that members should agree on, unless they have their defaults.
+    pub fn shared_settings(&self) -> BTreeMap<String, String> {
+        let is_own = |key| {
+            matches!(
+                key,
+                Key::SaslPasswordFile | Key::AuthProvider | Key::MaxTreeBytes
+            )
+        };
+        (self.values.all())
+            .filter(|(spec, _)| RELOADABLE.contains(&spec.key) && !is_own(spec.key))
+            .filter(|(spec, value)| spec.parse(&value.text).ok() != spec.default_value())
+            .map(|(spec, value)| (value.name.clone(), display_value(spec, &value.text)))
+            .collect()
+    }
+
+    /// Computes the successor of `running` from the content of [`ActiveValues::file`] and of
+    /// [`OVERRIDES_FILE`](crate::OVERRIDES_FILE).
+    ///
+    /// # Errors
+    /// The configuration is invalid, either as a whole or without the values that need a restart.
+    pub fn reload(
+        &self,
+        running: &Config,
+        text: Option<Vec<u8>>,
+        overrides: &[u8],
+    ) -> Result<ReloadedConfig, ConfigError> {
+        let sources = ConfigSources {
+            text,
+            ..self.sources.clone()
+        };
+        let (new, stored) = valid(gather_with(sources, Overrides::Text(overrides)))?;
+        let (mut merged, mut changes) = (self.values.clone(), Vec::new());
+        let all = self.values.all().chain(new.all());
+        let honoured = all.filter(|(spec, _)| spec.class == SupportLevel::Honoured);
+        for (key, name) in BTreeSet::from_iter(honoured.map(|(spec, it)| (spec.key, &it.name))) {
+            let [old_text, new_text] =
+                [&self.values, &new].map(|it| it.value_named(key, name).map(|it| &it.text));
+            if old_text == new_text || follows_membership(key, &stored) {
+                continue;
+            }
+            // A reconfiguration may be in progress, so it cannot be switched off.
+            let needs_restart = !RELOADABLE.contains(&key)
+                || key == Key::ReconfigEnabled && running.settings.reconfig && !new.bool(key);
+            if !needs_restart {
+                merged.copy_from(&new, key, name);
+                reject_misspelt(&mut merged, key);
+            }
+            changes.push(SettingChange {
+                key: name.clone(),
+                old: old_text.map(|text| display_value(key.spec(), text)),
+                new: new_text.map(|text| display_value(key.spec(), text)),
+                needs_restart,
+            });
+        }
+        let live = rebuild(&mut merged, running);
+        merged.warnings.clear();
+        let (values, live) = valid((merged, Some(live)))?;
+        let mut warnings = new.warnings;
+        warnings.retain(|warning| warning.level > WarningSeverity::Note);
+        let sources = self.sources.clone();
+        Ok(ReloadedConfig {
+            live,
+            values: ActiveValues { sources, values },
+            stored,
+            changes,
+            warnings,
+        })
+    }
+}
+
+/// Checks that a running server can change a key.
+///
+/// # Errors
+/// The key is unknown, or needs a restart.
+pub fn check_reloadable(key: &str) -> Result<(), String> {
+    // The suffix of a key family is written to a file unescaped.
+    let is_plain = key
+        .chars()
+        .all(|c| c.is_ascii_alphanumeric() || "._-".contains(c));
+    match lookup::find(key).filter(|_| is_plain) {
+        Some(spec) if RELOADABLE.contains(&spec.key) => Ok(()),
+        Some(_) => Err(format!(
+            "{key} cannot change at run time: configure it on each member, and restart them one at a time"
+        )),
+        None => Err(match lookup::nearest(key) {
+            Some(nearest) => format!("unknown setting {key:?}: did you mean {nearest}?"),
+            None => format!("unknown setting {key:?}"),
+        }),
+    }
+}
+
+fn valid((values, config): (Values, Option<Config>)) -> Result<(Values, Config), ConfigError> {
+    match config {
+        Some(config) if values.problems.is_empty() => Ok((values, config)),
+        _ => Err(ConfigError {
+            problems: values.problems,
+        }),
+    }
+}
+
+/// Whether a reconfiguration rewrites this key, and has already applied the change.
+fn follows_membership(key: Key, stored: &Config) -> bool {
+    let own = stored.my_id.zip(stored.membership.as_ref());
+    let own = own.and_then(|(id, membership)| membership.members.get(&id));
+    let is_listed = match key {
+        Key::Server | Key::Group | Key::Weight | Key::PeerType | Key::DynamicConfigFile => true,
+        Key::ClientPort | Key::ClientPortAddress => {
+            own.is_some_and(|it| it.plaintext_client().is_some())
+        }
+        Key::SecureClientPort | Key::SecureClientPortAddress => {
+            own.is_some_and(|it| it.secure_client().is_some())
+        }
+        _ => false,
+    };
+    is_listed && stored.settings.reconfig && stored.dynamic_config_file.is_some()
+}
+
+/// A start follows Java and falls back to the default. In a reload, that would let a typing mistake
+/// switch authentication off.
+fn reject_misspelt(v: &mut Values, key: Key) {
+    let spec = key.spec();
+    if let Some(text) = v.text(key)
+        && (spec.parse(&text).is_err()
+            || spec.kind == ValueType::Bool && strict_bool(&text).is_none())
+    {
+        v.problem_key(key, format!("expected {}", spec.expected()));
+    }
+}
+
+/// Reads again the parts of the configuration that depend on reloadable keys.
+fn rebuild(v: &mut Values, running: &Config) -> Config {
+    let config = Config {
+        properties: secrets::hide_values(&v.properties),
+        max_client_cnxns: v.int(Key::MaxClientCnxns),
+        max_cnxns: positive(v.int(Key::MaxCnxns)),
+        settings: Settings::read(v, running.ensemble.as_ref()),
+        sasl: SaslConfig::read(v),
+        four_letter_words: four_letter_words(v),
+        admin: AdminConfig::read(v),
+        messages: MessagesConfig::read(v),
+        ..running.clone()
+    };
+    check_session_timeouts(v, &config.settings);
+    sasl::check(v, &config.sasl, &config.settings);
+    config
+}
