@@ -29,6 +29,9 @@ pub trait Auditor: Send + Sync {
 
     /// The numbers of entries written and dropped since startup.
     fn counts(&self) -> [u64; 2];
+
+    /// Reports a reload, which can enable a scheme whose users the log must name.
+    fn reload(&self, _settings: &Settings) {}
 }
 
 /// One audit log entry.

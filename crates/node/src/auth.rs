@@ -142,6 +142,17 @@ pub fn administrator_ids(settings: &Settings) -> Vec<Id<'static>> {
     ids.collect()
 }
 
+/// Whether a client has an identity of an enforced scheme, or no scheme is enforced.
+#[inline]
+pub fn meets_requirement(settings: &Settings, ids: &[Id<'_>]) -> bool {
+    let enforced = &settings.enforced_schemes;
+    // An administrator may have connected before a reload enforced the scheme. A configured super
+    // user, whose identity has no name, is not exempt.
+    let is_exempt = |id: &Id<'_>| id.scheme() == SUPER && !id.name().is_empty();
+    let is_enforced = |id: &Id<'_>| enforced.iter().any(|scheme| scheme == id.scheme());
+    enforced.is_empty() || ids.iter().any(|id| is_enforced(id) || is_exempt(id))
+}
+
 /// Returns the part of an identity that may be logged: for a digest, only the user name.
 pub fn user_of<'a>(id: &'a Id<'_>) -> &'a str {
     match id.scheme() {

@@ -265,6 +265,8 @@ enum State {
 struct ReceiveContext<'t> {
     now: ClockReading,
     shared: &'t ServerState,
+    /// The current settings, looked up once for all frames.
+    settings: &'t crate::Settings,
     /// Replies and events for the client.
     out: &'t mut Vec<u8>,
     /// Writes for the core.
@@ -431,6 +433,7 @@ impl Conn {
         let mut batch = ReceiveContext {
             now,
             shared: &shared,
+            settings: shared.settings(),
             out,
             submit,
             woken: Vec::new(),

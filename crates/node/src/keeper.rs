@@ -84,7 +84,7 @@ pub(crate) fn virtual_node<'s>(
         API_VERSION => Some(decimal(CURRENT_API_VERSION)),
         MAX_REQUEST_SIZE => Some(decimal(max_frame_bytes)),
         ENFORCE_QUOTA => {
-            let is_enforced = shared.settings.enforce_quota || shared.limits.has_quota_rule();
+            let is_enforced = shared.settings().enforce_quota || shared.limits.has_quota_rule();
             Some(is_enforced.to_string().into_bytes().into())
         }
         AVAILABILITY_ZONE => Some(shared.availability_zone.get()?.as_bytes().into()),

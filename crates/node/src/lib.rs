@@ -14,6 +14,7 @@
 //! - [`sessions`], [`auth`], [`acl`]: sessions, authentication and authorization
 //! - [`link`], [`shared`], [`service`]: state shared by connections and the core; [`account`]:
 //!   per-client limits; `admission`: the limits on requests in flight
+//! - [`live_config`]: the settings after `zooid reload`
 //! - [`cost`], [`scheduler`]: fair scheduling of reads and writes, with `conn/pacing`
 //! - [`capacity`]: the memory and disk space that is left; `alarms`: refusing writes without it
 //! - [`feed`]: committed transactions for backups and change streams; [`audit`]: the audit log
@@ -50,6 +51,7 @@ pub mod keeper;
 pub mod limits;
 mod lineage;
 pub mod link;
+pub mod live_config;
 pub mod log;
 pub mod member;
 mod multi;

@@ -11,6 +11,7 @@ use crate::ensemble_stats::EnsembleStats;
 use crate::feed::CommitFeed;
 use crate::limits::LimitRules;
 use crate::link::{ConnHandle, ConnId, MAX_WAITING_BYTES_IN_ALL};
+use crate::live_config::LiveConfig;
 use crate::provenance::ProvenanceSlot;
 use crate::ranking::Rankings;
 use crate::scheduler::Scheduler;
@@ -35,8 +36,10 @@ const WATCHES_PER_LOCK: usize = 128;
 ///
 /// The lock order is tree, watches, links, and finally a mailbox.
 pub struct ServerState {
-    /// Settings.
+    /// The settings at startup. Read reloadable ones through [`ServerState::settings()`].
     pub settings: Settings,
+    /// The configuration of the last reload.
+    pub live_config: LiveConfig,
     /// The data tree. Only the core applies transactions to it.
     pub tree: RwLock<Tree>,
     /// Watches on the tree.
@@ -140,6 +143,7 @@ impl ServerState {
             linearizable_reads: AtomicBool::new(false),
             truncation_keeps_tree: AtomicBool::new(false),
             settings,
+            live_config: LiveConfig::default(),
             tree: RwLock::new(tree),
             watches: Mutex::new(Watches::new()),
             sessions,
@@ -161,6 +165,13 @@ impl ServerState {
             service: AtomicServingState::new(ServingState::STANDALONE),
             next_conn: AtomicU64::new(1),
         }
+    }
+
+    /// Returns the current settings.
+    #[inline]
+    pub fn settings(&self) -> &Settings {
+        let reloaded = self.live_config.get();
+        reloaded.map_or(&self.settings, |config| &config.settings)
     }
 
     /// Whether a rejected request may be logged. This allows one line per second for the whole

@@ -75,7 +75,7 @@ fn connect(server: &Server) -> (Conn, Arc<Notify>) {
     let shared = &server.shared;
     let wake = Box::new(Waker(notify.clone()));
     let link = ConnHandle::new(shared.next_conn(), peer, server.clock.now().wall_ms, wake);
-    link.add_identities(administrator_ids(&shared.settings));
+    link.add_identities(administrator_ids(shared.settings()));
     let link = Arc::new(link);
     shared.links.write().insert(link.id, link.clone());
     (Conn::new(shared.clone(), link), notify)

@@ -29,7 +29,7 @@ use zooid_zab::ConnId;
 
 /// A running server.
 pub struct Server {
-    /// Its configuration.
+    /// Its configuration at startup. Read reloadable settings through [`Server::config()`].
     pub config: Config,
     /// The state that connections and the core share.
     pub shared: Arc<ServerState>,
@@ -180,6 +180,11 @@ impl ObserverConnection {
 }
 
 impl Server {
+    /// Returns the current configuration.
+    pub fn config(&self) -> &Config {
+        self.shared.live_config.get().unwrap_or(&self.config)
+    }
+
     /// Returns the current address of the TLS-only client port.
     pub(crate) fn tls_address(&self) -> Option<SocketAddr> {
         self.handshakes

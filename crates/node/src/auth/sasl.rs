@@ -13,6 +13,17 @@ pub trait SaslAcceptorFactory: Send + Sync {
     /// Creates the acceptor for the mechanism that the client's first token selects. The caller
     /// then passes the same token to the acceptor.
     fn begin(&self, first: &[u8]) -> Result<Box<dyn Acceptor>, SaslError>;
+
+    /// Whether any credentials are configured.
+    fn is_enabled(&self) -> bool {
+        true
+    }
+
+    /// Reads the credentials again, from the files that `_config` names. A factory without files
+    /// ignores this.
+    fn reload(&self, _config: &zooid_config::SaslConfig) -> Result<(), String> {
+        Ok(())
+    }
 }
 
 /// Whether `id` is valid in an ACL. Kerberos principal syntax applies to every mechanism. A name

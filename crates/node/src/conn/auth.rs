@@ -19,19 +19,9 @@ const MAX_LOGGED_CHARS: usize = 100;
 const MAX_SASL_ATTEMPTS: u32 = 1000;
 
 impl Conn {
-    /// Whether the client has an identity of an enforced scheme, or no scheme is enforced.
-    pub(super) fn has_required_identity(&self) -> bool {
-        let enforced = &self.shared.settings.enforced_schemes;
-        enforced.is_empty()
-            || self
-                .ids
-                .iter()
-                .any(|id| enforced.iter().any(|scheme| scheme == id.scheme()))
-    }
-
     /// The close reason for a client that has no identity of an enforced scheme.
     pub(super) fn missing_identity(&self) -> CloseReason {
-        let enforced = &self.shared.settings.enforced_schemes;
+        let enforced = &self.shared.settings().enforced_schemes;
         let schemes: Vec<&str> = self.ids.iter().map(|id| id.scheme()).collect();
         let why = format!(
             "the client has identities of {}, and needs one of {} (enforce.auth.schemes, \
@@ -53,7 +43,7 @@ impl Conn {
         let Ok(packet) = AuthPacket::read(&mut from) else {
             return FrameResult::close(CloseReason::Now);
         };
-        let settings = &batch.shared.settings;
+        let settings = batch.settings;
         let name = packet.scheme.as_deref().unwrap_or_default();
         let credentials = packet.auth.as_deref();
         let ids = match Scheme::by_name(settings, name) {
@@ -149,7 +139,12 @@ impl Conn {
         let Ok(SaslRequest { token: Some(token) }) = SaslRequest::read(&mut from) else {
             return FrameResult::close(CloseReason::Now);
         };
-        if self.shared.exchanges.get().is_none() {
+        if !self
+            .shared
+            .exchanges
+            .get()
+            .is_some_and(|it| it.is_enabled())
+        {
             let why = "the client attempted SASL authentication, but this server has no users: set \
                  java.security.auth.login.config or sasl.passwordFile";
             let asked = match self.exchange {
@@ -216,7 +211,7 @@ impl Conn {
         };
         let failed = exchange.failed();
         self.exchange = exchange;
-        let settings = &batch.shared.settings;
+        let settings = batch.settings;
         let answer = answer.map_err(|refused| refused.to_string());
         let token = answer.and_then(|answer| match answer {
             Answer::Continue(token) => Ok(Some(token)),

@@ -74,7 +74,7 @@ impl Conn {
     }
 
     fn negotiate(&mut self, request: &ConnectRequest<'_>) {
-        let settings = &self.shared.settings;
+        let settings = self.shared.settings();
         // `clamp` would panic if the configured bounds cross. Java applies them in this order.
         self.timeout_ms = request
             .timeout_ms

@@ -54,7 +54,7 @@ impl Conn {
             && bool::from(token[..].ct_eq(password))
         {
             self.link
-                .add_identities(administrator_ids(&self.shared.settings));
+                .add_identities(administrator_ids(self.shared.settings()));
             self.ids = self.link.identities();
         }
     }
@@ -66,7 +66,7 @@ impl Conn {
         }
         // A super user with a password needs a session to log in. Any other client is then blocked
         // at its first request.
-        let settings = &self.shared.settings;
+        let settings = self.shared.settings();
         let has_login =
             settings.super_digest.is_some() || !settings.auth.sasl_super_users.is_empty();
         if session == 0 && has_login {

@@ -10,6 +10,7 @@ use super::{
 };
 use crate::account::ExceededLimit;
 use crate::admission::RequestSize;
+use crate::auth::meets_requirement;
 use crate::cost::Cost;
 use crate::keeper::Dialect;
 use crate::link::{CompletedRequest, ConnHandle};
@@ -58,7 +59,7 @@ impl Conn {
             Some(OpCode::Sasl) => return self.sasl(header.xid, from, batch),
             _ => {}
         }
-        if !self.has_required_identity() {
+        if !meets_requirement(batch.settings, &self.ids) {
             let refused = ErrorCode::SessionClosedRequireSaslAuth;
             reply::header(batch.out, header.xid, 0, refused);
             self.sent();
@@ -109,7 +110,7 @@ impl Conn {
         batch: &mut ReceiveContext<'_>,
     ) -> FrameResult {
         let shared = batch.shared;
-        let limit = shared.settings.outstanding_limit;
+        let limit = batch.settings.outstanding_limit;
         let weight = if op == OpCode::Multi { MULTI_WEIGHT } else { 1 };
         let too_many = shared.outstanding.load(Ordering::Relaxed) > limit
             || self.link.account().must_wait(self.in_flight_bytes * weight);
@@ -226,7 +227,7 @@ impl Conn {
         };
         let added_watches = self.defer_large_replies.then(Box::<AddedWatches>::default);
         let reading = ReadContext {
-            settings: &shared.settings,
+            settings: batch.settings,
             tree,
             watches: &shared.watches,
             link: &self.link,

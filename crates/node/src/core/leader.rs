@@ -202,7 +202,7 @@ impl Leader {
             return self.refuse_learner(pipeline, request, ErrorCode::QuotaExceeded, now);
         }
         let tree = pipeline.shared.tree.read();
-        let settings = &pipeline.shared.settings;
+        let settings = pipeline.shared.settings();
         let made = match session_check {
             // This precedes all other checks. The new owner may have a request with the same xid,
             // and would take any other result for the reply to it.
@@ -227,7 +227,7 @@ impl Leader {
     }
 
     fn may_be_elsewhere(&self, pipeline: &Pipeline, session: i64) -> bool {
-        let settings = &pipeline.shared.settings;
+        let settings = pipeline.shared.settings();
         settings.local_sessions
             && (session >> 56) as u8 != settings.server_id
             && !self.ended_sessions.contains(session)

@@ -32,7 +32,7 @@ impl Proposer {
         Proposer {
             prep,
             appends: Vec::new(),
-            deadlines: DeadlineChanges::new(&pipeline.shared.settings, has_fast_failover),
+            deadlines: DeadlineChanges::new(pipeline.shared.settings(), has_fast_failover),
         }
     }
 
@@ -112,7 +112,7 @@ impl Proposer {
         if closes && request.session.is_local() {
             return pipeline.answer_in_order(UnloggedReply::CloseLocal(request));
         }
-        let wait_ms = pipeline.shared.settings.throttled_op_wait_ms;
+        let wait_ms = pipeline.shared.settings().throttled_op_wait_ms;
         let made = if let Some(code) = unaudited {
             Err(code)
         } else if wait_ms > 0 && now.mono_ms - request.received_ms > wait_ms && !closes {
@@ -172,7 +172,7 @@ impl Proposer {
             peer,
             alarms: pipeline.alarms.raised(),
         };
-        let settings = &pipeline.shared.settings;
+        let settings = pipeline.shared.settings();
         let made = (self.prep).request(settings, &tree, &requester, op, body, now);
         made.inspect_err(|code| pipeline.count_quota(*code, op, body))
     }
@@ -186,7 +186,7 @@ impl Proposer {
     ) -> LogAppend {
         self.deadlines.extend(session.id, session.timeout_ms());
         let tree = pipeline.shared.tree.read();
-        let settings = &pipeline.shared.settings;
+        let settings = pipeline.shared.settings();
         self.prep
             .open_session(settings, &tree, session.id, session.timeout_ms(), now)
     }
@@ -204,7 +204,7 @@ impl Proposer {
             let tree = pipeline.shared.tree.read();
             let requester = Requester::internal(session.map(|session| session.id));
             self.prep
-                .request(&pipeline.shared.settings, &tree, &requester, op, body, now)
+                .request(pipeline.shared.settings(), &tree, &requester, op, body, now)
         };
         if let Ok(append) = made {
             self.enqueue(pipeline, append, ReplyTarget::NoClient);

@@ -42,7 +42,7 @@ pub fn answer(server: &Arc<Server>, link: &Arc<ConnHandle>, word: [u8; 4], rest:
 }
 
 fn text(ask: &CommandContext<'_>, name: &str) -> Option<String> {
-    let words = &ask.server.config.four_letter_words;
+    let words = &ask.server.config().four_letter_words;
     let is_implied = words.all && !OPT_IN_WORDS.contains(&name);
     if !is_implied && !words.allows(name) {
         return Some(format!(

@@ -210,7 +210,7 @@ pub(in crate::admin) fn system_properties(ask: &CommandContext<'_>) -> Fields {
     ] {
         all.insert(name.to_owned(), value.to_owned());
     }
-    all.extend(ask.server.config.properties.clone());
+    all.extend(ask.server.config().properties.clone());
     let mut out = Fields::default();
     for (name, value) in all {
         out.add(name, value);

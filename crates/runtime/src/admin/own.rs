@@ -177,7 +177,7 @@ fn snake_case(name: &str) -> String {
 }
 
 fn hottest(at: &MetricsSnapshot<'_>) -> HotspotReport {
-    match at.server.config.shows_hottest() {
+    match at.server.config().shows_hottest() {
         true => at.server.shared.stats.hottest.view(at.now.mono_ms),
         false => HotspotReport::default(),
     }
@@ -220,7 +220,7 @@ fn limit_rules(at: &MetricsSnapshot<'_>) -> Vec<Sample> {
 }
 
 fn connections_limit(at: &MetricsSnapshot<'_>) -> Vec<Sample> {
-    let configured = at.server.config.max_cnxns.unwrap_or(u32::MAX);
+    let configured = at.server.config().max_cnxns.unwrap_or(u32::MAX);
     let limit = descriptors::for_clients().min(configured.into());
     vec![Sample::new("", Vec::new(), limit as f64)]
 }
@@ -233,7 +233,7 @@ fn addresses_at_limit(at: &MetricsSnapshot<'_>) -> Vec<Sample> {
     }
     let limit = at
         .server
-        .config
+        .config()
         .client_connection_limit()
         .unwrap_or(u32::MAX);
     let full = counts.values().filter(|count| **count >= limit).count();
@@ -242,14 +242,14 @@ fn addresses_at_limit(at: &MetricsSnapshot<'_>) -> Vec<Sample> {
 
 fn unenforced_quotas(at: &MetricsSnapshot<'_>) -> Vec<Sample> {
     let shared = &at.server.shared;
-    let has_one = has_unenforced_quota(&shared.settings, &shared.tree.read());
+    let has_one = has_unenforced_quota(shared.settings(), &shared.tree.read());
     vec![Sample::new("", Vec::new(), f64::from(has_one))]
 }
 
 fn watches(at: &MetricsSnapshot<'_>) -> Vec<Sample> {
     let shared = &at.server.shared;
     let shown = shared.stats.hottest.shown();
-    if shown == 0 || !at.server.config.shows_hottest() {
+    if shown == 0 || !at.server.config().shows_hottest() {
         return Vec::new();
     }
     let (mut most, mut place) = (Vec::new(), Some(0));

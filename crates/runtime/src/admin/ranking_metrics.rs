@@ -15,7 +15,7 @@ pub(super) const GROWTH: Quantity = |all| (&all.growth, 1.0);
 pub(super) const DELAY: Quantity = |all| (&all.delay, 1000.0);
 
 fn shown(at: &MetricsSnapshot<'_>) -> usize {
-    match at.server.config.shows_hottest() {
+    match at.server.config().shows_hottest() {
         true => at.server.shared.stats.hottest.shown(),
         false => 0,
     }

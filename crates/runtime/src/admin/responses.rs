@@ -111,8 +111,8 @@ pub(super) fn reset_server(ask: &CommandContext<'_>) -> Fields {
 }
 
 pub(super) fn configuration(ask: &CommandContext<'_>) -> Fields {
-    let (server, config) = (ask.server, &ask.server.config);
-    let settings = &server.shared.settings;
+    let (server, config) = (ask.server, ask.server.config());
+    let settings = server.shared.settings();
     let (snapshots, logs) = (server.dirs.snap_dir(), server.dirs.log_dir());
     let mut out = fields! {
         "client_port": server.client_address.read().map_or(-1, |at| i32::from(at.port())),

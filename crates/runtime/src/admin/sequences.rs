@@ -12,7 +12,7 @@ pub(super) fn numbers_left(server: &Server) -> BTreeMap<String, i32> {
     let counters: Vec<_> = shared.tree.read().high_counters().collect();
     let mut lowest = BTreeMap::new();
     for counter in counters {
-        let path = match server.config.shows_hottest() {
+        let path = match server.config().shows_hottest() {
             true => anyone.visible_prefix(&shared.tree.read(), &counter.path),
             false => "/",
         };

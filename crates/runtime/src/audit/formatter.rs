@@ -75,6 +75,11 @@ impl AuditFormatter {
         }
     }
 
+    pub(super) fn set_settings(&mut self, settings: &Settings) {
+        self.settings.clone_from(settings);
+        self.recent.fill_with(|| None);
+    }
+
     /// Appends a whole line, with `operation` as the name of the operation.
     pub(super) fn add(
         &mut self,

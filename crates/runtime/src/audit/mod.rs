@@ -190,6 +190,10 @@ impl Auditor for AuditLog {
         }
     }
 
+    fn reload(&self, settings: &zooid_config::Settings) {
+        self.queue.waiting.lock().lines.set_settings(settings);
+    }
+
     fn counts(&self) -> [u64; 2] {
         [&self.queue.written, &self.queue.lost].map(|count| count.load(Ordering::Relaxed))
     }

@@ -242,7 +242,7 @@ async fn serve(
     let now = server.clock.now();
     let wake = Box::new(NotifyTask(notify.clone()));
     let link = ConnHandle::new(shared.next_conn(), peer, now.wall_ms, wake);
-    link.add_identities(certified(&shared.settings, wire.identities()));
+    link.add_identities(certified(shared.settings(), wire.identities()));
     let link = link
         .with_socket()
         .at_secure_port(door == PortSecurity::Secure);

@@ -122,13 +122,13 @@ impl ConnectionLimiter {
         let mut taken = self.counts.lock();
         let here = taken.by_address.get(&address);
         let here = here.map_or(0, |here| here.at[security as usize]);
-        let of_address = server.config.client_connection_limit();
+        let of_address = server.config().client_connection_limit();
         if let Some(limit) = of_address.filter(|limit| here >= *limit) {
             let why = "too many connections from one address (maxClientCnxns)";
             return self.refuse(server, address, limit.into(), why);
         }
         let all = taken.all;
-        if let Some(limit) = server.config.max_cnxns.filter(|limit| all >= *limit) {
+        if let Some(limit) = server.config().max_cnxns.filter(|limit| all >= *limit) {
             let why = "too many connections (maxCnxns)";
             return self.refuse(server, address, limit.into(), why);
         }
@@ -172,7 +172,7 @@ impl ConnectionLimiter {
         let held =
             (self.counts.lock().by_address.get(&address)).map_or(0, |it| it.at[security as usize]);
         let is_at_limit = server
-            .config
+            .config()
             .client_connection_limit()
             .is_some_and(|limit| held >= limit);
         if !is_local && (is_at_limit || u64::from(held) >= RESERVED_CONNECTIONS) {

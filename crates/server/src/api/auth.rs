@@ -78,7 +78,7 @@ pub(super) async fn authorize(
 impl ApiState {
     /// Rejects foreign web pages, and the machines that `api.access` excludes.
     fn check_origin(&self, caller: &Caller, headers: &HeaderMap) -> Result<(), Problem> {
-        let refusal = caller.foreign.or(match self.server.config.admin.api {
+        let refusal = caller.foreign.or(match self.server.config().admin.api {
             ApiAccess::All => None,
             ApiAccess::Local if is_local(caller, headers) => None,
             ApiAccess::Local => Some(
@@ -102,13 +102,13 @@ impl ApiState {
             return Err(Problem::new(StatusCode::FORBIDDEN, why));
         }
         let has = |scheme: &str| ids.iter().any(|id| id.scheme() == scheme);
-        if self.server.config.api_requires_certificate() && !has("x509") {
+        if self.server.config().api_requires_certificate() && !has("x509") {
             let why = "this server accepts only clients with a trusted certificate, and so does its data API: send one \
                        over HTTPS (admin.forceHttps, admin.needClientAuth), or set api.access=local to serve local \
                        programs without one";
             return Err(Problem::new(StatusCode::FORBIDDEN, why));
         }
-        let enforced = &self.server.shared.settings.enforced_schemes;
+        let enforced = &self.server.shared.settings().enforced_schemes;
         if !enforced.is_empty() && !enforced.iter().any(|scheme| has(scheme)) {
             return Err(ErrorCode::SessionClosedRequireSaslAuth.into());
         }

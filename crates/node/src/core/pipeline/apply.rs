@@ -158,7 +158,7 @@ impl Pipeline {
             return;
         }
         let links = self.shared.links.read();
-        let settings = &self.shared.settings;
+        let settings = self.shared.settings();
         // All watchers of a node receive the same frame, so it is encoded once and copied.
         let mut frame = Vec::new();
         let mut told: Option<(i32, Arc<str>)> = None;
@@ -194,7 +194,7 @@ impl Pipeline {
     /// Like [`Pipeline::deliver`], without a copy of each event for each watcher.
     #[cold]
     fn deliver_shared(&mut self, tree: &Tree, zxid: i64, fanout: Fanout) {
-        let (settings, counters) = (&self.shared.settings, &self.shared.stats.events);
+        let (settings, counters) = (self.shared.settings(), &self.shared.stats.events);
         for event in &fanout.events {
             counters.fired[event.event_type as usize - 1].add(event.watchers as i64);
         }

@@ -70,7 +70,7 @@ impl QueuedReads {
             };
             read.record(shared, &request.link, weight, self.now);
         }
-        let threshold_ms = shared.settings.slow_request_ms;
+        let threshold_ms = shared.settings().slow_request_ms;
         if threshold_ms > 0 && ms > threshold_ms && self.slow.is_none() {
             let read = SlowRead {
                 op: Some(request.op),
@@ -89,7 +89,7 @@ impl Pipeline {
     pub(super) fn answer_queued_read(&mut self, tree: &Tree, request: PendingReply) {
         let (shared, link) = (&*self.shared, &request.link);
         let reading = ReadContext {
-            settings: &shared.settings,
+            settings: shared.settings(),
             tree,
             watches: &shared.watches,
             link,

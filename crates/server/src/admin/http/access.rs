@@ -88,7 +88,7 @@ impl Credentials {
         let tree = server.shared.tree.read();
         let root = tree.get("/").ok_or(NOT_ALLOWED)?;
         let list = tree.acl(root.acl());
-        let settings = &server.shared.settings;
+        let settings = server.shared.settings();
         let has_all = |list: &[Acl<'_>]| {
             let mut rights = 0..PERMISSION_BITS;
             rights.all(|bit| allows(settings, list, 1 << bit, ids))
@@ -129,7 +129,7 @@ fn certificate_identities(
     };
     let peer = caller.address;
     match (server.security).verify_client(&server.config, chain, peer.ip()) {
-        Ok(()) => certified(&server.shared.settings, caller.identities.to_vec()),
+        Ok(()) => certified(server.shared.settings(), caller.identities.to_vec()),
         Err(reason) => {
             tracing::debug!(%peer, reason, "HTTPS certificate is not a client identity");
             Vec::new()
@@ -173,7 +173,7 @@ fn header_identities(
     credentials: &Credentials,
     text: &str,
 ) -> Option<Vec<Id<'static>>> {
-    let settings = &server.shared.settings;
+    let settings = server.shared.settings();
     let (scheme, data) = match text.split_once(' ') {
         Some((scheme, data)) => (scheme, Some(data.trim())),
         None => (text, None),

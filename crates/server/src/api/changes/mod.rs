@@ -154,7 +154,7 @@ impl ChangeStreamState {
         let server = self.server.clone();
         let step = move || {
             let is_complete = match &mut catch_up.lookahead {
-                Some(lookahead) => lookahead.advance(&server.shared.settings)?,
+                Some(lookahead) => lookahead.advance(server.shared.settings())?,
                 None => true,
             };
             Ok((catch_up, is_complete))
@@ -219,6 +219,7 @@ async fn changes(
     };
     let (prefixes, data) = (prefixes(query.texts("prefix"))?, data(query.text("data"))?);
     let with_tree = query.flag("before")?;
+    let access_version = context.api.server.shared.live_config.access_version();
     // Apply the client port's authentication requirements.
     context.submit(OpCode::WhoAmI, &Empty {}).await?;
     let RequestContext {
@@ -318,6 +319,7 @@ async fn changes(
         last_sent: Instant::now(),
         has_caught_up: false,
         replaced,
+        access_version,
         ahead: None,
     };
     tokio::spawn(reader.run());

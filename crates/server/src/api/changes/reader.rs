@@ -66,6 +66,8 @@ pub(super) struct Reader {
     pub(super) has_caught_up: bool,
     /// The feed's count of state replacements at the time of the request.
     pub(super) replaced: u64,
+    /// The version of the access settings that authorized the request.
+    pub(super) access_version: u64,
     /// Since when the cursor has been ahead of this member.
     pub(super) ahead: Option<Instant>,
 }
@@ -165,7 +167,7 @@ impl Reader {
                 self.catch_up = None;
                 continue;
             };
-            let settings = &self.streams.server.shared.settings;
+            let settings = self.streams.server.shared.settings();
             let ahead = self
                 .catch_up
                 .as_ref()
@@ -304,6 +306,10 @@ impl Reader {
     }
 
     async fn send(&mut self, events: Bytes) -> Result<(), StreamEndReason> {
+        if self.streams.server.shared.live_config.access_version() != self.access_version {
+            let why = "the server's access settings have changed: resume from the cursor";
+            return Err(StreamError::Failed(why.to_owned()).into());
+        }
         let events = self.count(events).await?;
         // The wait for the budget does not count as this reader's stall.
         self.last_sent = Instant::now();

@@ -52,7 +52,7 @@ impl TreeScan {
         let tops = subscription.prefixes.iter();
         let tops = tops.filter(|top| {
             let parent = tree.get(super::acl_index::parent(top));
-            parent.is_some_and(|parent| may_read(&shared.settings, &tree, parent, subscription))
+            parent.is_some_and(|parent| may_read(shared.settings(), &tree, parent, subscription))
         });
         let visit = tree.begin_visit(tops.cloned().collect());
         Ok(TreeScan {
@@ -101,7 +101,7 @@ impl TreeScan {
                 TraversalStep::Nothing => continue,
                 TraversalStep::Node(node) => node,
             };
-            match may_read(&shared.settings, &tree, node, subscription) {
+            match may_read(shared.settings(), &tree, node, subscription) {
                 true => to.add(&tree, node),
                 false => self.visit.leave(),
             }

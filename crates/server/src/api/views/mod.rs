@@ -318,7 +318,7 @@ async fn respond<Json: Serialize>(
 ) -> Result<Response, Problem> {
     let found = spawn_blocking(move || {
         let server = &context.api.server;
-        let visibility = ReadPermissions::of(&server.shared.settings, &context.principal);
+        let visibility = ReadPermissions::of(server.shared.settings(), &context.principal);
         build(server, &visibility).map(|found| response::json_line(&found))
     });
     let failed = |_| Problem::new(StatusCode::INTERNAL_SERVER_ERROR, "internal server error");
