@@ -77,7 +77,8 @@ pub(crate) fn refused(
             if names.is_empty() {
                 // The expected names are empty only if this server is the sole member.
                 return format!(
-                    "{who} {has}, and this server is the only member: to let a second member in, set \
+                    "{who} {has}, and this server is the only member: to let a second member in, add it first with \
+                     `zooid member add HOST`, or set \
                      ssl.quorum.clientHostnameVerification=false here until reconfig has added it"
                 );
             }
@@ -91,7 +92,13 @@ pub(crate) fn refused(
                 );
             }
             let names = names.join(" or ");
-            format!("{who} {has}, not for {names}: issue it with that alternative name")
+            let advice = match is_server {
+                true => "",
+                false => {
+                    "if it is a new member, add it first with `zooid member add HOST`; otherwise "
+                }
+            };
+            format!("{who} {has}, not for {names}: {advice}issue it with that alternative name")
         }
         CertificateError::InvalidPurpose | CertificateError::InvalidPurposeContext { .. } => {
             let (role, usage) = if is_server {

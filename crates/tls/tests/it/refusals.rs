@@ -317,7 +317,9 @@ fn names_of_connecting_peers() {
     );
     assert_refused(
         try_names(&[]),
-        &["to let a second member in, set ssl.quorum.clientHostnameVerification=false"],
+        &[
+            "add it first with `zooid member add HOST`, or set ssl.quorum.clientHostnameVerification=false",
+        ],
         &[],
     );
 }
