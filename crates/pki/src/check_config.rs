@@ -59,7 +59,7 @@ pub fn check(path: &Path, sources: ConfigSources, report: &mut Report) {
                 member.id, address.host, address.election_port
             );
             if member.id == ensemble.sid {
-                check_own_certificate(&context, &tls.tls, &name, address, report);
+                check_own_certificate(&context, &name, address, report);
             } else if is_wildcard(&address.host) {
                 report.note(format_args!(
                     "{name}: not checked, it is listed with a wildcard address; run zooid tls check on that member"
@@ -100,18 +100,8 @@ fn load(path: &Path, of: &str, tls: &TlsConfig, report: &mut Report) -> Option<C
 }
 
 /// Checks that a member with the same stores would accept this member's certificate, as both client and server.
-fn check_own_certificate(
-    context: &Context,
-    tls: &TlsConfig,
-    name: &str,
-    at: &MemberAddress,
-    report: &mut Report,
-) {
-    let host = (tls.check_server_name && !is_wildcard(&at.host)).then_some(at.host.as_str());
-    let judged = host.map_or(Ok(()), |host| {
-        context.verify_chain(&context.server_chain(), Some(host))
-    });
-    match judged.and_then(|()| context.verify_chain(&context.client_chain(), None)) {
+fn check_own_certificate(context: &Context, name: &str, at: &MemberAddress, report: &mut Report) {
+    match context.verify_own_chain(&at.host) {
         Ok(()) => report.note(format_args!(
             "{name}: this member; the others accept its certificate"
         )),

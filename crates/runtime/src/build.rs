@@ -146,6 +146,7 @@ pub fn build(
         ensemble,
         filter: setup.filters.clients,
     });
+    watch_certificates(&server);
     Ok(AssembledServer {
         server,
         clients: clients::ClientListeners {
@@ -158,7 +159,16 @@ pub fn build(
     })
 }
 
-/// Spawns the background tasks that monitor disk space and certificates and purge old files.
+fn watch_certificates(server: &Arc<Server>) {
+    let weak = Arc::downgrade(server);
+    tokio::spawn(server.security.clone().watch_member(move || {
+        let server = weak.upgrade()?;
+        let id = server.config.ensemble.as_ref()?.sid;
+        crate::admin::member::in_force(&server).members.remove(&id)
+    }));
+}
+
+/// Spawns the background tasks that monitor disk space and purge old files.
 fn spawn_maintenance_tasks(
     setup: &StartupContext,
     snapshots: &Arc<Snapshotter>,
@@ -167,7 +177,6 @@ fn spawn_maintenance_tasks(
     let (config, dirs, files) = (&setup.config, &setup.dirs, &setup.files);
     space::hold_reserve(dirs);
     tokio::spawn(space::watch(dirs.clone(), files.clone()));
-    tokio::spawn(setup.security.clone().watch());
     if config.ensemble.is_some() {
         let (files, dirs, member) = (files.clone(), dirs.clone(), inbox.clone());
         tokio::spawn(purge::watch(files, dirs, member, purge::LOG_CHECK_INTERVAL));

@@ -8,12 +8,11 @@ use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use std::collections::BTreeMap;
 use std::collections::BTreeSet;
 use std::net::IpAddr;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, SystemTime};
 use tokio::time::Instant;
-use zooid_config::{ClientAuth, Config, StoreConfig, TlsConfig};
-use zooid_tls::{
-    CertificateDer, CertificateSummary, Context, ReloadResult, Settings, StoreFile, TlsError,
-};
+use zooid_config::{ClientAuth, Config, Member, StoreConfig, TlsConfig};
+use zooid_tls::{CertificateDer, CertificateSummary, Context, Settings, StoreFile, TlsError};
 
 /// How often the files are checked for changes.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
@@ -22,6 +21,9 @@ const DAY: Duration = Duration::from_secs(24 * 60 * 60);
 
 /// How many days before expiry the daily warning starts.
 const WARN_DAYS: i64 = 30;
+
+/// The key in [`TlsContexts::rejected`] for a quorum certificate that the other members would reject.
+const OWN_CERTIFICATE: &str = "own certificate";
 
 /// The certificates of a server.
 #[derive(Clone, Default)]
@@ -38,6 +40,8 @@ pub struct TlsContexts {
     pub(crate) metrics: Option<Context>,
     /// Whether reloading is enabled, for each context above.
     reload: [bool; 5],
+    /// The unresolved problems of changed files, by context name or [`OWN_CERTIFICATE`].
+    rejected: Arc<Mutex<BTreeMap<&'static str, String>>>,
 }
 
 impl TlsContexts {
@@ -65,7 +69,55 @@ impl TlsContexts {
             metrics: metrics.as_ref().map(context).transpose()?,
             reload: [clients, members, admin, client_trust, metrics.as_ref()]
                 .map(|tls| tls.is_some_and(|tls| tls.reload)),
+            rejected: Arc::default(),
         })
+    }
+
+    /// Checks that members with the same trust store would accept the quorum certificate in the configured files.
+    ///
+    /// # Errors
+    ///
+    /// A store is unusable, or the certificate would be rejected.
+    pub fn check_member_certificate(config: &Config) -> Result<(), String> {
+        let Some(members) = config.ensemble.as_ref().and_then(|own| own.tls.as_ref()) else {
+            return Ok(());
+        };
+        let context = members_context(config, &members.tls).map_err(|error| error.to_string())?;
+        let own = config.membership.as_ref().zip(config.my_id);
+        verify_member(&context, own.and_then(|(all, id)| all.members.get(&id)))
+    }
+
+    /// Returns the DER chain that this server presents when it connects to a member. It is empty without quorum TLS.
+    pub fn member_chain(&self) -> Vec<Vec<u8>> {
+        let chain = self.members.iter().flat_map(Context::client_chain);
+        chain.map(|certificate| certificate.to_vec()).collect()
+    }
+
+    /// Checks another member's [`TlsContexts::member_chain`] against the trust store in use, without host names.
+    ///
+    /// # Errors
+    ///
+    /// Returns the reason why this server would reject that member's next connection.
+    pub fn judge_member_chain(&self, chain: &[Vec<u8>]) -> Result<(), String> {
+        let Some(members) = self
+            .members
+            .as_ref()
+            .filter(|members| members.verifies_clients())
+        else {
+            return Ok(());
+        };
+        let chain = Vec::from_iter(chain.iter().map(|der| CertificateDer::from(&der[..])));
+        (members.verify_chain(&chain, None)).map_err(|error| error.to_string())
+    }
+
+    /// Describes the changed TLS files with which this server could not restart or rejoin.
+    pub fn rejected_reloads(&self) -> Vec<String> {
+        let distinct: BTreeSet<String> = self.rejected().values().cloned().collect();
+        distinct.into_iter().collect()
+    }
+
+    fn rejected(&self) -> MutexGuard<'_, BTreeMap<&'static str, String>> {
+        self.rejected.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Checks that a chain which the HTTP port accepted identifies a client. That port uses the members' trust store, so
@@ -141,6 +193,12 @@ impl TlsContexts {
 
     /// Reloads the certificates and logs their expiry until shutdown.
     pub async fn watch(self) {
+        self.watch_member(|| None).await;
+    }
+
+    /// Like [`TlsContexts::watch`], and checks new quorum certificates against the hosts in `own_entry`, which a
+    /// reconfiguration can change.
+    pub(crate) async fn watch_member(self, own_entry: impl Fn() -> Option<Member>) {
         let mut told: Option<Instant> = None;
         while self.has_keys() {
             if told.is_none_or(|told| told.elapsed() >= DAY) {
@@ -148,24 +206,11 @@ impl TlsContexts {
                 self.log_certificates();
             }
             tokio::time::sleep(POLL_INTERVAL).await;
-            let own = self.clone();
+            let (contexts, own) = (self.clone(), own_entry());
             // Opening a store with strong key derivation is slow.
-            let looked = tokio::task::spawn_blocking(move || own.reload()).await;
-            for (of, changed) in looked.unwrap_or_default() {
-                match changed {
-                    Ok(_) => {
-                        told = None;
-                        tracing::info!(
-                            peers = %of,
-                            "reloaded the TLS certificates; open connections keep the previous ones"
-                        );
-                    }
-                    Err(error) => tracing::error!(
-                        peers = %of,
-                        %error,
-                        "cannot reload the changed TLS certificates; keeping the previous ones"
-                    ),
-                }
+            let reloaded = tokio::task::spawn_blocking(move || contexts.reload(own.as_ref())).await;
+            if reloaded.unwrap_or_default() {
+                told = None;
             }
         }
     }
@@ -191,12 +236,96 @@ impl TlsContexts {
         }
     }
 
-    /// Reloads the contexts whose files have changed.
-    fn reload(&self) -> Vec<(&'static str, Result<ReloadResult, TlsError>)> {
-        let reloaded = self.contexts().filter(|(.., reload)| *reload);
-        let changed = reloaded.filter_map(|(of, context, _)| Some((of, context.reload()?)));
-        changed.collect()
+    /// Reloads the contexts whose files have changed, and returns whether one was replaced. Trust stores and CRLs always
+    /// take effect, because holding them back would delay a revocation.
+    fn reload(&self, own: Option<&Member>) -> bool {
+        let before = self.members.as_ref().map(Context::preview);
+        let mut contexts: Vec<_> = self.contexts().filter(|(.., reload)| *reload).collect();
+        // The members' files are read last, so that the check covers every change that another context has seen.
+        contexts.sort_by_key(|(of, ..)| *of == "members");
+        let changed = contexts
+            .iter()
+            .filter(|(of, context, _)| self.stage(of, context));
+        let changed: Vec<&str> = changed.map(|(of, ..)| *of).collect();
+        if changed.is_empty() && !self.rejected().contains_key(OWN_CERTIFICATE) {
+            return false;
+        }
+        let members = self.members.as_ref().zip(before);
+        let kept = members.filter(|(members, before)| self.must_keep_keys(members, before, own));
+        let mut has_reloaded = false;
+        for (of, context, _) in contexts {
+            if kept
+                .as_ref()
+                .is_some_and(|(members, _)| members.shares_key_store(context))
+            {
+                continue;
+            }
+            context.use_staged_keys();
+            if changed.contains(&of) {
+                has_reloaded = true;
+                tracing::info!(
+                    peers = %of,
+                    "reloaded the TLS certificates; open connections keep the previous ones"
+                );
+            }
+        }
+        has_reloaded
     }
+
+    /// Reads the files of one context, and returns whether they have changed and are usable.
+    fn stage(&self, of: &'static str, context: &Context) -> bool {
+        match context.reload_staged() {
+            None => false,
+            Some(Ok(_)) => {
+                self.rejected().remove(of);
+                true
+            }
+            Some(Err(error)) => {
+                self.rejected().insert(of, error.to_string());
+                tracing::error!(
+                    peers = %of,
+                    %error,
+                    "cannot reload the changed TLS certificates; keeping the previous ones"
+                );
+                false
+            }
+        }
+    }
+
+    /// Checks the staged quorum certificate, and returns whether it fails while the one in use passes.
+    fn must_keep_keys(&self, members: &Context, before: &Context, own: Option<&Member>) -> bool {
+        let Err(error) = verify_member(&members.preview(), own) else {
+            if self.rejected().remove(OWN_CERTIFICATE).is_some() {
+                tracing::info!("the quorum certificate in the key store now passes verification");
+            }
+            return false;
+        };
+        // A trust store may list only the other members. The check then never passes, and proves nothing.
+        let known = self.rejected().get(OWN_CERTIFICATE).cloned();
+        if known.is_none() && verify_member(before, own).is_err() {
+            return false;
+        }
+        let keeps_previous = verify_member(members, own).is_ok();
+        self.rejected().insert(OWN_CERTIFICATE, error.clone());
+        if known.as_ref() != Some(&error) {
+            tracing::error!(
+                %error,
+                keeps_previous,
+                "the changed TLS files would exclude this member: correct the key store or the trust store before any restart"
+            );
+        }
+        keeps_previous
+    }
+}
+
+/// Applies the test of `zooid tls check` to each address of a member. Without its entry, host names are not checked.
+fn verify_member(context: &Context, own: Option<&Member>) -> Result<(), String> {
+    let verified = match own {
+        Some(own) => (own.addresses.iter()).try_for_each(|at| context.verify_own_chain(&at.host)),
+        None => context.verify_own_chain("0.0.0.0"),
+    };
+    verified
+        .map_err(|error| format!("the other members would reject the quorum certificate: {error}"))
 }
 
 /// Disables core dumps, which would contain keys and passwords. The limit is one byte, because the

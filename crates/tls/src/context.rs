@@ -12,6 +12,7 @@ use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::server::danger::ClientCertVerifier;
 use rustls::server::{NoServerSessionStorage, UnbufferedServerConnection};
 use rustls::{ClientConfig, ServerConfig};
+use zooid_proto::address::is_wildcard;
 use zooid_proto::filter::{Filter, FilterError};
 
 use crate::certificate::Role;
@@ -88,7 +89,15 @@ impl Context {
     /// connections are affected. After an error the previous material stays active, and the next
     /// file change triggers another attempt.
     pub fn reload(&self) -> Option<Result<ReloadResult, TlsError>> {
-        let outbound = self.outbound.as_deref().and_then(Context::reload);
+        let result = self.reload_staged();
+        self.use_staged_keys();
+        result
+    }
+
+    /// Like [`Context::reload`], but only the trust store and the CRLs take effect. New keys wait for
+    /// [`Context::use_staged_keys`].
+    pub fn reload_staged(&self) -> Option<Result<ReloadResult, TlsError>> {
+        let outbound = self.outbound.as_deref().and_then(Context::reload_staged);
         self.reload_own()
             .into_iter()
             .chain(outbound)
@@ -98,6 +107,60 @@ impl Context {
                 files.dedup();
                 Ok(ReloadResult { files })
             })
+    }
+
+    /// Presents the staged keys on new connections.
+    pub fn use_staged_keys(&self) {
+        for context in [self, self.outbound()] {
+            let current = context.inner.material.write();
+            let mut current = current.unwrap_or_else(|broken| broken.into_inner());
+            if let Some(staged) = current.with_staged_keys() {
+                *current = staged;
+            }
+        }
+    }
+
+    /// Returns an independent context that behaves as this one would after [`Context::use_staged_keys`].
+    #[must_use]
+    pub fn preview(&self) -> Context {
+        let material = self.material();
+        Context {
+            inner: Arc::new(ContextInner {
+                settings: self.inner.settings.clone(),
+                choice: self.inner.choice.clone(),
+                material: RwLock::new(material.with_staged_keys().unwrap_or(material)),
+                file_stamps: Mutex::default(),
+            }),
+            outbound: self.outbound.as_deref().map(Context::preview).map(Arc::new),
+        }
+    }
+
+    /// Returns whether both contexts read their server keys from the same file.
+    pub fn shares_key_store(&self, other: &Context) -> bool {
+        let stores = (self.inner.settings.keys.as_ref()).zip(other.inner.settings.keys.as_ref());
+        stores.is_some_and(|(own, other)| own.location == other.location)
+    }
+
+    /// Returns whether inbound connections are asked for a certificate.
+    pub fn verifies_clients(&self) -> bool {
+        self.inner.settings.client_auth != ClientAuth::None
+    }
+
+    /// Checks that a peer with the same settings and trust store would accept this end as a client, and as a server
+    /// at `host` if it verifies host names.
+    ///
+    /// # Errors
+    ///
+    /// Returns the reason why that peer would reject the certificate.
+    pub fn verify_own_chain(&self, host: &str) -> Result<(), TlsError> {
+        let settings = &self.inner.settings;
+        if settings.check_server_name && !is_wildcard(host) {
+            self.verify_chain(&self.server_chain(), Some(host))?;
+            if !self.verifies_clients() {
+                return Ok(());
+            }
+        }
+        self.verify_chain(&self.client_chain(), None)
     }
 
     fn reload_own(&self) -> Option<Result<ReloadResult, TlsError>> {
@@ -122,7 +185,8 @@ impl Context {
                     .material
                     .write()
                     .unwrap_or_else(|broken| broken.into_inner());
-                material.keys = Arc::new(material.keys.with_fallback(&current.keys));
+                material.staged_keys = Some(Arc::new(material.keys.with_fallback(&current.keys)));
+                material.keys = current.keys.clone();
                 *current = Arc::new(material);
                 ReloadResult { files }
             }),
@@ -393,6 +457,7 @@ fn read(settings: &Settings, choice: &CryptoPolicy) -> Result<KeyMaterial, TlsEr
     };
     Ok(KeyMaterial {
         keys: Arc::new(keys.unwrap_or_default()),
+        staged_keys: None,
         trust: trusted,
         system: OnceLock::new(),
         versions: choice.versions(),
