@@ -87,9 +87,13 @@ impl<'a> Ensemble<'a> {
 
 /// Returns the `zoo.cfg` settings for client and quorum TLS.
 pub fn settings(port: u16, keys: &str, authority: &str) -> String {
+    format!("secureClientPort={port}\n") + &store_settings(keys, authority)
+}
+
+/// Like [`settings`], for a member whose `server.N` line has the port.
+pub fn store_settings(keys: &str, authority: &str) -> String {
     format!(
-        "secureClientPort={port}\n\
-         serverCnxnFactory=org.apache.zookeeper.server.NettyServerCnxnFactory\n\
+        "serverCnxnFactory=org.apache.zookeeper.server.NettyServerCnxnFactory\n\
          ssl.keyStore.location={keys}\n\
          ssl.trustStore.location={authority}\n\
          sslQuorum=true\n\

@@ -15,6 +15,9 @@ const CA_FILES: [&str; 3] = ["ca.pem", "ca.key", "ca.p12"];
 /// The file with the password of the PKCS#12 files.
 const PASSWORD: &str = "password";
 
+/// The usual validity of member and client certificates.
+pub const DEFAULT_VALIDITY_DAYS: u32 = 730;
+
 /// What to issue.
 #[derive(Debug, Clone)]
 pub struct InitOptions {
@@ -49,8 +52,12 @@ pub struct GeneratedFiles {
 /// Issues the certificates, and creates the CA first if the directory has none. No file is ever overwritten.
 ///
 /// # Errors
-/// A certificate exists and `renew` is not set, the CA is incomplete or expired, or a file cannot be written.
+/// A certificate exists and `renew` is not set, `renew` finds nothing to renew, the CA is incomplete or expired, or a
+/// file cannot be written.
 pub fn init(request: &InitOptions) -> Result<GeneratedFiles> {
+    if request.renew {
+        check_renewal(request)?;
+    }
     let directory = PrivateDirectory::open(&request.dir)?;
     let mut holders: Vec<&CertificateSubject> = Vec::new();
     for holder in request.members.iter().chain(&request.clients) {
@@ -94,6 +101,33 @@ pub fn init(request: &InitOptions) -> Result<GeneratedFiles> {
         configs: configs.transpose()?,
         member_host: known_member(&directory),
     })
+}
+
+/// Rejects a renewal in the wrong directory, whose certificates would come from a CA that no member trusts.
+fn check_renewal(request: &InitOptions) -> Result<()> {
+    let dir = std::path::absolute(&request.dir)?;
+    // An unreadable directory is reported when it is opened.
+    let has = |name: &str| dir.join(name).try_exists().unwrap_or(true);
+    let [certificate, key, _] = CA_FILES;
+    if !has(certificate) && !has(key) {
+        bail!(
+            "nothing to renew: {} has no CA; name the directory that has {key} with --dir",
+            dir.display()
+        );
+    }
+    let mut files = request
+        .members
+        .iter()
+        .chain(&request.clients)
+        .map(file_name);
+    if !files.any(|file| has(&format!("{file}.pem")) || has(&format!("{file}.p12"))) {
+        bail!(
+            "nothing to renew: {} has no certificate for these names; check them and --dir, or omit --renew to issue \
+             new certificates from this CA",
+            dir.display()
+        );
+    }
+    Ok(())
 }
 
 /// Rejects conflicts before anything is written.

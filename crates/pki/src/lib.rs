@@ -12,6 +12,6 @@ mod report;
 
 pub use ca::{CertificateSubject, IssuedCertificate, KeyKind};
 pub use check_config::check as check_config;
-pub use ensemble::{CLIENT_PORT, settings};
-pub use init::{GeneratedFiles, InitOptions, init};
+pub use ensemble::{CLIENT_PORT, settings, store_settings};
+pub use init::{DEFAULT_VALIDITY_DAYS, GeneratedFiles, InitOptions, init};
 pub use report::Report;

@@ -9,6 +9,14 @@ use std::net::IpAddr;
 /// # Errors
 /// A name cannot appear in a certificate.
 pub fn member(text: &str) -> Result<CertificateSubject, String> {
+    hosts(text).map(CertificateSubject::Member)
+}
+
+/// Like [`member`], and returns the names. There is at least one.
+///
+/// # Errors
+/// A name cannot appear in a certificate.
+pub fn hosts(text: &str) -> Result<Vec<String>, String> {
     let names = text
         .split(',')
         .map(str::trim)
@@ -16,7 +24,7 @@ pub fn member(text: &str) -> Result<CertificateSubject, String> {
     let names: Vec<String> = names.map(host).collect::<Result<_, _>>()?;
     match names[..] {
         [] => Err("a member needs a name".into()),
-        _ => Ok(CertificateSubject::Member(names)),
+        _ => Ok(names),
     }
 }
 

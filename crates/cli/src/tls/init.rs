@@ -32,13 +32,13 @@ pub(super) struct InitArgs {
     #[arg(long, value_name = "DIR", requires = "member")]
     ensemble: Option<PathBuf>,
     /// Validity period of the certificates.
-    #[arg(long, value_name = "DAYS", default_value_t = 730)]
+    #[arg(long, value_name = "DAYS", default_value_t = zooid_pki::DEFAULT_VALIDITY_DAYS)]
     #[arg(value_parser = clap::value_parser!(u32).range(1..=36_500))]
     days: u32,
     /// Generate RSA keys, for clients that do not support elliptic curves.
     #[arg(long)]
     rsa: bool,
-    /// Reissue the certificates of these members and clients. The old files are kept with a numeric suffix.
+    /// Reissue existing certificates from the CA in --dir. The old files are kept with a numeric suffix.
     #[arg(long)]
     renew: bool,
 }
@@ -53,12 +53,12 @@ pub(super) fn run(args: &InitArgs) -> Result<ExitCode> {
         key_kind: if args.rsa { KeyKind::Rsa } else { KeyKind::Ec },
         renew: args.renew,
     })?;
-    crate::output::print(&describe(&outcome)?)?;
+    crate::output::print(&describe(&outcome, args.renew)?)?;
     Ok(ExitCode::SUCCESS)
 }
 
 /// Lists the new files, and the settings and commands that use them.
-fn describe(outcome: &GeneratedFiles) -> Result<String> {
+fn describe(outcome: &GeneratedFiles, is_renewal: bool) -> Result<String> {
     let GeneratedFiles { dir, issued, .. } = outcome;
     let path = |name: &str| dir.join(name).display().to_string();
     let ca = path("ca.pem");
@@ -94,6 +94,11 @@ fn describe(outcome: &GeneratedFiles) -> Result<String> {
     }
     if let Some(start) = &start {
         write!(text, "\nto start the members:\n{start}")?;
+    }
+    if is_renewal {
+        return Ok(
+            text + "\nCopy each new file over the one in use. Servers load it within seconds, without a restart.\n"
+        );
     }
     let server = match outcome.member_host.clone() {
         Some(host) if host.contains(':') => format!("[{host}]:{CLIENT_PORT}"),

@@ -382,6 +382,19 @@ fn init_writes_a_complete_ensemble_configuration() {
 }
 
 #[test]
+fn a_renewal_needs_something_to_renew() {
+    let dir = dir_with_certs();
+    for (words, absent) in [
+        ("--dir elsewhere --member localhost", "elsewhere"),
+        ("--member zk9", "tls/zk9.pem"),
+    ] {
+        let (code, text) = tls(dir.path(), &format!("init --renew {words}"));
+        assert!(code == 1 && text.contains("nothing to renew"), "{text}");
+        assert!(!dir.path().join(absent).exists());
+    }
+}
+
+#[test]
 fn a_second_call_issues_more_and_overwrites_nothing() {
     let dir = dir_with_certs();
     let at = |name: &str| dir.path().join("tls").join(name);
