@@ -143,6 +143,9 @@ impl Connection {
             read_only: Some(false),
         }
         .write(&mut Writer::for_network(&mut frame));
+        if let Some(secret) = target.security.administrator() {
+            secret.append_to_handshake(&mut Writer::for_network(&mut frame));
+        }
         let length = i32::try_from(frame.len() - 4).expect("a handshake is short");
         frame[..4].copy_from_slice(&length.to_be_bytes());
         connection.send(frame).await?;

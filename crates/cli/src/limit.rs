@@ -1,30 +1,25 @@
 //! `zooid limit`: throttles or blocks clients, and enforces quotas, at run time.
 
 use std::num::NonZeroU32;
-use std::path::PathBuf;
 use std::process::ExitCode;
 use std::time::Duration;
 
-use anyhow::{anyhow, ensure};
+use anyhow::ensure;
 use clap::{Args, Subcommand};
 use jiff::Timestamp;
 use serde::Serialize;
-use zooid_client::{Client, Options};
-use zooid_config::{Config, examine};
 use zooid_model::units::seconds;
 use zooid_node::limits::{Action, Rule, Subject};
-use zooid_ops::{administrator, limits};
-use zooid_options::{ConnectionArgs, SettingOrigin};
+use zooid_ops::limits;
 
-use crate::executor::block_on;
+use crate::admin_args::AdminArgs;
 use crate::output::{print, print_json};
-use crate::server_config::ServeArgs;
 use crate::text::{self, ColumnAlignment, table};
 
 /// Throttle or block a client on all members, or enforce hard quotas, without a restart.
 ///
 /// Only an administrator can change rules. On a member's host, that is the server's user or root, with --config or
-/// --data-dir; in the server's container, neither is needed. From other hosts, log in as the super user.
+/// --data-dir; in the server's container, neither is needed. From other hosts, use a context from zooid admin create.
 #[derive(Args)]
 #[command(
     after_help = "Example:\n  zooid limit set ip:10.0.0.7 --rate 100 --for 1h --config zoo.cfg"
@@ -54,7 +49,7 @@ enum LimitCommand {
         #[arg(long = "for", value_name = "DURATION", value_parser = seconds)]
         duration: Option<Duration>,
         #[command(flatten)]
-        target: TargetArgs,
+        target: AdminArgs,
     },
     /// List the active rules.
     #[command(after_help = "Example:\n  zooid limit list --server zk1:2181")]
@@ -63,7 +58,7 @@ enum LimitCommand {
         #[arg(long)]
         json: bool,
         #[command(flatten)]
-        target: TargetArgs,
+        target: AdminArgs,
     },
     /// Remove the rule for a subject.
     #[command(after_help = "Example:\n  zooid limit rm ip:10.0.0.7 -c zoo.cfg")]
@@ -71,56 +66,8 @@ enum LimitCommand {
         /// The subject, as zooid limit list shows it.
         subject: Subject,
         #[command(flatten)]
-        target: TargetArgs,
+        target: AdminArgs,
     },
-}
-
-#[derive(Args)]
-struct TargetArgs {
-    /// Configuration file of a member that runs on this host.
-    #[arg(short, long, value_name = "FILE", conflicts_with_all = ["server", "context"])]
-    config: Option<PathBuf>,
-    /// Data directory of a member that runs on this host.
-    #[arg(long, value_name = "DIR", conflicts_with_all = ["server", "context"])]
-    data_dir: Option<PathBuf>,
-    #[command(flatten)]
-    connection: ConnectionArgs,
-}
-
-impl TargetArgs {
-    /// Runs `work` as the local administrator, unless the user has selected servers or a login.
-    fn run<T>(self, work: impl AsyncFnOnce(&Client) -> anyhow::Result<T>) -> anyhow::Result<T> {
-        let connection = self.connection.resolve()?;
-        let has_login = !connection.auth.is_empty() || connection.security.login.is_some();
-        let is_local = self.config.is_some()
-            || self.data_dir.is_some()
-            || connection.servers_origin == SettingOrigin::Default && !has_login;
-        ensure!(
-            is_local || connection.chroot().is_none(),
-            "rules apply to the whole ensemble: connect without a chroot"
-        );
-        let local = is_local.then(|| self.local_config()).transpose()?;
-        block_on(async {
-            let client = match local {
-                Some(config) => administrator::connect(&config, connection.security.tls).await?,
-                None => connection.connect(Options::default()).await?,
-            };
-            let result = work(&client).await;
-            client.close().await;
-            result
-        })?
-    }
-
-    fn local_config(self) -> anyhow::Result<Config> {
-        let server = ServeArgs {
-            config: self.config,
-            data_dir: self.data_dir,
-            ..ServeArgs::default()
-        };
-        let examined = examine(server.found().0);
-        let problems = Vec::from_iter(examined.problems.iter().map(ToString::to_string));
-        examined.config.ok_or_else(|| anyhow!(problems.join("; ")))
-    }
 }
 
 #[derive(Serialize)]
@@ -164,12 +111,14 @@ pub(crate) fn run(args: LimitArgs) -> anyhow::Result<ExitCode> {
                 (None, true) => (Action::Block, format!("Blocked {subject}.")),
                 (None, false) => (Action::Enforce, "Hard quotas are enforced.".to_owned()),
             };
-            target.run(async |client| limits::set(client, &subject, action, duration).await)?;
+            target.run(async |admin| {
+                limits::set(admin.session().await?, &subject, action, duration).await
+            })?;
             let expiry = duration.map(|it| format!(" The rule ends in {} s.", it.as_secs_f64()));
             print(&format!("{done}{}\n", expiry.unwrap_or_default()))?;
         }
         LimitCommand::List { json, target } => {
-            let mut rules = target.run(limits::list)?;
+            let mut rules = target.run(async |admin| limits::list(admin.session().await?).await)?;
             rules.retain(|rule| rule.is_active(Timestamp::now().as_millisecond()));
             let rules = Vec::from_iter(rules.into_iter().map(ListedRule::from));
             match json {
@@ -178,7 +127,8 @@ pub(crate) fn run(args: LimitArgs) -> anyhow::Result<ExitCode> {
             }
         }
         LimitCommand::Rm { subject, target } => {
-            let existed = target.run(async |client| limits::remove(client, &subject).await)?;
+            let existed =
+                target.run(async |admin| limits::remove(admin.session().await?, &subject).await)?;
             ensure!(existed, "{subject} has no rule: see zooid limit list");
             print(&format!("Removed the rule for {subject}.\n"))?;
         }

@@ -4,6 +4,7 @@
 #![deny(clippy::print_stdout, clippy::print_stderr)]
 
 #[cfg(feature = "jemalloc")]
+mod admin_args;
 mod allocator;
 mod argv;
 mod backup;

@@ -189,6 +189,7 @@ impl Driver {
         let mut session = Session::new(session_config);
         if let Some(login) = &security.login {
             session.log_in(login.to_string());
+            session.administrator.clone_from(&login.administrator);
         }
         Driver {
             session,

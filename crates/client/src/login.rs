@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use tokio::task::{JoinHandle, spawn_blocking};
 use zooid_proto::Secret;
+use zooid_proto::admin::AdminSecret;
 use zooid_sasl::{Initiator, PasswordMechanism, SaslError, Service};
 
 use crate::session::SaslChallenge;
@@ -17,7 +18,10 @@ type InitiatorFactory = dyn Fn(&str) -> Result<Box<dyn Initiator>, SaslError> + 
 #[derive(Clone)]
 pub struct Login {
     description: Arc<str>,
-    begin: Arc<InitiatorFactory>,
+    /// `None` for an administrator without SASL.
+    begin: Option<Arc<InitiatorFactory>>,
+    /// It is here because the released `Security` cannot gain a field.
+    pub(crate) administrator: Option<AdminSecret>,
 }
 
 impl Login {
@@ -32,7 +36,16 @@ impl Login {
     ) -> Login {
         Login {
             description: who.into(),
-            begin: Arc::new(begin),
+            begin: Some(Arc::new(begin)),
+            administrator: None,
+        }
+    }
+
+    pub(crate) fn without_sasl() -> Login {
+        Login {
+            description: "administrator".into(),
+            begin: None,
+            administrator: None,
         }
     }
 
@@ -174,8 +187,11 @@ impl SaslExchange {
     /// Answers a challenge. This may block on files or other servers, so do not call it from an
     /// asynchronous task.
     pub fn answer(&mut self, challenge: SaslChallenge) -> SaslStepResult {
+        let Some(begin) = self.login.begin.clone() else {
+            return SaslStepResult::Complete;
+        };
         let proof = match challenge {
-            SaslChallenge::Begin => (self.login.begin)(&self.host).and_then(|initiator| {
+            SaslChallenge::Begin => begin(&self.host).and_then(|initiator| {
                 let begun = self.initiator.insert(initiator).step(&[])?;
                 Ok(SaslStepResult::Token(begun.unwrap_or_default()))
             }),

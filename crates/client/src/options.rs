@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+use zooid_proto::admin::AdminSecret;
+
 use crate::login::Login;
 use crate::stream::Tls;
 use crate::types::SessionCredentials;
@@ -41,6 +43,23 @@ pub struct Security {
     pub tls: Option<Tls>,
     /// The SASL login, which runs on each connection before watches and requests are sent.
     pub login: Option<Login>,
+}
+
+impl Security {
+    /// Adds an administrator's secret to the login. Every handshake then carries it. Apache
+    /// ZooKeeper ignores it, and opens an ordinary session.
+    #[must_use]
+    pub fn with_administrator(mut self, secret: AdminSecret) -> Security {
+        self.login
+            .get_or_insert_with(Login::without_sasl)
+            .administrator = Some(secret);
+        self
+    }
+
+    /// Returns the administrator's secret, if there is one.
+    pub fn administrator(&self) -> Option<&AdminSecret> {
+        self.login.as_ref()?.administrator.as_ref()
+    }
 }
 
 /// Common access control lists.

@@ -13,6 +13,7 @@ use std::collections::VecDeque;
 use std::fmt;
 
 use bytes::{Buf as _, Bytes, BytesMut};
+use zooid_proto::admin::{AdminSecret, REJECTED_TIMEOUT};
 use zooid_proto::client::{
     AuthPacket, ConnectRequest, ConnectResponse, ReplyHeader, RequestHeader, SaslRequest,
     WatcherEvent, xid,
@@ -161,6 +162,7 @@ pub struct Session<T> {
     output: VecDeque<Output<T>>,
     /// The description of the SASL login, if there is one.
     login_description: Option<String>,
+    pub(crate) administrator: Option<AdminSecret>,
     challenge: Option<SaslChallenge>,
     /// The reason that authentication failed.
     refused: Option<String>,
@@ -210,6 +212,7 @@ impl<T> Session<T> {
             watches: Watches::default(),
             output: VecDeque::new(),
             login_description: None,
+            administrator: None,
             challenge: None,
             refused: None,
             read_only: false,
@@ -333,7 +336,12 @@ impl<T> Session<T> {
             password: Some(self.password.as_slice().into()),
             read_only: Some(self.config.read_only),
         };
-        frame(&mut self.to_send, |to| hello.write(to));
+        frame(&mut self.to_send, |to| {
+            hello.write(to);
+            if let Some(secret) = &self.administrator {
+                secret.append_to_handshake(to);
+            }
+        });
         for at in 0..self.credentials.len() {
             self.send_credential(at);
         }
@@ -600,6 +608,12 @@ impl<T> Session<T> {
     fn on_hello(&mut self, body: &Bytes, now_ms: u64) -> Result<(), String> {
         let hello = ConnectResponse::read(&mut Reader::new(body))
             .map_err(|error| format!("a malformed handshake response: {error}"))?;
+        if hello.timeout_ms == REJECTED_TIMEOUT && self.administrator.is_some() {
+            self.refused =
+                Some("the administrator credential is unknown, revoked or expired".to_owned());
+            self.end(SessionState::AuthFailed, NoReplyReason::AuthFailed);
+            return Ok(());
+        }
         if hello.timeout_ms <= 0 {
             self.end(SessionState::Expired, NoReplyReason::Expired);
             return Ok(());

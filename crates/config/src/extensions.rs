@@ -1,5 +1,9 @@
 //! Reads and validates the settings for which the released [`Config`](crate::Config) has no field.
 
+use std::collections::BTreeMap;
+
+use zooid_proto::admin::is_valid_name;
+
 use crate::java::strict_bool;
 use crate::keys::Key;
 use crate::read::only;
@@ -11,6 +15,8 @@ use crate::values::{Values, java_trim};
 #[derive(Debug, Clone, PartialEq)]
 #[non_exhaustive]
 pub struct Extensions {
+    /// The names of the configured administrators, by the hash of their secret.
+    pub administrators: BTreeMap<String, String>,
     /// The server's availability zone, if one is configured.
     pub availability_zone: Option<String>,
     /// Whether a member detects failures quickly and keeps its clients across elections.
@@ -35,6 +41,7 @@ impl Extensions {
         check_failover(v);
         let snap_count = v.text(Key::SnapCount);
         Extensions {
+            administrators: administrators(v),
             availability_zone: availability_zone(v),
             fast_failover: v.bool(Key::FastFailover),
             failure_timeout_ms: u64::try_from(v.long(Key::FailureTimeout))
@@ -49,6 +56,28 @@ impl Extensions {
             test_password: v.text(Key::TestPassword),
         }
     }
+}
+
+fn administrators(v: &mut Values) -> BTreeMap<String, String> {
+    let parse = |text: &str| -> Option<BTreeMap<_, _>> {
+        let entries = text.split(',').map(java_trim).filter(|it| !it.is_empty());
+        let entries = entries.map(|entry| {
+            let (name, hash) = entry.split_once(':')?;
+            let is_hash = hash.len() == 64 && hash.bytes().all(|byte| byte.is_ascii_hexdigit());
+            (is_valid_name(name) && is_hash).then(|| (hash.to_ascii_lowercase(), name.to_owned()))
+        });
+        entries.collect()
+    };
+    let expected = "expected NAME:HASH,... where each HASH has 64 hexadecimal digits";
+    only(
+        v,
+        Key::Administrators,
+        |text| parse(text).is_some(),
+        expected,
+    );
+    (v.text(Key::Administrators).as_deref())
+        .and_then(parse)
+        .unwrap_or_default()
 }
 
 fn availability_zone(v: &mut Values) -> Option<String> {

@@ -277,6 +277,7 @@ keys! {
         Kinit, "kinit", Property, Path, "/usr/bin/kinit", "", NoEffect(KERBEROS), "Command that renews tickets.";
         ServerRealm, "zookeeper.server.realm", CommandLine, Text, "", "", Honoured, "Realm of the other members, unless quorum.auth.kerberos.servicePrincipal includes one. Defaults to this member's realm.";
         + KerberosShutdownTimeout, "kerberos.shutdownTimeoutMs", Property, Text, "", "ms", NoEffect(KERBEROS), "Shutdown timeout of the thread that renews tickets.";
+        + Administrators, "administrators", Property, Text, "", "NAME:HASH,...; HASH is the SHA-256 of the secret, in hexadecimal", Honoured, "Administrators in addition to those of zooid admin create. Only in Zooid.";
     }
     "SASL between members" {
         QuorumSaslEnable, "quorum.auth.enableSasl", File, Bool, "false", "", Honoured, "Enables SASL authentication between members. The JAAS file lists the accepted credentials.";

@@ -4,7 +4,7 @@
 pub(crate) mod requests;
 
 use crate::Settings;
-use crate::auth::{display_user, user_of};
+use crate::auth::{display_user, is_credential, user_of};
 #[doc(hidden)]
 pub use crate::compat::audit::*;
 use std::net::IpAddr;
@@ -32,6 +32,39 @@ pub trait Auditor: Send + Sync {
 
     /// Reports a reload, which can enable a scheme whose users the log must name.
     fn reload(&self, _settings: &Settings) {}
+}
+
+/// Writes the actions of administrators to the server's log while auditing is disabled. It omits
+/// their writes of application data, of which a restore makes millions.
+pub(crate) struct ServerLog;
+
+impl Auditor for ServerLog {
+    fn admits(&self) -> bool {
+        true
+    }
+
+    fn note(&self, line: &AuditEntry<'_>) {
+        let is_system = line
+            .path
+            .is_some_and(|path| path.starts_with("/zookeeper/"));
+        if matches!(line.operation, Operation::Reconfig | Operation::SetAcl)
+            || is_system && line.outcome == Outcome::Success
+        {
+            self.note_extension(line.operation.name(), line);
+        }
+    }
+
+    fn note_extension(&self, operation: &'static str, line: &AuditEntry<'_>) {
+        if let Some((ids, ip)) = line.client
+            && let Some(id) = ids.iter().find(|id| is_credential(id))
+        {
+            tracing::info!(user = id.name(), %ip, operation, subject = line.path, result = line.outcome.name(), "administrator action");
+        }
+    }
+
+    fn counts(&self) -> [u64; 2] {
+        [0; 2]
+    }
 }
 
 /// One audit log entry.

@@ -22,6 +22,9 @@ use zooid_tree::Tree;
 /// The scheme of the super user, who bypasses ACL checks.
 pub const SUPER: &str = "super";
 
+/// Precedes an administrator's name in its [`SUPER`] identity. No digest user name contains a colon.
+pub(crate) const ADMINISTRATOR_PREFIX: &str = "admin:";
+
 /// A scheme that has an authentication provider. As in Java, `world`, `auth` and `super` have none.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Scheme {
@@ -147,10 +150,16 @@ pub fn administrator_ids(settings: &Settings) -> Vec<Id<'static>> {
 pub fn meets_requirement(settings: &Settings, ids: &[Id<'_>]) -> bool {
     let enforced = &settings.enforced_schemes;
     // An administrator may have connected before a reload enforced the scheme. A configured super
-    // user, whose identity has no name, is not exempt.
-    let is_exempt = |id: &Id<'_>| id.scheme() == SUPER && !id.name().is_empty();
+    // user is not exempt.
+    let is_exempt = |id: &Id<'_>| is_credential(id) || id.scheme() == SUPER && id.name() == SUPER;
     let is_enforced = |id: &Id<'_>| enforced.iter().any(|scheme| scheme == id.scheme());
     enforced.is_empty() || ids.iter().any(|id| is_enforced(id) || is_exempt(id))
+}
+
+/// Whether an administrator's credential granted this identity.
+#[inline]
+pub fn is_credential(id: &Id<'_>) -> bool {
+    id.scheme() == SUPER && id.name().starts_with(ADMINISTRATOR_PREFIX)
 }
 
 /// Returns the part of an identity that may be logged: for a digest, only the user name.
@@ -165,6 +174,7 @@ pub fn user_of<'a>(id: &'a Id<'_>) -> &'a str {
 pub(crate) fn display_user<'a>(settings: &Settings, id: &'a Id<'_>) -> &'a str {
     match Scheme::by_name(settings, id.scheme()) {
         Some(_) => user_of(id),
+        None if is_credential(id) => id.name(),
         None => "",
     }
 }

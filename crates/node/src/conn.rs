@@ -1,6 +1,7 @@
 //! The sans-IO state machine of one client connection: framing, handshake, authentication and reply
 //! ordering. It consumes and produces bytes, answers reads itself, and submits writes to the core.
 
+mod administrator;
 mod auth;
 mod burst;
 mod confirmation;
@@ -29,6 +30,7 @@ pub(crate) use submission::{PendingHandshake, Request, RequestKind, SessionReque
 pub use verification::{AuthRequest, AuthResult};
 
 use crate::account::ExceededLimit;
+use crate::administrators::Credential;
 use crate::admission::{self, RequestSize};
 #[doc(hidden)]
 pub use crate::compat::conn::*;
@@ -229,6 +231,9 @@ pub struct Conn {
     event_bytes: usize,
     burst: Option<Box<burst::Burst>>,
     ids: Arc<[Id<'static>]>,
+    /// Set for an administrator.
+    credential: Option<Box<Credential>>,
+    is_local: bool,
     limits: limit::ConnLimits,
     exchange: SaslExchangeState,
     /// Credentials that the driver has yet to take for verification.
@@ -334,6 +339,8 @@ impl Conn {
             event_bytes: 0,
             burst: None,
             ids,
+            credential: None,
+            is_local: false,
             limits: limit::ConnLimits::default(),
             exchange: SaslExchangeState::NotStarted,
             auth_request: None,
@@ -454,6 +461,7 @@ impl Conn {
             Some(_) => self.continue_burst(&mut batch),
             None => ended,
         };
+        let ended = ended.or_else(|| self.check_credential(now));
         let next = loop {
             if let Some(next) = ended {
                 break next;
@@ -505,7 +513,7 @@ impl Conn {
         } = batch;
         self.linearized_bytes = self.linearized_bytes.saturating_sub(consumed);
         if frames > 0 {
-            bump(&self.link.counters.received, frames);
+            self.link.count_received(frames, now.mono_ms);
             shared.stats.received(self.link.id, frames, consumed as u64);
         }
         if self.reads > 0 {

@@ -30,6 +30,7 @@
 
 pub mod account;
 pub mod acl;
+pub mod administrators;
 mod admission;
 mod alarms;
 mod append;

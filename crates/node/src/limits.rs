@@ -14,7 +14,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use zooid_proto::path::QUOTA;
 use zooid_proto::records::Id;
-use zooid_proto::reserved::LIMITS;
+use zooid_proto::reserved::{ADMINISTRATORS, LIMITS};
 use zooid_proto::txn::Txn;
 use zooid_tree::visit::is_below;
 use zooid_tree::{NodeRef, QuotaStats, Tree};
@@ -150,16 +150,21 @@ fn stored_rule(tree: &Tree, path: &str) -> Option<Rule> {
 /// Whether only an administrator may change the node at `path`.
 #[inline]
 pub(crate) fn is_guarded(path: &str) -> bool {
+    holds_rules(path) || path.starts_with(ADMINISTRATORS) && is_below(path, ADMINISTRATORS)
+}
+
+#[inline]
+fn holds_rules(path: &str) -> bool {
     // The first comparison is inlined, and decides for every ordinary write.
     path.starts_with(LIMITS) && is_below(path, LIMITS)
 }
 
 fn changes_rules(txn: &Txn<'_>) -> bool {
     match txn {
-        Txn::Create(txn) | Txn::Create2(txn) => is_guarded(&txn.path),
-        Txn::Delete(txn) => is_guarded(&txn.path),
-        Txn::SetData(txn) => is_guarded(&txn.path),
-        Txn::SetAcl(txn) => is_guarded(&txn.path),
+        Txn::Create(txn) | Txn::Create2(txn) => holds_rules(&txn.path),
+        Txn::Delete(txn) => holds_rules(&txn.path),
+        Txn::SetData(txn) => holds_rules(&txn.path),
+        Txn::SetAcl(txn) => holds_rules(&txn.path),
         Txn::Multi(parts) => parts.iter().any(changes_rules),
         _ => false,
     }

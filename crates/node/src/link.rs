@@ -2,6 +2,7 @@
 
 pub(crate) mod events;
 pub(crate) mod lease;
+mod rate;
 pub(crate) mod session;
 
 pub use crate::account::GUARANTEED_UNSENT_BYTES;
@@ -17,6 +18,7 @@ pub use crate::compat::link::*;
 use crate::cost::CostMeter;
 use crate::stages::WriteTrace;
 use events::{EventCursor, QueuedEvents};
+use rate::RequestRate;
 use session::Session;
 
 /// A connection ID, never reused by one server.
@@ -63,6 +65,7 @@ pub struct ConnHandle {
     pub counters: ConnCounters,
     /// The cost of the connection, and its rate limits.
     pub meter: CostMeter,
+    rate: RequestRate,
     /// The stage timings of this connection's traced write.
     pub(crate) trace: WriteTrace,
 }
@@ -323,6 +326,7 @@ impl ConnHandle {
             wake,
             counters: ConnCounters::new(),
             meter: CostMeter::default(),
+            rate: RequestRate::default(),
             trace: WriteTrace::default(),
         }
     }
@@ -342,6 +346,19 @@ impl ConnHandle {
     pub fn disconnect(&self) {
         self.close(CloseMode::Now);
         self.wake();
+    }
+
+    #[inline]
+    pub(crate) fn count_received(&self, frames: u64, now_ms: i64) {
+        let received = &self.counters.received;
+        self.rate.observe(received.load(Ordering::Relaxed), now_ms);
+        bump(received, frames);
+    }
+
+    /// The rate of requests and pings in the 5 to 10 seconds before this monotonic time.
+    pub fn requests_per_second(&self, now_ms: i64) -> u64 {
+        self.rate
+            .per_second(self.counters.received.load(Ordering::Relaxed), now_ms)
     }
 
     /// Sets whether the client connected to the TLS-only port.

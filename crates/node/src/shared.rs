@@ -1,7 +1,8 @@
 //! The state shared by the core and all connections of one server.
 
 use crate::Settings;
-use crate::audit::Auditor;
+use crate::administrators::{self, Administrators, Credential};
+use crate::audit::{self, AuditEntry, Auditor, Operation, Outcome};
 use crate::auth::sasl::SaslAcceptorFactory;
 use crate::backlog::LogBacklog;
 use crate::capacity::Capacity;
@@ -23,8 +24,11 @@ use crate::throttle::ConnectionThrottle;
 use crate::time::ClockReading;
 use hashbrown::HashMap;
 use parking_lot::{Mutex, MutexGuard, RwLock};
+use std::net::IpAddr;
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock};
+use zooid_proto::admin::AdminSecret;
+use zooid_proto::records::Id;
 use zooid_store::StoreError;
 use zooid_tree::{Tree, Watches};
 
@@ -82,8 +86,8 @@ pub struct ServerState {
     pub rankings: Rankings,
     /// The rules of `zooid limit`.
     pub limits: LimitRules,
-    /// The secret with which a local process becomes an administrator. Unset if none is published.
-    pub admin_token: OnceLock<[u8; 16]>,
+    /// The administrators that are not stored in the tree.
+    pub administrators: Administrators,
     /// Starts SASL exchanges. Unset if SASL is not configured.
     pub exchanges: OnceLock<Arc<dyn SaslAcceptorFactory>>,
     /// The audit log. Unset if auditing is disabled.
@@ -135,7 +139,7 @@ impl ServerState {
             storage: StorageState::default(),
             rankings: Rankings::default(),
             limits,
-            admin_token: OnceLock::new(),
+            administrators: Administrators::default(),
             exchanges: OnceLock::new(),
             auditor: OnceLock::new(),
             availability_zone: OnceLock::new(),
@@ -199,6 +203,56 @@ impl ServerState {
     /// Whether [`ServerState::enable_linearizable_reads`] was called.
     pub fn has_linearizable_reads(&self) -> bool {
         self.linearizable_reads.load(Ordering::Relaxed)
+    }
+
+    /// Returns the administrator with this secret. The local one must connect from this host.
+    pub fn authenticate(
+        &self,
+        secret: &AdminSecret,
+        is_local: bool,
+        now: ClockReading,
+    ) -> Option<Credential> {
+        self.find_credential(&administrators::hash(secret), is_local, now)
+    }
+
+    /// Whether an authenticated credential is still valid.
+    pub fn accepts(&self, credential: &Credential, now: ClockReading) -> bool {
+        self.find_credential(&credential.hash, true, now).is_some()
+    }
+
+    fn find_credential(&self, hash: &str, is_local: bool, now: ClockReading) -> Option<Credential> {
+        let local = self.administrators.find_local(hash).filter(|_| is_local);
+        let found = local.or_else(|| self.administrators.find(&self.tree.read(), hash));
+        found.filter(|credential| credential.is_active(now.wall_ms))
+    }
+
+    /// Records an administrative action that is not a write, in the audit log or else in the server's log.
+    pub fn audit_action(
+        &self,
+        ids: &[Id<'static>],
+        ip: IpAddr,
+        name: &'static str,
+        detail: &str,
+        succeeded: bool,
+    ) {
+        let outcome = if succeeded {
+            Outcome::Success
+        } else {
+            Outcome::Failure
+        };
+        let entry = AuditEntry {
+            client: Some((&ids.into(), ip)),
+            path: Some(detail).filter(|detail| !detail.is_empty()),
+            // `name` replaces the operation.
+            ..AuditEntry::for_server(Operation::Reconfig, outcome)
+        };
+        self.auditor_or_log().note_extension(name, &entry);
+    }
+
+    pub(crate) fn auditor_or_log(&self) -> &dyn Auditor {
+        self.auditor
+            .get()
+            .map_or(&audit::ServerLog, |auditor| &**auditor)
     }
 
     /// Allocates a connection ID.

@@ -75,6 +75,9 @@ pub struct SecurityArgs {
     /// Authenticate with the Kerberos ticket from kinit.
     #[arg(long, conflicts_with = "sasl")]
     kerberos: bool,
+    /// Authenticate as the administrator whose secret is in FILE (see `zooid admin`).
+    #[arg(long, value_name = "FILE")]
+    admin_file: Option<PathBuf>,
     /// Properties file of a Java client, as for zkCli.sh.
     #[arg(long, value_name = "FILE")]
     client_configuration: Option<PathBuf>,
@@ -201,6 +204,7 @@ impl SecurityArgs {
             identity: user.or(self.kerberos.then_some(Identity::Kerberos)),
             mechanism: self.sasl_mechanism,
             password: self.password_file.clone().map(Password::File),
+            admin_file: self.admin_file.clone(),
             client_configuration: self.client_configuration.clone(),
             ..Profile::default()
         }

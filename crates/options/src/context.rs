@@ -7,6 +7,7 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context as _, anyhow, bail, ensure};
 use clap::Args;
 use serde::{Deserialize, Serialize};
+use zooid_proto::admin::AdminSecret;
 use zooid_store::AtomicFile;
 
 use crate::profile::{
@@ -76,6 +77,10 @@ pub struct Context {
     #[arg(long, value_name = "FILE")]
     #[serde(default, skip_serializing_if = "Option::is_none")]
     auth_file: Option<PathBuf>,
+    /// Authenticate as the administrator whose secret is in FILE (see `zooid admin`).
+    #[arg(long, value_name = "FILE")]
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    admin_file: Option<PathBuf>,
     /// Properties file of a Java client.
     #[arg(long, value_name = "FILE")]
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -83,6 +88,43 @@ pub struct Context {
 }
 
 impl Context {
+    /// Creates a context without TLS or credentials.
+    pub fn new(name: impl Into<String>, servers: impl Into<String>) -> Context {
+        Context {
+            name: name.into(),
+            server: servers.into(),
+            ..Context::default()
+        }
+    }
+
+    /// Sets the file that [`save_secret`] wrote.
+    #[must_use]
+    pub fn with_admin_file(mut self, file: impl Into<PathBuf>) -> Context {
+        self.admin_file = Some(file.into());
+        self
+    }
+
+    /// Sets the HTTP addresses.
+    #[must_use]
+    pub fn with_http_server(mut self, servers: impl Into<String>) -> Context {
+        self.http_server = Some(servers.into());
+        self
+    }
+
+    /// Enables TLS with the CAs in `file`.
+    #[must_use]
+    pub fn with_tls_ca(mut self, file: impl Into<PathBuf>) -> Context {
+        self.tls_ca = Some(file.into());
+        self
+    }
+
+    /// Sets the client certificate, and its key if that is in a separate file.
+    #[must_use]
+    pub fn with_certificate(mut self, cert: impl Into<PathBuf>, key: Option<PathBuf>) -> Context {
+        (self.cert, self.key) = (Some(cert.into()), key);
+        self
+    }
+
     /// Lists the security features that the context configures, such as `tls` and `sasl:bob`.
     pub fn security_summary(&self) -> Vec<String> {
         let features = [
@@ -91,6 +133,7 @@ impl Context {
                 "tls",
             ),
             (self.cert.is_some(), "cert"),
+            (self.admin_file.is_some(), "admin"),
             (self.kerberos, "kerberos"),
             (self.auth_file.is_some(), "auth-file"),
             (self.client_configuration.is_some(), "client-configuration"),
@@ -112,6 +155,7 @@ impl Context {
             &mut self.store_password_file,
             &mut self.password_file,
             &mut self.auth_file,
+            &mut self.admin_file,
             &mut self.client_configuration,
         ];
         for path in paths.into_iter().flatten() {
@@ -170,9 +214,20 @@ impl Context {
             mechanism: self.sasl_mechanism,
             password: path(&self.password_file).map(Password::File),
             auth: Vec::from_iter(path(&self.auth_file).map(Credentials::File)),
+            admin_file: path(&self.admin_file),
             client_configuration: path(&self.client_configuration),
         })
     }
+}
+
+/// Writes an administrator's secret to a file that only its owner can read.
+///
+/// # Errors
+/// The file cannot be written.
+pub fn save_secret(path: &Path, secret: &AdminSecret) -> anyhow::Result<()> {
+    let text = secret.reveal() + "\n";
+    AtomicFile::replace(path, text.as_bytes(), 0o600)
+        .with_context(|| format!("cannot write {}", path.display()))
 }
 
 /// The contents of the context file.

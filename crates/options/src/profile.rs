@@ -3,10 +3,11 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
-use anyhow::Context as _;
+use anyhow::{Context as _, anyhow};
 use clap::builder::{PossibleValuesParser, TypedValueParser};
 use serde::{Deserialize, Serialize};
 use zooid_proto::Secret;
+use zooid_proto::admin::AdminSecret;
 use zooid_sasl::PasswordMechanism;
 
 use crate::{password, text};
@@ -119,6 +120,7 @@ pub(crate) struct Profile {
     pub(crate) mechanism: Option<Mechanism>,
     pub(crate) password: Option<Password>,
     pub(crate) auth: Vec<Credentials>,
+    pub(crate) admin_file: Option<PathBuf>,
     pub(crate) client_configuration: Option<PathBuf>,
 }
 
@@ -130,6 +132,9 @@ impl Profile {
             matches!((&self.identity, &lower.identity), (Some(a), Some(b)) if a != b);
         // Both address lists describe one ensemble, so a source that names it hides both lists of `lower`.
         let http_servers = lower.http_servers.filter(|_| self.servers.is_none());
+        // A command that names a user must not keep the rights of an administrator.
+        let admin_file =
+            (lower.admin_file).filter(|_| self.identity.is_none() && self.auth.is_empty());
         Profile {
             servers: self.servers.or(lower.servers),
             http_servers: self.http_servers.or(http_servers),
@@ -146,12 +151,30 @@ impl Profile {
             } else {
                 self.auth
             },
+            admin_file: self.admin_file.or(admin_file),
             client_configuration: self.client_configuration.or(lower.client_configuration),
         }
     }
 
     pub(crate) fn uses_tls(&self) -> bool {
         self.tls || self.tls_ca.is_some() || self.certificate.is_some()
+    }
+
+    /// Reads the administrator's secret. Errors never quote the file.
+    pub(crate) fn admin_secret(&self) -> anyhow::Result<Option<AdminSecret>> {
+        let Some(path) = &self.admin_file else {
+            return Ok(None);
+        };
+        let text = text::read(path)?;
+        let secret = match Vec::from_iter(text.split_whitespace())[..] {
+            // The token file in a data directory.
+            ["format=1", secret, _, _] => secret,
+            _ => text.trim(),
+        };
+        secret
+            .parse()
+            .map(Some)
+            .map_err(|why| anyhow!("{}: {why}", path.display()))
     }
 
     pub(crate) fn auth_pairs(&self) -> anyhow::Result<Vec<(String, Vec<u8>)>> {

@@ -54,7 +54,11 @@ pub(crate) fn load(
     if flags.password.is_some() && !matches!(profile.identity, Some(Identity::User(_))) {
         bail!("--password-file requires --sasl USER");
     }
-    Ok(Security { tls, login })
+    let security = Security { tls, login };
+    Ok(match profile.admin_secret()? {
+        Some(secret) => security.with_administrator(secret),
+        None => security,
+    })
 }
 
 pub(crate) fn key_store(certificate: &Certificate) -> StoreFile {

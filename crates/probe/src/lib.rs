@@ -1,6 +1,7 @@
 //! Discovers the members of an ensemble and collects their reports over the network, for `zooid-health` to evaluate.
 
 mod admin;
+pub mod control;
 mod exposure;
 pub mod hosts;
 mod member;

@@ -31,6 +31,7 @@
 #[macro_use]
 pub mod jute;
 pub mod address;
+pub mod admin;
 pub mod client;
 mod compat;
 pub mod compression;

@@ -11,6 +11,8 @@ pub const LINKS: &str = "/zooid/links";
 /// Has one child per rule of `zooid limit`. It is not below [`ROOT`], which any client could occupy
 /// with an ephemeral node.
 pub const LIMITS: &str = "/zookeeper/limits";
+/// Has one child per stored or revoked administrator credential.
+pub const ADMINISTRATORS: &str = "/zookeeper/administrators";
 /// A virtual node: `true` or `false`, for whether the server enforces hard quotas.
 pub const ENFORCE_QUOTA: &str = "/zooid/enforce-quota";
 /// The subtrees that are never replicated or fenced.

@@ -9,6 +9,8 @@ use std::io::{self, Write};
 use std::net::{Ipv4Addr, SocketAddr};
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::Path;
+use zooid_config::Config;
+use zooid_proto::admin::AdminSecret;
 
 /// The name of the token's file in `dataDir`.
 pub const TOKEN_FILE: &str = "zooid.admin";
@@ -18,8 +20,8 @@ const FORMAT: &str = "format=1";
 /// The content of [`TOKEN_FILE`].
 #[non_exhaustive]
 pub struct AdminToken {
-    /// The password to send in the handshake of a new session.
-    pub secret: [u8; 16],
+    /// The local administrator's secret.
+    pub secret: AdminSecret,
     /// The server's client port.
     pub address: SocketAddr,
     /// Whether that port requires TLS.
@@ -43,11 +45,29 @@ impl AdminToken {
             return None;
         };
         Some(AdminToken {
-            secret: u128::from_str_radix(secret, 16).ok()?.to_be_bytes(),
+            secret: secret.parse().ok()?,
             address: address.parse().ok()?,
             uses_tls: transport == "tls",
         })
     }
+}
+
+/// Returns a new secret.
+///
+/// # Errors
+/// The system's random number generator fails.
+pub fn generate_secret() -> io::Result<AdminSecret> {
+    let mut random = [0; 16];
+    getrandom::fill(&mut random).map_err(|error| io::Error::other(error.to_string()))?;
+    Ok(AdminSecret::new(random))
+}
+
+/// Applies the setting `administrators`.
+pub(crate) fn configure(server: &Server, config: &Config) {
+    server
+        .shared
+        .administrators
+        .configure(config.extensions().administrators);
 }
 
 /// Writes the file for the current client port. A server also runs without it.
@@ -57,7 +77,7 @@ pub(crate) fn publish(server: &Server) {
     let file = server.dirs.data_dir().join(TOKEN_FILE);
     if let Err(error) = write(server, &file) {
         remove(server);
-        tracing::warn!(file = %file.display(), %error, "cannot write the administrator token; run zooid limit on another member");
+        tracing::warn!(file = %file.display(), %error, "cannot write the administrator token; administer the ensemble from another member");
     }
 }
 
@@ -73,16 +93,20 @@ fn write(server: &Server, file: &Path) -> io::Result<()> {
     if address.ip().is_unspecified() {
         address.set_ip(Ipv4Addr::LOCALHOST.into());
     }
-    let mut random = [0; 16];
-    getrandom::fill(&mut random).map_err(|error| io::Error::other(error.to_string()))?;
-    let secret = u128::from_be_bytes(*server.shared.admin_token.get_or_init(|| random));
+    let random = generate_secret()?;
+    let secret = server
+        .shared
+        .administrators
+        .local_secret
+        .get_or_init(|| random)
+        .reveal();
     let mut options = OpenOptions::new();
     let mut file = options
         .write(true)
         .create_new(true)
         .mode(0o600)
         .open(file)?;
-    file.write_all(format!("{FORMAT} {secret:032x} {address} {transport}\n").as_bytes())
+    file.write_all(format!("{FORMAT} {secret} {address} {transport}\n").as_bytes())
 }
 
 pub(crate) fn remove(server: &Server) {
@@ -97,7 +121,7 @@ mod tests {
     fn format_1_is_read() {
         let sample = "format=1 000102030405060708090a0b0c0d0e0f [::1]:2281 tls\n";
         let token = AdminToken::parse(sample).unwrap();
-        assert_eq!(token.secret, std::array::from_fn(|at| at as u8));
+        assert_eq!(token.secret.reveal(), sample[9..41]);
         assert_eq!((token.address.port(), token.uses_tls), (2281, true));
         assert!(AdminToken::parse(&sample.replace("=1", "=2")).is_none());
         assert!(AdminToken::parse(&sample[..52]).is_none());

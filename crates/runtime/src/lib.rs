@@ -11,7 +11,7 @@
 //! - [`disk`]: the log thread; [`snapshots`]: the snapshot thread; [`purge`]: file retention
 //! - [`space`], [`descriptors`], [`memory`]: disk space, open file and memory limits
 //! - [`backup`]: continuous backup
-//! - [`admin`]: four-letter words
+//! - [`admin`]: four-letter words; [`control`]: the requests of administrators
 //! - [`security`]: certificates of all ports
 //! - [`logins`]: SASL authentication
 //! - [`log_level`]: runtime changes to the log level
@@ -32,6 +32,7 @@ pub mod claim;
 pub mod clock;
 mod compat;
 pub mod config_files;
+pub mod control;
 pub mod core;
 pub mod descriptors;
 pub mod disk;

@@ -230,6 +230,7 @@ async fn run<A: Future>(
         leave_no_core_dumps();
     }
     admin::quit::listen(server.clone())?;
+    admin_token::configure(&server, &server.config);
     admin_token::publish(&server);
     let address = *server.client_address.read();
     tracing::info!(

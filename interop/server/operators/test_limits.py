@@ -3,6 +3,7 @@
 import json
 import shlex
 import socket
+import struct
 import subprocess
 import time
 from contextlib import ExitStack
@@ -24,7 +25,7 @@ GUIDE = Path(__file__).parents[3] / "docs" / "overload.md"
 DEFAULTS = dict.fromkeys(["4lw.commands.whitelist", "maxClientCnxns"])
 FAULTY = "127.0.0.7"
 LIMITS = "/zookeeper/limits"
-NO_AUTH, INVALID_ACL, QUOTA_EXCEEDED = -102, -114, -125
+INVALID_ACL, AUTH_FAILED, QUOTA_EXCEEDED = -114, -115, -125
 
 
 class DefaultEnsemble(Ensemble):
@@ -133,15 +134,20 @@ def test_probes_and_operators_pass_a_connection_leak(folder, limit):
 
 @zooid_only
 def test_the_token_works_only_on_its_host_and_until_a_restart(folder):
+    def granted_timeout(source):
+        hello = struct.pack(">iqiqi17x4si16s", 0, 0, 10_000, 0, 16, b"zad1", 16, secret)
+        with socket.create_connection((server.host, server.port), source_address=(source, 0)) as stream:
+            stream.sendall(struct.pack(">i", len(hello)) + hello)
+            return struct.unpack(">8xi", stream.recv(12, socket.MSG_WAITALL))[0]
+
     with Server(folder) as server:
-        file = Path(server.data, "zooid.admin")
-        session = (0, bytes.fromhex(file.read_text().split()[1]))
-        connect(server, "127.0.0.1", session=session).create(LIMITS)
-        same(refusal(connect(server, session=session).delete, LIMITS), NO_AUTH)
+        secret = bytes.fromhex(Path(server.data, "zooid.admin").read_text().split()[1])
+        require(granted_timeout("127.0.0.1") > 0, "the token is rejected")
+        same(granted_timeout(FAULTY), AUTH_FAILED)
         server.stop()
         says(zooid("limit", "list", "--config", server.config).stderr, "host of a running member")
         server.start().wait_ready()
-        same(refusal(connect(server, "127.0.0.1", session=session).delete, LIMITS), NO_AUTH)
+        same(granted_timeout("127.0.0.1"), AUTH_FAILED)
 
 
 @zooid_only

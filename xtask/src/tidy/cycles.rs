@@ -11,6 +11,7 @@ const CLI: &str = "crates/cli/src/";
 
 /// The top-level modules of the binary that commands share. Every other one is a command.
 const CLI_SHARED: &[&str] = &[
+    "admin_args",
     "ensemble",
     "executor",
     "help",

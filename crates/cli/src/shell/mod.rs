@@ -44,6 +44,7 @@ Options, before the command:
   -waitforconnection                         wait for a server, up to the session timeout
   --json                                     print one JSON object per line instead of text
   --auth SCHEME:ID, --auth-file FILE         authenticate as addauth does [env: ZOOID_AUTH]
+  --admin-file FILE                          authenticate with an administrator's secret
   --tls-ca FILE                              use TLS and trust the CAs in FILE
   --tls                                      use TLS and trust the system's CAs
   --cert FILE, --key FILE                    client certificate, and its key if that is separate

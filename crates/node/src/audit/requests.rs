@@ -6,6 +6,7 @@ use crate::audit::Operation;
 use crate::audit::Outcome;
 use crate::audit::format_acl;
 use crate::audit::type_name;
+use crate::auth::is_credential;
 use crate::conn::WriteRequest;
 use crate::keeper::multi::{self as keeper_multi, Form};
 use crate::multi;
@@ -20,10 +21,14 @@ use zooid_tree::TxnResult;
 
 /// Returns whether a write is audited, and the error to reject it with if it must not start.
 #[inline]
-pub(crate) fn admission(shared: &ServerState, op: OpCode) -> (bool, Option<ErrorCode>) {
+pub(crate) fn admission(shared: &ServerState, request: &WriteRequest) -> (bool, Option<ErrorCode>) {
     match shared.auditor.get() {
-        None => (false, None),
-        Some(auditor) => audited_admission(&**auditor, op),
+        // The first identity is the address, and most clients have no other.
+        None => (
+            request.ids.iter().skip(1).any(is_credential) && Operation::of(request.op).is_some(),
+            None,
+        ),
+        Some(auditor) => audited_admission(&**auditor, request.op),
     }
 }
 

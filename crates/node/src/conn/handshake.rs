@@ -9,6 +9,7 @@ use crate::sessions::{Session, is_password, password};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use zooid_proto::Reader;
+use zooid_proto::admin::AdminSecret;
 use zooid_proto::client::{ConnectRequest, ConnectResponse};
 
 /// Shortest frame that can hold a ConnectRequest, bytes.
@@ -20,7 +21,8 @@ impl Conn {
         frame: &[u8],
         batch: &mut ReceiveContext<'_>,
     ) -> FrameResult {
-        let request = match ConnectRequest::read(&mut Reader::new(frame)) {
+        let mut from = Reader::new(frame);
+        let request = match ConnectRequest::read(&mut from) {
             Ok(request) if frame.len() >= MIN_FRAME_BYTES => request,
             _ => {
                 return FrameResult::close(CloseReason::NotAHandshake {
@@ -31,7 +33,11 @@ impl Conn {
         if !batch.shared.is_serving() {
             return FrameResult::close(CloseReason::NotServing);
         }
-        self.accept_admin_token(&request);
+        if let Some(secret) = AdminSecret::from_handshake(from.rest())
+            && let Err(closing) = self.authenticate_administrator(&secret, &request, batch)
+        {
+            return FrameResult::close(closing);
+        }
         if !self.admits_handshake(request.session_id, batch.now) {
             return FrameResult::close(CloseReason::Now);
         }

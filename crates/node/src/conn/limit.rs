@@ -1,12 +1,10 @@
-//! Applies the rules of `zooid limit` to a connection, and admits a local administrator.
+//! Applies the rules of `zooid limit` to a connection.
 
 use super::Conn;
-use crate::auth::{administrator_ids, is_administrator};
+use crate::auth::is_administrator;
 use crate::limits::{Action, RuleState};
 use crate::time::ClockReading;
 use std::sync::Arc;
-use subtle::ConstantTimeEq;
-use zooid_proto::client::ConnectRequest;
 
 /// How soon a throttled request notices that its rule was removed or has expired.
 const RULE_CHECK_INTERVAL_MS: i64 = 1000;
@@ -14,7 +12,6 @@ const RULE_CHECK_INTERVAL_MS: i64 = 1000;
 /// The limits of one connection.
 #[derive(Default)]
 pub(super) struct ConnLimits {
-    is_local: bool,
     is_reserved: bool,
     /// The version of the rules and the number of identities from which `rules` was selected.
     /// Identities are only ever added.
@@ -33,30 +30,10 @@ impl ConnLimits {
 }
 
 impl Conn {
-    /// Marks a connection from the server's own host, which may present the administrator token.
-    pub fn set_local(&mut self, is_local: bool) {
-        self.limits.is_local = is_local;
-    }
-
     /// Marks a connection beyond a connection limit. It may send a four-letter word, or the
     /// handshake of an administrator.
     pub fn set_reserved(&mut self, is_reserved: bool) {
         self.limits.is_reserved = is_reserved;
-    }
-
-    /// Makes the client an administrator if it presents the token as the password of a new session.
-    /// Unlike an auth packet, this identifies it before any limit applies.
-    pub(super) fn accept_admin_token(&mut self, request: &ConnectRequest<'_>) {
-        let password = request.password.as_deref().unwrap_or_default();
-        if let Some(token) = self.shared.admin_token.get()
-            && self.limits.is_local
-            && request.session_id == 0
-            && bool::from(token[..].ct_eq(password))
-        {
-            self.link
-                .add_identities(administrator_ids(self.shared.settings()));
-            self.ids = self.link.identities();
-        }
     }
 
     /// Whether the handshake for `session`, which is 0 for a new one, may proceed.

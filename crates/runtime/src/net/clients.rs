@@ -5,6 +5,7 @@ use crate::admin;
 use crate::admin_token;
 #[doc(hidden)]
 pub use crate::compat::net_clients::*;
+use crate::control;
 use crate::inbox::CoreInput;
 use crate::logins;
 use crate::net::greet::AcceptedConnection;
@@ -39,6 +40,7 @@ use zooid_node::account::ExceededLimit;
 use zooid_node::auth::certified;
 use zooid_node::conn::{ConnFlow, FlowAction};
 use zooid_node::{CloseReason, Conn, ConnHandle, ConnWaker, DriverAction};
+use zooid_proto::admin::CONTROL_WORD;
 use zooid_proto::filter::FilterError;
 
 /// How long a closing connection waits for the client to accept more of the remaining output.
@@ -266,6 +268,16 @@ async fn serve(
     }
     match ended {
         Ok(DisconnectReason::Closed) => {}
+        Ok(DisconnectReason::Control) => {
+            // The connection is unregistered, so an election does not close it. The future is boxed to keep the
+            // tasks of ordinary connections small.
+            let timeout = Duration::from_millis(admission.handshake_timeout_ms(server));
+            if let Err(error) =
+                Box::pin(control::serve(server, &mut wire, peer, is_local, timeout)).await
+            {
+                tracing::debug!(%peer, %error, "control request abandoned");
+            }
+        }
         Ok(DisconnectReason::Slow(what)) => {
             tracing::warn!(
                 %peer,
@@ -309,6 +321,8 @@ struct ConnectionContext<'a> {
 enum DisconnectReason {
     /// The peer closed it, or a command was answered.
     Closed,
+    /// It carries a control request instead of a session.
+    Control,
     /// The client was too slow at the named activity while other clients waited for memory.
     Slow(&'static str),
     /// The node closed it. Holds the first bytes of the input, for the log.
@@ -418,6 +432,7 @@ async fn drive(
                     return Ok(DisconnectReason::Closing(closing, Vec::new()));
                 }
             },
+            FlowAction::Word(_) if input == CONTROL_WORD => return Ok(DisconnectReason::Control),
             FlowAction::Word(word) => {
                 let answer =
                     admin::fourletter::answer(server, flow.conn().link(), word, &input[4..]);

@@ -78,7 +78,7 @@ impl PendingReply {
     /// cannot record it.
     #[inline]
     pub(crate) fn begin_audit(&mut self, shared: &ServerState) -> Option<ErrorCode> {
-        let (is_audited, refusal) = audit::requests::admission(shared, self.op);
+        let (is_audited, refusal) = audit::requests::admission(shared, &self.request);
         self.is_audited = is_audited;
         refusal
     }
@@ -147,10 +147,9 @@ impl Pipeline {
             }
             ReplyTarget::Write { request, refusal } => {
                 self.log_if_slow(&request, Some(applied));
-                if request.is_audited
-                    && let Some(auditor) = self.shared.auditor.get()
-                {
-                    audit::requests::answered(&request.request, &**auditor, &entry.txn, applied);
+                if request.is_audited {
+                    let auditor = self.shared.auditor_or_log();
+                    audit::requests::answered(&request.request, auditor, &entry.txn, applied);
                 }
                 let error = match entry.txn {
                     Txn::Error { err } => Some(err),

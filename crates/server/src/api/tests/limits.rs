@@ -2,8 +2,9 @@
 
 use super::*;
 use std::os::unix::fs::PermissionsExt;
-use zooid_client::{ErrorCode, SessionCredentials};
+use zooid_client::ErrorCode;
 use zooid_node::limits::Rule;
+use zooid_proto::admin::AdminSecret;
 use zooid_proto::reserved::LIMITS;
 use zooid_runtime::admin_token::{AdminToken, TOKEN_FILE};
 
@@ -21,14 +22,13 @@ pub(super) async fn check(server: &TestServer, data_dir: &Path, tls: Option<&Con
         tls: tls.cloned().map(Into::into),
         login: None,
     };
-    let connect = async |password, digest: Option<&str>| {
-        let attach = Some(SessionCredentials { id: 0, password });
-        let options = Options {
-            attach,
-            ..Options::default()
+    let connect = async |secret: Option<&AdminSecret>, digest: Option<&str>| {
+        let security = match secret {
+            Some(secret) => security.clone().with_administrator(secret.clone()),
+            None => security.clone(),
         };
         let address = token.address.to_string();
-        let client = Client::connect_secure(&address, options, &security)
+        let client = Client::connect_secure(&address, Options::default(), &security)
             .await
             .unwrap();
         if let Some(digest) = digest {
@@ -36,9 +36,9 @@ pub(super) async fn check(server: &TestServer, data_dir: &Path, tls: Option<&Con
         }
         client
     };
-    let (acl, wrong) = (Rule::acl(), token.secret.map(|byte| !byte));
+    let acl = Rule::acl();
     for digest in [OWNER, "super:wrong"] {
-        let client = connect(wrong, Some(digest)).await;
+        let client = connect(None, Some(digest)).await;
         let created = client
             .create(LIMITS, &b""[..], &acl, CreateMode::Persistent)
             .await;
@@ -49,8 +49,8 @@ pub(super) async fn check(server: &TestServer, data_dir: &Path, tls: Option<&Con
         );
     }
     let everyone = format!("{LIMITS}/ip:0.0.0.0%2F0");
-    for (password, digest) in [(token.secret, None), (wrong, Some("super:secret"))] {
-        let first = connect(password, digest).await;
+    for (secret, digest) in [(Some(&token.secret), None), (None, Some("super:secret"))] {
+        let first = connect(secret, digest).await;
         create(&first, LIMITS, "", &acl).await;
         create(&first, &everyone, "format=1 block", &acl).await;
         if tls.is_none() {
@@ -58,7 +58,7 @@ pub(super) async fn check(server: &TestServer, data_dir: &Path, tls: Option<&Con
             let response = server.send(&Request::get("/v1/whoami", &headers)).await;
             assert_eq!(response.unwrap().status, 403);
         }
-        let second = connect(password, digest).await;
+        let second = connect(secret, digest).await;
         second.delete(&everyone, None).await.unwrap();
         second.delete(LIMITS, None).await.unwrap();
     }
