@@ -17,6 +17,10 @@ use zooid_zab::ZabState;
 /// afterwards.
 pub const LEAVE: &str = "leave";
 
+/// Like [`LEAVE`], but the file contains the server ID of the member to remove, which cannot ask for
+/// itself because it is not running. It has its own name because older servers ignore the contents.
+pub const LEAVE_ID: &str = "leave-id";
+
 /// How often the membership is polled.
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
@@ -34,10 +38,10 @@ enum MembershipChange {
 /// file appears. Runs until shutdown.
 pub async fn watch(server: Arc<Server>) {
     let config = &server.config;
-    let leave = config.data_dir.join(LEAVE);
-    if leave.exists() {
+    let [leave, leave_id] = [LEAVE, LEAVE_ID].map(|name| config.data_dir.join(name));
+    for file in [&leave, &leave_id].into_iter().filter(|file| file.exists()) {
         // The file is left over from an abandoned request to the previous process.
-        forget(&leave);
+        forget(file);
     }
     let listed = config.membership.as_ref().zip(config.my_id);
     let listed = listed.and_then(|(members, id)| members.members.get(&id).cloned());
@@ -49,7 +53,11 @@ pub async fn watch(server: Arc<Server>) {
     let mut said = None;
     loop {
         tokio::time::sleep(POLL_INTERVAL).await;
-        if has_left && !leave.exists() {
+        let leaving = match leave.exists() {
+            true => Some((own.id, &leave)),
+            false => read_id(&leave_id).map(|id| (id, &leave_id)),
+        };
+        if has_left && leaving.is_none() {
             continue;
         }
         let serves = server
@@ -58,16 +66,24 @@ pub async fn watch(server: Arc<Server>) {
         if !serves {
             continue;
         }
-        let (wants_to_leave, members) = (leave.exists(), in_force(&server));
-        let change = change(&members, &own, wants_to_leave, has_left);
-        if wants_to_leave && change.is_none() {
-            has_left = true;
-            forget(&leave);
+        let members = in_force(&server);
+        let mut member = &own;
+        if let Some((id, file)) = leaving {
+            let Some(listed) = members.members.get(&id) else {
+                has_left |= id == own.id;
+                forget(file);
+                continue;
+            };
+            member = listed;
         }
+        let change = change(&members, member, leaving.is_some(), has_left);
         let Some(change) = change else {
             continue;
         };
-        let (id, line) = (own.id.to_string(), format!("server.{}={own}", own.id));
+        let (id, line) = (
+            member.id.to_string(),
+            format!("server.{}={member}", member.id),
+        );
         let request = ReconfigRequest {
             joining: (change == MembershipChange::Join).then(|| line.as_str().into()),
             leaving: (change == MembershipChange::Leave).then(|| id.as_str().into()),
@@ -126,9 +142,13 @@ fn client_port(member: &Member) -> Option<u16> {
     member.client.as_ref().map(|client| client.port)
 }
 
+fn read_id(file: &Path) -> Option<i64> {
+    std::fs::read_to_string(file).ok()?.trim().parse().ok()
+}
+
 fn forget(file: &Path) {
     if let Err(error) = std::fs::remove_file(file) {
-        tracing::warn!(file = %file.display(), %error, "this server has left the membership, but cannot remove its leave request file");
+        tracing::warn!(file = %file.display(), %error, "cannot remove the leave request file");
     }
 }
 

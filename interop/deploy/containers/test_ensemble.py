@@ -104,6 +104,18 @@ def test_scaling_up_and_down(ensemble: StatefulSet) -> None:
     same(ensemble.listed(), three, "members")
 
 
+def test_stopped_member_is_removed_through_another(ensemble: StatefulSet) -> None:
+    ensemble.members.append(Pod(ensemble.folder, 6))
+    ensemble.members[-1].start()
+    eventually(lambda: ensemble.listed() == {sid: "participant" for sid in (1, 2, 3, 7)}, "four voters")
+    ensemble.members.pop().remove()
+    pod = ensemble.members[0]
+    for attempt in ("a member", "no longer a member"):
+        left = pod.inside(ZOOID, "leave", "--data-dir", pod.volume, "--id", "7")
+        same((left.returncode, left.stderr), (0, ""), attempt)
+        same(sorted(ensemble.listed()), [1, 2, 3], attempt)
+
+
 def test_dns_records_appear_late(ensemble: StatefulSet) -> None:
     """A new member finds one follower alone, and the others later."""
     follower = next(pod for pod in ensemble.members if pod.mode() == "follower")

@@ -13,7 +13,8 @@ mod membership_files;
 mod negotiation;
 mod peer_set;
 
-use std::io;
+use std::fs::File;
+use std::io::{self, Write as _};
 use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -24,7 +25,7 @@ use tokio::net::TcpListener;
 use zooid_config::{ConfigSources, Member, Role, examine, stored_membership_path};
 use zooid_proto::defaults::CLIENT_PORT;
 use zooid_proto::zxid;
-use zooid_runtime::joining::LEAVE;
+use zooid_runtime::joining::{LEAVE, LEAVE_ID};
 use zooid_store::layout::INITIALIZE;
 
 use crate::files::{create_dirs, has_data, with_owner, write_atomically};
@@ -211,11 +212,31 @@ pub fn leave(data_dir: &Path, timeout: Duration) -> anyhow::Result<()> {
     std::fs::write(&request, "")
         .map_err(|error| with_owner(error, &request))
         .with_context(|| format!("cannot write {}", request.display()))?;
+    await_removal(data_dir, &request, timeout)
+}
+
+/// Like [`leave`], on behalf of a member that is not running. Succeeds if `id` is not a member.
+pub fn leave_for(data_dir: &Path, id: i64, timeout: Duration) -> anyhow::Result<()> {
+    let request = data_dir.join(LEAVE_ID);
+    // Overwriting a pending request would report success for a member that was not removed.
+    match File::create_new(&request).and_then(|mut file| file.write_all(id.to_string().as_bytes()))
+    {
+        Ok(()) => await_removal(data_dir, &request, timeout),
+        Err(error) if error.kind() == io::ErrorKind::AlreadyExists => bail!(
+            "another removal is pending: wait for it, or delete {}",
+            request.display()
+        ),
+        Err(error) => Err(with_owner(error, &request))
+            .with_context(|| format!("cannot write {}", request.display())),
+    }
+}
+
+fn await_removal(data_dir: &Path, request: &Path, timeout: Duration) -> anyhow::Result<()> {
     let started = Instant::now();
     while request.exists() {
         if started.elapsed() > timeout {
             // Withdraw the request, so that the server does not act on it later.
-            let _ = std::fs::remove_file(&request);
+            let _ = std::fs::remove_file(request);
             bail!(
                 "the member was not removed within {} s: a server with reconfigEnabled=true must be running on {} \
                  and have a quorum. Members that have already left rejoin when they restart",
