@@ -20,7 +20,7 @@ from harness.process import Process
 from harness.server import KIND, ZOOID, Server
 
 Acl = list[tuple[int, str, str]]
-READ, ADMIN, ALL = 1, 16, 31
+READ, DELETE, ADMIN, ALL = 1, 8, 16, 31
 SESSION_TIMEOUT_MS = 600_000
 CREDENTIALS = "bob:secret"
 CREATOR: Acl = [(ALL, "auth", "")]

@@ -38,7 +38,7 @@ def test_a_save_survives_connection_loss_once(mount: Mount) -> None:
         proxy.on_multi = fault
         (mount / "a").write_bytes(b"%d" % version)
         same((mount.get("a"), proxy.on_multi), ((b"%d" % version, version), None))
-        for script in ("cp a b", "mv b c", "rm c"):
+        for script in ("cp a b", "mv b c", "rm c", "mkdir d", "rmdir d"):
             proxy.on_multi = fault
             mount.shell(script)
             same(proxy.on_multi, None, script)

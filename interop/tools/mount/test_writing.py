@@ -12,7 +12,7 @@ from harness import wire
 from harness.expect import eventually, require, same
 from harness.server import ZOOID
 
-from .fixtures import ADMIN, ALL, CREATOR, CREDENTIALS, MARKS, READ, Mount, fails, server_independent
+from .fixtures import ADMIN, ALL, CREATOR, CREDENTIALS, DELETE, MARKS, READ, Mount, fails, server_independent
 
 pytestmark = MARKS
 
@@ -266,6 +266,25 @@ def test_trees_are_copied_and_removed(mount: Mount) -> None:
     require("not empty" in mount.shell("rmdir external", succeeds=False), "rmdir deleted a node's data")
     mount.shell("rm -r cp rsync external")
     same(mount.children(), [])
+
+
+def test_empty_directories_outlast_the_mount(mount: Mount) -> None:
+    mount.start("--write")
+    mount.shell("""mkdir -p "$OUTSIDE/tree/refs/tags"; touch "$OUTSIDE/tree/empty"
+        cp -a "$OUTSIDE/tree" copied; rsync -a "$OUTSIDE/tree/" old; mv old moved""")
+    mount.unmount()
+    mount.start("--write")
+    mount.shell('for tree in copied moved; do diff -r "$OUTSIDE/tree" $tree; done; rmdir copied/refs/tags; touch moved/refs/tags/v1')
+    same(mount.children("moved/refs/tags"), ["v1"])
+
+
+def test_mkdir_needs_no_delete_permission(mount: Mount) -> None:
+    mount.create("d", acl=[(ALL & ~DELETE, "world", "anyone")])
+    mount.create("d/a")
+    mount.start("--write")
+    mount.shell("mkdir d/new; touch d/new/b")
+    same(mount.children("d/new"), ["b"])
+    require("no DELETE permission" in mount.log(), mount.log())
 
 
 def test_a_file_can_be_renamed_while_it_is_open(mount: Mount) -> None:

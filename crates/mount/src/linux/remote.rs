@@ -10,6 +10,7 @@ use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 use zooid_client::{Acl, Client, CreateMode, Error, ErrorCode, Op, OpResult, Stat, perms};
 use zooid_subtree::copy::move_subtree;
+use zooid_subtree::path::child;
 use zooid_subtree::{NodeReadResult, OperationError, ProgressTracker, ReadFields, acl, read_nodes};
 
 use super::inodes::{Precondition, Snapshot};
@@ -20,6 +21,8 @@ const RETRY_INTERVAL: Duration = Duration::from_millis(20);
 const MAX_WRITE_ATTEMPTS: usize = 4;
 /// Below this size, repeated connection loss is not attributed to `jute.maxbuffer`.
 const MIN_OVERSIZED_BYTES: usize = 1024;
+/// The child that `mkdir` creates and deletes.
+const DIRECTORY_MARKER: &str = "zooid-mkdir";
 
 /// A conditional change of one node.
 #[derive(Clone, Copy)]
@@ -209,6 +212,30 @@ impl Remote {
     ///
     /// After `EIO` the outcome is unknown. After any other error, nothing was changed.
     pub(crate) fn commit(&self, mutations: &[Mutation<'_>]) -> Result<Stat, Errno> {
+        self.commit_with(mutations, &[])
+    }
+
+    /// Creates a node that has had a child, which is how every mount recognises an empty directory.
+    pub(crate) fn create_directory(&self, path: &str, acl: &[Acl<'static>]) -> Result<Stat, Errno> {
+        let (absent, marker) = (
+            Precondition::Absent(acl.to_vec()),
+            child(path, DIRECTORY_MARKER),
+        );
+        let create = [Mutation::Save(path, b"", &absent)];
+        let mark = [
+            Mutation::Save(&marker, b"", &absent).op(),
+            Op::delete(&marker, None),
+        ];
+        match self.commit_with(&create, &mark) {
+            Err(Errno::EACCES) => self.commit(&create).inspect(|_| {
+                tracing::warn!(path, "no DELETE permission: other mounts show this directory as a file until it has a child");
+            }),
+            result => result,
+        }
+    }
+
+    /// Like [`Remote::commit`], with further operations in the same transaction.
+    fn commit_with(&self, mutations: &[Mutation<'_>], further: &[Op<'_>]) -> Result<Stat, Errno> {
         // The version check alone would accept a node that was deleted and created again.
         for mutation in mutations {
             if let Some(expected) = mutation.expected()
@@ -217,7 +244,8 @@ impl Remote {
                 return Err(Errno::ESTALE);
             }
         }
-        let ops: Vec<_> = mutations.iter().map(|mutation| mutation.op()).collect();
+        let ops = mutations.iter().map(|mutation| mutation.op());
+        let ops: Vec<_> = ops.chain(further.iter().cloned()).collect();
         for attempt in 0..MAX_WRITE_ATTEMPTS {
             let rejection = match self.write(async |client| client.multi(&ops).await)? {
                 Ok(results) => {

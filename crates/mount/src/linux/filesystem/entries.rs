@@ -110,11 +110,7 @@ impl FileSystem {
             return Err(Errno::EINVAL);
         }
         let acl = self.remote.acl_to_copy(&self.node(directory_of(&file)))?;
-        let stat = self.remote.commit(&[Mutation::Save(
-            &self.node(&file),
-            b"",
-            &Precondition::Absent(acl),
-        )])?;
+        let stat = self.remote.create_directory(&self.node(&file), &acl)?;
         self.directories.insert(file.clone(), stat.czxid);
         let number = self.inodes.insert(&file, Content::Directory);
         self.describe(number, Some(stat), None)

@@ -151,7 +151,7 @@ impl FileSystem {
         if is_data_file(file) {
             return (stat.data_length > 0).then_some(Entry::File(stat));
         }
-        let had_children = stat.pzxid != stat.czxid;
+        let had_children = stat.cversion != 0;
         let is_directory = stat.num_children > 0
             || had_children && stat.data_length == 0
             || self.directories.get(file) == Some(&stat.czxid);
