@@ -67,6 +67,7 @@ class Proxy:
         self.is_blocked = False
         self.on_multi: Callable[[Callable[[], None]], None] | None = None
         """Called instead of forwarding the next multi, with a function that executes it. The connection then closes."""
+        self.on_exists: Callable[[], None] = lambda: None
         self.clients: list[socket.socket] = []
         self.lock = threading.Lock()
         threading.Thread(target=self.accept, daemon=True).start()
@@ -116,6 +117,8 @@ class Proxy:
                     action, self.on_multi = self.on_multi, None
                     action(lambda request=head + frame: execute(request))
                     break
+                if number and struct.unpack_from(">i", frame, 4)[0] == wire.EXISTS:
+                    self.on_exists()
                 server.sendall(head + frame)
         disconnect(client)
         disconnect(server)
@@ -128,6 +131,21 @@ class Proxy:
                 disconnect(client)
         yield
         self.is_blocked = False
+
+    @contextlib.contextmanager
+    def withheld_request(self) -> Iterator[threading.Event]:
+        """Stops forwarding at the next `exists` request, and sets the event."""
+        received, released = threading.Event(), threading.Event()
+
+        def withhold() -> None:
+            received.set()
+            released.wait()
+
+        self.on_exists = withhold
+        try:
+            yield received
+        finally:
+            released.set()
 
     def expire_session(self) -> None:
         wire.Client(self.server_port, session=self.session, timeout_s=DEADLINE_S).close()

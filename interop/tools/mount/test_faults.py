@@ -73,6 +73,19 @@ def test_changes_during_an_outage_appear(mount: Mount) -> None:
 
 
 @server_independent
+def test_a_reader_can_be_killed_during_an_outage(mount: Mount) -> None:
+    mount.create("a", b"old")
+    proxy = mount.start_with_proxy("--io-timeout", "1h")
+    for command, number in [(["cat", mount / "a"], signal.SIGKILL), (["ls", mount.directory], signal.SIGTERM)]:
+        with proxy.withheld_request() as received:
+            reader = subprocess.Popen(command, stdout=subprocess.DEVNULL)
+            require(received.wait(DEADLINE_S), "the mount sent no request")
+            reader.send_signal(number)
+            same(reader.wait(DEADLINE_S), -number)
+        same((mount / "a").read_bytes(), b"old")
+
+
+@server_independent
 def test_a_long_outage_fails_operations(mount: Mount) -> None:
     def is_readable() -> bool:
         with contextlib.suppress(TimeoutError):

@@ -36,6 +36,18 @@ def test_a_large_directory_is_listed_completely(mount: Mount) -> None:
 
 
 @server_independent
+def test_a_rewound_directory_is_listed_again(mount: Mount) -> None:
+    mount.start()
+    directory = os.open(mount.directory, os.O_RDONLY)
+    listings = []
+    for name in "ab":
+        mount.create(name)
+        listings.append(os.listdir(directory))
+    os.close(directory)
+    same(listings, [["a"], ["a", "b"]])
+
+
+@server_independent
 def test_the_default_is_read_only(mount: Mount) -> None:
     mount.create("a", b"old")
     mount.start()

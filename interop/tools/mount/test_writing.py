@@ -55,6 +55,20 @@ def test_readers_never_see_a_partial_save(mount: Mount) -> None:
     same(mount.get("a"), (b"partial and more", 2))
 
 
+@server_independent
+def test_a_synchronous_write_is_saved(mount: Mount) -> None:
+    mount.start("--write")
+    for name, flag in [("sync", os.O_SYNC), ("dsync", os.O_DSYNC)]:
+        with fails(errno.ESTALE), open(os.open(mount / name, os.O_WRONLY | os.O_CREAT | flag), "wb", buffering=0) as file:
+            for version in range(2):
+                file.write(b"x")
+                same(mount.get(name), (b"x" * (version + 1), version))
+            mount.set(name, b"theirs")
+            with fails(errno.ESTALE):
+                file.write(b"x")
+        same(mount.get(name), (b"theirs", 2))
+
+
 def test_a_conflict_fails_close_and_fsync(mount: Mount) -> None:
     def recreate(name: str) -> None:
         mount.delete(name)

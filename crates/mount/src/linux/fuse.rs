@@ -87,6 +87,10 @@ fn reply_xattr(reply: ReplyXattr, capacity: u32, result: Result<String, Errno>) 
 }
 
 impl FuseHandler {
+    fn killable<T>(&self, request: &Request, operation: impl FnOnce(&mut FileSystem) -> T) -> T {
+        self.filesystem.lock().killable(request.pid(), operation)
+    }
+
     /// Makes the next `stat` see the effect of this request, without waiting for the watch.
     fn refresh(&self, inode: INodeNo) {
         if let Some(notifier) = self.notifier.get() {
@@ -107,16 +111,25 @@ impl fuser::Filesystem for FuseHandler {
             .map_err(|_| io::Error::other("the kernel lacks FUSE_ATOMIC_O_TRUNC"))
     }
 
-    fn lookup(&self, _: &Request, parent: INodeNo, name: &OsStr, reply: ReplyEntry) {
-        reply_entry(reply, self.filesystem.lock().lookup(parent, name));
+    fn lookup(&self, request: &Request, parent: INodeNo, name: &OsStr, reply: ReplyEntry) {
+        reply_entry(reply, self.killable(request, |fs| fs.lookup(parent, name)));
     }
 
     fn forget(&self, _: &Request, inode: INodeNo, count: u64) {
         self.filesystem.lock().forget(inode, count);
     }
 
-    fn getattr(&self, _: &Request, inode: INodeNo, handle: Option<FileHandle>, reply: ReplyAttr) {
-        reply_attr(reply, self.filesystem.lock().attributes(inode, handle));
+    fn getattr(
+        &self,
+        request: &Request,
+        inode: INodeNo,
+        handle: Option<FileHandle>,
+        reply: ReplyAttr,
+    ) {
+        reply_attr(
+            reply,
+            self.killable(request, |fs| fs.attributes(inode, handle)),
+        );
     }
 
     /// Changes the size. Nodes have no mode, owner or settable times, so those are ignored.
@@ -154,8 +167,8 @@ impl fuser::Filesystem for FuseHandler {
         );
     }
 
-    fn access(&self, _: &Request, inode: INodeNo, mask: AccessFlags, reply: ReplyEmpty) {
-        reply_empty(reply, self.filesystem.lock().access(inode, mask));
+    fn access(&self, request: &Request, inode: INodeNo, mask: AccessFlags, reply: ReplyEmpty) {
+        reply_empty(reply, self.killable(request, |fs| fs.access(inode, mask)));
     }
 
     fn mkdir(
@@ -234,8 +247,8 @@ impl fuser::Filesystem for FuseHandler {
             libc::O_RDONLY => Ok(Process::of(request.pid())),
             _ => Process::writer(request.pid()).map(Some),
         };
-        let opened =
-            process.and_then(|process| self.filesystem.lock().open(inode, flags.0, process));
+        let opened = process
+            .and_then(|process| self.killable(request, |fs| fs.open(inode, flags.0, process)));
         self.refresh(inode);
         match opened {
             Ok(handle) => reply.opened(handle, OPEN_FLAGS),
@@ -276,7 +289,12 @@ impl fuser::Filesystem for FuseHandler {
         let offset = (flags.0 & libc::O_APPEND == 0).then_some(offset);
         let mut filesystem = self.filesystem.lock();
         let checked = filesystem.check_writer(handle, request.pid());
-        match checked.and_then(|()| filesystem.write(handle, offset, data, owner)) {
+        let mut written = checked.and_then(|()| filesystem.write(handle, offset, data, owner));
+        // The kernel sends no `fsync` for direct I/O. O_SYNC includes this flag.
+        if flags.0 & libc::O_DSYNC != 0 {
+            written = written.and_then(|()| filesystem.save(handle));
+        }
+        match written {
             Ok(()) => reply.written(data.len() as u32),
             Err(error) => reply.error(error),
         }
@@ -313,8 +331,8 @@ impl fuser::Filesystem for FuseHandler {
         reply_empty(reply, self.filesystem.lock().release(handle));
     }
 
-    fn opendir(&self, _: &Request, inode: INodeNo, _: OpenFlags, reply: ReplyOpen) {
-        match self.filesystem.lock().open_directory(inode) {
+    fn opendir(&self, request: &Request, inode: INodeNo, _: OpenFlags, reply: ReplyOpen) {
+        match self.killable(request, |fs| fs.open_directory(inode)) {
             Ok(handle) => reply.opened(handle, FopenFlags::empty()),
             Err(error) => reply.error(error),
         }
@@ -322,17 +340,16 @@ impl fuser::Filesystem for FuseHandler {
 
     fn readdir(
         &self,
-        _: &Request,
+        request: &Request,
         inode: INodeNo,
         handle: FileHandle,
         offset: u64,
         mut reply: ReplyDirectory,
     ) {
-        let filesystem = self.filesystem.lock();
-        let listed =
-            filesystem.read_directory(inode, handle, offset as usize, |inode, next, kind, name| {
-                reply.add(inode, next, kind, name)
-            });
+        let add = |inode, next, kind, name: &str| reply.add(inode, next, kind, name);
+        let listed = self.killable(request, |fs| {
+            fs.read_directory(inode, handle, offset as usize, add)
+        });
         match listed {
             Ok(()) => reply.ok(),
             Err(error) => reply.error(error),
@@ -351,8 +368,19 @@ impl fuser::Filesystem for FuseHandler {
         reply.ok();
     }
 
-    fn getxattr(&self, _: &Request, inode: INodeNo, name: &OsStr, size: u32, reply: ReplyXattr) {
-        reply_xattr(reply, size, self.filesystem.lock().xattr(inode, name));
+    fn getxattr(
+        &self,
+        request: &Request,
+        inode: INodeNo,
+        name: &OsStr,
+        size: u32,
+        reply: ReplyXattr,
+    ) {
+        reply_xattr(
+            reply,
+            size,
+            self.killable(request, |fs| fs.xattr(inode, name)),
+        );
     }
 
     fn listxattr(&self, _: &Request, inode: INodeNo, size: u32, reply: ReplyXattr) {

@@ -58,6 +58,17 @@ impl Process {
     }
 }
 
+fn signal_mask(status: &str, name: &str) -> u64 {
+    let mask = field(status, name).and_then(|mask| u64::from_str_radix(mask, 16).ok());
+    mask.unwrap_or(0)
+}
+
+/// Returns `true` if the thread will exit as soon as its request is answered. The kernel turns every
+/// fatal signal that dumps no core into a pending SIGKILL.
+pub(crate) fn has_fatal_signal(thread: u32) -> bool {
+    *HAS_OWN_PROC && signal_mask(&status(thread), "SigPnd") & (1 << (libc::SIGKILL - 1)) != 0
+}
+
 /// Returns `true` if the thread is exiting because of a signal.
 pub(crate) fn was_killed(thread: u32) -> bool {
     let status = status(thread);
@@ -68,9 +79,8 @@ pub(crate) fn was_killed(thread: u32) -> bool {
     }
     // The kernel hides the exit status of a process that we may not trace. A fatal signal that dumps
     // no core is still visible, because it stays pending.
-    let mask = |name| field(&status, name).and_then(|mask| u64::from_str_radix(mask, 16).ok());
     let [pending, blocked, caught] =
-        ["ShdPnd", "SigBlk", "SigCgt"].map(|name| mask(name).unwrap_or(0));
+        ["ShdPnd", "SigBlk", "SigCgt"].map(|name| signal_mask(&status, name));
     pending & !blocked & !caught != 0
         || exit_status(thread).is_some_and(|status| libc::WIFSIGNALED(status))
 }

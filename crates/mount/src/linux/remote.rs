@@ -15,8 +15,10 @@ use zooid_subtree::{NodeReadResult, OperationError, ProgressTracker, ReadFields,
 
 use super::inodes::{Precondition, Snapshot};
 use super::names::directory_of;
+use super::process::has_fatal_signal;
 
 const RETRY_INTERVAL: Duration = Duration::from_millis(20);
+const KILL_POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// How often a write is sent if the connection is lost each time and the write has no effect.
 const MAX_WRITE_ATTEMPTS: usize = 4;
 /// Below this size, repeated connection loss is not attributed to `jute.maxbuffer`.
@@ -105,6 +107,8 @@ pub(crate) struct Remote {
     /// Set after a timeout. Requests are handled in order, so each would otherwise add its own
     /// timeout to the wait of all others.
     timed_out: Cell<bool>,
+    /// The thread whose death ends the current wait.
+    pub(super) killable_caller: Option<u32>,
 }
 
 impl Remote {
@@ -114,6 +118,7 @@ impl Remote {
             current,
             timeout,
             timed_out: Cell::new(false),
+            killable_caller: None,
         }
     }
 
@@ -149,14 +154,28 @@ impl Remote {
         if self.timed_out.get() && self.current.borrow().is_none() {
             return Err(Errno::ETIMEDOUT);
         }
-        let result = self
-            .runtime
-            .block_on(async { timeout(self.timeout, work).await });
+        let result = self.runtime.block_on(async {
+            tokio::select! {
+                biased;
+                result = timeout(self.timeout, work) => Ok(result),
+                () = self.caller_killed() => Err(Errno::EINTR),
+            }
+        })?;
         self.timed_out.set(result.is_err());
         result.unwrap_or_else(|_| {
             tracing::warn!(timeout = ?self.timeout, "no reply from any server");
             Err(Errno::ETIMEDOUT)
         })
+    }
+
+    /// Polls `/proc`, because this thread cannot read the kernel's interrupt request while it waits.
+    async fn caller_killed(&self) {
+        loop {
+            sleep(KILL_POLL_INTERVAL).await;
+            if self.killable_caller.is_some_and(has_fatal_signal) {
+                return;
+            }
+        }
     }
 
     pub(crate) fn stat(&self, path: &str) -> Result<Option<Stat>, Errno> {

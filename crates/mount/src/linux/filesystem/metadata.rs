@@ -213,6 +213,11 @@ impl FileSystem {
     }
 
     pub(crate) fn open_directory(&mut self, number: INodeNo) -> Result<FileHandle, Errno> {
+        self.access(number, AccessFlags::R_OK)?;
+        Ok(self.new_handle())
+    }
+
+    fn list(&self, number: INodeNo) -> Result<Vec<String>, Errno> {
         let directory = &self.inodes.get(number)?.file;
         let node = self.node(directory);
         let (children, stat) = self.remote.children(&node)?;
@@ -234,21 +239,23 @@ impl FileSystem {
         names.sort_unstable();
         names.dedup();
         names.splice(..0, [".".to_owned(), "..".to_owned()]);
-        let handle = self.new_handle();
-        self.listings.insert(handle, names);
-        Ok(handle)
+        Ok(names)
     }
 
     /// Passes the entries from `offset` on, each with the next offset, until `add` returns `true`.
     pub(crate) fn read_directory(
-        &self,
+        &mut self,
         number: INodeNo,
         handle: FileHandle,
         offset: usize,
         mut add: impl FnMut(INodeNo, u64, FileType, &str) -> bool,
     ) -> Result<(), Errno> {
+        // Offset 0 is the only sign of `rewinddir`, which must show the current entries.
+        if offset == 0 || !self.listings.contains_key(&handle) {
+            self.listings.insert(handle, self.list(number)?);
+        }
         let directory = &self.inodes.get(number)?.file;
-        let names = self.listings.get(&handle).ok_or(Errno::EBADF)?;
+        let names = &self.listings[&handle];
         let mut next = offset as u64;
         for names in names
             .get(offset..)

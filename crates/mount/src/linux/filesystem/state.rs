@@ -64,7 +64,7 @@ pub(crate) struct FileSystem {
     pub(super) remote: Remote,
     pub(super) inodes: InodeTable,
     pub(super) open_files: HashMap<FileHandle, OpenFile>,
-    /// The file names of each open directory.
+    /// The file names of each open directory that has been read.
     pub(super) listings: HashMap<FileHandle, Vec<String>>,
     /// The nodes, by `czxid`, that stay directories without children, because they were created or
     /// emptied through this mount.
@@ -94,6 +94,14 @@ impl FileSystem {
             last_denied: None,
             next_handle: 0,
         }
+    }
+
+    /// Runs an operation that changes no node, and stops waiting for the servers if `thread` is killed.
+    pub(crate) fn killable<T>(&mut self, thread: u32, operation: impl FnOnce(&mut Self) -> T) -> T {
+        self.remote.killable_caller = Some(thread);
+        let result = operation(self);
+        self.remote.killable_caller = None;
+        result
     }
 
     pub(super) fn new_handle(&mut self) -> FileHandle {
