@@ -334,10 +334,22 @@ impl PersistentNodeTask {
         };
         let owner = stat.ephemeral_owner;
         if owner != self.expected_owner() {
+            let session = format!("{owner:#x}");
             if self.replaces_existing || self.expired_sessions.contains(&owner) {
+                tracing::info!(
+                    path = self.path,
+                    session,
+                    "replacing the node of another session"
+                );
                 return self.replace(stat.version, wanted).await;
             }
-            self.written = None;
+            if self.written.take().is_some() {
+                tracing::warn!(
+                    path = self.path,
+                    session,
+                    "another session replaced the node; waiting for its deletion"
+                );
+            }
             self.publish(PersistentNodeStatus::Taken { session: owner });
         } else if self.written.as_ref() == Some(&wanted) {
             self.replaces_existing = false;

@@ -67,6 +67,24 @@ def test_service_replaces_an_instance_with_the_same_id(tool: Tool) -> None:
 
 
 @pooled
+def test_instances_on_one_host_differ_by_address(tool: Tool) -> None:
+    for address in ("127.0.0.1", "127.0.0.2", "::1"):
+        tool.start("register", "--address", address, "--port", "80", "/addresses/web")
+    eventually(lambda: len(tool.run("members", "/addresses/web").split()) == 3, "all are listed")
+    same(tool.children("/addresses/web"), "[127.0.0.1:80, 127.0.0.2:80, [::1]:80]")
+
+
+@pooled
+def test_a_replacement_is_logged(tool: Tool) -> None:
+    for name in ("old", "new"):
+        with (tool.folder / f"{name}.log").open("w") as log:
+            tool.start("register", "--port", "80", "/replaced/web", "--", "sh", "-c", f"echo > {name}; exec sleep 600", stderr=log)
+        tool.file(name)
+    require("replacing the node of another session" in tool.file("new.log"), tool.file("new.log"))
+    require("another session replaced the node" in tool.file("old.log"), tool.file("old.log"))
+
+
+@pooled
 def test_node_names_of_curator_and_kazoo(tool: Tool) -> None:
     for outer, inner, code in [("kazoo", "kazoo", 1), ("both", "curator", 1), ("both", "kazoo", 1), ("curator", "both", 1),
                                ("kazoo", "both", 1), ("curator", "kazoo", 1)]:

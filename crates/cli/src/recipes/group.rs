@@ -12,6 +12,7 @@ use serde::Serialize;
 use serde_json::Value;
 use tokio::time::timeout;
 use zooid_client::Client;
+use zooid_config::{LogFormat, MessagesConfig};
 use zooid_model::id::HexId;
 use zooid_recipes::{
     Discovery, Group, Instance, Member, Membership, NamingConvention, Registration,
@@ -22,6 +23,7 @@ use zooid_subtree::display::json_line;
 use super::child::{self, ChildCommand, Termination};
 use super::connect::{self, CommandLifetime, RecipeConnectionArgs, host_name};
 use super::signals::Signals;
+use crate::logging;
 use crate::output::{print, print_error};
 use crate::text::shown;
 
@@ -38,7 +40,7 @@ pub(crate) struct RegisterArgs {
     /// Path of the group or the service.
     path: String,
     /// Member or instance ID. An instance replaces one with the same ID at once. A member waits for the other to leave,
-    /// unless --names is kazoo or both [default: the host name, with the port for a service].
+    /// unless --names is kazoo or both [default: the host name, or ADDRESS:PORT for a service].
     #[arg(long, value_name = "NAME")]
     id: Option<String>,
     /// Data of the member, or payload of the instance (text or JSON). Ignored for a member if --names is kazoo or both.
@@ -117,13 +119,10 @@ impl RegisterArgs {
             .path
             .rsplit_once('/')
             .context("the path must start with a slash")?;
-        let port = self.port.or(self.tls_port).unwrap_or_default();
-        let id = self.id.clone().unwrap_or_else(|| format!("{host}:{port}"));
-        let mut service = Instance::new(name)
-            .id(&id)
-            .address(self.address.as_deref().unwrap_or(&host));
+        let mut service = Instance::new(name).address(self.address.as_deref().unwrap_or(&host));
         service.port = self.port;
         service.ssl_port = self.tls_port;
+        service.id = self.id.clone().unwrap_or_else(|| service.endpoint());
         if let Some(data) = &self.data {
             let json = serde_json::from_str(data).unwrap_or_else(|_| Value::from(data.as_str()));
             service = service.payload(&json);
@@ -139,6 +138,12 @@ impl RegisterArgs {
 }
 
 pub(super) fn register(args: &RegisterArgs) -> anyhow::Result<Termination> {
+    // A background task maintains the registration, and logs why it is absent.
+    let messages = MessagesConfig {
+        level: None,
+        format: LogFormat::Text,
+    };
+    logging::start(None, &messages, None);
     connect::run(
         &args.server,
         CommandLifetime::Daemon,
