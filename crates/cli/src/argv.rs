@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 use zooid_options::ConnectionArgs;
 
 use crate::help::DATA_COMMANDS;
+use crate::text::without_trailing_slash;
 use crate::{container, shell, tools};
 
 /// Returns the arguments in the form that the parser expects.
@@ -94,6 +95,10 @@ fn to_shell(words: Vec<OsString>) -> Vec<OsString> {
             Some((option, false)) => options.push(option.into()),
             None if text == "--help" || text == "-h" => return vec![program, name, word],
             None if text == "--" => command.extend(std::iter::once(word).chain(&mut words)),
+            // Only listings ignore a trailing slash: `rm -r /app/$UNSET` must fail.
+            None if (name == "ls" || name == "tree") && text.starts_with('/') => {
+                command.push(without_trailing_slash(text).into());
+            }
             None => command.push(word),
         }
     }

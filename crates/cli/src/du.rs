@@ -33,13 +33,13 @@ const WIDTH: usize = 80;
 #[derive(Args)]
 #[command(after_help = "Examples:
   zooid du                                    the server on this host
-  zooid du zk1:2181 --path /app --depth 2     two levels below /app
+  zooid du zk1:2181 /app --depth 2            two levels below /app
   zooid du --file /var/lib/zookeeper          a data directory, even while its server runs
   zooid du --file snapshot.1200000003 --json | jq -r '.widest[0].path'")]
 pub(crate) struct DuArgs {
-    /// Client addresses of the ensemble, as an alternative to --server.
-    #[arg(value_name = "HOST:PORT,...", conflicts_with = "file")]
-    servers: Option<String>,
+    /// Client addresses of the ensemble and the root of the subtree, as alternatives to --server and --path.
+    #[arg(value_name = "HOST:PORT,...|PATH")]
+    targets: Vec<String>,
     /// Read a snapshot, or a data directory including its transaction log.
     #[arg(short, long, value_name = "FILE", conflicts_with = "server")]
     file: Option<PathBuf>,
@@ -68,13 +68,27 @@ pub(crate) struct DuArgs {
     connection: ConnectionArgs,
 }
 
-pub(crate) fn run(args: DuArgs) -> anyhow::Result<ExitCode> {
+pub(crate) fn run(mut args: DuArgs) -> anyhow::Result<ExitCode> {
+    let mut servers = None;
+    for target in &args.targets {
+        match target.starts_with('/') {
+            true if args.path == "/" => args.path.clone_from(target),
+            false if servers.is_none() && args.file.is_none() => servers = Some(target.as_str()),
+            _ => {
+                output::print_error(&format!(
+                    "zooid: unexpected argument {target:?}: name one path, and either the servers or --file"
+                ));
+                return Ok(ExitCode::from(2));
+            }
+        }
+    }
+    args.path = text::without_trailing_slash(&args.path).to_owned();
     zooid_proto::path::validate(&args.path).with_context(|| format!("--path {:?}", args.path))?;
     let mut usage = Usage::new(&args.path, args.depth, args.top);
     let source = match &args.file {
         Some(file) => from_file(file, &args, &mut usage)?,
         None => {
-            let connection = args.connection.resolve_at(args.servers.as_deref())?;
+            let connection = args.connection.resolve_at(servers)?;
             executor::block_on(from_server(&connection, &args, &mut usage))??
         }
     };

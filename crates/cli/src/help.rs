@@ -129,9 +129,9 @@ const EXAMPLES: [(&str, &str); 38] = [
 
 /// The shell commands that are also top-level commands, with their arguments.
 pub(crate) const DATA_COMMANDS: [(&str, &str); 6] = [
-    ("ls", "[-s] [-R] PATH"),
-    ("get", "[-s] [-b] [-x] PATH"),
-    ("set", "[-v VERSION] PATH DATA|--file FILE"),
+    ("ls", "[-1] [-s] [-R] PATH"),
+    ("get", "[-s] [-b] [-x] [--raw] PATH"),
+    ("set", "[-v VERSION|--create] PATH DATA|--file FILE"),
     (
         "create",
         "[-p] [-s] [-c] [-t TTL] PATH [DATA|--file FILE] [ACL]",

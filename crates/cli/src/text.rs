@@ -4,6 +4,12 @@ use unicode_width::{UnicodeWidthChar, UnicodeWidthStr};
 pub(crate) use zooid_model::terminal::escape as shown;
 
 /// Columns that a text takes.
+/// Removes the slash at the end of a node path other than the root.
+pub(crate) fn without_trailing_slash(path: &str) -> &str {
+    let trimmed = path.strip_suffix('/');
+    trimmed.filter(|rest| !rest.is_empty()).unwrap_or(path)
+}
+
 #[cfg(test)]
 pub(crate) fn width(text: &str) -> usize {
     text.width()

@@ -67,8 +67,8 @@ impl RecipeConnectionArgs {
             connection.session_timeout = Some(value);
             if is_probable_mistake {
                 print_error(&format!(
-                    "zooid: warning: --timeout sets the session timeout, here to {value:?}: use --session-timeout for \
-                     that, or --wait to limit the time to wait"
+                    "zooid: warning: --timeout sets the session timeout, here to {value:?}, and never ends a wait: use \
+                     `--wait {value:?}` to give up after that time, or --session-timeout to silence this warning"
                 ));
             }
         }

@@ -78,7 +78,8 @@ impl Args {
                 break;
             }
             // A negative number is data; zkCli.sh rejects it.
-            if letters.is_empty() || letters.starts_with(|c: char| c.is_ascii_digit()) {
+            let is_number = letters.starts_with(|c: char| c.is_ascii_digit());
+            if letters.is_empty() || is_number && takes_value(&letters[..1]).is_none() {
                 args.plain.push(word.clone());
                 continue;
             }

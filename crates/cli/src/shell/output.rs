@@ -70,11 +70,22 @@ impl Output {
 
     /// Prints stored bytes, which may span several lines, and a newline.
     pub(super) fn data(&mut self, data: &[u8]) -> io::Result<()> {
-        match self.is_terminal {
-            true => self.text(&render::escape_if(true, &String::from_utf8_lossy(data)))?,
-            false => self.write_all(data)?,
-        }
+        self.bytes(data)?;
         self.text("\n")
+    }
+
+    /// Prints stored bytes, unchanged unless the output is a terminal.
+    pub(super) fn bytes(&mut self, data: &[u8]) -> io::Result<()> {
+        match self.is_terminal {
+            true => self.text(&render::escape_if(true, &String::from_utf8_lossy(data))),
+            false => self.write_all(data),
+        }
+    }
+
+    pub(super) fn lines(&mut self, names: &[String]) -> io::Result<()> {
+        names
+            .iter()
+            .try_for_each(|name| self.text(&format!("{}\n", self.escape(name))))
     }
 
     /// Formats names as the items of a list, without its brackets.

@@ -93,8 +93,8 @@ commands! {
         "Write a subtree as JSON or, depending on the file name, as .json.gz, .tar or .tar.gz";
     "find" "[-name pattern] [-larger size] [-smaller size] [-newer time] [-older time] [-owner session] [-ephemeral] [-depth levels] [-s] path" ["name: larger: smaller: newer: older: owner: ephemeral depth: s" "p"] SESSION search::find,
         "List matching nodes (-s with size and time); a time is 2h, 14:03, a date or a zxid";
-    "get" "[-s] [-w] [-b] [-x] path" ["s w b x" "p"] SESSION nodes::get,
-        "Show the data (-s with the stat, -w set a watch, -b as base64, -x as hex)";
+    "get" "[-s] [-w] [-b] [-x] path" ["s w b x raw" "p"] SESSION nodes::get,
+        "Show the data (-s with the stat, -w set a watch, -b as base64, -x as hex, --raw the exact bytes without a newline)";
     "getAcl" "[-s] path" ["s" "p"] SESSION nodes::get_acl,
         "Show the ACL";
     "getAllChildrenNumber" "path" ["" "p"] SESSION nodes::all_children_number,
@@ -111,8 +111,8 @@ commands! {
         "Create the nodes of an export; - is standard input (-f and -e as for cp, --delete remove nodes that are not in the file)";
     "listquota" "path" ["" "p"] SESSION quota::listquota,
         "Show a quota and its usage";
-    "ls" "[-s] [-w] [-R] path" ["s w R" "p"] SESSION nodes::ls,
-        "List children (-R recursively, -s with the stat, -w set a watch)";
+    "ls" "[-s] [-w] [-R] path" ["s w R 1" "p"] SESSION nodes::ls,
+        "List children (-1 one per line, -R recursively, -s with the stat, -w set a watch)";
     "mv" "[-r] from to" ["r" "pd"] SESSION transfer::mv,
         "Move a node (-r recursively)";
     "printwatches" "on|off" ["" ""] LOCAL session::printwatches,
@@ -129,8 +129,8 @@ commands! {
         "Remove this session's watches (-c child, -d data, -p persistent, -r recursive, -l also while disconnected)";
     "rm" "[-r] [-f] path..." ["r f" "*"] SESSION remove::rm,
         "Delete nodes (-r recursively, with confirmation on a terminal; -f no confirmation, ignore missing nodes)";
-    "set" "path data [-s] [-v version] [-b]" ["s v: b file:" "p"] SESSION nodes::set,
-        "Replace the data (-v expected version, -b data is base64, --file FILE read the data from a file or - for standard input)";
+    "set" "path data [-s] [-v version] [-b]" ["s v: b file: create" "p"] SESSION nodes::set,
+        "Replace the data (-v expected version, -b data is base64, --create create a missing node and its parents with an open ACL, --file FILE read the data from a file or - for standard input)";
     "setAcl" "[-s] [-v version] [-R] path acl" ["s v: R" "p"] SESSION nodes::set_acl,
         "Replace the ACL with scheme:id:perms,... (-R recursively)";
     "setquota" "-n|-b|-N|-B val path" ["n: b: N: B:" "p"] SESSION quota::setquota,

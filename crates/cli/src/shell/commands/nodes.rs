@@ -6,7 +6,7 @@ use std::io::{self, Read};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use rustix::fs::{FileType, fstat};
-use zooid_client::{CreateMode, Error, ErrorCode, WatchKind};
+use zooid_client::{Client, CreateMode, Error, ErrorCode, Stat, WatchKind};
 use zooid_model::units::millis;
 use zooid_proto::path::parent;
 use zooid_subtree::display::json_line;
@@ -42,6 +42,15 @@ pub(super) async fn ls(shell: &mut Shell, args: Args) -> ShellResult {
     };
     names.sort();
     let (out, stat) = (&mut shell.out, args.has("s").then_some(&stat));
+    if args.has("1") && !out.is_json {
+        out.lines(&names)?;
+        while let Some(pages) = &mut pages
+            && let Some(names) = pages.next().await?
+        {
+            out.lines(&names)?;
+        }
+        return Ok(out.stat_text(stat)?);
+    }
     let mut prefix = if out.is_json { "{\"children\":[" } else { "[" };
     while let Some(pages) = &mut pages
         && let Some(next) = pages.next().await?
@@ -84,6 +93,9 @@ async fn ls_recursive(shell: &mut Shell, root: &str, watch: bool) -> ShellResult
 
 pub(super) async fn get(shell: &mut Shell, args: Args) -> ShellResult {
     let (path, watch) = path_and_watch(&args, "get", "get [-s] [-w] path")?;
+    if args.has("raw") && (shell.out.is_json || ["s", "b", "x"].iter().any(|flag| args.has(flag))) {
+        return fail("--raw cannot be combined with -s, -b, -x or --json");
+    }
     let (data, stat) = if watch {
         let (data, stat, watch) = shell.client.get_watch(path).await?;
         shell.print_watch(path, WatchKind::Data, watch);
@@ -95,6 +107,9 @@ pub(super) async fn get(shell: &mut Shell, args: Args) -> ShellResult {
     if out.is_json {
         let as_base64 = args.has("b") || args.has("x");
         return Ok(out.json(&NodeReply::new(path, stat).data(data.as_deref(), as_base64))?);
+    }
+    if args.has("raw") {
+        return Ok(out.bytes(&data.unwrap_or_default())?);
     }
     let data = data.as_deref().unwrap_or(b"null");
     match (args.has("x"), args.has("b")) {
@@ -133,15 +148,38 @@ pub(super) async fn set(shell: &mut Shell, args: Args) -> ShellResult {
         _ => return Err(argument_count_error()),
     };
     let version = args.number("v")?;
+    if args.has("create") && (version.is_some() || args.plain.len() > 2) {
+        return fail("--create cannot be combined with a version");
+    }
     let mut data = data_argument(shell, &args)?.unwrap_or_default();
     if args.has("b") {
         data.retain(|byte| !byte.is_ascii_whitespace());
         let decoded = STANDARD.decode(data);
         data = decoded.or_else(|error| fail(format!("the data is not base64: {error}")))?;
     }
-    match shell.client.set(path, &data[..], version).await {
+    let result = match shell.client.set(path, &data[..], version).await {
+        Err(error) if error.is_no_node() && args.has("create") => {
+            create_or_set(&shell.client, path, &data).await
+        }
+        result => result,
+    };
+    match result {
         Ok(stat) => Ok(shell.out.stat(path, &stat, args.has("s"))?),
         Err(error) => Err(write_failure(error, data.len())),
+    }
+}
+
+/// Creates a node with its data, so that no reader sees it empty. Overwrites a node that another client
+/// has just created.
+async fn create_or_set(client: &Client, path: &str, data: &[u8]) -> Result<Stat, Error> {
+    let acl = zooid_client::acl::open();
+    match create_with_parents(client, path, Some(data), &acl[..], CreateMode::Persistent).await {
+        // The write has succeeded even if another client deletes the node at once.
+        Ok(_) => Ok(client.exists(path).await?.unwrap_or_default()),
+        Err(error) if error.code() == Some(ErrorCode::NodeExists) => {
+            client.set(path, data, None).await
+        }
+        Err(error) => Err(error),
     }
 }
 
