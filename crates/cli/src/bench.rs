@@ -9,7 +9,7 @@ use std::time::Duration;
 use zooid_bench::{BenchConfig, BenchResult, Operation, report};
 use zooid_model::units;
 use zooid_options::{Connection, SessionArgs, SettingOrigin};
-use zooid_probe::{USE_TLS, speaks_tls};
+use zooid_probe::diagnose_port;
 
 const DEFAULT_SERVER: &str = "127.0.0.1:2181";
 const DEFAULT_SESSION_TIMEOUT: Duration = Duration::from_secs(30);
@@ -218,8 +218,10 @@ pub(crate) fn run(args: BenchArgs) -> anyhow::Result<ExitCode> {
     };
     let outcome = runtime.block_on(async {
         let outcome = zooid_bench::run_with_auth(&plan, &connection.auth, report, held).await;
-        if outcome.is_err() && plan.security.tls.is_none() && speaks_tls(&plan.server).await {
-            bail!("no session with {}: {}", plan.server, USE_TLS);
+        if outcome.is_err()
+            && let Some(reason) = diagnose_port(&plan.server, plan.security.tls.as_ref()).await
+        {
+            bail!("no session with {}: {reason}", plan.server);
         }
         outcome
     })?;

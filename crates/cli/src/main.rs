@@ -3,6 +3,7 @@
 // The print macros panic when the output is closed or full.
 #![deny(clippy::print_stdout, clippy::print_stderr)]
 
+mod advice;
 #[cfg(feature = "jemalloc")]
 mod admin_args;
 mod allocator;

@@ -12,6 +12,8 @@ use rustix::io::retry_on_intr;
 use serde::Serialize;
 use zooid_ops::platform::{self, PIPE_BUF};
 
+use crate::advice;
+
 /// How long a log line waits for a slow reader before it is dropped.
 const WRITE_TIMEOUT: Duration = Duration::from_secs(1);
 
@@ -51,7 +53,7 @@ pub(crate) fn printed(report: &str, code: ExitCode) -> ExitCode {
 /// Returns a command's exit code, after reporting its error if it failed.
 pub(crate) fn exit_code(result: anyhow::Result<ExitCode>) -> ExitCode {
     result.unwrap_or_else(|error| {
-        print_error(&format!("zooid: {error:#}"));
+        print_error(&format!("zooid: {error:#}{}", advice::for_error(&error)));
         ExitCode::FAILURE
     })
 }

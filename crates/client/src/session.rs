@@ -406,6 +406,7 @@ impl<T> Session<T> {
             else {
                 return self.lose(match prefix {
                     [0x15, 0x03, ..] => "the server expects TLS on this port".into(),
+                    [b'H', b'T', b'T', b'P'] => "this is an HTTP port".into(),
                     _ => format!("invalid frame length: {length} bytes"),
                 });
             };

@@ -2,10 +2,9 @@
 
 use std::fmt;
 use std::time::Duration;
-use zooid_probe::{USE_TLS, speaks_tls};
 
 use anyhow::Context as _;
-use zooid_client::{Client, Error, Options, Security};
+use zooid_client::{Client, Options, Security};
 
 use crate::layers::{self, SettingOrigin};
 use crate::warn;
@@ -56,17 +55,7 @@ impl Connection {
     /// No server accepts the session or the credentials. The error can be downcast to [`zooid_client::Error`].
     pub async fn connect(&self, defaults: Options) -> anyhow::Result<Client> {
         let options = self.options(defaults);
-        let mut result = Client::connect_secure(&self.servers, options, &self.security).await;
-        if let Err(Error::Connect { attempts }) = &mut result
-            && self.security.tls.is_none()
-        {
-            for attempt in attempts.iter_mut().filter(|attempt| !attempt.refused) {
-                if speaks_tls(&attempt.address).await {
-                    attempt.reason = USE_TLS.to_owned();
-                }
-            }
-        }
-        let client = result?;
+        let client = zooid_probe::connect(&self.servers, options, &self.security).await?;
         if let Some(requested) = self.session_timeout
             && let Some(warning) = timeout_warning(requested, client.session_timeout())
         {

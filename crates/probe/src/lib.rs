@@ -1,6 +1,7 @@
 //! Discovers the members of an ensemble and collects their reports over the network, for `zooid-health` to evaluate.
 
 mod admin;
+mod connect;
 pub mod control;
 mod exposure;
 pub mod hosts;
@@ -8,6 +9,7 @@ mod member;
 mod prober;
 mod transport;
 
+pub use connect::{capacity_alarms, connect, diagnose_port};
 pub use member::ProbeDepth;
 pub use prober::Prober;
 pub use transport::{DEFAULT_TIMEOUT, USE_TLS, four_letter_word, speaks_tls};

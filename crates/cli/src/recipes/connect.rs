@@ -12,6 +12,7 @@ use zooid_recipes::{NamingConvention, RecipeOptions};
 
 use super::child::Termination;
 use super::signals::Signals;
+use crate::advice;
 use crate::executor::block_on;
 use crate::output::print_error;
 
@@ -110,7 +111,10 @@ async fn connect(
             }
             result => return result,
         };
-        let message = format!("zooid: {error:#}: trying again");
+        let message = format!(
+            "zooid: {error:#}: trying again{}",
+            advice::for_error(&error)
+        );
         if message != last_message {
             print_error(&message);
             last_message = message;

@@ -23,6 +23,7 @@ use std::process::ExitCode;
 use clap::Subcommand;
 use jiff::Timestamp;
 
+use crate::advice;
 use crate::output::print_error;
 use signals::Interrupted;
 
@@ -96,7 +97,7 @@ pub(crate) fn run(recipe: &RecipeCommand) -> ExitCode {
         Err(error) => match error.downcast_ref() {
             Some(Interrupted(signal)) => watchdog::end_by(*signal),
             None => {
-                print_error(&format!("zooid: {error:#}"));
+                print_error(&format!("zooid: {error:#}{}", advice::for_error(&error)));
                 ExitCode::from(EXIT_FAILED)
             }
         },

@@ -9,7 +9,11 @@ use zooid_proto::path::{PathError, parent};
 use zooid_proto::reserved::CLOSED;
 use zooid_subtree::Problem;
 
+use crate::advice;
 use crate::text::shown;
+
+/// The words of zkCli.sh for `QuotaExceeded`, which is also the code of a capacity alarm.
+pub(super) const QUOTA_EXCEEDED: &str = "Quota has exceeded";
 
 /// Escapes control characters other than newline and tab, if the text is for a terminal.
 pub(super) fn escape_if(is_terminal: bool, text: &str) -> String {
@@ -149,7 +153,7 @@ fn rejection(error: &Error, path: &str) -> String {
         Some(ErrorCode::BadArguments) => format!("Arguments are not valid : {path}"),
         Some(ErrorCode::BadVersion) => format!("version No is not valid : {path}"),
         Some(ErrorCode::NotReadOnly) => format!("Not a read-only call: {path}"),
-        Some(ErrorCode::QuotaExceeded) => format!("Quota has exceeded : {path}"),
+        Some(ErrorCode::QuotaExceeded) => format!("{QUOTA_EXCEEDED} : {path}"),
         Some(ErrorCode::ReconfigInProgress) => "Another reconfiguration is in progress -- \
              concurrent reconfigs not supported (yet)"
             .to_owned(),
@@ -177,33 +181,10 @@ fn path_error(path: &str, error: PathError) -> String {
 /// Describes a failed connection attempt, and what to check.
 fn attempt(attempt: &FailedAttempt) -> String {
     let (address, reason) = (&attempt.address, &attempt.reason);
-    if reason.contains("asks for a certificate") {
-        return format!("Cannot connect to {address}: {reason} (--cert FILE)");
+    match advice::for_attempt(attempt) {
+        Some(advice) => format!("Cannot connect to {address}: {reason}.\n{advice}"),
+        None => format!("Cannot connect to {address}: {reason}"),
     }
-    // A client reads the start of an HTTP reply as the length of a frame.
-    if reason.contains(&u32::from_be_bytes(*b"HTTP").to_string()) {
-        return format!(
-            "Cannot connect to {address}: this is an HTTP port. Use the server's clientPort (2181 by default)."
-        );
-    }
-    if reason.contains("TLS") || reason.contains("certificate") {
-        // These reasons include their own advice.
-        return format!("Cannot connect to {address}: {reason}");
-    }
-    let check = if attempt.refused {
-        "Nothing listens there. Check that the server is running (`zooid serve` starts one) and \
-         that the port is its clientPort; -server HOST:PORT names another server."
-    } else if reason.contains("lookup") || reason.contains("name or service") {
-        "The host name does not resolve. Check its spelling, or use an IP address."
-    } else if reason.contains("closed") || reason.contains("reset") {
-        "The server closed the connection. Check in its log that it is serving, that the port is its \
-         clientPort, and that this host is below maxClientCnxns and not blocked by `zooid limit`."
-    } else if reason.contains("no answer") || reason.contains("timed out") {
-        "Check the address and any firewalls."
-    } else {
-        "Check the address and the network."
-    };
-    format!("Cannot connect to {address}: {reason}.\n{check}")
 }
 
 #[cfg(test)]

@@ -1,5 +1,6 @@
 //! `setquota`, `listquota` and `delquota`, with the messages of zkCli.sh.
 
+use zooid_probe::capacity_alarms;
 use zooid_proto::reserved::ENFORCE_QUOTA;
 use zooid_subtree::quota::{self, Limits};
 
@@ -30,15 +31,7 @@ pub(super) async fn setquota(shell: &mut Shell, args: Args) -> ShellResult {
     require_no_chroot(shell)?;
     let (limits, usage) = quota::set(&shell.client, path, limits).await?;
     let [count, bytes, hard_count, hard_bytes] = limits;
-    // Other servers do not have this node.
-    if hard_count.or(hard_bytes).is_some()
-        && let Ok((Some(is_enforced), _)) = shell.client.get(ENFORCE_QUOTA).await
-        && is_enforced == b"false"
-    {
-        print_error(
-            "[Warning]: hard quotas are not enforced: run `zooid limit set quotas` on a member's host",
-        );
-    }
+    warn_if_unenforced(shell, limits).await;
     let Some(usage) = usage else {
         return Ok(());
     };
@@ -59,6 +52,9 @@ pub(super) async fn listquota(shell: &mut Shell, args: Args) -> ShellResult {
     let [path] = exactly(&args)?;
     require_no_chroot(shell)?;
     let found = quota::get(&shell.client, path).await?;
+    if let Some((limits, _)) = &found {
+        warn_if_unenforced(shell, quota::limits(limits)).await;
+    }
     if shell.out.is_json {
         let (limits, usage) = found.unzip();
         return Ok(shell.out.json(&Reply::Quota {
@@ -89,6 +85,31 @@ pub(super) async fn delquota(shell: &mut Shell, args: Args) -> ShellResult {
             .text(&format!("Quota does not exist for {path}\n"))?;
     }
     Ok(())
+}
+
+async fn warn_if_unenforced(shell: &Shell, [.., hard_count, hard_bytes]: Limits) {
+    // Other servers do not have this node.
+    if hard_count.or(hard_bytes).is_some()
+        && let Ok((Some(is_enforced), _)) = shell.client.get(ENFORCE_QUOTA).await
+        && is_enforced == b"false"
+    {
+        print_error(
+            "[Warning]: hard quotas are not enforced: run `zooid limit set quotas` on a member's host",
+        );
+    }
+}
+
+/// Returns a line for each capacity alarm, to append to the error of a write.
+pub(super) async fn describe_alarms(shell: &Shell) -> String {
+    let connection = &shell.connection;
+    let alarms = capacity_alarms(&connection.servers, connection.security.tls.as_ref()).await;
+    let describe = |resource| {
+        format!(
+            "\nThe {resource} alarm is raised, so the ensemble refuses writes that need room. Delete nodes or add \
+             capacity; `zooid status` has the details."
+        )
+    };
+    alarms.into_iter().map(describe).collect()
 }
 
 /// Servers read quotas only from the real `/zookeeper/quota`.

@@ -1,0 +1,48 @@
+//! Tells the user what to check after a client error, in the same words for every command.
+
+use zooid_client::{Error, ErrorCode, FailedAttempt};
+
+/// Returns what to check after a failed connection attempt, unless its reason says so already.
+pub(crate) fn for_attempt(attempt: &FailedAttempt) -> Option<&'static str> {
+    let says = |words: &[&str]| words.iter().any(|word| attempt.reason.contains(word));
+    Some(if says(&["asks for a certificate"]) {
+        "Pass a client certificate (--cert FILE)."
+    } else if says(&["TLS", "certificate"]) {
+        return None;
+    } else if says(&["HTTP port"]) {
+        "Use the server's clientPort (2181 by default)."
+    } else if says(&["no leader"]) {
+        "An ensemble needs a majority of its voters. `zooid status` shows which members are down."
+    } else if attempt.refused {
+        "Nothing listens there. Check that the server is running (`zooid serve` starts one) and \
+         that the port is its clientPort; --server HOST:PORT names another server."
+    } else if says(&["lookup", "name or service"]) {
+        "The host name does not resolve. Check its spelling, or use an IP address."
+    } else if says(&["closed", "reset"]) {
+        "The server closed the connection. Check in its log that it is serving, that the port is its \
+         clientPort, and that this host is below maxClientCnxns and not blocked by `zooid limit`."
+    } else if says(&["no answer", "timed out"]) {
+        "Check the address and any firewalls."
+    } else {
+        "Check the address and the network."
+    })
+}
+
+/// Returns the lines to print after an error, each with a leading newline.
+pub(crate) fn for_error(error: &anyhow::Error) -> String {
+    let cause = error.chain().find_map(|cause| match cause.downcast_ref() {
+        Some(zooid_recipes::Error::Client(error)) => Some(error),
+        _ => cause.downcast_ref(),
+    });
+    let mut lines = match cause {
+        Some(Error::Connect { attempts }) => attempts.iter().filter_map(for_attempt).collect(),
+        Some(error) if error.code() == Some(ErrorCode::QuotaExceeded) => vec![
+            "A capacity alarm, a hard quota or a watch limit refuses this. Check `zooid status` and \
+             `zooid cli listquota PATH`.",
+        ],
+        _ => Vec::new(),
+    };
+    lines.sort_unstable();
+    lines.dedup();
+    lines.into_iter().flat_map(|line| ["\n", line]).collect()
+}

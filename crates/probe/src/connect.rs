@@ -1,0 +1,68 @@
+//! Asks a server why it refuses a session or a write, which the client protocol does not say.
+
+use std::time::Duration;
+
+use zooid_client::{Client, Error, Options, Security, Tls};
+use zooid_health::{ProbeFailure, ServerReport, parse_srvr};
+
+use crate::transport::{USE_TLS, four_letter_word, speaks_tls};
+
+/// How long an explanation may delay an error message, for each server.
+const DIAGNOSIS_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// Opens a session.
+///
+/// # Errors
+/// As for [`Client::connect_secure`], with the reasons that [`diagnose_port`] finds.
+pub async fn connect(
+    servers: &str,
+    options: Options,
+    security: &Security,
+) -> Result<Client, Error> {
+    let mut result = Client::connect_secure(servers, options, security).await;
+    if let Err(Error::Connect { attempts }) = &mut result {
+        for attempt in attempts.iter_mut().filter(|attempt| !attempt.refused) {
+            // An attempt is called `host:port (IP)` if the addresses of one name failed differently.
+            let address = attempt.address.split(' ').next().unwrap_or_default();
+            if let Some(reason) = diagnose_port(address, security.tls.as_ref()).await {
+                attempt.reason = reason.to_owned();
+            }
+        }
+    }
+    result
+}
+
+/// Returns why a port that accepts connections grants no session, if the server reveals that.
+pub async fn diagnose_port(address: &str, tls: Option<&Tls>) -> Option<&'static str> {
+    let (needs_tls, text) = tokio::join!(
+        async { tls.is_none() && speaks_tls(address).await },
+        four_letter_word(address, "srvr", tls, DIAGNOSIS_TIMEOUT),
+    );
+    match text.map(|text| parse_srvr(&text)) {
+        Ok(Err(ProbeFailure::NotServing)) => {
+            Some("the server is not serving: it has no leader, is starting, or has leaderServes=no")
+        }
+        Ok(Ok(report)) => {
+            (report.mode == "read-only").then_some("the server is read-only: it has no leader")
+        }
+        _ => needs_tls.then_some(USE_TLS),
+    }
+}
+
+/// Returns the resources, `disk` or `memory`, whose capacity alarm is raised. Every member follows the
+/// alarms, so the first one that answers decides.
+pub async fn capacity_alarms(servers: &str, tls: Option<&Tls>) -> Vec<&'static str> {
+    let is_raised = |report: &ServerReport, resource| {
+        report.metric(&format!("capacity_alarm{{resource=\"{resource}\"}}")) > Some(0)
+    };
+    for address in zooid_client::servers(servers).unwrap_or_default() {
+        let text = four_letter_word(&address, "srvr zooid\n", tls, DIAGNOSIS_TIMEOUT).await;
+        if let Ok(Ok(report)) = text.map(|text| parse_srvr(&text)) {
+            let resources = ["disk", "memory"].into_iter();
+            return resources
+                .filter(|resource| is_raised(&report, *resource))
+                .collect();
+        }
+    }
+    Vec::new()
+}
