@@ -12,6 +12,8 @@ type CommandGroup = (&'static str, &'static [(&'static str, &'static str)]);
 const GROUPS: [CommandGroup; 8] = [
     ("Server", &[
         ("serve", "Run a server (the default command)"),
+        ("dev", "Run a temporary three-member ensemble on this machine"),
+        ("init", "Write the configuration of a new ensemble"),
         ("check-config", "Check a configuration file and show its settings"),
         ("tls", "Create certificates and diagnose TLS connections"),
         ("passwd", "Set a SASL user's password in a password file"),
@@ -74,7 +76,7 @@ const GROUPS: [CommandGroup; 8] = [
         ("snapshot-compare", "Compare two snapshots (zkSnapshotComparer.sh)"),
         ("snapshot-summary", "Show subtree sizes (zkSnapshotRecursiveSummaryToolkit.sh)"),
         ("purge", "Delete old snapshots and logs (zkCleanup.sh)"),
-        ("initialize", "Create the data directories (zkServer-initialize.sh)"),
+        ("initialize", "Create one server's data directories (zkServer-initialize.sh)"),
         ("mode", "Print the role of a server (zkServer.sh status)"),
     ]),
     ("Other", &[

@@ -14,6 +14,7 @@ mod changes;
 mod check_config;
 mod container;
 mod context;
+mod dev;
 mod dns;
 mod doctor;
 mod du;
@@ -21,6 +22,7 @@ mod ensemble;
 mod executor;
 mod help;
 mod history;
+mod init;
 mod limit;
 mod link;
 mod logging;
@@ -81,6 +83,11 @@ struct Cli {
 #[derive(Subcommand)]
 enum Command {
     Serve(ServeArgs),
+    Init(init::InitArgs),
+    Dev(dev::DevArgs),
+    /// Run one member of `zooid dev`.
+    #[command(hide = true)]
+    DevMember(ServeArgs),
     CheckConfig(CheckConfigArgs),
     Verify(VerifyArgs),
     Truncate(truncate::TruncateArgs),
@@ -166,6 +173,12 @@ fn main() -> ExitCode {
 fn run(selected: Command) -> anyhow::Result<ExitCode> {
     match selected {
         Command::Serve(args) => Ok(args.run()),
+        Command::Init(args) => init::run(&args),
+        Command::Dev(args) => dev::run(&args),
+        Command::DevMember(args) => {
+            zooid_ops::dev::exit_with_parent();
+            Ok(args.run())
+        }
         Command::CheckConfig(args) => Ok(args.run()),
         Command::Verify(args) => Ok(args.run()),
         Command::Truncate(args) => truncate::run(args),

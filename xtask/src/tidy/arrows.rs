@@ -93,8 +93,8 @@ const LAYERS: &[Layer] = &[
     layer(
         "ops",
         &[
-            "backup", "client", "config", "health", "history", "http", "model", "node", "probe",
-            "proto", "runtime", "store", "subtree", "tls", "tree",
+            "backup", "client", "config", "health", "history", "http", "model", "node", "pki",
+            "probe", "proto", "runtime", "store", "subtree", "tls", "tree",
         ],
     ),
     layer("pki", &["config", "proto", "runtime", "store", "tls"]),

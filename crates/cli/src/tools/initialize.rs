@@ -20,6 +20,8 @@ use crate::server_config::Properties;
 /// Creates version-2 in dataDir and dataLogDir, and the marker file `initialize`, which lets an empty server vote when
 /// zookeeper.db.autocreate=false. Exit codes: 0 on success; 1 if data already exists or the configuration cannot be
 /// read; 3 if a directory is unusable or locked by another process.
+///
+/// To write the configuration of a new ensemble, use `zooid init` instead.
 #[derive(Args)]
 pub(crate) struct InitializeArgs {
     /// Server configuration file.
