@@ -250,6 +250,8 @@ pub(crate) const PARTS: &[Part] = &[
         "zooid cli"),
     suite(Parallel, "partitions", &["go", "ip", "nft", "faketime", "unshare"],
         "partitions, packet loss, full disks and clock skew in network namespaces, with history checks"),
+    suite(Parallel, "day2", &["ip", "nft", "unshare"],
+        "zooid init and dev; routine operations on hosts in network namespaces, while a client writes"),
     suite(Parallel, "wheel", &[],
         "the Python package: types, tests, and its wheel in an empty project").after_build(),
     suite(Parallel, "packages", &["apt-get", "unshare", "ip", "java", "mvn"],

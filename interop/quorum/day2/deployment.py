@@ -1,0 +1,236 @@
+"""An ensemble from `zooid init` on hosts in network namespaces, and its operator's workstation."""
+
+from __future__ import annotations
+
+import contextlib
+import os
+import re
+import shutil
+import socket
+import ssl
+import subprocess
+from collections.abc import Iterable, Iterator, Sequence
+from pathlib import Path
+from typing import Any
+
+from harness import network, wire
+from harness.expect import DEADLINE_S, eventually, require, same
+from harness.process import Process
+from harness.server import ZOOID, Settings
+
+from .writer import Writer
+
+ROOT = "/dev/shm/host"
+"""Where each host sees its own files."""
+CONF, DATA = f"{ROOT}/conf", f"{ROOT}/data"
+CONFIG = f"{CONF}/zoo.cfg"
+SESSION_TIMEOUT_S = 30
+
+Result = subprocess.CompletedProcess[str]
+
+
+class Host(Process):
+    """A machine with its own address and files, and the server on it."""
+
+    def __init__(self, deployment: Deployment, sid: int) -> None:
+        self.deployment, self.sid, self.name, self.ip = deployment, sid, f"zk{sid}", network.address(sid)
+        super().__init__(str(deployment.folder / self.name))
+        self.address = f"{self.name}:{deployment.port}"
+        self.conf, self.data = Path(self.folder, "conf"), Path(self.folder, "data")
+        self.conf.mkdir(parents=True)
+        self.data.mkdir()
+        self.starts = 0
+        self.network = network.Host(self.name)
+        self.network.set_address(self.ip)
+        # `ip netns exec` gives each command a mount namespace of its own.
+        self.prefix = [*self.network.prefix, "sh", "-c", f'mount --bind "$0" {ROOT} && cd {ROOT} && exec "$@"', self.folder]
+        self.env = deployment.env | {"HOME": ROOT}
+
+    def start(self, command: str | Sequence[str] | None = None) -> None:
+        """Starts the server. A `command`, which may be a line for the shell, counts as an operator's."""
+        if command:
+            self.deployment.commands.append(str(command))
+        if isinstance(command, str):
+            # bash replaces itself with the last command, so signals reach the server.
+            command = ["bash", "-c", command]
+        self.deployment.restarts += self.starts > 0
+        self.starts += 1
+        self.launch([*self.prefix, *(command or [ZOOID, "serve", "--config", CONFIG])], env=self.env)
+
+    def zooid(self, *args: object, check: bool = True, input: str | None = None) -> Result:
+        """Runs a command on this host, which has no context."""
+        return self.deployment.zooid(*args, check=check, input=input, on=self)
+
+    def wipe(self) -> None:
+        """Replaces the data disk with an empty one."""
+        shutil.rmtree(self.data)
+        self.data.mkdir()
+
+    def install(self, name: str, text: str) -> None:
+        """Atomically replaces a file in the configuration directory."""
+        staged = self.conf / f"{name}.new"
+        staged.write_text(text)
+        staged.replace(self.conf / name)
+
+    def configure(self, settings: Settings) -> None:
+        """Edits zoo.cfg. The value `None` removes a key."""
+        lines = [line for line in (self.conf / "zoo.cfg").read_text().splitlines() if line.partition("=")[0] not in settings]
+        lines += [f"{key}={value}" for key, value in settings.items() if value is not None]
+        self.install("zoo.cfg", "\n".join(lines) + "\n")
+
+    def set_address(self, ip: str) -> None:
+        """Moves the host and its name to another address."""
+        self.ip = ip
+        self.network.set_address(ip)
+        self.deployment.publish_names()
+
+    def mode(self) -> str | None:
+        """The role that `srvr` reports, or `None` if the server does not serve."""
+        tls = self.deployment.tls()
+        try:
+            plain = socket.create_connection((self.ip, self.deployment.port), timeout=10)
+            with tls.wrap_socket(plain) if tls else plain as stream:
+                stream.sendall(b"srvr")
+                found = re.search(r"^Mode: (\S+)", stream.makefile().read(), re.MULTILINE)
+        except OSError:
+            return None
+        return found[1] if found else None
+
+    def wait_ready(self) -> None:
+        eventually(lambda: self.alive() and self.mode(), lambda: f"{self.name} serves: {self.log_tail()}")
+
+    def client(self, **options: Any) -> wire.Session:
+        """A raw session on this member."""
+        session: type[wire.Session] = type("Session", (wire.Session,), {"tls": self.deployment.tls()})
+        return session(self.deployment.port, host=self.ip, **options)
+
+
+class Deployment:
+    """The hosts `zk1`, `zk2` and so on. The test process is the workstation, and runs the clients."""
+
+    writer: Writer
+
+    def __init__(self, folder: Path, hosts: int, secure: bool) -> None:
+        self.folder, self.secure, self.port = folder, secure, 2281 if secure else 2181
+        self.dir = folder / "ensemble"
+        """The output of `zooid init`."""
+        self.commands: list[str] = []
+        self.restarts = 0
+        self._login: dict[str, object] = {}
+        self._cleanup = contextlib.ExitStack()
+        (folder / "bin").mkdir()
+        (folder / "bin/zooid").symlink_to(ZOOID)
+        self.env = {"HOME": str(folder), "PATH": f"{folder}/bin:{os.environ['PATH']}"}
+        self.hosts = {sid: Host(self, sid) for sid in range(1, hosts + 1)}
+        self.publish_names()
+
+    def start(self, count: int, login: tuple[str, str] | None) -> None:
+        """Deploys an ensemble on the first `count` hosts, and starts the writer."""
+        members = list(self.hosts.values())[:count]
+        security = ["--tls", "--quorum-sasl"] if self.secure else []
+        self.zooid("init", *(host.name for host in members), "--config-dir", CONF, "--data-dir", DATA, *security)
+        self.zooid("context", "use", "ensemble")
+        if self.secure:
+            self.zooid("tls", "init", "--dir", self.dir / "tls", "--client", "app")
+        for host in members:
+            shutil.copytree(self.dir / host.name, host.folder, dirs_exist_ok=True)
+            if login:
+                host.zooid("passwd", f"{CONF}/users", login[0], input=login[1])
+                self._login = {"sasl_options": {"mechanism": "DIGEST-MD5", "username": login[0], "password": login[1]}}
+        for host in members:
+            host.start()
+        self.wait_ready()
+        self.writer = Writer(self.kazoo(None, **self._login))
+
+    def provision(self, spare: Host) -> None:
+        """Gives a spare host its certificate and the members' other files, except for the configuration."""
+        shutil.copytree(self.hosts[1].conf, spare.conf, dirs_exist_ok=True, ignore=shutil.ignore_patterns("zoo.cfg*"))
+        if self.secure:
+            self.zooid("tls", "init", "--dir", self.dir / "tls", "--member", spare.name)
+            self.commands.pop()
+            shutil.copy(self.dir / f"tls/{spare.name}.pem", spare.conf / "member.pem")
+
+    def publish_names(self) -> None:
+        network.set_hosts({"localhost": ["127.0.0.1"]} | {host.name: [host.ip] for host in self.hosts.values()})
+
+    def spawn(self, *args: object, on: Host | None = None) -> subprocess.Popen[str]:
+        """Starts an operator's command, by default on the workstation."""
+        words = [str(arg) for arg in args]
+        self.commands.append(" ".join(words))
+        prefix, env, pipe = on.prefix if on else [], (on or self).env, subprocess.PIPE
+        child = subprocess.Popen([*prefix, ZOOID, *words], cwd=self.folder, env=env, text=True, stdin=pipe, stdout=pipe, stderr=pipe)
+        self._cleanup.enter_context(child)
+        self._cleanup.callback(child.kill)
+        return child
+
+    def zooid(self, *args: object, check: bool = True, input: str | None = None, on: Host | None = None) -> Result:
+        """Runs an operator's command to its end."""
+        child = self.spawn(*args, on=on)
+        stdout, stderr = child.communicate(input, DEADLINE_S)
+        require(not check or child.returncode == 0, f"zooid {args} exited with {child.returncode}: {stdout}{stderr}")
+        return subprocess.CompletedProcess(child.args, child.returncode, stdout, stderr)
+
+    @contextlib.contextmanager
+    def task(self, commands: int, restarts: int = 0) -> Iterator[None]:
+        """An operation that may take at most `commands` commands, and takes exactly `restarts` restarts."""
+        self.writer.wait_for_progress()
+        self.commands, self.restarts = [], 0
+        yield
+        require(len(self.commands) <= commands, f"more than {commands} commands: {self.commands}")
+        same(self.restarts, restarts, "restarts")
+        self.writer.wait_for_progress()
+
+    def running(self) -> list[Host]:
+        """Fails if a server has exited by itself."""
+        return [host for host in self.hosts.values() if host.alive()]
+
+    def wait_ready(self) -> None:
+        for host in self.running():
+            host.wait_ready()
+
+    def leader(self) -> Host:
+        return eventually(lambda: [host for host in self.running() if host.mode() == "leader"], "a leader")[0]
+
+    def followers(self) -> list[Host]:
+        leader = self.leader()
+        return [host for host in self.running() if host is not leader]
+
+    def tls(self) -> ssl.SSLContext | None:
+        """The TLS settings of the client `app`."""
+        if not self.secure:
+            return None
+        context = ssl.create_default_context(cafile=self.dir / "tls/ca.pem")
+        context.check_hostname = False
+        context.load_cert_chain(self.dir / "tls/app.pem")
+        return context
+
+    def kazoo(self, hosts: Iterable[Host] | None = None, **options: Any) -> Any:
+        """A connected client of these hosts, or of all. It is closed after the test."""
+        from kazoo.client import KazooClient
+
+        retry = {"max_tries": -1, "max_delay": 0.2}
+        defaults = {"timeout": SESSION_TIMEOUT_S, "connection_retry": retry, "command_retry": retry | {"deadline": DEADLINE_S}}
+        if self.secure:
+            keys = str(self.dir / "tls/app.pem")
+            defaults |= {"use_ssl": True, "ca": str(self.dir / "tls/ca.pem"), "certfile": keys, "keyfile": keys}
+        client = KazooClient(",".join(host.address for host in hosts or self.hosts.values()), **defaults | options)
+        self._cleanup.callback(client.close)
+        self._cleanup.callback(client.stop)
+        client.start(DEADLINE_S)
+        return client
+
+    def verify(self) -> None:
+        """Checks that no running member has lost an acknowledged write or the writer's session."""
+        self.writer.wait_for_progress()
+        self.writer.stop()
+        require(self.running(), "no member is running")
+        for host in self.running():
+            self.writer.verify(self.kazoo([host], **self._login), host.name)
+
+    def close(self) -> None:
+        try:
+            self._cleanup.close()
+        finally:
+            for host in self.hosts.values():
+                host.kill()
+                host.network.remove()
