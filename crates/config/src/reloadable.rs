@@ -39,6 +39,7 @@ pub(crate) const RELOADABLE: &[Key] = &[
     Key::FourLetterWhitelist,
     Key::ApiAccess,
     Key::ReconfigEnabled,
+    Key::Administrators,
     Key::AuthProvider,
     Key::SaslPasswordFile,
     Key::SuperDigest,

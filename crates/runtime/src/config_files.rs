@@ -10,6 +10,9 @@ use zooid_store::{FileSystem, StoreError};
 /// The maximum number of bytes read from a configuration file.
 const MAX_CONFIG_BYTES: u64 = 16 << 20;
 
+/// Held while the configuration file is read and rewritten, which reloads and reconfigurations both do.
+pub(crate) static REWRITING: parking_lot::Mutex<()> = parking_lot::Mutex::new(());
+
 /// A member's configuration file and its dynamic configuration files.
 pub struct ConfigFiles {
     path: PathBuf,
@@ -99,6 +102,7 @@ impl ConfigFiles {
     /// Writes a committed membership. The dynamic file is written before the reference to it, so a
     /// crash in between leaves the previous membership with the new one as a proposal.
     pub fn commit(&self, files: &dyn FileSystem, text: &str) -> Result<(), StoreError> {
+        let _rewriting = REWRITING.lock();
         let members = self.parsed(text)?;
         let dynamic = self.path_with_suffix(&format!(".dynamic.{:x}", members.version));
         self.replace(files, &dynamic, members.dynamic_file(false).as_bytes())?;

@@ -14,7 +14,7 @@
 //! - [`admin`]: four-letter words; [`control`]: the requests of administrators
 //! - [`security`]: certificates of all ports
 //! - [`logins`]: SASL authentication
-//! - [`log_level`]: runtime changes to the log level
+//! - [`reload`], [`log_level`]: runtime changes to the configuration and the log level
 //! - [`strangers`]: identifies programs that connect with another protocol
 //! - [`systemd`]: status notifications
 //! - [`operator`]: requests on the operator's behalf; [`owners`]: the initial ACLs of a new tree
@@ -54,6 +54,7 @@ pub mod platform;
 mod priority;
 pub mod purge;
 mod reclaim;
+pub mod reload;
 pub mod run;
 mod scrub;
 pub mod security;

@@ -14,6 +14,20 @@ pub trait LogLevel: Send + Sync {
     ///
     /// Returns the reason and the expected syntax if `text` is invalid.
     fn set(&self, text: &str) -> Result<(), String>;
+
+    /// Validates a new `log.level`. Returns a warning if a restart would not keep it.
+    ///
+    /// # Errors
+    ///
+    /// As [`LogLevel::set`].
+    fn check(&self, _text: Option<&str>) -> Result<Option<String>, String> {
+        Ok(None)
+    }
+
+    /// Applies a `log.level` that [`LogLevel::check`] has accepted, and makes it the configured filter.
+    fn configure(&self, text: Option<&str>) {
+        let _ = self.set(text.unwrap_or_default());
+    }
 }
 
 static LEVEL: OnceLock<Box<dyn LogLevel>> = OnceLock::new();

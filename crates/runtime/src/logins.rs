@@ -4,7 +4,8 @@
 pub use crate::compat::logins::*;
 use crate::ensemble;
 use crate::error::StartError;
-use parking_lot::RwLock;
+use crate::security::leave_no_core_dumps;
+use parking_lot::{Mutex, RwLock};
 use std::collections::BTreeMap;
 use std::fs;
 use std::os::unix::fs::MetadataExt;
@@ -33,6 +34,8 @@ const KRB5_CONF: &str = "/etc/krb5.conf";
 
 /// The users and keys of a server.
 struct SaslProvider {
+    /// Names the files. It is locked while they are read, so that an older read never wins.
+    config: Mutex<SaslConfig>,
     current: RwLock<ActiveCredentials>,
     names: Arc<PrincipalMapper>,
 }
@@ -61,12 +64,24 @@ pub fn start(config: &Config, shared: &ServerState) -> Result<(), StartError> {
         return Ok(());
     }
     let logins = Arc::new(SaslProvider {
+        config: Mutex::new(sasl.clone()),
         current: RwLock::new(current),
         names: Arc::new(names(sasl)),
     });
     let _ = shared.exchanges.set(logins.clone());
-    tokio::spawn(watch(sasl.clone(), logins));
+    tokio::spawn(watch(logins));
     Ok(())
+}
+
+/// Switches to the credentials of a reloaded configuration.
+pub(crate) fn reload(config: &Config, shared: &ServerState) -> Result<(), String> {
+    if config.sasl.password_file.is_some() {
+        leave_no_core_dumps();
+    }
+    match shared.exchanges.get() {
+        Some(provider) => provider.reload(&config.sasl),
+        None => start(config, shared).map_err(|error| error.to_string()),
+    }
 }
 
 /// Verifies a client's token on a blocking thread. Concurrency and duration are bounded, because
@@ -132,6 +147,18 @@ impl SaslAcceptorFactory for SaslProvider {
         let names = self.names.clone();
         Ok(Box::new(NameMappingAcceptor { inner, names }))
     }
+
+    fn is_enabled(&self) -> bool {
+        !self.current.read().is_empty()
+    }
+
+    fn reload(&self, new: &SaslConfig) -> Result<(), String> {
+        let mut config = self.config.lock();
+        let current = ActiveCredentials::read(new)?;
+        *self.current.write() = current;
+        config.clone_from(new);
+        Ok(())
+    }
 }
 
 /// Wraps a SASL exchange to map the authenticated ID to the name used in ACLs.
@@ -165,23 +192,22 @@ fn names(sasl: &SaslConfig) -> PrincipalMapper {
 }
 
 /// Reloads the files when they change. Invalid files leave the current credentials active.
-async fn watch(sasl: SaslConfig, logins: Arc<SaslProvider>) {
-    let look = || sasl.files().map(stamp).collect::<Vec<_>>();
-    let mut seen = look();
+async fn watch(logins: Arc<SaslProvider>) {
+    let stamps = |config: &SaslConfig| Vec::from_iter(config.files().map(stamp));
+    let mut seen = stamps(&logins.config.lock());
     loop {
         tokio::time::sleep(RELOAD_INTERVAL).await;
-        let now = look();
-        if now == seen {
-            continue;
+        match logins.config.try_lock().map(|config| stamps(&config)) {
+            Some(now) if now != seen => seen = now,
+            _ => continue,
         }
-        seen = now;
-        let from = sasl.clone();
-        let read = tokio::task::spawn_blocking(move || ActiveCredentials::read(&from)).await;
-        match read.unwrap_or_else(|error| Err(error.to_string())) {
-            Ok(current) => {
-                *logins.current.write() = current;
-                tracing::info!("reloaded the SASL users");
-            }
+        let logins = logins.clone();
+        let read = tokio::task::spawn_blocking(move || {
+            let config = logins.config.lock();
+            ActiveCredentials::read(&config).map(|current| *logins.current.write() = current)
+        });
+        match read.await.unwrap_or_else(|error| Err(error.to_string())) {
+            Ok(()) => tracing::info!("reloaded the SASL users"),
             Err(error) => {
                 tracing::error!(%error, "cannot reload the SASL users; keeping the previous ones")
             }

@@ -2,7 +2,9 @@
 //! [`CONTROL_GREETING`] describes the exchange.
 
 pub mod credentials;
+pub mod open_subtrees;
 mod operation;
+pub mod reload;
 
 pub use operation::{Caller, Operation};
 
@@ -36,6 +38,10 @@ macro_rules! operations {
 operations![
     // One line for each operation.
     credentials::ListCredentials,
+    open_subtrees::OpenSubtrees,
+    reload::ApplyReload,
+    reload::PlanReload,
+    reload::RevertReload,
 ];
 
 const MAX_REQUEST_BYTES: usize = 1 << 20;

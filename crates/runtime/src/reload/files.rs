@@ -1,0 +1,249 @@
+//! Decides in which files a reload saves its edits, and replaces those files.
+
+use super::messages::{Edits, UserEdit};
+use rustix::fs::{Access, access};
+use std::collections::BTreeSet;
+use std::os::unix::fs::MetadataExt;
+use std::path::{Path, PathBuf};
+use std::{fs, io};
+use zooid_config::{Config, OVERRIDES_FILE, SaslConfig, check_reloadable, with_setting};
+use zooid_sasl::{Users, users};
+use zooid_store::AtomicFile;
+
+/// The password file that a server creates if it has no writable one.
+const USERS_FILE: &str = "zooid.users";
+
+const SASL_PROVIDER: &str = "org.apache.zookeeper.server.auth.SASLAuthenticationProvider";
+
+const OVERRIDES_HEADER: &str = "# format 1. Written by `zooid reload --set`. These settings override the configuration file.\n";
+
+/// A file's content before and after a reload. A missing file is empty.
+pub(super) struct FileEdit {
+    path: PathBuf,
+    old: Vec<u8>,
+    pub(super) new: Vec<u8>,
+}
+
+/// The files of a reload, edited in memory.
+pub(super) struct EditedFiles {
+    pub(super) config: Option<FileEdit>,
+    pub(super) overrides: FileEdit,
+    users: Option<FileEdit>,
+    is_config_writable: bool,
+    /// The keys that were set or removed.
+    pub(super) keys: BTreeSet<String>,
+    pub(super) warnings: Vec<String>,
+}
+
+impl EditedFiles {
+    pub(super) fn new(
+        running: &Config,
+        file: Option<&Path>,
+        edits: &Edits,
+    ) -> Result<EditedFiles, String> {
+        // Reading a pipe again would block, or return nothing.
+        if let Some(file) = file.filter(|file| !file.is_file()) {
+            return Err(format!(
+                "cannot read {} again: it is missing or not a regular file",
+                file.display()
+            ));
+        }
+        let mut files = EditedFiles {
+            config: file.map(FileEdit::read).transpose()?,
+            overrides: FileEdit::read(&running.data_dir.join(OVERRIDES_FILE))?,
+            users: None,
+            is_config_writable: file.is_some_and(is_replaceable),
+            keys: BTreeSet::new(),
+            warnings: Vec::new(),
+        };
+        for (key, value) in &edits.settings {
+            files.set(key, value.as_deref())?;
+        }
+        if let Some(user) = &edits.user {
+            files.edit_user(running, user)?;
+        }
+        Ok(files)
+    }
+
+    fn set(&mut self, key: &str, value: Option<&str>) -> Result<(), String> {
+        check_reloadable(key)?;
+        self.keys.insert(key.to_owned());
+        let overrides = &mut self.overrides;
+        match &mut self.config {
+            Some(config) if self.is_config_writable => {
+                config.set(key, value);
+                overrides.set(key, None);
+            }
+            Some(config) if value.is_none() && config.has(key) && !overrides.has(key) => {
+                let file = config.path.display();
+                return Err(format!(
+                    "the server cannot write {file}: remove {key} there, or override it with --set"
+                ));
+            }
+            _ => {
+                if overrides.new.is_empty() && value.is_some() {
+                    overrides.new = OVERRIDES_HEADER.into();
+                }
+                overrides.set(key, value);
+            }
+        }
+        Ok(())
+    }
+
+    fn edit_user(&mut self, running: &Config, user: &UserEdit) -> Result<(), String> {
+        let UserEdit {
+            name,
+            hashes,
+            decoy_seed,
+        } = user;
+        let other_sources = SaslConfig {
+            password_file: None,
+            needs_section: false,
+            ..running.sasl.clone()
+        };
+        if user_names(&other_sources).contains(name) {
+            return Err(format!(
+                "the JAAS file or superPassword defines the user {name}: change it there"
+            ));
+        }
+        if hashes.is_empty() && !user_names(&running.sasl).contains(name) {
+            return Ok(());
+        }
+        let mut file = self.writable_users(running)?;
+        let mut text = users::edit(&file.new, name, None, &[], decoy_seed);
+        text.extend(hashes.iter().map(|hash| format!("{name}:{hash}\n")));
+        file.new = text.into_bytes();
+        Users::read(&file.new, *decoy_seed)
+            .map_err(|error| format!("{}: {error}", file.path.display()))?;
+        self.users = Some(file);
+        match running.settings.auth.sasl {
+            true => Ok(()),
+            false => self.set("authProvider.sasl", Some(SASL_PROVIDER)),
+        }
+    }
+
+    /// Returns the password file, or else configures a new one with the same users.
+    fn writable_users(&mut self, running: &Config) -> Result<FileEdit, String> {
+        let configured = running.sasl.password_file.as_deref();
+        if let Some(path) = configured.filter(|path| is_replaceable(path)) {
+            return FileEdit::read(path);
+        }
+        let beside = self.config.as_ref().filter(|_| self.is_config_writable);
+        // Several servers can share a configuration directory, so the name includes the file's.
+        let path = beside.map_or(running.data_dir.join(USERS_FILE), |it| {
+            it.path.with_extension("users")
+        });
+        let path = std::path::absolute(&path).map_err(|error| failed("find", &path, &error))?;
+        // The configuration is valid only if the file exists. It has no effect until it is named there.
+        if !path.exists() {
+            AtomicFile::replace(&path, b"", 0o600)
+                .map_err(|error| failed("create", &path, &error))?;
+        }
+        let mut file = FileEdit::read(&path)?;
+        if let Some(configured) = configured {
+            file.new = FileEdit::read(configured)?.old;
+            let (from, to) = (configured.display(), path.display());
+            self.warnings.push(format!(
+                "the server cannot write {from}, so a copy replaces it: {to}"
+            ));
+        }
+        self.set("sasl.passwordFile", Some(&path.to_string_lossy()))?;
+        Ok(file)
+    }
+
+    /// The users precede the settings that name their file, so a server can start after any step.
+    fn changed(&self) -> impl DoubleEndedIterator<Item = &FileEdit> {
+        let all = self
+            .users
+            .iter()
+            .chain(&self.config)
+            .chain([&self.overrides]);
+        all.filter(|file| file.old != file.new)
+    }
+
+    /// Writes the new contents to temporary files, and removes those.
+    pub(super) fn check_writable(&self) -> Result<(), String> {
+        self.changed()
+            .try_for_each(|file| file.write(&file.new, |mut draft| draft.finish().map(drop)))
+    }
+
+    pub(super) fn save(&self) -> Result<(), String> {
+        self.changed()
+            .try_for_each(|file| file.write(&file.new, AtomicFile::commit))
+    }
+
+    /// Reverts a complete or partial [`EditedFiles::save`].
+    pub(super) fn restore(&self) -> Result<(), String> {
+        for file in self.changed().rev() {
+            let current = FileEdit::read(&file.path)?.old;
+            if current == file.new {
+                file.write(&file.old, AtomicFile::commit)?;
+            } else if current != file.old {
+                return Err(format!("{} has changed again", file.path.display()));
+            }
+        }
+        Ok(())
+    }
+}
+
+impl FileEdit {
+    fn read(path: &Path) -> Result<FileEdit, String> {
+        let old = match fs::read(path) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Vec::new(),
+            read => read.map_err(|error| failed("read", path, &error))?,
+        };
+        Ok(FileEdit {
+            path: path.to_owned(),
+            new: old.clone(),
+            old,
+        })
+    }
+
+    fn has(&self, key: &str) -> bool {
+        with_setting(&self.new, key, None) != self.new
+    }
+
+    fn set(&mut self, key: &str, value: Option<&str>) {
+        self.new = with_setting(&self.new, key, value);
+    }
+
+    fn write(&self, text: &[u8], finish: fn(AtomicFile) -> io::Result<()>) -> Result<(), String> {
+        // Only the overrides can be new. Tools that read the data directory need them too.
+        let written = AtomicFile::create(&self.path, 0o644).and_then(|mut draft| {
+            io::Write::write_all(&mut draft, text)?;
+            finish(draft)
+        });
+        written.map_err(|error| failed("write", &self.path, &error))
+    }
+}
+
+/// Returns the users with a password. Invalid files, which validation reports, have none.
+pub(super) fn user_names(sasl: &SaslConfig) -> BTreeSet<String> {
+    let logins = sasl.logins(&Default::default(), users::Seed::default());
+    let users = logins.unwrap_or_default().users;
+    users
+        .iter()
+        .flat_map(Users::names)
+        .map(str::to_owned)
+        .collect()
+}
+
+/// Whether a rename can replace the file and keep its owner. It cannot replace a mount point.
+fn is_replaceable(path: &Path) -> bool {
+    let probe = || -> io::Result<bool> {
+        let real = fs::canonicalize(path)?;
+        let (file, dir) = (
+            fs::metadata(&real)?,
+            fs::metadata(real.with_file_name("."))?,
+        );
+        access(&real, Access::WRITE_OK)?;
+        let is_suitable =
+            file.is_file() && file.dev() == dir.dev() && !file.permissions().readonly();
+        Ok(is_suitable && AtomicFile::create(&real, 0o600).is_ok())
+    };
+    probe().unwrap_or(false)
+}
+
+fn failed(action: &str, path: &Path, error: &io::Error) -> String {
+    format!("cannot {action} {}: {error}", path.display())
+}

@@ -1,0 +1,102 @@
+//! Defines what an administrator asks a reload to change, and what a member reports.
+
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
+use std::net::SocketAddr;
+use zooid_proto::Secret;
+use zooid_sasl::{Service, users};
+
+/// The edits that a member saves before it reloads.
+#[derive(Clone, Default, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+#[non_exhaustive]
+pub struct Edits {
+    /// New values by key. `None` removes the key.
+    pub settings: BTreeMap<String, Option<String>>,
+    /// A change to the password file.
+    pub user: Option<UserEdit>,
+    /// Refuses the reload if it would also apply other changes to the configuration file.
+    pub is_exclusive: bool,
+}
+
+/// A SASL user's new password hashes, or its removal.
+#[derive(Clone, Serialize, Deserialize)]
+pub struct UserEdit {
+    pub(crate) name: String,
+    /// Empty to remove the user.
+    pub(crate) hashes: Vec<String>,
+    /// Gives a new file the same decoy on all members, or comparing them would reveal which users exist.
+    pub(super) decoy_seed: users::Seed,
+}
+
+impl UserEdit {
+    /// Hashes the password, with the arguments of [`users::edit`]. `None` removes the user.
+    pub fn new(
+        name: &str,
+        password: Option<&Secret>,
+        services: &[Service],
+        random: users::Seed,
+    ) -> UserEdit {
+        let file = users::edit(b"", name, password, services, &random);
+        let hashes = file
+            .lines()
+            .filter_map(|line| line.strip_prefix(name)?.strip_prefix(':'));
+        UserEdit {
+            name: name.to_owned(),
+            hashes: hashes.map(str::to_owned).collect(),
+            decoy_seed: random,
+        }
+    }
+}
+
+/// The effect of a reload on one member.
+#[derive(Debug, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct Plan {
+    /// The settings that take effect.
+    pub changes: Vec<Change>,
+    /// The settings that take effect only after a restart.
+    pub needs_restart: Vec<Change>,
+    /// Whether the edited user exists before the reload.
+    pub has_user: bool,
+    /// The number of connected clients that lose access.
+    pub locked_out_count: usize,
+    /// The first of those clients.
+    pub locked_out: Vec<LockedOutClient>,
+    /// Findings that do not prevent the reload.
+    pub warnings: Vec<String>,
+    /// The resulting settings that members should agree on.
+    pub settings: BTreeMap<String, String>,
+    /// The member's server ID, unless it is standalone.
+    pub id: Option<i64>,
+    /// The server IDs in its membership.
+    pub members: Vec<i64>,
+    /// Differs if the configuration has changed since the plan was made.
+    pub fingerprint: String,
+}
+
+/// A setting's change. Secrets are hidden.
+#[derive(Debug, Hash, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct Change {
+    /// The key.
+    pub key: String,
+    /// The value before, if the key was set.
+    pub old: Option<String>,
+    /// The value after, if the key is set.
+    pub new: Option<String>,
+}
+
+/// A client that could not connect again after the reload.
+#[derive(Debug, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct LockedOutClient {
+    /// Its address.
+    pub address: SocketAddr,
+    /// Its session ID, in hexadecimal.
+    pub session: String,
+    /// Its logins, as `scheme:user`.
+    pub users: Vec<String>,
+    /// The nodes that are deleted when its session expires.
+    pub ephemerals: usize,
+}
