@@ -34,6 +34,8 @@ mod peers;
 mod progress;
 mod recipes;
 mod recover;
+mod reload;
+mod reload_args;
 mod reset;
 mod restore;
 mod self_docs;
@@ -120,6 +122,7 @@ enum Command {
     Changes(changes::ChangesArgs),
     Link(link::LinkArgs),
     Tls(tls::TlsArgs),
+    Reload(reload::ReloadArgs),
     Passwd(passwd::PasswdArgs),
     Dns(dns::DnsArgs),
     Mount(mount::MountArgs),
@@ -201,6 +204,7 @@ fn run(selected: Command) -> anyhow::Result<ExitCode> {
         Command::Changes(args) => changes::run(&args),
         Command::Link(args) => link::run(&args),
         Command::Tls(args) => tls::run(args),
+        Command::Reload(args) => reload::run(args).map(|()| ExitCode::SUCCESS),
         Command::Passwd(args) => passwd::run(&args).map(|()| ExitCode::SUCCESS),
         Command::Dns(args) => dns::run(&args),
         Command::Mount(args) => mount::run(args),

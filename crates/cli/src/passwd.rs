@@ -1,8 +1,8 @@
-//! `zooid passwd`: manages SASL users and their password hashes in a `sasl.passwordFile`.
+//! `zooid passwd`: manages SASL users and their password hashes on all members, or in one file.
 
 use std::fs;
 use std::io::{self, BufRead, ErrorKind, IsTerminal};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use anyhow::{Context, bail, ensure};
 use clap::Args;
@@ -11,14 +11,19 @@ use zooid_sasl::principal::Principal;
 use zooid_sasl::{Service, Users, users};
 
 use crate::output;
+use crate::reload_args::ReloadOptions;
+use zooid_ops::reload::{Edits, UserEdit};
 use zooid_options::password;
 use zooid_store::AtomicFile;
 
-/// Prompts for the password on a terminal, and otherwise reads it from standard input.
+/// With only NAME, an administrator changes the user on all members at once, which also enables SASL. With FILE, only that
+/// file changes. Prompts for the password on a terminal, and otherwise reads it from standard input.
 #[derive(Args)]
+#[command(allow_missing_positional = true, mut_arg("password_file", |arg| arg.long("sasl-password-file")))]
 pub(crate) struct PasswdArgs {
-    /// Password file. It is created if necessary.
-    file: PathBuf,
+    /// Password file to edit instead of the ensemble's users. It is created if necessary.
+    #[arg(conflicts_with_all = ["config", "data_dir", "server", "context", "force", "partial", "local"])]
+    file: Option<PathBuf>,
     /// User name.
     name: String,
     /// Remove the user.
@@ -28,13 +33,14 @@ pub(crate) struct PasswdArgs {
     #[arg(long, conflicts_with = "delete")]
     scram_only: bool,
     /// Read the password from the first line of this file.
-    #[arg(long, value_name = "FILE", conflicts_with = "delete")]
-    password_file: Option<PathBuf>,
+    #[arg(long = "password-file", value_name = "FILE", conflicts_with = "delete")]
+    new_password_file: Option<PathBuf>,
+    #[command(flatten)]
+    options: ReloadOptions,
 }
 
 pub(crate) fn run(args: &PasswdArgs) -> anyhow::Result<()> {
-    let PasswdArgs { file, name, .. } = args;
-    let shown = file.display();
+    let name = &args.name;
     let usable = !name.is_empty() && name.trim() == name && !name.starts_with('#');
     ensure!(
         usable && !name.contains(|letter: char| letter == ':' || letter.is_control()),
@@ -42,6 +48,51 @@ pub(crate) fn run(args: &PasswdArgs) -> anyhow::Result<()> {
     );
     // The server parses user names as principals, so a name that fails here could never authenticate.
     Principal::parse(name)?;
+    let services = if args.scram_only {
+        &[][..]
+    } else {
+        &[Service::CLIENTS]
+    };
+    let mut random = users::Seed::default();
+    getrandom::fill(&mut random)?;
+    match &args.file {
+        Some(file) => edit_file(args, file, services, random),
+        None => edit_ensemble(args, services, random),
+    }
+}
+
+fn edit_ensemble(
+    args: &PasswdArgs,
+    services: &[Service],
+    random: users::Seed,
+) -> anyhow::Result<()> {
+    let name = &args.name;
+    ensure!(
+        !(name.starts_with(['/', '.']) || Path::new(name).is_file()),
+        "{name} looks like a file: add the user name after it, or run this in another directory"
+    );
+    let mut edits = Edits::default();
+    edits.user = Some(UserEdit::new(
+        name,
+        new_password(args)?.as_ref(),
+        services,
+        random,
+    ));
+    edits.is_exclusive = true;
+    args.options.run(edits, false, |reload| {
+        let exists = reload.plans.iter().any(|(_, plan)| plan.has_user);
+        ensure!(exists || !args.delete, "there is no user {name}");
+        Ok(format!("{} the user {name}", outcome(args, exists)))
+    })
+}
+
+fn edit_file(
+    args: &PasswdArgs,
+    file: &Path,
+    services: &[Service],
+    random: users::Seed,
+) -> anyhow::Result<()> {
+    let (name, shown) = (&args.name, file.display());
     let text = match fs::read(file) {
         Ok(text) => text,
         Err(error) if error.kind() == ErrorKind::NotFound && !args.delete => Vec::new(),
@@ -51,33 +102,29 @@ pub(crate) fn run(args: &PasswdArgs) -> anyhow::Result<()> {
     let known = Users::read(&text, [0; 32]).with_context(|| shown.to_string())?;
     let exists = known.names().any(|known| known == name);
     ensure!(exists || !args.delete, "{shown}: there is no user {name}");
-    let password = if args.delete {
-        None
-    } else {
-        Some(new_password(args)?)
-    };
-    let services = if args.scram_only {
-        &[][..]
-    } else {
-        &[Service::CLIENTS]
-    };
-    let mut random = users::Seed::default();
-    getrandom::fill(&mut random)?;
+    let password = new_password(args)?;
     let text = users::edit(&text, name, password.as_ref(), services, &random);
     AtomicFile::replace(file, text.as_bytes(), 0o600)
         .with_context(|| format!("cannot write {shown}"))?;
-    let done = match (args.delete, exists) {
-        (true, _) => "removed",
-        (false, true) => "changed",
-        (false, false) => "added",
-    };
+    let done = outcome(args, exists).to_lowercase();
     output::print(&format!("{done} {name} in {shown}\n"))?;
     Ok(())
 }
 
-fn new_password(args: &PasswdArgs) -> anyhow::Result<Secret> {
+fn outcome(args: &PasswdArgs, exists: bool) -> &'static str {
+    match (args.delete, exists) {
+        (true, _) => "Removed",
+        (false, true) => "Changed",
+        (false, false) => "Added",
+    }
+}
+
+fn new_password(args: &PasswdArgs) -> anyhow::Result<Option<Secret>> {
+    if args.delete {
+        return Ok(None);
+    }
     let name = &args.name;
-    let password = if let Some(file) = &args.password_file {
+    let password = if let Some(file) = &args.new_password_file {
         password::from_file(file)?
     } else if io::stdin().is_terminal() {
         let ask = |prompt: &str| {
@@ -99,5 +146,5 @@ fn new_password(args: &PasswdArgs) -> anyhow::Result<Secret> {
         !password.reveal().is_empty(),
         "the password is empty: nothing was changed"
     );
-    Ok(password)
+    Ok(Some(password))
 }

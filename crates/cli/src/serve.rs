@@ -4,17 +4,21 @@ use crate::logging;
 use crate::output::LossyLogWriter;
 use crate::signals;
 use std::process::ExitCode;
-use zooid_config::{ConfigSources, WarningSeverity};
+use zooid_config::{ActiveValues, ConfigSources, WarningSeverity};
 
 /// Runs a server and returns the process exit code. `level` overrides the configured log level.
 pub(crate) fn run(sources: ConfigSources, level: Option<String>) -> ExitCode {
-    let mut loaded = match crate::server_config::load(sources) {
+    let (mut loaded, values) = match ActiveValues::load(sources) {
         Ok(loaded) => loaded,
         Err(error) => {
             LossyLogWriter::write_fatal(&error.to_string());
             return ExitCode::from(error.exit_code());
         }
     };
+    loaded
+        .warnings
+        .extend(crate::server_config::use_kerberos_config(&loaded.config));
+    zooid_ops::reload::enable(&loaded.config, values);
     logging::start(level, &loaded.config.messages, loaded.config.my_id);
     if let Err(error) = zooid_ops::container::prepare_data_dir(&mut loaded.config) {
         let dir = loaded.config.data_dir.display();

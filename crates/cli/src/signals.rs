@@ -2,7 +2,8 @@
 //!
 //! - `TERM`: graceful shutdown. Repeats are ignored, because several supervisors may send it.
 //! - `INT`: graceful shutdown. A second one exits immediately, which is safe because acknowledged writes are on disk.
-//! - `HUP`: graceful shutdown if the server has a controlling terminal. A daemon keeps running.
+//! - `HUP`: graceful shutdown if the server has a controlling terminal. A daemon keeps running, and does not reload: a
+//!   signal cannot report a failure, and log rotation would apply unfinished edits.
 //! - `QUIT`: logs the threads and the server state, like a JVM thread dump.
 //! - `USR1`: toggles debug logging.
 //! - `CHLD`: as PID 1 of a container, the server reaps orphaned processes.
@@ -63,7 +64,9 @@ pub(crate) fn stop() -> io::Result<impl Future<Output = ()>> {
                 }
             };
             if name == "SIGHUP" && !has_terminal {
-                tracing::info!("SIGHUP ignored: the configuration is only read at startup");
+                tracing::info!(
+                    "SIGHUP ignored: to apply configuration changes, run `zooid reload`"
+                );
                 continue;
             }
             match stop.take() {

@@ -23,6 +23,7 @@ pub mod members;
 pub mod migrate;
 pub mod progress;
 pub mod recover;
+pub mod reload;
 pub mod reset;
 pub mod restore;
 pub mod shell;

@@ -302,6 +302,14 @@ def instances(machine: Machine) -> None:
         file.write("dataDir=/var/lib/zooid/two\nclientPort=2182\nadmin.enableServer=false\n")
     machine.run("systemctl", "start", "zooid@two")
     machine.run("zooid", "cli", "-server", "localhost:2182", "create", "/other")
+    # The sandbox makes the configuration file read-only for the server.
+    machine.run("zooid", "reload", "--set", "maxCnxns=500", "--config", "/etc/zooid/two.cfg")
+    require(os.path.exists(machine.path("/var/lib/zooid/two/zooid.overrides.cfg")), "the setting was not saved")
+    for line, code in ("enforceQuota=ture\n", 1), ("enforceQuota=true\n", 0):
+        with open(machine.path("/etc/zooid/two.cfg"), "a") as file:
+            file.write(line)
+        machine.run("systemctl", "reload", "zooid@two", code=code)
+    require("Changes" not in machine.run("zooid", "reload", "--dry-run", "--config", "/etc/zooid/two.cfg"), "systemctl did not reload")
     machine.run("systemctl", "stop", "zooid@two")
     same(machine.run("systemctl", "show", "--property=Result", "zooid@two").strip(), "Result=success", "how it ended")
     os.remove(machine.path("/etc/zooid/two.cfg"))

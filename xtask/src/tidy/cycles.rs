@@ -19,6 +19,7 @@ const CLI_SHARED: &[&str] = &[
     "output",
     "peers",
     "progress",
+    "reload_args",
     "server_config",
     "signals",
     "text",

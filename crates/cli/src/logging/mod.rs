@@ -21,12 +21,14 @@ static LEVEL: OnceLock<LogLevelControl> = OnceLock::new();
 /// The runtime control of the log filter.
 struct LogLevelControl {
     reload: Box<dyn Fn(EnvFilter) + Send + Sync>,
-    configured: String,
+    /// The option or variable that took precedence over `log.level` at startup, and its filter.
+    preferred: Option<(&'static str, String)>,
     active: Mutex<ActiveLevel>,
 }
 
 /// The current log level.
 struct ActiveLevel {
+    configured: String,
     /// The configured filter, or the one last set over HTTP.
     text: String,
     is_debug: bool,
@@ -45,7 +47,7 @@ impl LogLevelControl {
     }
 }
 
-/// Lets operators read and set the level over HTTP.
+/// Lets operators read and set the level over HTTP, and with a reload.
 struct HttpLevelControl;
 
 impl LogLevel for HttpLevelControl {
@@ -62,20 +64,38 @@ impl LogLevel for HttpLevelControl {
             return Err("logging is not initialised".to_owned());
         };
         let text = match text.trim() {
-            "" => &level.configured,
-            text => text,
+            "" => level.active().configured.clone(),
+            text => text.to_owned(),
         };
-        if let Err(why) = filter(text) {
-            return Err(format!(
-                "{text:?} is not a valid log level: {why}; expected {EXPECTED}"
-            ));
-        }
-        level.load(text);
-        *level.active() = ActiveLevel {
-            text: text.to_owned(),
-            is_debug: false,
-        };
+        self.check(Some(&text))?;
+        level.load(&text);
+        let mut active = level.active();
+        (active.text, active.is_debug) = (text, false);
         Ok(())
+    }
+
+    fn check(&self, text: Option<&str>) -> Result<Option<String>, String> {
+        let Some(text) = text else {
+            return Ok(None);
+        };
+        filter(text).map_err(|why| {
+            format!("{text:?} is not a valid log level: {why}; expected {EXPECTED}")
+        })?;
+        let preferred = LEVEL.get().and_then(|level| level.preferred.as_ref());
+        Ok(preferred.map(|(name, text)| {
+            format!("after a restart, {name}={text} overrides log.level again")
+        }))
+    }
+
+    fn configure(&self, text: Option<&str>) {
+        if let Some(level) = LEVEL.get() {
+            let unset = level
+                .preferred
+                .as_ref()
+                .map_or(DEFAULT_LEVEL, |(_, text)| text);
+            level.active().configured = text.unwrap_or(unset).to_owned();
+            let _ = self.set("");
+        }
     }
 }
 
@@ -90,12 +110,14 @@ pub(crate) fn start(level: Option<String>, config: &MessagesConfig, my_id: Optio
     ];
     let mut invalid = Vec::new();
     let mut configured = DEFAULT_LEVEL.to_owned();
+    let mut preferred = None;
     for (name, text) in sources {
         let Some(text) = text else {
             continue;
         };
         match filter(&text) {
             Ok(_) => {
+                preferred = (name != "log.level").then(|| (name, text.clone()));
                 configured = text;
                 break;
             }
@@ -115,9 +137,10 @@ pub(crate) fn start(level: Option<String>, config: &MessagesConfig, my_id: Optio
         reload: Box::new(move |filter| drop(handle.reload(filter))),
         active: Mutex::new(ActiveLevel {
             text: configured.clone(),
+            configured,
             is_debug: false,
         }),
-        configured,
+        preferred,
     });
     zooid_server::log_level::control(Box::new(HttpLevelControl));
     for (name, text, why) in invalid {

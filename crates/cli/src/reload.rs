@@ -1,0 +1,56 @@
+//! `zooid reload`: applies configuration changes without a restart.
+
+use anyhow::ensure;
+use clap::Args;
+use zooid_config::check_reloadable;
+use zooid_ops::reload::Edits;
+
+use crate::reload_args::ReloadOptions;
+
+/// Apply configuration changes on all members without a restart.
+///
+/// Every member validates its configuration file first. If one refuses, none changes. The log level, limits, the
+/// four-letter whitelist, quota enforcement, users and authentication requirements take effect at once. Other changes are
+/// listed as needing a restart. Only an administrator can reload.
+#[derive(Args)]
+#[command(after_help = "Examples:
+  zooid reload --config zoo.cfg
+  zooid reload --set log.level=debug
+  zooid reload --set sessionRequireClientSASLAuth=true --dry-run")]
+pub(crate) struct ReloadArgs {
+    /// Save this setting on every member first. Can be repeated.
+    #[arg(long, value_name = "KEY=VALUE", value_parser = setting)]
+    set: Vec<(String, String)>,
+    /// Remove this setting on every member first. Can be repeated.
+    #[arg(long, value_name = "KEY")]
+    unset: Vec<String>,
+    /// Validate and show the changes, without saving or applying them.
+    #[arg(long)]
+    dry_run: bool,
+    #[command(flatten)]
+    options: ReloadOptions,
+}
+
+pub(crate) fn run(args: ReloadArgs) -> anyhow::Result<()> {
+    let mut edits = Edits::default();
+    let set = args.set.into_iter().map(|(key, value)| (key, Some(value)));
+    for (key, value) in set.chain(args.unset.into_iter().map(|key| (key, None))) {
+        check_reloadable(&key).map_err(anyhow::Error::msg)?;
+        ensure!(
+            edits.settings.insert(key.clone(), value).is_none(),
+            "{key} is given twice"
+        );
+    }
+    let done = if args.dry_run {
+        "Dry run: the configuration is valid"
+    } else {
+        "Reloaded the configuration"
+    };
+    args.options
+        .run(edits, args.dry_run, |_| Ok(done.to_owned()))
+}
+
+fn setting(text: &str) -> Result<(String, String), &'static str> {
+    let (key, value) = text.split_once('=').ok_or("expected KEY=VALUE")?;
+    Ok((key.trim().to_owned(), value.trim().to_owned()))
+}

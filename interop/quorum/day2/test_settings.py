@@ -1,0 +1,207 @@
+"""`zooid reload` and `zooid passwd`: settings, users and ACLs change without a restart."""
+
+import contextlib
+import http.client
+import json
+import re
+import socket
+
+import pytest
+
+from harness import wire
+from harness.expect import DEADLINE_S, eventually
+
+from .deployment import CONFIG, DATA
+
+pytestmark = pytest.mark.namespaces
+
+REQUIRE_SASL = ("reload", "--set", "sessionRequireClientSASLAuth=true")
+AUTH_REQUIRED, QUOTA_EXCEEDED = -124, -125
+
+
+def word(host, name):
+    with socket.create_connection((host.ip, 2181), DEADLINE_S) as stream:
+        stream.sendall(name.encode())
+        return stream.makefile().read()
+
+
+def get(host, path):
+    connection = http.client.HTTPConnection(host.ip, 8080, timeout=DEADLINE_S)
+    connection.request("GET", path)
+    return connection.getresponse()
+
+
+def connection_limits(d):
+    return [json.load(get(host, "/commands/configuration"))["max_client_cnxns"] for host in d.running()]
+
+
+def files(d):
+    return [(host.conf / "zoo.cfg").read_text() for host in d.hosts.values()]
+
+
+def refused(operator, *args, **options):
+    result = operator.zooid(*args, check=False, **options)
+    assert result.returncode == 1, result
+    return result.stdout + result.stderr
+
+
+def error_of(request, *args):
+    with pytest.raises(wire.Refused) as error:
+        request(*args)
+    return error.value.code
+
+
+def login(d, user, password, hosts=None):
+    return d.kazoo(hosts, sasl_options={"mechanism": "DIGEST-MD5", "username": user, "password": password})
+
+
+def accepts(host, user, password):
+    host.install("password", password)
+    result = host.zooid("cli", "--server", host.address, "--sasl", user, "--password-file", "conf/password", "whoami", check=False)
+    return f"sasl: {user}" in result.stdout
+
+
+def restart(host, command=None):
+    host.stop()
+    host.start(command)
+    host.deployment.wait_ready()
+
+
+def test_log_level_and_other_settings(deploy):
+    d = deploy()
+    with d.task(commands=1):
+        assert "log.level: (unset) -> warn" in d.zooid("reload", "--set", "log.level=warn").stdout
+    assert all(b"warn" in get(host, "/loglevel").read() for host in d.running())
+
+    settings = ["maxClientCnxns=200", "maxSessionTimeout=45000", "4lw.commands.whitelist=conf", "enforceQuota=true"]
+    command = ["reload", *(f"--set={setting}" for setting in settings)]
+    d.writer.client.create("/small")
+    d.zooid("cli", "setquota", "-B", "10", "/small")
+    before = files(d)
+    assert "maxClientCnxns: (unset) -> 200" in d.zooid(*command, "--dry-run").stdout
+    assert (files(d), connection_limits(d)) == (before, [60] * 3)
+    with d.task(commands=1):
+        d.zooid(*command)
+    for host in d.running():
+        assert "maxClientCnxns=200" in word(host, "conf")
+        client = host.client()
+        assert client.timeout_ms == 45000
+        assert error_of(client.set, "/small", bytes(100)) == QUOTA_EXCEEDED
+
+    # One invalid file stops the reload everywhere.
+    for host in d.running():
+        host.configure({"maxClientCnxns": 300, "tickTime": 2500, "log.level": None})
+    d.hosts[3].configure({"enforceQuota": "ture"})
+    assert "server.3" in refused(d, "reload")
+    assert "expected true or false" in refused(d.hosts[3], "reload", "--local", "--config", CONFIG)
+    assert connection_limits(d) == [200] * 3
+    d.hosts[3].configure({"enforceQuota": "true"})
+    assert "not a valid log level" in refused(d, "reload", "--set", "log.level=loud")
+    assert "run `zooid reload` first" in refused(d, "passwd", "app", input="secret")
+    assert "Needs a restart:\n  tickTime" in d.hosts[1].zooid("reload", "--config", CONFIG).stdout
+    assert connection_limits(d) == [300] * 3
+    assert "tickTime=2500" not in word(d.hosts[1], "conf")
+    assert b"info" in get(d.hosts[1], "/loglevel").read()
+
+
+@pytest.mark.parametrize("secure", [False, pytest.param(True, marks=pytest.mark.full)])
+def test_enable_authentication_and_change_a_password(deploy, secure):
+    from kazoo.exceptions import NoAuthError
+
+    d = deploy(secure=secure, login=("app", "secret"))
+    for user in "billing", "search":
+        d.writer.client.create(f"/{user}/state", makepath=True)
+    with d.task(commands=6):
+        for user in "billing", "search":
+            assert d.zooid("passwd", user, input="old").stdout == f"Added the user {user} on 3 members.\n"
+            d.zooid("cli", "setAcl", "-R", f"/{user}", f"sasl:{user}:cdrwa")
+        d.zooid("cli", "setAcl", "/", "world:anyone:r")
+        d.zooid(*REQUIRE_SASL)
+    assert [error_of(host.client().get, "/") for host in d.running()] == [AUTH_REQUIRED] * 3
+    billing, search = login(d, "billing", "old"), login(d, "search", "old")
+    billing.create("/billing/new/child", makepath=True)
+    with pytest.raises(NoAuthError):
+        search.set("/billing/state", b"")
+    # ACLs are not inherited.
+    search.set("/billing/new", b"")
+
+    session = billing.client_id
+    with d.task(commands=1):
+        d.zooid("passwd", "billing", input="new")
+    billing.set("/billing/state", b"")
+    assert billing.client_id == session
+    for host in d.running():
+        login(d, "billing", "new", [host]).get("/billing/state")
+        assert secure or not accepts(host, "billing", "old")
+
+    assert f"{search.client_id[0]:#x}, " in refused(d, "passwd", "search", "--delete")
+    d.zooid("passwd", "search", "--delete", "--force")
+    eventually(lambda: not search.connected, "the removed user is disconnected")
+    assert "there is no user" in refused(d, "passwd", "search", "--delete")
+
+
+def test_clients_that_would_be_locked_out_are_named(deploy):
+    d = deploy(login=("app", "secret"))
+    d.zooid("reload", "--set", "api.access=all")
+    stream = get(d.hosts[1], "/v1/changes")
+    clients, before = [host.client() for host in d.running()], files(d)
+    report = refused(d, *REQUIRE_SASL)
+    assert all(f"session {client.id:#x}, no login" in report for client in clients), report
+    assert "3 clients would be locked out" in report and files(d) == before
+    for client in clients:
+        client.get("/")
+    # The local administrator's own session must survive the change.
+    d.hosts[1].zooid(*REQUIRE_SASL, "--force", "--config", CONFIG)
+    for client in clients:
+        with pytest.raises(wire.Gone):
+            client.get("/")
+    eventually(lambda: b"access settings have changed" in stream.read1(), "the anonymous stream ends")
+    assert get(d.hosts[1], "/v1/changes").status == 401
+    d.zooid("reload", "--unset", "sessionRequireClientSASLAuth")
+    d.hosts[2].client().get("/")
+
+
+@pytest.mark.full
+def test_a_member_that_is_down_or_fails(deploy):
+    d, command = deploy(), ("reload", "--set", "maxClientCnxns=200")
+    last = d.hosts[3]
+    # This file passes validation, but a rename cannot replace it.
+    restart(last, f"mount --bind {CONFIG} {CONFIG} && exec zooid serve --config {CONFIG}")
+    before = files(d)
+    assert "All members have their previous settings" in refused(d, *command)
+    assert "reverted the last reload" in d.hosts[1].log()
+    assert (files(d), connection_limits(d)) == (before, [60] * 3)
+
+    last.stop()
+    assert "--partial" in refused(d, *command)
+    assert connection_limits(d) == [60] * 2
+    assert "Skipped" in d.zooid(*command, "--partial").stdout
+    last.start()
+    d.wait_ready()
+    assert "maxClientCnxns differs: 200 on server.1" in d.zooid("reload", "--dry-run").stdout
+    assert "differs" not in d.zooid(*command).stdout
+    restart(last)
+    assert connection_limits(d) == [200] * 3
+
+
+@pytest.mark.parametrize("mode", [0o444, pytest.param(0o644, marks=pytest.mark.full)], ids=["read-only", "writable"])
+def test_the_first_user_enables_sasl_and_changes_survive_a_restart(deploy, mode):
+    d = deploy(members=1)
+    host = d.hosts[1]
+    sasl = {line.partition("=")[0]: None for line in files(d)[0].splitlines() if "sasl" in line.lower()}
+    host.configure(sasl | {"maxClientCnxns": 100, "audit.enable": "true"})
+    (host.conf / "zoo.cfg").chmod(mode)
+    restart(host)
+    before = files(d)
+    d.zooid("passwd", "app", input="secret")
+    login(d, "app", "secret").create("/by-app")
+    eventually(lambda: re.search(r"user=\S*app.*/by-app", host.log()), "the audit log names the user")
+    d.zooid("reload", "--set", "maxClientCnxns=5")
+    with contextlib.ExitStack() as stack, pytest.raises((wire.Gone, ConnectionError)):
+        for _ in range(6):
+            stack.callback(host.client().drop)
+    restart(host)
+    assert accepts(host, "app", "secret") and connection_limits(d) == [5]
+    assert (files(d) == before) == (mode == 0o444)
+    host.zooid("reload", "--unset", "maxClientCnxns", "--local", "--data-dir", DATA)
+    assert connection_limits(d) == [100 if mode == 0o444 else 60]
