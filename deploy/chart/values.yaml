@@ -3,6 +3,10 @@
 # 3 members tolerate one failure, 5 tolerate two.
 replicaCount: 3
 
+# Lets the upgrade to this revision restart members although that loses the quorum. A refused upgrade prints the number.
+# Unlike a switch, it has no effect on later upgrades with --reuse-values.
+allowDowntimeInRevision: 0
+
 # Replaces the release name as the prefix of all object names.
 fullnameOverride: ""
 clusterDomain: cluster.local

@@ -1,10 +1,13 @@
 {{- include "zooid.check" . }}
+{{- include "zooid.checkQuorum" . }}
 {{- $volumes := include "zooid.volumes" . | fromYaml }}
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
   name: {{ include "zooid.name" . }}
   labels: {{- include "zooid.labels" . | nindent 4 }}
+  annotations:
+    checksum/template: {{ include "zooid.memberChecksum" . | quote }}
 spec:
   replicas: {{ .Values.replicaCount }}
   serviceName: {{ include "zooid.headless" . }}

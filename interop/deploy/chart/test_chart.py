@@ -10,7 +10,7 @@ from typing import Any
 import pytest
 import yaml
 
-from harness.expect import eventually, require, same
+from harness.expect import Failure, eventually, require, same
 from harness.server import AGAINST_JAVA, ZOOID
 
 from .cluster import CHART, TYPES, Cluster, Object, helm
@@ -302,3 +302,45 @@ def test_scaling_down_removes_members_first(cluster: Cluster) -> None:
     after = cluster.call("GET", path)
     same(after["spec"]["replicas"], 3, "replicas")
     same(after["spec"]["template"], before["spec"]["template"], "pods, none of which restarts")
+
+
+RESTART = "--set=logLevel=debug"
+UPGRADES: list[tuple[str, list[str], str | None]] = [
+    # One letter for each pod: ready, unready, or missing. Then the flags, and the refusal.
+    ("rrr", [RESTART], None),
+    ("urr", [RESTART], "restarting .*-1 would lose the quorum.*-0"),
+    ("r-r", [RESTART], "restarting .*-2 would lose the quorum.*-1"),
+    ("rru", [RESTART], None),
+    ("uuu", [RESTART], None),
+    ("urr", ["--set=networkPolicy.enabled=false"], None),
+    ("urr", ["--set=replicaCount=5"], None),
+    ("r", [RESTART], None),
+    ("urrrr", [RESTART], None),
+    ("uurrr", [RESTART], "restarting"),
+    ("urrrr", [RESTART, "--set=replicaCount=3"], "restarting"),
+    ("urrrr", ["--set=replicaCount=3"], None),
+    ("uurrr", ["--set=replicaCount=3"], "replicaCount: 3 would lose the quorum"),
+    ("rur", ["--set=replicaCount=2"], "replicaCount: 2 would lose the quorum"),
+]
+
+
+@pytest.mark.full
+@pytest.mark.parametrize(("pods", "flags", "refusal"), UPGRADES)
+def test_upgrade_keeps_the_quorum(cluster: Cluster, pods: str, flags: list[str], refusal: str | None) -> None:
+    name, path = f"upgrade{UPGRADES.index((pods, flags, refusal))}", "/api/v1/namespaces/default/pods"
+    cluster.helm("install", name, CHART, f"--set=replicaCount={len(pods)}")
+    for number, state in enumerate(pods):
+        if state != "-":
+            spec = {"serviceAccountName": name, "containers": [{"name": "zooid", "image": "zooid"}]}
+            cluster.call("POST", path, {"metadata": {"name": f"{name}-{number}"}, "spec": spec})
+            cluster.status(f"{path}/{name}-{number}", {"conditions": [{"type": "Ready", "status": str(state == "r")}]})
+    upgrade = ["upgrade", name, CHART, "--reuse-values", "--no-hooks", *flags]
+    if refusal is None:
+        cluster.helm(*upgrade)
+        return
+    with pytest.raises(Failure, match=refusal) as failure:
+        cluster.helm(*upgrade)
+    if refusal.startswith("restarting"):
+        cluster.helm(*upgrade, *str(failure.value).split("`")[1].split())
+        with pytest.raises(Failure, match=refusal):
+            cluster.helm(*upgrade, "--set=logLevel=trace")

@@ -14,7 +14,7 @@ import yaml
 
 from deploy.containers.pods import prepare
 from harness import wire
-from harness.expect import eventually, free_ports, note, require, same
+from harness.expect import Failure, eventually, free_ports, note, require, same
 from harness.network import BRIDGE_ADDRESS
 from harness.server import AGAINST_JAVA, ZOOID
 
@@ -119,6 +119,23 @@ class Life:
             return sorted(found) == [str(number) for number in range(first, first + count)]
         eventually(listed, f"{count} voters")
 
+    @contextlib.contextmanager
+    def without(self, *names: str):
+        """Turns off the nodes of these pods, and marks the pods unready as the node controller would."""
+        nodes = {name: self.member(name).node for name in names}
+        for name, node in nodes.items():
+            self.kubelet.lose_node(node)
+            self.cluster.status(f"{PODS}/{name}", {"conditions": [{"type": "Ready", "status": "False"}]})
+        others = list(self.kubelet.pods.values())
+        eventually(lambda: any(pod.srvr("Mode") == "leader" for pod in others), "the others have a leader")
+        eventually(lambda: all(pod.last_said["conditions"][0]["status"] == "True" for pod in others), "the others are ready")
+        yield
+        for name in reversed(names):
+            self.cluster.call("DELETE", f"{PODS}/{name}", {"gracePeriodSeconds": 0})
+        # Once this pod is back, the kubelet has seen all deletions, and cannot start a lost pod again.
+        self.member(names[0])
+        self.kubelet.lost -= set(nodes.values())
+
     def uids(self) -> dict[str, str]:
         return {pod.name: pod.uid for pod in self.kubelet.ready().values()}
 
@@ -186,6 +203,37 @@ def test_scaling_to_five_and_back(life: Life) -> None:
         life.serve(count)
         life.voters(count)
     same(life.uids(), before, "the first members, which need not restart")
+
+
+def test_degraded_ensemble_is_not_restarted(life: Life) -> None:
+    with life.without("zk-0"):
+        before = life.uids()
+        with pytest.raises(Failure, match="would lose the quorum.*zk-0"):
+            life.helm("upgrade", f"--set=image.tag={NOWHERE}")
+        same(life.uids(), before, "the other members")
+    life.serve(3)
+
+
+def test_failed_scale_up_is_undone(life: Life) -> None:
+    before = life.uids()
+    life.helm("upgrade", "--set=replicaCount=4", f"--set=image.tag={NOWHERE}")
+    eventually(lambda: life.cluster.find(f"{PODS}/zk-3"), "zk-3 waits for its image")
+    life.helm("upgrade", replicaCount=3)
+    life.serve(3)
+    life.voters(3)
+    same(life.uids(), before, "the first members")
+
+
+def test_degraded_ensemble_is_scaled_down(life: Life) -> None:
+    """zk-4 is needed for the quorum until zk-3 has been removed."""
+    life.helm("upgrade", replicaCount=5)
+    life.serve(5)
+    life.voters(5)
+    with life.without("zk-1", "zk-3"):
+        life.helm("upgrade", replicaCount=3)
+        life.voters(3)
+        life.write("/scaled-down")
+    life.serve(3)
 
 
 def test_manual_scaling(life: Life) -> None:
