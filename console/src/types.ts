@@ -110,11 +110,13 @@ export interface EnsembleHealth {
   members: Member[];
   notes?: Finding[];
   own: number | null;
+  servers?: ServerView[];
   serves: boolean;
   state: EnsembleState;
   summary: string;
   survives_one_loss: boolean;
   time_ms: number;
+  traffic?: Traffic;
   warnings: Finding[];
 }
 
@@ -450,6 +452,15 @@ export interface RoleChange {
 
 export type ServerKind = "zooid" | "java";
 
+export interface ServerView {
+  address: string | null;
+  id: number | null;
+  requests: number | null;
+  role: string;
+  settings: Record<string, string>;
+  voters: number[] | null;
+}
+
 export interface ServiceInstance {
   address: RawJson;
   enabled: RawJson;
@@ -529,6 +540,17 @@ export interface StreamEnd {
   next?: HexId;
   place: string;
   tooOld: boolean;
+}
+
+export interface Traffic {
+  missing: string[];
+  rates: TrafficRate[];
+}
+
+export interface TrafficRate {
+  labels: Record<string, string>;
+  metric: string;
+  per_second: number;
 }
 
 export interface UnavailableMember {

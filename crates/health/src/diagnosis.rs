@@ -1,7 +1,5 @@
 //! Groups the verdict's findings by topic and adds the checks of a deployment's setup.
 
-use std::collections::BTreeSet;
-
 use serde::Serialize;
 use zooid_proto::address;
 use zooid_proto::zxid::counter;
@@ -9,12 +7,12 @@ use zooid_proto::zxid::counter;
 use crate::backup::BackupHealth;
 use crate::ensemble::EnsembleSample;
 use crate::finding::{Finding, Level, merge, worst};
-use crate::integrity;
 use crate::quorum::Presence;
 use crate::report::ServerReport;
 use crate::resources::{self, Problem};
 use crate::survey::Survey;
 use crate::verdict::{HealthState, Verdict};
+use crate::{agreement, integrity};
 
 /// Every write waits for a log sync.
 const MAX_MEAN_SYNC_MS: f64 = 50.0;
@@ -22,8 +20,6 @@ const MAX_MEAN_SYNC_MS: f64 = 50.0;
 const MIN_SYNC_SAMPLES: i64 = 100;
 /// 15/16 of the 32-bit transaction counter of an epoch.
 const HIGH_ZXID_COUNTER: u32 = 0xf000_0000;
-/// The settings in `conf` that must be equal on all members.
-const SHARED_SETTINGS: [&str; 3] = ["tickTime", "initLimit", "syncLimit"];
 
 /// What a client without TLS or credentials can do at a client port.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -90,6 +86,18 @@ impl Check {
             findings: merge(findings),
         }
     }
+
+    fn add(&mut self, finding: Finding) {
+        self.outcome = match self.outcome {
+            _ if finding.level.is_warning() => CheckOutcome::Warning,
+            CheckOutcome::Ok => CheckOutcome::Note,
+            outcome => outcome,
+        };
+        let at = self
+            .findings
+            .partition_point(|one| one.level >= finding.level);
+        self.findings.insert(at, finding);
+    }
 }
 
 /// The results of all checks.
@@ -111,10 +119,20 @@ pub fn diagnose(sample: &EnsembleSample, verdict: &Verdict, setup: &DiagnosisInp
 impl Survey {
     /// Runs all checks. `verdict` must be the evaluation of this survey.
     pub fn diagnose(&self, verdict: &Verdict, setup: &DiagnosisInputs) -> Diagnosis {
+        self.diagnose_with(verdict, setup, &[])
+    }
+
+    /// Like [`diagnose`](Survey::diagnose), with further findings, each with the name of its check.
+    pub fn diagnose_with(
+        &self,
+        verdict: &Verdict,
+        setup: &DiagnosisInputs,
+        further: &[(&str, Finding)],
+    ) -> Diagnosis {
         let sample = self.sample();
         let mut checks = vec![
-            configuration(sample, setup),
-            certificates(sample),
+            configuration(self, setup),
+            certificates(self),
             exposure(sample, setup),
             memory(sample),
             disk_space(sample),
@@ -126,8 +144,10 @@ impl Survey {
             data(self),
         ];
         // The first check takes whatever the verdict found that has no topic of its own.
-        let has_topic =
-            |finding: &Finding| checks.iter().any(|check| check.findings.contains(finding));
+        let has_topic = |finding: &Finding| {
+            let mut all = checks.iter().flat_map(|check| &check.findings);
+            all.any(|one| (&one.about, &one.text) == (&finding.about, &finding.text))
+        };
         let remaining = verdict
             .findings
             .iter()
@@ -143,6 +163,10 @@ impl Survey {
             quorum.outcome = CheckOutcome::Warning;
         }
         checks.insert(0, quorum);
+        for (name, finding) in further {
+            let at = checks.iter().position(|check| check.name == *name);
+            checks[at.unwrap_or(0)].add(finding.clone());
+        }
 
         let count = |outcome| checks.iter().filter(|one| one.outcome == outcome).count();
         let (warnings, skipped) = (count(CheckOutcome::Warning), count(CheckOutcome::Skipped));
@@ -191,35 +215,22 @@ fn lowest(values: Vec<i64>) -> i64 {
     values.into_iter().min().unwrap_or_default()
 }
 
-fn configuration(sample: &EnsembleSample, setup: &DiagnosisInputs) -> Check {
+fn configuration(survey: &Survey, setup: &DiagnosisInputs) -> Check {
+    let sample = survey.sample();
     let mut findings = setup.config_file.clone().unwrap_or_default();
-    let confs: Vec<_> = sample
-        .serving()
-        .filter_map(|(_, one)| one.conf.get())
-        .collect();
-    for key in SHARED_SETTINGS {
-        let values: BTreeSet<&str> = confs
-            .iter()
-            .filter_map(|conf| Some(conf.get(key)?.as_str()))
-            .collect();
-        if values.len() > 1 {
-            let text = format!(
-                "differs between members: {}",
-                Vec::from_iter(values).join(", ")
-            );
-            findings.push(Finding::new(
-                Level::Risk,
-                key,
-                text,
-                "use the same value in every zoo.cfg",
-            ));
-        }
-    }
+    let compared = sample.members.iter().filter(|one| {
+        survey.report_of(one).is_some()
+            || one
+                .report
+                .as_ref()
+                .is_ok_and(|one| one.conf.get().is_some())
+    });
+    findings.extend(agreement::settings(survey, Level::Risk));
     findings.extend(members_without_fast_failover(sample));
     findings.extend(members_with_small_buffer(sample));
-    let examined = match (&setup.config_file, confs.len()) {
+    let examined = match (&setup.config_file, compared.count()) {
         (Some(_), _) => Ok("validated the configuration file".to_owned()),
-        (None, 2..) => Ok(format!("compared the timeouts of {} members", confs.len())),
+        (None, count @ 2..) => Ok(format!("compared the settings of {count} members")),
         (None, _) => Err("pass -c zoo.cfg to validate a configuration file"),
     };
     Check::new("configuration", examined, findings)
@@ -262,20 +273,24 @@ fn members_with_small_buffer(sample: &EnsembleSample) -> Vec<Finding> {
     findings.collect()
 }
 
-fn certificates(sample: &EnsembleSample) -> Check {
+fn certificates(survey: &Survey) -> Check {
     let days = |report: &ServerReport| {
         resources::certificate_days(report)
             .map(|(_, days)| days)
             .min()
     };
     let describe = |days| format!("{} days until the first expiry", lowest(days));
-    per_member(
+    let mut check = per_member(
         "certificates",
-        sample,
+        survey.sample(),
         days,
         describe,
         resources::certificates,
-    )
+    );
+    merge(agreement::certificates(survey))
+        .into_iter()
+        .for_each(|finding| check.add(finding));
+    check
 }
 
 fn exposure(sample: &EnsembleSample, setup: &DiagnosisInputs) -> Check {

@@ -75,6 +75,15 @@ enum MemberSampleJson {
     },
 }
 
+impl MemberSummary {
+    pub(crate) fn with_trouble(mut self, trouble: Option<String>) -> MemberSummary {
+        if let Some(trouble) = trouble {
+            self.outcome = MemberSampleJson::Failed { trouble };
+        }
+        self
+    }
+}
+
 impl MemberSample {
     /// Returns the name used in messages: `server.2 (zk2:2181)`.
     pub fn name(&self) -> String {

@@ -1,9 +1,10 @@
 //! Parses server reports and evaluates the health of an ensemble, without any I/O.
 //!
 //! A caller collects one [`ServerReport`] per member into a [`Survey`] and calls [`Survey::evaluate`]. `zooid status`,
-//! `zooid doctor` and `GET /v1/members` differ only in how they collect the reports.
+//! `top`, `doctor`, `/stopz` and `GET /v1/members` differ only in how they collect the reports.
 
 pub mod activity;
+mod agreement;
 mod backup;
 mod consistency;
 mod diagnosis;
@@ -18,8 +19,11 @@ pub mod ranking;
 mod redact;
 mod report;
 mod resources;
+mod roster;
+mod self_report;
 mod split_brain;
 mod status;
+mod successors;
 mod survey;
 #[cfg(any(test, feature = "testing"))]
 pub mod testing;
@@ -27,6 +31,7 @@ pub mod transfer;
 mod verdict;
 mod whitelist;
 
+pub use agreement::current_memberships;
 pub use backup::BackupHealth;
 pub use consistency::check_consistency;
 pub use diagnosis::{AnonymousAccess, Check, CheckOutcome, Diagnosis, DiagnosisInputs, diagnose};
@@ -44,6 +49,8 @@ pub use report::{
     ServerImplementation, ServerReport, Version, conf_membership, parse_conf, parse_digests,
     parse_srvr, srvr_mode, srvr_zxid,
 };
+pub use roster::RosterEntry;
+pub use self_report::{FullReport, ReportRequest, SelfReport};
 pub use status::Status;
 pub use survey::Survey;
 pub use verdict::{HealthState, MemberVerdict, Verdict, evaluate};

@@ -8,6 +8,7 @@ use zooid_proto::members::{Membership, Role};
 
 use crate::ensemble::EnsembleSample;
 use crate::report::ProbeFailure;
+use crate::survey::Survey;
 
 /// The presence of every member.
 pub(crate) struct QuorumStatus {
@@ -26,7 +27,8 @@ pub(crate) struct QuorumStatus {
 }
 
 impl QuorumStatus {
-    pub(crate) fn of(sample: &EnsembleSample, integrity: &Integrity) -> QuorumStatus {
+    pub(crate) fn of(survey: &Survey, integrity: &Integrity) -> QuorumStatus {
+        let sample = survey.sample();
         let (membership, ids) = sample.voting_view();
         let all = membership.members.keys();
         let mut presence: BTreeMap<_, _> = all.map(|id| (*id, Presence::Unknown)).collect();
@@ -71,9 +73,28 @@ impl QuorumStatus {
             is_split: !integrity.groups.is_empty(),
             has_all_voters,
         };
+        for id in quorum.voters(Presence::Unknown) {
+            if let Some(is_up) = survey
+                .is_in_sync(id)
+                .filter(|_| sample.membership.is_some())
+            {
+                quorum.set_presence(id, is_up);
+            }
+        }
         quorum.infer_unknown_voters(sample);
         quorum.infer_idle_leader(sample);
+        // A member's own word overrides what was inferred about it.
+        for (member, id) in sample.members.iter().zip(quorum.ids.clone()) {
+            if let (Err(_), Some(own), Some(id)) = (&member.report, survey.report_of(member), id) {
+                quorum.set_presence(id, own.state == "leader");
+            }
+        }
         quorum
+    }
+
+    fn set_presence(&mut self, id: i64, is_up: bool) {
+        let presence = if is_up { Presence::Up } else { Presence::Down };
+        self.presence.insert(id, presence);
     }
 
     /// Resolves unknown voters from the leader's count of synchronised followers.
@@ -128,6 +149,10 @@ impl QuorumStatus {
 
     pub(crate) fn presence(&self, id: i64) -> Presence {
         self.presence.get(&id).copied().unwrap_or(Presence::Unknown)
+    }
+
+    pub(crate) fn is_doubtful(&self, id: i64) -> bool {
+        self.doubtful.contains(&id)
     }
 
     pub(crate) fn is_observer(&self, id: i64) -> bool {

@@ -4,8 +4,14 @@ use std::collections::BTreeMap;
 use std::ops::Add;
 
 use serde::Serialize;
+use zooid_model::api::members::{Traffic, TrafficRate};
 
+use crate::activity::Activity;
 use crate::ensemble::EnsembleSample;
+use crate::survey::Survey;
+
+/// The number of entries of each kind in [`Traffic`].
+const MAX_RATES: usize = 10;
 
 /// The heaviest clients and subtrees. Each list alternates between the highest cost and the highest growth.
 #[derive(Debug, Clone, Default, PartialEq, Serialize)]
@@ -58,6 +64,69 @@ impl Rankings {
             client_loads,
             subtree_loads,
         }
+    }
+}
+
+impl Survey {
+    /// Returns the lists of `zooid top` under their names in `/metrics`.
+    pub fn traffic(&self) -> Traffic {
+        let sample = self.sample();
+        let mut lists = BTreeMap::<String, Vec<TrafficRate>>::new();
+        let mut add = |subject: &str, unit: &str, labels: &[(&str, &str)], value: f64| {
+            let mut rate = TrafficRate::default();
+            rate.metric = format!("hot_{subject}_{unit}_per_second");
+            rate.labels = labels
+                .iter()
+                .map(|&(name, value)| (name.to_owned(), value.to_owned()))
+                .collect();
+            rate.per_second = value.ceil() as u64;
+            lists.entry(rate.metric.clone()).or_default().push(rate);
+        };
+        let (activity, rankings) = (Activity::between(sample, sample, 0.0), Rankings::of(sample));
+        for one in activity.paths {
+            add(
+                "path",
+                "requests",
+                &[("path", &one.path), ("kind", &one.kind)],
+                one.requests_per_second,
+            );
+        }
+        for one in activity.clients {
+            add(
+                "client",
+                "requests",
+                &[("client", &one.client)],
+                one.requests_per_second,
+            );
+        }
+        for (subject, label, loads) in [
+            ("client", "client", rankings.client_loads),
+            ("subtree", "path", rankings.subtree_loads),
+        ] {
+            for load in loads {
+                let labels = [(label, load.name.as_str())];
+                add(subject, "cost", &labels, load.cost_per_second);
+                add(
+                    subject,
+                    "growth_bytes",
+                    &labels,
+                    load.growth_bytes_per_second,
+                );
+            }
+        }
+        let mut traffic = Traffic::default();
+        for mut list in lists.into_values() {
+            list.retain(|rate| rate.per_second > 0);
+            list.sort_by_key(|rate| std::cmp::Reverse(rate.per_second));
+            traffic.rates.extend(list.into_iter().take(MAX_RATES));
+        }
+        let missing = sample.serving().filter(|(member, report)| {
+            !report.kind.is_zooid()
+                || report.metrics.get().is_none()
+                || self.report_of(member).is_some_and(|own| own.hides_traffic)
+        });
+        traffic.missing = missing.map(|(one, _)| one.address.clone()).collect();
+        traffic
     }
 }
 

@@ -353,7 +353,7 @@ impl Clients {
     }
 }
 
-const NOT_SERVING: &str = "This ZooKeeper instance is not currently serving";
+pub(crate) const NOT_SERVING: &str = "This ZooKeeper instance is not currently serving";
 
 /// Returns the value of the line `name: value`.
 fn field<'a>(text: &'a str, name: &str) -> Option<&'a str> {

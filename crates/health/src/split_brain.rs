@@ -5,8 +5,9 @@
 
 use std::cmp::Reverse;
 
-use zooid_proto::members::{MemberAddress, Membership, Role};
+use zooid_proto::members::{MemberAddress, Membership};
 
+use crate::agreement::voters;
 use crate::elections::Leadership;
 use crate::ensemble::MemberSample;
 use crate::finding::{Finding, Level};
@@ -94,7 +95,8 @@ impl View<'_> {
         };
         // A member may list itself with a wildcard, so one common address is enough.
         let shares_address = addresses(ours).any(|own| addresses(theirs).any(|one| one == own));
-        !voters(ours).eq(voters(theirs)) || !shares_address
+        let is_hidden = addresses(ours).next().is_none() || addresses(theirs).next().is_none();
+        voters(ours) != voters(theirs) || !(shares_address || is_hidden)
     }
 
     fn leader(&self) -> Option<i64> {
@@ -106,11 +108,6 @@ impl View<'_> {
         let listed = self.membership.map(|all| all.participants() as i64);
         listed.or(self.report.metric("quorum_size"))
     }
-}
-
-fn voters(membership: &Membership) -> impl Iterator<Item = i64> {
-    let members = membership.members.values();
-    members.filter_map(|one| (one.role == Role::Participant).then_some(one.id))
 }
 
 fn addresses(membership: &Membership) -> impl Iterator<Item = &MemberAddress> {

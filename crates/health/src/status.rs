@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use serde::Serialize;
 use zooid_model::api::integrity::Integrity;
+use zooid_model::api::members::ServerView;
 
 use crate::backup::BackupHealth;
 use crate::elections::LastElection;
@@ -21,6 +22,7 @@ pub struct Status<'a> {
     survives_one_loss: bool,
     summary: &'a str,
     members: Vec<MemberStatus>,
+    servers: Vec<ServerView>,
     integrity: Integrity,
     backup: Option<BackupHealth>,
     last_election: Option<LastElection>,
@@ -59,7 +61,7 @@ impl<'a> Status<'a> {
         let sample = survey.sample();
         let members = sample.members.iter().zip(&verdict.members);
         let members = members.map(|(member, verdict)| MemberStatus {
-            summary: member.summary(),
+            summary: member.summary().with_trouble(survey.trouble(member)),
             presence: verdict.presence,
             may_stop: verdict.may_stop,
             may_stop_why: verdict.reason,
@@ -76,6 +78,7 @@ impl<'a> Status<'a> {
             survives_one_loss: verdict.survives_one_loss,
             summary: &verdict.summary,
             members: members.collect(),
+            servers: survey.server_views(verdict),
             integrity: survey.integrity(),
             backup: BackupHealth::of(sample),
             last_election: LastElection::of(sample),

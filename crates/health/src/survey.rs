@@ -6,7 +6,8 @@ use zooid_proto::members::Membership;
 
 use crate::ensemble::{EnsembleSample, MemberSample};
 use crate::metrics::Metrics;
-use crate::report::{srvr_server_id, srvr_zxid};
+use crate::report::{NOT_SERVING, ProbeFailure, srvr_server_id, srvr_zxid};
+use crate::self_report::SelfReport;
 
 /// Everything that was collected from an ensemble. New inputs go here, because [`EnsembleSample`] cannot gain a field.
 #[derive(Debug, Clone)]
@@ -18,6 +19,8 @@ pub struct Survey {
     idle_zxids: BTreeMap<String, i64>,
     /// The membership that each member reports, by client address.
     memberships: BTreeMap<String, Membership>,
+    /// What each Zooid server reports about itself, by client address.
+    reports: BTreeMap<String, SelfReport>,
 }
 
 impl Survey {
@@ -28,6 +31,7 @@ impl Survey {
             idle: BTreeMap::new(),
             idle_zxids: BTreeMap::new(),
             memberships: BTreeMap::new(),
+            reports: BTreeMap::new(),
         }
     }
 
@@ -39,6 +43,19 @@ impl Survey {
     /// Returns the members, so that a caller can add the baselines of earlier samples.
     pub fn members_mut(&mut self) -> &mut [MemberSample] {
         &mut self.sample.members
+    }
+
+    /// Adds a member's response to `srvr zooid`, whether it serves or not.
+    pub fn add_response(&mut self, address: &str, response: &str) {
+        if response.starts_with(NOT_SERVING) {
+            self.add_idle_response(address, response);
+        }
+        if let Some(report) = SelfReport::parse(response) {
+            if let Some(membership) = report.membership() {
+                self.add_membership(address, membership);
+            }
+            self.reports.insert(address.to_owned(), report);
+        }
     }
 
     /// Adds the response to `srvr zooid` of a member that does not serve.
@@ -82,6 +99,54 @@ impl Survey {
             .find(|(one, _)| one.address == address);
         let zxid = serving.map(|(_, report)| report.zxid);
         zxid.or(self.idle_zxids.get(address).copied())
+    }
+
+    /// Returns what a member reports about itself.
+    pub fn report_of(&self, member: &MemberSample) -> Option<&SelfReport> {
+        self.reports.get(&member.address)
+    }
+
+    /// Returns the members that report themselves.
+    pub fn reports(&self) -> impl Iterator<Item = (&MemberSample, &SelfReport)> {
+        (self.sample.members.iter()).filter_map(|one| Some((one, self.report_of(one)?)))
+    }
+
+    /// Explains why a member does not serve clients, in its own words if possible.
+    pub fn trouble(&self, member: &MemberSample) -> Option<String> {
+        let state = self.report_of(member).map(|own| own.state.as_str());
+        Some(match (member.report.as_ref().err()?, state) {
+            (ProbeFailure::NotServing, Some("looking")) => {
+                "is running, but has no leader".to_owned()
+            }
+            (ProbeFailure::NotServing, Some("leader")) => {
+                "leads, but serves no clients (leaderServes=no)".to_owned()
+            }
+            (ProbeFailure::NotServing, Some(state)) => {
+                format!("does not serve clients: its state is {state}")
+            }
+            (failure, _) => failure.to_string(),
+        })
+    }
+
+    /// Returns the leader's own report, if exactly one server reports that role.
+    pub(crate) fn leader_report(&self) -> Option<&SelfReport> {
+        let mut leaders = self.reports.values().filter(|one| one.state == "leader");
+        leaders.next().filter(|_| leaders.next().is_none())
+    }
+
+    /// Whether the leader has voter `id` in sync, or `None` if the leader does not say.
+    pub(crate) fn is_in_sync(&self, id: i64) -> Option<bool> {
+        let leader = self.leader_report()?;
+        Some(leader.id == Some(id) || leader.learners.contains(&id))
+    }
+
+    pub(crate) fn member(&self, id: i64) -> Option<&MemberSample> {
+        self.sample.members.iter().find(|one| one.id == Some(id))
+    }
+
+    /// Returns the members whose own membership is known.
+    pub(crate) fn views(&self) -> impl Iterator<Item = (&MemberSample, &Membership)> {
+        (self.sample.members.iter()).filter_map(|one| Some((one, self.membership_of(one)?)))
     }
 
     pub(crate) fn membership_of(&self, member: &MemberSample) -> Option<&Membership> {

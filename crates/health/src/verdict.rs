@@ -13,10 +13,15 @@ use crate::finding::{Finding, Level, merge};
 use crate::quorum::{Presence, QuorumStatus};
 use crate::report::{ProbeFailure, ServerImplementation};
 use crate::survey::Survey;
-use crate::{integrity, resources, split_brain, whitelist};
+use crate::{agreement, integrity, resources, split_brain, successors, whitelist};
 
 /// Members are sampled at slightly different times, so a smaller lag is not significant.
 const MAX_LAG: i64 = 1000;
+
+const ASK_FOR_MEMBERS: &str =
+    "pass the addresses of all members, their zoo.cfg (-c), or credentials that can open a session";
+
+pub(crate) const NOT_A_MEMBER: &str = "it is not a member, so it has no vote";
 
 /// The state of an ensemble.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
@@ -92,12 +97,11 @@ impl Survey {
     /// Evaluates the health of the ensemble.
     pub fn evaluate(&self) -> Verdict {
         let (sample, integrity) = (self.sample(), self.integrity());
-        let quorum = QuorumStatus::of(sample, &integrity);
+        let quorum = QuorumStatus::of(self, &integrity);
         let located = sample.members.iter().zip(&quorum.ids);
-        let located =
-            located.map(|(member, id)| evaluate_member(sample, &quorum, *id, Some(member)));
+        let located = located.map(|(member, id)| evaluate_member(self, &quorum, *id, Some(member)));
         let unlocated =
-            (sample.unknown.iter()).map(|id| evaluate_member(sample, &quorum, Some(*id), None));
+            (sample.unknown.iter()).map(|id| evaluate_member(self, &quorum, Some(*id), None));
         let members: Vec<MemberVerdict> = located.chain(unlocated).collect();
         let survives_one_loss = quorum.is_available && members.iter().all(|one| one.may_stop);
 
@@ -106,8 +110,14 @@ impl Survey {
         findings.extend(absent_members(sample, &integrity, &quorum, &members));
         match quorum.is_split {
             true => findings.insert(0, split_brain::finding(&split_brain::groups(self))),
-            false => findings.extend(replication(sample, &quorum, &members)),
+            false => {
+                findings.extend(agreement::memberships(self));
+                findings.extend(replication(self, &quorum, &members));
+                findings.extend(agreement::outsiders(self));
+                findings.extend(agreement::settings(self, Level::Note));
+            }
         }
+        findings.extend(agreement::certificates(self));
         for check in resources::CHECKS {
             findings.extend(resources::run(sample, check));
         }
@@ -121,7 +131,7 @@ impl Survey {
             true => HealthState::Degraded,
             false => HealthState::Healthy,
         };
-        let description = describe_quorum(sample, &integrity, &quorum, survives_one_loss);
+        let description = describe_quorum(sample, &integrity, &quorum, &members);
         Verdict {
             state,
             survives_one_loss,
@@ -137,11 +147,12 @@ impl Survey {
 }
 
 fn evaluate_member(
-    sample: &EnsembleSample,
+    survey: &Survey,
     quorum: &QuorumStatus,
     id: Option<i64>,
     member: Option<&MemberSample>,
 ) -> MemberVerdict {
+    let sample = survey.sample();
     let report = member.and_then(|member| member.report.as_ref().ok());
     let presence = match (id, member) {
         (Some(id), _) => quorum.presence(id),
@@ -157,8 +168,12 @@ fn evaluate_member(
         (false, "the servers belong to different ensembles")
     } else if sample.is_standalone() {
         (false, "it is the only server")
-    } else if is_observer {
+    } else if is_observer && !id.is_some_and(|id| successors::has_vote(survey, id)) {
         (true, "an observer has no vote")
+    } else if id
+        .is_some_and(|id| survey.outsiders().contains_key(&id) && !successors::has_vote(survey, id))
+    {
+        (true, NOT_A_MEMBER)
     } else if id.is_none() && presence != Presence::Down {
         (
             false,
@@ -169,10 +184,20 @@ fn evaluate_member(
             true => (false, "the state of the other voters is unknown"),
             false => (false, "the other voters do not form a quorum"),
         }
-    } else if presence == Presence::Down {
+    } else if presence == Presence::Down && id.and_then(|id| survey.is_in_sync(id)) != Some(true) {
         (true, "it is already down")
     } else if !quorum.is_intact_without(id) {
         (false, "too few of the other voters have intact data")
+    } else if let Some(obstacle) = id.and_then(|id| successors::obstacle(survey, quorum, id)) {
+        (false, obstacle)
+    } else if member
+        .and_then(|one| survey.report_of(one))
+        .is_some_and(|own| own.has_rejected_certificate)
+    {
+        (
+            true,
+            "the other voters keep the quorum, but its TLS files may keep it from rejoining",
+        )
     } else if report.is_some_and(|report| report.is_leader()) {
         (
             true,
@@ -192,7 +217,7 @@ fn describe_quorum(
     sample: &EnsembleSample,
     integrity: &Integrity,
     quorum: &QuorumStatus,
-    survives: bool,
+    members: &[MemberVerdict],
 ) -> String {
     let (up, voters) = (quorum.voters(Presence::Up).len(), quorum.voter_count());
     if quorum.is_split {
@@ -231,8 +256,15 @@ fn describe_quorum(
         1 => ", 1 observer".to_owned(),
         count => format!(", {count} observers"),
     };
-    let tolerance = match survives {
+    let tolerance = match members.iter().all(|one| one.may_stop) {
         true => "Any one member can stop.",
+        false
+            if members
+                .iter()
+                .all(|one| one.may_stop || one.reason == successors::UNCONFIRMED) =>
+        {
+            "Failure tolerance is unconfirmed."
+        }
         false if up == voters => "One failure loses quorum.",
         false => "One more failure loses quorum.",
     };
@@ -278,7 +310,14 @@ fn absent_members(
         let failure = ProbeFailure::Unknown("its client address is unknown".to_owned());
         let mut finding = failed_member(format!("server.{id}"), &failure, verdict.presence, quorum);
         if verdict.presence != Presence::Down {
-            "name its client port in its server.N line, or pass its host:port to the command"
+            let listed = sample
+                .membership
+                .as_ref()
+                .and_then(|all| all.members.get(id));
+            match listed.is_some_and(|one| one.addresses.is_empty()) {
+true => ASK_FOR_MEMBERS,
+false => "name its client port in its server.N line, or pass its host:port to the command",
+}
                 .clone_into(&mut finding.advice);
         }
         if quorum.is_observer(*id) {
@@ -290,17 +329,24 @@ fn absent_members(
 }
 
 /// Returns the findings about the quorum, roles and replication of a single ensemble.
-fn replication(
-    sample: &EnsembleSample,
-    quorum: &QuorumStatus,
-    members: &[MemberVerdict],
-) -> Vec<Finding> {
+fn replication(survey: &Survey, quorum: &QuorumStatus, members: &[MemberVerdict]) -> Vec<Finding> {
+    let sample = survey.sample();
     let mut findings = Vec::from_iter(consistency::shared_addresses(sample));
     if quorum.is_available && !sample.is_standalone() {
         findings.extend(quorum_size(quorum));
         // A member without a report may be the leader, and its absence already explains missing followers.
         if sample.serving().count() == members.len() && quorum.has_all_voters {
-            let roles = consistency::roles(sample).into_iter();
+            // The leader counts only the followers in its own membership.
+            let mut listed = sample.clone();
+            if let Some(own) = sample
+                .leader()
+                .and_then(|(one, _)| survey.membership_of(one))
+            {
+                listed
+                    .members
+                    .retain(|one| one.id.is_none_or(|id| own.members.contains_key(&id)));
+            }
+            let roles = consistency::roles(&listed).into_iter();
             findings.extend(roles.filter(|one| one.level.is_warning()));
         }
     }
@@ -391,7 +437,7 @@ fn quorum_size(quorum: &QuorumStatus) -> Option<Finding> {
     let (text, advice) = if !quorum.has_all_voters {
         (
             "the membership could not be read, so other voters may be down",
-            "pass the addresses of all members, their zoo.cfg (-c), or credentials that can open a session",
+            ASK_FOR_MEMBERS,
         )
     } else if all_up && !up.iter().all(|id| quorum.holds_without(Some(*id))) {
         (

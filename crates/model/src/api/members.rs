@@ -4,6 +4,7 @@ use super::common::present;
 use super::integrity::Integrity;
 use crate::id::HexId;
 use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
 use utoipa::ToSchema;
 
 /// The ensemble, as its members report it, and the state of their data.
@@ -16,6 +17,13 @@ pub struct EnsembleHealth {
     /// The state of the members' data.
     #[serde(default)]
     pub integrity: Integrity,
+    /// Each server's own view, including the running servers that are not members.
+    #[serde(default)]
+    pub servers: Vec<ServerView>,
+    /// The busiest clients and paths, with `traffic=true`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    pub traffic: Option<Traffic>,
 }
 
 impl EnsembleHealth {
@@ -24,8 +32,54 @@ impl EnsembleHealth {
         EnsembleHealth {
             ensemble,
             integrity,
+            servers: Vec::new(),
+            traffic: None,
         }
     }
+}
+
+/// One server's view of itself.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[non_exhaustive]
+pub struct ServerView {
+    /// The server ID; null if it is standalone or unknown.
+    #[schema(required)]
+    pub id: Option<i64>,
+    /// The client address; null if it is unknown.
+    #[schema(required)]
+    pub address: Option<String>,
+    /// The role that `zooid status` shows, in lower case, such as `leader`, `waiting`, `down` or `removed`.
+    pub role: String,
+    /// The voters in its own membership; null if it reported none.
+    #[schema(required)]
+    pub voters: Option<Vec<i64>>,
+    /// The settings that should be equal on all members.
+    pub settings: BTreeMap<String, String>,
+    /// The number of requests that it has received; null if it reported none.
+    #[schema(required)]
+    pub requests: Option<i64>,
+}
+
+/// The busiest clients, subtrees and paths of an ensemble.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[non_exhaustive]
+pub struct Traffic {
+    /// The highest rates of each kind.
+    pub rates: Vec<TrafficRate>,
+    /// The client addresses of the serving members whose traffic is not included.
+    pub missing: Vec<String>,
+}
+
+/// One rate, over all members.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[non_exhaustive]
+pub struct TrafficRate {
+    /// The name in `/metrics`, such as `hot_path_requests_per_second`.
+    pub metric: String,
+    /// The labels: `client`, or `path` and possibly `kind`.
+    pub labels: BTreeMap<String, String>,
+    /// The rate, rounded up.
+    pub per_second: u64,
 }
 
 /// The ensemble, as its members report it.

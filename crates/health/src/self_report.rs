@@ -1,0 +1,144 @@
+//! Defines what a Zooid server reports about itself, with or without a quorum.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use serde::{Deserialize, Serialize};
+use zooid_proto::members::{MemberAddress, Membership};
+
+const LINE_PREFIX: &str = "Report: ";
+
+/// DER certificates, the leaf first.
+type Chain = Vec<Vec<u8>>;
+
+/// The last line of `srvr zooid`. Apache ZooKeeper and older releases have none.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+#[non_exhaustive]
+pub struct SelfReport {
+    /// The server ID, or `None` for a standalone server.
+    pub id: Option<i64>,
+    /// The `Mode` of `srvr`, or else `looking`, `synchronising` or `stopping`.
+    pub state: String,
+    membership: Option<String>,
+    hides_addresses: bool,
+    /// The servers that are in sync with this leader or observer master, members or not.
+    pub learners: BTreeSet<i64>,
+    /// The members whose removal this server has seen since it started.
+    pub removed: BTreeSet<i64>,
+    /// The settings that should be equal on all members. Only an administrator gets those about security.
+    pub settings: BTreeMap<String, String>,
+    /// The HTTP port, if it accepts plaintext.
+    pub http_port: Option<u16>,
+    /// Whether the caller's metrics omit the busiest paths and clients because clients must authenticate.
+    pub hides_traffic: bool,
+    /// Whether the server refused to reload changed TLS files, which a restart would load.
+    pub has_rejected_certificate: bool,
+    /// For an administrator: the chain that the server presents to other members.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub chain: Chain,
+    /// For an administrator: why the server rejects some of [`ReportRequest::chains`].
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub distrusted: BTreeMap<i64, String>,
+}
+
+impl SelfReport {
+    /// Finds the report in a response to `srvr zooid`.
+    pub fn parse(response: &str) -> Option<SelfReport> {
+        let mut lines = response.lines();
+        serde_json::from_str(lines.find_map(|line| line.strip_prefix(LINE_PREFIX))?).ok()
+    }
+
+    /// Formats the report as a line of `srvr zooid`.
+    pub fn line(&self) -> String {
+        let json = serde_json::to_string(self).expect("all keys are strings or integers");
+        format!("{LINE_PREFIX}{json}\n")
+    }
+
+    /// Whether the server leads, follows or observes.
+    pub fn has_leader(&self) -> bool {
+        matches!(self.state.as_str(), "leader" | "follower" | "observer")
+    }
+
+    /// Sets the membership by which the server counts votes. Without `shows_addresses`, only the server IDs, roles,
+    /// groups and weights are reported.
+    pub fn set_membership(&mut self, mut membership: Membership, shows_addresses: bool) {
+        self.hides_addresses = !shows_addresses;
+        for member in membership.members.values_mut().filter(|_| !shows_addresses) {
+            member.client = None;
+            // The syntax requires an address.
+            member.addresses = vec![MemberAddress {
+                host: "hidden.invalid".to_owned(),
+                quorum_port: 1,
+                election_port: 2,
+            }];
+        }
+        self.membership = Some(membership.to_string());
+    }
+
+    /// Returns the server's own membership. Its members have no addresses if those are hidden.
+    pub fn membership(&self) -> Option<Membership> {
+        let mut membership = Membership::parse(self.membership.as_ref()?, true).ok()?;
+        if self.hides_addresses {
+            (membership.members.values_mut()).for_each(|member| member.addresses.clear());
+        }
+        Some(membership)
+    }
+
+    /// Whether the caller may not see the members' addresses.
+    pub fn hides_addresses(&self) -> bool {
+        self.hides_addresses
+    }
+}
+
+/// The control request by which an administrator gets a [`FullReport`].
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+#[serde(default)]
+#[non_exhaustive]
+pub struct ReportRequest {
+    /// The members' chains by server ID, which the server checks against its trust store.
+    pub chains: BTreeMap<i64, Chain>,
+}
+
+impl ReportRequest {
+    /// The name of the control request.
+    pub const OPERATION: &str = "report";
+}
+
+/// The responses to four-letter words, whatever the whitelist, with nothing hidden.
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+#[serde(default)]
+#[non_exhaustive]
+pub struct FullReport {
+    /// The response to `srvr zooid`.
+    pub srvr: String,
+    /// The response to `mntr zooid`.
+    pub mntr: String,
+    /// The response to `conf`.
+    pub conf: String,
+    /// The response to `hash`.
+    pub hash: String,
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_membership_without_addresses_keeps_its_quorum_rule() {
+        let text = "server.1=secret:2888:3888;secret:2181\nserver.2=secret:2889:3889\ngroup.1=1:2\nweight.1=3\nweight.2=1\nversion=1f";
+        let mut report = SelfReport::default();
+        report.set_membership(Membership::parse(text, true).unwrap(), false);
+        let line = report.line();
+        assert!(!line.contains("secret") && !line.contains("888"), "{line}");
+        let membership = SelfReport::parse(&line).unwrap().membership().unwrap();
+        assert_eq!((membership.weight(1), membership.version), (3, 0x1f));
+        assert_eq!(membership.members[&1].addresses, []);
+    }
+
+    #[test]
+    fn unknown_and_missing_keys_are_accepted() {
+        let report = SelfReport::parse("Zxid: 0x1\nReport: {\"id\":2,\"new\":[]}\n");
+        assert_eq!(report.unwrap().id, Some(2));
+        assert_eq!(SelfReport::parse("Report: {\"id\":2"), None);
+    }
+}

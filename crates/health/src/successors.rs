@@ -1,0 +1,86 @@
+//! Checks that the voters which remain after a stop can elect a leader, each by its own membership.
+
+use std::collections::BTreeSet;
+
+use crate::agreement::voters;
+use crate::quorum::{Presence, QuorumStatus};
+use crate::report::ProbeFailure;
+use crate::survey::Survey;
+
+pub(crate) const UNCONFIRMED: &str =
+    "too few of the other voters have confirmed their state and membership";
+pub(crate) const DISAGREEMENT: &str = "a remaining voter's own membership would have no quorum";
+pub(crate) const DISTRUST: &str = "the other voters do not trust each other's certificates";
+
+/// Returns why `stopped` may not stop although enough voters are up.
+pub(crate) fn obstacle(
+    survey: &Survey,
+    quorum: &QuorumStatus,
+    stopped: i64,
+) -> Option<&'static str> {
+    let membership = survey.sample().membership.as_ref()?;
+    let mut remaining = confirmed(survey, quorum, stopped);
+    if !zooid_zab::is_quorum(membership, &remaining) {
+        return Some(UNCONFIRMED);
+    }
+    let members = Vec::from_iter(remaining.iter().filter_map(|id| survey.member(*id)));
+    let reports = members.iter().filter_map(|one| survey.report_of(one));
+    for id in reports.flat_map(|report| report.distrusted.keys()) {
+        remaining.remove(id);
+    }
+    if !zooid_zab::is_quorum(membership, &remaining) {
+        return Some(DISTRUST);
+    }
+    members
+        .into_iter()
+        .find_map(|member| match survey.membership_of(member) {
+            Some(own) => {
+                let is_stranded =
+                    voters(own).contains(&member.id?) && !zooid_zab::is_quorum(own, &remaining);
+                is_stranded.then_some(DISAGREEMENT)
+            }
+            // Apache ZooKeeper and older releases may reveal only the number of their voters.
+            None => {
+                let count = member.report.as_ref().ok()?.metric("quorum_size")?;
+                (count != quorum.voter_count() as i64).then_some(UNCONFIRMED)
+            }
+        })
+}
+
+/// Whether `id` is a voter in the membership of a serving member.
+pub(crate) fn has_vote(survey: &Survey, id: i64) -> bool {
+    let serving = survey.views().filter(|(one, _)| one.report.is_ok());
+    let mut views = serving
+        .map(|(_, view)| view)
+        .chain(&survey.sample().membership);
+    views.any(|view| voters(view).contains(&id))
+}
+
+/// Returns the other voters that are known to be up, in sync and intact.
+pub(crate) fn confirmed(survey: &Survey, quorum: &QuorumStatus, stopped: i64) -> BTreeSet<i64> {
+    let is_inferred = survey.reports().next().is_none();
+    // With reconfig, a follower has its leader's membership. Otherwise only the follower knows its own.
+    let has_reconfig = survey.leader_report().is_some_and(|leader| {
+        leader
+            .settings
+            .get("reconfigEnabled")
+            .is_some_and(|value| value == "true")
+    });
+    let is_confirmed = |id: i64| match survey.member(id).map(|one| &one.report) {
+        Some(Ok(report)) if report.mode == "observer" => false,
+        _ if is_inferred => true,
+        Some(Ok(_) | Err(ProbeFailure::NotServing)) => survey.is_in_sync(id) != Some(false),
+        // Its peers may not have noticed yet that it has stalled or exited.
+        Some(Err(ProbeFailure::Refused(_) | ProbeFailure::Unreachable(_))) => false,
+        _ => has_reconfig && survey.is_in_sync(id) == Some(true),
+    };
+    let sample = survey.sample();
+    let ids = sample
+        .members
+        .iter()
+        .filter_map(|one| one.id)
+        .chain(sample.unknown.iter().copied());
+    ids.filter(|id| *id != stopped && has_vote(survey, *id) && is_confirmed(*id))
+        .filter(|id| quorum.presence(*id) == Presence::Up && !quorum.is_doubtful(*id))
+        .collect()
+}
