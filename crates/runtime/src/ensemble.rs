@@ -212,6 +212,7 @@ impl EnsembleEngine {
         let election_log = ElectionLog::new(member.peer().election_cause(), clock.now());
         let mut roles = RoleHistory::new(election_log, net.entrance.hosts.clone(), leadership);
         roles.data = Some(member.peer().data_status());
+        roles.record_membership(&member.peer().config());
         let member_state = Arc::new(Mutex::new(MemberState {
             status: member.peer().status(),
             leading_since_ms: None,
@@ -460,6 +461,9 @@ impl EnsembleEngine {
                 }
                 Effect::Config(text) => {
                     tracing::info!(members = text, "membership is active");
+                    self.member_state
+                        .lock()
+                        .record_membership(&self.member.peer().config());
                     match Membership::parse(&text, true) {
                         Ok(membership) => self.ports.follow(&membership),
                         Err(error) => unreachable!("agreement has read it: {error}"),
@@ -746,6 +750,9 @@ impl EnsembleEngine {
             self.disk.request_record();
         }
         seen.data = Some(data);
+        if seen.status.config_version != status.config_version {
+            seen.record_membership(&self.member.peer().config());
+        }
         if status.role == Role::Looking && seen.status.role != Role::Looking {
             seen.elections += 1;
         }

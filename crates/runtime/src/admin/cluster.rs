@@ -7,16 +7,17 @@ use std::time::Duration;
 use tokio::task::JoinSet;
 use tokio::time::timeout;
 use zooid_health::{
-    EnsembleSample, FourLetterReply, MemberSample, Metrics, ProbeFailure, ServerImplementation,
-    ServerReport, Survey, colocated_client_port, parse_srvr, srvr_data_fault,
+    EnsembleSample, FourLetterReply, MemberSample, Metrics, ProbeFailure, SelfReport,
+    ServerImplementation, ServerReport, Survey, colocated_client_port, current_memberships,
+    parse_srvr, srvr_data_fault,
 };
-use zooid_model::api::integrity::MemberDataState;
+use zooid_http::client::Request;
+use zooid_proto::address;
 use zooid_proto::members::{Member, Membership};
 use zooid_zab::Role;
 
-use crate::admin::ask::CommandContext;
 use crate::admin::others::{CandidateAddress, candidate_addresses};
-use crate::admin::{data_metrics, health_metrics, member, responses, text};
+use crate::admin::{data_metrics, health_metrics, member, mntr, self_report};
 use crate::state::{MemberState, Server};
 
 /// The limit for all queries to one member.
@@ -25,8 +26,11 @@ const QUERY_TIMEOUT: Duration = Duration::from_secs(2);
 /// Bounds the work for a membership that is far too large by mistake.
 const MAX_MEMBERS: usize = 100;
 
-/// A member's report, and its unparsed response if it does not serve.
-type Observation = (MemberSample, Option<String>);
+/// Far more than a report with the busiest paths and clients.
+const MAX_TRAFFIC_BYTES: usize = 1 << 20;
+
+/// A member's report, and its unparsed response, which is empty if there was none.
+type Observation = (MemberSample, String);
 
 /// Returns the part of [`survey`] that the serving members report.
 pub async fn sample(server: &Server) -> EnsembleSample {
@@ -36,52 +40,118 @@ pub async fn sample(server: &Server) -> EnsembleSample {
 /// Surveys this server, and the other members that `is_queried` selects.
 pub async fn survey(server: &Server, is_queried: impl Fn(&Member) -> bool) -> Survey {
     let Some(seen) = server.member_state() else {
-        return Survey::new(EnsembleSample {
-            members: vec![observe_self(server, None).0],
-            ..EnsembleSample::default()
-        });
+        return assemble(EnsembleSample::default(), vec![observe_self(server, None)]);
     };
-    let membership = membership(server);
-    let own_id = seen.status.sid;
-    let mut queried = membership.clone();
+    let (own, own_id) = (membership(server), seen.status.sid);
+    let mut queried = own.clone();
     queried
         .members
         .retain(|id, one| *id == own_id || is_queried(one));
     let mut observed = query_peers(server, &queried, own_id).await;
-    // A server that is joining or has been removed is not a member.
-    let own = membership.members.get(&own_id);
-    observed.extend(own.map(|own| observe_self(server, Some(own))));
+    // During a change of the membership, the others may count on members that this server does not list.
+    let reports = observed
+        .iter()
+        .filter_map(|(_, text)| SelfReport::parse(text));
+    let views =
+        Vec::from_iter(reports.filter_map(|one| Some((one.has_leader(), one.membership()?))));
+    let views = views.iter().map(|(has_leader, view)| (*has_leader, view));
+    let has_leader = server.shared.is_running() && !server.shared.is_read_only();
+    let current = current_memberships([(has_leader, &own)].into_iter().chain(views));
+    let further = current.iter().flat_map(|view| view.members.clone());
+    queried.members.retain(|id, _| *id == own_id);
+    queried
+        .members
+        .extend(further.filter(|(id, one)| !own.members.contains_key(id) && is_queried(one)));
+    observed.extend(query_peers(server, &queried, own_id).await);
+    observed.push(observe_self(server, own.members.get(&own_id)));
     observed.sort_by_key(|(member, _)| member.id);
+    // Only this server's own copy is sure to have the addresses.
+    let mut membership = current[0].clone();
+    for (id, member) in membership
+        .members
+        .iter_mut()
+        .filter(|(_, one)| one.addresses.is_empty())
+    {
+        member.addresses.extend(
+            own.members
+                .get(id)
+                .into_iter()
+                .flat_map(|own| own.addresses.clone()),
+        );
+    }
     let is_located = |id: &i64| observed.iter().any(|(member, _)| member.id == Some(*id));
     let listed = membership.members.keys().copied();
     // The queries took time, in which the quorum may have been lost.
     let seen = server.member_state().unwrap_or(seen);
-    let mut survey = Survey::new(EnsembleSample {
+    let sample = EnsembleSample {
         unknown: listed.filter(|id| !is_located(id)).collect(),
-        members: observed.iter().map(|(member, _)| member.clone()).collect(),
         membership: Some(membership),
         in_quorum: in_quorum(&seen),
         has_digests: true,
         ..EnsembleSample::default()
-    });
+    };
+    assemble(sample, observed)
+}
+
+fn assemble(mut sample: EnsembleSample, observed: Vec<Observation>) -> Survey {
+    sample.members = observed.iter().map(|(member, _)| member.clone()).collect();
+    let mut survey = Survey::new(sample);
     for (member, response) in observed {
-        if let Some(response) = response {
-            survey.add_idle_response(&member.address, &response);
-        }
+        survey.add_response(&member.address, &response);
     }
     survey
 }
 
-/// Returns the active membership, or the configured one before the first synchronisation.
-pub fn membership(server: &Server) -> Membership {
-    let active = member::in_force(server);
-    // The tree of a foreign member may list the hosts of another ensemble.
-    let is_foreign =
-        data_metrics::state_of(server.member_state().as_ref()) == MemberDataState::Foreign;
-    match active.members.is_empty() || is_foreign {
-        true => server.config.membership.clone().unwrap_or_default(),
-        false => active,
+/// Adds each member's busiest paths and clients, as far as its HTTP port shows them to anyone.
+pub async fn add_traffic(server: &Server, survey: &mut Survey) {
+    let own_id = server.config.ensemble.as_ref().map(|own| own.sid);
+    let commands = server.config.admin.command_url.trim_end_matches('/');
+    let mut tasks = JoinSet::new();
+    for (member, report) in survey.reports().filter(|(one, _)| one.id != own_id) {
+        let host = member
+            .address
+            .rsplit_once(':')
+            .map(|(host, _)| address::without_brackets(host));
+        let Some((host, port)) = host.zip(report.http_port).filter(|_| !report.hides_traffic)
+        else {
+            continue;
+        };
+        let (id, address, path) = (
+            member.id,
+            address::join(host, port),
+            format!("{commands}/server_stats?zooid"),
+        );
+        tasks.spawn(timeout(QUERY_TIMEOUT, async move {
+            let response = Request::get(&address, &path, QUERY_TIMEOUT)
+                .send()
+                .await
+                .ok()?;
+            let json: serde_json::Value =
+                response.text(MAX_TRAFFIC_BYTES).await.ok()?.parse().ok()?;
+            let text = json["zooid"].as_str()?;
+            // On a shared host, another server may hold the port.
+            (SelfReport::parse(text)?.id == id).then(|| (id, Metrics::parse(text)))
+        }));
     }
+    let own = (own_id, Metrics::parse(&mntr::traffic_lines(server)));
+    for (id, metrics) in tasks
+        .join_all()
+        .await
+        .into_iter()
+        .flatten()
+        .flatten()
+        .chain([own])
+    {
+        let member = survey.members_mut().iter_mut().find(|one| one.id == id);
+        if let Some(Ok(report)) = member.map(|one| &mut one.report) {
+            report.set_metrics(FourLetterReply::Received(metrics));
+        }
+    }
+}
+
+/// Returns the membership by which this server counts votes.
+pub fn membership(server: &Server) -> Membership {
+    member::own_membership(server)
 }
 
 /// Explains why its data keeps this member from serving, if it does.
@@ -116,25 +186,16 @@ fn observe_self(server: &Server, config: Option<&Member>) -> Observation {
             .map(CandidateAddress::to_string)
     });
     let bound = (*server.client_address.read()).or(server.tls_address());
-    let ask = CommandContext {
+    // A leader with `leaderServes=no` runs without serving.
+    let response = self_report::srvr(
         server,
-        conn: None,
-        argument: responses::ZOOID_ARGUMENT,
-        now: server.clock.now(),
-    };
+        server.shared.is_serving() || server.shared.is_running(),
+    );
     let member = MemberSample {
         address: (listed.or(bound.map(|address| address.to_string()))).unwrap_or_default(),
         id: server.config.ensemble.as_ref().map(|ensemble| ensemble.sid),
-        // A leader with `leaderServes=no` runs without serving.
-        report: match server.shared.is_serving() || server.shared.is_running() {
-            true => parse_srvr(&text::srvr(&responses::server_stats(&ask))),
-            false => Err(ProbeFailure::NotServing),
-        },
+        report: parse_srvr(&response),
     };
-    let response = member
-        .report
-        .is_err()
-        .then(|| health_metrics::idle_lines(server));
     (member, response)
 }
 
@@ -188,35 +249,46 @@ async fn observe_peer(
             let (report, response) = match query(place).await {
                 // The address is this server's or another member's, so the assumed port was wrong.
                 Err(error) if error.kind() == ErrorKind::AddrInUse => continue,
-                Ok((Ok(report), _)) if report.server_id.is_some_and(|other| other != id) => {
+                Ok(reply) if reported_id(&reply).is_some_and(|other| other != id) => {
                     continue;
                 }
                 Ok(reply) => reply,
-                Err(error) => (Err(failure(&error)), None),
+                Err(error) => (Err(failure(&error)), String::new()),
             };
             if matches!(report, Ok(_) | Err(ProbeFailure::NotServing)) {
                 return Some((observation(place, report), response));
             }
-            first_failure.get_or_insert((observation(place, report), None));
+            first_failure.get_or_insert((observation(place, report), String::new()));
         }
         for place in &guesses {
-            if let Ok((Ok(report), _)) = query(place).await
-                && report.server_id == Some(id)
+            if let Ok(reply) = query(place).await
+                && reported_id(&reply) == Some(id)
             {
-                return Some((observation(place, Ok(report)), None));
+                return Some((observation(place, reply.0), reply.1));
             }
         }
         first_failure
     };
     timeout(QUERY_TIMEOUT, attempts).await.unwrap_or_else(|_| {
         let failure = ProbeFailure::Unreachable("no answer in time".to_owned());
-        Some((observation(configured.first()?, Err(failure)), None))
+        Some((
+            observation(configured.first()?, Err(failure)),
+            String::new(),
+        ))
     })
 }
 
-async fn query(
-    place: &CandidateAddress,
-) -> io::Result<(Result<ServerReport, ProbeFailure>, Option<String>)> {
+/// A response to `srvr zooid`, parsed and as text.
+type Reply = (Result<ServerReport, ProbeFailure>, String);
+
+fn reported_id((report, text): &Reply) -> Option<i64> {
+    match report {
+        Ok(report) => report.server_id,
+        Err(_) => SelfReport::parse(text)?.id,
+    }
+}
+
+async fn query(place: &CandidateAddress) -> io::Result<Reply> {
     let mut text = place.send_command("srvr zooid\n").await?;
     if text.is_empty() {
         // A server that closes before it has read the argument can lose its response to the reset.
@@ -229,8 +301,7 @@ async fn query(
         let response = place.send_command("mntr").await.ok();
         report.set_metrics(FourLetterReply::parse(response.as_deref(), Metrics::parse));
     }
-    let response = report.is_err().then_some(text);
-    Ok((report, response))
+    Ok((report, text))
 }
 
 fn failure(error: &io::Error) -> ProbeFailure {

@@ -6,6 +6,7 @@ use crate::admin::responses::{
     configuration, digests, directories, monitor, reset_connections, reset_server, server_stats,
     set_trace_mask, stats, trace_mask, watch_summary, watches_by_path, watches_by_session,
 };
+use crate::admin::text::NOT_SERVING;
 use crate::admin::value::{Fields, fields};
 use crate::admin::{connections, environment, text};
 
@@ -55,8 +56,6 @@ pub enum CommandEffect {
 pub use crate::compat::admin_commands::*;
 use CommandEffect::{Changes, Reads, Restore, Snapshot};
 use ServingRequirement::{Needed, NeededByHttp, NotNeeded};
-
-pub(super) const NOT_SERVING: &str = "This ZooKeeper instance is not currently serving requests\n";
 
 macro_rules! commands {
     ($($word:literal, [$($name:literal),*], $serving:expr, $kind:expr, $purpose:literal, $answer:expr, $text:expr $(, $json:expr)?;)*) => {

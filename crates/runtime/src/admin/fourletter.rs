@@ -1,9 +1,10 @@
 //! Checks four-letter words against the whitelist and runs them.
 
 use crate::admin::ask::CommandContext;
-use crate::admin::commands::{self, NOT_SERVING, ServingRequirement};
+use crate::admin::commands::{self, ServingRequirement};
 use crate::admin::responses;
-use crate::admin::{health_metrics, keeper, listing};
+use crate::admin::text::NOT_SERVING;
+use crate::admin::{keeper, listing, self_report};
 use crate::state::Server;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -59,12 +60,12 @@ fn text(ask: &CommandContext<'_>, name: &str) -> Option<String> {
     }
     let command = commands::find(name)?;
     match command.serving {
+        _ if name == "srvr" && responses::has_zooid_argument(ask) => Some(self_report::srvr(
+            ask.server,
+            ask.server.shared.is_serving(),
+        )),
         ServingRequirement::Needed(instead) if !ask.server.shared.is_serving() => {
-            let mut text = instead.to_owned();
-            if name == "srvr" && responses::has_zooid_argument(ask) {
-                text += &health_metrics::idle_lines(ask.server);
-            }
-            Some(text)
+            Some(instead.to_owned())
         }
         _ if listing::paths_exceed(ask.server, name, MAX_LISTED_PATH_BYTES) => Some(format!(
             "{name} is not executed because its paths exceed {MAX_LISTED_PATH_BYTES} bytes. List single sessions with \

@@ -9,7 +9,10 @@ use crate::platform::is_volatile;
 use crate::state::Server;
 use zooid_http::prometheus::write_labels;
 
-const GAUGES: [&str; 5] = [
+const JAVA_METRICS: [&str; 8] = [
+    "packets_received",
+    "bytes_received_count",
+    "response_bytes",
     "quorum_size",
     "synced_followers",
     "synced_observers",
@@ -62,11 +65,14 @@ pub(super) fn collect(at: &MetricsSnapshot<'_>) -> Fields {
     let mut out = Fields::default();
     for metric in METRICS
         .iter()
-        .filter(|metric| GAUGES.contains(&metric.name))
+        .filter(|metric| JAVA_METRICS.contains(&metric.name))
     {
-        if let MetricSource::Gauge(read) = metric.source
-            && let Some(value) = read(at)
-        {
+        let value = match metric.source {
+            MetricSource::Gauge(read) => read(at),
+            MetricSource::Counter(read) => Some(read(at).into()),
+            _ => None,
+        };
+        if let Some(value) = value {
             out.add(metric.name, value);
         }
     }

@@ -2,9 +2,9 @@
 
 use crate::admin::ask::CommandContext;
 use crate::admin::query::query;
-use crate::admin::responses::{directories, server_stats, set_mask};
+use crate::admin::responses::{directories, has_zooid_argument, server_stats, set_mask};
 use crate::admin::value::{Fields, Value, fields};
-use crate::admin::{connections, environment, java, member};
+use crate::admin::{connections, environment, java, member, mntr, self_report};
 use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
 use std::time::UNIX_EPOCH;
@@ -103,6 +103,12 @@ pub(in crate::admin) fn server(ask: &CommandContext<'_>) -> Fields {
         out.add("proposal_stats", sizes.clone());
     }
     out.add("node_count", all["node_count"].clone());
+    if has_zooid_argument(ask) {
+        out.add(
+            "zooid",
+            self_report::srvr(ask.server, true) + &mntr::traffic_lines(ask.server),
+        );
+    }
     out
 }
 

@@ -36,6 +36,18 @@ pub fn in_force(server: &Server) -> Membership {
     Membership::parse(&members(server), true).unwrap_or_default()
 }
 
+/// Returns the membership by which this server counts votes. Until it has synchronised, its tree may hold another.
+pub(super) fn own_membership(server: &Server) -> Membership {
+    let own = server
+        .ensemble
+        .as_ref()
+        .and_then(|seen| seen.lock().membership.clone());
+    own.as_deref()
+        .or(server.config.membership.as_ref())
+        .cloned()
+        .unwrap_or_default()
+}
+
 /// Returns a member's role and Zab phase (`QuorumPeer.getDetailedState`).
 pub fn peer_state(seen: &MemberState) -> String {
     let role = match seen.status.role {

@@ -9,6 +9,7 @@ use crate::admin::value::{Fields, Value};
 #[doc(hidden)]
 pub use crate::compat::admin_metrics::*;
 use crate::state::{MemberState, Server};
+use crate::visibility::ReadPermissions;
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
 use zooid_config::{MetricsConfig, MetricsProvider};
@@ -52,6 +53,8 @@ pub struct MetricsSnapshot<'a> {
     pub(super) member: Option<MemberState>,
     /// Whether percentiles cover the last few minutes, as for Prometheus, or all samples.
     pub(super) is_recent: bool,
+    /// Whether the reader may see every path and client.
+    pub(super) is_for_administrator: bool,
 }
 
 impl<'a> MetricsSnapshot<'a> {
@@ -63,6 +66,22 @@ impl<'a> MetricsSnapshot<'a> {
             totals: server.shared.stats.totals(),
             member: server.member_state(),
             is_recent: true,
+            is_for_administrator: false,
+        }
+    }
+
+    /// Whether the busiest paths, clients and sessions are named.
+    pub(super) fn shows_hottest(&self) -> bool {
+        self.is_for_administrator || self.server.config().shows_hottest()
+    }
+
+    /// Metrics need no login, so a path is cut to the part that everyone may list.
+    pub(super) fn visible_path<'p>(&self, path: &'p str) -> &'p str {
+        let shared = &self.server.shared;
+        match self.is_for_administrator {
+            true => path,
+            false => ReadPermissions::new(shared.settings(), &[])
+                .visible_prefix(&shared.tree.read(), path),
         }
     }
 

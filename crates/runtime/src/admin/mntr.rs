@@ -3,7 +3,9 @@
 use crate::admin::ask::CommandContext;
 use crate::admin::metrics::{MetricsSnapshot, add_all};
 use crate::admin::prometheus;
+use crate::admin::text;
 use crate::admin::value::Fields;
+use crate::state::Server;
 use zooid_config::MetricsProvider;
 
 /// The `mntr` argument that adds the Zooid-specific metrics.
@@ -23,4 +25,15 @@ pub fn dump(ask: &CommandContext<'_>, out: &mut Fields) {
     if ask.argument.trim_ascii() == ZOOID_ARGUMENT {
         prometheus::zooid_lines(&at, out);
     }
+}
+
+/// Returns the lines of `mntr zooid` that name the busiest clients, subtrees and paths.
+pub(super) fn traffic_lines(server: &Server) -> String {
+    let mut all = Fields::default();
+    prometheus::zooid_lines(&MetricsSnapshot::now(server, server.clock.now()), &mut all);
+    let lines = text::lines(&all, "zk_", "\t");
+    lines
+        .split_inclusive('\n')
+        .filter(|line| line.starts_with("zk_hot_"))
+        .collect()
 }

@@ -7,7 +7,7 @@
 //! - `json_responses`: the responses that differ over HTTP
 //! - [`metrics`]: Java's metrics; [`own`]: Zooid-specific metrics; [`process`]: process metrics
 //! - [`prometheus`]: the Prometheus format; [`scrape`]: the `/metrics` endpoint
-//! - [`cluster`]: the reports of all members; `vitals`: the metrics in `srvr zooid`
+//! - [`cluster`]: the reports of all members; `self_report`, `health_metrics`: this server's
 //! - [`quit`]: the state dump on `SIGQUIT`; [`shed`]: disconnecting clients
 //! - [`connections`], [`environment`], [`member`]: parts of responses
 //! - [`others`]: queries to other members
@@ -43,6 +43,7 @@ pub mod quit;
 mod ranking_metrics;
 mod responses;
 pub mod scrape;
+pub(crate) mod self_report;
 mod sequences;
 pub mod shed;
 pub mod text;

@@ -13,7 +13,6 @@ use crate::backup::BackupMetricsSnapshot;
 pub use crate::compat::admin_own::*;
 use crate::descriptors;
 use crate::space;
-use crate::visibility::ReadPermissions;
 use std::borrow::Cow;
 use std::collections::HashMap;
 use zooid_node::hottest::{Access, Hotspot, HotspotReport};
@@ -177,21 +176,20 @@ fn snake_case(name: &str) -> String {
 }
 
 fn hottest(at: &MetricsSnapshot<'_>) -> HotspotReport {
-    match at.server.config().shows_hottest() {
+    match at.shows_hottest() {
         true => at.server.shared.stats.hottest.view(at.now.mono_ms),
         false => HotspotReport::default(),
     }
 }
 
-/// Metrics need no login, so each path is cut to the part that everyone may list. Paths that become equal are summed.
+/// Paths whose visible parts are equal are summed.
 fn paths(at: &MetricsSnapshot<'_>, value: fn(&Hotspot<String>) -> f64) -> Vec<Sample> {
-    let (shared, view) = (&at.server.shared, hottest(at));
-    let anyone = ReadPermissions::new(&shared.settings, &[]);
+    let view = hottest(at);
     let mut samples: Vec<Sample> = Vec::new();
     for (kind, paths) in [("read", view.reads), ("write", view.writes)] {
         let mut sums: Vec<(&str, f64)> = Vec::new();
         for hot in &paths {
-            let path = anyone.visible_prefix(&shared.tree.read(), &hot.key);
+            let path = at.visible_path(&hot.key);
             match sums.iter_mut().find(|(other, _)| *other == path) {
                 Some((_, sum)) => *sum += value(hot),
                 None => sums.push((path, value(hot))),
@@ -249,7 +247,7 @@ fn unenforced_quotas(at: &MetricsSnapshot<'_>) -> Vec<Sample> {
 fn watches(at: &MetricsSnapshot<'_>) -> Vec<Sample> {
     let shared = &at.server.shared;
     let shown = shared.stats.hottest.shown();
-    if shown == 0 || !at.server.config().shows_hottest() {
+    if shown == 0 || !at.shows_hottest() {
         return Vec::new();
     }
     let (mut most, mut place) = (Vec::new(), Some(0));

@@ -2,7 +2,6 @@
 
 use crate::admin::metric_family::Sample;
 use crate::admin::metrics::MetricsSnapshot;
-use crate::visibility::ReadPermissions;
 use std::collections::BTreeMap;
 use zooid_node::cost::Cost;
 use zooid_node::ranking::{Ranking, Rankings};
@@ -15,7 +14,7 @@ pub(super) const GROWTH: Quantity = |all| (&all.growth, 1.0);
 pub(super) const DELAY: Quantity = |all| (&all.delay, 1000.0);
 
 fn shown(at: &MetricsSnapshot<'_>) -> usize {
-    match at.server.config().shows_hottest() {
+    match at.shows_hottest() {
         true => at.server.shared.stats.hottest.shown(),
         false => 0,
     }
@@ -30,14 +29,13 @@ pub(super) fn clients(at: &MetricsSnapshot<'_>, quantity: Quantity) -> Vec<Sampl
     samples.collect()
 }
 
-/// Metrics need no login, so each path is cut to the part that everyone may list.
+/// Paths whose visible parts are equal are summed.
 pub(super) fn subtrees(at: &MetricsSnapshot<'_>, quantity: Quantity) -> Vec<Sample> {
     let shared = &at.server.shared;
     let (ranking, unit) = quantity(&shared.rankings);
-    let anyone = ReadPermissions::new(&shared.settings, &[]);
     let mut sums = BTreeMap::<String, f64>::new();
     for (path, rate) in ranking.subtrees(shown(at), at.now.wall_ms) {
-        let visible = anyone.visible_prefix(&shared.tree.read(), &path);
+        let visible = at.visible_path(&path);
         *sums.entry(visible.to_owned()).or_default() += rate / unit;
     }
     let samples = sums

@@ -4,6 +4,8 @@
 use crate::admin::value::{Fields, Value};
 use std::fmt::Write;
 
+pub(super) const NOT_SERVING: &str = "This ZooKeeper instance is not currently serving requests\n";
+
 /// Appends a line with the line ending of Java's `println` on Linux.
 macro_rules! line {
     ($to:expr) => {

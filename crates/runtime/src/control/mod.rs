@@ -5,6 +5,7 @@ pub mod credentials;
 pub mod open_subtrees;
 mod operation;
 pub mod reload;
+mod report;
 
 pub use operation::{Caller, Operation};
 
@@ -42,6 +43,7 @@ operations![
     reload::ApplyReload,
     reload::PlanReload,
     reload::RevertReload,
+    zooid_health::ReportRequest,
 ];
 
 const MAX_REQUEST_BYTES: usize = 1 << 20;

@@ -5,10 +5,11 @@ use super::entrance::PeerHosts;
 #[doc(hidden)]
 pub use crate::compat::ensemble_roles::*;
 use crate::leadership_request::LeadershipRequest;
-use std::collections::VecDeque;
+use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
 use tokio::sync::mpsc::{self, Sender};
 use zooid_node::ClockReading;
+use zooid_proto::members::Membership;
 use zooid_zab::{DataStatus, ElectionCause, Role};
 
 /// The number of changes retained. Each election adds three.
@@ -24,6 +25,10 @@ pub struct RoleHistory {
     pub(crate) hosts: Arc<PeerHosts>,
     /// The state of this member's data, or `None` if the history belongs to no member.
     pub(crate) data: Option<DataStatus>,
+    /// The committed membership, or `None` if the history belongs to no member.
+    pub(crate) membership: Option<Arc<Membership>>,
+    /// The servers that have left the membership since startup.
+    pub(crate) removed: BTreeSet<i64>,
     /// Passes an operator's request to the member.
     pub(crate) leadership: Sender<LeadershipRequest>,
 }
@@ -56,8 +61,20 @@ impl RoleHistory {
             election_log,
             hosts,
             data: None,
+            membership: None,
+            removed: BTreeSet::new(),
             leadership,
         }
+    }
+
+    /// Records the text of the committed membership.
+    pub(crate) fn record_membership(&mut self, text: &str) {
+        let new = Membership::parse(text, true).unwrap_or_default();
+        // A joining server starts with a provisional membership of version 0, which lists itself.
+        let old = self.membership.iter().filter(|old| old.version > 0);
+        self.removed.extend(old.flat_map(|old| old.members.keys()));
+        self.removed.retain(|id| !new.members.contains_key(id));
+        self.membership = Some(Arc::new(new));
     }
 
     /// Records a role if it differs from the current one.

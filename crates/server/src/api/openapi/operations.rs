@@ -246,8 +246,12 @@ fn sessions_and_recipes(document: &mut Document) {
 
 #[rustfmt::skip]
 fn ensemble(document: &mut Document) {
+    let members = operation("Get the health of the ensemble and its members")
+        .parameter(query("traffic", boolean(), "Also list the busiest clients and paths of all members."))
+        .response("200", document.json::<EnsembleHealth>("The members"));
+    document.add(Get, "/v1/members", members);
+
     for (path, summary, response) in [
-        ("/v1/members", "Get the health of the ensemble and its members", document.json::<EnsembleHealth>("The members")),
         ("/v1/elections", "List past epochs and this server's role changes", document.json::<Elections>("The elections")),
         ("/v1/metrics/history", "Get recent values of this server's main metrics", document.json::<MetricsHistory>("The samples")),
         ("/v1/links", "List replication links and write-fenced subtrees", document.json::<Links>("The links")),

@@ -5,8 +5,7 @@ use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 use tokio::sync::Mutex;
 use zooid_health::{
-    DigestMismatchBaseline, EnsembleSample, HealthState, MemberSample, MemberVerdict, ServerReport,
-    Survey,
+    DigestMismatchBaseline, HealthState, MemberSample, MemberVerdict, ServerReport, Survey, Verdict,
 };
 use zooid_model::api::members::{self as wire, EnsembleState, MemberReport, ServerKind};
 use zooid_model::id::HexId;
@@ -29,12 +28,15 @@ struct Cache {
 }
 
 impl MembersView {
-    pub(super) async fn show(&self, server: &Server) -> wire::EnsembleHealth {
+    pub(super) async fn show(&self, server: &Server, with_traffic: bool) -> wire::EnsembleHealth {
         let mut cache = self.0.lock().await;
         if let Some((at, response)) = &cache.response
             && at.elapsed() < CACHE_TTL
+            && (response.traffic.is_some() || !with_traffic)
         {
-            return response.clone();
+            let mut response = response.clone();
+            response.traffic.take_if(|_| !with_traffic);
+            return response;
         }
         let now_ms = server.clock.now().wall_ms;
         let mut survey = cluster::survey(server, |_| true).await;
@@ -49,19 +51,27 @@ impl MembersView {
                 report.before = Some(*older);
             }
         }
-        let response =
-            wire::EnsembleHealth::new(describe(server, &survey, now_ms), survey.integrity());
+        let verdict = survey.evaluate();
+        let mut response = wire::EnsembleHealth::new(
+            describe(server, &survey, &verdict, now_ms),
+            survey.integrity(),
+        );
+        response.servers = survey.server_views(&verdict);
+        if with_traffic {
+            cluster::add_traffic(server, &mut survey).await;
+            response.traffic = Some(survey.traffic());
+        }
         cache.response = Some((Instant::now(), response.clone()));
         response
     }
 }
 
-fn describe(server: &Server, survey: &Survey, now_ms: i64) -> wire::Members {
-    let (sample, verdict) = (survey.sample(), survey.evaluate());
+fn describe(server: &Server, survey: &Survey, verdict: &Verdict, now_ms: i64) -> wire::Members {
+    let sample = survey.sample();
     let located = sample.members.iter().map(|one| (one.id, Some(one)));
     let unlocated = sample.unknown.iter().map(|id| (Some(*id), None));
     let mut members: Vec<wire::Member> = (located.chain(unlocated).zip(&verdict.members))
-        .map(|((id, observation), verdict)| member(sample, id, observation, verdict, now_ms))
+        .map(|((id, observation), verdict)| member(survey, id, observation, verdict, now_ms))
         .collect();
     members.sort_by_key(|member| member.id);
     let finding = |finding: &zooid_health::Finding| wire::Finding {
@@ -86,17 +96,18 @@ fn describe(server: &Server, survey: &Survey, now_ms: i64) -> wire::Members {
         members,
         warnings: verdict.warnings().map(finding).collect(),
         notes: verdict.notes().map(finding).collect(),
-        summary: verdict.summary,
+        summary: verdict.summary.clone(),
     }
 }
 
 fn member(
-    sample: &EnsembleSample,
+    survey: &Survey,
     id: Option<i64>,
     observation: Option<&MemberSample>,
     verdict: &MemberVerdict,
     now_ms: i64,
 ) -> wire::Member {
+    let sample = survey.sample();
     let config = id.and_then(|id| sample.membership.as_ref()?.members.get(&id));
     let report = observation.and_then(|one| one.report.as_ref().ok());
     let lag = |report| u32::try_from(sample.lag_of(report)?).ok();
@@ -114,7 +125,7 @@ fn member(
         votes: config.map(|config| config.role == Role::Participant),
         presence: verdict.presence,
         trouble: match observation {
-            Some(one) => one.report.as_ref().err().map(ToString::to_string),
+            Some(one) => survey.trouble(one),
             None => Some("its client address is unknown".to_owned()),
         },
         report: report.map(|report| member_report(report, now_ms)),

@@ -117,10 +117,10 @@ async fn list_members(
     context: RequestContext,
     Extension(state): Extension<Arc<ViewState>>,
 ) -> Result<Response, Problem> {
-    context.query(&[])?;
+    let with_traffic = context.query(&["traffic"])?.flag("traffic")?;
     Ok(response::json(
         StatusCode::OK,
-        &state.members.show(&context.api.server).await,
+        &state.members.show(&context.api.server, with_traffic).await,
     ))
 }
 

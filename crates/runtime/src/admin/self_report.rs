@@ -1,0 +1,128 @@
+//! Builds this server's report on itself: the public one in `srvr zooid`, and an administrator's.
+
+use std::collections::BTreeMap;
+
+use zooid_config::AdminHttps;
+use zooid_health::{FullReport, ReportRequest, SelfReport};
+use zooid_proto::path::CONFIG;
+use zooid_zab::Role;
+
+use crate::admin::ask::CommandContext;
+use crate::admin::metrics::MetricsSnapshot;
+use crate::admin::{health_metrics, member, prometheus, responses, text};
+use crate::state::Server;
+use crate::visibility::ReadPermissions;
+
+/// Returns the response to `srvr zooid`. With `is_serving`, it has the role and the counters.
+pub(super) fn srvr(server: &Server, is_serving: bool) -> String {
+    head(server, is_serving) + &describe(server, false).line()
+}
+
+/// Returns everything that `status`, `top` and `doctor` can use.
+pub(crate) fn full(server: &Server, request: &ReportRequest) -> FullReport {
+    let mut own = describe(server, true);
+    own.chain = server.security.member_chain();
+    for (id, chain) in request.chains.iter().filter(|(id, _)| Some(**id) != own.id) {
+        let refusal = server.security.judge_member_chain(chain).err();
+        own.distrusted.extend(refusal.map(|why| (*id, why)));
+    }
+    let is_serving = server.shared.is_serving();
+    let mut full = FullReport::default();
+    full.srvr = head(server, is_serving) + &own.line();
+    if is_serving {
+        let ask = context(server, b"");
+        let mut at = MetricsSnapshot::now(server, ask.now);
+        at.is_for_administrator = true;
+        let mut metrics = responses::monitor(&ask);
+        prometheus::zooid_lines(&at, &mut metrics);
+        full.mntr = text::lines(&metrics, "zk_", "\t");
+        full.conf = text::conf(&responses::configuration(&ask));
+        full.hash = text::hash(&responses::digests(&ask));
+    }
+    full
+}
+
+fn head(server: &Server, is_serving: bool) -> String {
+    match is_serving {
+        true => text::srvr(&responses::server_stats(&context(
+            server,
+            responses::ZOOID_ARGUMENT,
+        ))),
+        false => text::NOT_SERVING.to_owned() + &health_metrics::idle_lines(server),
+    }
+}
+
+fn context<'a>(server: &'a Server, argument: &'a [u8]) -> CommandContext<'a> {
+    CommandContext {
+        server,
+        conn: None,
+        argument,
+        now: server.clock.now(),
+    }
+}
+
+fn describe(server: &Server, is_administrator: bool) -> SelfReport {
+    let (config, seen) = (server.config(), server.member_state());
+    let mut own = SelfReport::default();
+    let state = match seen.as_ref().map(|seen| seen.status.role) {
+        _ if server.shared.is_read_only() => "read-only",
+        Some(Role::Looking) => "looking",
+        _ if server.shared.is_serving() || server.shared.is_running() => member::mode(server),
+        Some(_) => "synchronising",
+        None => "stopping",
+    };
+    own.state = state.to_owned();
+    own.hides_traffic = !is_administrator && config.metrics.hottest > 0 && !config.shows_hottest();
+    own.has_rejected_certificate = !server.security.rejected_reloads().is_empty();
+    if let Some(seen) = seen {
+        own.id = Some(seen.status.sid);
+        own.set_membership(
+            member::own_membership(server),
+            is_administrator || is_membership_public(server),
+        );
+        let learners = seen.status.learners.iter().filter(|one| one.synced);
+        own.learners = learners.map(|one| one.sid).collect();
+        own.removed = seen.removed.clone();
+        own.settings = settings(server, is_administrator);
+        let has_http = config.admin.enabled && config.admin.https != AdminHttps::Only;
+        own.http_port = u16::try_from(config.admin.port)
+            .ok()
+            .filter(|port| has_http && *port > 0);
+    }
+    own
+}
+
+/// Whether any client of the port could read the members' addresses with `getConfig`.
+fn is_membership_public(server: &Server) -> bool {
+    let (settings, tree) = (server.shared.settings(), server.shared.tree.read());
+    let anyone = ReadPermissions::new(settings, &[]);
+    settings.enforced_schemes.is_empty()
+        && tree
+            .get(CONFIG)
+            .is_some_and(|node| anyone.may_read(&tree, node))
+}
+
+fn settings(server: &Server, is_administrator: bool) -> BTreeMap<String, String> {
+    let (settings, Some(ensemble)) = (server.shared.settings(), &server.config.ensemble) else {
+        return BTreeMap::new();
+    };
+    let mut all = vec![
+        ("tickTime", settings.tick_time_ms.to_string()),
+        ("initLimit", ensemble.init_limit.to_string()),
+        ("syncLimit", ensemble.sync_limit.to_string()),
+        ("reconfigEnabled", settings.reconfig.to_string()),
+    ];
+    if is_administrator {
+        let mut schemes = settings.enforced_schemes.clone();
+        schemes.sort();
+        all.extend([
+            ("enforce.auth.schemes", format!("[{}]", schemes.join(","))),
+            ("skipACL", settings.skip_acl.to_string()),
+            ("enforceQuota", settings.enforce_quota.to_string()),
+            ("extendedTypesEnabled", settings.extended_types.to_string()),
+        ]);
+    }
+    all.into_iter()
+        .map(|(key, value)| (key.to_owned(), value))
+        .collect()
+}

@@ -1,0 +1,26 @@
+//! The control request for a server's full report on itself.
+
+use std::sync::Arc;
+
+use tokio::task::spawn_blocking;
+use zooid_health::{FullReport, ReportRequest};
+
+use super::operation::{Caller, Operation};
+use crate::admin::self_report;
+use crate::state::Server;
+
+impl Operation for ReportRequest {
+    const NAME: &'static str = ReportRequest::OPERATION;
+    type Reply = FullReport;
+
+    fn audit(&self) -> Option<String> {
+        None
+    }
+
+    async fn run(self, server: &Arc<Server>, _: &Caller) -> Result<FullReport, String> {
+        let server = server.clone();
+        // Some metrics are read from files.
+        let report = spawn_blocking(move || self_report::full(&server, &self)).await;
+        report.map_err(|error| error.to_string())
+    }
+}
