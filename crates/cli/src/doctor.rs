@@ -12,6 +12,7 @@ use zooid_health::{
     CheckOutcome, Diagnosis, DiagnosisInputs, EnsembleSample, Finding, Level, Status,
     redact_config, redact_metrics,
 };
+use zooid_server::security::TlsContexts;
 use zooid_store::AtomicFile;
 
 use crate::ensemble::args::{EnsembleArgs, finish, state_code};
@@ -60,18 +61,20 @@ fn doctor(args: &DoctorArgs) -> anyhow::Result<u8> {
     let mut prober = args.ensemble.prober()?;
     let config = args.ensemble.config.as_deref();
     let config_file = config.map(validate);
+    let further = Vec::from_iter(certificate_files(&args.ensemble));
     let (survey, plaintext) = block_on(async {
         let survey = prober.survey().await;
         let plaintext = prober.check_exposure(survey.sample()).await;
         (survey, plaintext)
     })?;
     let verdict = survey.evaluate();
-    let diagnosis = survey.diagnose(
+    let diagnosis = survey.diagnose_with(
         &verdict,
         &DiagnosisInputs {
             config_file,
             plaintext,
         },
+        &further,
     );
     match args.json {
         true => print_json(&diagnosis)?,
@@ -90,6 +93,16 @@ fn doctor(args: &DoctorArgs) -> anyhow::Result<u8> {
         ));
     }
     Ok(state_code(diagnosis.state))
+}
+
+/// Tests the certificate that the local member would load at its next start.
+fn certificate_files(args: &EnsembleArgs) -> Option<(&'static str, Finding)> {
+    let why = TlsContexts::check_member_certificate(&args.local_config()?).err()?;
+    let advice = "correct the files before you restart any member; `zooid tls check` tests them";
+    Some((
+        "certificates",
+        Finding::new(Level::Blocker, "ssl.quorum", why, advice),
+    ))
 }
 
 /// Validates a configuration file as the server would. The findings omit the settings' values, which may be secret.

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use serde_json::Value;
 use tokio::sync::OnceCell;
-use zooid_health::{DiskUsage, Metrics, ServerImplementation, ServerReport, Version};
+use zooid_health::{DiskUsage, Metrics, ServerImplementation, ServerReport, Version, parse_srvr};
 use zooid_http::client::Request;
 
 const MAX_RESPONSE_BYTES: usize = 64 << 20;
@@ -55,18 +55,22 @@ impl AdminPort {
         }
     }
 
-    /// Returns the equivalent of `srvr`.
-    pub(crate) async fn report(&self) -> Option<ServerReport> {
-        let json = self.command("server_stats").await?;
+    /// Returns the equivalent of `srvr`, and from Zooid the text of `srvr zooid`.
+    pub(crate) async fn report(&self) -> Option<(ServerReport, String)> {
+        let json = self.command("server_stats?zooid").await?;
+        if let Some(text) = json["zooid"].as_str() {
+            return Some((parse_srvr(text).ok()?, text.to_owned()));
+        }
         let stats = json.get("server_stats")?;
         let version = Version::parse(json.get("version")?.as_str()?);
         let mode = stats.get("server_state")?.as_str()?;
         let zxid = stats.get("last_processed_zxid")?.as_i64()?;
-        Some(ServerReport {
+        let report = ServerReport {
             nodes: json.get("node_count").and_then(Value::as_u64).unwrap_or(0),
             connections: stats.get("num_alive_client_connections")?.as_u64()?,
             ..ServerReport::new(ServerImplementation::Unknown, version, mode, zxid)
-        })
+        };
+        Some((report, String::new()))
     }
 
     /// Returns the equivalent of `mntr`, or of `mntr zooid`.

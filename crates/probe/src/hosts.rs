@@ -75,10 +75,11 @@ pub fn from_file(file: &Path) -> Result<ConfigHosts, String> {
         Some(Err(why)) => missing = Some(why),
         None => {}
     }
-    let port = |key| {
+    let value = |key| {
         let entry = entries.iter().rev().find(|entry| entry.key == key);
-        entry.and_then(|entry| entry.value.trim().parse().ok())
+        entry.map(|entry| entry.value.trim())
     };
+    let port = |key| value(key)?.parse().ok();
     let (client_port, secure_port) = (port("clientPort"), port("secureClientPort"));
     let mut membership = Membership::default();
     for entry in &entries {
@@ -99,8 +100,13 @@ pub fn from_file(file: &Path) -> Result<ConfigHosts, String> {
         list.retain(|address| unique.insert(address.clone()));
     }
     if membership.members.is_empty() && missing.is_none() {
-        hosts.extend(client_port.map(|port| join("localhost", port)));
-        secure_hosts.extend(secure_port.map(|port| join("localhost", port)));
+        let address = |key, port: Option<u16>| {
+            let host = value(key).map(without_brackets);
+            let host = host.filter(|host| parse(&join(host, 1)).is_ok() && !is_wildcard(host));
+            Some(join(host.unwrap_or("localhost"), port?))
+        };
+        hosts.extend(address("clientPortAddress", client_port));
+        secure_hosts.extend(address("secureClientPortAddress", secure_port));
     }
     Ok(ConfigHosts {
         hosts,
@@ -207,6 +213,14 @@ mod tests {
         let found = from_file(&file).unwrap();
         assert_eq!(found.hosts, ["a:5", "b:5"]);
         assert_eq!(found.secure_hosts, ["a:8", "b:8"]);
+        for (bound, expected) in [
+            ("10.0.0.1", "10.0.0.1:7"),
+            ("::1", "[::1]:7"),
+            ("0.0.0.0", "localhost:7"),
+        ] {
+            std::fs::write(&file, format!("clientPort=7\nclientPortAddress={bound}\n")).unwrap();
+            assert_eq!(from_file(&file).unwrap().hosts, [expected]);
+        }
         let missing = from_file(&dir.path().join("none")).unwrap_err();
         assert!(missing.contains("none"), "{missing}");
         // A copy from another host, without its dynamic file.

@@ -3,13 +3,14 @@
 use std::io::{self, ErrorKind};
 use std::time::Duration;
 
-use zooid_client::{Tls, is_refusal};
+use zooid_client::{Security, is_refusal};
 use zooid_health::{
-    Clients, DiskUsage, FourLetterReply, Metrics, ProbeFailure, ServerImplementation, ServerReport,
-    parse_conf, parse_digests, parse_srvr,
+    Clients, DiskUsage, FourLetterReply, FullReport, Metrics, ProbeFailure, ReportRequest,
+    SelfReport, ServerImplementation, ServerReport, parse_conf, parse_digests, parse_srvr,
 };
 
 use crate::admin::AdminPort;
+use crate::control;
 use crate::transport::{USE_TLS, four_letter_word, speaks_tls};
 
 /// Zooid adds its own fields to the response. Apache ZooKeeper ignores the argument.
@@ -31,21 +32,74 @@ pub enum ProbeDepth {
 /// The connection settings for one member.
 pub(crate) struct MemberProbe {
     pub(crate) address: String,
-    pub(crate) tls: Option<Tls>,
+    pub(crate) security: Security,
     pub(crate) admin: AdminPort,
     pub(crate) timeout: Duration,
     pub(crate) is_best_effort: bool,
 }
 
+/// The result of querying one address.
+pub(crate) struct Response {
+    pub(crate) address: String,
+    pub(crate) report: Result<ServerReport, ProbeFailure>,
+    /// The response to `srvr zooid`, or empty if there was none.
+    pub(crate) text: String,
+}
+
 impl MemberProbe {
-    pub(crate) async fn report(&self, depth: ProbeDepth) -> Result<ServerReport, ProbeFailure> {
-        let mut report = match self.srvr().await {
-            Err(failure @ (ProbeFailure::NotServing | ProbeFailure::Unknown(_))) => {
-                return Err(failure);
-            }
-            Err(failure) if self.is_best_effort => self.admin.report().await.ok_or(failure)?,
-            result => result?,
+    pub(crate) async fn query(&self, depth: ProbeDepth) -> Response {
+        let (mut report, mut text) = match self.srvr_text().await {
+            Ok(text) => (parse_srvr(&text), text),
+            Err(failure) => (Err(failure), String::new()),
         };
+        let mut full = None;
+        if SelfReport::parse(&text).is_some() {
+            full = self.full_report(&ReportRequest::default()).await;
+        } else if self.is_best_effort
+            && !matches!(
+                report,
+                Ok(_) | Err(ProbeFailure::NotServing | ProbeFailure::Unknown(_))
+            )
+            && let Some(fallback) = self.admin.report().await
+        {
+            (report, text) = (Ok(fallback.0), fallback.1);
+        }
+        if let Some(full) = &full {
+            (report, text) = (parse_srvr(&full.srvr), full.srvr.clone());
+        }
+        match (&mut report, full) {
+            (Ok(report), Some(full)) => {
+                let conf = parse_conf(&full.conf);
+                report.set_metrics(FourLetterReply::Received(Metrics::parse(&full.mntr)));
+                report.digests = FourLetterReply::Received(parse_digests(&full.hash));
+                report.disk = DiskUsage::from_conf(&conf);
+                report.conf = FourLetterReply::Received(conf);
+                report.clients = self
+                    .optional(depth == ProbeDepth::All, "cons", Clients::parse)
+                    .await;
+            }
+            (Ok(report), None) => self.add_words(report, depth).await,
+            (Err(_), _) => {}
+        }
+        let address = self.address.clone();
+        Response {
+            address,
+            report,
+            text,
+        }
+    }
+
+    /// Asks as an administrator, if the caller is one.
+    pub(crate) async fn full_report(&self, request: &ReportRequest) -> Option<FullReport> {
+        self.security.administrator()?;
+        let name = ReportRequest::OPERATION;
+        control::call(&self.address, &self.security, name, request, self.timeout)
+            .await
+            .ok()
+    }
+
+    /// Adds the words that the whitelist allows, and their equivalents on the HTTP port.
+    async fn add_words(&self, report: &mut ServerReport, depth: ProbeDepth) {
         let is_zooid = report.kind.is_zooid();
         let mntr = if is_zooid { "mntr zooid\n" } else { "mntr" };
         let needs_cons = depth == ProbeDepth::All || depth == ProbeDepth::Live && !is_zooid;
@@ -77,41 +131,39 @@ impl MemberProbe {
                 usage => usage,
             };
         }
-        Ok(report)
     }
 
     pub(crate) async fn srvr(&self) -> Result<ServerReport, ProbeFailure> {
+        parse_srvr(&self.srvr_text().await?)
+    }
+
+    /// Returns the unparsed response to `srvr zooid`.
+    pub(crate) async fn srvr_text(&self) -> Result<String, ProbeFailure> {
         let mut text = self.send(SRVR).await.map_err(connection_failure)?;
         if text.is_empty() {
             // A server that closes before it has read the argument can lose its response to the reset.
             text = self.send("srvr").await.map_err(connection_failure)?;
         }
-        let report = match parse_srvr(&text) {
+        match parse_srvr(&text) {
             Err(ProbeFailure::Unexpected(_))
-                if self.tls.is_none() && speaks_tls(&self.address).await =>
+                if self.security.tls.is_none() && speaks_tls(&self.address).await =>
             {
-                return Err(ProbeFailure::Unknown(USE_TLS.to_owned()));
+                Err(ProbeFailure::Unknown(USE_TLS.to_owned()))
             }
             Err(_) if text.is_empty() => {
                 let why =
                     "closes the connection without an answer; it may have reached maxClientCnxns";
-                return Err(ProbeFailure::Unexpected(why.to_owned()));
+                Err(ProbeFailure::Unexpected(why.to_owned()))
             }
-            result => result?,
-        };
-        if report.kind == ServerImplementation::Java && !self.is_best_effort {
-            // Zooid responds like Java if a proxy splits the request right after the word.
-            let second = self.send(SRVR).await.ok();
-            return Ok(second
-                .and_then(|text| parse_srvr(&text).ok())
-                .unwrap_or(report));
+            Ok(report) if report.kind == ServerImplementation::Java && !self.is_best_effort => {
+                // Zooid responds like Java if a proxy splits the request right after the word.
+                let second = self.send(SRVR).await.ok();
+                Ok(second
+                    .filter(|text| parse_srvr(text).is_ok())
+                    .unwrap_or(text))
+            }
+            _ => Ok(text),
         }
-        Ok(report)
-    }
-
-    /// Returns the unparsed response to `srvr zooid`.
-    pub(crate) async fn srvr_text(&self) -> Option<String> {
-        self.send(SRVR).await.ok()
     }
 
     async fn optional<T>(
@@ -127,7 +179,13 @@ impl MemberProbe {
     }
 
     async fn send(&self, word: &str) -> io::Result<String> {
-        four_letter_word(&self.address, word, self.tls.as_ref(), self.timeout).await
+        four_letter_word(
+            &self.address,
+            word,
+            self.security.tls.as_ref(),
+            self.timeout,
+        )
+        .await
     }
 }
 
@@ -157,7 +215,7 @@ mod tests {
         };
         let probe = MemberProbe {
             address: listener.local_addr().unwrap().to_string(),
-            tls: None,
+            security: Security::default(),
             admin: AdminPort::new(None, owner, timeout),
             timeout,
             is_best_effort: false,

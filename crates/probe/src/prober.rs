@@ -9,7 +9,8 @@ use tokio::time;
 use zooid_client::{Client, Options, Security};
 use zooid_health::{
     AnonymousAccess, DigestMismatchBaseline, EnsembleSample, MemberSample, ProbeFailure,
-    ServerReport, Survey, colocated_client_port, conf_membership,
+    ReportRequest, SelfReport, ServerReport, Survey, colocated_client_port, conf_membership,
+    current_memberships, parse_srvr,
 };
 use zooid_proto::address::join;
 use zooid_proto::members::{Member, Membership};
@@ -17,10 +18,16 @@ use zooid_proto::members::{Member, Membership};
 use crate::admin::{AdminPort, ExpectedMember};
 use crate::exposure::anonymous_access;
 use crate::hosts;
-use crate::member::{MemberProbe, ProbeDepth};
+use crate::member::{MemberProbe, ProbeDepth, Response};
 use crate::transport::DEFAULT_TIMEOUT;
 
 const SESSION_TIMEOUT: Duration = Duration::from_secs(20);
+
+/// Each round finds the members that only those of the previous round list.
+const MAX_DISCOVERY_ROUNDS: usize = 3;
+
+/// Lets a leader publish a change that a follower has already reported.
+const RESAMPLE_DELAY: Duration = Duration::from_millis(200);
 
 /// Samples an ensemble, starting from the addresses of some of its members.
 pub struct Prober {
@@ -33,8 +40,8 @@ pub struct Prober {
     /// The mismatch counters from before the last sessions were opened.
     baselines: HashMap<String, DigestMismatchBaseline>,
     membership: Option<Membership>,
-    /// The membership that each address has reported.
-    views: HashMap<String, Membership>,
+    /// The membership that each address has reported, and whether that server has a leader.
+    views: BTreeMap<String, (bool, Membership)>,
     /// The membership in the configuration file, which may be outdated.
     configured: Option<Membership>,
     /// The client port assumed for members whose `server.N` line names none.
@@ -50,8 +57,6 @@ pub struct Prober {
     timeout: Duration,
     is_best_effort: bool,
 }
-
-type Reports = Vec<(String, Result<ServerReport, ProbeFailure>)>;
 
 /// The addresses that have timed out during one discovery. Each further query would cost another timeout.
 type Unreachable = HashMap<String, ProbeFailure>;
@@ -96,7 +101,7 @@ impl Prober {
             responders: BTreeMap::new(),
             baselines: HashMap::new(),
             membership: None,
-            views: HashMap::new(),
+            views: BTreeMap::new(),
             configured: Some(file.membership).filter(|all| !all.members.is_empty()),
             client_port: file.client_port,
             file_client_port: file.client_port,
@@ -124,72 +129,107 @@ impl Prober {
         self
     }
 
+    /// Replaces the TLS settings and credentials.
+    pub fn set_security(&mut self, security: Security) {
+        self.security = security;
+    }
+
     /// Returns the TLS settings and credentials.
     pub fn security(&self) -> &Security {
         &self.security
     }
 
-    /// Discovers and samples all members. It opens sessions only if `conf` is not allowed.
+    /// Discovers and samples all members. It opens sessions only if a member reveals its membership in no other way.
     pub async fn discover(&mut self) -> EnsembleSample {
-        let (depth, skip) = (ProbeDepth::All, &mut Unreachable::new());
-        let mut reports = self.query(&self.addresses, depth, skip).await;
-        if !self.learn(&reports) {
-            self.identify_reachable(skip).await;
-            // The sessions wrote transactions, so the first reports are outdated.
-            return self.assemble(self.query(&self.addresses, depth, skip).await, depth);
-        }
-        let added = self.add_listed(skip).await;
-        let more = self.query(&added, depth, skip).await;
-        self.learn(&more);
-        reports.extend(more);
-        self.assemble(reports, depth)
+        self.collect(ProbeDepth::All).await.sample().clone()
     }
 
     /// Like [`discover`](Prober::discover), but if a member has counted digest mismatches, it writes transactions
     /// and samples again to find out whether the member's data still differs.
     pub async fn inspect(&mut self) -> EnsembleSample {
-        let sample = self.discover().await;
-        if sample.serving().all(|(_, one)| one.mismatches <= Some(0)) {
-            return sample;
-        }
-        self.identify().await;
-        self.sample(ProbeDepth::All).await
+        self.survey_once().await.sample().clone()
     }
 
     /// Like [`inspect`](Prober::inspect), but also collects the state of the members that do not serve, and each
     /// member's view of the membership.
     pub async fn survey(&mut self) -> Survey {
-        let survey = self.survey_once().await;
+        let mut survey = self.survey_once().await;
         // Members that were sampled before and after a reconfiguration resemble two ensembles.
-        match survey.integrity().groups.is_empty() {
-            true => survey,
-            false => self.survey_once().await,
+        if !survey.is_settled() || !survey.integrity().groups.is_empty() {
+            time::sleep(RESAMPLE_DELAY).await;
+            survey = self.survey_once().await;
         }
+        self.check_trust(&mut survey).await;
+        survey
+    }
+
+    /// Discovers and samples all members once. Below [`ProbeDepth::All`], it opens no session.
+    pub async fn collect(&mut self, depth: ProbeDepth) -> Survey {
+        let skip = &mut Unreachable::new();
+        let mut responses = self.query(&self.addresses, depth, skip).await;
+        let mut is_complete = self.learn(&responses);
+        for _ in 0..MAX_DISCOVERY_ROUNDS {
+            if !is_complete && depth == ProbeDepth::All {
+                self.identify_reachable(skip).await;
+                // The sessions wrote transactions, so the first reports are outdated.
+                responses = self.query(&self.addresses, depth, skip).await;
+                break;
+            }
+            let added = self.add_listed(skip).await;
+            if added.is_empty() {
+                break;
+            }
+            let more = self.query(&added, depth, skip).await;
+            is_complete = self.learn(&more);
+            responses.extend(more);
+        }
+        self.assemble(responses, depth)
     }
 
     async fn survey_once(&mut self) -> Survey {
+        let depth = ProbeDepth::All;
         self.views.clear();
-        let mut survey = Survey::new(self.inspect().await);
-        for (address, membership) in self.views.drain() {
-            survey.add_membership(&address, membership);
+        let survey = self.collect(depth).await;
+        if survey
+            .sample()
+            .serving()
+            .all(|(_, one)| one.mismatches <= Some(0))
+        {
+            return survey;
         }
+        self.identify().await;
+        let skip = &mut Unreachable::new();
+        self.assemble(self.query(&self.addresses, depth, skip).await, depth)
+    }
+
+    /// Has each member check the others' certificate chains, which only an administrator sees.
+    async fn check_trust(&self, survey: &mut Survey) {
+        let with_chain = || survey.reports().filter(|(_, own)| !own.chain.is_empty());
+        let mut request = ReportRequest::default();
+        request.chains = with_chain()
+            .filter_map(|(_, own)| Some((own.id?, own.chain.clone())))
+            .collect();
         let mut tasks = JoinSet::new();
-        for member in &survey.sample().members {
-            if member.report == Err(ProbeFailure::NotServing) {
-                let probe = self.probe(&member.address);
-                tasks.spawn(async move { Some((probe.srvr_text().await?, probe.address)) });
-            }
+        for (member, own) in with_chain() {
+            let (probe, request, mut own) =
+                (self.probe(&member.address), request.clone(), own.clone());
+            tasks.spawn(async move {
+                let reply = probe.full_report(&request).await?;
+                own.distrusted = SelfReport::parse(&reply.srvr)?.distrusted;
+                Some((probe.address, own))
+            });
         }
-        for (response, address) in tasks.join_all().await.into_iter().flatten() {
-            survey.add_idle_response(&address, &response);
+        for (address, own) in tasks.join_all().await.into_iter().flatten() {
+            survey.add_response(&address, &own.line());
         }
-        survey
     }
 
     /// Samples the members whose addresses are known.
     pub async fn sample(&self, depth: ProbeDepth) -> EnsembleSample {
-        let skip = &mut Unreachable::new();
-        self.assemble(self.query(&self.addresses, depth, skip).await, depth)
+        let responses = self
+            .query(&self.addresses, depth, &mut Unreachable::new())
+            .await;
+        self.assemble(responses, depth).sample().clone()
     }
 
     /// Returns the known client addresses: first those that the caller gave, then discovered ones.
@@ -285,7 +325,7 @@ impl Prober {
             .map(|port| join(hosts::host_of(address), port));
         MemberProbe {
             address: address.to_owned(),
-            tls: self.security.tls.clone(),
+            security: self.security.clone(),
             admin: AdminPort::new(admin, owner, self.timeout),
             timeout: self.timeout,
             is_best_effort: self.is_best_effort,
@@ -297,34 +337,40 @@ impl Prober {
         addresses: &[String],
         depth: ProbeDepth,
         skip: &mut Unreachable,
-    ) -> Reports {
-        let (mut tasks, mut reports) = (JoinSet::new(), Reports::new());
+    ) -> Vec<Response> {
+        let (mut tasks, mut responses) = (JoinSet::new(), Vec::new());
         for address in addresses {
             if let Some(failure) = skip.get(address) {
-                reports.push((address.clone(), Err(failure.clone())));
+                responses.push(Response {
+                    address: address.clone(),
+                    report: Err(failure.clone()),
+                    text: String::new(),
+                });
                 continue;
             }
             let probe = self.probe(address);
             tasks.spawn(async move {
                 let started = time::Instant::now();
-                let report = probe.report(depth).await;
-                (probe.address, report, started.elapsed())
+                (probe.query(depth).await, started.elapsed())
             });
         }
-        for (address, report, elapsed) in tasks.join_all().await {
-            if let Err(failure @ ProbeFailure::Unreachable(_)) = &report
+        for (response, elapsed) in tasks.join_all().await {
+            if let Err(failure @ ProbeFailure::Unreachable(_)) = &response.report
                 && elapsed >= self.timeout
             {
-                skip.insert(address.clone(), failure.clone());
+                skip.insert(response.address.clone(), failure.clone());
             }
-            reports.push((address, report));
+            responses.push(response);
         }
-        reports.sort_by_key(|(address, _)| addresses.iter().position(|one| one == address));
-        reports
+        responses.sort_by_key(|response| addresses.iter().position(|one| *one == response.address));
+        responses
     }
 
-    fn assemble(&self, reports: Reports, depth: ProbeDepth) -> EnsembleSample {
-        let members = reports.into_iter().map(|(address, mut report)| {
+    fn assemble(&self, responses: Vec<Response>, depth: ProbeDepth) -> Survey {
+        let mut texts = Vec::new();
+        let members = responses.into_iter().map(|response| {
+            let (address, mut report) = (response.address, response.report);
+            texts.push((address.clone(), response.text));
             if let Ok(report) = &mut report {
                 report.before = self.baselines.get(&address).copied();
             }
@@ -338,32 +384,79 @@ impl Prober {
         let mut members: Vec<MemberSample> = members.collect();
         members.sort_by_key(|member| (member.id.unwrap_or(i64::MAX), member.address.clone()));
         let is_located = |id: &i64| members.iter().any(|member| member.id == Some(*id));
-        let listed = self.listed().map(|member| member.id);
-        EnsembleSample {
+        let listed = self
+            .membership
+            .iter()
+            .flat_map(|all| all.members.keys().copied());
+        let mut survey = Survey::new(EnsembleSample {
             unknown: listed.filter(|id| !is_located(id)).collect(),
             members,
             shared: self.ambiguous_addresses(),
             membership: self.membership.clone(),
             has_digests: depth >= ProbeDepth::Digests,
             ..EnsembleSample::default()
+        });
+        for (address, (_, membership)) in &self.views {
+            survey.add_membership(address, membership.clone());
         }
+        for (address, text) in texts {
+            survey.add_response(&address, &text);
+        }
+        survey
     }
 
+    fn current_views(&self) -> Vec<&Membership> {
+        current_memberships(
+            self.views
+                .values()
+                .map(|(has_leader, view)| (*has_leader, view)),
+        )
+    }
+
+    /// Returns the members of all memberships in force. The configuration file supplies hidden addresses.
     fn listed(&self) -> impl Iterator<Item = &Member> {
-        self.membership.iter().flat_map(|all| all.members.values())
+        let mut listed = BTreeMap::new();
+        let views = self.membership.iter().chain(self.current_views());
+        for (id, member) in views.flat_map(|view| &view.members) {
+            let configured = self.configured.as_ref().and_then(|all| all.members.get(id));
+            let configured = configured.filter(|_| member.addresses.is_empty());
+            listed.entry(id).or_insert(configured.unwrap_or(member));
+        }
+        listed.into_values()
     }
 
-    /// Takes server IDs and the membership from the reports. Returns whether every serving member provided both.
-    fn learn(&mut self, reports: &Reports) -> bool {
-        let mut is_complete = true;
-        for (address, report) in reports {
-            let Ok(report) = report else { continue };
+    /// Takes server IDs and memberships from the responses. Returns false if a session could reveal more.
+    fn learn(&mut self, responses: &[Response]) -> bool {
+        let (mut is_complete, mut is_hidden) = (true, false);
+        for Response {
+            address,
+            report,
+            text,
+        } in responses
+        {
+            let conf = report
+                .as_ref()
+                .ok()
+                .and_then(|one| conf_membership(one.conf.get()?));
+            if let Some(own) = SelfReport::parse(text)
+                && !(own.hides_addresses() && conf.is_some())
+                && let Some((id, membership)) = own.id.zip(own.membership())
+            {
+                self.confirm(address, id);
+                self.update_membership(address, own.has_leader(), membership);
+                is_hidden |= own.hides_addresses();
+                continue;
+            }
+            let Ok(report) = report else {
+                self.views.remove(address);
+                continue;
+            };
             if report.mode == "standalone" || report.is_read_only() {
                 continue;
             }
-            if let Some((id, membership)) = report.conf.get().and_then(conf_membership) {
+            if let Some((id, membership)) = conf {
                 self.confirm(address, id);
-                self.update_membership(address, membership);
+                self.update_membership(address, true, membership);
                 continue;
             }
             is_complete = false;
@@ -371,7 +464,10 @@ impl Prober {
                 self.confirm(address, id);
             }
         }
-        is_complete
+        let has_identity =
+            !self.auth.is_empty() || self.security.login.is_some() || self.security.tls.is_some();
+        let lacks_address = |one: &Member| one.addresses.is_empty() && !self.is_located(one.id);
+        is_complete && !(is_hidden && has_identity && self.listed().any(lacks_address))
     }
 
     fn confirm(&mut self, address: &str, id: i64) {
@@ -382,13 +478,10 @@ impl Prober {
         self.ids.insert(address.to_owned(), id);
     }
 
-    /// Keeps the newest membership if the members disagree, and the largest among those of one version.
-    fn update_membership(&mut self, address: &str, membership: Membership) {
-        self.views.insert(address.to_owned(), membership.clone());
-        let rank = |membership: &Membership| (membership.version, membership.members.len());
-        if Some(rank(&membership)) >= self.membership.as_ref().map(rank) {
-            self.membership = Some(membership);
-        }
+    fn update_membership(&mut self, address: &str, has_leader: bool, membership: Membership) {
+        self.views
+            .insert(address.to_owned(), (has_leader, membership));
+        self.membership = self.current_views().first().copied().cloned();
     }
 
     /// Returns the addresses at which several members responded, and the members that responded at several.
@@ -409,7 +502,7 @@ impl Prober {
     /// Adds the members that the caller did not name, and returns their addresses.
     async fn add_listed(&mut self, skip: &Unreachable) -> Vec<String> {
         if self.membership.is_none() && self.is_best_effort {
-            self.membership = self.configured.take();
+            self.membership = self.configured.clone();
         }
         let is_unified = |port: &u16| {
             let mut clients = self.listed().filter_map(|member| member.plaintext_client());
@@ -468,8 +561,10 @@ impl Prober {
             if let Some(probe) = guess.map(|address| self.probe(&address)) {
                 let id = member.id;
                 tasks.spawn(async move {
-                    let is_confirmed = probe.srvr().await.ok()?.server_id == Some(id);
-                    is_confirmed.then_some((probe.address, id))
+                    let text = probe.srvr_text().await.ok()?;
+                    let own = SelfReport::parse(&text).and_then(|own| own.id);
+                    let reported = own.or_else(|| parse_srvr(&text).ok()?.server_id);
+                    (reported == Some(id)).then_some((probe.address, id))
                 });
             }
         }
@@ -506,9 +601,9 @@ impl Prober {
     /// Records a baseline for each member that has none, and returns the addresses of the serving members.
     async fn record_baselines(&mut self, skip: &mut Unreachable) -> Vec<String> {
         let reports = self.query(&self.addresses, ProbeDepth::Quick, skip).await;
-        let sample = self.assemble(reports, ProbeDepth::Quick);
+        let survey = self.assemble(reports, ProbeDepth::Quick);
         let mut serving = Vec::new();
-        for (member, report) in sample.serving() {
+        for (member, report) in survey.sample().serving() {
             serving.push(member.address.clone());
             if let Some(baseline) = report.baseline() {
                 self.baselines
@@ -536,7 +631,7 @@ impl Prober {
             match result {
                 Ok((id_bits, membership)) => {
                     if let Some(membership) = membership {
-                        self.update_membership(&address, membership);
+                        self.update_membership(&address, true, membership);
                     }
                     opened.push((address, id_bits));
                 }

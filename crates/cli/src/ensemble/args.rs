@@ -5,12 +5,15 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use clap::Args;
+use zooid_config::{Config, examine};
 use zooid_health::HealthState;
 use zooid_model::units::seconds;
-use zooid_options::{ConnectionArgs, SettingOrigin};
+use zooid_ops::administrator::Administrator;
+use zooid_options::{Connection, ConnectionArgs, SettingOrigin};
 use zooid_probe::Prober;
 
 use crate::output::print_error;
+use crate::server_config::Properties;
 
 /// The exit code if the ensemble is unavailable or could not be examined.
 const EXIT_UNAVAILABLE: u8 = 2;
@@ -37,7 +40,23 @@ pub(crate) struct EnsembleArgs {
 impl EnsembleArgs {
     /// Call this before starting the async runtime, because it may prompt for a password.
     pub(crate) fn prober(&self) -> anyhow::Result<Prober> {
+        self.prober_for(self.connection.resolve_at(self.members.as_deref())?)
+    }
+
+    /// Also returns the local administrator, if `-c` selects the ensemble and the user can read that member's token.
+    pub(crate) fn prober_and_administrator(
+        &self,
+    ) -> anyhow::Result<(Prober, Option<Administrator>)> {
         let connection = self.connection.resolve_at(self.members.as_deref())?;
+        let config = self
+            .local_config()
+            .filter(|_| connection.servers_origin != SettingOrigin::Flag);
+        let admin = config
+            .and_then(|config| Administrator::local(config, connection.security.tls.clone()).ok());
+        Ok((self.prober_for(connection)?, admin))
+    }
+
+    fn prober_for(&self, connection: Connection) -> anyhow::Result<Prober> {
         let config = self.config.as_deref();
         let is_named = config.is_none() || connection.servers_origin == SettingOrigin::Flag;
         let servers = is_named.then_some(connection.servers.as_str());
@@ -46,6 +65,12 @@ impl EnsembleArgs {
             .map_err(anyhow::Error::msg)?
             .with_auth(connection.auth)
             .best_effort(self.timeout))
+    }
+
+    /// Loads the file given with `-c`, if it is valid on this host.
+    pub(crate) fn local_config(&self) -> Option<Config> {
+        let (sources, _umask) = Properties::default().sources(Some(self.config.clone()?));
+        examine(sources).config
     }
 }
 

@@ -6,7 +6,7 @@ use std::process::ExitCode;
 
 use clap::Args;
 use serde::Serialize;
-use zooid_health::{EnsembleSample, HealthState, Status, Verdict};
+use zooid_health::{HealthState, Status, Survey, Verdict};
 use zooid_probe::hosts::find_member;
 
 use crate::ensemble::args::{EnsembleArgs, finish, state_code};
@@ -54,7 +54,7 @@ fn status(args: &StatusArgs) -> anyhow::Result<u8> {
     let survey = block_on(prober.survey())?;
     let verdict = survey.evaluate();
     if let Some(member) = &args.may_stop {
-        return may_stop(survey.sample(), &verdict, member, args.json);
+        return may_stop(&survey, &verdict, member, args.json);
     }
     match args.json {
         true => print_json(&Status::of(&survey, &verdict))?,
@@ -63,14 +63,36 @@ fn status(args: &StatusArgs) -> anyhow::Result<u8> {
     Ok(state_code(verdict.state))
 }
 
-fn may_stop(
-    sample: &EnsembleSample,
-    verdict: &Verdict,
-    name: &str,
-    json: bool,
-) -> anyhow::Result<u8> {
-    let at = find_member(sample, name).map_err(anyhow::Error::msg)?;
-    let (member, decision) = (&sample.members[at], &verdict.members[at]);
+fn may_stop(survey: &Survey, verdict: &Verdict, name: &str, json: bool) -> anyhow::Result<u8> {
+    let sample = survey.sample();
+    let (id, address, name, decision) = match find_member(sample, name) {
+        Ok(at) => {
+            let member = &sample.members[at];
+            (
+                member.id,
+                member.address.as_str(),
+                member.name(),
+                verdict.members[at],
+            )
+        }
+        // A removed server is known only by its ID.
+        Err(why) => {
+            let id = name
+                .parse()
+                .ok()
+                .filter(|id| survey.outsiders().contains_key(id));
+            let entry = survey
+                .roster(verdict)
+                .into_iter()
+                .find(|one| id.is_some() && one.id == id);
+            (
+                id,
+                "",
+                format!("server.{name}"),
+                entry.ok_or(anyhow::Error::msg(why))?.verdict,
+            )
+        }
+    };
     let (code, answer) = match (verdict.state, decision.may_stop) {
         (HealthState::Unavailable, _) => (2, "unknown"),
         (_, true) => (0, "yes"),
@@ -78,16 +100,12 @@ fn may_stop(
     };
     match json {
         true => print_json(&StopSafetyJson {
-            id: member.id,
-            address: &member.address,
+            id,
+            address,
             may_stop: answer,
             why: decision.reason,
         })?,
-        false => print(&format!(
-            "{answer}: {}: {}\n",
-            member.name(),
-            decision.reason
-        ))?,
+        false => print(&format!("{answer}: {name}: {}\n", decision.reason))?,
     }
     Ok(code)
 }

@@ -1,8 +1,7 @@
 //! Formats a verdict as one screen.
 
 use zooid_health::{
-    BackupHealth, EnsembleSample, HealthState, LastElection, MemberSample, MemberVerdict, Presence,
-    ProbeFailure, Survey, Verdict,
+    BackupHealth, EnsembleSample, HealthState, LastElection, Presence, RosterEntry, Survey, Verdict,
 };
 use zooid_model::api::integrity::Integrity;
 
@@ -11,13 +10,8 @@ use crate::text::{self, ColumnAlignment, table};
 
 pub(super) fn text(survey: &Survey, verdict: &Verdict) -> String {
     let (sample, integrity) = (survey.sample(), survey.integrity());
-    let located = sample.members.iter().map(|one| (one.id, Some(one)));
-    let unlocated = sample.unknown.iter().map(|id| (Some(*id), None));
-    let mut members: Vec<_> = located.chain(unlocated).zip(&verdict.members).collect();
-    members.sort_by_key(|((id, _), _)| id.unwrap_or(i64::MAX));
-    let rows = members
-        .into_iter()
-        .map(|((id, member), verdict)| row(sample, &integrity, id, member, verdict));
+    let roster = survey.roster(verdict);
+    let rows = roster.iter().map(|entry| row(sample, &integrity, entry));
     let head = [
         ColumnAlignment::Number("id"),
         ColumnAlignment::Text("address"),
@@ -52,14 +46,9 @@ pub(super) fn text(survey: &Survey, verdict: &Verdict) -> String {
     out
 }
 
-fn row(
-    sample: &EnsembleSample,
-    integrity: &Integrity,
-    id: Option<i64>,
-    member: Option<&MemberSample>,
-    verdict: &MemberVerdict,
-) -> [String; 8] {
-    let fault = integrity.fault_of(id, member.map(|one| one.address.as_str()));
+fn row(sample: &EnsembleSample, integrity: &Integrity, entry: &RosterEntry<'_>) -> [String; 8] {
+    let (id, member, verdict) = (entry.id, entry.member, entry.verdict);
+    let role = text::shown(&entry.role);
     let or_unknown = |value: Option<String>| value.unwrap_or_else(|| "?".to_owned());
     let id = or_unknown(id.map(|id| id.to_string()));
     let address = or_unknown(member.map(|one| text::shown(&one.address)));
@@ -69,14 +58,6 @@ fn row(
         Presence::Down | Presence::Unknown => "-",
     };
     let Some(Ok(report)) = member.map(|one| &one.report) else {
-        let is_waiting = member.is_some_and(|one| one.report == Err(ProbeFailure::NotServing));
-        let role = match verdict.presence {
-            Presence::Up => "up",
-            Presence::Unknown => "unknown",
-            Presence::Down if is_waiting => "WAITING",
-            Presence::Down => "DOWN",
-        };
-        let role = fault.map_or(role.to_owned(), |state| state.name().to_uppercase());
         return [&id, &address, &role, "-", "-", "-", "-", stop].map(str::to_owned);
     };
     let sessions = report.clients.get().map(|clients| clients.sessions);
@@ -86,7 +67,7 @@ fn row(
     [
         id,
         address,
-        text::shown(&report.mode),
+        role,
         text::shown(&report.to_string()),
         or_unknown(lag.map(|lag| lag.to_string())),
         sessions.unwrap_or(report.connections).to_string(),

@@ -9,9 +9,10 @@ use std::time::{Duration, SystemTime};
 use clap::Args;
 use serde::Serialize;
 use tokio::time::{Instant, sleep_until};
-use zooid_health::HealthState;
 use zooid_health::activity::Activity;
 use zooid_health::ranking::Rankings;
+use zooid_health::{HealthState, Survey};
+use zooid_ops::administrator::Administrator;
 use zooid_probe::{ProbeDepth, Prober};
 
 use crate::ensemble::args::{EnsembleArgs, finish, positive_seconds, state_code};
@@ -59,19 +60,45 @@ struct JsonLine<'a> {
 }
 
 pub(crate) fn run(args: TopArgs) -> anyhow::Result<ExitCode> {
-    let prober = args.ensemble.prober();
-    finish(
-        "top",
-        prober.and_then(|prober| block_on(top(&args, prober))?),
-    )
+    let result = args
+        .ensemble
+        .prober_and_administrator()
+        .and_then(|(prober, admin)| {
+            block_on(async {
+                let result = top(&args, prober, admin.as_ref()).await;
+                if let Some(admin) = admin {
+                    admin.close().await;
+                }
+                result
+            })?
+        });
+    finish("top", result)
 }
 
-async fn top(args: &TopArgs, mut prober: Prober) -> anyhow::Result<u8> {
-    let mut previous = prober.discover().await;
+/// Discovers the members. The local administrator stores a temporary credential only if they withhold their traffic.
+async fn discover(prober: &mut Prober, admin: Option<&Administrator>) -> Survey {
+    let survey = prober.collect(ProbeDepth::All).await;
+    if let Some(admin) = admin
+        && print::needs_administrator(&survey)
+        && let Ok(elevated) = admin.prober().await
+        && let Some(secret) = elevated.security().administrator()
+    {
+        prober.set_security(prober.security().clone().with_administrator(secret.clone()));
+        return prober.collect(ProbeDepth::All).await;
+    }
+    survey
+}
+
+async fn top(
+    args: &TopArgs,
+    mut prober: Prober,
+    admin: Option<&Administrator>,
+) -> anyhow::Result<u8> {
+    let mut survey = discover(&mut prober, admin).await;
     let mut sampled_at = Instant::now();
     let mut screen = Screen::open(!args.json && !args.once)?;
-    let idle = Activity::between(&previous, &previous, 0.0);
-    screen.draw(|columns, lines| print::text(&idle, &Rankings::of(&previous), columns, lines))?;
+    let idle = Activity::between(survey.sample(), survey.sample(), 0.0);
+    screen.draw(|columns, lines| print::text(&survey, &idle, columns, lines))?;
     let mut deadline = Instant::now();
     for count in 1.. {
         deadline = (deadline + args.interval).max(Instant::now());
@@ -79,13 +106,19 @@ async fn top(args: &TopArgs, mut prober: Prober) -> anyhow::Result<u8> {
             () = sleep_until(deadline) => {}
             () = screen.quit_requested() => break,
         }
-        let sample = match count % SAMPLES_PER_DISCOVERY {
-            0 => prober.discover().await,
-            _ => prober.sample(ProbeDepth::Live).await,
+        let next = match count % SAMPLES_PER_DISCOVERY {
+            0 => discover(&mut prober, admin).await,
+            _ => prober.collect(ProbeDepth::Live).await,
         };
-        let activity = Activity::between(&previous, &sample, sampled_at.elapsed().as_secs_f64());
-        let rankings = &Rankings::of(&sample);
-        (previous, sampled_at) = (sample, Instant::now());
+        let mut activity = Activity::between(
+            survey.sample(),
+            next.sample(),
+            sampled_at.elapsed().as_secs_f64(),
+        );
+        (survey, sampled_at) = (next, Instant::now());
+        for (row, member) in activity.members.iter_mut().zip(&survey.sample().members) {
+            row.error = survey.trouble(member);
+        }
         if args.json {
             let time = SystemTime::UNIX_EPOCH
                 .elapsed()
@@ -95,15 +128,15 @@ async fn top(args: &TopArgs, mut prober: Prober) -> anyhow::Result<u8> {
                 &(serde_json::to_string(&JsonLine {
                     time,
                     activity,
-                    rankings,
+                    rankings: &Rankings::of(survey.sample()),
                 })? + "\n"),
             )?;
         } else if screen.is_live() {
-            screen.draw(|columns, lines| print::text(&activity, rankings, columns, lines))?;
+            screen.draw(|columns, lines| print::text(&survey, &activity, columns, lines))?;
         } else {
             let lines = print::text(
+                &survey,
                 &activity,
-                rankings,
                 SCREEN_WIDTH,
                 print::height(&activity, LIST_ENTRIES),
             );
@@ -113,7 +146,7 @@ async fn top(args: &TopArgs, mut prober: Prober) -> anyhow::Result<u8> {
             break;
         }
     }
-    let is_serving = previous.serving().next().is_some();
+    let is_serving = survey.sample().serving().next().is_some();
     Ok(if is_serving {
         0
     } else {

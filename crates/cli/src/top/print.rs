@@ -1,8 +1,8 @@
 //! Formats the activity of one interval as the lines of a screen.
 
-use zooid_health::WHITELIST;
 use zooid_health::activity::{Activity, MemberActivity};
 use zooid_health::ranking::{Load, Rankings};
+use zooid_health::{HealthState, Presence, RosterEntry, Survey, WHITELIST};
 
 use crate::text::{self, ColumnAlignment, fit, table};
 
@@ -19,10 +19,20 @@ fn header_height(activity: &Activity) -> usize {
     1 + (activity.members.len() + 2) + (activity.stages.len().max(1) + 2)
 }
 
+/// Whether a member would show an administrator more of its traffic.
+pub(super) fn needs_administrator(survey: &Survey) -> bool {
+    survey.reports().any(|(member, own)| {
+        member
+            .report
+            .as_ref()
+            .is_ok_and(|report| own.hides_traffic || report.metrics.is_refused())
+    })
+}
+
 /// Returns at most `lines` lines of at most `columns` columns.
 pub(super) fn text(
+    survey: &Survey,
     activity: &Activity,
-    rankings: &Rankings,
     columns: usize,
     lines: usize,
 ) -> Vec<String> {
@@ -31,17 +41,29 @@ pub(super) fn text(
         let rates = activity.members.iter().filter_map(rate);
         rates.fold(0.0, |total, rate| total + rate)
     };
-    let serving = activity.members.iter().filter(|one| one.role.is_some());
+    let (sample, verdict) = (survey.sample(), survey.evaluate());
+    let (roster, outsiders) = (survey.roster(&verdict), survey.outsiders());
+    let rankings = &Rankings::of(sample);
+    let listed = || {
+        roster
+            .iter()
+            .filter(|one| one.id.is_none_or(|id| !outsiders.contains_key(&id)))
+    };
     let mut out = vec![format!(
         "{} of {} members up   {} requests/s   {}/s in   {}/s out",
-        serving.count(),
-        activity.members.len(),
+        listed()
+            .filter(|one| one.verdict.presence == Presence::Up)
+            .count(),
+        match sample.membership.is_some() || sample.is_standalone() {
+            true => listed().count().to_string(),
+            false => "?".to_owned(),
+        },
         text::count(total(|one| one.requests_per_second)),
         text::bytes(total(|one| one.bytes_in_per_second) as u64),
         text::bytes(total(|one| one.bytes_out_per_second) as u64),
     )];
     out.push(String::new());
-    out.extend(members(activity, columns));
+    out.extend(members(&roster, activity, columns));
     out.push(String::new());
     out.extend(stages(activity, columns));
     let entries = lines.saturating_sub(header_height(activity)) / LISTS;
@@ -89,6 +111,17 @@ pub(super) fn text(
         let members = text::shown(&activity.refused.join(", "));
         warnings.push(format!("! mntr is not allowed on {members}"));
         warnings.push(format!("  -> {WHITELIST} in zoo.cfg"));
+    }
+    if needs_administrator(survey) {
+        warnings
+            .push("! the busiest paths and clients are shown only to an administrator".to_owned());
+        warnings.push(
+            "  -> use an administrator's --context, or -c zoo.cfg on a member's host".to_owned(),
+        );
+    }
+    if verdict.state != HealthState::Healthy {
+        warnings.push(format!("! {}", verdict.summary));
+        warnings.push("  -> zooid status shows the details".to_owned());
     }
     out.truncate(lines.saturating_sub(warnings.len()));
     out.extend(warnings);
@@ -141,15 +174,23 @@ fn loads(activity: &Activity, rankings: &Rankings, entries: usize, columns: usiz
     out
 }
 
-fn members(activity: &Activity, columns: usize) -> Vec<String> {
+fn members(roster: &[RosterEntry<'_>], activity: &Activity, columns: usize) -> Vec<String> {
     let or_dash = |value: Option<String>| value.unwrap_or_else(|| "-".to_owned());
     let bytes = |rate: Option<f64>| or_dash(rate.map(|rate| text::bytes(rate as u64)));
-    let rows = activity.members.iter().map(|one| {
-        let absent = if one.is_unknown { "unknown" } else { "DOWN" };
+    let rows = roster.iter().map(|entry| {
+        let id = entry.id.map_or("?".to_owned(), |id| id.to_string());
+        let address = entry.member.map(|member| &member.address);
+        let Some(one) = activity
+            .members
+            .iter()
+            .find(|one| Some(&one.address) == address)
+        else {
+            return [&id, "?", &entry.role, "-", "-", "-", "-", "-", "-"].map(str::to_owned);
+        };
         [
-            one.id.map_or("?".to_owned(), |id| id.to_string()),
+            id,
             text::shown(&one.address),
-            text::shown(one.role.as_deref().unwrap_or(absent)),
+            text::shown(&entry.role),
             or_dash(one.lag.map(|lag| lag.to_string())),
             or_dash(one.requests_per_second.map(text::count)),
             bytes(one.bytes_in_per_second),
@@ -210,7 +251,7 @@ mod tests {
         let activity = Activity::between(&sample, &sample, 0.0);
         assert_eq!(activity.paths.len(), 50);
         for (columns, lines) in [(80, 24), (40, 10), (200, 60)] {
-            let screen = text(&activity, &Rankings::of(&sample), columns, lines);
+            let screen = text(&Survey::new(sample.clone()), &activity, columns, lines);
             assert!(screen.len() <= lines, "{screen:#?}");
             assert!(
                 screen.iter().all(|line| text::width(line) <= columns),

@@ -328,12 +328,10 @@ fn status_needs_credentials_to_read_a_protected_membership() {
         std::thread::sleep(Duration::from_millis(100));
     }
     let status = ensemble.json("status", 1, &[]);
-    assert_eq!(
-        status["summary"],
-        "Degraded: serving, but the membership is unknown."
-    );
+    assert_eq!(status["servers"][0]["voters"], Value::from([1, 2, 3]));
+    assert!(status["servers"][1]["address"].is_null(), "{status}");
     assert_eq!(status["members"][0]["may_stop"], false, "{status}");
-    // The warning suggests the configuration file as an alternative.
+    // The configuration file also has the addresses.
     let status = ensemble.json("status", 1, &["-c", "secure/1.cfg"]);
     assert_eq!(status["survives_one_loss"], true, "{status}");
 }
