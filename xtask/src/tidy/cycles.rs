@@ -12,6 +12,7 @@ const CLI: &str = "crates/cli/src/";
 /// The top-level modules of the binary that commands share. Every other one is a command.
 const CLI_SHARED: &[&str] = &[
     "admin_args",
+    "advice",
     "ensemble",
     "executor",
     "help",
