@@ -3,9 +3,9 @@
 // The print macros panic when the output is closed or full.
 #![deny(clippy::print_stdout, clippy::print_stderr)]
 
-mod advice;
 #[cfg(feature = "jemalloc")]
 mod admin_args;
+mod advice;
 mod allocator;
 mod argv;
 mod backup;
