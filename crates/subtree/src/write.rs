@@ -217,6 +217,11 @@ impl<T> BatchWriter<T> {
         }
         let status = match &write {
             _ if self.is_blocked(&write) => Status::Blocked,
+            // This scheme marks credentials and limit rules. An administrator who imports another user's file must
+            // not create them, under any chroot.
+            Write::Create { acl, .. } if acl.iter().any(|entry| entry.id.scheme() == "super") => {
+                self.reject(&write, ErrorCode::InvalidAcl.code())
+            }
             Write::RaiseCounter { steps: 0, .. } => Status::Applied,
             Write::RaiseCounter { path, steps } if ops > max_ops || bytes > MAX_BATCH_BYTES => {
                 self.raise_in_chunks(path, *steps).await?

@@ -108,6 +108,12 @@ impl UndoPlan {
                  reverted. If the transaction changed other nodes, select them with --path"
             );
         }
+        anyhow::ensure!(
+            !changes
+                .iter()
+                .any(|change| is_within(&change.path, reserved::ADMINISTRATORS)),
+            "cannot revert {zxid:#x}: it changed an administrator's credential. Use zooid admin instead"
+        );
         changes.reverse();
         let is_deletion = changes
             .iter()
