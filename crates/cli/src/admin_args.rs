@@ -10,6 +10,7 @@ use zooid_options::{Connection, ConnectionArgs, SettingOrigin};
 use zooid_proto::defaults;
 
 use crate::executor::block_on;
+use crate::output::print_error;
 use crate::server_config::ServeArgs;
 
 #[derive(Args)]
@@ -78,5 +79,12 @@ impl AdminArgs {
         let examined = examine(server.found().0);
         let problems = Vec::from_iter(examined.problems.iter().map(ToString::to_string));
         examined.config.ok_or_else(|| anyhow!(problems.join("; ")))
+    }
+}
+
+/// Reports the members that a command had to skip.
+pub(crate) fn warn_of_members(failures: &[String]) {
+    for failure in failures {
+        print_error(&format!("zooid: warning: skipped {failure}"));
     }
 }

@@ -22,6 +22,9 @@ const GROUPS: [CommandGroup; 8] = [
         ("ready", "Readiness probe for the server in this container"),
         ("leave", "Remove the server in this container from the ensemble"),
         ("transfer-leader", "Move leadership to another member"),
+        ("admin", "Create, list and revoke remote administrators"),
+        ("session", "List and close client sessions on all members"),
+        ("rebalance", "Spread client connections evenly over the members"),
         ("limit", "Throttle or block a client, or enforce quotas, at run time"),
     ]),
     ("Data", &[

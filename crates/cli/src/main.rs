@@ -4,6 +4,7 @@
 #![deny(clippy::print_stdout, clippy::print_stderr)]
 
 #[cfg(feature = "jemalloc")]
+mod admin;
 mod admin_args;
 mod advice;
 mod allocator;
@@ -32,6 +33,7 @@ mod output;
 mod passwd;
 mod peers;
 mod progress;
+mod rebalance;
 mod recipes;
 mod recover;
 mod reload;
@@ -42,6 +44,7 @@ mod self_docs;
 mod serve;
 mod server_args;
 mod server_config;
+mod session;
 mod shell;
 mod signals;
 mod status;
@@ -118,6 +121,9 @@ enum Command {
     Restore(restore::RestoreArgs),
     Top(top::TopArgs),
     Limit(limit::LimitArgs),
+    Admin(admin::AdminCommandArgs),
+    Session(session::SessionArgs),
+    Rebalance(rebalance::RebalanceArgs),
     Backup(backup::BackupArgs),
     Changes(changes::ChangesArgs),
     Link(link::LinkArgs),
@@ -200,6 +206,9 @@ fn run(selected: Command) -> anyhow::Result<ExitCode> {
         Command::Restore(args) => restore::run(&args),
         Command::Top(args) => top::run(args),
         Command::Limit(args) => limit::run(args),
+        Command::Admin(args) => admin::run(args),
+        Command::Session(args) => session::run(args),
+        Command::Rebalance(args) => rebalance::run(&args),
         Command::Backup(args) => backup::run(args),
         Command::Changes(args) => changes::run(&args),
         Command::Link(args) => link::run(&args),

@@ -4,23 +4,22 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use clap::Args;
-use zooid_options::ConnectionArgs;
-use zooid_probe::Prober;
+use zooid_ops::administrator::{Administrator, Member};
+use zooid_ops::leadership;
+use zooid_probe::hosts::port_of;
 
+use crate::admin_args::AdminArgs;
 use crate::ensemble::args::positive_seconds;
 use crate::executor::block_on;
 use crate::output::{print, print_json};
 
-/// How long each member may take to answer while the ensemble is discovered.
-const PROBE_TIMEOUT: Duration = Duration::from_secs(3);
-
 /// Move leadership to another member, and wait until it serves.
 ///
-/// The address of any member is enough. Like reconfig, it requires WRITE permission on /zookeeper/config or the super
-/// user, but not reconfigEnabled. The exit code is 0 if MEMBER leads afterwards, and 1 if the transfer failed.
+/// The address of any member is enough. It requires an administrator or WRITE permission on /zookeeper/config,
+/// but not reconfigEnabled. The exit code is 0 if MEMBER leads afterwards, and 1 if the transfer failed.
 #[derive(Args)]
 #[command(after_help = "Examples:
-  zooid transfer-leader --auth-file super.auth                 to any other voter
+  zooid transfer-leader --config zoo.cfg                       to any other voter
   zooid transfer-leader 2 --context prod                       to server.2")]
 pub(crate) struct TransferLeaderArgs {
     /// Server ID or client address of the next leader [default: the leader chooses a voter].
@@ -32,17 +31,21 @@ pub(crate) struct TransferLeaderArgs {
     #[arg(long)]
     json: bool,
     #[command(flatten)]
-    connection: ConnectionArgs,
+    admin: AdminArgs,
 }
 
 pub(crate) fn run(args: &TransferLeaderArgs) -> anyhow::Result<ExitCode> {
-    let connection = args.connection.resolve()?;
-    let prober = Prober::new(Some(&connection.servers), None, 0, connection.security);
-    let prober = prober.map_err(anyhow::Error::msg)?;
-    let mut prober = prober.with_auth(connection.auth).best_effort(PROBE_TIMEOUT);
-    let transfer =
-        zooid_ops::leadership::transfer(&mut prober, args.member.as_deref(), args.timeout);
-    let done = block_on(transfer)??;
+    let admin = administrator(&args.admin)?;
+    let done = block_on(async {
+        let mut prober = match admin.local_member() {
+            Some(_) => admin.prober().await?,
+            // A user with WRITE permission cannot store a temporary credential, and needs none.
+            None => admin.login_prober()?,
+        };
+        let done = leadership::transfer(&mut prober, args.member.as_deref(), args.timeout).await;
+        admin.close().await;
+        done
+    })??;
     let (old, new, epoch, ms) = (
         done.old_leader,
         done.new_leader,
@@ -59,4 +62,20 @@ pub(crate) fn run(args: &TransferLeaderArgs) -> anyhow::Result<ExitCode> {
         ))?,
     }
     Ok(ExitCode::SUCCESS)
+}
+
+/// Without options, the command goes to the default port, and uses that server's token if it is readable.
+fn administrator(args: &AdminArgs) -> anyhow::Result<Administrator> {
+    let connection = args.connection()?;
+    let has_default_port =
+        |member: Member| port_of(&member.address) == port_of(&connection.servers);
+    match args.local(&connection) {
+        Some(local) if args.names_local_member() => local,
+        Some(Ok(local)) if local.local_member().is_some_and(has_default_port) => Ok(local),
+        _ => Ok(Administrator::remote(
+            &connection.servers,
+            connection.security,
+            connection.auth,
+        )),
+    }
 }

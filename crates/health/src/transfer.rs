@@ -132,7 +132,7 @@ fn rejection(answer: TransferAnswer, target: Option<i64>) -> String {
     use TransferAnswer::*;
     match (answer, target) {
         (NotAuthorized, _) => "permission denied: a transfer requires WRITE permission on /zookeeper/config; \
-             authenticate as the super user, or as an identity in that node's ACL"
+             authenticate as an administrator (see zooid admin --help), or as an identity in that node's ACL"
             .to_owned(),
         (Standalone, _) => "the server is standalone, so it has no leadership to transfer".to_owned(),
         (Unsupported, _) => "the leader cannot transfer leadership, because it runs Apache ZooKeeper or an older \

@@ -66,6 +66,7 @@ pub struct ConnHandle {
     /// The cost of the connection, and its rate limits.
     pub meter: CostMeter,
     rate: RequestRate,
+    pub(crate) is_keeper_client: AtomicBool,
     /// The stage timings of this connection's traced write.
     pub(crate) trace: WriteTrace,
 }
@@ -327,6 +328,7 @@ impl ConnHandle {
             counters: ConnCounters::new(),
             meter: CostMeter::default(),
             rate: RequestRate::default(),
+            is_keeper_client: AtomicBool::new(false),
             trace: WriteTrace::default(),
         }
     }
@@ -353,6 +355,11 @@ impl ConnHandle {
         let received = &self.counters.received;
         self.rate.observe(received.load(Ordering::Relaxed), now_ms);
         bump(received, frames);
+    }
+
+    /// Whether the client has asked for ClickHouse Keeper's extensions.
+    pub fn is_keeper_client(&self) -> bool {
+        self.is_keeper_client.load(Ordering::Relaxed)
     }
 
     /// The rate of requests and pings in the 5 to 10 seconds before this monotonic time.

@@ -143,7 +143,7 @@ impl Administrator {
     pub async fn session(&self) -> anyhow::Result<&Client> {
         let connect = async || {
             let client =
-                Client::connect_secure(&self.servers, Options::default(), &self.security).await?;
+                zooid_probe::connect(&self.servers, Options::default(), &self.security).await?;
             for (scheme, credentials) in &self.auth {
                 client.add_auth(scheme, credentials).await?;
             }
@@ -171,6 +171,14 @@ impl Administrator {
                 .await
                 .unwrap_or_else(|_| self.without_token()),
         )
+    }
+
+    /// Returns a prober that has only a remote caller's own login.
+    ///
+    /// # Errors
+    /// An address is invalid.
+    pub fn login_prober(&self) -> anyhow::Result<Prober> {
+        self.prober_with(self.without_token())
     }
 
     fn prober_with(&self, security: Security) -> anyhow::Result<Prober> {
@@ -226,6 +234,27 @@ impl Administrator {
         Ok(self.call_each(&self.members().await?, operation).await)
     }
 
+    /// Returns the replies of all members, and a message for each that gave none. Fails if none replied.
+    pub(crate) async fn gather<O: Operation>(
+        &self,
+        operation: &O,
+    ) -> anyhow::Result<(Vec<(Member, O::Reply)>, Vec<String>)> {
+        let (mut replies, mut failures) = (Vec::new(), Vec::new());
+        for (member, result) in self.call_all(operation).await? {
+            match result {
+                Ok(reply) => replies.push((member, reply)),
+                Err(error) => failures.push(format!("{member}: {error}")),
+            }
+        }
+        if replies.is_empty() {
+            bail!(
+                "no member accepted the request:\n  {}",
+                failures.join("\n  ")
+            );
+        }
+        Ok((replies, failures))
+    }
+
     /// Runs an operation on these members concurrently, and returns the results in their order.
     pub async fn call_each<O: Operation>(
         &self,
@@ -272,6 +301,25 @@ impl Administrator {
                 result => result,
             }
         })
+    }
+
+    pub(crate) fn session_id(&self) -> Option<i64> {
+        Some(self.session.get()?.credentials().id)
+    }
+
+    pub(crate) fn own_hash(&self) -> Option<String> {
+        self.security.administrator().map(hash)
+    }
+
+    pub(crate) async fn temporary_hash(&self) -> Option<String> {
+        self.delegation
+            .lock()
+            .await
+            .as_ref()?
+            .1
+            .as_ref()
+            .ok()
+            .map(hash)
     }
 
     /// The local token is sent only to its own server.

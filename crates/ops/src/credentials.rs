@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use zooid_client::{Client, CreateMode};
-use zooid_node::administrators::{encode, hash};
+use zooid_client::{Client, CreateMode, ErrorCode};
+use zooid_node::administrators::{REVOKED, encode, hash};
 use zooid_node::limits::Rule;
 use zooid_proto::admin::AdminSecret;
 use zooid_proto::reserved::ADMINISTRATORS;
@@ -33,13 +33,28 @@ pub(crate) async fn store(
     create(client, &hash(secret), &encode(name, duration_ms)).await
 }
 
-pub(crate) async fn create(client: &Client, hash: &str, data: &str) -> anyhow::Result<()> {
-    create_parent(client, ADMINISTRATORS)
-        .await
-        .map_err(explain)?;
+/// Overrides a credential in the members' configuration.
+pub(crate) async fn mark_revoked(client: &Client, hash: &str) -> anyhow::Result<()> {
+    create(client, hash, REVOKED).await
+}
+
+/// The hash identifies the node, so a write that an election interrupted can be repeated.
+async fn create(client: &Client, hash: &str, data: &str) -> anyhow::Result<()> {
     let (path, acl) = (format!("{ADMINISTRATORS}/{hash}"), Rule::acl());
-    let created = client.create(&path, data.as_bytes(), &acl, CreateMode::Persistent);
-    created.await.map(drop).map_err(explain)
+    let attempt = async || {
+        create_parent(client, ADMINISTRATORS).await?;
+        client
+            .create(&path, data.as_bytes(), &acl, CreateMode::Persistent)
+            .await
+    };
+    let result = match attempt().await {
+        Err(error) if error.may_have_executed() => attempt().await,
+        result => result,
+    };
+    match result {
+        Err(error) if error.code() != Some(ErrorCode::NodeExists) => Err(explain(error)),
+        _ => Ok(()),
+    }
 }
 
 pub(crate) async fn delete(client: &Client, hash: &str) -> anyhow::Result<()> {

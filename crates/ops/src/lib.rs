@@ -3,6 +3,7 @@
 //!
 //! Nothing here parses command lines or prints. Progress is reported through callbacks.
 
+pub mod accounts;
 pub mod administrator;
 pub mod backup;
 pub mod bootstrap;
@@ -22,10 +23,12 @@ pub mod limits;
 pub mod members;
 pub mod migrate;
 pub mod progress;
+pub mod rebalance;
 pub mod recover;
 pub mod reload;
 pub mod reset;
 pub mod restore;
+pub mod sessions;
 pub mod shell;
 pub mod truncate;
 pub mod verify;

@@ -20,6 +20,9 @@ const SESSION_TIMEOUT_MS: i32 = 10_000;
 /// The xid of the request.
 const XID: i32 = 1;
 
+/// How often a local session is taken over if its client keeps reconnecting.
+const MAX_CLOSE_ATTEMPTS: usize = 3;
+
 struct Waker(Arc<Notify>);
 
 impl ConnWaker for Waker {
@@ -38,6 +41,21 @@ pub async fn submit_request<'a>(
     let input = frames(session, Some((op, &|to| request.write(to))));
     let output = run_connection(server, connect(server), input, Vec::new()).await;
     result(answer(&output, XID))
+}
+
+/// Like [`end_session`], with retries. Returns whether the session existed.
+pub async fn close_session(server: &Arc<Server>, id: i64) -> Result<bool, String> {
+    let mut result = Ok(false);
+    for _ in 0..MAX_CLOSE_ATTEMPTS {
+        let Some(session) = server.shared.sessions.get(id) else {
+            break;
+        };
+        match end_session(server, id, session.timeout_ms()).await {
+            Ok(()) => return Ok(true),
+            Err(why) => result = Err(why),
+        }
+    }
+    result
 }
 
 /// Closes a client's session. A local one is resumed and then closed, as its client would do.

@@ -173,8 +173,13 @@ fn create(args: &CreateArgs) -> anyhow::Result<ExitCode> {
         address: &connection.servers,
         tls: connection.security.tls.as_ref(),
     });
-    let auth = connection.iter().flat_map(|connection| &connection.auth);
-    let source = match (&args.data_dir, server, &auth.collect::<Vec<_>>()[..]) {
+    let auth = connection
+        .as_ref()
+        .map(|connection| match connection.security.administrator() {
+            Some(secret) => vec![("Bearer".to_owned(), secret.reveal().into_bytes())],
+            None => connection.auth.clone(),
+        });
+    let source = match (&args.data_dir, server, auth.as_deref().unwrap_or_default()) {
         (Some(data_dir), ..) => Source::Directory {
             data_dir,
             log_dir: args.log_dir.as_deref(),
@@ -183,7 +188,7 @@ fn create(args: &CreateArgs) -> anyhow::Result<ExitCode> {
         (None, Some(server), auth @ ([] | [_])) => Source::Download {
             server,
             admin_port: args.admin_port,
-            auth: auth.first().copied(),
+            auth: auth.first(),
         },
         _ => bail!("a snapshot request takes one credential, with all permissions on /"),
     };

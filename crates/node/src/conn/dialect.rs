@@ -39,6 +39,9 @@ impl Conn {
                 true => Dialect::Keeper,
                 false => Dialect::ZooKeeper,
             };
+            self.link
+                .is_keeper_client
+                .store(self.dialect == Dialect::Keeper, Ordering::Relaxed);
             return (standard, None);
         }
         // A connection outlasts a term only if the next leader has the extensions too, so this is

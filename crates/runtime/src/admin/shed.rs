@@ -1,17 +1,27 @@
-//! Disconnects a share of the clients, so that they spread over the other members.
+//! Disconnects clients, so that they spread over the other members.
 
 use std::hash::{BuildHasher, RandomState};
+use std::sync::Arc;
+
+use zooid_node::ConnHandle;
 
 use crate::state::Server;
 
 /// Closes `percentage` percent of the client connections, chosen at random, and returns their number.
-/// Their sessions stay alive. The in-process sessions of the HTTP API cannot move, and are exempt.
 pub fn shed_connections(server: &Server, percentage: u8) -> usize {
+    disconnect(server, |links| {
+        let random = RandomState::new();
+        links.sort_by_cached_key(|link| random.hash_one(link.id));
+        links.truncate((links.len() * usize::from(percentage) + 50) / 100);
+    })
+}
+
+/// Closes the client connections that `select` retains, and returns their number. Their sessions stay
+/// alive. The in-process sessions of the HTTP API cannot move, and are exempt.
+pub(crate) fn disconnect(server: &Server, select: impl FnOnce(&mut Vec<Arc<ConnHandle>>)) -> usize {
     let mut links: Vec<_> = server.shared.links.read().values().cloned().collect();
     links.retain(|link| link.has_socket());
-    let random = RandomState::new();
-    links.sort_by_cached_key(|link| random.hash_one(link.id));
-    links.truncate((links.len() * usize::from(percentage) + 50) / 100);
+    select(&mut links);
     links.iter().for_each(|link| link.disconnect());
     links.len()
 }

@@ -6,6 +6,7 @@ pub mod open_subtrees;
 mod operation;
 pub mod reload;
 mod report;
+pub mod sessions;
 
 pub use operation::{Caller, Operation};
 
@@ -44,6 +45,9 @@ operations![
     reload::PlanReload,
     reload::RevertReload,
     zooid_health::ReportRequest,
+    sessions::CloseSession,
+    sessions::DisconnectSessions,
+    sessions::ListSessions,
 ];
 
 const MAX_REQUEST_BYTES: usize = 1 << 20;

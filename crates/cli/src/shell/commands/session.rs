@@ -55,9 +55,10 @@ pub(super) async fn connect(shell: &mut Shell, args: Args) -> ShellResult {
     match &args.plain[..] {
         [] => {}
         [servers] => {
-            // The credentials of a context belong to its ensemble.
-            if connection.servers_origin == SettingOrigin::Context && *servers != connection.servers
-            {
+            // The credentials of a context, and an administrator's secret, belong to one ensemble.
+            let is_bound = connection.servers_origin == SettingOrigin::Context
+                || connection.security.administrator().is_some();
+            if is_bound && *servers != connection.servers {
                 (connection.auth, connection.security.login) = (Vec::new(), None);
             }
             connection.servers.clone_from(servers);

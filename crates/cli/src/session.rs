@@ -1,0 +1,113 @@
+//! `zooid session`: lists and closes client sessions across the ensemble.
+
+use std::process::ExitCode;
+
+use anyhow::ensure;
+use clap::{Args, Subcommand};
+use zooid_ops::administrator::Administrator;
+use zooid_ops::sessions::{self, Selector, Session};
+
+use crate::admin_args::{AdminArgs, warn_of_members};
+use crate::output::{print, print_json};
+use crate::text::ColumnAlignment::{Number, Text};
+use crate::text::{self, table};
+
+/// List and close client sessions on all members. This requires an administrator.
+#[derive(Args)]
+#[command(after_help = "Example:\n  zooid session list --context prod")]
+pub(crate) struct SessionArgs {
+    #[command(subcommand)]
+    command: SessionCommand,
+}
+
+#[derive(Subcommand)]
+enum SessionCommand {
+    /// List sessions with their request rates, the busiest first.
+    #[command(after_help = "Example:\n  zooid session list ip:10.0.0.7 -c zoo.cfg")]
+    List {
+        /// A session ID, ip:ADDRESS, digest:USER, sasl:USER, x509:SUBJECT or admin:NAME [default: all].
+        sessions: Option<Selector>,
+        /// Print one JSON array instead of text.
+        #[arg(long)]
+        json: bool,
+        #[command(flatten)]
+        admin: AdminArgs,
+    },
+    /// Close sessions, which deletes their ephemeral nodes and releases their locks.
+    ///
+    /// A client can open a new session. To keep it out, use zooid limit set SUBJECT --block.
+    #[command(after_help = "Examples:
+  zooid session close 0x200004c1a2b0003 -c zoo.cfg
+  zooid session close sasl:billing --context prod")]
+    Close {
+        /// A session ID, ip:ADDRESS, digest:USER, sasl:USER, x509:SUBJECT or admin:NAME.
+        sessions: Selector,
+        #[command(flatten)]
+        admin: AdminArgs,
+    },
+}
+
+pub(crate) fn run(args: SessionArgs) -> anyhow::Result<ExitCode> {
+    match args.command {
+        SessionCommand::List {
+            sessions,
+            json,
+            admin,
+        } => {
+            let (all, failures) =
+                admin.run(async |admin| sessions::list(admin, sessions.as_ref()).await)?;
+            warn_of_members(&failures);
+            match json {
+                true => print_json(&all)?,
+                false => print(&list_text(&all))?,
+            }
+        }
+        SessionCommand::Close { sessions, admin } => {
+            admin.run(async |admin| close(admin, &sessions).await)?
+        }
+    }
+    Ok(ExitCode::SUCCESS)
+}
+
+async fn close(admin: &Administrator, selector: &Selector) -> anyhow::Result<()> {
+    let (selected, failures) = sessions::list(admin, Some(selector)).await?;
+    warn_of_members(&failures);
+    ensure!(
+        !selected.is_empty(),
+        "no session matches: see zooid session list"
+    );
+    for session in &selected {
+        sessions::close(admin, session).await?;
+        print(&format!("Closed session {}.\n", session.details.session))?;
+    }
+    Ok(())
+}
+
+fn list_text(all: &[Session]) -> String {
+    if all.is_empty() {
+        return "No sessions.\n".to_owned();
+    }
+    let rows = all.iter().map(|one| {
+        let connection = one.details.connection.as_ref();
+        let cells = [
+            Some(one.details.session.to_string()),
+            one.member.map(|id| id.to_string()),
+            connection.map(|it| it.client.to_string()),
+            connection.map(|it| it.requests_per_second.to_string()),
+            Some(one.details.ephemerals.to_string()),
+            connection.map(|it| it.watches.to_string()),
+            connection.map(|it| text::shown(&it.users.join(" "))),
+        ];
+        cells.map(|cell| cell.unwrap_or_else(|| "-".to_owned()))
+    });
+    let head = [
+        Text("session"),
+        Number("member"),
+        Text("client"),
+        Number("requests/s"),
+        Number("ephemerals"),
+        Number("watches"),
+        Text("users"),
+    ];
+    table(head, &Vec::from_iter(rows), usize::MAX).join("\n") + "\n"
+}

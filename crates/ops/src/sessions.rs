@@ -1,0 +1,129 @@
+//! Lists and closes client sessions across an ensemble.
+
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
+use std::net::IpAddr;
+use std::str::FromStr;
+
+use anyhow::Context as _;
+use serde::Serialize;
+use zooid_model::id::parse_hex;
+use zooid_runtime::control::sessions::{CloseSession, ListSessions, ListedSession};
+
+use crate::administrator::{Administrator, Member};
+
+/// Selects sessions by ID, client address or user.
+#[derive(Debug, Clone)]
+#[non_exhaustive]
+pub enum Selector {
+    /// `0x` and hexadecimal digits.
+    Id(i64),
+    /// `ip:ADDRESS`.
+    Address(IpAddr),
+    /// `SCHEME:NAME`.
+    User(String),
+}
+
+impl FromStr for Selector {
+    type Err = &'static str;
+
+    fn from_str(text: &str) -> Result<Selector, &'static str> {
+        let selector = match text.split_once(':') {
+            Some(("ip", address)) => address.parse().ok().map(Selector::Address),
+            Some(("digest" | "sasl" | "x509" | "admin", _)) => {
+                Some(Selector::User(text.to_owned()))
+            }
+            _ => parse_hex(text).map(Selector::Id),
+        };
+        selector.ok_or("expected a session ID such as 0x1000a2b, ip:ADDRESS, digest:USER, sasl:USER, x509:SUBJECT or admin:NAME")
+    }
+}
+
+impl Selector {
+    fn matches(&self, session: &ListedSession) -> bool {
+        let connection = session.connection.as_ref();
+        match self {
+            Selector::Id(id) => session.session.0 == *id,
+            Selector::Address(ip) => {
+                connection.is_some_and(|it| it.client.ip() == ip.to_canonical())
+            }
+            Selector::User(user) => connection.is_some_and(|it| it.users.contains(user)),
+        }
+    }
+}
+
+/// A session of the ensemble.
+#[derive(Debug, Serialize)]
+pub struct Session {
+    /// What its member reports.
+    #[serde(flatten)]
+    pub details: ListedSession,
+    /// The server ID of the member that its client is connected to.
+    pub member: Option<i64>,
+    #[serde(skip)]
+    reporter: Member,
+}
+
+/// Returns the selected sessions, the busiest first, and a message for each member that did not answer. The
+/// administrator's own session is omitted.
+///
+/// # Errors
+/// No member answers.
+pub async fn list(
+    admin: &Administrator,
+    selector: Option<&Selector>,
+) -> anyhow::Result<(Vec<Session>, Vec<String>)> {
+    let (mut replies, mut failures) = admin.gather(&ListSessions {}).await?;
+    // A member outside the quorum keeps sessions that have ended.
+    if replies.iter().any(|(_, reply)| reply.is_running) {
+        let stale = replies.extract_if(.., |(_, reply)| !reply.is_running);
+        failures.extend(stale.map(|(member, _)| format!("{member}: it has no leader")));
+    }
+    let since_ms = |one: &ListedSession| one.connection.as_ref().map(|it| it.since_ms);
+    let mut by_id = BTreeMap::<i64, Session>::new();
+    for (reporter, reply) in replies {
+        for details in reply.sessions {
+            let id = details.session.0;
+            // A member may not have noticed yet that its client has moved.
+            if by_id
+                .get(&id)
+                .is_none_or(|known| since_ms(&known.details) < since_ms(&details))
+            {
+                let member = reporter.id.filter(|_| details.connection.is_some());
+                by_id.insert(
+                    id,
+                    Session {
+                        details,
+                        member,
+                        reporter: reporter.clone(),
+                    },
+                );
+            }
+        }
+    }
+    by_id.retain(|id, one| {
+        Some(*id) != admin.session_id() && selector.is_none_or(|it| it.matches(&one.details))
+    });
+    let mut sessions = Vec::from_iter(by_id.into_values());
+    sessions.sort_by_key(|one| {
+        Reverse(
+            one.details
+                .connection
+                .as_ref()
+                .map(|it| it.requests_per_second),
+        )
+    });
+    Ok((sessions, failures))
+}
+
+/// Closes a listed session, unless it has ended since.
+///
+/// # Errors
+/// Its member does not answer, or has no quorum.
+pub async fn close(admin: &Administrator, session: &Session) -> anyhow::Result<()> {
+    let (id, member) = (session.details.session, &session.reporter);
+    let closed = admin.call(member, &CloseSession(id)).await;
+    closed
+        .map(drop)
+        .with_context(|| format!("cannot close session {id} on {member}"))
+}
