@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, bail};
 use clap::Args;
+use zooid_proto::admin::HTTP_USER;
 use zooid_proto::{Secret, defaults};
 
 use crate::layers::{self, Environment};
@@ -50,6 +51,9 @@ pub struct HttpArgs {
     /// Read the password from FILE instead of prompting [env: ZOOID_PASSWORD].
     #[arg(long, value_name = "FILE", requires = "user")]
     password_file: Option<PathBuf>,
+    /// Authenticate as the administrator whose secret is in FILE (see `zooid admin`).
+    #[arg(long, value_name = "FILE", conflicts_with = "user")]
+    admin_file: Option<PathBuf>,
     /// Trust the CAs in FILE (PEM) instead of the system's.
     #[arg(long, value_name = "FILE")]
     tls_ca: Option<PathBuf>,
@@ -81,6 +85,7 @@ impl HttpArgs {
         let servers = (!self.server.is_empty()).then(|| self.server.join(","));
         let flags = Profile {
             http_servers: servers,
+            admin_file: self.admin_file.clone(),
             tls_ca: self.tls_ca.clone(),
             certificate: self
                 .cert
@@ -100,7 +105,7 @@ impl HttpArgs {
                 };
                 Some((user.clone(), password))
             }
-            None => digest_user(&profile)?,
+            None => administrator(&profile, &servers)?.or(digest_user(&profile)?),
         };
         let connection = HttpConnection {
             servers,
@@ -184,6 +189,31 @@ fn http_servers(profile: &Profile) -> anyhow::Result<Vec<String>> {
          the context with --http-server",
         defaults::HTTP_PORT
     )
+}
+
+/// Returns the login that carries an administrator's secret.
+fn administrator(
+    profile: &Profile,
+    servers: &[String],
+) -> anyhow::Result<Option<(String, Secret)>> {
+    let Some(secret) = profile.admin_secret()? else {
+        return Ok(None);
+    };
+    let is_protected = |server: &&String| {
+        let server = server.trim_start_matches("http://");
+        ["https://", "localhost:", "127.0.0.1:", "[::1]:"]
+            .iter()
+            .any(|start| server.starts_with(start))
+    };
+    if let Some(server) = servers
+        .iter()
+        .find(|server| profile.uses_tls() && !is_protected(server))
+    {
+        bail!(
+            "{server} would receive the administrator's secret without TLS: use https://HOST:PORT (admin.portUnification)"
+        );
+    }
+    Ok(Some((HTTP_USER.to_owned(), Secret::new(secret.reveal()))))
 }
 
 /// Returns the first `digest` credential.

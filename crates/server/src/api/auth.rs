@@ -2,7 +2,7 @@
 
 use super::ApiState;
 use super::problem::Problem;
-use crate::admin::http::access::{Credentials, is_local};
+use crate::admin::http::access::{Credentials, is_local, presented_secret};
 use axum::extract::{Request, State};
 use axum::http::{HeaderMap, StatusCode};
 use axum::middleware::Next;
@@ -59,15 +59,17 @@ pub(super) async fn authorize(
     })?;
     api.check_origin(caller, &parts.headers)?;
     let credentials = Credentials::of(&api.server, &parts).await.ok_or_else(|| {
-        let why = "invalid Authorization header: send Basic, digest USER:PASSWORD, or x509 with a \
-                   certificate";
+        let why = "invalid Authorization header: send Basic, digest USER:PASSWORD, x509 with a \
+                   certificate, or Bearer with the secret of a current administrator";
         Problem::new(StatusCode::UNAUTHORIZED, why)
     })?;
     let principal = Principal {
         ids: credentials.ids(),
         peer: credentials.peer,
     };
-    api.check_identity(&principal)?;
+    if credentials.administrator.is_none() {
+        api.check_identity(&principal)?;
+    }
     parts.extensions.insert(AuthorizedCaller {
         principal,
         credentials,
@@ -81,6 +83,8 @@ impl ApiState {
         let refusal = caller.foreign.or(match self.server.config().admin.api {
             ApiAccess::All => None,
             ApiAccess::Local if is_local(caller, headers) => None,
+            // `authorize` verifies the secret next.
+            ApiAccess::Local if !self.server.config().admin.api_is_set && presented_secret(headers).is_some() => None,
             ApiAccess::Local => Some(
                 "the data API answers only programs on the server's own machine: api.access=all opens it to others",
             ),

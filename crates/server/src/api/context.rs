@@ -58,6 +58,14 @@ impl RequestContext {
         op: OpCode,
         request: &impl Jute<'a>,
     ) -> Result<Reply, Problem> {
+        // A long poll or a stream may outlast the credential.
+        let server = &self.api.server;
+        if let Some(credential) = &self.credentials.administrator
+            && !server.shared.accepts(credential, server.clock.now())
+        {
+            let why = "the administrator credential was revoked or has expired";
+            return Err(Problem::new(StatusCode::UNAUTHORIZED, why));
+        }
         self.api.submit(&self.principal, op, request).await
     }
 

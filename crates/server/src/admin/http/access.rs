@@ -11,7 +11,9 @@ use std::sync::Arc;
 use tokio::task::spawn_blocking;
 use zooid_http::{Caller, PeerCertificates, axum};
 use zooid_node::acl::allows;
+use zooid_node::administrators::Credential;
 use zooid_node::auth::{self, SUPER, certified};
+use zooid_proto::admin::HTTP_USER;
 use zooid_proto::client::AuthPacket;
 use zooid_proto::records::{Acl, Id};
 
@@ -30,6 +32,10 @@ const LOCAL_ONLY: AccessRejection = (
      server's own host; send the request from there, or grant your identity all permissions in that ACL",
 );
 
+/// The remedy for a rejection, on the routes that Java does not have.
+pub(crate) const SEND_SECRET: &str =
+    "send the header Authorization: Bearer SECRET, with a secret from zooid admin create";
+
 /// The number of permission bits: create, read, write, delete and admin.
 const PERMISSION_BITS: i32 = 5;
 
@@ -43,6 +49,8 @@ pub(crate) struct Credentials {
     certificate: Vec<Id<'static>>,
     /// The identities that the `Authorization` header authenticates, if present.
     header: Vec<Id<'static>>,
+    /// Set if that header has an administrator's secret.
+    pub(crate) administrator: Option<Credential>,
 }
 
 impl Credentials {
@@ -55,7 +63,17 @@ impl Credentials {
             is_local: is_local(caller, headers),
             certificate: certificate_identities(server, caller, request.extensions.get()),
             header: Vec::new(),
+            administrator: None,
         };
+        if let Some(secret) = presented_secret(headers) {
+            let (secret, now) = (secret.parse().ok()?, server.clock.now());
+            let found = server
+                .shared
+                .authenticate(&secret, credentials.is_local, now)?;
+            credentials.header.push(found.identity());
+            credentials.administrator = Some(found);
+            return Some(credentials);
+        }
         let Some(header) = headers.get(AUTHORIZATION) else {
             return Some(credentials);
         };
@@ -111,11 +129,52 @@ impl Credentials {
 pub(super) async fn check(
     server: &Arc<Server>,
     request: &Parts,
-) -> Result<String, AccessRejection> {
+) -> Result<CallerInfo, AccessRejection> {
     let credentials = Credentials::of(server, request)
         .await
         .ok_or(UNAUTHENTICATED)?;
-    credentials.require_administrator(server)
+    Ok(CallerInfo {
+        user: credentials.require_administrator(server)?,
+        peer: credentials.peer,
+        ids: credentials.header,
+    })
+}
+
+/// A caller that may administer the server.
+pub(super) struct CallerInfo {
+    pub(super) peer: SocketAddr,
+    /// The identities, for log lines.
+    pub(super) user: String,
+    pub(super) ids: Vec<Id<'static>>,
+}
+
+impl CallerInfo {
+    /// Records a command in the audit log if the caller has an administrator's credential. The commands of other
+    /// callers appear only in the server's log.
+    pub(super) fn audit(&self, server: &Server, command: &'static str, succeeded: bool) {
+        if self.ids.iter().any(auth::is_credential) {
+            server
+                .shared
+                .audit_action(&self.ids, self.peer.ip(), command, "", succeeded);
+        }
+    }
+}
+
+/// Returns the unverified secret in a `Bearer` header, or in the password of the user [`HTTP_USER`].
+pub(crate) fn presented_secret(headers: &HeaderMap) -> Option<String> {
+    let (scheme, data) = headers
+        .get(AUTHORIZATION)?
+        .to_str()
+        .ok()?
+        .trim()
+        .split_once(' ')?;
+    let login = match (&*scheme.to_ascii_lowercase(), data.trim()) {
+        ("bearer", secret) => return Some(secret.to_owned()),
+        ("basic", encoded) => String::from_utf8(STANDARD.decode(encoded).ok()?).ok()?,
+        ("digest", login) => login.to_owned(),
+        _ => return None,
+    };
+    Some(login.strip_prefix(HTTP_USER)?.strip_prefix(':')?.to_owned())
 }
 
 /// Returns the identities of the caller's certificate, or none unless it is trusted for clients.

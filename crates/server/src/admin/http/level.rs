@@ -1,5 +1,6 @@
 //! Serves the log level. Any caller can read it, and only administrators can change it.
 
+use super::access::SEND_SECRET;
 use super::{AdminState, authorize};
 use crate::log_level;
 use axum::body::to_bytes;
@@ -27,9 +28,9 @@ pub(super) async fn set(State(admin): State<Arc<AdminState>>, request: Request) 
     let Some(caller) = request.extensions.get::<Caller>().cloned() else {
         return StatusCode::INTERNAL_SERVER_ERROR.into_response();
     };
-    let user = match authorize(&admin, &caller, &request, "loglevel").await {
-        Ok(user) => user,
-        Err((status, why)) => return (status, format!("{why}\n")).into_response(),
+    let by = match authorize(&admin, &caller, &request, "loglevel").await {
+        Ok(by) => by,
+        Err((status, why)) => return (status, format!("{why}: {SEND_SECRET}\n")).into_response(),
     };
     let Some(level) = log_level::current() else {
         return (StatusCode::NOT_IMPLEMENTED, NO_LOG).into_response();
@@ -42,6 +43,7 @@ pub(super) async fn set(State(admin): State<Arc<AdminState>>, request: Request) 
         return (StatusCode::BAD_REQUEST, why + "\n").into_response();
     }
     let now = level.get();
-    tracing::warn!(peer = %caller.address, user, before, now, "an operator changed the log level");
+    by.audit(&admin.server, "loglevel", true);
+    tracing::warn!(peer = %caller.address, user = by.user, before, now, "an operator changed the log level");
     (StatusCode::OK, now + "\n").into_response()
 }

@@ -43,7 +43,7 @@ use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 use tokio::sync::{Mutex, MutexGuard};
 use tokio::task::spawn_blocking;
-use transfer::{CallerInfo, SnapshotTransfers};
+use transfer::SnapshotTransfers;
 use zooid_config::{AdminHttps, Config};
 use zooid_http::{AcceptedProtocols, Caller, HttpServer, Options, axum};
 
@@ -211,13 +211,13 @@ async fn command(State(admin): State<Arc<AdminState>>, request: Request) -> Resp
     if is_needed && !shared.is_serving() && !shared.is_running() {
         return refusal(StatusCode::OK, name, NOT_SERVING);
     }
-    let mut user = String::new();
+    let mut by = None;
     // The released `CommandEffect` has no variant for this command.
     let sheds = command.names[0] == shed::NAME;
     let needs_post = sheds || matches!(command.kind, CommandEffect::Restore);
     if needs_post || matches!(command.kind, CommandEffect::Snapshot) {
         match authorize(&admin, &caller, &request, command.names[0]).await {
-            Ok(proved) => user = proved,
+            Ok(proved) => by = Some(proved),
             Err((status, why)) => return refusal(status, name, why),
         }
     }
@@ -253,20 +253,22 @@ async fn command(State(admin): State<Arc<AdminState>>, request: Request) -> Resp
         );
         return refusal(StatusCode::SERVICE_UNAVAILABLE, name, &why);
     }
-    let by = CallerInfo {
-        peer: caller.address,
-        user,
+    let Some(by) = by else {
+        return run(&admin.server, command, request.uri.query()).await;
     };
-    match command.kind {
-        CommandEffect::Changes if sheds => shed::run(&admin.server, body, &by).await,
-        CommandEffect::Reads | CommandEffect::Changes => {
-            run(&admin.server, command, request.uri.query()).await
-        }
+    let response = match command.kind {
         CommandEffect::Snapshot => {
             transfer::snapshot(&admin, command, request.uri.query(), &by).await
         }
         CommandEffect::Restore => transfer::restore(&admin, command, body, &by).await,
-    }
+        _ => shed::run(&admin.server, body, &by).await,
+    };
+    by.audit(
+        &admin.server,
+        command.names[0],
+        response.status().is_success(),
+    );
+    response
 }
 
 /// Returns the caller if it is an administrator. Logs the rejection otherwise.
@@ -275,7 +277,7 @@ async fn authorize(
     caller: &Caller,
     request: &Parts,
     command: &str,
-) -> Result<String, access::AccessRejection> {
+) -> Result<access::CallerInfo, access::AccessRejection> {
     let checked = access::check(&admin.server, request).await;
     if let Err((_, why)) = checked
         && let Some(times) = admin.refused.record(why, Instant::now())

@@ -1,6 +1,6 @@
 //! Serves the `shed_connections` command.
 
-use super::transfer::CallerInfo;
+use super::access::CallerInfo;
 use super::{json, json_response, refusal};
 use crate::admin::value::Fields;
 use crate::state::Server;

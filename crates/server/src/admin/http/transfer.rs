@@ -1,5 +1,6 @@
 //! Implements the `snapshot` and `restore` commands.
 
+use super::access::CallerInfo;
 use super::{AdminState, json, json_response};
 use crate::admin::commands::Command;
 use crate::admin::query::query;
@@ -13,7 +14,6 @@ use axum::response::{IntoResponse, Response};
 use parking_lot::Mutex;
 use std::fs::File;
 use std::io::{self, BufReader};
-use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -22,9 +22,12 @@ use tokio::sync::{Mutex as Turn, OwnedMutexGuard, oneshot};
 use tokio::task::spawn_blocking;
 use zooid_config::AdminConfig;
 use zooid_http::{FileBody, axum, save};
+use zooid_node::auth::SUPER;
 use zooid_node::transfer::IncomingSnapshot;
+use zooid_proto::records::Acl;
+use zooid_proto::reserved::ADMINISTRATORS;
 use zooid_store::files::unfinished;
-use zooid_store::snapshot::read_any;
+use zooid_store::snapshot::{SnapshotNode, SnapshotSink, read_any};
 
 /// Divides the free space to give a snapshot's size limit. An upload is written a second time, and
 /// a downloaded snapshot stays on disk.
@@ -35,6 +38,9 @@ const RESERVED_FREE_BYTES: u64 = 64 << 20;
 
 /// The size of a node in a snapshot, excluding its path and data.
 const NODE_BYTES: u64 = 76;
+
+const NEEDS_ADMINISTRATOR: &str = "only an administrator can restore credentials or limit rules, or replace stored \
+                                   credentials: send Authorization: Bearer SECRET";
 
 /// A rate limit of one operation per interval.
 struct TransferRateLimit {
@@ -51,12 +57,6 @@ impl TransferRateLimit {
         }
         is_over
     }
-}
-
-/// The caller, for log lines.
-pub(super) struct CallerInfo {
-    pub(super) peer: SocketAddr,
-    pub(super) user: String,
 }
 
 pub(super) struct SnapshotTransfers {
@@ -205,6 +205,18 @@ pub(super) async fn restore(
     if axum::body::HttpBody::is_end_stream(&body) {
         return status_response(command, StatusCode::BAD_REQUEST);
     }
+    // A restore would also undo the revocation of a configured credential.
+    let is_super = by.ids.iter().any(|id| id.scheme() == SUPER);
+    if !is_super
+        && server
+            .shared
+            .tree
+            .read()
+            .get(ADMINISTRATORS)
+            .is_some_and(|node| node.child_count() > 0)
+    {
+        return response_with_reason(command, StatusCode::FORBIDDEN, NEEDS_ADMINISTRATOR);
+    }
     let Ok(restoring) = admin.transfers.restoring.clone().try_lock_owned() else {
         let why = "another restore is in progress: retry when it has finished";
         return response_with_reason(command, StatusCode::CONFLICT, why);
@@ -216,7 +228,7 @@ pub(super) async fn restore(
     // Log first, because the restore continues if the caller disconnects.
     tracing::warn!(peer = %by.peer, user = by.user, "an operator is uploading a snapshot that will replace all data");
     let begun = Instant::now();
-    match install_upload(admin, body, restoring).await {
+    match install_upload(admin, body, restoring, is_super).await {
         Ok(zxid) => {
             let ms = i64::try_from(begun.elapsed().as_millis()).unwrap_or(i64::MAX);
             counters.restore_ms.add(ms);
@@ -241,6 +253,7 @@ async fn install_upload(
     admin: &AdminState,
     body: Body,
     restoring: OwnedMutexGuard<()>,
+    is_super: bool,
 ) -> io::Result<i64> {
     let server = &admin.server;
     // If a crash leaves this file, the next start removes it.
@@ -253,7 +266,10 @@ async fn install_upload(
     let read = spawn_blocking(move || {
         let _working = working;
         let file = BufReader::new(File::open(&upload.0)?);
-        let read = IncomingSnapshot::of_snapshot(&settings, |sink| read_any(file, sink));
+        let read = IncomingSnapshot::of_snapshot(&settings, |sink| match is_super {
+            true => read_any(file, sink),
+            false => read_any(file, &mut UnprivilegedSink(sink)),
+        });
         // Remove the file before the next restore can start, even if the caller has disconnected.
         drop(upload);
         Ok::<_, io::Error>((read.map_err(io::Error::other)?, restoring))
@@ -270,6 +286,26 @@ async fn install_upload(
     sent.map_err(|_| stopped())?;
     is_done.await.map_err(|_| stopped())?;
     Ok(zxid)
+}
+
+/// Rejects a snapshot that has the ACL of credentials and limit rules.
+struct UnprivilegedSink<'s>(&'s mut dyn SnapshotSink);
+
+impl SnapshotSink for UnprivilegedSink<'_> {
+    fn session(&mut self, id: i64, timeout_ms: i32) -> Result<(), String> {
+        self.0.session(id, timeout_ms)
+    }
+
+    fn acl(&mut self, id: i64, acl: &[Acl<'_>]) -> Result<(), String> {
+        match acl.iter().any(|entry| entry.id.scheme() == SUPER) {
+            true => Err(NEEDS_ADMINISTRATOR.to_owned()),
+            false => self.0.acl(id, acl),
+        }
+    }
+
+    fn node(&mut self, node: &SnapshotNode<'_>) -> Result<(), String> {
+        self.0.node(node)
+    }
 }
 
 /// The uploaded file, which is removed on drop.
@@ -308,6 +344,7 @@ mod tests {
         CallerInfo {
             peer: ([127, 0, 0, 1], 9).into(),
             user: String::new(),
+            ids: Vec::new(),
         }
     }
 

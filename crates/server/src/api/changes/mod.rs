@@ -225,6 +225,7 @@ async fn changes(
     let RequestContext {
         api,
         principal,
+        credentials,
         control,
         ..
     } = context;
@@ -320,6 +321,7 @@ async fn changes(
         has_caught_up: false,
         replaced,
         access_version,
+        administrator: credentials.administrator,
         ahead: None,
     };
     tokio::spawn(reader.run());

@@ -19,6 +19,7 @@ use tokio::task::yield_now;
 use tokio::time::timeout;
 use zooid_model::api::changes::StreamEnd;
 use zooid_model::id::HexId;
+use zooid_node::administrators::Credential;
 use zooid_node::feed;
 use zooid_proto::zxid::counter;
 
@@ -68,6 +69,7 @@ pub(super) struct Reader {
     pub(super) replaced: u64,
     /// The version of the access settings that authorized the request.
     pub(super) access_version: u64,
+    pub(super) administrator: Option<Credential>,
     /// Since when the cursor has been ahead of this member.
     pub(super) ahead: Option<Instant>,
 }
@@ -308,6 +310,13 @@ impl Reader {
     async fn send(&mut self, events: Bytes) -> Result<(), StreamEndReason> {
         if self.streams.server.shared.live_config.access_version() != self.access_version {
             let why = "the server's access settings have changed: resume from the cursor";
+            return Err(StreamError::Failed(why.to_owned()).into());
+        }
+        let server = &self.streams.server;
+        if let Some(credential) = &self.administrator
+            && !server.shared.accepts(credential, server.clock.now())
+        {
+            let why = "the administrator credential was revoked or has expired";
             return Err(StreamError::Failed(why.to_owned()).into());
         }
         let events = self.count(events).await?;

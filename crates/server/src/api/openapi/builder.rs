@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use utoipa::ToSchema;
 use utoipa::openapi::path::{OperationBuilder, ParameterBuilder, ParameterIn};
 use utoipa::openapi::request_body::RequestBodyBuilder;
+use utoipa::openapi::schema::SchemaType;
 use utoipa::openapi::security::{Http, HttpAuthScheme, SecurityScheme};
 use utoipa::openapi::{
     ComponentsBuilder, Content, HttpMethod, InfoBuilder, License, Object, ObjectBuilder, OpenApi,
@@ -24,6 +25,19 @@ pub(super) struct Document {
 }
 
 impl Document {
+    /// Adds a nullable integer to a registered schema with flattened fields, whose released type cannot grow.
+    pub(super) fn add_count(&mut self, schema: &str, key: &str, description: &str) {
+        let Some(RefOr::T(Schema::AllOf(all))) = self.schemas.get_mut(schema) else {
+            unreachable!("{schema} is registered, and has flattened fields");
+        };
+        let kind = SchemaType::from_iter([Type::Integer, Type::Null]);
+        let count = ObjectBuilder::new()
+            .schema_type(kind)
+            .description(Some(description));
+        all.items
+            .push(ObjectBuilder::new().property(key, count).into());
+    }
+
     /// Registers a type and the types that it contains, and returns a reference to it.
     pub(super) fn schema<T: ToSchema>(&mut self) -> RefOr<Schema> {
         let mut schemas = vec![(T::name().into_owned(), T::schema())];
@@ -68,7 +82,7 @@ impl Document {
             ))
             .license(Some(License::new("Apache-2.0")));
         let mut basic = Http::new(HttpAuthScheme::Basic);
-        basic.description = Some("The user name and password of the digest scheme.".to_owned());
+        basic.description = Some("The user name and password of the digest scheme, or `zooid.admin` and an administrator's secret.".to_owned());
         let schemas = self.schemas.iter().map(|(name, schema)| {
             let merged = merge_flattened(schema, &self.schemas);
             (name, merged.map_or_else(|| schema.clone(), RefOr::from))

@@ -230,6 +230,7 @@ fn sessions_and_recipes(document: &mut Document) {
         .parameter(id())
         .response("200", document.json::<Session>("The session"));
     document.add(Get, "/v1/sessions/{id}", get);
+    document.add_count("Session", "requests_per_second", "The recent rate of requests and pings, if known.");
 
     let close = operation("Close a session")
         .description(Some("Requires all permissions on the root."))

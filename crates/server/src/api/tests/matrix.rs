@@ -8,6 +8,7 @@ use rcgen::{
 };
 use std::collections::BTreeSet;
 use zooid_client::acl::open;
+use zooid_runtime::admin_token::AdminToken;
 use zooid_tls::{Settings, StoreFile};
 
 /// The data of `/private`.
@@ -165,6 +166,20 @@ enum Origin {
     Remote,
     LocalProxy,
     ForeignPage,
+}
+
+impl Origin {
+    fn headers(self) -> &'static str {
+        match self {
+            Origin::Local | Origin::Remote => "",
+            Origin::LocalProxy => "X-Forwarded-For: 127.0.0.1\r\n",
+            Origin::ForeignPage => "Origin: http://localhost:1\r\n",
+        }
+    }
+
+    fn source(self) -> Ipv4Addr {
+        Ipv4Addr::new(127, 0, 0, 1 + u8::from(self == Origin::Remote))
+    }
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -344,7 +359,7 @@ async fn check(setup: Setup) {
     let pki = Pki::new();
     let dir = tempfile::tempdir().unwrap();
     let disabled = "admin.snapshot.enabled=false\nadmin.restore.enabled=false\n";
-    let settings = pki.settings(&setup) + disabled + SUPER_DIGEST;
+    let settings = pki.settings(&setup) + disabled + SUPER_DIGEST + &administrators::setting();
     let server = TestServer::start(dir.path(), setup.host, &settings).await;
     let client_tls = |certificate| setup.tls_only.then(|| pki.context(certificate));
     let owner = server.owner(client_tls(Certificate::Owner).as_ref()).await;
@@ -386,17 +401,13 @@ async fn check(setup: Setup) {
         let tls = setup.https.then(|| pki.context(certificate));
         let check_origin = async |origin: Origin| {
             let mut failures = Vec::new();
-            let mut headers = match origin {
-                Origin::Local | Origin::Remote => String::new(),
-                Origin::LocalProxy => "X-Forwarded-For: 127.0.0.1\r\n".to_owned(),
-                Origin::ForeignPage => "Origin: http://localhost:1\r\n".to_owned(),
-            };
+            let mut headers = origin.headers().to_owned();
             if let Some(digest) = digest {
                 headers += &format!("Authorization: digest {digest}\r\n");
             }
             // Versions are checked after ACLs, so a permitted write fails with 412.
             let conditional = format!("{headers}If-Match: \"999\"\r\n");
-            let source = Ipv4Addr::new(127, 0, 0, 1 + u8::from(origin == Origin::Remote));
+            let source = origin.source();
             let is_reachable = match setup.access {
                 Some("all") => origin != Origin::ForeignPage,
                 Some("none") => false,
@@ -459,10 +470,74 @@ async fn check(setup: Setup) {
         );
         failures.extend(<[_; 4]>::from(found).concat());
     }
+    let https = setup.https.then(|| pki.context(Certificate::Stranger));
+    failures.extend(check_secrets(&server, dir.path(), &setup, https.as_ref(), &routes).await);
+    administrators::check(&server, dir.path(), client_tls(Certificate::Stranger)).await;
     owner.close().await;
     super::limits::check(&server, dir.path(), owner_tls.as_ref()).await;
     server.stop().await;
     assert!(failures.is_empty(), "{}", failures.join("\n"));
+}
+
+/// Crosses the routes that need a login with administrators' secrets.
+async fn check_secrets(
+    server: &TestServer,
+    data_dir: &Path,
+    setup: &Setup,
+    tls: Option<&Context>,
+    routes: &[(&str, String, &str, Rule)],
+) -> Vec<String> {
+    let token = AdminToken::read(data_dir).unwrap().secret.reveal();
+    let mut failures = Vec::new();
+    for (secret, origin, is_valid) in [
+        (administrators::SECRET, Origin::Remote, true),
+        (administrators::SECRET, Origin::ForeignPage, false),
+        (administrators::UNKNOWN, Origin::Local, false),
+        (&token, Origin::Local, true),
+        (&token, Origin::Remote, false),
+        (&token, Origin::LocalProxy, false),
+    ] {
+        for (method, target, body, rule) in routes {
+            let (is_allowed, shown) = match *rule {
+                Public | Rule::PublicPaths | Rule::SameOrigin => continue,
+                Administrator => (is_valid, None),
+                _ if setup.access == Some("none")
+                    || setup.access == Some("local") && origin != Origin::Local =>
+                {
+                    (false, None)
+                }
+                ClientAdministrator => (is_valid, None),
+                AnyClient(shown) | Owner(shown) => (is_valid, shown),
+            };
+            let condition = if *method == "PUT" {
+                "If-Match: \"999\"\r\n"
+            } else {
+                ""
+            };
+            let headers = &format!(
+                "{}{condition}Authorization: Bearer {secret}\r\n",
+                origin.headers()
+            );
+            let request = Request {
+                method,
+                target,
+                headers,
+                body,
+                source: origin.source(),
+                tls,
+            };
+            let Response { status, body, .. } = server.send(&request).await.unwrap();
+            if is_allowed == matches!(status, 401 | 403)
+                || shown.is_some_and(|shown| body.contains(shown) != is_allowed)
+                || body.contains(secret)
+            {
+                failures.push(format!(
+                    "{method} {target} with {secret} from {origin:?}: {status} {body:.200}"
+                ));
+            }
+        }
+    }
+    failures
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -514,6 +589,7 @@ const ENFORCE_DIGEST: &str = "enforce.auth.enabled=true\nenforce.auth.schemes=di
 setups! {
     defaults { host: 81 }
     api_open { host: 82, access: Some("all") }
+    api_local { host: 79, access: Some("local") }
     api_closed { host: 83, access: Some("none") }
     login_required { host: 84, access: Some("all"), settings: ENFORCE_DIGEST }
     certificate_required { host: 85, tls_only: true }

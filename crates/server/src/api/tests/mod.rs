@@ -1,5 +1,6 @@
 //! Tests of the API against running servers.
 
+mod administrators;
 mod limits;
 mod matrix;
 mod requests;

@@ -157,8 +157,14 @@ async fn list_sessions(
     let peers = peers_in_scope(&context, &state, &query).await?;
     respond(context, move |server, _| {
         let mut page = sessions::page(server, after, limit, shows_users);
-        (page.sessions.iter_mut()).for_each(|session| peers.complete_session(session));
+        let sessions = page
+            .sessions
+            .drain(..)
+            .map(|one| peers.describe(server, one))
+            .collect();
         page.unavailable.clone_from(&peers.unavailable);
+        let mut page = serde_json::json!(page);
+        page["sessions"] = sessions;
         Ok(page)
     })
     .await
@@ -175,9 +181,7 @@ async fn show_session(
     let peers = peers_in_scope(&context, &state, &query).await?;
     respond(context, move |server, visibility| {
         let session = sessions::one(server, visibility, id, shows_users);
-        let mut session = session.ok_or_else(|| no_session(id))?;
-        peers.complete_session(&mut session);
-        Ok(session)
+        Ok(peers.describe(server, session.ok_or_else(|| no_session(id))?))
     })
     .await
 }

@@ -28,6 +28,9 @@ const QUERY_TIMEOUT: Duration = Duration::from_secs(2);
 /// Bounds the load on the other members, however many callers there are.
 const CACHE_TTL: Duration = Duration::from_secs(2);
 
+/// An average over a longer time would not be a current rate.
+const MAX_RATE_SPAN: Duration = Duration::from_secs(60);
+
 const MAX_MEMBERS: usize = 100;
 
 /// Enough for about 20,000 connections.
@@ -43,6 +46,10 @@ struct Connection {
     session_id: i64,
     remote_socket_address: String,
     established: Option<i64>,
+    packets_received: Option<u64>,
+    /// Known from the second query on.
+    #[serde(skip)]
+    requests_per_second: Option<u64>,
 }
 
 /// The clients of the other members.
@@ -54,8 +61,38 @@ pub(super) struct PeerClients {
 }
 
 impl PeerClients {
+    fn derive_rates(&mut self, earlier: &PeerClients, elapsed: Duration) {
+        for (id, (_, now)) in &mut self.sessions {
+            let before = earlier
+                .sessions
+                .get(id)
+                .filter(|(_, before)| before.established == now.established);
+            let requests = before.and_then(|(_, before)| {
+                now.packets_received?.checked_sub(before.packets_received?)
+            });
+            now.requests_per_second =
+                requests.map(|count| (count as f64 / elapsed.as_secs_f64()).round() as u64);
+        }
+    }
+
+    /// Returns a session as JSON, with its request rate. The released `Session` has no field for that.
+    pub(super) fn describe(&self, server: &Server, mut session: Session) -> serde_json::Value {
+        self.complete_session(&mut session);
+        let id = session.session.0;
+        let rate = match server.shared.sessions.get(id).and_then(|it| it.link()) {
+            Some(link) => Some(link.requests_per_second(server.clock.now().mono_ms)),
+            None => self
+                .sessions
+                .get(&id)
+                .and_then(|(_, it)| it.requests_per_second),
+        };
+        let mut json = serde_json::json!(session);
+        json["requests_per_second"] = rate.into();
+        json
+    }
+
     /// Fills in what this server does not know about a session.
-    pub(super) fn complete_session(&self, session: &mut Session) {
+    fn complete_session(&self, session: &mut Session) {
         if session.client.is_none()
             && let Some((member, connection)) = self.sessions.get(&session.session.0)
         {
@@ -99,7 +136,14 @@ impl PeerClientCache {
         match &*cached {
             Some((time, clients)) if time.elapsed() < CACHE_TTL => clients.clone(),
             _ => {
-                let clients = Arc::new(query_peers(server).await);
+                let mut clients = query_peers(server).await;
+                if let Some((time, earlier)) = cached
+                    .as_ref()
+                    .filter(|(time, _)| time.elapsed() < MAX_RATE_SPAN)
+                {
+                    clients.derive_rates(earlier, time.elapsed());
+                }
+                let clients = Arc::new(clients);
                 *cached = Some((Instant::now(), clients.clone()));
                 clients
             }
@@ -192,6 +236,8 @@ fn parse_cons(text: &str) -> Result<Vec<Connection>, &'static str> {
             Some(Connection {
                 session_id: parse_id(one.fields.get("sid")?)?,
                 established: one.number("est").map(u64::cast_signed),
+                packets_received: one.number("recved"),
+                requests_per_second: None,
                 remote_socket_address: one.client,
             })
         });
@@ -243,6 +289,23 @@ mod tests {
 
     const CONS: &str = " /[0:0:0:0:0:0:0:1]:5000[1](queued=0,recved=1,sent=1,sid=0x2a,lop=PING,est=77,to=30000)\n \
                         /127.0.0.1:5001[0](queued=0,recved=1,sent=0)\n\n";
+
+    #[test]
+    fn a_rate_needs_two_samples_of_one_connection() {
+        let sample = |text: &str| PeerClients {
+            sessions: [(0x2a, (2, parse_cons(text).unwrap().remove(0)))].into(),
+            unavailable: Vec::new(),
+        };
+        for (established, expected) in [("est=77", Some(50)), ("est=99", None)] {
+            let mut later = sample(
+                &CONS
+                    .replace("recved=1", "recved=101")
+                    .replace("est=77", established),
+            );
+            later.derive_rates(&sample(CONS), Duration::from_secs(2));
+            assert_eq!(later.sessions[&0x2a].1.requests_per_second, expected);
+        }
+    }
 
     #[test]
     fn cons_gives_the_connections_that_have_a_session() {

@@ -1,5 +1,6 @@
 //! `DELETE /v1/sessions/0x..`: closes another client's session. Only an administrator may do so.
 
+use crate::admin::http::access::SEND_SECRET;
 use crate::api::context::RequestContext;
 use crate::api::problem::Problem;
 use crate::operator;
@@ -8,26 +9,16 @@ use std::sync::Arc;
 use zooid_http::axum;
 use zooid_node::audit::{AuditEntry, Operation, Outcome};
 
-/// How often a local session is taken over if its client keeps reconnecting.
-const MAX_ATTEMPTS: usize = 3;
-
 pub(in crate::api::views) async fn close(context: &RequestContext, id: i64) -> Result<(), Problem> {
     let (who, server) = (&context.principal, &context.api.server);
-    if let Err((status, why)) = context.credentials.require_administrator(server) {
-        let why = format!("closing another client's session requires all permissions on /: {why}");
-        return Err(Problem::new(status, why));
-    }
-    let timeout_ms = match server.shared.sessions.get(id) {
-        Some(session) => session.timeout_ms(),
-        None => return Err(super::super::no_session(id)),
+    let user = context.credentials.require_administrator(server).map_err(|(status, why)| {
+        let why = format!("closing another client's session requires all permissions on /: {why}; {SEND_SECRET}");
+        Problem::new(status, why)
+    })?;
+    let ended = match operator::close_session(server, id).await {
+        Ok(false) => return Err(super::super::no_session(id)),
+        result => result.map(drop),
     };
-    let mut ended = Ok(());
-    for _ in 0..MAX_ATTEMPTS {
-        ended = operator::end_session(server, id, timeout_ms).await;
-        if ended.is_ok() || server.shared.sessions.get(id).is_none() {
-            break;
-        }
-    }
     let outcome = match &ended {
         Ok(()) => Outcome::Success,
         Err(_) => Outcome::Failure,
@@ -42,6 +33,7 @@ pub(in crate::api::views) async fn close(context: &RequestContext, id: i64) -> R
     }
     tracing::info!(session = format_args!(
         "0x{id:x}"), peer = %who.peer,
+        user,
         ?outcome,
         "an operator requested that a session be closed"
     );
