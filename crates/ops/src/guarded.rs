@@ -6,6 +6,9 @@ use zooid_node::limits::Rule;
 
 /// Creates the parent of guarded nodes. It replaces nodes that an ordinary client has put there.
 pub(crate) async fn create_parent(client: &Client, parent: &str) -> Result<(), Error> {
+    if has_parent(client, parent).await? {
+        return Ok(());
+    }
     let acl = Rule::acl();
     let create = || client.create(parent, &b""[..], &acl, CreateMode::Persistent);
     // This fails before anything is deleted if the leader does not guard the path.
