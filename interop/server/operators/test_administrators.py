@@ -110,7 +110,7 @@ def test_backups_and_streams(server):
     succeeds("backup", "--backup", "backup", "--admin-port", server.admin_port, "--context", "alice")
     same(server.request("POST", "/loglevel", "info", Authorization="digest x:y").status, 403)
     same(server.request("POST", "/loglevel", "info", Authorization="digest zooid.admin:" + bearer["Authorization"][-32:]).status, 200)
-    listed = server.request("GET", "/v1/sessions", source=FAULTY, **bearer).json()["sessions"]
+    listed = server.request("GET", "/v1/sessions", source=FAULTY, **bearer).json["sessions"]
     require(isinstance(listed[0]["requests_per_second"], int), listed)
     opener = urllib.request.build_opener(urllib.request.ProxyHandler({}))
     opener.addheaders = [*bearer.items(), ("Accept", "text/event-stream")]
@@ -135,7 +135,7 @@ def test_the_super_user_is_audited_too(folder):
             succeeds("session", "close", hex(client.id), *options)
             entry = f"user=admin:{name}\tip=127.0.0.1\toperation=closeSession\tznode={client.id:#x}\tresult=success"
             eventually(lambda: entry in Path("audit").read_text(), Path("audit").read_text)
-        says(Path("audit").read_text(), "user=admin:bob ip=127.0.0.1 operation=create znode=/made")
+        says(Path("audit").read_text(), "user=127.0.0.1,admin:bob ip=127.0.0.1 operation=create znode=/made")
 
 
 @zooid_only
@@ -196,3 +196,22 @@ def test_nodes_written_under_java_are_not_credentials(folder):
         create("alice", server)
         same(names("--context", "alice"), ["alice"])
         require(SECRET not in server.log(), "a secret is logged")
+
+
+@zooid_only
+@pytest.mark.java
+@pytest.mark.full
+@on("zjj", settings={"administrators": f"first:{HASH}"}, setup=prepare)
+def test_under_a_java_leader(ensemble):
+    member, _, java = ensemble.members
+    first = ["--server", member.connect_string, "--admin-file", "known.token"]
+    member.stop()
+    ensemble.wait_ready()
+    member.start_as_configured()
+    require(ensemble.leader().is_java, "Zooid leads")
+    client = member.client()
+    client.create("/private", acl=PRIVATE)
+    succeeds("set", "/private", "changed", *first)
+    says(succeeds("session", "close", hex(client.id), *first), f"skipped server.3 ({java.connect_string}): not supported")
+    says(fails("admin", "create", "bob", *first), "upgrade it first")
+    succeeds("session", "close", hex(member.client().id), "--config", member.config)
