@@ -480,6 +480,7 @@ export interface Session {
   last_heard_ms: number | null;
   local: boolean;
   member: number | null;
+  requests_per_second?: number | null;
   session: HexId;
   since_ms: number | null;
   timeout_ms: number;
