@@ -259,11 +259,25 @@ def test_debian_package(packages: Packages) -> None:
         machine.run("dpkg", "--purge", "zooid")
         left = [path for path in ("/var/lib/zooid", "/etc/zooid", "/usr/bin/zooid") if os.path.exists(machine.path(path))]
         same(left, [], "what is left")
+        member_from_init(machine)
         beside_java(machine)
         same(machine.state(), "running", "the machine")
         note(exposure)
     finally:
         machine.off()
+
+
+def member_from_init(machine: Machine) -> None:
+    """The commands that `zooid init` prints turn the package's standalone server into a member."""
+    machine.run("dpkg", "--install", "/zooid.deb")
+    printed = machine.run("zooid", "init", "localhost", "--dir", "/root/ensemble", "--tls", "--quorum-sasl")
+    steps = printed.partition("(Debian package):\n")[2].partition("\n\n")[0]
+    machine.run("sh", "-ec", "cd /root/ensemble/localhost\n" + steps)
+    machine.run("zooid", "create", "/member", "--context", "ensemble")
+    machine.run("sh", "-c", "echo secret | zooid passwd /etc/zooid/users app")
+    machine.run("systemctl", "restart", "zooid")
+    machine.run("zooid", "get", "/member", "--context", "ensemble")
+    machine.run("sh", "-c", "dpkg --purge zooid && rm -rf /etc/zooid /var/lib/zooid")
 
 
 def beside_java(machine: Machine) -> None:
