@@ -56,10 +56,10 @@ pub(crate) fn run(args: &InitArgs) -> Result<ExitCode> {
     let name = &args.name;
     let dir = args.dir.as_deref().unwrap_or(Path::new(name));
     ensemble.create(dir, |files| {
-        let context = Context::new(name, ensemble.servers()).with_admin_file(files.secret);
+        let context = Context::new(name, ensemble.servers()).with_http_server(ensemble.http_servers()).with_admin_file(files.secret);
         let context = match files.tls {
             Some((ca, certificate)) => context.with_tls_ca(ca).with_certificate(certificate, None),
-            None => context.with_http_server(ensemble.http_servers()),
+            None => context,
         };
         ContextFile::update(&zooid_options::context_file_path()?, |contexts| {
             ensure!(

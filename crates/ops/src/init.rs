@@ -99,7 +99,9 @@ impl NewEnsemble {
 
     /// Returns the comma-separated addresses of the HTTP ports.
     pub fn http_servers(&self) -> String {
-        self.addresses(HTTP_PORT).join(",")
+        let scheme = if self.tls { "https://" } else { "" };
+        let addresses = self.addresses(HTTP_PORT).into_iter();
+        Vec::from_iter(addresses.map(|address| format!("{scheme}{address}"))).join(",")
     }
 
     /// Creates `dir` with all files, and passes the administrator's to `register`.
@@ -182,6 +184,7 @@ impl NewEnsemble {
             let path = |name| self.config_dir.join(name).display().to_string();
             text += "\n";
             text += &zooid_pki::store_settings(&path("member.pem"), &path("ca.pem"));
+            text += "# The HTTP port accepts HTTPS too.\nadmin.portUnification=true\n";
         }
         if self.quorum_sasl {
             text += "\n# The members' password is in jaas.conf, which java.env names.\n\
