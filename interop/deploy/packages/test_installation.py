@@ -270,9 +270,9 @@ def test_debian_package(packages: Packages) -> None:
 def member_from_init(machine: Machine) -> None:
     """The commands that `zooid init` prints turn the package's standalone server into a member."""
     machine.run("dpkg", "--install", "/zooid.deb")
-    printed = machine.run("zooid", "init", "localhost", "--dir", "/root/ensemble", "--tls", "--quorum-sasl")
+    printed = machine.run("zooid", "init", "localhost", "--dir", "/ensemble", "--tls", "--quorum-sasl")
     steps = printed.partition("(Debian package):\n")[2].partition("\n\n")[0]
-    machine.run("sh", "-ec", "cd /root/ensemble/localhost\n" + steps)
+    machine.run("sh", "-ec", "cd /ensemble/localhost\n" + steps)
     machine.run("zooid", "create", "/member", "--context", "ensemble")
     machine.run("sh", "-c", "echo secret | zooid passwd /etc/zooid/users app")
     machine.run("systemctl", "restart", "zooid")

@@ -15,11 +15,11 @@ pytestmark = pytest.mark.namespaces
 NAMES = ["zk1", "zk2", "zk3"]
 EXCLUDED = "the changed TLS files would exclude this member"
 PASSES = "now passes verification"
-ELECTION_PORT = 3888
+ELECTION_PORT, HTTP_PORT = 3888, 8080
 
 
 def presents(host, file):
-    """Whether the client port and the election port present the certificate in `file`."""
+    """Whether the client, election and HTTP ports present the certificate in `file`."""
     text = file.read_text()
     expected = ssl.PEM_cert_to_DER_cert(text[text.index(ssl.PEM_HEADER):])
     context = host.deployment.tls()
@@ -29,7 +29,7 @@ def presents(host, file):
         with context.wrap_socket(socket.create_connection((host.ip, port))) as stream:
             return stream.getpeercert(binary_form=True)
 
-    return presented(host.deployment.port) == presented(ELECTION_PORT) == expected
+    return presented(host.deployment.port) == presented(ELECTION_PORT) == presented(HTTP_PORT) == expected
 
 
 def distribute(hosts, name, source, logged="previous ones peers=members"):
