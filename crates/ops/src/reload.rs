@@ -61,8 +61,11 @@ impl Reload {
         }
         plans.sort_by_key(|(member, _)| member.id);
         plans.dedup_by(|(a, _), (b, _)| a.id.is_some() && a.id == b.id);
-        if scope != Scope::Local && skipped.is_empty() {
-            skipped = undiscovered(&plans);
+        // The membership decides: discovery can miss a member, and a context can list a removed one.
+        let missing = without_plan(&plans);
+        let is_ensemble = scope != Scope::Local && plans[0].1.id.is_some();
+        if is_ensemble && (skipped.is_empty() || missing.is_empty()) {
+            skipped = missing;
         }
         ensure!(
             skipped.is_empty() || scope == Scope::Available,
@@ -170,8 +173,8 @@ pub async fn set(
     reload.apply(admin).await
 }
 
-/// Returns the members that a plan names but discovery missed, so that no reload is partial unnoticed.
-fn undiscovered(plans: &[(Member, Plan)]) -> Vec<(Member, String)> {
+/// Returns the servers that are in a membership but have no plan.
+fn without_plan(plans: &[(Member, Plan)]) -> Vec<(Member, String)> {
     let mut ids = BTreeSet::from_iter(plans.iter().flat_map(|(_, plan)| &plan.members));
     ids.retain(|id| plans.iter().all(|(_, plan)| plan.id != Some(**id)));
     let why = "its client address is unknown: list all members in --server";
