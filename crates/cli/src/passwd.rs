@@ -16,6 +16,8 @@ use zooid_ops::reload::{Edits, UserEdit};
 use zooid_options::password;
 use zooid_store::AtomicFile;
 
+/// Set a SASL user's password.
+///
 /// With only NAME, an administrator changes the user on all members at once, which also enables SASL. With FILE, only that
 /// file changes. Prompts for the password on a terminal, and otherwise reads it from standard input.
 #[derive(Args)]
