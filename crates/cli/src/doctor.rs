@@ -12,6 +12,7 @@ use zooid_health::{
     CheckOutcome, Diagnosis, DiagnosisInputs, EnsembleSample, Finding, Level, Status,
     redact_config, redact_metrics,
 };
+use zooid_ops::open_subtrees;
 use zooid_server::security::TlsContexts;
 use zooid_store::AtomicFile;
 
@@ -58,29 +59,30 @@ fn doctor(args: &DoctorArgs) -> anyhow::Result<u8> {
             path.display()
         );
     }
-    let mut prober = args.ensemble.prober()?;
+    let (mut prober, admin) = args.ensemble.prober_and_administrator()?;
     let config = args.ensemble.config.as_deref();
     let config_file = config.map(validate);
     let further = Vec::from_iter(certificate_files(&args.ensemble));
-    let (survey, plaintext) = block_on(async {
+    let (survey, plaintext, open) = block_on(async {
         let survey = prober.survey().await;
         let plaintext = prober.check_exposure(survey.sample()).await;
-        (survey, plaintext)
+        let open = open_subtrees::check(survey.sample(), admin, prober.security()).await;
+        (survey, plaintext, open)
     })?;
     let verdict = survey.evaluate();
-    let diagnosis = survey.diagnose_with(
-        &verdict,
-        &DiagnosisInputs {
-            config_file,
-            plaintext,
-        },
-        &further,
-    );
+    let inputs = DiagnosisInputs {
+        config_file,
+        plaintext,
+    };
+    let open = Vec::from_iter(open.map(|finding| ("exposure", finding)));
+    let diagnosis = survey.diagnose_with(&verdict, &inputs, &[&further[..], &open].concat());
     match args.json {
         true => print_json(&diagnosis)?,
         false => print(&text(&diagnosis))?,
     }
     if let Some(path) = &args.bundle {
+        // A bundle omits the paths of open subtrees.
+        let diagnosis = survey.diagnose_with(&verdict, &inputs, &further);
         let status = Status::of(&survey, &verdict);
         write_bundle(
             path,

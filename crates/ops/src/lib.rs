@@ -22,6 +22,7 @@ pub mod leadership;
 pub mod limits;
 pub mod members;
 pub mod migrate;
+pub mod open_subtrees;
 pub mod progress;
 pub mod rebalance;
 pub mod recover;

@@ -1,6 +1,7 @@
 """`zooid reload` and `zooid passwd`: settings, users and ACLs change without a restart."""
 
 import contextlib
+import gzip
 import http.client
 import json
 import re
@@ -111,6 +112,7 @@ def test_enable_authentication_and_change_a_password(deploy, secure):
     d = deploy(secure=secure, login=("app", "secret"))
     for user in "billing", "search":
         d.writer.client.create(f"/{user}/state", makepath=True)
+    assert "all nodes are world-writable" in d.zooid("doctor", check=False).stdout
     with d.task(commands=6):
         for user in "billing", "search":
             assert d.zooid("passwd", user, input="old").stdout == f"Added the user {user} on 3 members.\n"
@@ -124,6 +126,8 @@ def test_enable_authentication_and_change_a_password(deploy, secure):
         search.set("/billing/state", b"")
     # ACLs are not inherited.
     search.set("/billing/new", b"")
+    report = eventually(lambda: "/billing/new" in (text := d.zooid("doctor", check=False).stdout) and text, "the open subtree")
+    assert "/billing/new/child" not in report and "/search" not in report
 
     session = billing.client_id
     with d.task(commands=1):
@@ -205,3 +209,69 @@ def test_the_first_user_enables_sasl_and_changes_survive_a_restart(deploy, mode)
     assert (files(d) == before) == (mode == 0o444)
     host.zooid("reload", "--unset", "maxClientCnxns", "--local", "--data-dir", DATA)
     assert connection_limits(d) == [100 if mode == 0o444 else 60]
+
+
+@pytest.mark.full
+def test_concurrent_reloads_reconfiguration_and_no_quorum(deploy):
+    d = deploy()
+    for child in [d.spawn("reload", "--set", f"maxClientCnxns={limit}") for limit in (100, 200, 300)]:
+        child.communicate(timeout=DEADLINE_S)
+    assert len(set(connection_limits(d))) == 1
+
+    d.zooid("cli", "reconfig", "-remove", "3")
+    d.hosts[3].stop()
+    eventually(lambda: all("server.3" not in text for text in files(d)[:2]), "the files are rewritten")
+    d.wait_ready()
+    assert "Needs a restart" not in d.zooid("reload").stdout
+    assert "needs a restart" in refused(d, "reload", "--set", "reconfigEnabled=false")
+
+    d.hosts[2].kill()
+    eventually(lambda: not d.hosts[1].mode(), "the quorum is lost")
+    assert "--partial" in refused(d, "reload", "--set", "maxClientCnxns=70")
+    d.zooid("reload", "--set", "maxClientCnxns=70", "--partial")
+    assert "70 -> 80" in d.hosts[1].zooid("reload", "--set", "maxClientCnxns=80", "--local", "--config", CONFIG).stdout
+    d.hosts[2].start()
+
+
+@pytest.mark.full
+def test_a_former_super_user_and_a_read_only_password_file(deploy):
+    from kazoo.security import make_digest_acl_credential
+
+    d = deploy(members=1, login=("app", "secret"))
+    host, key = d.hosts[1], "DigestAuthenticationProvider.superDigest"
+    digest = make_digest_acl_credential("root", "secret")
+    assert digest not in d.zooid("reload", "--set", f"{key}={digest}").stdout + host.log()
+    root = host.client()
+    root.auth("digest", "root:secret")
+    root.get(root.create("/private", acl=[(31, "sasl", "app")]))
+    d.zooid("reload", "--unset", key)
+    with pytest.raises(wire.Gone):
+        root.get("/private")
+
+    (host.conf / "users").chmod(0o400)
+    assert "a copy replaces it" in d.zooid("passwd", "other", input="secret").stdout
+    assert accepts(host, "app", "secret") and accepts(host, "other", "secret")
+    assert "sasl:app" in refused(d, "reload", "--unset", "sasl.passwordFile")
+    d.zooid("reload", "--unset", "administrators")
+    assert "revoked" in refused(d, "reload")
+
+
+@pytest.mark.full
+def test_doctor_scans_a_tree_in_slices_and_keeps_paths_out_of_a_bundle(deploy):
+    d = deploy(members=1)
+    host = d.hosts[1]
+
+    def finding(operator, *args):
+        checks = json.loads(operator.zooid("doctor", "--json", *args, check=False).stdout)["checks"]
+        return [(one["level"], one["text"]) for check in checks for one in check["findings"] if one["about"] == "ACLs"]
+
+    assert finding(d) == [("note", "all nodes are world-writable")]
+    client, private = host.client(), [(31, "ip", "0.0.0.0/0")]
+    client.create("/private", acl=private)
+    # The scan reaches the oldest child last.
+    client.create("/private/forgotten")
+    client.call(wire.MULTI, wire.multi((wire.CREATE, wire.create(f"/private/{n}", acl=private)) for n in range(2000)))
+    [(level, text)] = finding(host, "--config", CONFIG, "--bundle", "conf/bundle.tar.gz")
+    assert level == "risk" and "/private/forgotten" in text
+    assert b"forgotten" not in gzip.decompress((host.conf / "bundle.tar.gz").read_bytes())
+    assert finding(host, host.address) == []
