@@ -246,6 +246,11 @@ impl Member {
         self.peer.request_leadership()
     }
 
+    /// See [`Peer::enable_reconfig`].
+    pub fn enable_reconfig(&mut self) {
+        self.peer.enable_reconfig();
+    }
+
     /// Runs the timed work.
     pub fn tick(&mut self, now: ClockReading) {
         if self.read_only_at().is_some_and(|at| now.mono_ms >= at) {

@@ -223,6 +223,10 @@ impl Elections {
         self.fle.current()
     }
 
+    pub(crate) fn enable_reconfig(&mut self) {
+        self.fle.enable_reconfig();
+    }
+
     /// Replaces the configurations, and returns whether the committed membership changed. If it
     /// did, all connections are closed and the round is reset, as Java restarts its election. A
     /// server that was looking must then call [`Elections::start`] again.

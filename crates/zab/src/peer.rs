@@ -787,6 +787,13 @@ impl Peer {
         }
     }
 
+    /// Enables reconfiguration at run time. A static configuration keeps version 0 until the next
+    /// reconfiguration or election.
+    pub fn enable_reconfig(&mut self) {
+        self.core.params.reconfig = true;
+        self.core.elections.enable_reconfig();
+    }
+
     /// Validates a reconfiguration request, and returns the text of the configuration for the
     /// transaction `zxid`. The caller must have checked that the client may write
     /// `/zookeeper/config`.

@@ -202,6 +202,10 @@ impl FastLeaderElection {
         };
     }
 
+    pub(crate) fn enable_reconfig(&mut self) {
+        self.cx.settings.reconfig = true;
+    }
+
     /// Replaces the configurations. Returns whether the committed membership changed, which resets
     /// the round and suspends a running election.
     pub(crate) fn reconfigure(
