@@ -175,6 +175,10 @@ impl ConfigFiles {
         draft.push(".tmp");
         let draft = PathBuf::from(draft);
         let mut file = files.create(&draft).on("create", &draft)?;
+        // The configuration may contain passwords. Not every file system has permissions.
+        if let Ok(original) = std::fs::metadata(&self.path) {
+            let _ = std::fs::set_permissions(&draft, original.permissions());
+        }
         file.write_at(text, 0).on("write to", &draft)?;
         file.sync_data().on("sync", &draft)?;
         drop(file);
