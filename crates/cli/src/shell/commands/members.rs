@@ -3,12 +3,15 @@
 use zooid_client::{Reconfig, Stat, WatchKind};
 use zooid_config::{Member, Membership, properties};
 use zooid_model::id::parse_hex;
+use zooid_proto::ErrorCode;
 use zooid_proto::path::CONFIG;
 use zooid_proto::text::decode_lossy;
 
 use super::{argument_count_error, exactly};
+use crate::output::print_error;
 use crate::shell::args::Args;
 use crate::shell::failure::{ShellError, ShellResult, fail};
+use crate::shell::render;
 use crate::shell::reply::Reply;
 use crate::shell::state::Shell;
 
@@ -66,7 +69,12 @@ pub(super) async fn reconfig(shell: &mut Shell, args: Args) -> ShellResult {
         members: members.as_deref(),
         version,
     };
-    let (data, stat) = shell.client.reconfigure(&change).await?;
+    let before = shell.client.get_config().await.ok().and_then(|it| it.0);
+    let result = shell.client.reconfigure(&change).await;
+    let (data, stat) = result.map_err(|error| explain(error, &change))?;
+    if let Some(before) = before.and_then(|it| Membership::parse(&decode_lossy(&it), true).ok()) {
+        warn_of_mistakes(&before, &change);
+    }
     if shell.out.is_json {
         return Ok(shell
             .out
@@ -75,6 +83,57 @@ pub(super) async fn reconfig(shell: &mut Shell, args: Args) -> ShellResult {
     shell.out.text("Committed new configuration:\n")?;
     shell.out.data(&data)?;
     Ok(shell.out.stat_text(args.has("s").then_some(&stat))?)
+}
+
+/// Adds the reason that the server's error code cannot give.
+fn explain(error: zooid_client::Error, change: &Reconfig<'_>) -> ShellError {
+    let incomplete = joining(change).find(|member| member.client.is_none());
+    let reason = match (error.code(), incomplete) {
+        (Some(ErrorCode::NoAuth), _) => {
+            format!(
+                "reconfig needs WRITE permission on {CONFIG}, or an administrator: see `zooid member --help`"
+            )
+        }
+        (Some(ErrorCode::BadArguments), Some(Member { id, .. })) => {
+            format!("server.{id} has no client port: end its line with one, such as ;2181")
+        }
+        _ => return error.into(),
+    };
+    ShellError::Message(render::error(&error) + &reason)
+}
+
+/// Scripts for zkCli.sh rely on these changes succeeding, so only `zooid member` refuses them.
+fn warn_of_mistakes(before: &Membership, change: &Reconfig<'_>) {
+    let mut members = before.members.clone();
+    for id in change.leaving.unwrap_or_default().split(',') {
+        if id
+            .trim()
+            .parse()
+            .is_ok_and(|id| members.remove(&id).is_none())
+        {
+            print_error(&format!("Warning: server.{id} was not a member"));
+        }
+    }
+    members.extend(joining(change).map(|new| (new.id, new)));
+    for new in joining(change) {
+        if let Some(other) = members
+            .values()
+            .find(|it| it.id != new.id && it.has_addresses_of(&new))
+        {
+            let (id, other) = (new.id, other.id);
+            print_error(&format!(
+                "Warning: server.{id} has the addresses of server.{other}: run `zooid member remove {id}`"
+            ));
+        }
+    }
+}
+
+fn joining(change: &Reconfig<'_>) -> impl Iterator<Item = Member> + use<> {
+    let lines = change.joining.unwrap_or_default().replace(',', "\n");
+    Membership::parse(&lines, true)
+        .unwrap_or_default()
+        .members
+        .into_values()
 }
 
 fn config_reply(text: &str, stat: &Stat) -> Reply<'static> {
