@@ -2,6 +2,7 @@
 
 pub mod elections;
 pub mod entrance;
+pub mod invitations;
 pub mod logins;
 pub mod members;
 pub mod net;
@@ -497,6 +498,10 @@ impl Engine for EnsembleEngine {
     }
 
     fn turn(&mut self, now: ClockReading) -> Result<bool, StartError> {
+        // A reload takes effect before the next message, which may propose a membership.
+        if self.shared.settings().reconfig {
+            self.member.enable_reconfig();
+        }
         // Bounded, so that a flood of peer messages cannot starve clients and disk completions.
         while self.pending_inputs.len() < MAX_INPUTS_PER_ITERATION
             && let Ok(input) = self.events.try_recv()

@@ -1,8 +1,9 @@
-//! Adds a member that discovered its ensemble to the membership once it is in sync, and removes it
+//! Adds a member that was invited or used `--peers` to the membership once it is in sync, and removes it
 //! when the file [`LEAVE`] appears. It sends ordinary reconfig requests with operator permissions:
 //! any server that may follow the leader may do this.
 
 use crate::admin::member::in_force;
+use crate::admission::{ADMISSION_FILE, Admission};
 use crate::operator::submit_request;
 use crate::state::Server;
 use std::path::Path;
@@ -37,6 +38,9 @@ enum MembershipChange {
 /// Keeps this server in the membership if it discovered the ensemble, and removes it when the leave
 /// file appears. Runs until shutdown.
 pub async fn watch(server: Arc<Server>) {
+    if let Err(error) = request_admission(&server).await {
+        tracing::error!(%error, "cannot join the ensemble: stop this server, and repeat `zooid member add`");
+    }
     let config = &server.config;
     let [leave, leave_id] = [LEAVE, LEAVE_ID].map(|name| config.data_dir.join(name));
     for file in [&leave, &leave_id].into_iter().filter(|file| file.exists()) {
@@ -60,10 +64,7 @@ pub async fn watch(server: Arc<Server>) {
         if has_left && leaving.is_none() {
             continue;
         }
-        let serves = server
-            .member_state()
-            .is_some_and(|seen| seen.status.progress == ZabState::Broadcast);
-        if !serves {
+        if !is_in_sync(&server) {
             continue;
         }
         let members = in_force(&server);
@@ -90,30 +91,68 @@ pub async fn watch(server: Arc<Server>) {
             members: None,
             config_id: -1,
         };
-        let asked = tokio::time::timeout(
-            RECONFIG_TIMEOUT,
-            submit_request(&server, OpCode::Reconfig, &request),
-        )
-        .await;
-        let failure = match asked {
-            Ok(Ok(())) => {
-                tracing::info!(member = line, ?change, "changed the membership");
-                said = None;
-                continue;
-            }
-            Ok(Err(why)) => why,
-            Err(_) => "no answer".to_owned(),
-        };
-        // A concurrent reconfiguration and a lost quorum are both transient.
-        if said.as_ref() != Some(&failure) {
-            tracing::info!(
-                failure,
-                ?change,
-                "cannot change the membership yet; retrying"
-            );
-            said = Some(failure);
+        if reconfigure(&server, &request, &mut said).await {
+            tracing::info!(member = line, ?change, "changed the membership");
         }
     }
+}
+
+/// Carries out a pending [`Admission`]. It is then deleted, so that a later removal is final.
+async fn request_admission(
+    server: &Arc<Server>,
+) -> Result<(), Box<dyn std::error::Error + Send + Sync>> {
+    let data_dir = &server.config.data_dir;
+    let Some(admission) = Admission::read(data_dir)? else {
+        return Ok(());
+    };
+    let (own, mut said) = (admission.member()?, None);
+    loop {
+        tokio::time::sleep(POLL_INTERVAL).await;
+        if !is_in_sync(server) {
+            continue;
+        }
+        let current = in_force(server);
+        if current
+            .members
+            .get(&own.id)
+            .is_some_and(|it| it.is_same(&own))
+        {
+            break;
+        }
+        let members = admission.apply(&current)?.dynamic_file(false);
+        let request = ReconfigRequest {
+            joining: None,
+            leaving: None,
+            members: Some(members.replace('\n', ",").into()),
+            config_id: current.version,
+        };
+        if reconfigure(server, &request, &mut said).await {
+            break;
+        }
+    }
+    tracing::info!(member = %own, "joined the ensemble");
+    Ok(std::fs::remove_file(data_dir.join(ADMISSION_FILE))?)
+}
+
+fn is_in_sync(server: &Server) -> bool {
+    (server.member_state()).is_some_and(|seen| seen.status.progress == ZabState::Broadcast)
+}
+
+/// Returns whether the request has succeeded. A failure is logged unless it repeats the last one.
+async fn reconfigure(
+    server: &Arc<Server>,
+    request: &ReconfigRequest<'_>,
+    last_failure: &mut Option<String>,
+) -> bool {
+    let submitted = submit_request(server, OpCode::Reconfig, request);
+    let result = tokio::time::timeout(RECONFIG_TIMEOUT, submitted).await;
+    let failure = result.unwrap_or_else(|_| Err("no answer".to_owned())).err();
+    // A concurrent reconfiguration and a lost quorum are both transient.
+    if failure.is_some() && failure != *last_failure {
+        tracing::info!(failure, "cannot change the membership yet; retrying");
+    }
+    *last_failure = failure;
+    last_failure.is_none()
 }
 
 fn change(

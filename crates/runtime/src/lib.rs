@@ -25,6 +25,7 @@
 
 pub mod admin;
 pub mod admin_token;
+pub mod admission;
 pub mod audit;
 pub mod backup;
 pub mod build;

@@ -2,6 +2,8 @@
 //! [`CONTROL_GREETING`] describes the exchange.
 
 pub mod credentials;
+pub mod export_settings;
+pub mod membership;
 pub mod open_subtrees;
 mod operation;
 pub mod reload;
@@ -48,6 +50,10 @@ operations![
     sessions::CloseSession,
     sessions::DisconnectSessions,
     sessions::ListSessions,
+    export_settings::ExportSettings,
+    membership::GetMembership,
+    membership::Invite,
+    membership::WithdrawInvitation,
 ];
 
 const MAX_REQUEST_BYTES: usize = 1 << 20;

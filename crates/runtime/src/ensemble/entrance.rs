@@ -1,6 +1,7 @@
 //! Authenticates connections between members, with TLS and then SASL, before the consensus layer
 //! sees them. Each handshake runs in its own task with a timeout, so a silent peer blocks no other.
 
+use super::invitations::Invitations;
 use super::sasl::{self, AcceptorFactory, DetectedProtocol, InitiatorFactory};
 #[doc(hidden)]
 pub use crate::compat::ensemble_entrance::*;
@@ -33,9 +34,12 @@ const TLS_HANDSHAKE: u8 = 0x16;
 /// The fatal TLS alert `protocol_version`, sent to a peer that does not use TLS.
 const ALERT: [u8; 7] = [0x15, 3, 3, 0, 2, 2, 70];
 
-/// The hosts of the other members, by server ID.
+/// The hosts of the other members and of the invited servers, by server ID.
 #[derive(Debug, Default)]
-pub struct PeerHosts(RwLock<BTreeMap<Sid, Vec<String>>>);
+pub struct PeerHosts {
+    members: RwLock<BTreeMap<Sid, Vec<String>>>,
+    pub(crate) invitations: Invitations,
+}
 
 impl PeerHosts {
     /// Applies a new membership.
@@ -43,7 +47,9 @@ impl PeerHosts {
     /// A member may list itself with a wildcard address, and as leader it sends that membership to
     /// all others. A wildcard identifies no host, so such a member keeps its previous hosts.
     pub fn follow(&self, mut hosts: BTreeMap<Sid, Vec<String>>) {
-        let mut known = self.0.write();
+        // An invitation ends when its server enters or leaves the membership.
+        (self.invitations.pending()).retain(|sid, it| it.is_new != hosts.contains_key(sid));
+        let mut known = self.members.write();
         for (sid, hosts) in &mut hosts {
             hosts.retain(|host| !is_wildcard(host));
             if hosts.is_empty() {
@@ -55,12 +61,12 @@ impl PeerHosts {
 
     /// The known hosts of a member.
     pub(crate) fn of(&self, sid: Sid) -> Vec<String> {
-        self.0.read().get(&sid).cloned().unwrap_or_default()
+        self.members.read().get(&sid).cloned().unwrap_or_default()
     }
 
     /// The members that have only ever been listed with a wildcard address.
     pub fn unnamed(&self) -> Vec<Sid> {
-        let hosts = self.0.read();
+        let hosts = self.members.read();
         let unnamed = hosts.iter().filter(|(_, hosts)| hosts.is_empty());
         unnamed.map(|(&sid, _)| sid).collect()
     }
@@ -68,7 +74,7 @@ impl PeerHosts {
     /// Replaces the wildcard in each `host:port` of a member with its known hosts. Dialling a wildcard would reach
     /// this machine.
     pub fn dialable(&self, sid: Sid, places: Vec<String>) -> Vec<String> {
-        let hosts = self.0.read();
+        let hosts = self.members.read();
         let Some(known) = hosts.get(&sid).filter(|known| !known.is_empty()) else {
             return places;
         };
@@ -87,18 +93,27 @@ impl PeerHosts {
 
     /// Returns all known hosts, sorted and deduplicated.
     pub fn all(&self) -> Vec<String> {
-        let hosts = self.0.read();
+        let hosts = self.members.read();
         let mut all: Vec<String> = hosts.values().flatten().cloned().collect();
         all.sort_unstable();
         all.dedup();
         all
     }
 
+    /// Returns the hosts that may connect.
+    fn admitted(&self) -> Vec<String> {
+        let mut hosts = self.all();
+        for invitation in self.invitations.pending().values() {
+            hosts.extend(invitation.member.addresses.iter().map(|it| it.host.clone()));
+        }
+        hosts
+    }
+
     /// Returns the name that the member's certificate must contain: the dialled host if the
     /// membership lists it, otherwise the first listed host. An address that a member announces for
     /// itself is not trusted.
     fn name_of(&self, sid: Sid, dialed: &str) -> String {
-        let hosts = self.0.read();
+        let hosts = self.members.read();
         let own = hosts
             .get(&sid)
             .filter(|own| !own.iter().any(|host| host == dialed));
@@ -108,7 +123,7 @@ impl PeerHosts {
 
     /// Returns the member at this address according to `is_at`, if there is exactly one.
     pub fn at(&self, address: IpAddr, is_at: impl Fn(&str, IpAddr) -> bool) -> Option<Sid> {
-        let hosts = self.0.read();
+        let hosts = self.members.read();
         let is_there = |hosts: &Vec<String>| hosts.iter().any(|host| is_at(host, address));
         let mut there = hosts.iter().filter(|(_, hosts)| is_there(hosts));
         let first = there.next().map(|(&sid, _)| sid);
@@ -202,6 +217,11 @@ impl PeerAuthenticator {
         self.filter.is_some() || self.sasl.is_some()
     }
 
+    /// Whether an incoming connection may be a request for an invitation.
+    pub(crate) fn serves_invitations(&self, port: Port) -> bool {
+        port == Port::Election && !self.hosts.invitations.pending().is_empty()
+    }
+
     /// Whether this member uses SASL on outgoing connections, and so learns whether it is admitted.
     pub fn initiates_sasl(&self) -> bool {
         let initiator = self.sasl.as_ref().and_then(|sasl| sasl.initiator.as_ref());
@@ -216,9 +236,15 @@ impl PeerAuthenticator {
     /// Admits or rejects an incoming connection.
     pub async fn admit(
         &self,
-        stream: TcpStream,
+        mut stream: TcpStream,
         port: Port,
     ) -> Result<FilteredSocket, RejectionReason> {
+        if self.serves_invitations(port) {
+            match timeout(self.patience, self.hosts.invitations.intercept(stream)).await {
+                Ok(Ok(Some(unread))) => stream = unread,
+                _ => return Err(None),
+            }
+        }
         let filter = match self.mixed {
             Some(mixed) if self.filter.is_some() => {
                 match first_byte(&stream, mixed.detection).await? {
@@ -262,7 +288,7 @@ impl PeerAuthenticator {
         if self.begins(wire, &mut rest).await == DetectedProtocol::Sasl {
             let acceptor = (sasl.acceptor)();
             let may_join = |id: &str| match sasl.principals {
-                true => sasl::is_member(id, &self.hosts.all()),
+                true => sasl::is_member(id, &self.hosts.admitted()),
                 false => Ok(()),
             };
             let agreed = timeout(
@@ -360,7 +386,7 @@ impl PeerAuthenticator {
 /// lookup is made, because DNS responses are not authenticated (CVE-2026-24281).
 fn tls_filter(context: Context, hosts: Arc<PeerHosts>) -> FilterFactory {
     Arc::new(move |side| match side {
-        ConnectionDirection::Accepted => context.accept_from(&hosts.all()),
+        ConnectionDirection::Accepted => context.accept_from(&hosts.admitted()),
         ConnectionDirection::Dialed(place) => context.connect(host_of(place)),
     })
 }

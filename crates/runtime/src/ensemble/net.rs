@@ -92,7 +92,9 @@ impl PeerNetwork {
                     self.prepare(&stream, port);
                     let accepted = move |handle| PeerEvent::Accepted(conn, port, handle);
                     let net = self.clone();
-                    if !self.entrance.requires_handshake() {
+                    if !self.entrance.requires_handshake()
+                        && !self.entrance.serves_invitations(port)
+                    {
                         let wire = FilteredSocket::new(stream, None, ConnectionDirection::Accepted);
                         net.start(wire, conn, port, accepted);
                         continue;

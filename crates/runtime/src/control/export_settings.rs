@@ -1,0 +1,107 @@
+//! Exports a member's configuration files as the template for a new member.
+
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf, absolute};
+use std::sync::Arc;
+
+use serde::{Deserialize, Serialize};
+use zooid_config::{Config, OVERRIDES_FILE, is_key};
+
+use super::operation::{Caller, Operation};
+use crate::state::Server;
+
+/// The scripts beside `zoo.cfg` that can set system properties.
+pub const SCRIPTS: [&str; 2] = ["zookeeper-env.sh", "java.env"];
+
+/// Reads the files that all members share. Key stores and keytabs never leave their host.
+#[derive(Default, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct ExportSettings {}
+
+/// The reply to [`ExportSettings`]. It contains passwords.
+#[derive(Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct SettingsTemplate {
+    /// The absolute path of `zoo.cfg`.
+    pub path: PathBuf,
+    /// Its content.
+    pub text: Vec<u8>,
+    /// `dataDir`.
+    pub data_dir: PathBuf,
+    /// The shared files that the configuration refers to, and the overrides of `zooid reload`.
+    pub files: BTreeMap<PathBuf, Vec<u8>>,
+    /// The key store and the trust store of each TLS listener, by the key store's setting.
+    pub stores: BTreeMap<String, (PathBuf, Option<PathBuf>)>,
+    /// The system properties that come from the command line or the environment.
+    pub external: Vec<String>,
+}
+
+impl Operation for ExportSettings {
+    const NAME: &'static str = "export-settings";
+    type Reply = SettingsTemplate;
+
+    fn audit(&self) -> Option<String> {
+        Some("for a new member".to_owned())
+    }
+
+    async fn run(self, server: &Arc<Server>, _: &Caller) -> Result<SettingsTemplate, String> {
+        let server = server.clone();
+        let exported = tokio::task::spawn_blocking(move || export(server.config())).await;
+        exported.map_err(|error| error.to_string())?
+    }
+}
+
+fn export(config: &Config) -> Result<SettingsTemplate, String> {
+    if config.joins.is_some() {
+        return Err("it runs with --peers: start the new member with the same option".to_owned());
+    }
+    let path = (config.file.as_deref().filter(|file| file.is_file()))
+        .and_then(|file| absolute(file).ok())
+        .ok_or("it has no configuration file to copy")?;
+    let text = read(&path)?;
+    let mut shared = Vec::from(SCRIPTS.map(|name| path.with_file_name(name)));
+    shared.push(config.data_dir.join(OVERRIDES_FILE));
+    shared.extend(config.sasl.login_config.clone());
+    shared.extend(config.sasl.password_file.clone());
+    let mut stores = BTreeMap::new();
+    let members = config.ensemble.iter().flat_map(|it| &it.tls);
+    for tls in (members.map(|it| &it.tls)).chain(config.clients_tls.iter().map(|it| &it.tls)) {
+        let trust = tls.trust.as_ref().map(|store| store.location.clone());
+        shared.extend(trust.clone());
+        shared.extend(tls.trust.iter().flat_map(|it| it.password_file.clone()));
+        if let Some(keys) = &tls.keys {
+            stores.insert(keys.key.clone(), (keys.location.clone(), trust));
+        }
+    }
+    // One file can be both a trust store and a key store.
+    shared.retain(|file| file.is_file() && stores.values().all(|(keys, _)| keys != file));
+    let files = (shared.into_iter()).map(|file| read(&file).map(|bytes| (file, bytes)));
+    let files: BTreeMap<_, _> = files.collect::<Result<_, _>>()?;
+
+    let is_copied = |name: &str| {
+        let mut texts = files
+            .values()
+            .chain([&text])
+            .map(|it| String::from_utf8_lossy(it));
+        texts.any(|text| {
+            text.lines()
+                .any(|it| !it.starts_with('#') && it.contains(name))
+        })
+    };
+    let external = config.properties.keys().filter(|name| {
+        let name = name.trim_start_matches("zookeeper.");
+        is_key(name) && !is_copied(name)
+    });
+    Ok(SettingsTemplate {
+        external: external.cloned().collect(),
+        data_dir: config.data_dir.clone(),
+        path,
+        text,
+        files,
+        stores,
+    })
+}
+
+fn read(path: &Path) -> Result<Vec<u8>, String> {
+    std::fs::read(path).map_err(|error| format!("cannot read {}: {error}", path.display()))
+}
