@@ -49,6 +49,17 @@ impl AdminArgs {
         })?
     }
 
+    /// Returns the directory of a remote ensemble's CA certificate, if that also has the CA's key.
+    pub(crate) fn ca_dir(&self) -> Option<PathBuf> {
+        let dir = self
+            .connection
+            .tls_ca()?
+            .canonicalize()
+            .ok()?
+            .with_file_name("");
+        (!self.names_local_member() && dir.join("ca.key").exists()).then_some(dir)
+    }
+
     pub(crate) fn names_local_member(&self) -> bool {
         self.config.is_some() || self.data_dir.is_some()
     }

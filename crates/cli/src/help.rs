@@ -21,6 +21,7 @@ const GROUPS: [CommandGroup; 8] = [
         ("live", "Liveness probe for the server in this container"),
         ("ready", "Readiness probe for the server in this container"),
         ("leave", "Remove the server in this container from the ensemble"),
+        ("member", "List, add, remove and replace the members of an ensemble"),
         ("transfer-leader", "Move leadership to another member"),
         ("admin", "Create, list and revoke remote administrators"),
         ("session", "List and close client sessions on all members"),

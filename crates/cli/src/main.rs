@@ -27,6 +27,7 @@ mod init;
 mod limit;
 mod link;
 mod logging;
+mod member;
 mod migrate;
 mod mount;
 mod output;
@@ -114,6 +115,7 @@ enum Command {
     /// Use it in a scale-down hook. The server keeps running, and rejoins at its next start with --peers. The exit code
     /// is 0 if it has left, and 1 otherwise.
     Leave(container::leave::LeaveArgs),
+    Member(member::MemberArgs),
     TransferLeader(transfer_leader::TransferLeaderArgs),
     Du(du::DuArgs),
     Recover(recover::RecoverArgs),
@@ -199,6 +201,7 @@ fn run(selected: Command) -> anyhow::Result<ExitCode> {
         Command::Live(args) => probe::run(Question::Live, args),
         Command::Ready(args) => probe::run(Question::Ready, args),
         Command::Leave(args) => container::leave::run(args),
+        Command::Member(args) => member::run(args),
         Command::TransferLeader(args) => transfer_leader::run(&args),
         Command::Du(args) => du::run(args),
         Command::Recover(args) => recover::run(&args),

@@ -7,38 +7,46 @@ use clap::Args;
 use rustix::fs::Mode;
 use zooid_config::ConfigSources;
 use zooid_ops::container::implied_config_path;
-use zooid_ops::java_env;
 use zooid_ops::reset::Reset;
+use zooid_ops::{java_env, membership};
 
 use crate::server_config::{Properties, ServeArgs};
 use crate::{check_config, output, serve, verify};
 
 impl ServeArgs {
     pub(crate) fn run(mut self) -> ExitCode {
+        if let (Some(token), Some(file)) = (&self.join, &self.config)
+            && let Err(error) = membership::install(token, file, self.data_dir.as_deref())
+        {
+            return fail(&error);
+        }
         let level = self.log.take();
         let peers = std::mem::take(&mut self.peers);
         let (mut sources, environment_level) = self.found();
         if let Some(umask) = run_scripts(&mut sources) {
             rustix::process::umask(umask);
         }
-        match finish_reset(&sources).and_then(|()| crate::peers::prepare(&peers, &mut sources)) {
+        match resume_pending(&sources).and_then(|()| crate::peers::prepare(&peers, &mut sources)) {
             Ok(Ok(())) => serve::run(sources, level.or(environment_level)),
             Ok(Err(stopped)) => stopped,
-            Err(error) => {
-                output::LossyLogWriter::write_fatal(&format!("{error:#}"));
-                ExitCode::from(2)
-            }
+            Err(error) => fail(&error),
         }
     }
 }
 
-/// Performs a reset that was requested or interrupted. It retires the stored membership, so it precedes loading that.
-fn finish_reset(sources: &ConfigSources) -> anyhow::Result<()> {
+fn fail(error: &anyhow::Error) -> ExitCode {
+    output::LossyLogWriter::write_fatal(&format!("{error:#}"));
+    ExitCode::from(2)
+}
+
+/// Resumes a pending admission or reset. Both change the stored membership, so they precede loading that.
+fn resume_pending(sources: &ConfigSources) -> anyhow::Result<()> {
     // A pipe can be read only once.
     if sources.file.as_ref().is_some_and(|file| !file.is_file()) {
         return Ok(());
     }
     let config = zooid_config::examine(sources.clone()).config;
+    config.iter().try_for_each(membership::resume_admission)?;
     if let Some(reset) = config.as_ref().map(Reset::new).filter(Reset::is_requested)
         && let Some(copy) = reset.run()?
     {

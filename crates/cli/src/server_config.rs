@@ -11,6 +11,7 @@ use zooid_config::{
 };
 
 use zooid_ops::java_env;
+use zooid_ops::membership::JoinToken;
 
 #[derive(Default, Args)]
 pub(crate) struct Properties {
@@ -82,6 +83,9 @@ pub(crate) struct ServeArgs {
     /// Log level: error, warn, info, debug or trace.
     #[arg(long, value_name = "LEVEL")]
     pub(crate) log: Option<String>,
+    /// Join an ensemble with the token from `zooid member add` or `replace`. The first start writes the configuration file.
+    #[arg(long, value_name = "TOKEN", requires = "config", conflicts_with_all = ["peers", "client_port"])]
+    pub(crate) join: Option<JoinToken>,
     #[command(flatten)]
     pub(crate) peers: PeersArgs,
     #[command(flatten)]

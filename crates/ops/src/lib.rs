@@ -21,6 +21,7 @@ pub mod java_env;
 pub mod leadership;
 pub mod limits;
 pub mod members;
+pub mod membership;
 pub mod migrate;
 pub mod open_subtrees;
 pub mod progress;

@@ -140,6 +140,17 @@ impl ConnectionArgs {
         self.session.resolve_in(servers, environment)
     }
 
+    /// Returns the file of `--tls-ca`, which may come from the environment or the context.
+    pub fn tls_ca(&self) -> Option<std::path::PathBuf> {
+        let flags = Profile {
+            servers: self.server.clone(),
+            ..self.session.security.profile()
+        };
+        let context = self.session.context.as_deref();
+        let (profile, _) = layers::merge(flags, context, &Environment::of_process()).ok()?;
+        profile.tls_ca
+    }
+
     /// If `word` is one of these options with one or two dashes, as zkCli.sh writes them, returns its two-dash form and
     /// whether a value follows.
     pub fn option(word: &str) -> Option<(String, bool)> {

@@ -94,7 +94,7 @@ const LAYERS: &[Layer] = &[
         "ops",
         &[
             "backup", "client", "config", "health", "history", "http", "model", "node", "pki",
-            "probe", "proto", "runtime", "store", "subtree", "tls", "tree",
+            "probe", "proto", "runtime", "store", "subtree", "tls", "tree", "zab",
         ],
     ),
     layer("pki", &["config", "proto", "runtime", "store", "tls"]),

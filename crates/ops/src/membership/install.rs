@@ -1,0 +1,294 @@
+//! Writes the files of an invited server before it starts.
+
+use std::io::ErrorKind;
+use std::net::TcpListener;
+use std::path::{Path, PathBuf, absolute};
+
+use anyhow::{Context as _, Error, bail, ensure};
+use zooid_config::{
+    Config, ConfigSources, Member, Membership, Role, examine, properties, with_dynamic_file_for,
+    with_setting,
+};
+use zooid_proto::address;
+use zooid_runtime::admission::{ADMISSION_FILE, Admission};
+use zooid_runtime::config_files::ConfigFiles;
+use zooid_runtime::control::export_settings::{SCRIPTS, SettingsTemplate};
+use zooid_runtime::{claim, open::directories};
+use zooid_store::{AtomicFile, OsFileSystem};
+
+use super::invitation::{Invitation, JoinToken};
+use crate::files::{create_dirs, has_data, with_owner};
+use crate::shell::quote;
+
+/// The file in the data directory with the ID of the installed invitation.
+const INSTALLED_FILE: &str = "zooid.invitation";
+
+/// The settings that can name an interface of the member's own host.
+const BIND_SETTINGS: [&str; 4] = [
+    "clientPortAddress",
+    "secureClientPortAddress",
+    "admin.serverAddress",
+    "metricsProvider.httpHost",
+];
+
+/// Fetches an invitation, and writes the configuration `file`, the files that it refers to and
+/// `myid`. It does nothing if that invitation is installed already.
+///
+/// # Errors
+/// The invitation is unavailable or for another host, or this host has another server's data.
+pub fn install(token: &JoinToken, file: &Path, data_dir: Option<&Path>) -> anyhow::Result<()> {
+    let (file, data_dir) = (&absolute(file)?, data_dir.map(absolute).transpose()?);
+    let old_text = std::fs::read(file).ok();
+    let old = old_text.as_ref().and_then(|text| parse(file, text).ok());
+    let installed = old
+        .as_ref()
+        .and_then(|old| std::fs::read(old.data_dir.join(INSTALLED_FILE)).ok());
+    if installed.is_some_and(|id| id == token.id()) {
+        return Ok(());
+    }
+    let runtime = tokio::runtime::Builder::new_current_thread()
+        .enable_all()
+        .build()?;
+    let invitation = runtime.block_on(token.redeem())?;
+    let (id, template) = (invitation.server_id, &invitation.template);
+    let mut membership = Membership::parse(&invitation.membership, true)?;
+    if let Some(admission) = &invitation.admission {
+        list_as_observer(&mut membership, admission)?;
+    }
+    let own = membership
+        .members
+        .get(&id)
+        .context("the invitation does not list this server")?;
+
+    let keeps_settings =
+        invitation.admission.is_none() && old.as_ref().is_some_and(|it| it.membership.is_some());
+    let (mut text, mut files) = match &old_text {
+        Some(text) if keeps_settings => (text.clone(), Vec::new()),
+        _ => instantiate(template, file, data_dir.as_deref(), &membership, own),
+    };
+    if let Some(dir) = &data_dir {
+        text = with_setting(&text, "dataDir", Some(&dir.to_string_lossy()));
+    }
+    if !keeps_settings || invitation.has_moved {
+        text = with_bind_host(text, &own.addresses[0].host);
+        if let Some(certificate) = &invitation.certificate {
+            let path = file.with_file_name("member.pem");
+            for setting in &certificate.settings {
+                text = with_key_store(text, setting, &path);
+            }
+            files.push((path, certificate.pem.clone().into_bytes()));
+        }
+    }
+    let config = parse(file, &text)?;
+    for config in old.iter().chain([&config]) {
+        check_data(config, file, &invitation)?;
+    }
+    check_host(own, &text)?;
+    if keeps_settings {
+        // Overrides and passwords can be in the data directory, and so be lost with the disk.
+        files.extend(template.files.iter().filter_map(|(path, content)| {
+            let path = config
+                .data_dir
+                .join(path.strip_prefix(&template.data_dir).ok()?);
+            (!path.exists()).then(|| (path, content.clone()))
+        }));
+    }
+
+    if old_text.as_ref() != Some(&text) {
+        let backup = file.with_extension("cfg.before-join");
+        files.extend(
+            old_text
+                .filter(|_| !backup.exists())
+                .map(|text| (backup, text)),
+        );
+        files.push((file.clone(), text));
+    }
+    files.push((config.data_dir.join("myid"), format!("{id}\n").into_bytes()));
+    for (path, content) in &files {
+        write(path, content)?;
+    }
+    if let Some(admission) = &invitation.admission {
+        admission.write(&config.data_dir)?;
+    } else if config
+        .membership
+        .as_ref()
+        .is_none_or(|it| it.version < membership.version)
+    {
+        store(&config, id, &membership)?;
+    }
+    // This comes last, so that an interrupted installation is repeated.
+    write(&config.data_dir.join(INSTALLED_FILE), &token.id())
+}
+
+/// Lets a server start that stopped before its admission, with a membership that omits it.
+///
+/// # Errors
+/// The admission cannot be read, or the membership cannot be written.
+pub fn resume_admission(config: &Config) -> anyhow::Result<()> {
+    let admission = Admission::read(&config.data_dir).with_context(|| {
+        format!(
+            "cannot read {}",
+            config.data_dir.join(ADMISSION_FILE).display()
+        )
+    })?;
+    if let (Some(admission), Some(id)) = (admission, config.my_id)
+        && let (Some(stored), Some(path)) = (&config.membership, &config.dynamic_config_file)
+        && stored.version > 0
+        && !stored.members.contains_key(&id)
+    {
+        let mut membership = stored.clone();
+        list_as_observer(&mut membership, &admission)?;
+        store(config, id, &membership)?;
+        std::fs::remove_file(path).with_context(|| format!("cannot remove {}", path.display()))?;
+    }
+    Ok(())
+}
+
+/// A server starts only if its membership lists it. As an observer it cannot affect an election,
+/// and the older version lets the ensemble's membership supersede this one.
+fn list_as_observer(membership: &mut Membership, admission: &Admission) -> anyhow::Result<()> {
+    let own = Member {
+        role: Role::Observer,
+        ..admission.member().map_err(Error::msg)?
+    };
+    membership.members.insert(own.id, own);
+    membership.version -= 1;
+    Ok(())
+}
+
+fn store(config: &Config, id: i64, membership: &Membership) -> anyhow::Result<()> {
+    let files = ConfigFiles::find(config.file.as_deref(), &config.data_dir, id, &OsFileSystem);
+    Ok(files.commit(&OsFileSystem, &membership.to_string())?)
+}
+
+/// Adapts another member's settings to this one. Returns `zoo.cfg` and the other files to write.
+fn instantiate(
+    template: &SettingsTemplate,
+    file: &Path,
+    data_dir: Option<&Path>,
+    membership: &Membership,
+    own: &Member,
+) -> (Vec<u8>, Vec<(PathBuf, Vec<u8>)>) {
+    let (old_dir, new_dir) = (template.path.with_file_name(""), file.with_file_name(""));
+    let relocate = |path: &Path| {
+        let moves = [
+            (&template.data_dir, data_dir.unwrap_or(&template.data_dir)),
+            (&old_dir, &new_dir),
+        ];
+        (moves.iter()).find_map(|(from, to)| Some(to.join(path.strip_prefix(from).ok()?)))
+    };
+    let mut text = with_dynamic_file_for(&template.text, "", Some(own));
+    for key in ["dynamicConfigFile", "availabilityZone"] {
+        text = with_setting(&text, key, None);
+    }
+    text = with_setting(&text, "dataDir", Some(&template.data_dir.to_string_lossy()));
+    for entry in properties::parse(&text).unwrap_or_default() {
+        let old = Path::new(entry.value.trim());
+        if let Some(new) = relocate(old).filter(|new| new != old) {
+            text = with_setting(&text, &entry.key, Some(&new.to_string_lossy()));
+        }
+    }
+    text.extend(format!("{}\n", membership.dynamic_file(false)).bytes());
+
+    let files = template.files.iter().filter_map(|(path, content)| {
+        // A file in another directory may belong to other programs too, so it is not replaced.
+        let target = relocate(path).or_else(|| (!path.exists()).then(|| path.clone()))?;
+        let script = str::from_utf8(content)
+            .ok()
+            .filter(|_| SCRIPTS.iter().any(|it| path.ends_with(it)));
+        let script =
+            script.map(|it| it.replace(&*old_dir.to_string_lossy(), &new_dir.to_string_lossy()));
+        Some((
+            target,
+            script.map_or_else(|| content.clone(), String::into_bytes),
+        ))
+    });
+    (text, files.collect())
+}
+
+fn with_bind_host(mut text: Vec<u8>, host: &str) -> Vec<u8> {
+    for entry in properties::parse(&text).unwrap_or_default() {
+        if BIND_SETTINGS.contains(&entry.key.as_str()) && is_remote(entry.value.trim()) {
+            text = with_setting(&text, &entry.key, Some(host));
+        }
+    }
+    text
+}
+
+fn with_key_store(mut text: Vec<u8>, setting: &str, path: &Path) -> Vec<u8> {
+    let setting = setting.trim_start_matches("zookeeper.");
+    for suffix in ["type", "password", "passwordPath"] {
+        text = with_setting(&text, &setting.replace("location", suffix), None);
+    }
+    with_setting(&text, setting, Some(&path.to_string_lossy()))
+}
+
+/// Refuses to take over a running server, or the data of another one.
+fn check_data(config: &Config, file: &Path, invitation: &Invitation) -> anyhow::Result<()> {
+    if !has_data(config) {
+        return Ok(());
+    }
+    let id = invitation.server_id;
+    let is_own = match invitation.admission {
+        Some(_) => config.my_id == Some(id) && config.data_dir.join(ADMISSION_FILE).exists(),
+        None => config.my_id.is_none_or(|stored| stored == id),
+    };
+    ensure!(
+        is_own,
+        "cannot set up server.{id}, because {} has the data of another server: choose another --config and \
+         --data-dir, or move that data aside with `zooid reset -c {}`",
+        config.data_dir.display(),
+        quote(file.display())
+    );
+    Ok(claim::check(&directories(config), &OsFileSystem)?)
+}
+
+/// Refuses the wrong host, which would become a voter that no member can reach.
+fn check_host(own: &Member, text: &[u8]) -> anyhow::Result<()> {
+    let entries = properties::parse(text).unwrap_or_default();
+    let binds_all = (entries.iter())
+        .any(|it| it.key == "quorumListenOnAllIPs" && it.value.trim().eq_ignore_ascii_case("true"));
+    let peer = &own.addresses[0];
+    let host = if binds_all {
+        "0.0.0.0"
+    } else {
+        address::resolvable(&peer.host)
+    };
+    if let Err(error) = TcpListener::bind((host, peer.election_port)) {
+        bail!(
+            "cannot listen on {} for server.{}: {error}. Run this command on that host, with its old server stopped",
+            address::join(&peer.host, peer.election_port),
+            own.id
+        );
+    }
+    Ok(())
+}
+
+fn is_remote(host: &str) -> bool {
+    let bound = TcpListener::bind((address::resolvable(host), 0));
+    bound.is_err_and(|error| error.kind() == ErrorKind::AddrNotAvailable)
+}
+
+/// Reads a configuration whose other files may not exist yet.
+fn parse(file: &Path, text: &[u8]) -> anyhow::Result<Config> {
+    let sources = ConfigSources {
+        file: Some(file.to_owned()),
+        text: Some(text.to_vec()),
+        ..ConfigSources::default()
+    };
+    examine(sources)
+        .config
+        .context("cannot parse the ensemble's configuration")
+}
+
+fn write(path: &Path, content: &[u8]) -> anyhow::Result<()> {
+    let replace = || {
+        path.parent().map_or(Ok(()), create_dirs)?;
+        // The file may contain passwords, so it does not inherit the mode of a packaged one.
+        let mut file = AtomicFile::create_like(path, None, 0o600)?;
+        std::io::Write::write_all(&mut file, content)?;
+        file.commit()
+    };
+    (replace().map_err(|error| with_owner(error, path)))
+        .with_context(|| format!("cannot write {}", path.display()))
+}
