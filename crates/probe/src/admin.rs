@@ -7,6 +7,7 @@ use serde_json::Value;
 use tokio::sync::OnceCell;
 use zooid_health::{DiskUsage, Metrics, ServerImplementation, ServerReport, Version, parse_srvr};
 use zooid_http::client::Request;
+use zooid_proto::defaults::HTTP_PORT;
 
 const MAX_RESPONSE_BYTES: usize = 64 << 20;
 
@@ -53,6 +54,19 @@ impl AdminPort {
             timeout,
             configuration: OnceCell::new(),
         }
+    }
+
+    /// Returns the port that the member reports, unless the user has chosen one.
+    pub(crate) fn reported(&self, port: u16) -> Option<AdminPort> {
+        let host = self
+            .address
+            .as_ref()?
+            .strip_suffix(&format!(":{HTTP_PORT}"))?;
+        Some(AdminPort::new(
+            Some(format!("{host}:{port}")),
+            self.owner,
+            self.timeout,
+        ))
     }
 
     /// Returns the equivalent of `srvr`, and from Zooid the text of `srvr zooid`.

@@ -53,7 +53,8 @@ impl MemberProbe {
             Err(failure) => (Err(failure), String::new()),
         };
         let mut full = None;
-        if SelfReport::parse(&text).is_some() {
+        let own = SelfReport::parse(&text);
+        if own.is_some() {
             full = self.full_report(&ReportRequest::default()).await;
         } else if self.is_best_effort
             && !matches!(
@@ -78,7 +79,11 @@ impl MemberProbe {
                     .optional(depth == ProbeDepth::All, "cons", Clients::parse)
                     .await;
             }
-            (Ok(report), None) => self.add_words(report, depth).await,
+            (Ok(report), None) => {
+                let reported = own.and_then(|own| self.admin.reported(own.http_port?));
+                self.add_words(report, reported.as_ref().unwrap_or(&self.admin), depth)
+                    .await;
+            }
             (Err(_), _) => {}
         }
         let address = self.address.clone();
@@ -99,7 +104,7 @@ impl MemberProbe {
     }
 
     /// Adds the words that the whitelist allows, and their equivalents on the HTTP port.
-    async fn add_words(&self, report: &mut ServerReport, depth: ProbeDepth) {
+    async fn add_words(&self, report: &mut ServerReport, admin: &AdminPort, depth: ProbeDepth) {
         let is_zooid = report.kind.is_zooid();
         let mntr = if is_zooid { "mntr zooid\n" } else { "mntr" };
         let needs_cons = depth == ProbeDepth::All || depth == ProbeDepth::Live && !is_zooid;
@@ -112,8 +117,7 @@ impl MemberProbe {
         let use_http =
             metrics.is_refused() || self.is_best_effort && metrics == FourLetterReply::Missing;
         report.set_metrics(match use_http {
-            true => self
-                .admin
+            true => admin
                 .metrics(is_zooid)
                 .await
                 .map_or(metrics, FourLetterReply::Received),
@@ -121,13 +125,13 @@ impl MemberProbe {
         });
         let digests = self.optional(depth >= ProbeDepth::Digests, "hash", parse_digests);
         report.digests = match digests.await {
-            FourLetterReply::NotAllowed => (self.admin.digests().await)
+            FourLetterReply::NotAllowed => (admin.digests().await)
                 .map_or(FourLetterReply::NotAllowed, FourLetterReply::Received),
             digests => digests,
         };
         if self.is_best_effort && depth == ProbeDepth::All {
             report.disk = match report.conf.get().and_then(DiskUsage::from_conf) {
-                None => self.admin.disk_usage().await,
+                None => admin.disk_usage().await,
                 usage => usage,
             };
         }

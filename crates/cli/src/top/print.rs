@@ -215,7 +215,11 @@ fn members(roster: &[RosterEntry<'_>], activity: &Activity, columns: usize) -> V
 
 fn stages(activity: &Activity, columns: usize) -> Vec<String> {
     if activity.stages.is_empty() {
-        return vec!["no writes".to_owned()];
+        let text = match activity.refused.is_empty() {
+            true => "no writes",
+            false => "write latency unknown",
+        };
+        return vec![text.to_owned()];
     }
     let rows = activity.stages.iter().map(|one| {
         [
