@@ -24,6 +24,11 @@ export function logIn(name: string, password: string) {
   login = isPlain ? `digest ${user}` : `Basic ${btoa(String.fromCharCode(...new TextEncoder().encode(user)))}`;
 }
 
+/** Sets an administrator's secret for all later requests. */
+export function logInAsAdministrator(secret: string) {
+  login = `Bearer ${secret.trim()}`;
+}
+
 export function logOut() {
   login = undefined;
 }
@@ -95,3 +100,13 @@ export async function get<T>(path: string, signal?: AbortSignal, timeoutMs?: num
 export const of = (route: string, path: string) => `v1/${route}${path.split('/').map(encodeURIComponent).join('/')}`;
 
 export const whoami = () => get<WhoAmI>('v1/whoami');
+
+/** Whether this server has no leader, so that its data may be outdated. The probe needs no login. */
+export async function isLeaderless(signal: AbortSignal): Promise<boolean> {
+  try {
+    return (await (await request('readyz', { signal })).text()).includes('read-only');
+  } catch (error) {
+    if (error instanceof Problem && error.status === 503) return true;
+    throw error;
+  }
+}

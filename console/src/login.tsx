@@ -1,7 +1,7 @@
 /** The login dialog. A login lasts until the page is closed. */
 
 import { useState } from 'preact/hooks';
-import { logIn, logOut, type Problem, whoami } from './api';
+import { logIn, logInAsAdministrator, logOut, Problem, whoami } from './api';
 import { asProblem, Dialog, ErrorMessage, Tunnel } from './components';
 import { SafeText } from './text';
 import type { WhoAmI } from './types';
@@ -21,18 +21,28 @@ interface LoginProps {
 export function Login({ close, known }: LoginProps) {
   const [problem, fail] = useState<Problem>();
   const [powerless, doubt] = useState<WhoAmI>();
+  const [usesSecret, choose] = useState(false);
   const submit = async (event: SubmitEvent) => {
     event.preventDefault();
     const form = new FormData(event.currentTarget as HTMLFormElement);
-    logIn(String(form.get('name') ?? ''), String(form.get('password') ?? ''));
+    if (usesSecret) logInAsAdministrator(String(form.get('secret') ?? ''));
+    else logIn(String(form.get('name') ?? ''), String(form.get('password') ?? ''));
     try {
       const who = await whoami();
       known(who);
-      if (who.mayWrite) close();
+      if (who.mayWrite || usesSecret) close();
       else doubt(who);
     } catch (error) {
+      const problem = asProblem(error);
+      // Without a quorum the server has accepted the secret, but cannot open the session that names its identity.
+      if (usesSecret && problem.status === 503) {
+        known(undefined);
+        return close();
+      }
       logOut();
-      fail(asProblem(error));
+      fail(
+        usesSecret && problem.status === 401 ? new Problem(403, 'The server does not accept this secret.', undefined) : problem,
+      );
     }
   };
   if (powerless) {
@@ -50,18 +60,38 @@ export function Login({ close, known }: LoginProps) {
   return (
     <Dialog key="login" title="Log in" close={close}>
       <form onSubmit={submit}>
-        <label>
-          <span>User name</span>
-          <input name="name" required autocomplete="off" spellcheck={false} />
-        </label>
-        <label>
-          <span>Password</span>
-          <input name="password" type="password" autocomplete="off" />
-        </label>
-        <p class="quiet-text">
-          Use the credentials that you would pass to <code>addauth digest</code>. ACLs determine what you can read and change.
-          Closing or reloading the page logs you out.
-        </p>
+        {usesSecret ? (
+          <>
+            <label key="secret">
+              <span>Administrator secret</span>
+              <input name="secret" type="password" required autocomplete="off" />
+            </label>
+            <p class="quiet-text">
+              Paste the secret that <code>zooid init</code> or <code>zooid admin create</code> has saved. Closing or reloading the
+              page logs you out.
+            </p>
+          </>
+        ) : (
+          <>
+            <label>
+              <span>User name</span>
+              <input name="name" required autocomplete="off" spellcheck={false} />
+            </label>
+            <label>
+              <span>Password</span>
+              <input name="password" type="password" autocomplete="off" />
+            </label>
+            <p class="quiet-text">
+              Use the credentials that you would pass to <code>addauth digest</code>. ACLs determine what you can read and change.
+              Closing or reloading the page logs you out.
+            </p>
+          </>
+        )}
+        <div class="buttons start">
+          <button type="button" onClick={() => choose(!usesSecret)}>
+            {usesSecret ? 'Use a user name' : 'Use an administrator secret'}
+          </button>
+        </div>
         {!isSecureContext && (
           <div class="warning">
             This connection is not encrypted, so the password is sent in clear text. Use HTTPS or a tunnel. <Tunnel />

@@ -2,11 +2,12 @@
 
 import { render } from 'preact';
 import { useCallback, useEffect, useState } from 'preact/hooks';
-import { hasLogin, LOGIN_REQUESTED, logOut, silence, whoami } from './api';
+import { hasLogin, isLeaderless, LOGIN_REQUESTED, logOut, silence, whoami } from './api';
 import { Confirm } from './components';
 import { Help, type Key, useKeys } from './keys';
 import { Login, nameOf, proved } from './login';
-import { type Route, to, useRoute } from './route';
+import { usePoll } from './poll';
+import { to, useRoute } from './route';
 import { duration, SafeText } from './text';
 import { Theme } from './theme';
 import { areDrafts, dropDrafts } from './tree/edit';
@@ -42,6 +43,8 @@ const VIEWS: View[] = [
 ];
 
 type Window = 'login' | 'logout' | 'help';
+
+const PROBE_MS = 2000;
 
 function Page() {
   const route = useRoute();
@@ -83,6 +86,9 @@ function Page() {
   ];
   useKeys(keys, window === undefined);
   const identities = proved(who);
+  const silentMs = useSilence();
+  const hasNoLeader = usePoll('readyz', isLeaderless, PROBE_MS).data === true;
+  const isStale = hasNoLeader || silentMs !== undefined;
   return (
     <>
       {/* biome-ignore lint/a11y/useValidAnchor: it is navigation within the page, whose address has the view */}
@@ -130,10 +136,10 @@ function Page() {
           </button>
         </div>
       </header>
-      <Contact />
+      {isStale && <StaleBanner ms={silentMs} />}
       <main id="main" tabIndex={-1} class={`view-${view?.id || 'overview'}`}>
         {view ? (
-          <Shell key={`${view.id} ${turn}`} view={view} route={route} canEdit={identities.length > 0} />
+          <Shell key={`${view.id} ${turn}`} view={view} route={route} canEdit={identities.length > 0} isStale={isStale} />
         ) : (
           <p class="pending">Page not found.</p>
         )}
@@ -155,19 +161,29 @@ function skip(event: Event) {
   document.getElementById('main')?.focus();
 }
 
-const Shell = ({ view, route, canEdit }: { view: View; route: Route; canEdit: boolean }) => {
+const Shell = ({ view, ...props }: { view: View } & ViewProps) => {
   const Show = view.show;
-  return <Show route={route} canEdit={canEdit} />;
+  return <Show {...props} />;
 };
 
-/** Warns that the data on screen is stale. */
-function Contact() {
+function useSilence() {
   const [ms, set] = useState<number>();
   useEffect(() => {
     const timer = setInterval(() => set(silence()), 1000);
     return () => clearInterval(timer);
   }, []);
-  if (ms === undefined) return null;
+  return ms;
+}
+
+/** Warns that the data on screen is stale. `ms` is how long the server has been unresponsive, if it is. */
+function StaleBanner({ ms }: { ms: number | undefined }) {
+  if (ms === undefined) {
+    return (
+      <p class="contact" role="alert">
+        This server has no leader. Its nodes, sessions and recipes are the last known state, and may be stale.
+      </p>
+    );
+  }
   return (
     <p class="contact" role="alert">
       {/* Only the sentence is read aloud, and once. */}

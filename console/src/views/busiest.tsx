@@ -1,7 +1,7 @@
-/** The clients, subtrees and paths with the highest cost, growth and request rates on this server. */
+/** The clients, subtrees and paths with the highest cost, growth and request rates. */
 
 import { NodeLink, Table } from '../components';
-import type { Sample, Scrape } from '../metrics';
+import type { Sample } from '../metrics';
 import { bytes, SafeText } from '../text';
 import { rounded } from './series';
 
@@ -18,10 +18,10 @@ const LISTS = [
   { title: 'Busiest paths', metric: 'hot_path_requests_per_second', label: 'path', ...REQUESTS },
 ];
 
-export const Busiest = ({ now }: { now: Scrape | undefined }) => (
+export const Busiest = ({ samples }: { samples: (metric: string) => Sample[] | undefined }) => (
   <div class="columns halves">
     {LISTS.map((list) => (
-      <List key={list.metric} {...list} samples={now?.all.get(list.metric) ?? []} />
+      <List key={list.metric} {...list} samples={samples(list.metric) ?? []} />
     ))}
   </div>
 );

@@ -69,7 +69,7 @@ export function Charts() {
           show={bytes}
         />
       </div>
-      <Busiest now={now} />
+      <Busiest samples={(metric) => now?.all.get(metric)} />
     </>
   );
 }

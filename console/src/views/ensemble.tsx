@@ -1,8 +1,28 @@
 /** The member table and the health findings, which the overview and the members view share. */
 
-import { Badge, Table } from '../components';
+import { useRef } from 'preact/hooks';
+import { Badge, type Level, Table } from '../components';
 import { count, SafeText, When } from '../text';
-import type { EnsembleHealth, Member, MemberDataState } from '../types';
+import type { EnsembleHealth, Member, MemberDataState, ServerView } from '../types';
+import { rounded } from './series';
+
+type Rates = Map<Member['id'], number>;
+
+/** Each server's requests per second between the last two responses. */
+export function useRates(all: EnsembleHealth | undefined): Rates {
+  const seen = useRef<EnsembleHealth[]>([]);
+  if (all && all.time_ms !== seen.current[0]?.time_ms) seen.current = [all, ...seen.current.slice(0, 1)];
+  const [now, before] = seen.current;
+  const rates: Rates = new Map();
+  if (!now || !before) return rates;
+  for (const { id, requests } of now.servers ?? []) {
+    const earlier = before.servers?.find((one) => one.id === id)?.requests;
+    const rate = (((requests ?? NaN) - (earlier ?? NaN)) * 1000) / (now.time_ms - before.time_ms);
+    // A restart resets the counter.
+    if (rate >= 0) rates.set(id, rate);
+  }
+  return rates;
+}
 
 export function Findings({ all }: { all: EnsembleHealth }) {
   const findings = [...all.warnings, ...(all.notes ?? [])];
@@ -43,6 +63,7 @@ function Advice({ text }: { text: string }) {
 }
 
 export function MemberTable({ all }: { all: EnsembleHealth }) {
+  const rates = useRates(all);
   const head = (
     <>
       <th scope="col">Server</th>
@@ -58,14 +79,17 @@ export function MemberTable({ all }: { all: EnsembleHealth }) {
       <th scope="col" class="number">
         Connections
       </th>
+      <th scope="col" class="number">
+        Requests/s
+      </th>
       <th scope="col">Role since</th>
       <th scope="col">Version</th>
     </>
   );
   return (
     <Table label="Members" head={head} stacks>
-      {all.members.map((member) => (
-        <Row key={member.id} member={member} all={all} />
+      {all.servers?.map((server) => (
+        <Row key={server.id} server={server} rate={rates.get(server.id)} all={all} />
       ))}
     </Table>
   );
@@ -75,7 +99,15 @@ const number = (value: number | null | undefined) => (typeof value === 'number' 
 
 const NORMAL_STATES: MemberDataState[] = ['intact', 'founding'];
 
-function Row({ member, all }: { member: Member; all: EnsembleHealth }) {
+const LEVELS: Record<string, Level> = { leader: 'good', removed: 'warn', unlisted: 'warn' };
+
+function Row({ server, rate, all }: { server: ServerView; rate: number | undefined; all: EnsembleHealth }) {
+  // A server outside the membership is known only by its ID.
+  const member: Partial<Member> = all.members.find(({ id }) => id === server.id) ?? {
+    id: server.id,
+    presence: 'up',
+    may_stop: true,
+  };
   const { members = [], waiting_for = [], groups = [] } = all.integrity ?? {};
   const data = members.find(({ id }) => id === member.id);
   const hasFault = data && !NORMAL_STATES.includes(data.state);
@@ -83,7 +115,7 @@ function Row({ member, all }: { member: Member; all: EnsembleHealth }) {
   // The state of the data is the better explanation of why a member does not serve.
   const trouble = !hasFault && member.trouble;
   const state = member.presence;
-  const level = state === 'down' ? 'bad' : member.role === 'leader' ? 'good' : 'calm';
+  const level = state === 'down' ? 'bad' : (LEVELS[server.role] ?? 'calm');
   return (
     <tr class={state}>
       <th scope="row">
@@ -93,7 +125,7 @@ function Row({ member, all }: { member: Member; all: EnsembleHealth }) {
         {group >= 0 && <span class="tag">ensemble {group + 1}</span>}
       </th>
       <td data-label="Role" class={trouble ? 'wide' : undefined}>
-        <Badge level={level}>{member.role ?? (data && state === 'down' ? 'waiting' : state)}</Badge>
+        <Badge level={level}>{server.role === data?.state ? 'waiting' : server.role}</Badge>
         {trouble && (
           <div class="why">
             <SafeText text={trouble} />
@@ -114,6 +146,9 @@ function Row({ member, all }: { member: Member; all: EnsembleHealth }) {
       </td>
       <td data-label="Connections" class="number">
         {number(member.connections)}
+      </td>
+      <td data-label="Requests/s" class="number">
+        {rate === undefined ? '–' : rounded(rate)}
       </td>
       <td data-label="Role since">{typeof member.since_ms === 'number' ? <When ms={member.since_ms} /> : '–'}</td>
       <td data-label="Version" class="version">

@@ -1,4 +1,4 @@
-/** The start page: the ensemble's health and this server's key metrics. */
+/** The start page: the ensemble's health and traffic, and this server's key metrics. */
 
 import type { ComponentChildren } from 'preact';
 import { get } from '../api';
@@ -7,13 +7,14 @@ import { ErrorMessage, type Level, Pending } from '../components';
 import { type Point, type Scrape, useMetrics, value } from '../metrics';
 import { usePoll } from '../poll';
 import { to } from '../route';
-import { bytes, count, duration } from '../text';
+import { bytes, count, duration, many } from '../text';
 import type { EnsembleHealth as All } from '../types';
 import { Busiest } from './busiest';
-import { Findings, MemberTable } from './ensemble';
+import { Findings, MemberTable, useRates } from './ensemble';
 import { gauge, requests, stage, took } from './series';
 
 const REFRESH_MS = 2000;
+const URL = 'v1/members?traffic=true';
 
 const VERDICTS: Record<All['state'], { level: Level; sign: string; words: string }> = {
   healthy: { level: 'good', sign: '✓', words: 'Healthy' },
@@ -23,12 +24,16 @@ const VERDICTS: Record<All['state'], { level: Level; sign: string; words: string
 
 export function Overview() {
   const scrapes = useMetrics();
-  const { data, problem } = usePoll('v1/members', (signal) => get<All>('v1/members', signal), REFRESH_MS);
+  const { data, problem } = usePoll(URL, (signal) => get<All>(URL, signal), REFRESH_MS);
   return (
     <>
-      {data ? <Verdict all={data} /> : <Pending problem={problem} what="the members" title="Overview" />}
+      {data ? (
+        <Verdict all={data} isStale={problem !== undefined} />
+      ) : (
+        <Pending problem={problem} what="the members" title="Overview" />
+      )}
       {data && <ErrorMessage problem={problem} />}
-      <Tiles scrapes={scrapes} />
+      <Tiles scrapes={scrapes} all={data} />
       {data && (
         <>
           <h2>
@@ -37,13 +42,32 @@ export function Overview() {
           <MemberTable all={data} />
         </>
       )}
-      <Busiest now={scrapes.at(-1)} />
+      <Traffic all={data} own={scrapes.at(-1)} />
     </>
   );
 }
 
-function Verdict({ all }: { all: All }) {
-  const { level, sign, words } = VERDICTS[all.state];
+/** Without access to the data API, only this server's public metrics remain. */
+function Traffic({ all, own }: { all: All | undefined; own: Scrape | undefined }) {
+  const traffic = all?.traffic;
+  const samples = (wanted: string) =>
+    traffic?.rates.filter(({ metric }) => metric === wanted).map(({ labels, per_second }) => ({ labels, value: per_second })) ??
+    own?.all.get(wanted);
+  return (
+    <>
+      <h2>{traffic ? 'Traffic of all members' : 'Traffic of this server'}</h2>
+      {traffic && traffic.missing.length > 0 && (
+        <p class="notice">
+          The traffic of {traffic.missing.join(', ')} is not included. Run <code>zooid top</code> as an administrator to see it.
+        </p>
+      )}
+      <Busiest samples={samples} />
+    </>
+  );
+}
+
+function Verdict({ all, isStale }: { all: All; isStale: boolean }) {
+  const { level, sign, words } = isStale ? { level: 'calm', sign: '?', words: 'Last known state' } : VERDICTS[all.state];
   return (
     <section class={`verdict ${level}`} aria-label="State" role="status">
       <span class="sign" aria-hidden="true">
@@ -59,30 +83,49 @@ function Verdict({ all }: { all: All }) {
   );
 }
 
+const OWN = 'this server';
+
 const last = (points: Point[]) => points.at(-1)?.value;
 
-function Tiles({ scrapes }: { scrapes: Scrape[] }) {
+function Tiles({ scrapes, all }: { scrapes: Scrape[]; all: All | undefined }) {
   const now = scrapes.at(-1);
   // Before the first scrape, every value is unknown.
   const known = (value: number | undefined, form: (value: number) => string, none = '–') =>
     value === undefined ? (now ? none : '–') : form(value);
   const show = (points: Point[], form: (value: number) => string, none?: string) => known(last(points), form, none);
-  const asked = requests(scrapes);
+  const rates = [...useRates(all).values()];
+  const connections = all?.members.flatMap((member) => member.connections ?? []) ?? [];
+  // Without access to the data API, only this server's value is known.
+  const total = (values: number[], own: Point[]) => {
+    const sum = all ? values.reduce((sum, one) => sum + one, 0) : last(own);
+    return sum === undefined || (all && values.length === 0) ? '–' : count(Math.round(sum));
+  };
+  const scope = ({ length }: number[]) => (all ? length > 0 && `${length} of ${many(all.members.length, 'member')}` : OWN);
   const disk = stage(scrapes, 'disk', 0.99);
   const reads = took(scrapes, 'read', 0.99);
   const clients = gauge(scrapes, 'num_alive_connections');
   const free = now?.all.get('disk_free_bytes')?.map(({ value }) => value) ?? [];
   const backup = value(now, 'backup_restorable_age_seconds');
   return (
-    <section class="tiles" aria-label="Metrics of this server">
-      <Tile name="Requests/s" value={show(asked, (own) => count(Math.round(own)))} points={asked} href={to('charts')} />
-      <Tile name="Log write p99" value={show(disk, duration, 'idle')} points={disk} href={to('charts')} />
-      <Tile name="Read latency p99" value={show(reads, duration, 'idle')} points={reads} href={to('charts')} />
-      <Tile name="Connections" value={show(clients, count)} points={clients} href={to('sessions')} />
+    <section class="tiles" aria-label="Key metrics">
+      <Tile name="Requests/s" value={total(rates, requests(scrapes))} href={to('members')}>
+        {scope(rates)}
+      </Tile>
+      <Tile name="Connections" value={total(connections, clients)} href={to('sessions')}>
+        {scope(connections)}
+      </Tile>
+      <Tile name="Log write p99" value={show(disk, duration, 'idle')} points={disk} href={to('charts')}>
+        {OWN}
+      </Tile>
+      <Tile name="Read latency p99" value={show(reads, duration, 'idle')} points={reads} href={to('charts')}>
+        {OWN}
+      </Tile>
       <Tile name="Znodes" value={known(value(now, 'znode_count'), count)} href={to('tree')}>
         {known(value(now, 'approximate_data_size'), bytes)}
       </Tile>
-      <Tile name="Free disk space" value={free.length ? bytes(Math.min(...free)) : '–'} />
+      <Tile name="Free disk space" value={free.length ? bytes(Math.min(...free)) : '–'}>
+        {OWN}
+      </Tile>
       <Tile
         name="Last backup"
         value={known(backup, (s) => `${duration(Math.max(1, Math.round(s)) * 1000)} ago`)}

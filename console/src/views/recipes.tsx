@@ -18,7 +18,7 @@ export function status({ kind, members }: Pick<Recipe, 'kind' | 'members'>, inde
   return kind === 'election' && members.findIndex(({ holds }) => !holds) === index ? 'next' : 'waiting';
 }
 
-export function Recipes({ route }: ViewProps) {
+export function Recipes({ route, isStale }: ViewProps) {
   const prefix = route.query.get('below') ?? '/';
   const url = `v1/recipes?scope=ensemble&prefix=${encodeURIComponent(prefix)}`;
   const { data, problem } = usePoll(url, (signal) => get<All>(url, signal), REFRESH_MS, { isExpensive: true });
@@ -53,18 +53,18 @@ export function Recipes({ route }: ViewProps) {
       )}
       <div class="columns">
         {data?.recipes.map((recipe) => (
-          <Card key={`${recipe.kind} ${recipe.path}`} recipe={recipe} />
+          <Card key={`${recipe.kind} ${recipe.path}`} recipe={recipe} isStale={isStale || problem !== undefined} />
         ))}
       </div>
     </>
   );
 }
 
-function Card({ recipe }: { recipe: Recipe }) {
+function Card({ recipe, isStale }: { recipe: Recipe; isStale: boolean }) {
   return (
     <section class="card recipe">
       <h2>
-        <NodeLink path={recipe.path} />
+        <NodeLink path={recipe.path} /> {isStale && <Badge level="warn">stale</Badge>}
       </h2>
       <p class="quiet-text">
         {recipe.kind}
@@ -74,7 +74,12 @@ function Card({ recipe }: { recipe: Recipe }) {
       <ol>
         {recipe.members.map((member, index) => (
           <li key={member.node} class={member.holds ? 'holds' : ''}>
-            {member.holds !== undefined && <Badge level={member.holds ? 'good' : 'calm'}>{status(recipe, index)}</Badge>}
+            {member.holds !== undefined && (
+              <Badge level={member.holds && !isStale ? 'good' : 'calm'}>
+                {isStale && member.holds && 'last '}
+                {status(recipe, index)}
+              </Badge>
+            )}
             <Participant member={member} />
             {typeof member.since_ms === 'number' && (
               <span class="quiet-text">

@@ -7,6 +7,7 @@ import { usePoll } from '../poll';
 import { go, to } from '../route';
 import { count, duration, many, SafeText } from '../text';
 import type { Sessions as Page, QueuePosition, Session } from '../types';
+import { rounded } from './series';
 import type { ViewProps } from './views';
 
 const BATCH_SIZE = 200;
@@ -71,6 +72,9 @@ export function Sessions({ route, canEdit }: ViewProps) {
       <th scope="col">Client</th>
       <th scope="col" class="number">
         Server
+      </th>
+      <th scope="col" class="number">
+        Requests/s
       </th>
       <th scope="col" class="number">
         Ephemeral nodes
@@ -143,6 +147,9 @@ const Line = ({ one }: { one: Session }) => (
     </td>
     <td data-label="Server" class="number">
       {one.member ?? '–'}
+    </td>
+    <td data-label="Requests/s" class="number">
+      {typeof one.requests_per_second === 'number' ? rounded(one.requests_per_second) : '–'}
     </td>
     <td data-label="Ephemerals" class="number">
       {count(one.ephemerals)}

@@ -83,6 +83,31 @@ const CHECKS = {
     same(await page.getByRole('table', { name: '' }).getByText('leader', { exact: false }).count(), 1, 'leaders');
   },
 
+  'the overview and the sessions show the traffic of another member': async ({ open, page, ensemble, leader }) => {
+    const load = ensemble.load(leader);
+    const isBusy = async (cells) => (await cells.allTextContents()).some((text) => /\d\d/.test(text));
+    await page.getByRole('region', { name: 'Busiest paths' }).getByText('/orders').first().waitFor();
+    await eventually(() => isBusy(page.locator('.tile', { hasText: 'Requests/s' }).locator('.tile-value')), 'the total rate');
+    await open('#/sessions');
+    await eventually(
+      () => isBusy(page.getByRole('region', { name: 'Sessions' }).locator('[data-label="Requests/s"]')),
+      'a busy session',
+    );
+    await end(load);
+  },
+
+  'an administrator logs in with a secret': async ({ page }) => {
+    await page.locator('header').getByRole('button', { name: 'Log in' }).click();
+    await page.getByRole('button', { name: 'Use an administrator secret' }).click();
+    const field = page.getByLabel('Administrator secret');
+    await field.fill('0'.repeat(32));
+    await field.press('Enter');
+    await page.getByText('does not accept this secret').waitFor();
+    await field.fill(SERVERS.secret);
+    await field.press('Enter');
+    await page.locator('.identity').getByText('super user').waitFor();
+  },
+
   'nodes are found by mouse, by search and by address': async ({ open, page }) => {
     await open('#/tree');
     await page.getByRole('treeitem', { name: 'app' }).locator('.turn').click();
@@ -489,6 +514,21 @@ const CHECKS = {
     await page.getByText('This server has not responded').waitFor();
     await control('start', home);
     await page.getByText('This server has not responded').waitFor({ state: 'detached' });
+  },
+
+  'without a quorum the survivor waits, and its recipes are stale': async ({ open, page, ensemble, home }) => {
+    const holder = ensemble.lock('/locks/stale', 'stopped-job');
+    await open('#/recipes?below=/locks/stale');
+    await page.locator('.holds .good').waitFor();
+    const others = ensemble.members.filter((member) => member !== home);
+    for (const member of others) await control('kill', member);
+    await page.getByText('This server has no leader').waitFor();
+    await page.locator('.holds .calm').getByText('last holder').waitFor();
+    await open('#/');
+    await page.getByRole('row').filter({ hasText: 'this server' }).getByText('is running, but has no leader').waitFor();
+    await Promise.all(others.map((member) => control('start', member)));
+    await page.getByText('This server has no leader').waitFor({ state: 'detached' });
+    await end(holder);
   },
 
   'a recovering member names the member that it waits for': async ({ open, page, home, leader }) => {

@@ -1,5 +1,6 @@
 """Starts the servers that suite.mjs visits, and runs its checks."""
 
+import hashlib
 import json
 import os
 import re
@@ -15,6 +16,7 @@ from harness.server import REPO, Server
 
 SUPER = {"DigestAuthenticationProvider.superDigest": "super:lK75jTNcA+U9vtVEw5vB51mj/w4="}
 """The password is `secret`."""
+ADMIN_SECRET = "0123456789abcdef" * 2
 PROXY_NAMES = ["zk.example.test", "unlisted.example.test"]
 """The host names of nginx. Its server accepts only the first."""
 
@@ -70,8 +72,9 @@ def start_proxied(folder):
 def test_console(folder, run_checks, program_args, sampled):
     settings = dict.fromkeys(["snapCount", "clientPort", "clientPortAddress"]) | SUPER
     settings |= {"backup.place": f"{folder}/backup", "backup.intervalInSeconds": 1}
+    settings["administrators"] = f"ops:{hashlib.sha256(ADMIN_SECRET.encode()).hexdigest()}"
     ensemble = Ensemble("zzz", folder, settings, admin=True)
-    servers = {"guarded": start_guarded(folder), "proxied": start_proxied(folder), "members": []}
+    servers = {"guarded": start_guarded(folder), "proxied": start_proxied(folder), "members": [], "secret": ADMIN_SECRET}
     for member in ensemble.members:
         member.client_port_in_line = True
         servers["members"].append({"id": member.sid, "client": member.port, "url": f"http://127.0.0.1:{member.admin_port}/"})
