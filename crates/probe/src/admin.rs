@@ -5,7 +5,9 @@ use std::time::Duration;
 
 use serde_json::Value;
 use tokio::sync::OnceCell;
-use zooid_health::{DiskUsage, Metrics, ServerImplementation, ServerReport, Version, parse_srvr};
+use zooid_health::{
+    DiskUsage, Metrics, SelfReport, ServerImplementation, ServerReport, Version, parse_srvr,
+};
 use zooid_http::client::Request;
 use zooid_proto::defaults::HTTP_PORT;
 
@@ -56,17 +58,20 @@ impl AdminPort {
         }
     }
 
-    /// Returns the port that the member reports, unless the user has chosen one.
-    pub(crate) fn reported(&self, port: u16) -> Option<AdminPort> {
+    /// Applies the server ID that the member reports, and its HTTP port unless the user has chosen one.
+    pub(crate) fn reported(&self, own: &SelfReport) -> AdminPort {
         let host = self
             .address
-            .as_ref()?
-            .strip_suffix(&format!(":{HTTP_PORT}"))?;
-        Some(AdminPort::new(
-            Some(format!("{host}:{port}")),
-            self.owner,
-            self.timeout,
-        ))
+            .as_ref()
+            .and_then(|address| address.strip_suffix(&format!(":{HTTP_PORT}")));
+        let address = host
+            .zip(own.http_port)
+            .map(|(host, port)| format!("{host}:{port}"));
+        let owner = ExpectedMember {
+            id: own.id,
+            ..self.owner
+        };
+        AdminPort::new(address.or(self.address.clone()), owner, self.timeout)
     }
 
     /// Returns the equivalent of `srvr`, and from Zooid the text of `srvr zooid`.

@@ -80,7 +80,7 @@ impl MemberProbe {
                     .await;
             }
             (Ok(report), None) => {
-                let reported = own.and_then(|own| self.admin.reported(own.http_port?));
+                let reported = own.map(|own| self.admin.reported(&own));
                 self.add_words(report, reported.as_ref().unwrap_or(&self.admin), depth)
                     .await;
             }
