@@ -10,7 +10,7 @@ const LINE_PREFIX: &str = "Report: ";
 /// DER certificates, the leaf first.
 type Chain = Vec<Vec<u8>>;
 
-/// The last line of `srvr zooid`. Apache ZooKeeper and older releases have none.
+/// One line of `srvr zooid`. Apache ZooKeeper and older releases have none.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 #[non_exhaustive]

@@ -15,7 +15,7 @@ use crate::visibility::ReadPermissions;
 
 /// Returns the response to `srvr zooid`. With `is_serving`, it has the role and the counters.
 pub(super) fn srvr(server: &Server, is_serving: bool) -> String {
-    head(server, is_serving) + &describe(server, false).line()
+    response(server, is_serving, &describe(server, false))
 }
 
 /// Returns everything that `status`, `top` and `doctor` can use.
@@ -28,7 +28,7 @@ pub(crate) fn full(server: &Server, request: &ReportRequest) -> FullReport {
     }
     let is_serving = server.shared.is_serving();
     let mut full = FullReport::default();
-    full.srvr = head(server, is_serving) + &own.line();
+    full.srvr = response(server, is_serving, &own);
     if is_serving {
         let ask = context(server, b"");
         let mut at = MetricsSnapshot::now(server, ask.now);
@@ -42,14 +42,13 @@ pub(crate) fn full(server: &Server, request: &ReportRequest) -> FullReport {
     full
 }
 
-fn head(server: &Server, is_serving: bool) -> String {
-    match is_serving {
-        true => text::srvr(&responses::server_stats(&context(
-            server,
-            responses::ZOOID_ARGUMENT,
-        ))),
-        false => text::NOT_SERVING.to_owned() + &health_metrics::idle_lines(server),
+fn response(server: &Server, is_serving: bool, own: &SelfReport) -> String {
+    if !is_serving {
+        return text::NOT_SERVING.to_owned() + &health_metrics::idle_lines(server) + &own.line();
     }
+    let mut stats = responses::server_stats(&context(server, responses::ZOOID_ARGUMENT));
+    stats.add("report", own.line());
+    text::srvr(&stats)
 }
 
 fn context<'a>(server: &'a Server, argument: &'a [u8]) -> CommandContext<'a> {

@@ -75,6 +75,7 @@ pub(super) fn srvr(server: &Fields) -> String {
                 line!(out, "zk_{name}\t{value}");
             }
         }
+        out.extend(server.get("report").map(Value::to_string));
         if let Some(id) = server.get("server_id") {
             line!(out, "Server ID: {id}");
         }
