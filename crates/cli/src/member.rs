@@ -178,7 +178,8 @@ fn apply(change: &Change, invitation: InvitationArgs, args: ChangeArgs) -> anyho
         }
         let (host, valid) = (prepared.host().to_owned(), SignedDuration::try_from(ttl)?);
         Ok(print(&match prepared.apply(admin, ttl).await? {
-            Some(command) => format!("Run this on {host} within {valid:#}, as the server's user:\n\n  {command}\n"),
+            Some(command) => format!("Run this on {host} within {valid:#}, as the server's user.\n\
+                 For a service, stop it, run this as root with --no-start, and start it:\n\n  {command}\n"),
             None => format!("Done. If the server on {host} is running, stop it.\n"),
         })?)
     })

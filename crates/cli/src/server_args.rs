@@ -20,6 +20,9 @@ impl ServeArgs {
         {
             return fail(&error);
         }
+        if self.no_start {
+            return ExitCode::SUCCESS;
+        }
         let level = self.log.take();
         let peers = std::mem::take(&mut self.peers);
         let (mut sources, environment_level) = self.found();

@@ -86,6 +86,9 @@ pub(crate) struct ServeArgs {
     /// Join an ensemble with the token from `zooid member add` or `replace`. The first start writes the configuration file.
     #[arg(long, value_name = "TOKEN", requires = "config", conflicts_with_all = ["peers", "client_port"])]
     pub(crate) join: Option<JoinToken>,
+    /// With --join, only write the files, for a service manager to start the server.
+    #[arg(long, requires = "join")]
+    pub(crate) no_start: bool,
     #[command(flatten)]
     pub(crate) peers: PeersArgs,
     #[command(flatten)]

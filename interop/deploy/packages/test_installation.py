@@ -10,7 +10,7 @@ import pytest
 
 from deploy.containers.load import MAX_PAUSE_S, roll
 from harness import network
-from harness.expect import note, require, same
+from harness.expect import eventually, note, require, same
 from harness.server import Server
 
 from .dist import DIST, MACHINE, MAX_IMAGE_BYTES, artifact, artifacts_folder, zooid_only
@@ -260,6 +260,7 @@ def test_debian_package(packages: Packages) -> None:
         left = [path for path in ("/var/lib/zooid", "/etc/zooid", "/usr/bin/zooid") if os.path.exists(machine.path(path))]
         same(left, [], "what is left")
         member_from_init(machine)
+        member_from_invitation(machine)
         beside_java(machine)
         same(machine.state(), "running", "the machine")
         note(exposure)
@@ -278,6 +279,27 @@ def member_from_init(machine: Machine) -> None:
     machine.run("systemctl", "restart", "zooid")
     machine.run("zooid", "get", "/member", "--context", "ensemble")
     machine.run("sh", "-c", "dpkg --purge zooid && rm -rf /etc/zooid /var/lib/zooid")
+
+
+def member_from_invitation(machine: Machine) -> None:
+    """The package's standalone server joins an ensemble, as docs/members.md describes."""
+    machine.run("dpkg", "--install", "/zooid.deb")
+    machine.run("sh", "-ec", """
+        zooid init 127.0.0.1 --name first --dir /first --tls --quorum-sasl \\
+            --config-dir /first/127.0.0.1/conf --data-dir /first/127.0.0.1/data
+        echo admin.enableServer=false >> /first/127.0.0.1/conf/zoo.cfg
+        systemd-run --unit first --service-type notify zooid serve --config /first/127.0.0.1/conf/zoo.cfg
+        zooid cli --context first -waitforconnection create /before""")
+    token = machine.run("zooid", "member", "add", "localhost:2889:3889;;2282", "--context", "first").split()[-1]
+    machine.run("sh", "-ec", f"""
+        systemctl stop zooid
+        zooid serve --config /etc/zooid/zoo.cfg --data-dir /var/lib/zooid --join {token} --no-start
+        systemctl start zooid""")
+    for _ in "joined", "restarted":
+        eventually(lambda: machine.run("sh", "-c", "zooid member list --context first || true").count(" up ") == 2, "two voters")
+        machine.run("systemctl", "restart", "zooid")
+    same(machine.run("stat", "-c", "%U:%G %a", "/etc/zooid/member.pem").strip(), "root:zooid 640", "the key's permissions")
+    machine.run("sh", "-c", "systemctl stop first && dpkg --purge zooid && rm -rf /etc/zooid /var/lib/zooid")
 
 
 def beside_java(machine: Machine) -> None:

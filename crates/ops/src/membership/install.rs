@@ -1,7 +1,9 @@
 //! Writes the files of an invited server before it starts.
 
+use std::fs::Permissions;
 use std::io::ErrorKind;
 use std::net::TcpListener;
+use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _, chown, lchown};
 use std::path::{Path, PathBuf, absolute};
 
 use anyhow::{Context as _, Error, bail, ensure};
@@ -109,6 +111,7 @@ pub fn install(token: &JoinToken, file: &Path, data_dir: Option<&Path>) -> anyho
     }
     if let Some(admission) = &invitation.admission {
         admission.write(&config.data_dir)?;
+        share_with_server(&config.data_dir.join(ADMISSION_FILE), &config.data_dir)?;
     } else if config
         .membership
         .as_ref()
@@ -116,8 +119,30 @@ pub fn install(token: &JoinToken, file: &Path, data_dir: Option<&Path>) -> anyho
     {
         store(&config, id, &membership)?;
     }
+    for path in files.iter().map(|(path, _)| path).chain([file]) {
+        share_with_server(path, &config.data_dir)?;
+    }
     // This comes last, so that an interrupted installation is repeated.
-    write(&config.data_dir.join(INSTALLED_FILE), &token.id())
+    let installed = config.data_dir.join(INSTALLED_FILE);
+    write(&installed, &token.id())?;
+    share_with_server(&installed, &config.data_dir)
+}
+
+/// When root prepares the host for a service, gives a file in the data directory to that directory's
+/// owner, and lets its group read any other.
+fn share_with_server(path: &Path, data_dir: &Path) -> anyhow::Result<()> {
+    let share = || {
+        let server = std::fs::metadata(data_dir)?;
+        if !rustix::process::geteuid().is_root() || server.uid() == 0 {
+            return Ok(());
+        }
+        if path.starts_with(data_dir) {
+            return lchown(path, Some(server.uid()), Some(server.gid()));
+        }
+        chown(path, None, Some(server.gid()))?;
+        std::fs::set_permissions(path, Permissions::from_mode(0o640))
+    };
+    share().with_context(|| format!("cannot set the owner of {}", path.display()))
 }
 
 /// Lets a server start that stopped before its admission, with a membership that omits it.
@@ -228,7 +253,13 @@ fn check_data(config: &Config, file: &Path, invitation: &Invitation) -> anyhow::
     if !has_data(config) {
         return Ok(());
     }
-    let id = invitation.server_id;
+    let (id, dirs) = (invitation.server_id, directories(config));
+    claim::check(&dirs, &OsFileSystem)?;
+    // A package starts a standalone server, which leaves an empty snapshot.
+    let snapshots = dirs.snapshots(&OsFileSystem)?;
+    if dirs.logs(&OsFileSystem)?.is_empty() && snapshots.iter().all(|it| it.zxid == 0) {
+        return Ok(());
+    }
     let is_own = match invitation.admission {
         Some(_) => config.my_id == Some(id) && config.data_dir.join(ADMISSION_FILE).exists(),
         None => config.my_id.is_none_or(|stored| stored == id),
@@ -240,7 +271,7 @@ fn check_data(config: &Config, file: &Path, invitation: &Invitation) -> anyhow::
         config.data_dir.display(),
         quote(file.display())
     );
-    Ok(claim::check(&directories(config), &OsFileSystem)?)
+    Ok(())
 }
 
 /// Refuses the wrong host, which would become a voter that no member can reach.
