@@ -76,7 +76,7 @@ enum MemberCommand {
         id: i64,
         /// The new host, or HOST:QUORUM_PORT:ELECTION_PORT;CLIENT_PORT [default: the current address].
         address: Option<String>,
-        /// Change only the address: the member keeps its server ID and its data.
+        /// Change only the address of a stopped member. It keeps its server ID and its data.
         #[arg(long, requires = "address")]
         keep_data: bool,
         #[command(flatten)]

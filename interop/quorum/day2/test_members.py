@@ -106,9 +106,11 @@ def test_replace_a_host(deploy, variant):
 def test_change_an_address(deploy, variant):
     d, old = start(deploy, variant, spares=1)
     new = d.hosts[4]
+    if variant != "degraded":
+        refused(d, "is running: stop it", "member", "replace", old.sid, "zk4", "--keep-data")
+        old.stop()
     with d.task(commands=2):
         command = invite(d, "replace", old.sid, "zk4", "--keep-data")
-        old.kill()
         old.conf.replace(new.conf)
         old.data.replace(new.data)
         new.start(command)

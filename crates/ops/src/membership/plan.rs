@@ -125,6 +125,12 @@ impl Facts {
         }
         let tolerance = self.check_quorum(&plan)?;
         plan.description.push(tolerance);
+        // At its old address it could win an election, although no member can connect to it.
+        let id = plan.member.id;
+        ensure!(
+            plan.action != Action::Move || !self.live.contains(&id) && !self.learners.contains(&id),
+            "server.{id} is running: stop it, and then change its address"
+        );
         if let Some(leader) = self.leader
             && plan.after.members.get(&leader) != self.membership.members.get(&leader)
         {
@@ -516,6 +522,12 @@ mod tests {
             "2 of 2 voters are up. One more failure",
         );
         allows(&degraded, Remove(4), "2 of 3");
+        allows(&degraded, ChangeAddress(3, "zk9".into()), "Move");
+        refuses(
+            &facts(3, "", &[1, 2, 3]),
+            ChangeAddress(3, "zk9".into()),
+            "stop it",
+        );
         allows(&degraded, ReplaceDisk(3), "3 of 3");
         allows(&degraded, ReplaceHost(2, "zk9".into()), "2 of 3");
         allows(&degraded, ReplaceHost(4, "zk9".into()), "zk9:1:2:observer");
