@@ -256,3 +256,17 @@ def test_the_local_administrator_adds_an_observer_in_other_directories(deploy):
     leader.zooid("member", "remove", leader.sid, "-c", CONFIG)
     leader.kill()
     wait_for_voters(d, {1, 2, 3} - {leader.sid})
+
+
+@full
+def test_a_reload_withdraws_an_invitation_with_the_previous_settings(deploy):
+    d = deploy(spares=1, login=("app", "pw"))
+    assert "system properties" not in d.zooid("member", "add", "zk4", "--dry-run").stdout
+    outdated = invite(d, "add", "zk4").split()[1:]
+    reloaded = d.zooid("reload", "--set", "sessionRequireClientSASLAuth=true")
+    assert "withdraws the invitation of server.4" in reloaded.stdout + reloaded.stderr
+    refused(d.hosts[4], "expired, used or withdrawn", *outdated)
+    d.hosts[4].start(invite(d, "add", "zk4"))
+    wait_for_voters(d, {1, 2, 3, 4})
+    d.wait_ready()
+    assert d.hosts[4].zooid("create", "/anonymous", check=False).returncode == 1

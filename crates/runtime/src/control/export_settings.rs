@@ -90,7 +90,10 @@ fn export(config: &Config) -> Result<SettingsTemplate, String> {
     };
     let external = config.properties.keys().filter(|name| {
         let name = name.trim_start_matches("zookeeper.");
-        is_key(name) && !is_copied(name)
+        let is_membership = ["server.", "group.", "weight."]
+            .iter()
+            .any(|it| name.starts_with(it));
+        is_key(name) && !is_membership && !is_copied(name)
     });
     Ok(SettingsTemplate {
         external: external.cloned().collect(),

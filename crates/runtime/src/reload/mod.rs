@@ -111,6 +111,12 @@ impl Reloader {
             removed_users: &removed_users,
         };
         access.disconnect(&server.shared);
+        if let Some(state) = server
+            .member_state()
+            .filter(|_| outdates_invitations(edits, &plan))
+        {
+            state.hosts.invitations.pending().clear();
+        }
         for Change { key, old, new } in &plan.changes {
             tracing::info!(key, old, new, "setting changed");
         }
@@ -198,7 +204,7 @@ impl Reloader {
         });
         let id = running.ensemble.as_ref().map(|own| own.sid);
         let members = id.map(|_| membership(server).members);
-        let plan = Plan {
+        let mut plan = Plan {
             id,
             members: members.unwrap_or_default().into_keys().collect(),
             fingerprint: format!("{:x}", self.hasher.hash_one(&changes)),
@@ -215,6 +221,18 @@ impl Reloader {
             warnings: check(running, &next, &files)?,
             settings,
         };
+        if let Some(state) = server
+            .member_state()
+            .filter(|_| outdates_invitations(edits, &plan))
+        {
+            let pending = state.hosts.invitations.pending();
+            plan.warnings.extend(pending.iter().filter(|(_, it)| it.is_new).map(|(id, _)| {
+                format!(
+                    "this withdraws the invitation of server.{id}, which has the previous settings: stop that server if \
+                     it has started, and repeat the `zooid member` command"
+                )
+            }));
+        }
         Ok(Validated {
             plan,
             next,
@@ -222,6 +240,11 @@ impl Reloader {
             removed_users,
         })
     }
+}
+
+/// An invitation has a copy of the users and settings, so its server could admit clients that the others now refuse.
+fn outdates_invitations(edits: &Edits, plan: &Plan) -> bool {
+    edits.user.is_some() || plan.changes.iter().any(|it| it.key != LOG_LEVEL)
 }
 
 /// Runs the checks that depend on the process, and returns all warnings.
