@@ -23,8 +23,7 @@ use crate::shell::quote;
 const OUTCOME_TIMEOUT: Duration = Duration::from_secs(30);
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
-const ENABLE_BY_RESTART: &str =
-    "set reconfigEnabled=true on all members, and restart them one at a time";
+const ENABLE_BY_RESTART: &str = "set reconfigEnabled=true on all members, and restart them one at a time while `zooid status --may-stop` allows it";
 
 /// A change that has passed all checks. Nothing has been changed yet.
 pub struct PreparedChange {
@@ -134,7 +133,8 @@ impl PreparedChange {
             None => None,
         };
         if self.enables_reconfig() {
-            let enabled = crate::reload::set(admin, "reconfigEnabled", "true", false).await;
+            let skips_one = self.roster.contacts.len() < self.roster.facts.membership.members.len();
+            let enabled = crate::reload::set(admin, "reconfigEnabled", "true", skips_one).await;
             enabled.context("cannot enable reconfiguration")?;
             // The invited server needs that setting too.
             if self.template.is_some() {
@@ -182,9 +182,20 @@ impl PreparedChange {
     /// Checks that one membership can replace the `server.N` lines of all members.
     fn check_static_membership(&self) -> anyhow::Result<()> {
         let (roster, expected) = (&self.roster, &self.roster.facts.membership);
+        let is_down = |id: &&i64| !roster.facts.live.contains(id);
+        // A member that is down and leaves never needs the setting.
+        let needed = (expected.members.keys())
+            .filter(|id| !is_down(id) || self.plan.after.members.contains_key(id));
+        let missing = Vec::from_iter(needed.filter(|id| !roster.contacts.contains_key(id)));
         ensure!(
-            roster.contacts.len() == expected.members.len(),
-            "reconfiguration is disabled, and can be enabled at run time only if every member is up and supports \
+            !missing.iter().any(is_down),
+            "reconfiguration is disabled: start {}, and then run `zooid reload --set reconfigEnabled=true`. If that \
+             is impossible, add --partial",
+            super::plan::names(missing.iter().copied().filter(is_down))
+        );
+        ensure!(
+            missing.is_empty(),
+            "reconfiguration is disabled, and can be enabled at run time only if every member supports \
              that ({}). Otherwise, {ENABLE_BY_RESTART}",
             roster.describe_failures()
         );
