@@ -56,6 +56,14 @@ impl Reload {
                 Err(error) => refused.push((member, error.to_string())),
             }
         }
+        // A removed server that still runs has no valid configuration.
+        let is_removed = |id: i64| {
+            !plans.is_empty() && plans.iter().all(|(_, plan)| !plan.members.contains(&id))
+        };
+        let removed = refused.extract_if(.., |(member, _)| member.id.is_some_and(is_removed));
+        let removed = Vec::from_iter(
+            removed.map(|(member, _)| (member, "it is no longer a member: stop it".to_owned())),
+        );
         if !refused.is_empty() || plans.is_empty() {
             bail!("nothing was changed:{}{}", list(&refused), list(&skipped));
         }
@@ -72,6 +80,7 @@ impl Reload {
             "nothing was changed:{}\nTo change only the other members, add --partial",
             list(&skipped)
         );
+        skipped.extend(removed);
         Ok(Reload {
             edits,
             plans,

@@ -382,6 +382,19 @@ impl Prober {
             }
         });
         let mut members: Vec<MemberSample> = members.collect();
+        if self.is_best_effort
+            && self.is_reconfigurable()
+            && self.listed().all(|one| self.is_located(one.id))
+        {
+            // A context or a connect string can still name a member that was removed and stopped.
+            members.retain(|one| {
+                one.id.is_some()
+                    || !matches!(
+                        one.report,
+                        Err(ProbeFailure::Refused(_) | ProbeFailure::Unreachable(_))
+                    )
+            });
+        }
         members.sort_by_key(|member| (member.id.unwrap_or(i64::MAX), member.address.clone()));
         let is_located = |id: &i64| members.iter().any(|member| member.id == Some(*id));
         let listed = self
@@ -500,7 +513,7 @@ impl Prober {
     }
 
     /// Adds the members that the caller did not name, and returns their addresses.
-    async fn add_listed(&mut self, skip: &Unreachable) -> Vec<String> {
+    async fn add_listed(&mut self, skip: &mut Unreachable) -> Vec<String> {
         if self.membership.is_none() && self.is_best_effort {
             self.membership = self.configured.clone();
         }
@@ -535,10 +548,20 @@ impl Prober {
             }
         }
         added.extend(self.locate_colocated(skip).await);
+        if self.is_reconfigurable() && self.addresses.iter().any(|one| !self.ids.contains_key(one))
+        {
+            // The address without an ID may be a former member's, so its successor must not be paired with it.
+            let responses = self.query(&added, ProbeDepth::Quick, skip).await;
+            self.learn(&responses);
+        }
         self.match_by_elimination(&added);
         added.retain(|address| self.ids.contains_key(address));
         self.addresses.extend(added.iter().cloned());
         added
+    }
+
+    fn is_reconfigurable(&self) -> bool {
+        self.membership.as_ref().is_some_and(|all| all.version > 0)
     }
 
     fn is_located(&self, id: i64) -> bool {

@@ -270,3 +270,18 @@ def test_a_reload_withdraws_an_invitation_with_the_previous_settings(deploy):
     wait_for_voters(d, {1, 2, 3, 4})
     d.wait_ready()
     assert d.hosts[4].zooid("create", "/anonymous", check=False).returncode == 1
+
+
+@full
+def test_the_context_outlives_a_replaced_member(deploy):
+    d = deploy(spares=1)
+    old = d.followers()[0]
+    remaining = {1, 2, 3, 4} - {old.sid}
+    d.hosts[4].start(invite(d, "replace", old.sid, "zk4"))
+    wait_for_voters(d, remaining)
+    d.zooid("reload", "--set", "maxClientCnxns=50")
+    old.stop()
+    d.wait_ready()
+    same(states(d), dict.fromkeys(remaining, "up"))
+    assert old.address not in d.zooid("status").stdout
+    d.zooid("rebalance", "--dry-run")
