@@ -29,7 +29,7 @@ pub struct ListedMember {
     pub id: i64,
     /// `leader`, `voter` or `observer`.
     pub role: &'static str,
-    /// `up`, `down`, `unknown`, `degraded`, `invited` or `joining`.
+    /// `up`, `waiting`, `down`, `unknown`, `degraded`, `invited` or `joining`.
     pub state: &'static str,
     /// The value of its `server.N` line.
     pub address: String,
@@ -62,6 +62,7 @@ impl Roster {
                     facts.live.extend(id);
                     "up"
                 }
+                Presence::Down if survey.reports().any(|(one, _)| one.id == id) => "waiting",
                 Presence::Down => "down",
                 _ => "unknown",
             };
