@@ -208,7 +208,10 @@ impl TlsContexts {
             tokio::time::sleep(POLL_INTERVAL).await;
             let (contexts, own) = (self.clone(), own_entry());
             // Opening a store with strong key derivation is slow.
-            let reloaded = tokio::task::spawn_blocking(move || contexts.reload(own.as_ref())).await;
+            let log = tracing::dispatcher::get_default(Clone::clone);
+            let reload =
+                move || tracing::dispatcher::with_default(&log, || contexts.reload(own.as_ref()));
+            let reloaded = tokio::task::spawn_blocking(reload).await;
             if reloaded.unwrap_or_default() {
                 told = None;
             }
