@@ -26,7 +26,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(100);
 pub async fn list(
     admin: &Administrator,
 ) -> anyhow::Result<(BTreeSet<ListedCredential>, Vec<String>)> {
-    let (replies, failures) = admin.gather(&ListCredentials {}).await?;
+    let (replies, failures) = admin.gather(&ListCredentials::default()).await?;
     let temporary = admin.temporary_hash().await;
     let all = replies.into_iter().flat_map(|(_, all)| all);
     let active = all.filter(|one| !one.is_expired && Some(&one.hash) != temporary.as_ref());

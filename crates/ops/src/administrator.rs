@@ -409,7 +409,7 @@ async fn await_acceptance(address: String, security: Security) -> Option<Vec<Lis
             &address,
             &security,
             ListCredentials::NAME,
-            &ListCredentials {},
+            &ListCredentials::default(),
             PROBE_TIMEOUT,
         )
         .await

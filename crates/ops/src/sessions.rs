@@ -73,7 +73,7 @@ pub async fn list(
     admin: &Administrator,
     selector: Option<&Selector>,
 ) -> anyhow::Result<(Vec<Session>, Vec<String>)> {
-    let (mut replies, mut failures) = admin.gather(&ListSessions {}).await?;
+    let (mut replies, mut failures) = admin.gather(&ListSessions::default()).await?;
     // A member outside the quorum keeps sessions that have ended.
     if replies.iter().any(|(_, reply)| reply.is_running) {
         let stale = replies.extract_if(.., |(_, reply)| !reply.is_running);
@@ -124,7 +124,7 @@ pub async fn list(
 /// Its member does not answer, or has no quorum.
 pub async fn close(admin: &Administrator, session: &Session) -> anyhow::Result<()> {
     let (id, member) = (session.details.session, &session.reporter);
-    let closed = admin.call(member, &CloseSession(id)).await;
+    let closed = admin.call(member, &CloseSession::new(id)).await;
     closed
         .map(drop)
         .with_context(|| format!("cannot close session {id} on {member}"))

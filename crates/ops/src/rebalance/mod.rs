@@ -86,7 +86,7 @@ pub async fn run(
             );
             if !ids.is_empty() {
                 disconnected += admin
-                    .call(member, &DisconnectSessions(ids))
+                    .call(member, &DisconnectSessions::new(ids))
                     .await
                     .with_context(|| member.to_string())?;
             }
@@ -134,7 +134,7 @@ impl Sample {
     /// Fails unless all members run, because a client could spend its session timeout on one that is down.
     async fn take(admin: &Administrator, members: &[Member]) -> anyhow::Result<Sample> {
         let mut sample = Sample::default();
-        for (member, reply) in admin.call_each(members, &ListSessions {}).await {
+        for (member, reply) in admin.call_each(members, &ListSessions::default()).await {
             let reply =
                 reply.with_context(|| format!("a rebalance needs every member: {member}"))?;
             ensure!(

@@ -6,7 +6,8 @@ use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 
 /// Lists the stored and the configured credentials.
-#[derive(Debug, Serialize, Deserialize)]
+#[derive(Debug, Serialize, Deserialize, Default)]
+#[non_exhaustive]
 pub struct ListCredentials {}
 
 /// The public part of a credential.

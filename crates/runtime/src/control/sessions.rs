@@ -22,7 +22,8 @@ const MAX_USER_CHARS: usize = 256;
 const MIN_MOVABLE_TIMEOUT_MS: i32 = 6000;
 
 /// Lists the sessions that a member knows.
-#[derive(Debug, Serialize, Deserialize)]
+#[derive(Debug, Serialize, Deserialize, Default)]
+#[non_exhaustive]
 pub struct ListSessions {}
 
 /// The reply to [`ListSessions`].
@@ -137,7 +138,14 @@ fn is_movable(session: &Session, link: &ConnHandle) -> bool {
 
 /// Closes a session, which deletes its ephemeral nodes. The reply tells whether it existed.
 #[derive(Debug, Serialize, Deserialize)]
-pub struct CloseSession(pub HexId);
+pub struct CloseSession(HexId);
+
+impl CloseSession {
+    /// Selects this session.
+    pub fn new(id: HexId) -> CloseSession {
+        CloseSession(id)
+    }
+}
 
 impl Operation for CloseSession {
     const NAME: &'static str = "closeSession";
@@ -157,7 +165,14 @@ impl Operation for CloseSession {
 
 /// Closes the connections of these sessions, which stay alive. The reply is their number.
 #[derive(Debug, Serialize, Deserialize)]
-pub struct DisconnectSessions(pub Vec<HexId>);
+pub struct DisconnectSessions(Vec<HexId>);
+
+impl DisconnectSessions {
+    /// Selects these sessions.
+    pub fn new(ids: Vec<HexId>) -> DisconnectSessions {
+        DisconnectSessions(ids)
+    }
+}
 
 impl Operation for DisconnectSessions {
     const NAME: &'static str = "disconnectSessions";
