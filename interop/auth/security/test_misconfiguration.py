@@ -98,7 +98,7 @@ def test_client_is_rejected(lab, running, fault):
     require(not answer.came_in, f"{fault.client} came in: {answer}")
     if AGAINST_JAVA:
         return
-    line = only_line(shell(lab, way), fault.shell, "the shell")
+    line = only_line(shell(lab, way).removesuffix("Pass a client certificate (--cert FILE).\n"), fault.shell, "the shell")
     logged = eventually(lambda: attempt(lab, server, way, fault.log), lambda: f"no line has {fault.log!r}: {server.log()!r}")
     note("server: " + logged)
     note("shell:  " + line)

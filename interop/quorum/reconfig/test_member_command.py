@@ -54,6 +54,17 @@ def test_reconfiguration_is_enabled_without_a_restart(folder):
 
 
 @full
+def test_a_dead_member_is_replaced_without_a_restart(folder):
+    with Ensemble("zzz", folder, dynamic=True) as ensemble:
+        first, dead, _ = ensemble.members
+        dead.kill()
+        ensemble.wait_ready()
+        refused(member(first, "add", "127.0.0.9", "--enable-reconfig"), "start server.2")
+        join(ensemble, first, "replace", dead.sid, "--enable-reconfig")
+        same(re.findall(r"server\.(\d)", read_config(first)[0].decode()), ["1", "3", "4"])
+
+
+@full
 def test_java_members_need_a_restart_to_enable_it(folder):
     with Ensemble("zjz", folder) as ensemble:
         refused(member(ensemble.members[0], "remove", 2, "--enable-reconfig"), "restart them one at a time")

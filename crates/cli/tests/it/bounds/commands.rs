@@ -34,6 +34,9 @@ const JSON_RUNS: &[(&str, &str)] = &[
     ("members", "/g"),
     ("du", "{}"),
     ("limit list", "--server {}"),
+    ("admin list", "--data-dir data"),
+    ("session list", "--data-dir data"),
+    ("rebalance", "--data-dir data"),
     ("status", "{} --admin-port {http}"),
     ("doctor", "{} --admin-port {http}"),
     ("top", "{} --admin-port {http}"),
@@ -62,8 +65,8 @@ const JSON_RUNS: &[(&str, &str)] = &[
     ("rm", "/a"),
 ];
 
-/// Its `--json` needs an ensemble, which the `operators` suite has.
-const NEEDS_ENSEMBLE: &str = "transfer-leader";
+/// Their `--json` needs an ensemble, which the `operators` and `day2` suites have.
+const NEEDS_ENSEMBLE: [&str; 2] = ["transfer-leader", "member list"];
 
 /// They print one JSON object per line until they are stopped.
 const STREAMS: [&str; 3] = ["watch", "top", "migrate follow"];
@@ -144,7 +147,7 @@ fn json_output_is_only_json() {
     for (command, _) in all_commands().iter().filter(|(_, help)| has_json(help)) {
         let is_covered = JSON_RUNS.iter().any(|(name, _)| name == command);
         assert!(
-            is_covered || command == NEEDS_ENSEMBLE,
+            is_covered || NEEDS_ENSEMBLE.contains(&command.as_str()),
             "add `{command}` to JSON_RUNS"
         );
     }
