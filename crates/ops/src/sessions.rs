@@ -79,7 +79,7 @@ pub async fn list(
         let stale = replies.extract_if(.., |(_, reply)| !reply.is_running);
         failures.extend(stale.map(|(member, _)| format!("{member}: it has no leader")));
     } else {
-        failures.push("no member has a leader, so these are the last known sessions".to_owned());
+        failures.push("recent changes: no member has a leader".to_owned());
     }
     let since_ms = |one: &ListedSession| one.connection.as_ref().map(|it| it.since_ms);
     let mut by_id = BTreeMap::<i64, Session>::new();

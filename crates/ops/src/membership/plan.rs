@@ -74,6 +74,8 @@ pub(super) struct Facts {
     pub(super) membership: Membership,
     /// The members that are up, with intact data.
     pub(super) live: BTreeSet<i64>,
+    /// The servers that report their own state, whatever it is.
+    pub(super) running: BTreeSet<i64>,
     pub(super) leader: Option<i64>,
     pub(super) invited: BTreeMap<i64, Member>,
     /// The servers that replicate, including removed ones that still run.
@@ -128,7 +130,7 @@ impl Facts {
         // At its old address it could win an election, although no member can connect to it.
         let id = plan.member.id;
         ensure!(
-            plan.action != Action::Move || !self.live.contains(&id) && !self.learners.contains(&id),
+            plan.action != Action::Move || !self.live.contains(&id) && !self.running.contains(&id),
             "server.{id} is running: stop it, and then change its address"
         );
         if let Some(leader) = self.leader

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use anyhow::{Context as _, ensure};
 use serde::Serialize;
 use zooid_config::{Member, Membership, Role};
-use zooid_health::Presence;
+use zooid_health::{Presence, ProbeFailure};
 use zooid_runtime::control::membership::{GetMembership, MembershipState};
 
 use super::plan::Facts;
@@ -55,14 +55,26 @@ impl Roster {
             .iter()
             .map(|it| (it.id, Some(it.address.as_str())));
         let all = located.chain(sample.unknown.iter().map(|&id| (Some(id), None)));
+        facts.running = survey.reports().filter_map(|(one, _)| one.id).collect();
+        let is_silent = |id| {
+            sample.members.iter().any(|one| {
+                one.id == id
+                    && matches!(
+                        one.report,
+                        Err(ProbeFailure::Refused(_) | ProbeFailure::Unreachable(_))
+                    )
+            })
+        };
         for ((id, address), member) in all.zip(&verdict.members) {
             let state = match member.presence {
                 _ if integrity.fault_of(id, address).is_some() => "degraded",
+                // The leader may not have noticed yet that it has stalled or exited.
+                Presence::Up if is_silent(id) => "down",
                 Presence::Up => {
                     facts.live.extend(id);
                     "up"
                 }
-                Presence::Down if survey.reports().any(|(one, _)| one.id == id) => "waiting",
+                Presence::Down if id.is_some_and(|id| facts.running.contains(&id)) => "waiting",
                 Presence::Down => "down",
                 _ => "unknown",
             };
