@@ -261,6 +261,8 @@ const PURE_LIBRARIES: &[&str] = &[
     "regex-lite",
     // For `OsFiles`, which checks write permissions. Its `time`, `thread` and `net` features are off.
     "rustix",
+    // For the flags of a direct write.
+    "libc",
     "sha1",
     "sha2",
     "simd-adler32",

@@ -1,0 +1,257 @@
+//! Starts the processes, and runs a replica's event loop in one of the designs.
+
+use crate::log::Log;
+use crate::replica::Replica;
+use crate::uring::Ring;
+use anyhow::{Context, bail};
+use rustix::event::{EventfdFlags, epoll, eventfd};
+use rustix::process::{Signal, set_parent_process_death_signal};
+use std::collections::BTreeMap;
+use std::io::{self, Read, Write};
+use std::net::{Ipv4Addr, TcpListener, TcpStream};
+use std::os::fd::{AsFd, OwnedFd};
+use std::path::Path;
+use std::process::Command;
+use std::sync::{Arc, Mutex, mpsc};
+
+const USAGE: &str =
+    "usage: limit [--buffered] [--inline | --hand-back | --finish | --uring] DIR PORT...";
+
+/// The event tokens that are not connection numbers.
+const LISTENER: usize = usize::MAX;
+const SYNCED: usize = usize::MAX - 1;
+
+/// Which thread syncs, and which one continues afterwards.
+#[derive(Clone, Copy, PartialEq)]
+enum Design {
+    /// The only thread blocks in the sync, so a stalled disk stalls everything.
+    Inline,
+    /// A log thread syncs, and wakes the event loop.
+    HandBack,
+    /// A log thread syncs, and sends the replies or the acknowledgement.
+    Finish,
+    /// The only thread submits the sync to io_uring.
+    Uring,
+}
+
+pub(crate) fn main() -> anyhow::Result<()> {
+    let (mut design, mut is_direct, mut follower) = (Design::Inline, true, None);
+    let mut args = std::env::args().skip(1).peekable();
+    while let Some(flag) = args.next_if(|arg| arg.starts_with('-')) {
+        match flag.as_str() {
+            "--buffered" => is_direct = false,
+            "--inline" => design = Design::Inline,
+            "--hand-back" => design = Design::HandBack,
+            "--finish" => design = Design::Finish,
+            "--uring" => design = Design::Uring,
+            "--follower" => follower = Some(args.next().context(USAGE)?.parse()?),
+            _ => bail!(USAGE),
+        }
+    }
+    let dir = args.next().context(USAGE)?;
+    let ports: Vec<u16> = args.map(|port| port.parse()).collect::<Result<_, _>>()?;
+    let leader = ports.len().checked_sub(1).context(USAGE)?;
+    let id = follower.unwrap_or(leader);
+    let peers = if id == leader {
+        (0..leader).map(spawn_follower).collect::<io::Result<_>>()?
+    } else {
+        set_parent_process_death_signal(Some(Signal::KILL))?;
+        vec![io::stdin().as_fd().try_clone_to_owned()?.into()]
+    };
+    let path = Path::new(&dir).join(format!("limit-log.{id}"));
+    let log = Log::create(&path, is_direct);
+    let log = log.with_context(|| format!("cannot create {}", path.display()))?;
+    let mut server = Server {
+        replica: Replica::new(id, id == leader, peers.len()),
+        connections: BTreeMap::new(),
+        accepted: 0,
+        epoll: Arc::new(epoll::create(epoll::CreateFlags::CLOEXEC)?),
+    };
+    peers.into_iter().try_for_each(|peer| server.add(peer))?;
+    let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, ports[id]))?;
+    run(server, &listener, log, design)
+}
+
+/// Starts a follower, whose standard input is its TCP connection to this process.
+fn spawn_follower(id: usize) -> io::Result<TcpStream> {
+    let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0))?;
+    let socket = TcpStream::connect(listener.local_addr()?)?;
+    Command::new(std::env::current_exe()?)
+        .args(["--follower", &id.to_string()])
+        .args(std::env::args().skip(1))
+        .stdin(OwnedFd::from(listener.accept()?.0))
+        .spawn()?;
+    Ok(socket)
+}
+
+/// Ends the event loop's turn: sends the output, and has the new writes synced.
+type EndTurn = Box<dyn FnMut(&mut Server) -> io::Result<()>>;
+
+fn run(server: Server, listener: &TcpListener, mut log: Log, design: Design) -> anyhow::Result<()> {
+    let epoll = server.epoll.clone();
+    watch(&epoll, listener, LISTENER)?;
+    let server = Arc::new(Mutex::new(server));
+    let mut end_turn: EndTurn = match design {
+        Design::Inline => Box::new(move |server| {
+            server.flush();
+            if let Some((batch, count)) = server.replica.begin_sync() {
+                log.append(&batch)?;
+                server.replica.end_sync(count);
+                server.flush();
+            }
+            Ok(())
+        }),
+        Design::HandBack | Design::Finish => with_log_thread(server.clone(), &epoll, log, design)?,
+        Design::Uring => with_ring(&epoll, log).context("cannot use io_uring")?,
+    };
+    let (mut events, mut buffer) = (Vec::with_capacity(256), vec![0; 1 << 20]);
+    loop {
+        rustix::io::retry_on_intr(|| {
+            epoll::wait(&epoll, rustix::buffer::spare_capacity(&mut events), None)
+        })?;
+        let server = &mut *server.lock().expect("no thread has panicked");
+        for event in events.drain(..) {
+            match event.data.u64() as usize {
+                LISTENER => server.add(listener.accept()?.0)?,
+                SYNCED => {}
+                number => server.read(number, &mut buffer),
+            }
+        }
+        end_turn(server)?;
+    }
+}
+
+fn with_log_thread(
+    server: Arc<Mutex<Server>>,
+    epoll: &OwnedFd,
+    mut log: Log,
+    design: Design,
+) -> io::Result<EndTurn> {
+    let synced = eventfd(0, EventfdFlags::CLOEXEC)?;
+    watch(epoll, &synced, SYNCED)?;
+    let (batches, inbox) = mpsc::channel::<(Vec<u8>, u64)>();
+    let thread = std::thread::spawn(move || {
+        let mut next = None;
+        loop {
+            // Parking takes one system call. A blocking `recv` first spins and yields.
+            let Some((batch, count)) = next.take().or_else(|| inbox.try_recv().ok()) else {
+                std::thread::park();
+                continue;
+            };
+            log.append(&batch).expect("the log is writable");
+            let mut server = server.lock().expect("no thread has panicked");
+            server.replica.end_sync(count);
+            next = server.replica.begin_sync();
+            if design == Design::Finish {
+                server.flush();
+            } else {
+                drop(server);
+                rustix::io::write(&synced, &1_u64.to_ne_bytes()).expect("an eventfd is writable");
+            }
+        }
+    });
+    Ok(Box::new(move |server| {
+        if let Some(batch) = server.replica.begin_sync() {
+            batches.send(batch).map_err(io::Error::other)?;
+            thread.thread().unpark();
+        }
+        server.flush();
+        Ok(())
+    }))
+}
+
+fn with_ring(epoll: &OwnedFd, log: Log) -> io::Result<EndTurn> {
+    let ring = Ring::new(log)?;
+    watch(epoll, ring.descriptor(), SYNCED)?;
+    Ok(Box::new(move |server| {
+        loop {
+            if let Some((batch, count)) = server.replica.begin_sync() {
+                ring.append(&batch, count)?;
+            }
+            server
+                .take_output()
+                .try_for_each(|(to, bytes)| ring.send(to, bytes))?;
+            match ring.submit()? {
+                Some(count) => server.replica.end_sync(count),
+                None => return Ok(()),
+            }
+        }
+    }))
+}
+
+fn watch(epoll: &OwnedFd, source: impl AsFd, token: usize) -> io::Result<()> {
+    // Edge triggering saves the read that would reset an eventfd.
+    let mut flags = epoll::EventFlags::IN;
+    flags.set(epoll::EventFlags::ET, token == SYNCED);
+    Ok(epoll::add(
+        epoll,
+        source,
+        epoll::EventData::new_u64(token as u64),
+        flags,
+    )?)
+}
+
+struct Server {
+    replica: Replica,
+    connections: BTreeMap<usize, Connection>,
+    accepted: usize,
+    epoll: Arc<OwnedFd>,
+}
+
+/// The socket blocks, so the writes in flight must fit in its buffers.
+struct Connection {
+    socket: TcpStream,
+    input: Vec<u8>,
+    is_new: bool,
+}
+
+impl Server {
+    fn add(&mut self, socket: TcpStream) -> io::Result<()> {
+        socket.set_nodelay(true)?;
+        watch(&self.epoll, &socket, self.accepted)?;
+        let (input, is_new) = (Vec::new(), true);
+        self.connections.insert(
+            self.accepted,
+            Connection {
+                socket,
+                input,
+                is_new,
+            },
+        );
+        self.accepted += 1;
+        Ok(())
+    }
+
+    fn read(&mut self, number: usize, buffer: &mut [u8]) {
+        let connection = self.connections.get_mut(&number).expect("it is watched");
+        let Ok(count @ 1..) = connection.socket.read(buffer) else {
+            // Dropping it is not enough for a follower's standard input.
+            let _ = epoll::delete(&self.epoll, &connection.socket);
+            self.connections.remove(&number);
+            return;
+        };
+        connection.input.extend_from_slice(&buffer[..count]);
+        let mut unread = &connection.input[..];
+        while let Some((length, rest)) = unread.split_first_chunk()
+            && let Some((frame, rest)) = rest.split_at_checked(u32::from_be_bytes(*length) as usize)
+        {
+            self.replica
+                .receive(number, frame, std::mem::take(&mut connection.is_new));
+            unread = rest;
+        }
+        let consumed = connection.input.len() - unread.len();
+        connection.input.drain(..consumed);
+    }
+
+    fn take_output(&mut self) -> impl Iterator<Item = (&TcpStream, Vec<u8>)> {
+        let output = std::mem::take(&mut self.replica.output).into_iter();
+        output.filter_map(|(to, bytes)| Some((&self.connections.get(&to)?.socket, bytes)))
+    }
+
+    fn flush(&mut self) {
+        for (mut to, bytes) in self.take_output() {
+            // The next read finds a closed connection.
+            let _ = to.write_all(&bytes);
+        }
+    }
+}

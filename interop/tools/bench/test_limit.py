@@ -1,0 +1,33 @@
+"""The minimal server is a fair limit only if a majority has logged every write that it answers."""
+
+import socket
+import subprocess
+from pathlib import Path
+
+import pytest
+
+from harness import wire
+from harness.expect import eventually
+from harness.process import free_port
+from harness.server import INTEROP_OUT
+
+
+def is_listening(port):
+    with socket.socket() as probe:
+        return probe.connect_ex(("127.0.0.1", port)) == 0
+
+
+# Containers often forbid io_uring, and some file systems refuse direct I/O, so only the benchmark uses them.
+@pytest.mark.parametrize("design, replicas", [("--inline", 1), ("--inline", 3), ("--hand-back", 3), ("--finish", 3)])
+def test_a_reply_follows_the_logs_of_a_majority(folder, design, replicas):
+    ports = [free_port() for _ in range(replicas)]
+    with subprocess.Popen([f"{INTEROP_OUT}/bench/limit", "--buffered", design, folder, *map(str, ports)]) as server:
+        try:
+            eventually(lambda: all(map(is_listening, ports)), "all replicas listen")
+            for port in ports:
+                value = b"sent to %d" % port
+                wire.Client(port).set("/a", value)
+                copies = sum(value in log.read_bytes() for log in Path(folder).glob("limit-log.*"))
+                assert copies > replicas // 2
+        finally:
+            server.kill()
