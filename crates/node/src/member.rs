@@ -129,6 +129,11 @@ impl Member {
         self.role
     }
 
+    /// See [`ServerCore::in_flight`].
+    pub fn in_flight(&self) -> usize {
+        self.core.in_flight()
+    }
+
     /// The ZAB peer, for status reports.
     pub fn peer(&self) -> &Peer {
         &self.peer

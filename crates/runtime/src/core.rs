@@ -6,7 +6,7 @@ pub use crate::compat::core::*;
 use crate::disk::DiskThread;
 use crate::error::StartError;
 use crate::inbox::{CoreInput, RestoreRequest};
-use crate::priority;
+use crate::task;
 use crate::wake::wake_all;
 use std::future::{Future, pending};
 use std::pin::pin;
@@ -19,6 +19,9 @@ use zooid_zab::{DiskOp, DiskOpId};
 /// The maximum number of inputs processed before the core checks timers and submits transactions to
 /// the disk.
 pub const MAX_INPUTS_PER_ITERATION: usize = 1024;
+
+/// How long the core works before it lets other tasks run.
+const MAX_BUSY: Duration = Duration::from_micros(500);
 
 /// How long shutdown waits for requests in flight.
 const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(10);
@@ -42,6 +45,12 @@ pub trait Engine: Send {
     /// for.
     fn turn(&mut self, now: ClockReading) -> Result<bool, StartError>;
 
+    /// Whether a write is waiting for its commit. If none is, the next one does not wait for others to
+    /// join its batch.
+    fn has_writes_in_flight(&self) -> bool {
+        true
+    }
+
     /// Returns the deadline for the next turn, in monotonic milliseconds.
     fn next_turn_ms(&self, now: ClockReading) -> i64;
 
@@ -61,6 +70,7 @@ pub async fn run(
     let mut batch = Vec::with_capacity(MAX_INPUTS_PER_ITERATION);
     let mut stopping: Option<Instant> = None;
     let mut now = clock.now();
+    let (mut turn_start, mut busy) = (Instant::now(), Duration::ZERO);
     // One timer serves all turns, because registering a new one can wake another worker thread.
     let mut timer = pin!(tokio::time::sleep(Duration::ZERO));
     loop {
@@ -69,14 +79,16 @@ pub async fn run(
         let idle = engine.turn(now)?;
         if stopping.is_some_and(|deadline| idle || Instant::now() >= deadline) {
             // This drains the log thread, so submitted transactions become durable even after a
-            // timeout.
-            engine.into_disk().stop();
-            return Ok(());
+            // timeout. That thread may be the one that runs this turn, and cannot join itself.
+            let disk = engine.into_disk();
+            let stopped = tokio::task::spawn_blocking(|| disk.stop()).await;
+            return stopped.map_err(|error| StartError::Io(error.into()));
         }
         // The connections that a turn wakes wait on this worker, and a full inbox would never release it.
-        // Turns cross a millisecond boundary about once per millisecond of work.
-        if clock.micros() / 1000 > now.mono_ms as u64 {
-            priority::requeue().await;
+        busy += turn_start.elapsed();
+        if busy >= MAX_BUSY {
+            busy = Duration::ZERO;
+            task::requeue().await;
         }
         let until = clock.instant(engine.next_turn_ms(now)).into();
         if timer.deadline() != until || timer.is_elapsed() {
@@ -89,8 +101,15 @@ pub async fn run(
             _ = inputs.recv_many(&mut batch, MAX_INPUTS_PER_ITERATION) => {}
             () = engine.hear() => {}
             () = &mut timer => {}
+            // Reached only if the task is about to release its thread.
+            () = async { busy = Duration::ZERO; pending().await } => {}
         }
-        gather_requests(&mut inputs, &mut batch).await;
+        task::consume_budget().await;
+        // Gathering wakes an idle worker, which a lone write does not need.
+        if engine.has_writes_in_flight() {
+            gather_requests(&mut inputs, &mut batch).await;
+        }
+        turn_start = Instant::now();
         now = clock.now();
         for input in batch.drain(..) {
             match input {
@@ -125,7 +144,7 @@ async fn gather_requests(inputs: &mut UnboundedReceiver<CoreInput>, batch: &mut 
     if batch.is_empty() || !batch.iter().all(is_request) {
         return;
     }
-    priority::requeue().await;
+    task::requeue().await;
     while batch.len() < MAX_INPUTS_PER_ITERATION
         && let Ok(input) = inputs.try_recv()
     {
@@ -215,6 +234,10 @@ impl Engine for StandaloneEngine {
         }
         self.next_tick_ms = self.core.next_tick_ms(now);
         Ok(self.core.in_flight() == 0 && self.restoring.is_none())
+    }
+
+    fn has_writes_in_flight(&self) -> bool {
+        self.core.in_flight() > 0
     }
 
     fn next_turn_ms(&self, _now: ClockReading) -> i64 {

@@ -7,6 +7,7 @@ use crate::inbox::{CoreInput, MemberInput};
 use crate::reclaim::SpaceReclaimer;
 use crate::scrub::Scrubber;
 use crate::snapshots::Snapshotter;
+use crate::task;
 use std::collections::VecDeque;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, channel};
@@ -175,10 +176,12 @@ impl DiskThread {
         )?;
         let record_thread = scrubber.record_thread();
         let stats = parts.stats.clone();
+        let runtime = tokio::runtime::Handle::try_current().ok();
         let thread = std::thread::Builder::new()
             .name("log".into())
             .spawn(move || {
                 let _guard = AbortOnPanic;
+                let _entered = runtime.as_ref().map(|runtime| runtime.enter());
                 let mut worker = Worker {
                     parts,
                     core,
@@ -419,14 +422,19 @@ impl Worker {
                 return Ok(true);
             }
             DiskStepResult::Done(token) => {
-                let end = Instant::now();
-                // Notify the core first, so that metrics and logging do not delay the
-                // acknowledgement.
-                let told = self.core.send(persisted(token, false));
-                self.record_thread.unpark();
-                if let Some((written, entries)) = self.flushing.take() {
-                    self.measure(written, start, end, entries);
+                let batch = self.flushing.take();
+                if let Some((written, entries)) = batch {
+                    self.measure(written, start, Instant::now(), entries);
                 }
+                // With nothing left to sync, this thread applies the batch and replies, or acknowledges
+                // it. It holds no task while it uses the disk, so a stall delays only writes.
+                let is_idle = self.parts.stats.queued.load(Ordering::Relaxed) == self.written_count;
+                let tell = || self.core.send(persisted(token, false));
+                let told = match batch.is_some() && is_idle {
+                    true => task::run_woken(tell),
+                    false => tell(),
+                };
+                self.record_thread.unpark();
                 told
             }
             DiskStepResult::CannotTruncate(token) => self.core.send(persisted(token, true)),

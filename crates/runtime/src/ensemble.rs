@@ -533,6 +533,10 @@ impl Engine for EnsembleEngine {
         Ok(self.stopped)
     }
 
+    fn has_writes_in_flight(&self) -> bool {
+        self.member.in_flight() > 0
+    }
+
     fn next_turn_ms(&self, now: ClockReading) -> i64 {
         self.member.next_tick_ms(now)
     }

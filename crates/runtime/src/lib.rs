@@ -64,6 +64,7 @@ pub mod space;
 pub mod state;
 pub mod strangers;
 pub mod systemd;
+mod task;
 #[doc(hidden)]
 pub mod testing;
 pub mod visibility;

@@ -15,6 +15,7 @@ use crate::net::listen::Listener;
 use crate::net::names::DnsResolver;
 use crate::net::wire::{ConnectionDirection, FilteredSocket, ReadHalf, WriteHalf};
 use crate::priority;
+use crate::task;
 use socket2::{SockRef, TcpKeepalive};
 use std::io;
 use std::sync::Arc;
@@ -234,6 +235,7 @@ impl PeerNetwork {
     async fn read(&self, mut from: ReadHalf, conn: ConnId) -> io::Result<()> {
         let room = Arc::new(Semaphore::new(UNREAD_BYTES));
         loop {
+            task::consume_budget().await;
             let arrived = from.read().await?;
             if arrived.is_empty() {
                 return Ok(());
@@ -264,6 +266,7 @@ impl PeerNetwork {
                     queue.push(job);
                 }
                 let Some(job) = queue.pop() else { break };
+                task::consume_budget().await;
                 match job {
                     SendJob::Packets { .. } => unreachable!("the queue splits packets"),
                     SendJob::Bytes(bytes) => {
@@ -290,7 +293,7 @@ impl PeerNetwork {
                             fed.fetch_add(out.len() as u64, Ordering::Relaxed);
                             flush(to, &mut out).await?;
                             if slice_start.elapsed() >= SNAPSHOT_SLICE {
-                                priority::requeue().await;
+                                task::requeue().await;
                                 slice_start = Instant::now();
                             }
                         }

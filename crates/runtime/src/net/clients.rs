@@ -19,6 +19,7 @@ use crate::platform;
 use crate::priority;
 use crate::state::Server;
 use crate::strangers;
+use crate::task::{self, SharedTask};
 use bytes::{Buf, BytesMut};
 use socket2::SockRef;
 use std::cell::Cell;
@@ -141,14 +142,14 @@ async fn accept_at(
             continue;
         };
         let server = server.clone();
-        tokio::spawn(async move {
+        tokio::spawn(SharedTask::new(async move {
             let timeout_ms = place.handshake_timeout_ms(&server);
             if let Some(wire) = greeting.end_within(stream, timeout_ms).await {
                 // The permit lives in this task, so it covers the handshake and is released on
                 // every exit.
                 serve(wire, peer, door, &place, is_local, &server).await;
             }
-        });
+        }));
     }
 }
 
@@ -346,6 +347,7 @@ async fn drive(
     let mut format = StreamFormat::Undetected { max_request_bytes };
     let mut submit = Vec::new();
     loop {
+        task::consume_budget().await;
         let now = priority::poll_if_due(|| server.clock.now());
         // Taken out, not borrowed: the task may await with it and resume on another thread.
         let mut output = OUTPUT.take();
