@@ -1,6 +1,6 @@
 # shellcheck shell=sh
 # Finds zooid, the configuration and the log directory, and sources zookeeper-env.sh and java.env, as zkEnv.sh of
-# Apache ZooKeeper does. docs/tools.md lists the variables.
+# Apache ZooKeeper does. docs/reference/tools.md lists the variables.
 #
 # The scripts in this directory set ZOOBINDIR and zooid_script. Any other script that sources this file, such as an
 # init script, must keep running: for it, this file never calls exit or exec.

@@ -1,4 +1,4 @@
-/** This server's metrics over the last ten minutes: its own history, then live scrapes. See docs/metrics.md. */
+/** This server's metrics over the last ten minutes: its own history, then live scrapes. See docs/reference/metrics.md. */
 
 import { useEffect, useState } from 'preact/hooks';
 import { get, request } from './api';

@@ -1,4 +1,4 @@
-# See docs/kubernetes.md. Value names match those of common ZooKeeper charts where the meaning is the same.
+# See docs/guides/kubernetes.md. Value names match those of common ZooKeeper charts where the meaning is the same.
 
 # 3 members tolerate one failure, 5 tolerate two.
 replicaCount: 3
@@ -18,7 +18,7 @@ image:
   pullPolicy: IfNotPresent
   pullSecrets: []
 
-# zoo.cfg settings (see docs/configuration.md). They are stored in a ConfigMap, so do not put passwords here.
+# zoo.cfg settings (see docs/reference/configuration.md). They are stored in a ConfigMap, so do not put passwords here.
 config:
   tickTime: 2000
   initLimit: 10
@@ -66,7 +66,7 @@ sasl:
 backup:
   # s3://BUCKET/PREFIX, gs://BUCKET/PREFIX or az://CONTAINER/PREFIX
   place: ""
-  # A secret with the environment variables listed in docs/backup.md. If empty, the service account's role is used.
+  # A secret with the environment variables listed in docs/guides/backup.md. If empty, the service account's role is used.
   credentialsSecret: ""
   # age1...: the backup is encrypted for these keys.
   publicKeys: []
@@ -79,7 +79,7 @@ metrics:
     interval: 15s
   prometheusRule:
     enabled: false
-    # The URL prefix for docs/alerts.md in runbook links.
+    # The URL prefix for docs/guides/alerts.md in runbook links.
     runbooks: ""
   dashboard:
     enabled: false
@@ -108,7 +108,7 @@ terminationGracePeriodSeconds: 30
 # How long a member may take to load its data.
 startupMinutes: 30
 
-# With 1Gi, members warn at a tree of about 650 MiB and refuse growth at 822 MiB (docs/capacity.md). Keep the volume
+# With 1Gi, members warn at a tree of about 650 MiB and refuse growth at 822 MiB (docs/guides/capacity.md). Keep the volume
 # at least four times as large as the memory.
 resources:
   requests:

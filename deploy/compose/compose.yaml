@@ -1,5 +1,5 @@
 # Three servers on ports 2181 to 2183. `docker compose up --detach --wait` returns when they are ready.
-# docs/containers.md lists the variables.
+# docs/reference/containers.md lists the variables.
 name: zooid
 
 x-member: &member

@@ -2,7 +2,7 @@
 //! location.
 //!
 //! Snapshots and segments are immutable objects whose names describe their contents. Once decrypted
-//! and decompressed, they are ordinary Apache ZooKeeper files. `docs/formats.md` describes the
+//! and decompressed, they are ordinary Apache ZooKeeper files. `docs/reference/formats.md` describes the
 //! format for manual inspection.
 //!
 //! - [`Archive`]: a backup location; [`LogSegment`]: a log segment to upload; [`TimelineCheckpoint`]: a timeline's

@@ -97,7 +97,7 @@ keys! {
         TickTime, "tickTime", File, Int, "3000", "ms, at least 1", Honoured, "Base time unit for session timeouts and for timeouts between members.";
         DatadirAutocreate, "datadir.autocreate", Property, Bool, "true", "", Honoured, "Creates missing data directories at startup. If false, a missing directory is an error.";
         DbAutocreate, "db.autocreate", Property, Bool, "true", "", Honoured, "Allows starting with an empty database without the `initialize` marker file.";
-        AvailabilityZone, "availabilityZone", Property, Text, "", "", Honoured, "Availability zone that this server reports to ClickHouse; see [clickhouse.md](clickhouse.md). Only in Zooid.";
+        AvailabilityZone, "availabilityZone", Property, Text, "", "", Honoured, "Availability zone that this server reports to ClickHouse; see [clickhouse.md](../guides/clickhouse.md). Only in Zooid.";
         + #[cfg(test)] TestPassword, "test.password", Property, Text, "", "", Honoured, "Stands for a new key in this crate's tests.";
     }
     "Transaction log and snapshots" {
@@ -342,7 +342,7 @@ keys! {
         AdminRestoreEnabled, "admin.restore.enabled", Property, Bool, "true", "", Honoured, "Enables the `restore` command.";
         AdminRateLimiterInterval, "admin.rateLimiterIntervalInMS", Property, StrictInt, "300000", "ms", Honoured, "Minimum interval between restores. The interval between snapshots is a thousandth of it, as in Apache ZooKeeper 3.9.5.";
         ApiAccess, "api.access", Property, Text, "local", "local, all or none; unset: local, and a certificate is required if all clients need one", Honoured, "Which clients may use the data API under `/v1`: local clients, all clients or none; see [api.md](api.md). Only in Zooid.";
-        AdminHostNames, "admin.hostNames", Property, List, "", "", Honoured, "Additional host names at which browsers may use the console and the data API, such as that of an Ingress; see [console.md](console.md). Only in Zooid.";
+        AdminHostNames, "admin.hostNames", Property, List, "", "", Honoured, "Additional host names at which browsers may use the console and the data API, such as that of an Ingress; see [console.md](../guides/console.md). Only in Zooid.";
     }
     "Metrics" {
         MetricsProvider, "metricsProvider.className", File, JavaClass, "org.apache.zookeeper.metrics.impl.DefaultMetricsProvider", "the default, the Prometheus or the null provider", Honoured, "Metrics provider, in addition to the admin server's `/metrics`. The Prometheus provider opens its own port and changes the names in `mntr`. The null provider removes the metrics from `mntr`, and disables per-path, per-client and per-stage measurements.";
@@ -414,7 +414,7 @@ keys! {
         LogMaxBackupIndex, "log.maxbackupindex", Property, Text, "", "", NoEffect(LOGBACK), "Number of rotated log files to retain.";
     }
     "Backup" {
-        BackupPlace, "backup.place", Property, Text, "", "a directory, file://, s3://, gs:// or az://; empty: off", Honoured, "Backup location, to which the server continuously archives committed transactions; see [backup.md](backup.md#a-server-that-keeps-a-backup-by-itself). The keys in this section exist only in Zooid.";
+        BackupPlace, "backup.place", Property, Text, "", "a directory, file://, s3://, gs:// or az://; empty: off", Honoured, "Backup location, to which the server continuously archives committed transactions; see [backup.md](../guides/backup.md#a-server-that-keeps-a-backup-by-itself). The keys in this section exist only in Zooid.";
         BackupMember, "backup.member", Property, Text, "any", "a server ID, or any", Honoured, "Member that writes the backup. With `any`, one of the members with a backup location writes it, with automatic failover.";
         BackupKeyFile, "backup.keyFile", Property, Path, "", "default: not encrypted", Honoured, "File with the public keys (`age1...`) that encrypt the backup.";
         BackupInterval, "backup.intervalInSeconds", Property, Int, "5", "s, at least 1", Honoured, "Interval between uploads of new transactions.";

@@ -25,7 +25,7 @@ directories that a running server holds, contacts no KDC, and does not read the 
 In order of precedence:
 
 1. `--data-dir` and `--client-port` on the command line.
-2. `zooid.overrides.cfg` in `dataDir`, which [`zooid reload --set`](reload.md) writes if the configuration file is read-only.
+2. `zooid.overrides.cfg` in `dataDir`, which [`zooid reload --set`](../guides/reload.md) writes if the configuration file is read-only.
 3. The configuration file.
 4. System properties (`-Dname=value`), read in the order of the next table. The last definition wins.
 
@@ -79,7 +79,7 @@ require a restart, except for changes to certificate and user files
 ([security.md](security.md#replace-certificates-and-passwords)).
 ";
 
-/// The page `docs/configuration.md`.
+/// The page `docs/reference/configuration.md`.
 pub fn render_markdown() -> String {
     let mut page = INTRODUCTION.to_owned();
     let mut section = "";
@@ -136,7 +136,7 @@ fn row(page: &mut String, spec: &KeySpec) {
     };
     let class = match spec.class {
         SupportLevel::Honoured if RELOADABLE.contains(&spec.key) => {
-            "honoured, [reloadable](reload.md)".to_owned()
+            "honoured, [reloadable](../guides/reload.md)".to_owned()
         }
         SupportLevel::Honoured => "honoured".to_owned(),
         SupportLevel::NoEffect(reason) => format!("no effect: {reason}"),

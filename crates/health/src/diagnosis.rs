@@ -307,7 +307,7 @@ fn exposure(sample: &EnsembleSample, setup: &DiagnosisInputs) -> Check {
                 "lets any client write to / without TLS or credentials",
             ),
         };
-        let advice = "restrict the port with a firewall, or enable TLS and authentication (zooid tls init, docs/security.md)";
+        let advice = "restrict the port with a firewall, or enable TLS and authentication (zooid tls init, docs/reference/security.md)";
         Some(Finding::new(level, address, text, advice))
     });
     let findings: Vec<Finding> = findings.collect();
@@ -420,7 +420,7 @@ fn backup(sample: &EnsembleSample) -> Check {
         return Check::new("backup", Err("no member reports it"), Vec::new());
     }
     let advice =
-        "set backup.location in zoo.cfg, unless you schedule zooid backup (docs/backup.md)";
+        "set backup.location in zoo.cfg, unless you schedule zooid backup (docs/guides/backup.md)";
     let note = Finding::new(
         Level::Note,
         "backup",

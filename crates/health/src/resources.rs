@@ -104,7 +104,7 @@ fn is_set(report: &ServerReport, gauge: &str, resource: &str) -> bool {
 
 pub(crate) fn disk_space(report: &ServerReport) -> Vec<Problem> {
     const ADVICE: &str = "free disk space, enlarge the volume or delete nodes; \
-                          the server's log says if a purge is prevented (docs/capacity.md)";
+                          the server's log says if a purge is prevented (docs/guides/capacity.md)";
     let alarm = is_set(report, "capacity_alarm", "disk").then(|| {
         "disk alarm: writes other than deletes, sessions and locks fail with QuotaExceeded"
             .to_owned()
@@ -127,7 +127,7 @@ pub(crate) fn tree_usage(report: &ServerReport) -> Option<(i64, i64)> {
 }
 
 pub(crate) fn memory(report: &ServerReport) -> Vec<Problem> {
-    const ADVICE: &str = "find the data with zooid top or zooid du, then delete nodes or add memory (docs/capacity.md)";
+    const ADVICE: &str = "find the data with zooid top or zooid du, then delete nodes or add memory (docs/guides/capacity.md)";
     let alarm = is_set(report, "capacity_alarm", "memory")
         .then(|| "memory alarm: writes that add data fail with QuotaExceeded".to_owned());
     let usage = tree_usage(report).filter(|_| is_set(report, "capacity_level", "memory"));

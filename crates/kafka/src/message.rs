@@ -1,4 +1,4 @@
-//! Encodes and decodes messages. `docs/link-kafka.md` describes the format.
+//! Encodes and decodes messages. `docs/reference/link-kafka.md` describes the format.
 
 use std::io::{Cursor, Write as _};
 

@@ -190,10 +190,10 @@ impl Settings {
         }
         match ClientConfig::new().set(key, value).create_native_config() {
             Err(KafkaError::ClientConfig(RDKafkaConfRes::RD_KAFKA_CONF_UNKNOWN, ..)) => {
-                bail!("unknown property {name}: docs/link-kafka.md lists the supported ones")
+                bail!("unknown property {name}: docs/reference/link-kafka.md lists the supported ones")
             }
             _ if lookup(&DEFAULTS, key).is_none() && !OPTIONAL.contains(&key) => {
-                bail!("unsupported property {name}: docs/link-kafka.md lists the supported ones")
+                bail!("unsupported property {name}: docs/reference/link-kafka.md lists the supported ones")
             }
             Err(KafkaError::ClientConfig(_, reason, ..)) => bail!("invalid {name}: {reason}"),
             Err(error) => bail!("invalid {name}: {error}"),
@@ -381,7 +381,7 @@ mod tests {
 
     #[test]
     fn every_accepted_property_exists_and_is_documented() {
-        let docs = include_str!("../../../docs/link-kafka.md");
+        let docs = include_str!("../../../docs/reference/link-kafka.md");
         let with_values = DEFAULTS.into_iter().chain(FIXED).map(|(key, _)| key);
         for key in with_values.chain(OPTIONAL) {
             let mut config = ClientConfig::new();

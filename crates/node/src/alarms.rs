@@ -146,7 +146,7 @@ impl Alarms {
             tracing::error!(
                 resource,
                 "capacity alarm raised: writes that need room fail with QuotaExceeded, while reads, deletes, \
-                 sessions and locks continue; delete nodes or add capacity (docs/capacity.md)"
+                 sessions and locks continue; delete nodes or add capacity (docs/guides/capacity.md)"
             );
         } else {
             tracing::info!(resource, "capacity alarm cleared");

@@ -34,7 +34,7 @@ pub async fn check(
                 } else {
                     Level::Note
                 };
-                let advice = "restrict them with `zooid cli setAcl -R`, and make clients set ACLs: none is inherited (docs/access.md)";
+                let advice = "restrict them with `zooid cli setAcl -R`, and make clients set ACLs: none is inherited (docs/guides/access.md)";
                 return Some(Finding::new(level, "ACLs", found.summary()?, advice));
             }
             Err(CallError::Unsupported) => {}

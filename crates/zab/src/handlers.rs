@@ -513,7 +513,7 @@ pub(crate) trait LearnerMaster {
         if info.config_version.is_none() {
             let what = format!(
                 "server {sid} sends no membership version, like releases before 3.5, which are untested with \
-                 Zooid; upgrade it to 3.8 or 3.9 (docs/migrate.md)"
+                 Zooid; upgrade it to 3.8 or 3.9 (docs/guides/migrate.md)"
             );
             core.report_peer(conn, Some(sid), what);
         }

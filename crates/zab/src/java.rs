@@ -2,7 +2,7 @@
 //!
 //! [`JavaQuirk`] lists every modelled difference, and protocol code asks for one with [`ImplementationModel::has`]. A
 //! peer with these quirks sends the same packets as Java, at the same points, and has the same data
-//! on disk. `docs/zab.md` lists the Java defects that are not modelled because they break even a
+//! on disk. `docs/internals/zab.md` lists the Java defects that are not modelled because they break even a
 //! pure Java quorum. Without the `mutations` feature every query is `false` at compile time.
 
 /// An Apache ZooKeeper release.

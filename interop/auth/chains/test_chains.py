@@ -33,7 +33,7 @@ STRICTER = {
     ],
     "revocation": ["^trusted leaf: revoked"],
 }
-"""Patterns for the cases that only Java accepts. docs/certificates.md lists them."""
+"""Patterns for the cases that only Java accepts. docs/reference/certificates.md lists them."""
 
 JDK_CRASH = re.compile(r"IP:.*java\.lang\.(NullPointer|ArrayIndexOutOfBounds)Exception")
 """The JDK reaches no verdict if two CAs have name constraints, and these mix IPv4 and IPv6."""

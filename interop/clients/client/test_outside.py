@@ -1,4 +1,4 @@
-"""The first program of docs/recipes.md builds and runs in projects outside the checkout."""
+"""The first program of docs/guides/recipes.md builds and runs in projects outside the checkout."""
 
 import os
 import re
@@ -28,7 +28,7 @@ tokio = {{ version = "1", features = ["full"] }}
 def run_first_program(folder, server, manifest, *options):
     project = Path(folder, "project")
     (project / "src").mkdir(parents=True)
-    blocks = re.split(r"(?m)^```.*\n", Path(REPO, "docs/recipes.md").read_text())
+    blocks = re.split(r"(?m)^```.*\n", Path(REPO, "docs/guides/recipes.md").read_text())
     program = next(block for block in blocks if "fn main" in block)
     (project / "src/main.rs").write_text(program.replace("localhost:2181", server.connect_string))
     (project / "Cargo.toml").write_text(manifest)

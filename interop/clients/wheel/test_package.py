@@ -48,7 +48,7 @@ def first_page(folder: Path, *source: object, **environment: str) -> None:
     python = folder / "venv/bin/python"
     pip = [sys.executable, "-m", "pip", "--python", python]
     run(*pip, "install", "--quiet", "--disable-pip-version-check", *source, cwd=folder, **environment)
-    page = re.search(r"^```python\n(.*?)^```$", (REPO / "docs/python.md").read_text(encoding="utf-8"), re.M | re.S)
+    page = re.search(r"^```python\n(.*?)^```$", (REPO / "docs/reference/python.md").read_text(encoding="utf-8"), re.M | re.S)
     assert page is not None
     program = page[1].replace('"localhost:2181"', "server.address")
     indented = "".join(f"    {line}\n" for line in program.splitlines())

@@ -316,7 +316,7 @@ def test_scaling_to_one_and_back(life: Life) -> None:
 
 
 def manual() -> str:
-    with open(os.path.join(CHART, "../../docs/kubernetes.md")) as file:
+    with open(os.path.join(CHART, "../../docs/guides/kubernetes.md")) as file:
         return file.read()
 
 

@@ -282,7 +282,7 @@ def member_from_init(machine: Machine) -> None:
 
 
 def member_from_invitation(machine: Machine) -> None:
-    """The package's standalone server joins an ensemble, as docs/members.md describes."""
+    """The package's standalone server joins an ensemble, as docs/guides/members.md describes."""
     machine.run("dpkg", "--install", "/zooid.deb")
     machine.run("sh", "-ec", """
         zooid init 127.0.0.1 --name first --dir /first --tls --quorum-sasl \\

@@ -1,6 +1,6 @@
 """Compares what Java, Go and kazoo clients see on Zooid and on Apache ZooKeeper during short disturbances.
 
-It prints a Markdown table, and fails if Zooid breaks a guarantee of docs/availability.md. It needs root, and takes about
+It prints a Markdown table, and fails if Zooid breaks a guarantee of docs/reference/availability.md. It needs root, and takes about
 seven minutes. Run it on an idle machine with a release build.
 """
 

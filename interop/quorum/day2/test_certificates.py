@@ -1,4 +1,4 @@
-"""Certificate renewal, CA replacement and rolling restarts, as docs/deploy.md describes them."""
+"""Certificate renewal, CA replacement and rolling restarts, as docs/guides/deploy.md describes them."""
 
 import socket
 import ssl

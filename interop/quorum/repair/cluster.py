@@ -76,7 +76,7 @@ def follow(member: Server, arguments: list[str]) -> str:
 
 
 def count_in_copy(copy: Path, path: str) -> int:
-    """Inspects preserved data as docs/durability.md describes."""
+    """Inspects preserved data as docs/reference/durability.md describes."""
     server = Server(tempfile.mkdtemp(dir=copy.parent.parent), "z")
     faults.copy(copy, server.data)
     with server:

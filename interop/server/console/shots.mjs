@@ -1,4 +1,4 @@
-// The pictures of README.md and docs/console.md, taken of an ensemble with something to do.
+// The pictures of README.md and docs/guides/console.md, taken of an ensemble with something to do.
 import { control, DEADLINE_MS, end, eventually } from './ensemble.mjs';
 
 const folder = new URL('../../../docs/images/', import.meta.url).pathname;

@@ -103,7 +103,7 @@ class Settings(Area):
 
     def discover(self) -> set[str]:
         # The page is generated from the table of keys.
-        page = (REPO / "docs/configuration.md").read_text()
+        page = (REPO / "docs/reference/configuration.md").read_text()
         facts = set()
         for keys, properties in re.findall(r"^\|([^|]*)\|([^|]*)\|(?:.*\|){4}$", page, re.M):
             facts |= set(re.findall(r"`(.+?)`", keys)) | {f"-D{name}" for name in re.findall(r"`(.+?)`", properties)}
@@ -137,8 +137,8 @@ class Environment(Area):
 
     def discover(self) -> set[str]:
         # The tables are generated from those in the code.
-        sections = re.findall(r"^### .*\(`(\w+)`\)\n((?:[^#].*\n|\n)*)", (REPO / "docs/containers.md").read_text(), re.M)
-        require(sections, "docs/containers.md has no tables of variables")
+        sections = re.findall(r"^### .*\(`(\w+)`\)\n((?:[^#].*\n|\n)*)", (REPO / "docs/reference/containers.md").read_text(), re.M)
+        require(sections, "docs/reference/containers.md has no tables of variables")
         return {f"{image} {name}" for image, table in sections for name in re.findall(r"^\| `(\w+)`", table, re.M)}
 
     def broken(self, facts: set[str]) -> set[str]:

@@ -44,11 +44,11 @@ def test_rust_additions_are_recorded(workspace, rust_facts):
 
 
 def test_rust_exceptions_are_broken_and_documented(workspace, rust_facts):
-    page, facts = (REPO / "docs/rust-compatibility.md").read_text(), set()
+    page, facts = (REPO / "docs/reference/rust-compatibility.md").read_text(), set()
     for group in RELEASED.with_name("exceptions.txt").read_text().split("\n\n"):
         match = re.fullmatch(r"# \w+: (.+)\n((?s:.+))", group)
         require(match, f"expected `# RELEASE: reason`, and then facts: {group}")
-        require(match[1] in page, f"docs/rust-compatibility.md lacks the reason: {match[1]}")
+        require(match[1] in page, f"docs/reference/rust-compatibility.md lacks the reason: {match[1]}")
         facts |= parse_facts(match[2])
     holding = sorted(facts - workspace.broken(facts))
     require(not holding, "\n".join(["these facts hold again. Move them from exceptions.txt to released/:", *holding]))

@@ -21,7 +21,7 @@ from harness.server import ZOOID, Server
 
 from .test_transfer_leader import zooid
 
-GUIDE = Path(__file__).parents[3] / "docs" / "overload.md"
+GUIDE = Path(__file__).parents[3] / "docs/guides/overload.md"
 DEFAULTS = dict.fromkeys(["4lw.commands.whitelist", "maxClientCnxns"])
 FAULTY = "127.0.0.7"
 LIMITS = "/zookeeper/limits"

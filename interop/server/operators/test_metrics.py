@@ -17,14 +17,14 @@ NEW = (r"(request_seconds|request_stage_seconds|operation_|hot_|session_watches|
        r"|(peer_)?data_state|data_recovery|data_repairs_total|waiting_for_member|writes_possibly_lost|scrub_|preserved_data_bytes"
        r"|client_addresses_at_limit|client_limit_rules|client_connections_limit|hard_quotas_unenforced|tree_memory_|capacity_"
        r"|max_buffer_bytes|fast_failover_|linearizable_reads_|session_lease_|log_since_snapshot_bytes).*")
-"""Names of docs/metrics.md that only Zooid has."""
+"""Names of docs/reference/metrics.md that only Zooid has."""
 
 REVIEWED = Reviewed(
     ("java", r"jvm_.*", "pools, collectors and states of threads that only a virtual machine has"),
     ("tested", r"jvm_.*", "the process stands for the virtual machine"),
     ("tested", r"(zk_)?(op_count|ttl_node)_.*", "new in 3.10, and compared in the suite zk310"),
     ("tested", NEW, "new figures"),
-    ("tested", r"(zk_\w+_1_)?ack_latency.*", "Java measures one acknowledgement in 1000, see docs/differences.md"),
+    ("tested", r"(zk_\w+_1_)?ack_latency.*", "Java measures one acknowledgement in 1000, see docs/reference/differences.md"),
 )
 
 EQUAL = ("znode_count ephemerals_count approximate_data_size watch_count global_sessions local_sessions num_alive_connections "

@@ -162,11 +162,11 @@ def test_alert_rules_are_tested_and_documented() -> None:
     names = re.findall(r"- alert: (\w+)", text)
     with open(RULES.replace(".yml", ".test.yml")) as file:
         tests = file.read()
-    with open(os.path.join(REPO, "docs", "alerts.md")) as file:
+    with open(os.path.join(REPO, "docs/guides/alerts.md")) as file:
         sections = re.findall(r"^### (\w+)", file.read(), re.M)
-    same(sorted(sections), sorted(names), "sections of docs/alerts.md")
+    same(sorted(sections), sorted(names), "sections of docs/guides/alerts.md")
     for name in names:
-        require(f"runbook_url: docs/alerts.md#{name.lower()}\n" in text, name + " has no link")
+        require(f"runbook_url: docs/guides/alerts.md#{name.lower()}\n" in text, name + " has no link")
         require(f"{{alertname: {name}, eval_time: " in tests, name + " has no test without an alert")
         require(re.search(rf"- alertname: {name}\n.*\n +exp_alerts:\n +- exp_labels", tests), name + " has no test with an alert")
     for words in (("check", "rules", RULES), ("test", "rules", RULES.replace(".yml", ".test.yml"))):
@@ -177,9 +177,9 @@ def test_alert_rules_are_tested_and_documented() -> None:
 
 def test_promtool_accepts_new_metrics(watched: Watched) -> None:
     """`promtool check metrics` reads all, and blames only names that Apache ZooKeeper chose."""
-    with open(os.path.join(REPO, "docs", "metrics.md")) as file:
+    with open(os.path.join(REPO, "docs/reference/metrics.md")) as file:
         new = re.findall(r"^\| `(\w+)` \|", file.read().split("## New metrics")[1].split("\n## ")[0], re.M)
-    require(new, "docs/metrics.md lists no new metric")
+    require(new, "docs/reference/metrics.md lists no new metric")
     blamed = set()
     for server in watched.kind.servers:
         done = promtool("check", "metrics", input=scrape(server))

@@ -205,7 +205,7 @@ def test_parent_recreated_during_a_java_snapshot(folder):
     compare(written, opened("z", copy_of(folder), LINES, {})[1], "what was written, and Zooid")
     server = serve("j", folder, *LINES)
     nodes = tree(server)
-    require("/parent/child" not in nodes, "Java lists the child: `relink` and a line of docs/differences.md can go")
+    require("/parent/child" not in nodes, "Java lists the child: `relink` and a line of docs/reference/differences.md can go")
     relink(server, nodes, written)
     compare(written, nodes, "what was written, and Java")
 

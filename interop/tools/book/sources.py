@@ -15,7 +15,7 @@ REPO = Path(__file__).resolve().parents[3]
 HOME = Path("README.md")
 INDEX = Path("docs/README.md")
 REFERENCE = Path("docs/commands.md")
-REFERENCE_PARENT = Path("docs/cli.md")
+REFERENCE_PARENT = Path("docs/reference/cli.md")
 
 INDEX_ENTRY = re.compile(r"^## (.+)$|^\| \[([^\]]+)\]\(([^)#]+\.md)\) \|", re.M)
 LINK = re.compile(r"\]\(([^)\s]+)")
@@ -45,7 +45,7 @@ def assemble(src: Path, reference: str) -> int:
     """Fills `src` with the pages, the files that they link to, and SUMMARY.md. Returns the number of pages."""
     entries = INDEX_ENTRY.findall((REPO / INDEX).read_text())
     indexed = {HOME, INDEX, *(resolve(INDEX, link) for _, _, link in entries if link)}
-    unlisted = sorted(str(page) for page in {p.relative_to(REPO) for p in REPO.glob("docs/*.md")} - indexed)
+    unlisted = sorted(str(page) for page in {p.relative_to(REPO) for p in REPO.glob("docs/*/*.md")} - indexed)
     require(not unlisted, f"not listed in {INDEX}: {', '.join(unlisted)}")
 
     summary = ["# Summary", "", f"[Overview]({HOME})", f"[Contents]({INDEX})"]

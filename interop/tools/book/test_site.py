@@ -40,7 +40,7 @@ def test_links(pages: int) -> None:
 
 def test_search_index(pages: int) -> None:
     index = "".join(path.read_text() for path in SITE.glob("searchindex*.js"))
-    for section in ("docs/concepts.html#glossary", "docs/commands.html#zooid-tls-init"):
+    for section in ("docs/guides/concepts.html#glossary", "docs/commands.html#zooid-tls-init"):
         require(section in index, f"{section} is not in the search index")
 
 

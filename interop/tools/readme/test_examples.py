@@ -1,4 +1,4 @@
-"""Pastes the `bash` blocks of README.md and docs/*.md into an interactive shell and checks their output.
+"""Pastes the `bash` blocks of README.md and docs/ into an interactive shell and checks their output.
 
 A `text` block after a `bash` block is its expected output, in which a line of `...` matches any number of lines.
 Each page runs in a new directory and network namespace, so the default ports are free. `cargo build` is a no-op,
@@ -90,7 +90,7 @@ class Terminal:
         os.waitpid(self.process, 0)
 
 
-PAGES = [page for page in (REPO / "README.md", *sorted(REPO.glob("docs/*.md"))) if steps(page.read_text())]
+PAGES = [page for page in (REPO / "README.md", *sorted(REPO.glob("docs/*/*.md"))) if steps(page.read_text())]
 assert PAGES, "no page has a `bash` block"
 
 

@@ -39,7 +39,7 @@ const CONDA: &str = "rust=1.94 rust-std-aarch64-unknown-linux-gnu=1.94";
 pub(super) fn prepare(machine: Machine) -> Result<()> {
     let cc = c_compiler(machine);
     output(Command::new(&cc).arg("--version"))
-        .with_context(|| format!("{} needs {cc}: see docs/install.md", machine.name()))?;
+        .with_context(|| format!("{} needs {cc}: see docs/guides/install.md", machine.name()))?;
     path_with_compiler(machine).map(drop)
 }
 

@@ -4,7 +4,7 @@ use std::fmt::Write as _;
 
 use super::{Image, ImageVariable, VariableEffect};
 
-/// The markers around the generated tables in `docs/containers.md`.
+/// The markers around the generated tables in `docs/reference/containers.md`.
 const BEGIN: &str =
     "<!-- Generated from the table in crates/config/src/container/images.rs; do not edit. -->\n";
 const END: &str = "<!-- End of generated tables. -->\n";

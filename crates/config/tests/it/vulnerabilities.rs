@@ -1,4 +1,4 @@
-//! Tests configurations that left Apache ZooKeeper insecure, listed in `docs/past-bugs.md`.
+//! Tests configurations that left Apache ZooKeeper insecure, listed in `docs/internals/past-bugs.md`.
 
 use zooid_config::{Config, ConfigSources};
 

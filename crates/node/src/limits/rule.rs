@@ -1,4 +1,4 @@
-//! Defines a rule of `zooid limit` and the node that stores it (`docs/formats.md`).
+//! Defines a rule of `zooid limit` and the node that stores it (`docs/reference/formats.md`).
 
 use crate::auth::{SUPER, Scheme, user_of};
 use std::fmt;

@@ -171,7 +171,7 @@ fn memory(ensemble: &EnsembleSample, findings: &mut Vec<Finding>) {
     };
     let size = format!("the tree takes about {} MiB in Zooid", tree_bytes >> 20);
     let advice = format!(
-        "give each member at least {} MiB of memory, and leave maxTreeBytes unset (docs/capacity.md)",
+        "give each member at least {} MiB of memory, and leave maxTreeBytes unset (docs/guides/capacity.md)",
         memory_for_tree(tree_bytes) >> 20
     );
     for (member, server) in ensemble.serving() {

@@ -1,4 +1,4 @@
-//! Contains each Rust example of `docs/recipes.md` and runs it against a server.
+//! Contains each Rust example of `docs/guides/recipes.md` and runs it against a server.
 
 #[allow(dead_code, reason = "nothing goes wrong here, so there is no proxy")]
 use std::error::Error;
@@ -144,7 +144,7 @@ fn the_manual_has_what_runs_here() {
         lines.collect::<Vec<_>>().join("\n")
     };
     let here = unindented(include_str!("manual.rs"));
-    let manual = include_str!("../../../../docs/recipes.md");
+    let manual = include_str!("../../../../docs/guides/recipes.md");
     let blocks: Vec<&str> = manual
         .split("\n```rust\n")
         .skip(1)

@@ -85,7 +85,7 @@ const PROCESS: &str = "
 const LINKS: &str = "
 ## Links
 
-Each instance of `zooid link run` and `zooid-kafka` ([link.md](link.md)) serves these at `/metrics` on its `--listen` address.
+Each instance of `zooid link run` and `zooid-kafka` ([link.md](../guides/link.md)) serves these at `/metrics` on its `--listen` address.
 The `link` label holds the link's name.
 
 | name | type | labels | description |
@@ -105,7 +105,7 @@ The `link` label holds the link's name.
 const DNS: &str = "
 ## DNS
 
-Each instance of `zooid dns` ([dns.md](dns.md)) serves these at `/metrics` on its `--metrics` address, with a `zone` label.
+Each instance of `zooid dns` ([dns.md](../guides/dns.md)) serves these at `/metrics` on its `--metrics` address, with a `zone` label.
 
 | name | type | labels | description |
 |---|---|---|---|
@@ -116,7 +116,7 @@ Each instance of `zooid dns` ([dns.md](dns.md)) serves these at `/metrics` on it
 | `dns_limited_total` | counter | | UDP queries over `--rate`, redirected to TCP. |
 ";
 
-/// Renders `docs/metrics.md`.
+/// Renders `docs/reference/metrics.md`.
 fn render_markdown() -> String {
     let mut page = INTRODUCTION.to_owned();
     page.push_str("| name | type | labels | description |\n|---|---|---|---|\n");
@@ -155,7 +155,7 @@ fn render_markdown() -> String {
 /// `UPDATE_DOCS=1 cargo test -p zooid-runtime --lib manual` regenerates the page.
 #[test]
 fn the_metrics_reference_is_up_to_date() {
-    let page = std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs/metrics.md");
+    let page = std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs/reference/metrics.md");
     let made = render_markdown();
     if std::env::var_os("UPDATE_DOCS").is_some() {
         std::fs::write(&page, made).unwrap();
@@ -164,6 +164,6 @@ fn the_metrics_reference_is_up_to_date() {
     let written = std::fs::read_to_string(&page).unwrap_or_default();
     assert!(
         written == made,
-        "docs/metrics.md is out of date; run UPDATE_DOCS=1 cargo test -p zooid-runtime --lib manual"
+        "docs/reference/metrics.md is out of date; run UPDATE_DOCS=1 cargo test -p zooid-runtime --lib manual"
     );
 }

@@ -1,4 +1,4 @@
-//! Tests input that Apache ZooKeeper wrongly trusted. `docs/past-bugs.md` has the full list.
+//! Tests input that Apache ZooKeeper wrongly trusted. `docs/internals/past-bugs.md` has the full list.
 
 use zooid_sasl::Users;
 use zooid_sasl::jaas::Jaas;

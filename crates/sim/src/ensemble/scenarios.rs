@@ -130,7 +130,7 @@ fn members_change(plan: &mut Plan) {
     plan.think_us = 20_000;
 }
 
-/// All scenarios. `docs/zab.md` lists what is tested elsewhere.
+/// All scenarios. `docs/internals/zab.md` lists what is tested elsewhere.
 pub const SCENARIOS: &[Scenario] = &[
     Scenario {
         number: 1,

@@ -1,6 +1,6 @@
 //! Ensembles under faults, scenario by scenario of the protocol's specification, and what makes the
 //! simulator worth believing: the same seed is the same run, and a guard that is missing is found.
-//! `docs/zab.md` has the list, with those that are tested elsewhere.
+//! `docs/internals/zab.md` has the list, with those that are tested elsewhere.
 
 use std::path::Path;
 
@@ -145,7 +145,7 @@ fn named(row: &str) -> Option<(&str, &str)> {
 fn every_scenario_is_in_the_list_with_its_test() {
     let repo = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..");
     let read = |path: &Path| std::fs::read_to_string(path).expect("a file of the repository");
-    let page = read(&repo.join("docs/zab.md"));
+    let page = read(&repo.join("docs/internals/zab.md"));
     let (_, list) = page.split_once("## Scenarios").expect("the list");
     let (list, _) = list.split_once("\n## ").expect("its end");
     for number in 1..=31 {

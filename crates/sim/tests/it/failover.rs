@@ -1,5 +1,5 @@
 //! Fast failover in simulated ensembles: each scenario holds with all safeguards, and fails without
-//! the one that it targets. `docs/simulation.md` lists the invariants.
+//! the one that it targets. `docs/internals/simulation.md` lists the invariants.
 
 use zooid_sim::ensemble::failover::{FAILOVER_SCENARIOS, failover_scenario};
 use zooid_sim::ensemble::parity::DISTURBANCES;

@@ -1,5 +1,5 @@
 //! What lost data in releases of Apache ZooKeeper, one test for each class that concerns a
-//! standalone server. Others are tests of the store and of the node: `docs/past-bugs.md` has them
+//! standalone server. Others are tests of the store and of the node: `docs/internals/past-bugs.md` has them
 //! all.
 
 use std::path::{Path, PathBuf};
@@ -213,7 +213,7 @@ fn named(row: &str) -> Option<(&str, &str)> {
 fn every_test_that_the_list_names_is_there() {
     let repo = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..");
     let read = |path: &Path| std::fs::read_to_string(path).expect("a file of the repository");
-    let list = read(&repo.join("docs/past-bugs.md"));
+    let list = read(&repo.join("docs/internals/past-bugs.md"));
     let rows: Vec<_> = list.lines().filter_map(named).collect();
     assert!(rows.len() > 40, "{}", rows.len());
     for (test, file) in &rows {

@@ -1,4 +1,4 @@
-//! Tests for TLS bugs of Apache ZooKeeper and similar servers, listed in `docs/past-bugs.md`.
+//! Tests for TLS bugs of Apache ZooKeeper and similar servers, listed in `docs/internals/past-bugs.md`.
 
 use std::io::{Read, Write};
 use std::sync::Arc;

@@ -9,7 +9,7 @@
 //!   node there and nodes beside `quota` whose names start with `quota` meet the same code
 //! - a stats node with text that is not statistics: same fate at the next change below its quota
 //!
-//! Left out because Zooid differs on purpose (`docs/differences.md`):
+//! Left out because Zooid differs on purpose (`docs/reference/differences.md`):
 //! - deleteContainer from a client: Java deletes without looking at ACLs, Zooid refuses
 //! - createSession from a client: Java executes it, Zooid refuses
 //! - setWatches with paths while ACLs are checked: Java tells of nodes that the client may not read

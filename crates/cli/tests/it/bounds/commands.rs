@@ -1,4 +1,4 @@
-//! The conventions of `docs/cli.md`: server selection, exit codes and `--json`, checked for every command.
+//! The conventions of `docs/reference/cli.md`: server selection, exit codes and `--json`, checked for every command.
 
 use std::collections::BTreeMap;
 use std::io::{BufRead as _, BufReader};

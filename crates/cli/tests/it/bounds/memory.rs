@@ -2,7 +2,7 @@
 
 use super::*;
 
-/// Growth of the peak resident size that one request may cause, KiB: the budget in docs/api.md.
+/// Growth of the peak resident size that one request may cause, KiB: the budget in docs/reference/api.md.
 const BUDGET_KIB: u64 = 32 << 10;
 
 /// The memory that the server reserves for a multi of the largest size, KiB.

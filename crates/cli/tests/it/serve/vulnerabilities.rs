@@ -1,4 +1,4 @@
-//! Regression tests for known attacks and information leaks. `docs/past-bugs.md` has the full list.
+//! Regression tests for known attacks and information leaks. `docs/internals/past-bugs.md` has the full list.
 
 use super::tls::Authority;
 use super::*;
