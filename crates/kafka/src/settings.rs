@@ -190,10 +190,14 @@ impl Settings {
         }
         match ClientConfig::new().set(key, value).create_native_config() {
             Err(KafkaError::ClientConfig(RDKafkaConfRes::RD_KAFKA_CONF_UNKNOWN, ..)) => {
-                bail!("unknown property {name}: docs/reference/link-kafka.md lists the supported ones")
+                bail!(
+                    "unknown property {name}: docs/reference/link-kafka.md lists the supported ones"
+                )
             }
             _ if lookup(&DEFAULTS, key).is_none() && !OPTIONAL.contains(&key) => {
-                bail!("unsupported property {name}: docs/reference/link-kafka.md lists the supported ones")
+                bail!(
+                    "unsupported property {name}: docs/reference/link-kafka.md lists the supported ones"
+                )
             }
             Err(KafkaError::ClientConfig(_, reason, ..)) => bail!("invalid {name}: {reason}"),
             Err(error) => bail!("invalid {name}: {error}"),

@@ -300,7 +300,8 @@ fn a_container_without_a_file_has_a_complete_configuration() {
 /// `UPDATE_DOCS=1 cargo test -p zooid-config --test it images::` writes the tables.
 #[test]
 fn the_tables_of_the_manual_are_fresh() {
-    let path = std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs/reference/containers.md");
+    let path =
+        std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs/reference/containers.md");
     let page = std::fs::read_to_string(&path).unwrap();
     let fresh = fill_page(&page).expect("the page has a place for the tables");
     if std::env::var_os("UPDATE_DOCS").is_some() {

@@ -155,7 +155,8 @@ fn render_markdown() -> String {
 /// `UPDATE_DOCS=1 cargo test -p zooid-runtime --lib manual` regenerates the page.
 #[test]
 fn the_metrics_reference_is_up_to_date() {
-    let page = std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs/reference/metrics.md");
+    let page =
+        std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs/reference/metrics.md");
     let made = render_markdown();
     if std::env::var_os("UPDATE_DOCS").is_some() {
         std::fs::write(&page, made).unwrap();
