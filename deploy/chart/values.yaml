@@ -79,7 +79,7 @@ metrics:
     interval: 15s
   prometheusRule:
     enabled: false
-    # The URL prefix for docs/guides/alerts.md in runbook links.
+    # The URL prefix for docs/reference/alerts.md in runbook links.
     runbooks: ""
   dashboard:
     enabled: false

@@ -22,7 +22,7 @@ tests:
           - exp_labels: {cluster: bad, job: zookeeper, severity: critical}
             exp_annotations:
               summary: "The ensemble has no leader. All writes fail."
-              runbook_url: docs/guides/alerts.md#zookeeperwithoutleader
+              runbook_url: docs/reference/alerts.md#zookeeperwithoutleader
 
   - name: ZooKeeperNextLossStopsWrites
     interval: 1m
@@ -41,7 +41,7 @@ tests:
           - exp_labels: {instance: zk3, job: zookeeper, severity: critical}
             exp_annotations:
               summary: "The leader zk3 has too few synced followers (1). One more failure loses quorum."
-              runbook_url: docs/guides/alerts.md#zookeepernextlossstopswrites
+              runbook_url: docs/reference/alerts.md#zookeepernextlossstopswrites
 
   - name: ZooKeeperMemberDown
     interval: 1m
@@ -56,7 +56,7 @@ tests:
           - exp_labels: {instance: zk1, job: zookeeper, severity: warning}
             exp_annotations:
               summary: "zk1 is unreachable."
-              runbook_url: docs/guides/alerts.md#zookeepermemberdown
+              runbook_url: docs/reference/alerts.md#zookeepermemberdown
 
   - name: ZooKeeperMemberNotServing
     interval: 1m
@@ -74,7 +74,7 @@ tests:
           - exp_labels: {instance: zk1, job: zookeeper, severity: warning}
             exp_annotations:
               summary: "zk1 is running, but has no leader and is not serving clients."
-              runbook_url: docs/guides/alerts.md#zookeepermembernotserving
+              runbook_url: docs/reference/alerts.md#zookeepermembernotserving
 
   - name: ZooKeeperElectsOften
     interval: 1m
@@ -90,11 +90,11 @@ tests:
           - exp_labels: {instance: new, job: zookeeper, severity: warning}
             exp_annotations:
               summary: "new lost its leader 20 times in 30 minutes."
-              runbook_url: docs/guides/alerts.md#zookeeperelectsoften
+              runbook_url: docs/reference/alerts.md#zookeeperelectsoften
           - exp_labels: {instance: zk1, job: zookeeper, severity: warning}
             exp_annotations:
               summary: "zk1 lost its leader 20 times in 30 minutes."
-              runbook_url: docs/guides/alerts.md#zookeeperelectsoften
+              runbook_url: docs/reference/alerts.md#zookeeperelectsoften
 
   - name: ZooKeeperMemberBehind
     interval: 1m
@@ -111,7 +111,7 @@ tests:
           - exp_labels: {instance: zk3, job: zookeeper, key: 1, severity: warning}
             exp_annotations:
               summary: "Member 1 is 2000 ms behind the leader zk3."
-              runbook_url: docs/guides/alerts.md#zookeepermemberbehind
+              runbook_url: docs/reference/alerts.md#zookeepermemberbehind
 
   - name: ZooKeeperCertificateEnds
     interval: 1m
@@ -126,7 +126,7 @@ tests:
           - exp_labels: {instance: zk1, job: zookeeper, key: client, severity: warning}
             exp_annotations:
               summary: "A certificate of zk1 (client) expires in 13 days."
-              runbook_url: docs/guides/alerts.md#zookeepercertificateends
+              runbook_url: docs/reference/alerts.md#zookeepercertificateends
 
   - name: ZooKeeperDataDiffer
     interval: 1m
@@ -142,11 +142,11 @@ tests:
           - exp_labels: {instance: new, job: zookeeper, severity: critical}
             exp_annotations:
               summary: "The data on new does not match the digest in the transaction log."
-              runbook_url: docs/guides/alerts.md#zookeeperdatadiffer
+              runbook_url: docs/reference/alerts.md#zookeeperdatadiffer
           - exp_labels: {instance: zk1, job: zookeeper, severity: critical}
             exp_annotations:
               summary: "The data on zk1 does not match the digest in the transaction log."
-              runbook_url: docs/guides/alerts.md#zookeeperdatadiffer
+              runbook_url: docs/reference/alerts.md#zookeeperdatadiffer
 
   - name: ZooKeeperSequenceRunningOut
     interval: 1m
@@ -161,7 +161,7 @@ tests:
           - exp_labels: {job: zookeeper, path: /locks, severity: warning}
             exp_annotations:
               summary: "The parent /locks has 400 sequence numbers left."
-              runbook_url: docs/guides/alerts.md#zookeepersequencerunningout
+              runbook_url: docs/reference/alerts.md#zookeepersequencerunningout
 
   - name: ZooKeeperUnrecoverableError
     interval: 1m
@@ -177,11 +177,11 @@ tests:
           - exp_labels: {instance: new, job: zookeeper, severity: critical}
             exp_annotations:
               summary: "new encountered an unrecoverable error."
-              runbook_url: docs/guides/alerts.md#zookeeperunrecoverableerror
+              runbook_url: docs/reference/alerts.md#zookeeperunrecoverableerror
           - exp_labels: {instance: zk1, job: zookeeper, severity: critical}
             exp_annotations:
               summary: "zk1 encountered an unrecoverable error."
-              runbook_url: docs/guides/alerts.md#zookeeperunrecoverableerror
+              runbook_url: docs/reference/alerts.md#zookeeperunrecoverableerror
 
   - name: ZooKeeperCapacityAlarm
     interval: 30s
@@ -197,7 +197,7 @@ tests:
           - exp_labels: {job: zookeeper, resource: memory, severity: critical}
             exp_annotations:
               summary: "The ensemble refuses writes because its memory is full."
-              runbook_url: docs/guides/alerts.md#zookeepercapacityalarm
+              runbook_url: docs/reference/alerts.md#zookeepercapacityalarm
       - {alertname: ZooKeeperCapacityAlarm, eval_time: 14m, exp_alerts: []}
 
   - name: ZooKeeperMemoryNearlyFull
@@ -215,7 +215,7 @@ tests:
           - exp_labels: {instance: zk1, job: zookeeper, severity: warning}
             exp_annotations:
               summary: "The tree on zk1 uses 90% of maxTreeBytes."
-              runbook_url: docs/guides/alerts.md#zookeepermemorynearlyfull
+              runbook_url: docs/reference/alerts.md#zookeepermemorynearlyfull
 
   - name: ZooKeeperDiskNearlyFull
     interval: 1m
@@ -234,11 +234,11 @@ tests:
           - exp_labels: {dir: log, instance: zk1, job: zookeeper, severity: critical}
             exp_annotations:
               summary: "zk1 has 953.7MiB free in its log directory."
-              runbook_url: docs/guides/alerts.md#zookeeperdisknearlyfull
+              runbook_url: docs/reference/alerts.md#zookeeperdisknearlyfull
           - exp_labels: {dir: data, instance: large, job: zookeeper, severity: critical}
             exp_annotations:
               summary: "large has 4GiB free in its data directory."
-              runbook_url: docs/guides/alerts.md#zookeeperdisknearlyfull
+              runbook_url: docs/reference/alerts.md#zookeeperdisknearlyfull
 
   - name: ZooKeeperAuditLinesLost
     interval: 1m
@@ -254,7 +254,7 @@ tests:
           - exp_labels: {instance: zk1, job: zookeeper, result: lost, severity: warning}
             exp_annotations:
               summary: "zk1 failed to write 7 audit log lines."
-              runbook_url: docs/guides/alerts.md#zookeeperauditlineslost
+              runbook_url: docs/reference/alerts.md#zookeeperauditlineslost
 
   - name: ZooKeeperBackupIsOld
     interval: 1m
@@ -270,7 +270,7 @@ tests:
           - exp_labels: {job: zookeeper, severity: warning}
             exp_annotations:
               summary: "The latest restore point of the backup is 15m 0s old."
-              runbook_url: docs/guides/alerts.md#zookeeperbackupisold
+              runbook_url: docs/reference/alerts.md#zookeeperbackupisold
 
   - name: ZooKeeperBackupHasGap
     interval: 1m
@@ -285,7 +285,7 @@ tests:
           - exp_labels: {instance: zk1, job: zookeeper, severity: warning}
             exp_annotations:
               summary: "zk1 purged 1MiB of transaction log that was not backed up."
-              runbook_url: docs/guides/alerts.md#zookeeperbackuphasgap
+              runbook_url: docs/reference/alerts.md#zookeeperbackuphasgap
 
   - name: ZooKeeperTreeIsLarge
     interval: 1m
@@ -300,7 +300,7 @@ tests:
           - exp_labels: {instance: zk1, job: zookeeper, severity: warning}
             exp_annotations:
               summary: "zk1 has 1.863GiB of data in memory."
-              runbook_url: docs/guides/alerts.md#zookeepertreeislarge
+              runbook_url: docs/reference/alerts.md#zookeepertreeislarge
 
   - name: ZooKeeperQuotaNearlyUsed
     interval: 1m
@@ -321,11 +321,11 @@ tests:
           - exp_labels: {instance: zk1, job: zookeeper, key: app, severity: warning}
             exp_annotations:
               summary: "/app uses 95% of its quota."
-              runbook_url: docs/guides/alerts.md#zookeeperquotanearlyused
+              runbook_url: docs/reference/alerts.md#zookeeperquotanearlyused
           - exp_labels: {instance: zk1, job: zookeeper, key: large, severity: warning}
             exp_annotations:
               summary: "/large uses 99% of its quota."
-              runbook_url: docs/guides/alerts.md#zookeeperquotanearlyused
+              runbook_url: docs/reference/alerts.md#zookeeperquotanearlyused
 
   - name: ZooKeeperSlowDisk
     interval: 1m
@@ -344,7 +344,7 @@ tests:
           - exp_labels: {instance: zk1, job: zookeeper, severity: warning}
             exp_annotations:
               summary: "Mean transaction log fsync time on zk1 is 100 ms."
-              runbook_url: docs/guides/alerts.md#zookeeperslowdisk
+              runbook_url: docs/reference/alerts.md#zookeeperslowdisk
 
   - name: ZooKeeperSlowWrites
     interval: 1m
@@ -361,7 +361,7 @@ tests:
           - exp_labels: {instance: zk1, job: zookeeper, severity: warning}
             exp_annotations:
               summary: "Mean write latency on zk1 is 200 ms."
-              runbook_url: docs/guides/alerts.md#zookeeperslowwrites
+              runbook_url: docs/reference/alerts.md#zookeeperslowwrites
 
   - name: ZooKeeperSlowReads
     interval: 1m
@@ -378,7 +378,7 @@ tests:
           - exp_labels: {instance: zk1, job: zookeeper, severity: warning}
             exp_annotations:
               summary: "Mean read latency on zk1 is 100 ms."
-              runbook_url: docs/guides/alerts.md#zookeeperslowreads
+              runbook_url: docs/reference/alerts.md#zookeeperslowreads
 
   - name: ZooKeeperRequestsPileUp
     interval: 1m
@@ -393,7 +393,7 @@ tests:
           - exp_labels: {instance: zk1, job: zookeeper, severity: warning}
             exp_annotations:
               summary: "At least 150 requests have been outstanding on zk1 for five minutes."
-              runbook_url: docs/guides/alerts.md#zookeeperrequestspileup
+              runbook_url: docs/reference/alerts.md#zookeeperrequestspileup
 
   - name: ZooKeeperSessionsExpire
     interval: 1m
@@ -412,11 +412,11 @@ tests:
           - exp_labels: {instance: new, job: zookeeper, severity: warning}
             exp_annotations:
               summary: "50 sessions expired within five minutes."
-              runbook_url: docs/guides/alerts.md#zookeepersessionsexpire
+              runbook_url: docs/reference/alerts.md#zookeepersessionsexpire
           - exp_labels: {instance: zk1, job: zookeeper, severity: warning}
             exp_annotations:
               summary: "50 sessions expired within five minutes."
-              runbook_url: docs/guides/alerts.md#zookeepersessionsexpire
+              runbook_url: docs/reference/alerts.md#zookeepersessionsexpire
 
   - name: ZooKeeperConnectionsRefused
     interval: 1m
@@ -432,11 +432,11 @@ tests:
           - exp_labels: {instance: new, job: zookeeper, severity: warning}
             exp_annotations:
               summary: "new is rejecting connections because a connection limit is reached."
-              runbook_url: docs/guides/alerts.md#zookeeperconnectionsrefused
+              runbook_url: docs/reference/alerts.md#zookeeperconnectionsrefused
           - exp_labels: {instance: zk1, job: zookeeper, severity: warning}
             exp_annotations:
               summary: "zk1 is rejecting connections because a connection limit is reached."
-              runbook_url: docs/guides/alerts.md#zookeeperconnectionsrefused
+              runbook_url: docs/reference/alerts.md#zookeeperconnectionsrefused
 
   - name: ZooKeeperFilesRunOut
     interval: 1m
@@ -453,7 +453,7 @@ tests:
           - exp_labels: {instance: zk1, job: zookeeper, severity: warning}
             exp_annotations:
               summary: "zk1 is using 90% of its file descriptor limit."
-              runbook_url: docs/guides/alerts.md#zookeeperfilesrunout
+              runbook_url: docs/reference/alerts.md#zookeeperfilesrunout
 
   - name: ZooKeeperLinkStopped
     interval: 1m
@@ -473,15 +473,15 @@ tests:
           - exp_labels: {link: oslo, severity: warning}
             exp_annotations:
               summary: "Link oslo has no active instance. Its target receives no changes."
-              runbook_url: docs/guides/alerts.md#zookeeperlinkstopped
+              runbook_url: docs/reference/alerts.md#zookeeperlinkstopped
           - exp_labels: {link: rome, severity: warning}
             exp_annotations:
               summary: "Link rome has no active instance. Its target receives no changes."
-              runbook_url: docs/guides/alerts.md#zookeeperlinkstopped
+              runbook_url: docs/reference/alerts.md#zookeeperlinkstopped
           - exp_labels: {link: topic, severity: warning}
             exp_annotations:
               summary: "Link topic has no active instance. Its target receives no changes."
-              runbook_url: docs/guides/alerts.md#zookeeperlinkstopped
+              runbook_url: docs/reference/alerts.md#zookeeperlinkstopped
 
   - name: ZooKeeperLinkLags
     interval: 1m
@@ -499,7 +499,7 @@ tests:
           - exp_labels: {link: berlin, severity: warning}
             exp_annotations:
               summary: "The target of the link berlin is 1m 30s behind."
-              runbook_url: docs/guides/alerts.md#zookeeperlinklags
+              runbook_url: docs/reference/alerts.md#zookeeperlinklags
 
   - name: ZooKeeperLinkConflicts
     interval: 1m
@@ -514,7 +514,7 @@ tests:
           - exp_labels: {link: berlin, kind: exists, severity: warning}
             exp_annotations:
               summary: "Link berlin conflicts with another writer on its target (exists)."
-              runbook_url: docs/guides/alerts.md#zookeeperlinkconflicts
+              runbook_url: docs/reference/alerts.md#zookeeperlinkconflicts
 
   - name: ZooKeeperDnsFails
     interval: 1m
@@ -532,11 +532,11 @@ tests:
           - exp_labels: {zone: b.example, severity: critical}
             exp_annotations:
               summary: "No zooid dns instance is serving b.example. Service lookups fail."
-              runbook_url: docs/guides/alerts.md#zookeeperdnsfails
+              runbook_url: docs/reference/alerts.md#zookeeperdnsfails
           - exp_labels: {zone: c.example, severity: critical}
             exp_annotations:
               summary: "No zooid dns instance is serving c.example. Service lookups fail."
-              runbook_url: docs/guides/alerts.md#zookeeperdnsfails
+              runbook_url: docs/reference/alerts.md#zookeeperdnsfails
 
   - name: ZooKeeperDnsStale
     interval: 1m
@@ -555,11 +555,11 @@ tests:
           - exp_labels: {job: dns, instance: one, zone: a.example, severity: warning}
             exp_annotations:
               summary: "one cannot read the services of a.example."
-              runbook_url: docs/guides/alerts.md#zookeeperdnsstale
+              runbook_url: docs/reference/alerts.md#zookeeperdnsstale
           - exp_labels: {job: dns, instance: two, zone: a.example, severity: warning}
             exp_annotations:
               summary: "two cannot read the services of a.example."
-              runbook_url: docs/guides/alerts.md#zookeeperdnsstale
+              runbook_url: docs/reference/alerts.md#zookeeperdnsstale
 
   - name: ZooKeeperSplitBrain
     interval: 1m
@@ -579,7 +579,7 @@ tests:
           - exp_labels: {cluster: bad, job: zookeeper, severity: critical}
             exp_annotations:
               summary: "3 servers accept writes independently, as leaders or standalone."
-              runbook_url: docs/guides/alerts.md#zookeepersplitbrain
+              runbook_url: docs/reference/alerts.md#zookeepersplitbrain
 
   - name: ZooKeeperWaitingForMember
     interval: 1m
@@ -596,7 +596,7 @@ tests:
           - exp_labels: {cluster: bad, member: "1", job: zookeeper, severity: critical}
             exp_annotations:
               summary: "The ensemble waits for member 1, which may have the only copy of acknowledged writes."
-              runbook_url: docs/guides/alerts.md#zookeeperwaitingformember
+              runbook_url: docs/reference/alerts.md#zookeeperwaitingformember
 
   - name: ZooKeeperMemberRecovering
     interval: 1m
@@ -611,7 +611,7 @@ tests:
           - exp_labels: {instance: zk1, cause: damaged, job: zookeeper, severity: warning}
             exp_annotations:
               summary: "zk1 has been recovering for five minutes (damaged)."
-              runbook_url: docs/guides/alerts.md#zookeepermemberrecovering
+              runbook_url: docs/reference/alerts.md#zookeepermemberrecovering
 
   - name: ZooKeeperForeignMember
     interval: 1m
@@ -627,7 +627,7 @@ tests:
           - exp_labels: {instance: zk1, state: foreign, job: zookeeper, severity: critical}
             exp_annotations:
               summary: "The data on zk1 belongs to another history. It stays out of the quorum."
-              runbook_url: docs/guides/alerts.md#zookeeperforeignmember
+              runbook_url: docs/reference/alerts.md#zookeeperforeignmember
 
   - name: ZooKeeperDataDisputed
     interval: 1m
@@ -642,7 +642,7 @@ tests:
           - exp_labels: {instance: zk1, state: disputed, job: zookeeper, severity: critical}
             exp_annotations:
               summary: "The data on zk1 differs from another member's, and no majority shows which is right."
-              runbook_url: docs/guides/alerts.md#zookeeperdatadisputed
+              runbook_url: docs/reference/alerts.md#zookeeperdatadisputed
 
   - name: ZooKeeperWritesPossiblyLost
     interval: 1m
@@ -657,7 +657,7 @@ tests:
           - exp_labels: {after_zxid: "0x100000007", job: zookeeper, severity: critical}
             exp_annotations:
               summary: "Acknowledged writes after zxid 0x100000007 may have been lost."
-              runbook_url: docs/guides/alerts.md#zookeeperwritespossiblylost
+              runbook_url: docs/reference/alerts.md#zookeeperwritespossiblylost
 
   - name: ZooKeeperDataPreserved
     interval: 1m
@@ -673,7 +673,7 @@ tests:
           - exp_labels: {instance: zk1, copy: zooid-replaced.1, reason: replaced, job: zookeeper, severity: warning}
             exp_annotations:
               summary: "zk1 has set data aside in zooid-replaced.1."
-              runbook_url: docs/guides/alerts.md#zookeeperdatapreserved
+              runbook_url: docs/reference/alerts.md#zookeeperdatapreserved
 
   - name: ZooKeeperFilesRepaired
     interval: 1m
@@ -690,4 +690,4 @@ tests:
           - exp_labels: {instance: zk1, job: zookeeper, severity: warning}
             exp_annotations:
               summary: "zk1 found snapshots or logs missing or damaged while it was running."
-              runbook_url: docs/guides/alerts.md#zookeeperfilesrepaired
+              runbook_url: docs/reference/alerts.md#zookeeperfilesrepaired

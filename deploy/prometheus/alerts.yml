@@ -1,4 +1,4 @@
-# Alerts for Zooid and for Apache ZooKeeper 3.9 and 3.10. docs/guides/alerts.md has a runbook for each.
+# Alerts for Zooid and for Apache ZooKeeper 3.9 and 3.10. docs/reference/alerts.md has a runbook for each.
 #
 # The scrape job must be named `zookeeper`. With several ensembles, give each a distinct `cluster` label; see
 # prometheus.yml. Where 3.10 adds `_total` to a counter's name, the rules query both names.
@@ -14,7 +14,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: The ensemble has no leader. All writes fail.
-          runbook_url: docs/guides/alerts.md#zookeeperwithoutleader
+          runbook_url: docs/reference/alerts.md#zookeeperwithoutleader
 
       - alert: ZooKeeperNextLossStopsWrites
         expr: synced_followers{job="zookeeper"} <= floor(quorum_size{job="zookeeper"} / 2) and quorum_size{job="zookeeper"} > 2
@@ -22,7 +22,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "The leader {{ $labels.instance }} has too few synced followers ({{ $value }}). One more failure loses quorum."
-          runbook_url: docs/guides/alerts.md#zookeepernextlossstopswrites
+          runbook_url: docs/reference/alerts.md#zookeepernextlossstopswrites
 
       - alert: ZooKeeperMemberDown
         expr: up{job="zookeeper"} == 0
@@ -30,7 +30,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} is unreachable."
-          runbook_url: docs/guides/alerts.md#zookeepermemberdown
+          runbook_url: docs/reference/alerts.md#zookeepermemberdown
 
       - alert: ZooKeeperMemberNotServing
         expr: up{job="zookeeper"} == 1 unless uptime{job="zookeeper"}
@@ -38,7 +38,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} is running, but has no leader and is not serving clients."
-          runbook_url: docs/guides/alerts.md#zookeepermembernotserving
+          runbook_url: docs/reference/alerts.md#zookeepermembernotserving
 
       - alert: ZooKeeperElectsOften
         expr: |
@@ -47,7 +47,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} lost its leader {{ $value | printf \"%.0f\" }} times in 30 minutes."
-          runbook_url: docs/guides/alerts.md#zookeeperelectsoften
+          runbook_url: docs/reference/alerts.md#zookeeperelectsoften
 
       - alert: ZooKeeperMemberBehind
         expr: |
@@ -56,7 +56,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: Member {{ $labels.key }} is {{ $value | printf "%.0f" }} ms behind the leader {{ $labels.instance }}.
-          runbook_url: docs/guides/alerts.md#zookeepermemberbehind
+          runbook_url: docs/reference/alerts.md#zookeepermemberbehind
 
       - alert: ZooKeeperCertificateEnds
         expr: certificate_days_left{job="zookeeper"} < 14
@@ -64,7 +64,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: A certificate of {{ $labels.instance }} ({{ $labels.key }}) expires in {{ $value | printf "%.0f" }} days.
-          runbook_url: docs/guides/alerts.md#zookeepercertificateends
+          runbook_url: docs/reference/alerts.md#zookeepercertificateends
 
   - name: zookeeper-data
     rules:
@@ -75,14 +75,14 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: The data on {{ $labels.instance }} does not match the digest in the transaction log.
-          runbook_url: docs/guides/alerts.md#zookeeperdatadiffer
+          runbook_url: docs/reference/alerts.md#zookeeperdatadiffer
 
       - alert: ZooKeeperSequenceRunningOut
         expr: min without (instance) (sequence_numbers_left{job="zookeeper"})
         labels: {severity: warning}
         annotations:
           summary: The parent {{ $labels.path }} has {{ $value | printf "%.0f" }} sequence numbers left.
-          runbook_url: docs/guides/alerts.md#zookeepersequencerunningout
+          runbook_url: docs/reference/alerts.md#zookeepersequencerunningout
 
       - alert: ZooKeeperUnrecoverableError
         expr: |
@@ -91,7 +91,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.instance }} encountered an unrecoverable error."
-          runbook_url: docs/guides/alerts.md#zookeeperunrecoverableerror
+          runbook_url: docs/reference/alerts.md#zookeeperunrecoverableerror
 
       - alert: ZooKeeperCapacityAlarm
         expr: max by (job, cluster, resource) (max_over_time(capacity_alarm{job="zookeeper"}[1m])) == 1
@@ -99,7 +99,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "The ensemble refuses writes because its {{ $labels.resource }} is full."
-          runbook_url: docs/guides/alerts.md#zookeepercapacityalarm
+          runbook_url: docs/reference/alerts.md#zookeepercapacityalarm
 
       - alert: ZooKeeperMemoryNearlyFull
         expr: tree_memory_bytes{job="zookeeper"} / tree_memory_limit_bytes{job="zookeeper"} >= 0.8
@@ -107,7 +107,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "The tree on {{ $labels.instance }} uses {{ $value | humanizePercentage }} of maxTreeBytes."
-          runbook_url: docs/guides/alerts.md#zookeepermemorynearlyfull
+          runbook_url: docs/reference/alerts.md#zookeepermemorynearlyfull
 
       # The server's level scales with the volume and the tree. The fixed threshold is for releases without it.
       - alert: ZooKeeperDiskNearlyFull
@@ -118,14 +118,14 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.instance }} has {{ $value | humanize1024 }}B free in its {{ $labels.dir }} directory."
-          runbook_url: docs/guides/alerts.md#zookeeperdisknearlyfull
+          runbook_url: docs/reference/alerts.md#zookeeperdisknearlyfull
 
       - alert: ZooKeeperAuditLinesLost
         expr: increase(audit_lines_total{job="zookeeper", result="lost"}[10m]) > 0
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} failed to write {{ $value | printf \"%.0f\" }} audit log lines."
-          runbook_url: docs/guides/alerts.md#zookeeperauditlineslost
+          runbook_url: docs/reference/alerts.md#zookeeperauditlineslost
 
       - alert: ZooKeeperBackupIsOld
         expr: min by (job, cluster) (backup_restorable_age_seconds{job="zookeeper"}) > 300
@@ -133,14 +133,14 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "The latest restore point of the backup is {{ $value | humanizeDuration }} old."
-          runbook_url: docs/guides/alerts.md#zookeeperbackupisold
+          runbook_url: docs/reference/alerts.md#zookeeperbackupisold
 
       - alert: ZooKeeperBackupHasGap
         expr: increase(backup_dropped_log_bytes_total{job="zookeeper"}[10m]) > 0
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} purged {{ $value | humanize1024 }}B of transaction log that was not backed up."
-          runbook_url: docs/guides/alerts.md#zookeeperbackuphasgap
+          runbook_url: docs/reference/alerts.md#zookeeperbackuphasgap
 
       - alert: ZooKeeperTreeIsLarge
         expr: approximate_data_size{job="zookeeper"} > 1e9
@@ -148,7 +148,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} has {{ $value | humanize1024 }}B of data in memory."
-          runbook_url: docs/guides/alerts.md#zookeepertreeislarge
+          runbook_url: docs/reference/alerts.md#zookeepertreeislarge
 
       - alert: ZooKeeperQuotaNearlyUsed
         expr: |
@@ -158,7 +158,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: /{{ $labels.key }} uses {{ $value | humanizePercentage }} of its quota.
-          runbook_url: docs/guides/alerts.md#zookeeperquotanearlyused
+          runbook_url: docs/reference/alerts.md#zookeeperquotanearlyused
 
   - name: zookeeper-integrity
     rules:
@@ -173,7 +173,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "{{ $value }} servers accept writes independently, as leaders or standalone."
-          runbook_url: docs/guides/alerts.md#zookeepersplitbrain
+          runbook_url: docs/reference/alerts.md#zookeepersplitbrain
 
       - alert: ZooKeeperWaitingForMember
         expr: |
@@ -183,7 +183,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "The ensemble waits for member {{ $labels.member }}, which may have the only copy of acknowledged writes."
-          runbook_url: docs/guides/alerts.md#zookeeperwaitingformember
+          runbook_url: docs/reference/alerts.md#zookeeperwaitingformember
 
       - alert: ZooKeeperMemberRecovering
         expr: data_recovery{job="zookeeper"} == 1
@@ -191,7 +191,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} has been recovering for five minutes ({{ $labels.cause }})."
-          runbook_url: docs/guides/alerts.md#zookeepermemberrecovering
+          runbook_url: docs/reference/alerts.md#zookeepermemberrecovering
 
       - alert: ZooKeeperForeignMember
         expr: data_state{job="zookeeper", state="foreign"} == 1
@@ -199,7 +199,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "The data on {{ $labels.instance }} belongs to another history. It stays out of the quorum."
-          runbook_url: docs/guides/alerts.md#zookeeperforeignmember
+          runbook_url: docs/reference/alerts.md#zookeeperforeignmember
 
       - alert: ZooKeeperDataDisputed
         expr: data_state{job="zookeeper", state="disputed"} == 1
@@ -207,14 +207,14 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "The data on {{ $labels.instance }} differs from another member's, and no majority shows which is right."
-          runbook_url: docs/guides/alerts.md#zookeeperdatadisputed
+          runbook_url: docs/reference/alerts.md#zookeeperdatadisputed
 
       - alert: ZooKeeperWritesPossiblyLost
         expr: max by (job, cluster, after_zxid) (writes_possibly_lost{job="zookeeper"})
         labels: {severity: critical}
         annotations:
           summary: "Acknowledged writes after zxid {{ $labels.after_zxid }} may have been lost."
-          runbook_url: docs/guides/alerts.md#zookeeperwritespossiblylost
+          runbook_url: docs/reference/alerts.md#zookeeperwritespossiblylost
 
       - alert: ZooKeeperDataPreserved
         expr: |
@@ -223,14 +223,14 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} has set data aside in {{ $labels.copy }}."
-          runbook_url: docs/guides/alerts.md#zookeeperdatapreserved
+          runbook_url: docs/reference/alerts.md#zookeeperdatapreserved
 
       - alert: ZooKeeperFilesRepaired
         expr: increase(scrub_repairs_total{job="zookeeper"}[1h]) > 0 or scrub_repair_pending{job="zookeeper"} == 1
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} found snapshots or logs missing or damaged while it was running."
-          runbook_url: docs/guides/alerts.md#zookeeperfilesrepaired
+          runbook_url: docs/reference/alerts.md#zookeeperfilesrepaired
 
   - name: zookeeper-speed
     rules:
@@ -241,7 +241,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: Mean transaction log fsync time on {{ $labels.instance }} is {{ $value | printf "%.0f" }} ms.
-          runbook_url: docs/guides/alerts.md#zookeeperslowdisk
+          runbook_url: docs/reference/alerts.md#zookeeperslowdisk
 
       - alert: ZooKeeperSlowWrites
         expr: |
@@ -250,7 +250,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: Mean write latency on {{ $labels.instance }} is {{ $value | printf "%.0f" }} ms.
-          runbook_url: docs/guides/alerts.md#zookeeperslowwrites
+          runbook_url: docs/reference/alerts.md#zookeeperslowwrites
 
       - alert: ZooKeeperSlowReads
         expr: |
@@ -259,7 +259,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: Mean read latency on {{ $labels.instance }} is {{ $value | printf "%.0f" }} ms.
-          runbook_url: docs/guides/alerts.md#zookeeperslowreads
+          runbook_url: docs/reference/alerts.md#zookeeperslowreads
 
       - alert: ZooKeeperRequestsPileUp
         expr: min_over_time(outstanding_requests{job="zookeeper"}[5m]) > 100
@@ -267,7 +267,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: At least {{ $value }} requests have been outstanding on {{ $labels.instance }} for five minutes.
-          runbook_url: docs/guides/alerts.md#zookeeperrequestspileup
+          runbook_url: docs/reference/alerts.md#zookeeperrequestspileup
 
   - name: zookeeper-clients
     rules:
@@ -278,7 +278,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $value | printf \"%.0f\" }} sessions expired within five minutes."
-          runbook_url: docs/guides/alerts.md#zookeepersessionsexpire
+          runbook_url: docs/reference/alerts.md#zookeepersessionsexpire
 
       - alert: ZooKeeperConnectionsRefused
         expr: |
@@ -288,7 +288,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} is rejecting connections because a connection limit is reached."
-          runbook_url: docs/guides/alerts.md#zookeeperconnectionsrefused
+          runbook_url: docs/reference/alerts.md#zookeeperconnectionsrefused
 
       - alert: ZooKeeperFilesRunOut
         expr: open_file_descriptor_count{job="zookeeper"} / max_file_descriptor_count{job="zookeeper"} > 0.8
@@ -296,7 +296,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} is using {{ $value | humanizePercentage }} of its file descriptor limit."
-          runbook_url: docs/guides/alerts.md#zookeeperfilesrunout
+          runbook_url: docs/reference/alerts.md#zookeeperfilesrunout
 
   # These rules use the metrics of `zooid link run --listen` and `zooid-kafka`, under any job name.
   - name: zookeeper-links
@@ -309,7 +309,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: Link {{ $labels.link }} has no active instance. Its target receives no changes.
-          runbook_url: docs/guides/alerts.md#zookeeperlinkstopped
+          runbook_url: docs/reference/alerts.md#zookeeperlinkstopped
 
       - alert: ZooKeeperLinkLags
         expr: |
@@ -318,14 +318,14 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: The target of the link {{ $labels.link }} is {{ $value | humanizeDuration }} behind.
-          runbook_url: docs/guides/alerts.md#zookeeperlinklags
+          runbook_url: docs/reference/alerts.md#zookeeperlinklags
 
       - alert: ZooKeeperLinkConflicts
         expr: sum by (link, kind) (increase(link_conflicts_total[10m])) > 0
         labels: {severity: warning}
         annotations:
           summary: "Link {{ $labels.link }} conflicts with another writer on its target ({{ $labels.kind }})."
-          runbook_url: docs/guides/alerts.md#zookeeperlinkconflicts
+          runbook_url: docs/reference/alerts.md#zookeeperlinkconflicts
 
   # These rules use the metrics of `zooid dns --metrics`, under any job name.
   - name: zookeeper-dns
@@ -336,7 +336,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: No zooid dns instance is serving {{ $labels.zone }}. Service lookups fail.
-          runbook_url: docs/guides/alerts.md#zookeeperdnsfails
+          runbook_url: docs/reference/alerts.md#zookeeperdnsfails
 
       - alert: ZooKeeperDnsStale
         expr: dns_stale_seconds > 0 or dns_works == 0
@@ -344,4 +344,4 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} cannot read the services of {{ $labels.zone }}."
-          runbook_url: docs/guides/alerts.md#zookeeperdnsstale
+          runbook_url: docs/reference/alerts.md#zookeeperdnsstale

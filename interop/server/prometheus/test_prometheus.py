@@ -162,11 +162,11 @@ def test_alert_rules_are_tested_and_documented() -> None:
     names = re.findall(r"- alert: (\w+)", text)
     with open(RULES.replace(".yml", ".test.yml")) as file:
         tests = file.read()
-    with open(os.path.join(REPO, "docs/guides/alerts.md")) as file:
+    with open(os.path.join(REPO, "docs/reference/alerts.md")) as file:
         sections = re.findall(r"^### (\w+)", file.read(), re.M)
-    same(sorted(sections), sorted(names), "sections of docs/guides/alerts.md")
+    same(sorted(sections), sorted(names), "sections of docs/reference/alerts.md")
     for name in names:
-        require(f"runbook_url: docs/guides/alerts.md#{name.lower()}\n" in text, name + " has no link")
+        require(f"runbook_url: docs/reference/alerts.md#{name.lower()}\n" in text, name + " has no link")
         require(f"{{alertname: {name}, eval_time: " in tests, name + " has no test without an alert")
         require(re.search(rf"- alertname: {name}\n.*\n +exp_alerts:\n +- exp_labels", tests), name + " has no test with an alert")
     for words in (("check", "rules", RULES), ("test", "rules", RULES.replace(".yml", ".test.yml"))):
