@@ -141,11 +141,11 @@ pub fn check_with(
     let mut different = String::new();
     for (spec, value) in values.all() {
         let same = spec.parse(&value.text).ok() == spec.default_value();
-        let default = match spec.default {
-            "" => String::new(),
+        let default = match spec.effective_default() {
+            None => String::new(),
             _ if same && spec.differs_when_unset() => ", not the same as unset".to_owned(),
             _ if same => continue,
-            default => format!(", default {default}"),
+            Some(default) => format!(", default {default}"),
         };
         let shown = display_value(spec, &value.text);
         let _ = writeln!(

@@ -150,6 +150,24 @@ impl<K> Entry<K> {
         self.unit.contains("unset: ")
     }
 
+    /// Splits `unit` into the accepted values, and what Zooid does if the key is unset.
+    ///
+    /// The second part is a value, a value with a remark after a comma, or a phrase. It is empty if
+    /// there is no default. `default` itself cannot serve, because it also describes Java servers.
+    pub(crate) fn values_and_effective_default(&self) -> (&'static str, &'static str) {
+        let split = ["unset: ", "default: "].map(|label| self.unit.split_once(label));
+        match split.into_iter().flatten().next() {
+            Some((values, default)) => (values.trim_end_matches("; "), default),
+            None => (self.unit, self.default),
+        }
+    }
+
+    /// Returns Zooid's default value, or the key that supplies it. `None` if it is absent or computed.
+    pub(crate) fn effective_default(&self) -> Option<&'static str> {
+        let value = self.values_and_effective_default().1.split(", ").next()?;
+        (!self.default.is_empty()).then_some(value)
+    }
+
     /// Returns the system properties that Apache ZooKeeper reads, highest precedence first.
     pub(crate) fn properties(&self) -> Vec<String> {
         let prefixed = self

@@ -404,13 +404,9 @@ impl Values {
                 return self.problem_value(spec, value, format!("expected {}", spec.expected()));
             }
             Err(_) => {
-                let default = if spec.default.is_empty() {
-                    "none"
-                } else {
-                    spec.default
-                };
+                let default = spec.effective_default().unwrap_or("none");
                 let text = format!(
-                    "\"{shown}\" is not {}; using the default, as in Apache ZooKeeper: {default}",
+                    "\"{shown}\" is not {}; using the default: {default}",
                     spec.expected()
                 );
                 let text = explained(text);

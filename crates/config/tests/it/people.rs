@@ -305,3 +305,15 @@ fn forms_that_mean_the_same() {
         }
     }
 }
+
+#[test]
+fn diagnostics_give_zooids_default_where_javas_differs() {
+    let text = "dataDir=/data\nclientPort=2181\nautopurge.purgeInterval=24\ncommitLogCount=many\n";
+    let report = zooid_config::check(ConfigSources {
+        text: Some(text.into()),
+        ..ConfigSources::default()
+    });
+    for expected in [":3, default 1)\n", "using the default: 100000\n"] {
+        assert!(report.text.contains(expected), "{}", report.text);
+    }
+}
