@@ -1,7 +1,8 @@
 //! Defines all configuration keys. This is the only place to add, change or document one.
 //!
 //! Each entry gives the identifier, the `zoo.cfg` name, the accepted sources, the type, the
-//! default, the unit and bounds, the support in Zooid, and the description.
+//! default, the unit and bounds, the support in Zooid, and the description. The unit ends with
+//! `default: …` if the default is computed, and with `unset: …` if Zooid's default is not that column's.
 //!
 //! A new entry goes at the end of its section and starts with `+`, which keeps it out of the released,
 //! exhaustive [`Key`](crate::Key). Its value goes in [`Extensions`](crate::Extensions).
@@ -31,7 +32,7 @@ const ONE_STEP: &str =
 const EARLY_STEP_DOWN: &str =
     "a leader steps down as soon as a voter that it needs starts an election";
 const KERBEROS: &str = "the system's Kerberos library manages logins";
-const STATISTICS: &str = "there are no statistics per path";
+const STATISTICS: &str = "metricsProvider.hottest lists the busiest paths instead";
 
 macro_rules! keys {
     ($($section:literal {
@@ -90,7 +91,7 @@ keys! {
     "Basics" {
         DataDir, "dataDir", File, Path, "", "", Honoured, "Directory for snapshots and the `myid` file. Required in a configuration file.";
         DataLogDir, "dataLogDir", File, Path, "", "default: dataDir", Honoured, "Directory for the transaction log. A dedicated device is recommended.";
-        ClientPort, "clientPort", File, Int, "", "0 to 65535; 0 takes any free port", Honoured, "Port for plaintext client connections.";
+        ClientPort, "clientPort", File, Int, "", "0 to 65535; 0 takes any free port", Honoured, "Port for plaintext client connections, usually 2181.";
         ClientPortAddress, "clientPortAddress", File, Host, "", "default: all addresses", Honoured, "Bind address of the client port.";
         SecureClientPort, "secureClientPort", File, Int, "", "0 to 65535", Honoured, "Port for TLS client connections.";
         SecureClientPortAddress, "secureClientPortAddress", File, Host, "", "default: all addresses", Honoured, "Bind address of the TLS client port.";
@@ -116,7 +117,7 @@ keys! {
         SerializeLastProcessedZxid, "serializeLastProcessedZxid.enabled", Property, Bool, "true", "", Honoured, "Writes the last processed zxid at the end of each snapshot.";
         CloseSessionTxn, "closeSessionTxn.enabled", Property, Bool, "true", "", Honoured, "Lists a session's ephemeral nodes in the transaction that closes it.";
         SnapRetainCount, "autopurge.snapRetainCount", File, Int, "3", "snapshots, at least 3", Honoured, "Number of snapshots that a purge retains, with the logs that they need.";
-        PurgeInterval, "autopurge.purgeInterval", File, Text, "0", "hours, or with a unit: ms, s, m, h or d; 0 or less: off; unset: 1, where Apache ZooKeeper does not purge", Honoured, "Interval between purges of old snapshots and logs.";
+        PurgeInterval, "autopurge.purgeInterval", File, Text, "0", "hours, or with a unit: ms, s, m, h or d; 0 or less: off; unset: 1", Honoured, "Interval between purges of old snapshots and logs. Apache ZooKeeper does not purge by default.";
         CommitLogCount, "commitLogCount", Property, DecimalInt, "500", "proposals, at least 500; unset: 100000", Honoured, "Maximum lag, in committed proposals, from which a member catches up without a snapshot. Up to 32 MiB of proposals are cached in memory, and the rest are read from the log.";
         SnapshotSizeFactor, "snapshotSizeFactor", Property, Double, "0.33", "0 to 1; 0: no limit; negative: off; unset: 0.33, but never below commitLogCount", Honoured, "Maximum lag, as a fraction of the snapshot size, from which a member catches up from the on-disk log. Zooid compares transaction and node counts; Apache ZooKeeper compares file sizes.";
         AllowDiscontinuousProposals, "test.allowDiscontinuousProposals", Property, Bool, "false", "", NoEffect("a gap in the log is never accepted"), "Disables the check that zxids are consecutive. For tests.";
@@ -193,11 +194,11 @@ keys! {
         FollowerSkipLearnerRequest, "follower.skipLearnerRequestToNextProcessor", Property, Bool, "false", "", NoEffect(PIPELINE), "Bypasses the follower's request processors for requests from observers.";
     }
     "Ensemble membership and timing" {
-        Server, "server.*", File, Text, "", "host:port:port[:role][;[host:]port][;[host:]securePort]", Honoured, "Defines a member. A TLS address alone follows `;;`. ZooKeeper before 3.10 cannot read a line that has one. With only one participant, the server runs standalone.";
+        Server, "server.*", File, Text, "", "host:port:port[:role][;[host:]port][;[host:]securePort]", Honoured, "Defines a member, as in `server.1=zk1:2888:3888`. A TLS address alone follows `;;`. ZooKeeper before 3.10 cannot read a line that has one. With only one participant, the server runs standalone.";
         Group, "group*", File, Text, "", "group.G=id:id", Honoured, "Defines a group of members for hierarchical quorums.";
         Weight, "weight*", File, Text, "", "weight.N=w", Honoured, "Weight of a member in its group.";
-        InitLimit, "initLimit", File, Int, "", "ticks", Honoured, "Timeout for a member to connect to the leader and synchronise.";
-        SyncLimit, "syncLimit", File, Int, "", "ticks", Honoured, "Maximum time that a member may lag behind the leader.";
+        InitLimit, "initLimit", File, Int, "", "ticks", Honoured, "Timeout for a member to connect to the leader and synchronise. Required in an ensemble.";
+        SyncLimit, "syncLimit", File, Int, "", "ticks", Honoured, "Maximum time that a member may lag behind the leader. Required in an ensemble.";
         ConnectToLearnerMasterLimit, "connectToLearnerMasterLimit", File, Int, "0", "ticks; 0: initLimit; in any case at most 2000 ms", Honoured, "Timeout for connecting to the leader.";
         PeerType, "peerType", File, Text, "participant", "participant or observer", Honoured, "Role of this server. The role in the membership takes precedence.";
         ElectionAlg, "electionAlg", File, Int, "3", "only 3", Honoured, "Election algorithm.";
@@ -225,7 +226,7 @@ keys! {
         LeaderServes, "leaderServes", Property, Unless("no"), "yes", "", Honoured, "Lets the leader accept clients. Otherwise it closes client connections, and answers four-letter words like a server without a leader.";
         MaxConcurrentSnapSyncs, "leader.maxConcurrentSnapSyncs", Property, Int, "10", "members, at least 1", Honoured, "Maximum number of concurrent snapshot syncs. Further observers are rejected; voters never are.";
         MaxConcurrentDiffSyncs, "leader.maxConcurrentDiffSyncs", Property, Int, "100", "members, at least 1", Honoured, "Maximum number of concurrent diff syncs, applied in the same way.";
-        AckLoggingFrequency, "leader.ackLoggingFrequency", Property, Int, "1000", "proposals", NoEffect("no such metric is sampled"), "Sampling interval for acknowledgement latency.";
+        AckLoggingFrequency, "leader.ackLoggingFrequency", Property, Int, "1000", "proposals", NoEffect("every acknowledgement is measured"), "Sampling interval for acknowledgement latency.";
         LeaderCloseSocketAsync, "leader.closeSocketAsync", PropertyOrBare, Bool, "false", "", NoEffect(NEVER_BLOCKS), "Closes connections to learners asynchronously.";
         LearnerCloseSocketAsync, "learner.closeSocketAsync", PropertyOrBare, Bool, "false", "", NoEffect(NEVER_BLOCKS), "Closes the connection to the leader asynchronously.";
         LearnerAsyncSending, "learner.asyncSending", PropertyOrBare, Bool, "false", "", NoEffect(NEVER_BLOCKS), "Sends packets to the leader asynchronously.";
@@ -263,7 +264,7 @@ keys! {
         RequireClientAuthScheme, "requireClientAuthScheme", Property, Text, "", "", NoEffect("Apache ZooKeeper 3.9 does not read it either; use sessionRequireClientSASLAuth"), "Required authentication scheme, according to older guides.";
         EnsembleAuthName, "ensembleAuthName", Property, List, "", "default: every name", Honoured, "Names that the `ensemble` scheme accepts. A client that presents another name is disconnected, so that it tries another server.";
         UseXForwardedFor, "IPAuthenticationProvider.usexforwardedfor", Property, Bool, "false", "", Honoured, "Makes the admin server read the client address from the X-Forwarded-For header.";
-        SaslServerConfig, "sasl.serverconfig", Property, Text, "Server", "", Honoured, "JAAS section that authenticates clients.";
+        SaslServerConfig, "sasl.serverconfig", Property, Text, "Server", "", Honoured, "JAAS section that authenticates clients. If this is set, the section must exist.";
         SaslPasswordFile, "sasl.passwordFile", Property, Path, "", "", Honoured, "File of SASL users and password hashes, written by `zooid passwd`. Only in Zooid.";
         SaslKeytab, "sasl.keytab", Property, Path, "", "", Honoured, "Keytab for authenticating Kerberos clients, unless a JAAS file specifies one. Only in Zooid.";
         SaslPrincipal, "sasl.principal", Property, Text, "", "as in zookeeper/host@REALM", Honoured, "This server's principal in the keytab.";
@@ -310,7 +311,7 @@ keys! {
         SslCrl, "ssl.[quorum.]crl", Property, Bool, "false", "", Honoured, "Enables certificate revocation checks. Requires crl.files.";
         SslCrlFiles, "ssl.[quorum.]crl.files", Property, List, "", "PEM or DER", Honoured, "Certificate revocation list (CRL) files. Revoked certificates are rejected. Only in Zooid.";
         SslCommonNames, "ssl.[quorum.]commonNames", Property, Bool, "false", "", Honoured, "Falls back to the common name if a certificate has no subject alternative names. Only in Zooid; Apache ZooKeeper always falls back.";
-        SslOcsp, "ssl.[quorum.]ocsp", Property, Bool, "false", "", Honoured, "Enables OCSP. It is not implemented, so true prevents startup; use crl.files.";
+        SslOcsp, "ssl.[quorum.]ocsp", Property, Bool, "false", "", Honoured, "OCSP is not implemented, so `true` prevents startup. Use crl.files.";
         SslHandshakeDetectionTimeout, "ssl.[quorum.]handshakeDetectionTimeoutMillis", Property, Int, "5000", "ms", Honoured, "Time to wait for a member's first bytes when TLS and plaintext share a port. The key without `quorum.` has no effect, as in Apache ZooKeeper.";
         SslContextSupplier, "ssl.[quorum.]context.supplier.class", Property, JavaClass, "", "", Honoured, "Java class that supplies the TLS context. Zooid cannot load it, so setting it prevents startup.";
         SslProvider, "ssl.sslProvider", Property, Text, "JDK", "", NoEffect(JVM), "TLS library of the Java server.";
@@ -341,7 +342,7 @@ keys! {
         AdminSnapshotEnabled, "admin.snapshot.enabled", Property, Bool, "true", "", Honoured, "Enables the `snapshot` command.";
         AdminRestoreEnabled, "admin.restore.enabled", Property, Bool, "true", "", Honoured, "Enables the `restore` command.";
         AdminRateLimiterInterval, "admin.rateLimiterIntervalInMS", Property, StrictInt, "300000", "ms", Honoured, "Minimum interval between restores. The interval between snapshots is a thousandth of it, as in Apache ZooKeeper 3.9.5.";
-        ApiAccess, "api.access", Property, Text, "local", "local, all or none; unset: local, and a certificate is required if all clients need one", Honoured, "Which clients may use the data API under `/v1`: local clients, all clients or none; see [api.md](api.md). Only in Zooid.";
+        ApiAccess, "api.access", Property, Text, "local", "local, all or none; unset: local, and administrators from any host; others need a certificate if all clients do", Honoured, "Which clients may use the data API under `/v1`: local clients, all clients or none; see [api.md](api.md). Only in Zooid.";
         AdminHostNames, "admin.hostNames", Property, List, "", "", Honoured, "Additional host names at which browsers may use the console and the data API, such as that of an Ingress; see [console.md](../guides/console.md). Only in Zooid.";
     }
     "Metrics" {
@@ -414,7 +415,7 @@ keys! {
         LogMaxBackupIndex, "log.maxbackupindex", Property, Text, "", "", NoEffect(LOGBACK), "Number of rotated log files to retain.";
     }
     "Backup" {
-        BackupPlace, "backup.place", Property, Text, "", "a directory, file://, s3://, gs:// or az://; empty: off", Honoured, "Backup location, to which the server continuously archives committed transactions; see [backup.md](../guides/backup.md#a-server-that-keeps-a-backup-by-itself). The keys in this section exist only in Zooid.";
+        BackupPlace, "backup.place", Property, Text, "", "a directory, file://, s3://, gs:// or az://; empty: off", Honoured, "Backup location, to which the server continuously archives committed transactions; see [Backups](../guides/backup.md). The `backup` keys exist only in Zooid.";
         BackupMember, "backup.member", Property, Text, "any", "a server ID, or any", Honoured, "Member that writes the backup. With `any`, one of the members with a backup location writes it, with automatic failover.";
         BackupKeyFile, "backup.keyFile", Property, Path, "", "default: not encrypted", Honoured, "File with the public keys (`age1...`) that encrypt the backup.";
         BackupInterval, "backup.intervalInSeconds", Property, Int, "5", "s, at least 1", Honoured, "Interval between uploads of new transactions.";

@@ -2,24 +2,57 @@
 
 use std::fmt::Write as _;
 
-use crate::keys::{KEYS, KeySpec, MANUAL_NAMES};
+use crate::keys::{KEYS, Key, KeySpec, MANUAL_NAMES};
 use crate::registry::{SettingScope, SupportLevel, ValueType};
 use crate::reloadable::RELOADABLE;
+
+/// The settings that open the page. Their own sections repeat them.
+const COMMON: [Key; 20] = [
+    Key::DataDir,
+    Key::DataLogDir,
+    Key::ClientPort,
+    Key::Server,
+    Key::TickTime,
+    Key::InitLimit,
+    Key::SyncLimit,
+    Key::MaxClientCnxns,
+    Key::MaxSessionTimeout,
+    Key::PurgeInterval,
+    Key::SnapRetainCount,
+    Key::JuteMaxBuffer,
+    Key::MaxTreeBytes,
+    Key::FourLetterWhitelist,
+    Key::AdminServerPort,
+    Key::ReconfigEnabled,
+    Key::SecureClientPort,
+    Key::SslQuorum,
+    Key::BackupPlace,
+    Key::LogLevel,
+];
+
+/// The keys that the server reads only to refuse them. The released [`SupportLevel`] is exhaustive,
+/// and has no variant for them.
+const UNSUPPORTED: [Key; 2] = [Key::SslOcsp, Key::SslContextSupplier];
 
 const INTRODUCTION: &str = "\
 # Configuration
 
 <!-- Generated from the table in crates/config/src/keys.rs; do not edit. -->
 
-Zooid reads the `zoo.cfg` of Apache ZooKeeper 3.9.5 unchanged: `zooid serve --config zoo.cfg`. Without
-a file, it listens on port 2181 and stores its data in `./data`. `zooid check-config zoo.cfg` validates a
-file and prints the effective settings without starting a server.
+Zooid reads Apache ZooKeeper's `zoo.cfg` unchanged. Without a file, it listens on port 2181 and stores its data in `./data`.
 
-`check-config` exits with 0 if a server would start, and otherwise with the exit code of the refused start. It loads
-key stores, trust stores, the JAAS file, keytabs and the user file. It also checks the directories, the audit log and
-the listen addresses. Run it on the server's host, as the server's user and with its environment. It ignores ports and
-directories that a running server holds, contacts no KDC, and does not read the data (`zooid verify` does).
+```sh
+zooid check-config zoo.cfg     # validate the file, and list its non-default settings
+zooid serve --config zoo.cfg
+```
 
+Set a key in the file (`snapCount=50000`) or as a system property (`-Dzookeeper.snapCount=50000`). A key marked † works only
+in the file, and a name that starts with `-D` only as that property. [`zooid reload`](../guides/reload.md) applies a
+*reloadable* setting to running servers; the others need a restart. All defaults are Zooid's, and a few
+[differ from Apache ZooKeeper's](differences.md).
+";
+
+const SOURCES_AND_SYNTAX: &str = "
 ## Where a setting comes from
 
 In order of precedence:
@@ -56,10 +89,6 @@ Zooid runs them first, in bash if available, as `zkServer.sh start` does. If a s
 options and the shell cannot read all of it, the server reports the line and does not start, because these
 scripts may set limits and credentials.
 
-A setting that has both a key and a property in the tables below can be set either way: as
-`snapCount=…` in the file or as `-Dzookeeper.snapCount=…`. The other settings accept only the form
-that is listed.
-
 ## How the file is read
 
 The file uses the Java properties format: ISO-8859-1, `key=value`, `key:value` or `key value`; `#` and `!` begin
@@ -67,90 +96,140 @@ a comment line; a backslash at the end of a line continues it, and other backsla
 If a key is repeated, the last value wins. A trailing comment or quotation marks become part of the value,
 and a byte order mark becomes part of the first key. Zooid reports these mistakes.
 
-Keys without a property are parsed strictly: a *number* must be decimal, and *true or false* accepts no
-other value. For the other keys, a leading `0x` means hexadecimal and a leading `0` octal. An invalid number
+A list is comma-separated. Keys marked † are parsed strictly: a number must be decimal, and a boolean `true` or
+`false`. For most other keys, a leading `0x` means hexadecimal and a leading `0` octal. An invalid number
 selects the default, with a warning, and any value other than `true` is false.
+
+## Validation
+
+`check-config` exits with 0 if a server would start, and otherwise with the exit code of the refused start. It loads
+key stores, trust stores, the JAAS file, keytabs and the user file. It also checks the directories, the audit log and
+the listen addresses. Run it on the server's host, as the server's user and with its environment. It ignores ports and
+directories that a running server holds, contacts no KDC, and does not read the data (`zooid verify` does).
 
 An unknown key causes a warning that suggests the closest known key. If it looks like a security setting, the server
 logs an error and still starts, `zooid doctor -c` warns, and `zooid migrate plan` reports a blocker.
-A key without effect causes a warning
-with the reason. A key that enables an unsupported security feature prevents startup. Changes
-require a restart, except for changes to certificate and user files
-([security.md](security.md#replace-certificates-and-passwords)).
+";
+
+const UNSUPPORTED_HEADING: &str = "
+## Unsupported settings
+
+Ignoring these would weaken security, so a server that uses TLS on the affected ports refuses to start.
+
+| setting | reason |
+|---|---|
+";
+
+const NO_EFFECT_HEADING: &str = "
+## Settings without effect
+
+These can stay in a file. If one has a non-default value, `check-config` and the log give the reason.
+
+| setting | reason |
+|---|---|
+";
+
+const MANUAL_NAMES_HEADING: &str = "
+## Names that do not work
+
+The manual of Apache ZooKeeper introduces some keys under names that its server does not read. They have no
+effect in Zooid either; a warning names the key that works.
+
+| documented name | actual key |
+|---|---|
+| `zookeeper.X` in the file | `X` |
 ";
 
 /// The page `docs/reference/configuration.md`.
 pub fn render_markdown() -> String {
     let mut page = INTRODUCTION.to_owned();
-    let mut section = "";
-    for spec in KEYS {
-        if spec.section != section {
-            section = spec.section;
-            let _ = write!(page, "\n## {section}\n\n");
-            page.push_str("| key | property | type | default | description | in Zooid |\n");
-            page.push_str("|---|---|---|---|---|---|\n");
-        }
-        row(&mut page, spec);
+    write_section(&mut page, "Common settings", &COMMON.map(Key::spec));
+    page.push_str(SOURCES_AND_SYNTAX);
+
+    let effective: Vec<&KeySpec> = KEYS
+        .iter()
+        .filter(|spec| spec.class == SupportLevel::Honoured && !UNSUPPORTED.contains(&spec.key))
+        .collect();
+    for specs in effective.chunk_by(|a, b| a.section == b.section) {
+        write_section(&mut page, specs[0].section, specs);
     }
-    page.push_str("\n## Names that do not work\n\n");
-    page.push_str(
-        "The manual of Apache ZooKeeper introduces some keys under names that its server does not \
-         read. They have no\neffect in Zooid either; a warning names the key that works.\n\n",
-    );
-    page.push_str("| documented name | actual key |\n|---|---|\n");
+
+    page.push_str(UNSUPPORTED_HEADING);
+    for spec in UNSUPPORTED.map(Key::spec) {
+        let _ = writeln!(page, "| {} | {} |", names_cell(spec), spec.doc);
+    }
+    page.push_str(NO_EFFECT_HEADING);
+    for (reason, names) in ineffective_keys_by_reason() {
+        let _ = writeln!(page, "| {} | {reason} |", names.join(", "));
+    }
+    page.push_str(MANUAL_NAMES_HEADING);
     for (manual, works) in MANUAL_NAMES {
         let _ = writeln!(page, "| `{manual}` | `{works}` |");
     }
-    page.push_str("| `zookeeper.X` in the file | `X` |\n");
     page
 }
 
-fn row(page: &mut String, spec: &KeySpec) {
-    let key = match spec.form {
-        SettingScope::CommandLine => String::new(),
-        _ => code(&spec.names()),
-    };
-    let kind = match spec.kind {
+fn write_section(page: &mut String, title: &str, specs: &[&KeySpec]) {
+    let _ = write!(page, "\n## {title}\n\n");
+    page.push_str("| setting | default | values | description |\n|---|---|---|---|\n");
+    for spec in specs {
+        let cells = [names_cell(spec), default_cell(spec), values_cell(spec)].join(" | ");
+        let _ = write!(page, "| {cells} | {}", spec.doc);
+        if RELOADABLE.contains(&spec.key) {
+            page.push_str(" *Reloadable.*");
+        }
+        page.push_str(" |\n");
+    }
+}
+
+fn ineffective_keys_by_reason() -> Vec<(&'static str, Vec<String>)> {
+    let mut groups: Vec<(&str, Vec<String>)> = Vec::new();
+    for spec in KEYS {
+        let SupportLevel::NoEffect(reason) = spec.class else {
+            continue;
+        };
+        match groups.iter_mut().find(|group| group.0 == reason) {
+            Some((_, names)) => names.push(names_cell(spec)),
+            None => groups.push((reason, vec![names_cell(spec)])),
+        }
+    }
+    groups
+}
+
+fn names_cell(spec: &KeySpec) -> String {
+    let mut names = spec.names();
+    // An alias is the preferred name, so it comes first.
+    names.sort_by_key(|name| name == spec.name);
+    let forms = names.iter().map(|name| match spec.form {
+        SettingScope::File => format!("`{name}`†"),
+        SettingScope::FileOrProperty | SettingScope::Property => format!("`{name}`"),
+        SettingScope::PropertyOrBare => format!("`{name}`, `-D{name}`"),
+        SettingScope::CommandLine => format!("`-D{name}`"),
+    });
+    forms.collect::<Vec<_>>().join(", ")
+}
+
+fn default_cell(spec: &KeySpec) -> String {
+    let (_, text) = spec.values_and_effective_default();
+    match spec.effective_default() {
+        Some(value) if !crate::is_key(value) => text.replacen(value, &format!("`{value}`"), 1),
+        _ => text.to_owned(),
+    }
+}
+
+fn values_cell(spec: &KeySpec) -> String {
+    let (values, _) = spec.values_and_effective_default();
+    match spec.kind {
+        ValueType::OnlyIf(word) => format!("only `{word}` enables"),
+        ValueType::Unless(word) => format!("only `{word}` disables"),
+        ValueType::List if !values.is_empty() => format!("list: {values}"),
+        _ if !values.is_empty() => values.to_owned(),
+        ValueType::List => "list".to_owned(),
         ValueType::Path => "path".to_owned(),
         ValueType::Text => "text".to_owned(),
         ValueType::Host => "host".to_owned(),
         ValueType::JavaClass => "class".to_owned(),
-        ValueType::List => "list".to_owned(),
-        ValueType::Int
-        | ValueType::DecimalInt
-        | ValueType::StrictInt
-        | ValueType::Long
-        | ValueType::DecimalLong => "number".to_owned(),
-        ValueType::Double | ValueType::StrictDouble => "fraction".to_owned(),
-        ValueType::Bool => "true or false".to_owned(),
-        ValueType::OnlyIf(word) => format!("`{word}` is on, else off"),
-        ValueType::Unless(word) => format!("`{word}` is off, else on"),
-    };
-    let kind = match spec.unit {
-        "" => kind,
-        unit => format!("{kind}; {unit}"),
-    };
-    let default = match spec.default {
-        "" => String::new(),
-        default => format!("`{default}`"),
-    };
-    let class = match spec.class {
-        SupportLevel::Honoured if RELOADABLE.contains(&spec.key) => {
-            "honoured, [reloadable](../guides/reload.md)".to_owned()
-        }
-        SupportLevel::Honoured => "honoured".to_owned(),
-        SupportLevel::NoEffect(reason) => format!("no effect: {reason}"),
-        SupportLevel::NotYet(area, _) => format!("not yet: {}", area.text()),
-    };
-    let property = code(&spec.properties());
-    let _ = writeln!(
-        page,
-        "| {key} | {property} | {kind} | {default} | {} | {class} |",
-        spec.doc
-    );
-}
-
-fn code(names: &[String]) -> String {
-    let names: Vec<String> = names.iter().map(|name| format!("`{name}`")).collect();
-    names.join(", ")
+        ValueType::Bool => "boolean".to_owned(),
+        _ => "number".to_owned(),
+    }
 }

@@ -105,8 +105,11 @@ class Settings(Area):
         # The page is generated from the table of keys.
         page = (REPO / "docs/reference/configuration.md").read_text()
         facts = set()
-        for keys, properties in re.findall(r"^\|([^|]*)\|([^|]*)\|(?:.*\|){4}$", page, re.M):
-            facts |= set(re.findall(r"`(.+?)`", keys)) | {f"-D{name}" for name in re.findall(r"`(.+?)`", properties)}
+        tables = "".join(re.findall(r"^\| setting \|.*\n((?:\|.*\n)+)", page, re.M))
+        for row in tables.splitlines():
+            for name, file_only in re.findall(r"`(.+?)`(†?)", row.split("|")[1]):
+                facts |= {name} if file_only or name.startswith("-D") else {name, f"-Dzookeeper.{name}"}
+        require(facts, "docs/reference/configuration.md has no tables of settings")
         return facts
 
     def broken(self, facts: set[str]) -> set[str]:
