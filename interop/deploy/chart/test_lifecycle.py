@@ -287,7 +287,7 @@ def test_lost_node(life: Life) -> None:
     life.kubelet.lose_node(lost.node)
     life.kubelet.say_ready(lost.node, False)
     life.write("/without-it")
-    (key, value, effect), = re.findall(r"kubectl taint node NODE (\S+)=(\w+):(\w+)", manual())
+    (key, value, effect), = re.findall(r"kubectl taint node NODE (\S+)=(\w+):(\w+)", manual("guides/kubernetes.md"))
     taint = {"key": key, "value": value, "effect": effect}
     life.cluster.call("PATCH", "/api/v1/nodes/" + lost.node, {"spec": {"taints": [taint]}}, "application/merge-patch+json")
     client = wire.Client(2181, host=life.member("zk-1").ip)
@@ -315,8 +315,8 @@ def test_scaling_to_one_and_back(life: Life) -> None:
         life.voters(count)
 
 
-def manual() -> str:
-    with open(os.path.join(CHART, "../../docs/guides/kubernetes.md")) as file:
+def manual(page: str) -> str:
+    with open(os.path.join(CHART, "../../docs", page)) as file:
         return file.read()
 
 
@@ -346,7 +346,7 @@ def test_migration_from_bitnami(life: Life) -> None:
     life.uninstall()
     life.name = "old-zookeeper"
     life.cluster.call("POST", SETS, bitnamis())
-    patch = yaml.safe_load(re.findall("```yaml\n(spec:.*?)```", manual(), re.S)[0])
+    patch = yaml.safe_load(re.findall("```yaml\n(spec:.*?)```", manual("reference/chart.md"), re.S)[0])
     patch["spec"]["replicas"] = 3
     life.cluster.call("PATCH", f"{SETS}/{life.name}", patch, "application/strategic-merge-patch+json")
     life.serve(3)
