@@ -47,7 +47,7 @@ zooid serve --config zoo.cfg
 ```
 
 Set a key in the file (`snapCount=50000`) or as a system property (`-Dzookeeper.snapCount=50000`). A key marked † works only
-in the file, and a name that starts with `-D` only as that property. [`zooid reload`](../guides/reload.md) applies a
+in the file, and a name that starts with `-D` only as that property. [`zooid reload`](reload.md) applies a
 *reloadable* setting to running servers; the others need a restart. All defaults are Zooid's, and a few
 [differ from Apache ZooKeeper's](differences.md).
 ";
@@ -58,7 +58,7 @@ const SOURCES_AND_SYNTAX: &str = "
 In order of precedence:
 
 1. `--data-dir` and `--client-port` on the command line.
-2. `zooid.overrides.cfg` in `dataDir`, which [`zooid reload --set`](../guides/reload.md) writes if the configuration file is read-only.
+2. `zooid.overrides.cfg` in `dataDir`, which [`zooid reload --set`](reload.md) writes if the configuration file is read-only.
 3. The configuration file.
 4. System properties (`-Dname=value`), read in the order of the next table. The last definition wins.
 

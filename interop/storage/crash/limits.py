@@ -1,4 +1,4 @@
-"""Prints the table of docs/reference/limits.md: `interop/run crash limits`. MEASURE_S is the duration of each row."""
+"""Measures one client while others misbehave: `interop/run crash limits`. MEASURE_S is the duration of each row."""
 
 import os
 import platform
