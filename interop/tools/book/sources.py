@@ -14,8 +14,6 @@ from harness.expect import require
 REPO = Path(__file__).resolve().parents[3]
 HOME = Path("README.md")
 INDEX = Path("docs/README.md")
-REFERENCE = Path("docs/commands.md")
-REFERENCE_PARENT = Path("docs/reference/cli.md")
 
 INDEX_ENTRY = re.compile(r"^## (.+)$|^\| \[([^\]]+)\]\(([^)#]+\.md)\) \|", re.M)
 LINK = re.compile(r"\]\(([^)\s]+)")
@@ -41,7 +39,7 @@ def reachable_files(pages: set[Path]) -> set[Path]:
     return files
 
 
-def assemble(src: Path, reference: str) -> int:
+def assemble(src: Path) -> int:
     """Fills `src` with the pages, the files that they link to, and SUMMARY.md. Returns the number of pages."""
     entries = INDEX_ENTRY.findall((REPO / INDEX).read_text())
     indexed = {HOME, INDEX, *(resolve(INDEX, link) for _, _, link in entries if link)}
@@ -52,20 +50,18 @@ def assemble(src: Path, reference: str) -> int:
     for section, name, link in entries:
         if section:
             summary += ["", f"# {section}", ""]
-            continue
-        page = resolve(INDEX, link)
-        summary.append(f"- [{name}]({page})")
-        if page == REFERENCE_PARENT:
-            summary.append(f"  - [Command reference]({REFERENCE})")
+        else:
+            summary.append(f"- [{name}]({resolve(INDEX, link)})")
 
-    # mdBook renders only the pages in its summary, so linked pages such as benchmark results need an entry too.
+    # mdBook renders only the pages in its summary, so linked pages outside docs/ need an entry too.
     files = reachable_files(indexed)
+    stubs = sorted(str(path) for path in files if path.parent == INDEX.parent and path != INDEX)
+    require(not stubs, f"a page links to the old location of: {', '.join(stubs)}")
     summary += ["", "# Appendix", ""]
     summary += [f"- [{path}]({path})" for path in sorted(files - indexed) if path.suffix == ".md"]
 
     for path in files:
         (src / path).parent.mkdir(parents=True, exist_ok=True)
         shutil.copyfile(REPO / path, src / path)
-    (src / REFERENCE).write_text(reference)
     (src / "SUMMARY.md").write_text("\n".join(summary) + "\n")
     return len(list(src.rglob("*.md"))) - 1

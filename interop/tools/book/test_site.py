@@ -1,5 +1,6 @@
 """Builds the documentation site with mdBook and checks it."""
 
+import re
 import shutil
 import subprocess
 from pathlib import Path
@@ -8,7 +9,7 @@ import pytest
 from harness import server
 from harness.expect import DEADLINE_S, Failure, note, require
 
-from . import links, reference, sources
+from . import links, redirects, reference, sources
 
 OUT = Path(server.INTEROP_OUT).resolve() / "book"
 SITE = OUT / "html"
@@ -20,8 +21,8 @@ def pages() -> int:
     """Builds the site and returns the number of its pages."""
     for stale in (OUT / "src", SITE):
         shutil.rmtree(stale, ignore_errors=True)
-    pages = sources.assemble(OUT / "src", reference.page(ZOOID))
-    shutil.copyfile(Path(__file__).with_name("book.toml"), OUT / "book.toml")
+    pages = sources.assemble(OUT / "src")
+    (OUT / "book.toml").write_text(Path(__file__).with_name("book.toml").read_text() + redirects.config())
     done = subprocess.run([OUT / "conda/bin/mdbook", "build", OUT], capture_output=True, text=True, timeout=DEADLINE_S)
     require(done.returncode == 0, f"mdbook failed: {done.stderr}")
     for line in done.stderr.splitlines():
@@ -38,9 +39,38 @@ def test_links(pages: int) -> None:
     note(links.check(SITE))
 
 
+def is_on_site(link: str) -> bool:
+    path, _, anchor = redirects.site_url(link).partition("#")
+    return (SITE / path).is_file() and (not anchor or anchor in links.Page(SITE / path).anchors)
+
+
+def test_released_links_still_work(pages: int) -> None:
+    released = re.findall(r"^docs/.*", Path(__file__).with_name("released-links.txt").read_text(), re.M)
+    require(released, "released-links.txt lists no link")
+    moved = redirects.targets()
+    for link in released:
+        target = f"docs/{moved[link]}" if link in moved else link
+        require(is_on_site(target), f"{link}: {target} is not on the site; add or correct its stub in docs/")
+        if link in moved:
+            redirect = (SITE / redirects.site_url(link).partition("#")[0]).read_text()
+            require(f'"{redirects.site_url(moved[link])}"' in redirect, f"the site does not redirect {link}")
+
+
+def test_printed_links_work(pages: int) -> None:
+    patterns = ("crates/*/src/**/*.rs", "console/src/**/*", "deploy/**/*", "bin/*", "python/README.md")
+    files = [path for pattern in patterns for path in sources.REPO.glob(pattern) if path.is_file()]
+    printed = {link for path in files for link in re.findall(r"docs/[\w/-]+\.md(?:#[\w-]+)?", path.read_text(errors="replace"))}
+    require(printed, "no message or alert links to the manual")
+    assert sorted(link for link in printed if not is_on_site(link)) == []
+
+
+def test_command_reference_is_current() -> None:
+    assert reference.PAGE.read_text() == reference.page(ZOOID), "run `interop/run book reference`"
+
+
 def test_search_index(pages: int) -> None:
     index = "".join(path.read_text() for path in SITE.glob("searchindex*.js"))
-    for section in ("docs/guides/concepts.html#glossary", "docs/commands.html#zooid-tls-init"):
+    for section in ("docs/guides/concepts.html#glossary", "docs/reference/commands.html#zooid-tls-init"):
         require(section in index, f"{section} is not in the search index")
 
 
