@@ -2,6 +2,7 @@
 
 mod arrows;
 mod cycles;
+mod manual;
 mod shared_build;
 mod text;
 
@@ -40,6 +41,7 @@ pub(crate) fn check() -> Result<Report> {
         text::machine_paths(&files),
         text::links(&files),
         text::named_paths(&files),
+        manual::contributor_material(&files),
         shared_build::feature_differences()?,
         suites()?,
         fuzz::differences()?,

@@ -221,7 +221,11 @@ pub(super) fn named_paths(files: &[File]) -> Vec<String> {
     found
 }
 
-fn problems(files: &[File], rule: impl Fn(&str) -> Option<String>) -> Vec<String> {
+/// Applies `rule` to each line, and prefixes its findings with the file and line number.
+pub(super) fn problems<'a>(
+    files: impl IntoIterator<Item = &'a File>,
+    rule: impl Fn(&str) -> Option<String>,
+) -> Vec<String> {
     let mut found = Vec::new();
     for file in files {
         for (number, line) in file.text.lines().enumerate() {
