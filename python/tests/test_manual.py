@@ -1,4 +1,4 @@
-"""The programs of docs/reference/python.md and docs/guides/recipes.md do what they say."""
+"""The Python programs of the manual do what they say."""
 
 from __future__ import annotations
 
@@ -12,7 +12,8 @@ import pytest
 from zooid.testing import Server
 
 DOCS = Path(__file__).resolve().parents[2] / "docs"
-MANUALS = "".join((DOCS / name).read_text(encoding="utf-8") for name in ("reference/python.md", "guides/recipes.md"))
+PAGES = ("reference/python.md", "guides/recipes.md", "guides/testing.md")
+MANUALS = "".join((DOCS / name).read_text(encoding="utf-8") for name in PAGES)
 BLOCKS = re.findall(r"^```python\n(.*?)^```$", MANUALS, re.MULTILINE | re.DOTALL)
 
 

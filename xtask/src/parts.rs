@@ -292,6 +292,8 @@ pub(crate) const PARTS: &[Part] = &[
         "the Rust client against Zooid and Apache ZooKeeper").after_build(),
     suite(Parallel, "readme", &["zsh", "ip", "unshare"],
         "the commands of README.md and docs/, pasted into bash and zsh"),
+    suite(Parallel, "app-tests", &["java", "mvn", "go", "npm"],
+        "the Java, Go and Node.js examples of the guide to application tests"),
     suite(Parallel, "dns", &["apt-get", "micromamba", "ip", "unshare", "dig", "dnsmasq"],
         "service discovery through dig and three other DNS servers; churn of 10,000 services"),
     suite(Parallel, "beside", JAVA,

@@ -9,7 +9,7 @@ import shutil
 import pytest
 
 from deploy.containers.load import MAX_PAUSE_S, roll
-from harness import network
+from harness import manual, network
 from harness.expect import eventually, note, require, same
 from harness.server import Server
 
@@ -133,6 +133,25 @@ def test_image(packages: Packages) -> None:
     podman("rmi", "--force", tag)
     # The form that older programs read.
     podman("pull", "docker-archive:" + packages.file("-image.tar"))
+
+
+def test_image_in_application_tests(packages: Packages) -> None:
+    """Runs the guide's commands. This namespace's network replaces the published port, which needs NAT."""
+    podman = Podman(os.path.join(packages.base, "guide"))
+    tag = podman.load(packages.file("-image.tar"))
+
+    def follow(step: manual.Step) -> None:
+        for line in step.command.replace("--publish 127.0.0.1:2181:2181", "--network host").splitlines():
+            podman(*line.removeprefix("docker ").split())
+
+    start, stop = manual.steps("docs/guides/testing.md", "sh")
+    require(tag.split("/")[-1] in start.command, f"the guide does not use {tag}")
+    try:
+        follow(start)
+        require("Created /app" in run([packages.binary, "create", "/app", "--server", "127.0.0.1:2181"]), "no node was created")
+    finally:
+        follow(stop)
+    eventually(lambda: not podman("ps", "--all", "--quiet").strip(), "the container is removed")
 
 
 @pytest.mark.full

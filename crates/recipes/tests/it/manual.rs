@@ -149,8 +149,6 @@ fn the_manual_has_what_runs_here() {
         .split("\n```rust\n")
         .skip(1)
         .filter_map(|rest| rest.split("\n```").next())
-        // The `zooid-test` example runs in that crate's tests.
-        .filter(|block| !block.contains("zooid_test::"))
         .collect();
     assert_eq!(blocks.len(), 8);
     for block in blocks {

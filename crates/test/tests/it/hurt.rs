@@ -58,7 +58,7 @@ async fn the_session_outlives_the_leader() {
 
 #[test]
 fn the_manual_has_what_runs_here() {
-    let manual = include_str!("../../../../docs/guides/recipes.md");
+    let manual = include_str!("../../../../docs/guides/testing.md");
     let blocks = manual.split("\n```rust\n").skip(1);
     let mut blocks = blocks.filter_map(|rest| rest.split("\n```").next());
     let block = blocks.find(|block| block.contains("zooid_test::"));

@@ -1,0 +1,1 @@
+"""The Java, Go and Node.js examples of docs/guides/testing.md."""
