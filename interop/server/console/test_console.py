@@ -46,11 +46,11 @@ def start_guarded(folder):
 
 
 def start_proxied(folder):
-    """Starts a server behind nginx, which is configured as docs/guides/console.md describes."""
+    """Starts a server behind nginx, which is configured as docs/reference/console.md describes."""
     settings = SUPER | {"api.access": "all", "admin.hostNames": PROXY_NAMES[0]}
     server = Server(f"{folder}/proxied", "z", settings, admin=True).start().wait_ready()
     nginx, port = Process(tempfile.mkdtemp(dir=folder, prefix="nginx-")), free_port()
-    location = re.search(r"```nginx\n(.*?)```", Path(REPO, "docs/guides/console.md").read_text(), re.DOTALL)[1]
+    location = re.search(r"```nginx\n(.*?)```", Path(REPO, "docs/reference/console.md").read_text(), re.DOTALL)[1]
     temporary = [f"{kind}_temp_path {nginx.folder}/{kind};" for kind in ("client_body", "proxy", "fastcgi", "uwsgi", "scgi")]
     config, pid_file = Path(nginx.folder, "nginx.conf"), Path(nginx.folder, "nginx.pid")
     # Without a master process, one signal stops all of nginx.
