@@ -122,6 +122,11 @@ pub fn install(token: &JoinToken, file: &Path, data_dir: Option<&Path>) -> anyho
     for path in files.iter().map(|(path, _)| path).chain([file]) {
         share_with_server(path, &config.data_dir)?;
     }
+    // Storing the membership creates a dynamic file, which the server must read too.
+    let text = std::fs::read(file).with_context(|| format!("cannot read {}", file.display()))?;
+    if let Some(path) = &parse(file, &text)?.dynamic_config_file {
+        share_with_server(path, &config.data_dir)?;
+    }
     // This comes last, so that an interrupted installation is repeated.
     let installed = config.data_dir.join(INSTALLED_FILE);
     write(&installed, &token.id())?;
