@@ -1,6 +1,6 @@
 """Pastes the `bash` blocks of README.md and docs/ into an interactive shell and checks their output.
 
-A `text` block after a `bash` block is its expected output, in which a line of `...` matches any number of lines.
+`harness.manual` describes the format of the expected output.
 Each page runs in a new directory and network namespace, so the default ports are free. `cargo build` is a no-op,
 because the binary is already in place, and `python3` has kazoo. The README may use no other programs than `BASIC`.
 """
@@ -16,7 +16,7 @@ import time
 from pathlib import Path
 
 import pytest
-from harness import server
+from harness import manual, server
 from harness.expect import Failure
 
 pytestmark = pytest.mark.root
@@ -29,30 +29,12 @@ SHELLS = {
 }
 DEADLINE_S = 60
 """Timeout for one block."""
-BASIC = ("cat", "mkdir", "stty")
+BASIC = ("awk", "cat", "grep", "mkdir", "sleep", "stty")
 """Programs that every system provides."""
 
-BLOCK = re.compile(r"^```(bash|text)\n(.*?)^```$", re.M | re.S)
 CARGO = """#!/bin/sh
 [ "$1" = build ] || { echo "cargo $*: not expected here" >&2; exit 1; }
 """
-
-
-def steps(page: str) -> list[tuple[str, str | None]]:
-    """Returns the commands of each block with their expected output."""
-    found: list[tuple[str, str | None]] = []
-    for kind, text in BLOCK.findall(page):
-        if kind == "bash":
-            found.append((text, None))
-        elif found:
-            found[-1] = (found[-1][0], text)
-    return found
-
-
-def matches(output: str, expected: str) -> bool:
-    lines = expected.splitlines(keepends=True)
-    pattern = "".join(r"(?:.*\n)*" if line == "...\n" else re.escape(line) for line in lines)
-    return re.fullmatch(pattern, output) is not None
 
 
 class Terminal:
@@ -90,14 +72,14 @@ class Terminal:
         os.waitpid(self.process, 0)
 
 
-PAGES = [page for page in (REPO / "README.md", *sorted(REPO.glob("docs/*/*.md"))) if steps(page.read_text())]
+PAGES = [page for page in (REPO / "README.md", *sorted(REPO.glob("docs/*/*.md"))) if manual.steps(page, "bash")]
 assert PAGES, "no page has a `bash` block"
 
 
 @pytest.mark.parametrize("shell", SHELLS)
 @pytest.mark.parametrize("page", PAGES, ids=lambda page: str(page.relative_to(REPO)))
 def test_page(page: Path, shell: str) -> None:
-    blocks = steps(page.read_text())
+    blocks = manual.steps(page, "bash")
     with tempfile.TemporaryDirectory() as name:
         directory = Path(name)
         (directory / "target/release").mkdir(parents=True)
@@ -112,9 +94,9 @@ def test_page(page: Path, shell: str) -> None:
         others = "" if page.name == "README.md" else f":{os.environ['PATH']}"
         terminal = Terminal(shell, directory, f"{directory}/bin{others}")
         try:
-            for commands, wanted in blocks:
-                got = terminal.run(commands)
-                if not matches(got, wanted or ""):
-                    raise Failure(f"{commands}printed {got!r}, not {wanted or ''!r}")
+            for step in blocks:
+                got = terminal.run(step.command)
+                if manual.match(got, step.output) is None:
+                    raise Failure(f"{step.command}printed {got!r}, not {step.output!r}")
         finally:
             terminal.close()
