@@ -1,4 +1,4 @@
-"""The fixture `deploy`, for files with the marker `namespaces`."""
+"""The fixtures `deploy` and `site`. A file uses one of them, and has the marker `namespaces`."""
 
 import contextlib
 import os
@@ -12,6 +12,7 @@ from harness import network
 from harness.plugin import FAILED
 from harness.server import INTEROP_OUT
 
+from . import packaged
 from .deployment import ROOT, Deployment
 
 # kazoo looks for its SASL library when it is first imported.
@@ -44,3 +45,14 @@ def deploy(request: pytest.FixtureRequest, bridge: None, folder: str) -> Iterato
         if not request.node.stash.get(FAILED, False):
             for deployment in started:
                 deployment.verify()
+
+
+@pytest.fixture(scope="module")
+def package() -> None:
+    packaged.prepare()
+
+
+@pytest.fixture
+def site(package: None) -> Iterator[packaged.Site]:
+    with contextlib.closing(packaged.Site()) as site:
+        yield site

@@ -29,6 +29,22 @@ SESSION_TIMEOUT_S = 30
 Result = subprocess.CompletedProcess[str]
 
 
+@contextlib.contextmanager
+def kazoo_client(servers: str, **options: Any) -> Iterator[Any]:
+    """A connected client that reconnects promptly."""
+    from kazoo.client import KazooClient
+
+    retry = {"max_tries": -1, "max_delay": 0.2}
+    defaults = {"timeout": SESSION_TIMEOUT_S, "connection_retry": retry, "command_retry": retry | {"deadline": DEADLINE_S}}
+    client = KazooClient(servers, **defaults | options)
+    try:
+        client.start(DEADLINE_S)
+        yield client
+    finally:
+        client.stop()
+        client.close()
+
+
 class Host(Process):
     """A machine with its own address and files, and the server on it."""
 
@@ -206,18 +222,10 @@ class Deployment:
 
     def kazoo(self, hosts: Iterable[Host] | None = None, **options: Any) -> Any:
         """A connected client of these hosts, or of all. It is closed after the test."""
-        from kazoo.client import KazooClient
-
-        retry = {"max_tries": -1, "max_delay": 0.2}
-        defaults = {"timeout": SESSION_TIMEOUT_S, "connection_retry": retry, "command_retry": retry | {"deadline": DEADLINE_S}}
         if self.secure:
             keys = str(self.dir / "tls/app.pem")
-            defaults |= {"use_ssl": True, "ca": str(self.dir / "tls/ca.pem"), "certfile": keys, "keyfile": keys}
-        client = KazooClient(",".join(host.address for host in hosts or self.hosts.values()), **defaults | options)
-        self._cleanup.callback(client.close)
-        self._cleanup.callback(client.stop)
-        client.start(DEADLINE_S)
-        return client
+            options = {"use_ssl": True, "ca": str(self.dir / "tls/ca.pem"), "certfile": keys, "keyfile": keys} | options
+        return self._cleanup.enter_context(kazoo_client(",".join(host.address for host in hosts or self.hosts.values()), **options))
 
     def verify(self) -> None:
         """Checks that no running member has lost an acknowledged write or the writer's session."""

@@ -1,4 +1,4 @@
-"""Certificate renewal, CA replacement and rolling restarts, as docs/guides/deploy.md describes them."""
+"""Certificate renewal, CA replacement and rolling restarts, as a client that keeps writing sees them."""
 
 import socket
 import ssl

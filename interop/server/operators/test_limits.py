@@ -1,11 +1,9 @@
-"""`zooid top`, `zooid limit` and the reserved connections, on default settings."""
+"""`zooid limit` and the reserved connections, on default settings."""
 
 import json
-import shlex
 import socket
 import struct
 import subprocess
-import time
 from contextlib import ExitStack
 from functools import partial
 from pathlib import Path
@@ -16,16 +14,15 @@ import pytest
 from harness import wire
 from harness.ensemble import Ensemble
 from harness.expect import eventually, require, same
-from harness.plugin import on, zooid_only
+from harness.plugin import zooid_only
 from harness.server import ZOOID, Server
 
 from .test_transfer_leader import zooid
 
-GUIDE = Path(__file__).parents[3] / "docs/guides/overload.md"
 DEFAULTS = dict.fromkeys(["4lw.commands.whitelist", "maxClientCnxns"])
 FAULTY = "127.0.0.7"
 LIMITS = "/zookeeper/limits"
-INVALID_ACL, AUTH_FAILED, QUOTA_EXCEEDED = -114, -115, -125
+INVALID_ACL, AUTH_FAILED = -114, -115
 
 
 class DefaultEnsemble(Ensemble):
@@ -57,58 +54,6 @@ def refusal(call, *arguments, **options):
     with pytest.raises(wire.Refused) as raised:
         call(*arguments, **options)
     return raised.value.code
-
-
-@zooid_only
-@on("zzz", settings=DEFAULTS, setup=prepare, factory=DefaultEnsemble)
-def test_guide(ensemble):
-    operated, used = ensemble.followers()
-    commands = [line for line in GUIDE.read_text().splitlines() if line.startswith("zooid ")]
-
-    def step(*more):
-        line = commands.pop(0).replace("10.0.0.7", FAULTY).replace("zk1:2181", used.connect_string)
-        output = succeeds(*shlex.split(line.replace("zoo.cfg", operated.config))[1:], *more)
-        ensemble.wait_in_sync()
-        return output
-
-    def status():
-        return zooid("status", used.connect_string).stdout
-
-    victim, faulty = used.client(), connect(used)
-    for path in ("/app", "/app/jobs", "/config"):
-        victim.create(path)
-    for _ in range(200):
-        victim.get("/config")
-    for number in range(30):
-        faulty.create(f"/app/jobs/{number}", bytes(300_000))
-    screen = step("--admin-port", used.admin_port, "-i", "100ms")
-    for title, name in (("busiest clients", FAULTY), ("busiest subtrees", "/app/jobs")):
-        first = screen.partition(title + "\n")[2].partition("\n")[0]
-        require(first.endswith(name) and " 0 B" not in first, screen)
-
-    says(step(), "Throttled")
-    says(step(), f"ip:{FAULTY} rate=100 20")
-    says(status(), "rules that throttle or block clients: 1")
-    began = time.monotonic()
-    for _ in range(70):
-        faulty.get("/config")
-    require(time.monotonic() - began > 0.5, "the client is not throttled")
-
-    says(step(), "Blocked")
-    pytest.raises(wire.Gone, faulty.get, "/config")
-    for member in ensemble.members:
-        pytest.raises(wire.Gone, connect, member)
-    says(zooid("limit", "rm", f"ip:{FAULTY}", "--server", used.connect_string).stderr, "only an administrator")
-    says(step(), "Removed")
-    faulty = connect(used)
-
-    says(step(), "not enforced: run `zooid limit set quotas`")
-    says(status(), "hard quotas that are not enforced")
-    step()
-    same(refusal(faulty.create, "/app/more", b"x"), QUOTA_EXCEEDED)
-    same(succeeds("cli", "--server", used.connect_string, "setquota", "-N", "9", "/config"), "")
-    require("quotas" not in status(), "status still reports the quota")
-    same(commands, [], "commands of the guide that did not run")
 
 
 @zooid_only

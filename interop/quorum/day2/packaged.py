@@ -1,0 +1,153 @@
+"""The setting of the guides: a workstation, and hosts with the user, paths and permissions of the Debian package."""
+
+import contextlib
+import os
+import re
+import shutil
+import subprocess
+import sys
+from pathlib import Path
+from typing import Any
+
+from harness import manual, network
+from harness.expect import DEADLINE_S, eventually, require
+from harness.server import INTEROP_OUT, REPO, ZOOID
+from storage.capacity.volumes import Volume
+
+from .deployment import kazoo_client
+
+HERE = Path(__file__).parent
+ROOT = Path("/dev/shm/site")
+PROGRAMS = Path("/dev/shm/programs")
+MEMBERS = ("zk1", "zk2", "zk3")
+HOSTS = (*MEMBERS, "zk4", "zk5")
+APPLICATION = "10.0.0.7"
+"""A second address of the test process, for the client that the guides single out."""
+USER_ID = 64_181
+DISK_MIB = MEMORY_MIB = 8192
+
+
+def overlay(directory: str) -> None:
+    """Keeps changes below a directory inside this mount namespace."""
+    upper, work, merged = layers = [f"/dev/shm/{layer}{directory}" for layer in ("upper", "work", "merged")]
+    for layer in layers:
+        os.makedirs(layer)
+    network.command("mount", "-t", "overlay", "-o", f"lowerdir={directory},upperdir={upper},workdir={work}", "site", merged)
+    # An overlay hides the mounts below it, which may hold the suite's own files.
+    for needed in (REPO, INTEROP_OUT, os.path.dirname(ZOOID)):
+        if (path := Path(needed).resolve()).is_relative_to(directory):
+            network.command("mount", "--rbind", "-o", "X-mount.mkdir", str(path), str(merged / path.relative_to(directory)))
+    network.command("mount", "--rbind", merged, directory)
+
+
+def prepare() -> None:
+    """Sets up new namespaces, and installs the package's user, directories and binary in them."""
+    network.prepare()
+    network.create_bridge()
+    for directory in ("/etc", "/srv", "/var"):
+        overlay(directory)
+    for directory in ("/etc/zooid", "/var/lib/zooid", "/srv/backup"):
+        os.makedirs(directory, exist_ok=True)
+    network.command("mount", "-t", "tmpfs", "backup", "/srv/backup")
+    network.write_etc("passwd", f"root:x:0:0::/root:/bin/sh\nzooid:x:{USER_ID}:{USER_ID}::/:/bin/false\n")
+    network.write_etc("group", f"root:x:0:\nzooid:x:{USER_ID}:\n")
+    network.write_etc("nsswitch.conf", "hosts: files\n")
+    addresses = {host: [network.address(number)] for number, host in enumerate(HOSTS, 1)}
+    network.set_hosts({"localhost": ["127.0.0.1"]} | addresses)
+    for host, (address,) in addresses.items():
+        machine = network.Host(host)
+        machine.set_address(address)
+        machine.run("ip", "route", "add", APPLICATION, "dev", "eth0")
+    network.command("ip", "address", "add", APPLICATION, "dev", "lan")
+    PROGRAMS.mkdir()
+    (PROGRAMS / "systemctl").write_text(f'#!/bin/sh\nexec "{sys.executable}" -IS "{HERE}/systemctl.py" "$@"\n')
+    (PROGRAMS / "systemctl").chmod(0o755)
+    # The service's user may have no access to the build directory.
+    (PROGRAMS / "zooid").touch()
+    network.command("mount", "--bind", ZOOID, str(PROGRAMS / "zooid"))
+
+
+class Site:
+    """Freshly installed hosts whose service is stopped. The test process runs the clients."""
+
+    def __init__(self) -> None:
+        self.home = ROOT / "workstation"
+        self.home.mkdir(parents=True)
+        self.disks: dict[str, Volume] = {}
+        self._clients = contextlib.ExitStack()
+        self._env = {"HOME": str(self.home), "SITE": str(ROOT), "PATH": f"{PROGRAMS}:{HERE}/programs:{os.environ['PATH']}"}
+        for host in HOSTS:
+            for directory in ("conf", "home"):
+                (ROOT / host / directory).mkdir(parents=True)
+            shutil.copyfile(Path(REPO, "deploy/debian/zoo.cfg"), ROOT / host / "conf/zoo.cfg")
+            self.equip(host)
+
+    def equip(self, host: str, disk_mib: int = DISK_MIB, memory_mib: int = MEMORY_MIB) -> None:
+        """Gives a host its memory size and an empty data directory."""
+        (ROOT / host / "meminfo").write_text(f"MemTotal: {memory_mib * 1024} kB\n")
+        self.replace_disk(host, disk_mib)
+        os.chown(self.disks[host].path, USER_ID, USER_ID)
+
+    def replace_disk(self, host: str, mib: int = DISK_MIB) -> None:
+        """Mounts an empty file system, which belongs to root."""
+        if host in self.disks:
+            self.disks[host].unmount()
+        self.disks[host] = Volume(str(ROOT / host / "data"), mib)
+        self.disks[host].path.chmod(0o755)
+
+    def deploy(self, *options: str, disk_mib: int = DISK_MIB, memory_mib: int = MEMORY_MIB) -> None:
+        """Starts an ensemble whose leader is zk3. `options` go to `zooid init`."""
+        self.run(f"zooid init {' '.join(MEMBERS + options)} --name prod && zooid context use prod")
+        for host in reversed(MEMBERS):
+            self.equip(host, disk_mib, memory_mib)
+            self.install(host)
+        self.wait_healthy()
+        self.run("zooid transfer-leader 3")
+        self.wait_healthy()
+
+    def install(self, host: str) -> None:
+        """Repeats for this host what the deployment guide does for zk1."""
+        for step in manual.steps("docs/guides/deploy.md"):
+            if step.host or step.command.startswith("scp"):
+                self.run(step.command.replace("zk1", host), step.host and host)
+
+    def shell(self, command: str, host: str | None = None, input: str = "") -> subprocess.CompletedProcess[str]:
+        words = [str(HERE / "programs/ssh"), host, command] if host else ["bash", "-ec", command]
+        return subprocess.run(words, cwd=self.home, env=self._env, input=input, text=True, timeout=DEADLINE_S,
+                              stdout=subprocess.PIPE, stderr=subprocess.STDOUT)
+
+    def run(self, command: str, host: str | None = None) -> str:
+        done = self.shell(command, host)
+        require(done.returncode == 0, lambda: f"`{command}` exited with {done.returncode}: {done.stdout}")
+        return done.stdout
+
+    def guide(self, page: str, *sections: str) -> manual.Guide:
+        return manual.Guide(f"docs/{page}.md", self.shell, *sections)
+
+    def status(self) -> str:
+        """The output of `zooid status` as one line."""
+        return " ".join(self.shell("zooid status").stdout.split())
+
+    def wait_healthy(self) -> None:
+        """Waits until all voters are in sync. It ignores warnings, such as that of a small disk."""
+        eventually(lambda: re.match(r"\w+: (\d) of \1 voters up. Any one", self.status()), self.status)
+
+    def kill(self, *hosts: str) -> None:
+        for host in hosts:
+            self.run("systemctl kill --signal=KILL zooid", host)
+
+    def log(self, host: str) -> str:
+        return (ROOT / host / "home/journal").read_text()
+
+    def kazoo(self, *hosts: str, **options: Any) -> Any:
+        """A connected client of these hosts, or of the first three. It is closed after the test."""
+        return self._clients.enter_context(kazoo_client(",".join(hosts or MEMBERS), **options))
+
+    def close(self) -> None:
+        try:
+            self._clients.close()
+        finally:
+            self.kill(*(host for host in HOSTS if (ROOT / host / "home/zooid.pid").exists()))
+            for disk in self.disks.values():
+                disk.unmount()
+            shutil.rmtree(ROOT)

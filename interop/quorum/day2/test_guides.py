@@ -1,0 +1,292 @@
+"""Runs the commands of the task guides on default settings, and checks their output and their effect."""
+
+import functools
+import socket
+import time
+from unittest.mock import patch
+
+import pytest
+
+from harness import wire
+from harness.expect import eventually
+
+from .packaged import APPLICATION, MEMBERS
+from .writer import Writer
+
+pytestmark = pytest.mark.namespaces
+
+NUMBER = r"\d+"
+AMOUNT = r"(?<![\d.])\d+(?:\.\d+)?(?: ?[kKMG]?i?B|[kKMG%])?(?![\d.])"
+"""A number with its unit, but no part of an IP address."""
+CLIENT_PORT = r"(?<=:)\d{5}"
+QUOTA_EXCEEDED = -125
+LARGE = bytes(500_000)
+REQUIRE_LOGIN = "echo secret | zooid passwd billing && zooid reload --set sessionRequireClientSASLAuth=true"
+LOGIN = {"sasl_options": {"mechanism": "DIGEST-MD5", "username": "billing", "password": "secret"}}
+
+
+def application(host="zk2"):
+    with patch("socket.create_connection", functools.partial(socket.create_connection, source_address=(APPLICATION, 0))):
+        return wire.Session(2181, host=host, timeout_ms=40_000)
+
+
+def require_refused(write):
+    with pytest.raises(wire.Refused) as refusal:
+        write()
+    assert refusal.value.code == QUOTA_EXCEEDED
+
+
+def verify(site, writer, hosts=MEMBERS, **login):
+    writer.wait_for_progress()
+    writer.stop()
+    for host in hosts:
+        writer.verify(site.kazoo(host, **login), host)
+
+
+def require_data(site, path, data, **login):
+    for host in MEMBERS:
+        client = site.kazoo(host, **login)
+        client.sync(path)
+        assert client.get(path)[0] == data, host
+
+
+def test_deploy_and_manage_tls(site):
+    for host in MEMBERS:
+        site.run("systemctl start zooid", host)
+    with site.guide("guides/deploy") as guide:
+        guide.run("systemctl restart")
+        site.install("zk2")
+        site.install("zk3")
+        guide.run("status", poll=True)
+        guide.run("create")
+
+    def reloads(host):
+        return sum("reloaded the TLS certificates" in line and "peers=members" in line for line in site.log(host).splitlines())
+
+    def distribute():
+        before = {host: reloads(host) for host in MEMBERS}
+        guide.run("scp")
+        eventually(lambda: all(reloads(host) > before[host] for host in MEMBERS), "the members reload their certificates")
+
+    with site.guide("guides/tls") as guide:
+        for _ in range(4):
+            distribute()
+    site.run("systemctl restart zooid", "zk1")
+    site.wait_healthy()
+    check = "zooid tls check zk2:2281 --tls-ca prod/tls/ca.pem --cert prod/{}/app.pem"
+    assert [site.shell(check.format(name)).returncode for name in ("tls", "tls.old")] == [0, 1]
+
+
+def test_change_the_members(site):
+    site.deploy()
+    writer = Writer(site.kazoo())
+    site.run("systemctl start zooid", "zk4")
+    with site.guide("guides/members") as guide:
+        guide.run("member list", varies="leader|voter", poll=True)
+        site.kill("zk2")
+        join = guide.run("member replace").splitlines()[-1]
+        site.run(f"{join} --no-start && systemctl start zooid", "zk5")
+        eventually(lambda: "zk2" not in site.run("zooid member list"), "zk2 leaves the list")
+        site.wait_healthy()
+        guide.run("status", poll=True)
+    verify(site, writer, ["zk1", "zk3", "zk5"])
+
+
+def test_replace_a_disk(site):
+    site.deploy()
+    site.run(REQUIRE_LOGIN)
+    writer = Writer(site.kazoo(**LOGIN))
+    with site.guide("guides/replace-disk", "Replace a disk") as guide:
+        guide.run("systemctl stop")
+        site.replace_disk("zk2")
+        guide.run("status", poll=True)
+    verify(site, writer, **LOGIN)
+    with pytest.raises((wire.Refused, wire.Gone)):
+        application().get("/")
+
+
+def test_reset_a_foreign_member(site):
+    site.run("systemctl start zooid && zooid create /app foreign", "zk2")
+    site.run("zooid init zk1 zk2 zk3 --name prod && zooid context use prod")
+    site.install("zk1")
+    site.install("zk3")
+    site.kazoo("zk1").create("/app", b"own")
+    site.install("zk2")
+    eventually(lambda: "FOREIGN" in site.status(), "zk2 is foreign")
+    with site.guide("guides/replace-disk", "Reset a member") as guide:
+        guide.run("systemctl start")
+    site.wait_healthy()
+    require_data(site, "/app", b"own")
+
+
+def test_quorum_is_lost(site):
+    site.deploy()
+    site.run(f"zooid create /app kept --server zk1 && {REQUIRE_LOGIN}")
+    site.kill("zk2", "zk3")
+    with site.guide("guides/quorum-loss") as guide:
+        guide.run("status", code=2, poll=True)
+        guide.run("status", code=1, poll=True)
+        site.kill("zk2")
+        guide.run("systemctl start")
+        for host in ("zk2", "zk3"):
+            site.equip(host)
+            site.run(f"cp -a {site.disks['zk1'].path}/zooid.{{overrides.cfg,users}} /var/lib/zooid", host)
+            site.install(host)
+        guide.run("status", poll=True)
+    require_data(site, "/app", b"kept", **LOGIN)
+
+
+def test_secure_an_open_ensemble(site):
+    site.deploy()
+    site.run("zooid create /billing && zooid create /billing/key secret && rm -r .config prod")
+    with site.guide("guides/access") as guide:
+        guide.run("passwd", input="secret\n")
+        billing = site.kazoo(**LOGIN)
+        anonymous = application()
+        anonymous.create("/lock", flags=wire.EPHEMERAL)
+        guide.run("zooid get", code=1, poll=True)
+        billing.create("/billing/new")
+        eventually(lambda: "/billing/new" in site.shell("zooid doctor").stdout, "doctor names the open node")
+        guide.run("reload", code=1, varies=CLIENT_PORT)
+        anonymous.close()
+        guide.run("reload")
+    assert billing.get("/billing/key")[0] == b"secret"
+    for host in MEMBERS:
+        with pytest.raises((wire.Refused, wire.Gone)):
+            application(host).get("/")
+
+
+def test_find_and_limit_a_client(site):
+    def catch_up():
+        for witness in witnesses:
+            witness.sync("/")
+
+    site.deploy()
+    witnesses, faulty = [site.kazoo(host) for host in MEMBERS], application()
+    for path in ("/app", "/app/jobs", "/config"):
+        faulty.create(path)
+    faulty.create("/lock", flags=wire.EPHEMERAL)
+    for _ in range(200):
+        witnesses[1].get("/config")
+    for number in range(20):
+        faulty.create(f"/app/jobs/{number}", LARGE)
+    with site.guide("guides/overload") as guide:
+        screen = guide.run("top", varies=AMOUNT)
+        assert not [line for line in screen.splitlines() if line.endswith((APPLICATION, "/app/jobs")) and " 0 B" in line]
+        guide.run("--rate", varies=r"\d+ s")
+        catch_up()
+        guide.run("limit list")
+        assert "rules that throttle or block clients: 1" in site.status()
+        began = time.monotonic()
+        for _ in range(70):
+            faulty.get("/config")
+        assert time.monotonic() - began > 0.5
+
+        guide.run("session list", varies=AMOUNT)
+        guide.run("session close")
+        catch_up()
+        assert not witnesses[0].exists("/lock")
+
+        faulty = application()
+        guide.run("--block")
+        catch_up()
+        pytest.raises(wire.Gone, faulty.get, "/config")
+        for host in MEMBERS:
+            pytest.raises(wire.Gone, application, host)
+        assert "only an administrator" in site.shell(f"zooid limit rm ip:{APPLICATION} --server zk1").stdout
+
+        guide.run("setquota")
+        catch_up()
+        assert "hard quotas that are not enforced" in site.status()
+        guide.run("set quotas")
+    catch_up()
+    require_refused(lambda: application().create("/app/more", b"x"))
+    assert site.run("zooid cli setquota -N 9 /config") == "" and "quotas" not in site.status()
+
+
+def test_memory_is_full(site):
+    site.deploy(memory_mib=128)
+    client = application()
+    client.create("/app")
+    client.create("/app/queue")
+    require_refused(lambda: [client.create(f"/app/queue/{number}", LARGE) for number in range(300)])
+    with site.guide("guides/capacity", "Memory is full") as guide:
+        guide.run("status", code=1, poll=True)
+        guide.run("du", varies=AMOUNT)
+        guide.run("status", poll=True)
+    application().create("/app/more", LARGE)
+
+
+def test_the_disk_is_full(site):
+    site.deploy(disk_mib=64)
+    for host in MEMBERS:
+        site.disks[host].fill(leave_mib=3)
+        site.run("mv /var/lib/zooid/filler /var/lib/zooid/export.tar", host)
+    with site.guide("guides/capacity", "The disk is full") as guide:
+        guide.run("status", code=1, poll=True)
+        require_refused(lambda: application().create("/app"))
+        guide.run("du", varies=AMOUNT)
+    for host in MEMBERS:
+        site.run("rm /var/lib/zooid/export.tar", host)
+    eventually(lambda: "disk alarm" not in site.status(), "the alarm clears")
+    client = application("zk1")
+    client.create("/app")
+    for _ in range(8):
+        client.set("/app", LARGE)
+
+    site.run("systemctl stop zooid && rm /var/lib/zooid/zooid.reserve", "zk1")
+    site.disks["zk1"].fill()
+    site.shell("systemctl start zooid", "zk1")
+    eventually(lambda: "--compact" in site.log("zk1"), lambda: f"the start fails: {site.log('zk1')}")
+    with site.guide("guides/capacity", "Start a server whose disk is full") as guide:
+        guide.run("purge", varies=r"snapshot\.\w+ \(\d+")
+        guide.run("systemctl start")
+    require_data(site, "/app", LARGE)
+
+
+def test_change_settings_and_restart(site):
+    site.deploy()
+    # Each client's other server is the restarted member, which makes the result of the rebalance certain.
+    clients = [site.kazoo(host, "zk1", randomize_hosts=False) for host in ["zk2", "zk3"] * 3]
+    writer = Writer(clients[0])
+    with site.guide("guides/maintenance") as guide:
+        guide.run("restart")
+        site.wait_healthy()
+        # A stall may have made zk2 the leader already.
+        site.run("zooid transfer-leader 3")
+        site.wait_healthy()
+        guide.run("transfer-leader", varies=r"\d+ ms|epoch \d+")
+        site.wait_healthy()
+        guide.run("rebalance", varies=NUMBER)
+    verify(site, writer)
+
+
+def test_back_up_and_restore(site):
+    site.deploy()
+    site.run("zooid create /app one --server zk1 && zooid create /app/task 1 --server zk1")
+    with site.guide("guides/backup") as guide:
+        guide.run("--data-dir", varies=AMOUNT)
+        guide.run("verify", varies=NUMBER)
+    site.run("zooid cli --server zk1 deleteall /app")
+    with site.guide("guides/restore") as guide:
+        guide.run("--dry-run")
+        guide.run("--into")
+        require_data(site, "/app/task", b"1")
+        site.run("zooid set /app/task later")
+        site.kill("zk2")
+        site.equip("zk2")
+        site.run("echo 2 > /var/lib/zooid/myid", "zk2")
+        guide.run("--myid", varies=NUMBER)
+        guide.run("status", poll=True)
+    require_data(site, "/app/task", b"1")
+
+
+def test_find_and_revert_a_change(site):
+    site.deploy()
+    client = site.kazoo("zk1")
+    client.create("/app/config", b"color=green", makepath=True)
+    client.delete("/app/config")
+    with site.guide("guides/history") as guide:
+        guide.run("log", poll=True)
+        guide.run("undo")
+    require_data(site, "/app/config", b"color=green")
