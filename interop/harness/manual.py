@@ -10,12 +10,13 @@ import subprocess
 from collections.abc import Callable
 from dataclasses import dataclass
 from pathlib import Path
+from typing import Self
 
 from .expect import eventually, require, same
 from .server import REPO
 
-HEADING_OR_BLOCK = re.compile(r"^#+ (?P<heading>[^\n]*)|^(?P<indent> *)```(?P<kind>\w*)\n(?P<text>.*?)^ *```$", re.M | re.S)
-PROMPT = re.compile(r"^(?:\$|(\w+)#) ((?:.*\\\n)*.*)\n", re.M)
+HEADING_OR_BLOCK = re.compile(r"^#+ (?P<heading>[^\n]*)|^(?P<indent> *)```(?P<kind>\w*)\n(?P<text>.*?)^ *```$", re.MULTILINE | re.DOTALL)
+PROMPT = re.compile(r"^(?:\$|(\w+)#) ((?:.*\\\n)*.*)\n", re.MULTILINE)
 IDENTIFIER = r"\b0x[0-9a-f]+\b|\b[0-9a-f]{32}\b|\b\d{4}-\d\d-\d\dT[\d:.]+Z"
 """Zxids, session IDs, tokens and times, which differ in every run."""
 
@@ -83,7 +84,7 @@ class Guide:
         self._shell = shell
         self._values: dict[str, str] = {}
 
-    def __enter__(self) -> "Guide":
+    def __enter__(self) -> Self:
         return self
 
     def __exit__(self, error: object, *_: object) -> None:

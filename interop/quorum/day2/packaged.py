@@ -114,7 +114,7 @@ class Site:
     def shell(self, command: str, host: str | None = None, input: str = "") -> subprocess.CompletedProcess[str]:
         words = [str(HERE / "programs/ssh"), host, command] if host else ["bash", "-ec", command]
         return subprocess.run(words, cwd=self.home, env=self._env, input=input, text=True, timeout=DEADLINE_S,
-                              stdout=subprocess.PIPE, stderr=subprocess.STDOUT)
+                              stdout=subprocess.PIPE, stderr=subprocess.STDOUT, check=False)
 
     def run(self, command: str, host: str | None = None) -> str:
         done = self.shell(command, host)

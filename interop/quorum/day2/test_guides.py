@@ -6,7 +6,6 @@ import time
 from unittest.mock import patch
 
 import pytest
-
 from harness import wire
 from harness.expect import eventually
 
