@@ -66,7 +66,7 @@ sasl:
 backup:
   # s3://BUCKET/PREFIX, gs://BUCKET/PREFIX or az://CONTAINER/PREFIX
   place: ""
-  # A secret with the environment variables listed in docs/guides/backup.md. If empty, the service account's role is used.
+  # A secret with the environment variables listed in docs/reference/backup.md. If empty, the service account's role is used.
   credentialsSecret: ""
   # age1...: the backup is encrypted for these keys.
   publicKeys: []

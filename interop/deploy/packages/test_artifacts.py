@@ -50,7 +50,7 @@ def test_release_build_is_reproducible(folder):
 @pytest.mark.slow
 def test_cargo_install(folder):
     """Installs as users do, but unoptimised and with the dependencies that are already built."""
-    # As docs/guides/install.md advises, because an installation from git does not read `.cargo/config.toml`.
+    # As docs/reference/packages.md advises, because an installation from git does not read `.cargo/config.toml`.
     env = {"CARGO_TARGET_DIR": f"{REPO}/target", **os.environ, "AWS_LC_SYS_NO_JITTER_ENTROPY": "1"}
     server = Server(folder)
     for kind, source in {"path": [f"{REPO}/crates/cli"], "git": [f"file://{REPO}", "zooid-cli"]}.items():

@@ -38,8 +38,12 @@ const CONDA: &str = "rust=1.94 rust-std-aarch64-unknown-linux-gnu=1.94";
 /// Checks for the compilers of an architecture, so that a missing one fails before any long build starts.
 pub(super) fn prepare(machine: Machine) -> Result<()> {
     let cc = c_compiler(machine);
-    output(Command::new(&cc).arg("--version"))
-        .with_context(|| format!("{} needs {cc}: see docs/guides/install.md", machine.name()))?;
+    output(Command::new(&cc).arg("--version")).with_context(|| {
+        format!(
+            "{} needs {cc}: see docs/internals/releasing.md",
+            machine.name()
+        )
+    })?;
     path_with_compiler(machine).map(drop)
 }
 

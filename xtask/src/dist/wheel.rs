@@ -91,7 +91,7 @@ fn platforms(machine: Machine, is_static: bool) -> Vec<String> {
 pub(super) fn provide() -> Result<()> {
     if !venv().join("bin/pip").is_file() {
         output(Command::new("python3").args(["-m", "venv"]).arg(venv()))
-            .context("the wheels need python3-venv: see docs/guides/install.md")?;
+            .context("the wheels need python3-venv: see docs/internals/releasing.md")?;
     }
     let mut pip = Command::new(venv().join("bin/pip"));
     pip.args(["install", "--quiet", "--disable-pip-version-check"]);
