@@ -4,7 +4,6 @@ A stub's first link is the page's new location. Each `<a id="OLD"></a>[title](NE
 """
 
 import re
-from pathlib import Path
 
 from harness.expect import require
 
