@@ -1,9 +1,9 @@
 # Three servers on ports 2181 to 2183. `docker compose up --detach --wait` returns when they are ready.
-# docs/containers.md lists the variables.
+# docs/reference/containers.md lists the variables.
 name: zooid
 
 x-member: &member
-  image: zooid:${ZOOID_VERSION:-0.1.0}
+  image: zooid:${ZOOID_VERSION:-0.1.1}
   read_only: true
   restart: unless-stopped
   # Gives a leader time to hand over before it exits.

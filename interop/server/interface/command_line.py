@@ -103,10 +103,13 @@ class Settings(Area):
 
     def discover(self) -> set[str]:
         # The page is generated from the table of keys.
-        page = (REPO / "docs/configuration.md").read_text()
+        page = (REPO / "docs/reference/configuration.md").read_text()
         facts = set()
-        for keys, properties in re.findall(r"^\|([^|]*)\|([^|]*)\|(?:.*\|){4}$", page, re.M):
-            facts |= set(re.findall(r"`(.+?)`", keys)) | {f"-D{name}" for name in re.findall(r"`(.+?)`", properties)}
+        tables = "".join(re.findall(r"^\| setting \|.*\n((?:\|.*\n)+)", page, re.M))
+        for row in tables.splitlines():
+            for name, file_only in re.findall(r"`(.+?)`(†?)", row.split("|")[1]):
+                facts |= {name} if file_only or name.startswith("-D") else {name, f"-Dzookeeper.{name}"}
+        require(facts, "docs/reference/configuration.md has no tables of settings")
         return facts
 
     def broken(self, facts: set[str]) -> set[str]:
@@ -137,8 +140,8 @@ class Environment(Area):
 
     def discover(self) -> set[str]:
         # The tables are generated from those in the code.
-        sections = re.findall(r"^### .*\(`(\w+)`\)\n((?:[^#].*\n|\n)*)", (REPO / "docs/containers.md").read_text(), re.M)
-        require(sections, "docs/containers.md has no tables of variables")
+        sections = re.findall(r"^### .*\(`(\w+)`\)\n((?:[^#].*\n|\n)*)", (REPO / "docs/reference/containers.md").read_text(), re.M)
+        require(sections, "docs/reference/containers.md has no tables of variables")
         return {f"{image} {name}" for image, table in sections for name in re.findall(r"^\| `(\w+)`", table, re.M)}
 
     def broken(self, facts: set[str]) -> set[str]:
