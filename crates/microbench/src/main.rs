@@ -6,6 +6,7 @@
 //! and compares the result with `bench/instructions.txt`.
 
 mod codec;
+mod ensemble;
 mod log;
 mod node;
 mod samples;
@@ -88,6 +89,9 @@ const BENCHES: &[Bench] = &[
     bench("node/multi-10-sets", 100, node::multi),
     bench("node/watched-set", 500, node::watched_set),
     bench("node/snapshot-1000", 10, node::snapshot),
+    bench("ensemble/set", 600, ensemble::set),
+    bench("ensemble/set-48", 100, ensemble::set_many),
+    bench("ensemble/create-48", 20, ensemble::create_many),
     bench("tls/get-plain-16", 200, tls::get_plain),
     bench("tls/get-16", 200, tls::get),
 ];

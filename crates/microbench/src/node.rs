@@ -21,7 +21,7 @@ use zooid_store::FileSystem;
 use zooid_store::mem::MemFileSystem;
 use zooid_store::snapshot::Compression;
 
-const NOW: ClockReading = ClockReading {
+pub(crate) const NOW: ClockReading = ClockReading {
     mono_ms: 1000,
     wall_ms: TIME_MS,
 };
@@ -74,19 +74,8 @@ impl ServerFixture {
             out: Vec::with_capacity(1 << 16),
             submits: Vec::with_capacity(PIPELINE_DEPTH),
         };
-        let mut handshake = vec![0; 4];
-        ConnectRequest {
-            protocol_version: 0,
-            last_zxid_seen: 0,
-            timeout_ms: 30_000,
-            session_id: 0,
-            password: Some([0; 16].as_slice().into()),
-            read_only: Some(false),
-        }
-        .write(&mut Writer::for_network(&mut handshake));
-        let length = handshake.len() as u32 - 4;
-        handshake[..4].copy_from_slice(&length.to_be_bytes());
-        world.write(&handshake, 4 + 4 + 4 + 8 + 4 + 16 + 1);
+        let (frame, reply_bytes) = handshake();
+        world.write(&frame, reply_bytes);
         world
     }
 
@@ -122,7 +111,24 @@ impl ServerFixture {
     }
 }
 
-fn connect(shared: &Arc<ServerState>) -> Conn {
+/// Returns the frame that opens a session, and the length of its reply.
+pub(crate) fn handshake() -> (Vec<u8>, usize) {
+    let mut handshake = vec![0; 4];
+    ConnectRequest {
+        protocol_version: 0,
+        last_zxid_seen: 0,
+        timeout_ms: 30_000,
+        session_id: 0,
+        password: Some([0; 16].as_slice().into()),
+        read_only: Some(false),
+    }
+    .write(&mut Writer::for_network(&mut handshake));
+    let length = handshake.len() as u32 - 4;
+    handshake[..4].copy_from_slice(&length.to_be_bytes());
+    (handshake, 4 + 4 + 4 + 8 + 4 + 16 + 1)
+}
+
+pub(crate) fn connect(shared: &Arc<ServerState>) -> Conn {
     let peer = ([127, 0, 0, 1], 40_000).into();
     let id = shared.next_conn();
     let link = Arc::new(ConnHandle::new(id, peer, TIME_MS, Box::new(NoopWake)));
@@ -269,6 +275,6 @@ pub(crate) fn snapshot(times: IterationCounts) {
     });
 }
 
-fn set_frame(path: &str) -> Vec<u8> {
+pub(crate) fn set_frame(path: &str) -> Vec<u8> {
     samples::frame(1, &Request::SetData(samples::set_request(path)))
 }

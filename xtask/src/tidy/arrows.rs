@@ -222,7 +222,10 @@ const LAYERS: &[Layer] = &[
         )
     },
     // It counts the instructions of individual server components.
-    layer("microbench", &["proto", "tls", "tree", "store", "node"]),
+    layer(
+        "microbench",
+        &["proto", "tls", "tree", "store", "zab", "node"],
+    ),
     layer("differential", &["proto"]),
     // It sends malformed input to every parser.
     layer(
