@@ -84,8 +84,9 @@ pub trait Jute<'a>: Sized {
 /// Reads jute values from a byte slice, borrowing from it.
 #[derive(Debug, Clone)]
 pub struct Reader<'a> {
-    bytes: &'a [u8],
-    at: usize,
+    rest: &'a [u8],
+    /// The length of the whole input.
+    len: usize,
     joins_surrogates: bool,
 }
 
@@ -93,8 +94,8 @@ impl<'a> Reader<'a> {
     /// Creates a reader at the start of `bytes`.
     pub fn new(bytes: &'a [u8]) -> Self {
         Reader {
-            bytes,
-            at: 0,
+            rest: bytes,
+            len: bytes.len(),
             joins_surrogates: true,
         }
     }
@@ -103,44 +104,43 @@ impl<'a> Reader<'a> {
     /// three-byte sequences decodes to two U+FFFD characters.
     pub fn of_request(bytes: &'a [u8]) -> Self {
         Reader {
-            bytes,
-            at: 0,
+            rest: bytes,
+            len: bytes.len(),
             joins_surrogates: false,
         }
     }
 
     /// Returns the number of unread bytes.
     pub fn remaining(&self) -> usize {
-        self.bytes.len() - self.at
+        self.rest.len()
     }
 
     /// Offset of the next byte.
     pub fn position(&self) -> usize {
-        self.at
+        self.len - self.rest.len()
     }
 
     /// Returns the unread bytes without consuming them.
     #[inline]
     pub fn rest(&self) -> &'a [u8] {
-        &self.bytes[self.at..]
+        self.rest
     }
 
     /// Consumes the next `n` bytes.
     #[inline]
     pub fn take(&mut self, n: usize) -> Result<&'a [u8], JuteError> {
-        let left = self.remaining();
-        if n > left {
+        let Some((taken, rest)) = self.rest.split_at_checked(n) else {
             return Err(JuteError::Truncated {
-                at: self.at,
+                at: self.position(),
                 wanted: n,
-                left,
+                left: self.remaining(),
             });
-        }
-        let taken = &self.bytes[self.at..self.at + n];
-        self.at += n;
+        };
+        self.rest = rest;
         Ok(taken)
     }
 
+    #[inline]
     fn array<const N: usize>(&mut self) -> Result<[u8; N], JuteError> {
         let taken = self.take(N)?;
         Ok(taken
@@ -169,7 +169,7 @@ impl<'a> Reader<'a> {
     /// Reads a string or buffer without decoding its contents.
     #[inline]
     pub fn raw(&mut self) -> Result<Option<&'a [u8]>, JuteError> {
-        let at = self.at;
+        let at = self.position();
         match self.i32()? {
             -1 => Ok(None),
             n => match usize::try_from(n) {
@@ -188,6 +188,8 @@ impl<'a> Reader<'a> {
     /// Reads a string. As in Java, invalid UTF-8 decodes to U+FFFD. Except in a request, a
     /// surrogate pair that Java wrote as two three-byte sequences decodes to the original
     /// character.
+    // Returning the string through memory would cost as much as validating it.
+    #[inline(always)]
     pub fn str(&mut self) -> Result<Str<'a>, JuteError> {
         let joins = self.joins_surrogates;
         Ok(self.raw()?.map(|bytes| decode_text(bytes, joins)))
@@ -250,7 +252,7 @@ impl<'o> Writer<'o> {
     }
 
     /// Writes a buffer, or null.
-    #[inline]
+    #[inline(always)]
     pub fn buf(&mut self, value: Option<&[u8]>) {
         match value {
             None => self.i32(-1),
@@ -262,6 +264,7 @@ impl<'o> Writer<'o> {
     }
 
     /// Writes a string, or null.
+    #[inline]
     pub fn str(&mut self, value: Option<&str>) {
         // In UTF-8 only characters beyond the Basic Multilingual Plane start with 0xF0 or more.
         match value {
@@ -292,6 +295,7 @@ fn length(n: usize) -> i32 {
     i32::try_from(n).expect("a jute value is shorter than 2 GiB")
 }
 
+#[cold]
 fn encode_surrogates(text: &str) -> Vec<u8> {
     let mut bytes = Vec::with_capacity(text.len() + text.len() / 2);
     let mut units = [0u16; 2];
@@ -312,12 +316,19 @@ fn encode_surrogates(text: &str) -> Vec<u8> {
 
 #[inline]
 fn decode_text(bytes: &[u8], joins_surrogates: bool) -> Cow<'_, str> {
+    // Nearly every create carries the open ACL, and a comparison is cheaper than validation.
+    for common in ["world", "anyone"] {
+        if bytes == common.as_bytes() {
+            return Cow::Borrowed(common);
+        }
+    }
     match std::str::from_utf8(bytes) {
         Ok(text) => Cow::Borrowed(text),
         Err(_) => Cow::Owned(decode_lenient(bytes, joins_surrogates)),
     }
 }
 
+#[cold]
 fn decode_lenient(mut bytes: &[u8], joins_surrogates: bool) -> String {
     let mut text = String::with_capacity(bytes.len());
     loop {
@@ -433,9 +444,11 @@ macro_rules! primitive {
         impl<'a> Jute<'a> for $type {
             type Owned = $type;
             const MIN_BYTES: usize = $bytes;
+            #[inline]
             fn read(from: &mut Reader<'a>) -> Result<Self, JuteError> {
                 from.$method()
             }
+            #[inline]
             fn write(&self, to: &mut Writer<'_>) {
                 to.$method(*self);
             }
@@ -452,9 +465,11 @@ primitive!(bool, bool, 1);
 impl<'a> Jute<'a> for Str<'a> {
     type Owned = Str<'static>;
     const MIN_BYTES: usize = 4;
+    #[inline]
     fn read(from: &mut Reader<'a>) -> Result<Self, JuteError> {
         from.str()
     }
+    #[inline]
     fn write(&self, to: &mut Writer<'_>) {
         to.str(self.as_deref());
     }
@@ -466,9 +481,11 @@ impl<'a> Jute<'a> for Str<'a> {
 impl<'a> Jute<'a> for Buf<'a> {
     type Owned = Buf<'static>;
     const MIN_BYTES: usize = 4;
+    #[inline]
     fn read(from: &mut Reader<'a>) -> Result<Self, JuteError> {
         from.buf()
     }
+    #[inline]
     fn write(&self, to: &mut Writer<'_>) {
         to.buf(self.as_deref());
     }
@@ -481,10 +498,12 @@ impl<'a> Jute<'a> for Buf<'a> {
 impl<'a> Jute<'a> for Cow<'a, str> {
     type Owned = Cow<'static, str>;
     const MIN_BYTES: usize = 4;
+    #[inline(always)]
     fn read(from: &mut Reader<'a>) -> Result<Self, JuteError> {
         let at = from.position();
         from.str()?.ok_or(JuteError::Null { what: "string", at })
     }
+    #[inline]
     fn write(&self, to: &mut Writer<'_>) {
         to.str(Some(self));
     }
@@ -496,6 +515,7 @@ impl<'a> Jute<'a> for Cow<'a, str> {
 impl<'a, T: Jute<'a>> Jute<'a> for List<T> {
     type Owned = List<T::Owned>;
     const MIN_BYTES: usize = 4;
+    #[inline]
     fn read(from: &mut Reader<'a>) -> Result<Self, JuteError> {
         let Some(count) = from.count()? else {
             return Ok(None);
@@ -506,9 +526,10 @@ impl<'a, T: Jute<'a>> Jute<'a> for List<T> {
         }
         Ok(Some(items))
     }
+    #[inline]
     fn write(&self, to: &mut Writer<'_>) {
         to.count(self.as_ref().map(Vec::len));
-        for item in self.iter().flatten() {
+        for item in self.as_deref().unwrap_or_default() {
             item.write(to);
         }
     }
@@ -529,9 +550,11 @@ macro_rules! records {
         impl<$lt> $crate::Jute<$lt> for $name<$lt> {
             type Owned = $name<'static>;
             const MIN_BYTES: usize = 0 $(+ <$type as $crate::Jute<$lt>>::MIN_BYTES)*;
+            #[inline]
             fn read(from: &mut $crate::Reader<$lt>) -> Result<Self, $crate::JuteError> {
                 Ok($name { $($field: $crate::Jute::read(from)?),* })
             }
+            #[inline]
             fn write(&self, to: &mut $crate::Writer<'_>) {
                 $($crate::Jute::write(&self.$field, to);)*
             }
@@ -549,6 +572,7 @@ macro_rules! records {
         impl<'a> $crate::Jute<'a> for $name {
             type Owned = $name;
             const MIN_BYTES: usize = 0 $(+ <$type as $crate::Jute<'static>>::MIN_BYTES)*;
+            #[inline]
             fn read(from: &mut $crate::Reader<'a>) -> Result<Self, $crate::JuteError> {
                 const BYTES: usize = <$name as $crate::Jute<'static>>::MIN_BYTES;
                 if from.remaining() >= BYTES {
@@ -558,6 +582,7 @@ macro_rules! records {
                 // offset.
                 Ok($name { $($field: $crate::Jute::read(from)?),* })
             }
+            #[inline]
             fn write(&self, to: &mut $crate::Writer<'_>) {
                 let mut bytes = [0; <$name as $crate::Jute<'static>>::MIN_BYTES];
                 $crate::jute::Fixed::put(self, &mut bytes);

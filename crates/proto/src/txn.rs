@@ -218,6 +218,7 @@ impl<'a> Txn<'a> {
         }
     }
 
+    #[inline(always)]
     fn read(kind_at: usize, txn_kind: i32, from: &mut Reader<'a>) -> Result<Txn<'a>, JuteError> {
         Ok(match txn_kind {
             kind::CREATE_SESSION => Txn::CreateSession {
