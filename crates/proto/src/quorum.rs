@@ -18,7 +18,7 @@ pub use snapshot::{
 
 #[doc(hidden)]
 pub use crate::compat::quorum::*;
-use crate::jute::{Buf, Jute, List, Reader, Writer};
+use crate::jute::{Buf, FixedSize, Jute, List, Reader, Writer};
 use crate::records::Id;
 use std::borrow::Cow;
 
@@ -324,6 +324,7 @@ impl<'a> LearnerPacket<'a> {
     ///
     /// # Errors
     /// The body is too short for the kind.
+    #[inline]
     pub fn read(packet: QuorumPacket<'a>) -> Result<LearnerPacket<'a>, BodyError> {
         let QuorumPacket {
             kind,
@@ -464,6 +465,7 @@ impl<'a> LeaderPacket<'a> {
     ///
     /// # Errors
     /// The body is too short for the kind.
+    #[inline]
     pub fn read(packet: QuorumPacket<'a>) -> Result<LeaderPacket<'a>, BodyError> {
         let QuorumPacket {
             kind, zxid, data, ..
@@ -750,13 +752,10 @@ fn utf8(bytes: Cow<'_, [u8]>) -> Cow<'_, str> {
 }
 
 fn put_empty(out: &mut Vec<u8>, kind: i32, zxid: i64) {
-    QuorumPacket {
-        kind,
-        zxid,
-        data: None,
-        authinfo: None,
-    }
-    .write(&mut Writer::for_network(out));
+    // The data and the identities are null, which is a length of -1.
+    let mut bytes = [0xFF; QuorumPacket::MIN_BYTES];
+    zxid.put(kind.put(&mut bytes));
+    out.extend_from_slice(&bytes);
 }
 
 fn put(

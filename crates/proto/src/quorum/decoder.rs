@@ -109,18 +109,54 @@ impl PacketDecoder {
     ///
     /// # Errors
     /// The stream is corrupt. Every later call also fails.
+    #[inline]
     pub fn next_packet(&mut self) -> Result<Option<QuorumPacket<'_>>, StreamError> {
+        if self.buffered() == 0 {
+            return Ok(None);
+        }
+        let Some((kind, zxid, length)) = self.peek_without_identities() else {
+            return self.scan_packet();
+        };
+        let start = self.begin + PACKET_HEADER_BYTES + 4;
+        self.begin_at(start + length.unwrap_or(0) + 4);
+        Ok(Some(QuorumPacket {
+            kind,
+            zxid,
+            data: length.map(|length| self.bytes[start..start + length].into()),
+            authinfo: None,
+        }))
+    }
+
+    /// Returns the kind, zxid and data length of the next packet if it is complete, valid and has no
+    /// identities. Proposals, acknowledgements and commits thus need only one pass.
+    #[inline]
+    fn peek_without_identities(&self) -> Option<(i32, i64, Option<usize>)> {
+        let from = &mut Reader::new(&self.bytes[self.begin..]);
+        let (kind, zxid) = (from.i32().ok()?, from.i64().ok()?);
+        let length = from.raw().ok()?.map(<[u8]>::len);
+        let fits = length.unwrap_or(0) <= self.limits.field;
+        (fits && from.count().ok()?.is_none()).then_some((kind, zxid, length))
+    }
+
+    /// Decodes any packet, and resumes where the last call ran out of input.
+    fn scan_packet(&mut self) -> Result<Option<QuorumPacket<'_>>, StreamError> {
         let Some(end) = self.find_end()? else {
             return Ok(None);
         };
-        let from = &mut Reader::new(&self.bytes[self.begin..end]);
+        let begin = self.begin;
+        self.begin_at(end);
+        let from = &mut Reader::new(&self.bytes[begin..end]);
         let packet = QuorumPacket::read(from)?;
         assert_eq!(from.remaining(), 0, "the packet ends where its fields end");
-        self.begin = end;
-        self.scanned = end + PACKET_HEADER_BYTES;
+        Ok(Some(packet))
+    }
+
+    #[inline]
+    fn begin_at(&mut self, offset: usize) {
+        self.begin = offset;
+        self.scanned = offset + PACKET_HEADER_BYTES;
         self.field = PacketField::Data;
         self.authinfo = 0;
-        Ok(Some(packet))
     }
 
     /// Removes and returns the bytes after the last packet, for when the stream changes format.
@@ -195,6 +231,45 @@ impl PacketDecoder {
                 length: i64::from(length),
                 limit: self.limits.field,
             }),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::jute::Writer;
+    use crate::records::Id;
+
+    #[test]
+    fn the_single_pass_agrees_with_the_scan_at_every_split() {
+        let mut stream = Vec::new();
+        for length in [None, Some(0), Some(8), Some(9)] {
+            for authinfo in [None, Some(Vec::new()), Some(vec![Id::default()])] {
+                let data = length.map(|length| vec![0xFF; length].into());
+                QuorumPacket {
+                    kind: 2,
+                    zxid: 7,
+                    data,
+                    authinfo,
+                }
+                .write(&mut Writer::for_network(&mut stream));
+            }
+        }
+        for split in 0..stream.len() {
+            let mut decoder = PacketDecoder::new(Limits { field: 8 });
+            let (mut scanner, mut packets) = (decoder.clone(), 0);
+            for part in [&stream[..split], &stream[split..]] {
+                decoder.push(part);
+                scanner.push(part);
+                loop {
+                    let packet = decoder.next_packet();
+                    assert_eq!(packet, scanner.scan_packet(), "{split}");
+                    let Ok(Some(_)) = packet else { break };
+                    packets += 1;
+                }
+            }
+            assert_eq!(packets, 9, "all packets within the limit");
         }
     }
 }
