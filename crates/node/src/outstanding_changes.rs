@@ -155,7 +155,16 @@ impl OutstandingChanges {
     /// The node at `path`, if it exists after all pending changes. `""` is the root.
     pub(crate) fn get(&self, tree: &Tree, path: &str) -> Option<PendingNodeState> {
         let path = if path.is_empty() { "/" } else { path };
-        let hash = tree.hash(path);
+        self.get_hashed(tree, path, tree.hash(path))
+    }
+
+    /// Like [`OutstandingChanges::get`], given the hash of a path that is not empty.
+    pub(crate) fn get_hashed(
+        &self,
+        tree: &Tree,
+        path: &str,
+        hash: PathHash,
+    ) -> Option<PendingNodeState> {
         // A pending delete must hide the node that is still in the tree, so there is no fallback.
         if let Some(record) = self.pending(path, hash) {
             return record.stat.is_some().then(|| record.clone());

@@ -430,7 +430,10 @@ impl<'w> PrepContext<'w> {
             self.session()?;
         }
         let path = path.ok_or(ErrorCode::MarshallingError)?;
-        let slash = path::last_slash(&path).filter(|_| !path.contains('\0'));
+        // A valid path has no NUL and stays valid with a sequence number. An invalid one is
+        // rejected only after the checks of its parent.
+        let is_valid = path::validate(&path).is_ok();
+        let slash = path::last_slash(&path).filter(|_| is_valid || !path.contains('\0'));
         let slash = slash.ok_or(ErrorCode::BadArguments)?;
         let is_rule = limits::is_guarded(&path)
             && flags == create_mode::PERSISTENT
@@ -452,9 +455,12 @@ impl<'w> PrepContext<'w> {
         } else {
             path
         };
-        path::validate(&path).map_err(|_| ErrorCode::BadArguments)?;
+        if !is_valid {
+            path::validate(&path).map_err(|_| ErrorCode::BadArguments)?;
+        }
         self.may_change(&path)?;
-        if self.view.get(self.tree, &path).is_some() {
+        let hash = self.tree.hash(&path);
+        if self.view.get_hashed(self.tree, &path, hash).is_some() {
             return Err(ErrorCode::NodeExists);
         }
         if self.is_ephemeral(&parent) {
@@ -503,7 +509,7 @@ impl<'w> PrepContext<'w> {
             expired_children: 0,
             acl: self.view.copy_acl(&list),
             data_len: None,
-            hash: self.tree.hash(&path),
+            hash,
             digest: 0,
         };
         self.view.set_data(self.zxid, &path, data.as_deref(), node);

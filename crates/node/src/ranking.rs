@@ -161,6 +161,11 @@ fn rotate([previous, current]: &mut [Window; 2], wall_ms: i64) {
 
 /// The deepest ancestor of `path`, or `path` itself, within the limits on depth and length.
 fn tracked_prefix(path: &str) -> &str {
+    // Most paths are within both limits, and counting needs no branch per byte.
+    let depth = || path.bytes().map(|b| u16::from(b == b'/')).sum::<u16>();
+    if path.len() <= MAX_PATH_BYTES && usize::from(depth()) <= MAX_DEPTH {
+        return path;
+    }
     let ends = (1..=path.len().min(MAX_PATH_BYTES))
         .filter(|end| matches!(path.as_bytes().get(*end), None | Some(b'/')));
     &path[..ends.take(MAX_DEPTH).last().unwrap_or(1)]

@@ -69,12 +69,6 @@ pub fn validate(path: &str) -> Result<(), PathError> {
 /// Checks, eight bytes at a time, that every component is non-empty printable ASCII and does not
 /// start with a dot. Nearly all paths pass this fast path. `names` excludes the leading slash.
 fn is_plain(names: &[u8]) -> bool {
-    const fn all(byte: u8) -> u64 {
-        u64::from_ne_bytes([byte; 8])
-    }
-    const HIGH: u64 = all(0x80);
-    // Sets the high bit of each byte that equals `byte`. The high bits of `word` must be clear.
-    let find = |word: u64, byte: u8| (HIGH - (word ^ all(byte))) & HIGH;
     let mut bad = 0;
     // Set if the first byte of the next word starts a component.
     let mut start = 0x80;
@@ -95,10 +89,31 @@ fn is_plain(names: &[u8]) -> bool {
     bad == 0
 }
 
-/// Returns the offset of the last `/`. Names are short, so a simple loop finishes before a
+/// Returns the offset of the last `/`. Names are short, so a loop over words finishes before a
 /// vectorised search would have handled alignment.
+#[inline]
 pub fn last_slash(path: &str) -> Option<usize> {
-    path.bytes().rposition(|b| b == b'/')
+    let mut rest = path.as_bytes();
+    while let Some((before, word)) = rest.split_last_chunk() {
+        let word = u64::from_le_bytes(*word);
+        if let Some(bit) = (find(word & !HIGH, b'/') & !word).checked_ilog2() {
+            return Some(before.len() + bit as usize / 8);
+        }
+        rest = before;
+    }
+    rest.iter().rposition(|&b| b == b'/')
+}
+
+/// The high bit of each byte of a word.
+const HIGH: u64 = all(0x80);
+
+const fn all(byte: u8) -> u64 {
+    u64::from_ne_bytes([byte; 8])
+}
+
+/// Sets the high bit of each byte that equals `byte`. The high bits of `word` must be clear.
+fn find(word: u64, byte: u8) -> u64 {
+    (HIGH - (word ^ all(byte))) & HIGH
 }
 
 fn allowed(c: char) -> bool {
@@ -123,6 +138,19 @@ pub fn name(path: &str) -> &str {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_last_slash_is_found_at_any_offset() {
+        // The second byte of U+00AF differs from a slash only in its high bit.
+        for filler in [".", "0", "\u{AF}"] {
+            for length in 0..20 {
+                for dir in ["", "/", "//", "/services/a/"] {
+                    let path = dir.to_owned() + &filler.repeat(length);
+                    assert_eq!(last_slash(&path), path.rfind('/'), "{path}");
+                }
+            }
+        }
+    }
 
     #[test]
     fn valid_paths() {
