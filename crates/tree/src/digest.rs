@@ -54,13 +54,22 @@ pub fn digest_after_stat_change(
 pub(crate) fn with_new_stat(before: u64, old: &StatPersisted, new: &StatPersisted) -> u64 {
     // CRCs are linear: for inputs of equal length, the XOR of their CRCs is the CRC of their XOR,
     // computed from a zero register. Leading zero bytes do not change that register.
-    let (old, new) = (stat_bytes(old), stat_bytes(new));
-    let mut difference = [0; STAT_LEN];
-    let bytes = difference.iter_mut().zip(old.iter().zip(new));
-    bytes.for_each(|(to, (old, new))| *to = old ^ new);
-    let begin = difference.iter().position(|byte| *byte != 0);
+    let difference = StatPersisted {
+        czxid: old.czxid ^ new.czxid,
+        mzxid: old.mzxid ^ new.mzxid,
+        ctime: old.ctime ^ new.ctime,
+        mtime: old.mtime ^ new.mtime,
+        version: old.version ^ new.version,
+        cversion: old.cversion ^ new.cversion,
+        aversion: old.aversion ^ new.aversion,
+        ephemeral_owner: old.ephemeral_owner ^ new.ephemeral_owner,
+        pzxid: old.pzxid ^ new.pzxid,
+    };
+    // Whole 16-byte blocks are the fastest input.
+    let mut padded = [0; 4 + STAT_LEN];
+    padded[4..].copy_from_slice(&stat_bytes(&difference));
     let mut crc = ZERO_HASHER.clone();
-    crc.update(&difference[begin.unwrap_or(STAT_LEN)..]);
+    crc.update(&padded);
     before ^ u64::from(!crc.finalize())
 }
 
@@ -82,6 +91,7 @@ pub(crate) fn is_internal_dir(dir: &str) -> bool {
     dir == "/zookeeper" || is_internal(dir)
 }
 
+#[inline]
 fn stat_bytes(stat: &StatPersisted) -> [u8; STAT_LEN] {
     let mut bytes = [0; STAT_LEN];
     let longs = [stat.czxid, stat.mzxid, stat.pzxid, stat.ctime, stat.mtime];
