@@ -141,6 +141,7 @@ impl ServerCore {
     /// if more are ready: wake the connections first, so that their clients do not wait for the
     /// rest, and then call it again.
     #[must_use]
+    #[inline]
     pub fn advance(&mut self) -> bool {
         if !self.is_ready() {
             return false;
@@ -153,11 +154,13 @@ impl ServerCore {
     }
 
     /// Applies one batch under a single write lock. Returns `true` if more is ready.
+    #[inline(never)]
     fn apply_batch(&mut self) -> bool {
         let shared = self.pipeline.shared.clone();
         // Replies and watch events are posted while this lock is held, so a connection that can
         // read a change already has the corresponding event in its mailbox.
         let mut tree = shared.tree.write();
+        self.pipeline.prefetch(&tree);
         let mut cost = Cost::ZERO;
         while cost < COST_PER_LOCK {
             let item = self.pipeline.queue.pop_front();
@@ -197,6 +200,7 @@ impl ServerCore {
     }
 
     /// Applies all that can be applied now.
+    #[inline]
     pub(crate) fn advance_all(&mut self) {
         while self.advance() {}
     }

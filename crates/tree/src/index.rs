@@ -46,8 +46,12 @@ pub(crate) struct PathHasher(FixedState);
 
 impl PathHasher {
     pub(crate) fn hash(&self, path: &str) -> PathHash {
+        self.hash_bytes(path.as_bytes())
+    }
+
+    fn hash_bytes(&self, path: &[u8]) -> PathHash {
         let mut hasher = self.0.build_hasher();
-        hasher.write(path.as_bytes());
+        hasher.write(path);
         PathHash(hasher.finish())
     }
 }
@@ -68,6 +72,10 @@ impl PathIndex {
 
     pub(crate) fn hash(&self, path: &str) -> PathHash {
         self.hasher.hash(path)
+    }
+
+    pub(crate) fn hash_bytes(&self, path: &[u8]) -> PathHash {
+        self.hasher.hash_bytes(path)
     }
 
     pub(crate) fn hasher(&self) -> PathHasher {

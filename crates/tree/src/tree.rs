@@ -16,6 +16,12 @@ use std::sync::Arc;
 use zooid_proto::path::{self};
 use zooid_proto::records::{Acl, Stat, StatPersisted, perms};
 
+/// The paths that [`Tree::prefetch`] loads. Their cache lines fit a second-level cache many times.
+const MAX_PREFETCHED: usize = 256;
+
+/// Hashing a longer path takes more time than a cache miss.
+const MAX_PREFETCHED_PATH_BYTES: usize = 512;
+
 /// Settings that affect the digest and the interpretation of ephemeral owners.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct TreeOptions {
@@ -176,6 +182,25 @@ impl Tree {
             self.find_hashed(path, hash)
         };
         Some(self.node(id?))
+    }
+
+    /// Loads the nodes and index entries of the first 256 `paths` into the CPU's cache, which
+    /// shortens the lookups that follow. The paths need not exist or be valid.
+    pub fn prefetch<'p>(&self, paths: impl Iterator<Item = &'p [u8]>) {
+        let mut hashes = Vec::with_capacity(MAX_PREFETCHED);
+        let paths = paths
+            .take(MAX_PREFETCHED)
+            .filter(|path| path.len() <= MAX_PREFETCHED_PATH_BYTES);
+        hashes.extend(paths.map(|path| self.index.hash_bytes(path)));
+        // Each loop is short, so that the misses of its iterations overlap.
+        let mut ids = [ROOT; MAX_PREFETCHED];
+        for (id, &hash) in ids.iter_mut().zip(&hashes) {
+            *id = self.index.find(hash, |_| true).unwrap_or(ROOT);
+        }
+        for &id in ids[..hashes.len()].iter().filter(|&&id| id != ROOT) {
+            let node = &self.nodes[id];
+            std::hint::black_box((node.czxid, node.tag, self.payloads.digest(node.payload)));
+        }
     }
 
     /// Returns the ACL with the given ID. The open ACL is empty.

@@ -29,9 +29,13 @@ use slow_writes::SlowWriteLimiter;
 use std::collections::VecDeque;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use zooid_proto::{ErrorCode, OpCode, Reader};
-use zooid_tree::TriggeredEvent;
+use zooid_proto::txn::TxnHeader;
+use zooid_proto::{ErrorCode, Jute, OpCode, Reader};
+use zooid_tree::{Tree, TriggeredEvent};
 use zooid_zab::DigestTrace;
+
+/// A smaller batch has too few cache misses to overlap.
+const MIN_PREFETCHED: usize = 8;
 
 pub(super) struct Pipeline {
     pub shared: Arc<ServerState>,
@@ -118,6 +122,26 @@ impl Pipeline {
         if self.measured > 0 {
             self.ready_us = self.shared.stats.stages.now_us();
         }
+    }
+
+    /// Loads the nodes of the transactions that are ready into the CPU's cache.
+    pub(super) fn prefetch(&self, tree: &Tree) {
+        if self.queue.len() < MIN_PREFETCHED {
+            return;
+        }
+
+        let ready = self.queue.iter().map_while(|item| match item {
+            QueuedOperation::Apply(append, _) if append.zxid <= self.durable_zxid => Some(append),
+            _ => None,
+        });
+        // A transaction on one node begins with its path. For any other, this is a useless hint.
+        tree.prefetch(ready.map(|append| {
+            let body = append
+                .payload
+                .get(TxnHeader::MIN_BYTES..)
+                .unwrap_or_default();
+            Reader::new(body).raw().ok().flatten().unwrap_or_default()
+        }));
     }
 
     /// Records the metrics and logs the warnings of a batch. The caller must hold no lock.
