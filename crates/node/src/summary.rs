@@ -87,16 +87,15 @@ impl Summary {
         }
         let samples = &mut *self.samples.lock();
         samples.count(sample, times);
-        for _ in 0..times {
-            samples.retain_sample(sample);
-        }
+        samples.retain_sample(sample, times);
     }
 
     /// Like [`Summary::add`], without taking the lock.
+    #[inline(always)]
     pub(crate) fn add_exclusive(&mut self, sample: i64) {
         let samples = self.samples.get_mut();
         samples.count(sample, 1);
-        samples.retain_sample(sample);
+        samples.retain_sample(sample, 1);
     }
 
     /// Records a weighted sample. The weight applies to the count and the sum, but not to the
@@ -104,7 +103,7 @@ impl Summary {
     pub fn add_for(&self, sample: i64, weight: u64) {
         let samples = &mut *self.samples.lock();
         samples.count(sample, weight);
-        samples.retain_sample(sample);
+        samples.retain_sample(sample, 1);
     }
 
     /// Summarizes all samples.
@@ -182,10 +181,11 @@ impl Samples {
         self.sum = self.sum.saturating_add(sum);
     }
 
-    fn retain_sample(&mut self, sample: i64) {
-        self.all.offer(sample);
+    #[inline(always)]
+    fn retain_sample(&mut self, sample: i64, times: u64) {
+        self.all.offer(sample, times);
         if let Some(recent) = &mut self.recent {
-            recent.current.offer(sample);
+            recent.current.offer(sample, times);
         }
     }
 
@@ -211,16 +211,20 @@ impl SummaryView {
 }
 
 impl Reservoir {
-    fn offer(&mut self, sample: i64) {
-        self.seen += 1;
-        if self.samples.len() < RESERVOIR_SIZE {
+    #[inline(always)]
+    fn offer(&mut self, sample: i64, times: u64) {
+        let end = self.seen + times;
+        while self.seen < end && self.samples.len() < RESERVOIR_SIZE {
+            self.seen += 1;
             self.samples.push(sample);
-            return;
         }
-        let bits = u128::from(self.random.next_u64());
-        let index = ((bits * u128::from(self.seen)) >> 64) as usize;
-        if let Some(kept) = self.samples.get_mut(index) {
-            *kept = sample;
+        while self.seen < end {
+            self.seen += 1;
+            let bits = u128::from(self.random.next_u64());
+            let index = ((bits * u128::from(self.seen)) >> 64) as usize;
+            if let Some(kept) = self.samples.get_mut(index) {
+                *kept = sample;
+            }
         }
     }
 }
