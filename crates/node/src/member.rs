@@ -352,6 +352,10 @@ impl Member {
                     // Sends can be batched. Any other effect must reach the driver before later
                     // transactions change the state that it refers to.
                     let waits = matches!(effect, MemberOutput::Effect(Effect::Send { .. }));
+                    if !waits && self.driver_effects.is_empty() {
+                        self.core.advance_all();
+                        return Some(effect);
+                    }
                     self.driver_effects.push_back(effect);
                     if !waits {
                         break;
@@ -399,10 +403,14 @@ impl Member {
     }
 
     /// Passes the core's proposals, syncs and forwarded requests to the peer.
+    #[inline]
     fn flush_to_peer(&mut self, now: ClockReading) {
-        if !self.core.has_peer_output() {
-            return;
+        if self.core.has_peer_output() {
+            self.pass_output_to_peer(now);
         }
+    }
+
+    fn pass_output_to_peer(&mut self, now: ClockReading) {
         let now_ms = now.mono_ms as u64;
         self.flush_deadlines();
         for made in self.core.take_leader_outputs() {
@@ -570,6 +578,8 @@ impl Member {
         });
     }
 
+    #[cold]
+    #[inline(never)]
     fn change(&mut self, role: Role, now: ClockReading) {
         let was_serving = serves(self.role);
         let election_ms = self.peer.status().election_ms;
@@ -614,6 +624,8 @@ impl Member {
     }
 
     /// Whether `/zookeeper/config` holds the active configuration.
+    #[cold]
+    #[inline(never)]
     fn has_config(&self) -> bool {
         let tree = self.shared.tree.read();
         let node = tree.get(zooid_proto::path::CONFIG);

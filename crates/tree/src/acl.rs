@@ -173,7 +173,14 @@ impl AclTable {
     }
 
     /// Frees the ACLs that are no longer used.
+    #[inline]
     pub(crate) fn reclaim(&mut self) {
+        if !self.unused.is_empty() {
+            self.free_unused();
+        }
+    }
+
+    fn free_unused(&mut self) {
         while let Some(AclId(id)) = self.unused.pop() {
             let entry = &mut self.entries[id as usize];
             if entry.uses > 0 {

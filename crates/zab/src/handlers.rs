@@ -56,6 +56,10 @@ impl LearnerHandlers {
         self.by_conn.get(&conn)
     }
 
+    pub(crate) fn is_empty(&self) -> bool {
+        self.by_conn.is_empty()
+    }
+
     /// Returns the handler of `conn`, which must exist.
     pub(crate) fn handler_mut(&mut self, conn: ConnId) -> &mut LearnerHandler {
         self.by_conn
@@ -419,16 +423,23 @@ pub(crate) trait LearnerMaster {
                 }
                 continue;
             }
+            let stage = handler.stage;
             match LearnerPacket::read(packet) {
-                Ok(packet) => self.on_packet(conn, packet, core),
+                Ok(packet) => self.on_packet(conn, stage, packet, core),
                 Err(error) => return self.reject(conn, error, core),
             }
         }
     }
 
-    fn on_packet(&mut self, conn: ConnId, packet: LearnerPacket<'_>, core: &mut PeerContext) {
+    fn on_packet(
+        &mut self,
+        conn: ConnId,
+        stage: Stage,
+        packet: LearnerPacket<'_>,
+        core: &mut PeerContext,
+    ) {
         let kind = packet.kind();
-        match (self.handlers().handler_mut(conn).stage, packet) {
+        match (stage, packet) {
             (
                 Stage::Unidentified,
                 LearnerPacket::Info {

@@ -34,6 +34,7 @@ impl Outbox {
         }
     }
 
+    #[inline]
     pub(crate) fn pop_output(&mut self) -> Option<PeerOutput> {
         self.effects.pop_front()
     }
@@ -48,6 +49,7 @@ impl Outbox {
         }
     }
 
+    #[inline]
     pub(crate) fn push(&mut self, effect: Effect) {
         self.effects.push_back(PeerOutput::Effect(effect));
     }

@@ -330,6 +330,7 @@ impl Peer {
         }
     }
 
+    #[inline(never)]
     fn accepted(&mut self, conn: ConnId, port: Port) {
         let core = &mut self.core;
         let may_lead_soon = match &self.state {
@@ -414,6 +415,7 @@ impl Peer {
         }
     }
 
+    #[inline(never)]
     fn tick(&mut self) {
         let core = &mut self.core;
         core.elections.reports.needs_review |= core.now >= self.data.next_review;
@@ -497,6 +499,7 @@ impl Peer {
         }
     }
 
+    #[inline(never)]
     fn leave(&mut self, next: NextRole) {
         self.record_commit();
         self.core.elections.reports.needs_review = true;
@@ -615,6 +618,7 @@ impl Peer {
     ///
     /// The whole log counts as history from here on, committed or not. It is applied first, so that
     /// the state, the log and the vote are at the same position (ZOOKEEPER-2845).
+    #[inline(never)]
     fn drained(&mut self, next: NextRole) {
         let core = &mut self.core;
         while core.store.apply_next(&mut core.out).is_some() {}
@@ -672,6 +676,7 @@ impl Peer {
         core.events.extend(events);
     }
 
+    #[inline(never)]
     fn on_election_event(&mut self, event: ElectionEvent) {
         match event {
             ElectionEvent::Decided { state, vote } => {

@@ -50,6 +50,7 @@ impl ServerCore {
         }
     }
 
+    #[inline(never)]
     pub(crate) fn learner_request(
         &mut self,
         learner: u64,
@@ -63,6 +64,7 @@ impl ServerCore {
     }
 
     /// Returns whether a session that a client resumes on `learner` is alive.
+    #[inline(never)]
     pub(crate) fn revalidate(
         &mut self,
         learner: u64,
@@ -76,6 +78,7 @@ impl ServerCore {
         leader.revalidate(&mut self.pipeline, learner, session, timeout_ms, now)
     }
 
+    #[inline(never)]
     pub(crate) fn revalidation_done(&mut self, session: i64, valid: bool, now: ClockReading) {
         if let Role::Learning(learner) = &mut self.role {
             learner.revalidation_done(&mut self.pipeline, session, valid, now);
@@ -166,7 +169,11 @@ impl ServerCore {
                 .drain(..)
                 .map(LeaderRequest::Renew)
                 .collect(),
-            Role::Learning(learner) => std::mem::take(&mut learner.requests),
+            Role::Learning(learner) => {
+                // The next batch is likely to be of a similar size.
+                let next = Vec::with_capacity(learner.requests.len());
+                std::mem::replace(&mut learner.requests, next)
+            }
             _ => Vec::new(),
         }
     }

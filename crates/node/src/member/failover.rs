@@ -300,6 +300,7 @@ impl Member {
         }
     }
 
+    #[inline(never)]
     pub(super) fn on_notice(&mut self, notice: Notice, now: ClockReading) {
         match notice {
             Notice::LearnerJoined { conn, sid } if self.core.has_fast_failover() => {

@@ -171,9 +171,12 @@ impl Leader {
                 round > self.confirmations.confirmed
                     && self.is_quorum_with(|learner| learner.answered_round >= round, core)
             };
-            let answered = self.handlers.values().map(|learner| learner.answered_round);
-            if let Some(newest) = answered.chain([round]).filter(is_confirmed).max() {
-                self.confirmations.confirmed = newest;
+            // No learner can have answered a round that has not started.
+            if round > self.confirmations.confirmed {
+                let answered = self.handlers.values().map(|learner| learner.answered_round);
+                if let Some(newest) = answered.chain([round]).filter(is_confirmed).max() {
+                    self.confirmations.confirmed = newest;
+                }
             }
             self.answer_confirmed(core);
             if !self.confirmations.needs_another_round() {
@@ -211,6 +214,7 @@ impl Leader {
         }
     }
 
+    #[inline(never)]
     fn answer_renewal(&self, conn: ConnId, rejected: Vec<Touch>, core: &mut PeerContext) {
         if conn == ConnId::LOCAL {
             core.out.notify(Notice::Renewed { rejected });

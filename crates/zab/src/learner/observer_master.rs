@@ -36,6 +36,9 @@ impl Learner {
         core: &mut PeerContext,
     ) {
         self.forget_closed_session(proposal);
+        if self.observers.is_empty() {
+            return;
+        }
         let zxid = proposal.zxid;
         let txn = proposal.bytes.as_ref().into();
         let packet = match designated {

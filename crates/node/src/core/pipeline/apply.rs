@@ -56,7 +56,9 @@ impl Pipeline {
         let (ended, fanout) = (watches.ended.take(), watches.fanout.take());
         // Lock order is tree, then watches. The watch lock is not held while events are delivered.
         drop(watches);
-        self.audit_ephemeral_deletes(entry.header.client_id, ended.unwrap_or_default());
+        if let Some(paths) = ended {
+            self.audit_ephemeral_deletes(entry.header.client_id, paths);
+        }
         self.check_digest(tree, entry);
         self.shared.limits.applied(tree, &entry.txn);
         let growth = tree.approximate_data_size() - size_before;
@@ -80,7 +82,9 @@ impl Pipeline {
         }
         let mut events = self.fired.len();
         // Events go out before the reply, and before any client can read the change.
-        self.deliver(tree, append.zxid);
+        if events > 0 {
+            self.deliver(tree, append.zxid);
+        }
         if let Some(fanout) = fanout {
             events += fanout.events.iter().map(|it| it.watchers).sum::<usize>();
             self.deliver_shared(tree, append.zxid, *fanout);
@@ -109,6 +113,7 @@ impl Pipeline {
         Cost::of_request(append.payload.len()) + Cost::NODE.times(nodes) + fan_out
     }
 
+    #[cold]
     fn audit_ephemeral_deletes(&self, session: i64, paths: Vec<Box<str>>) {
         for path in paths {
             let Some(auditor) = self.shared.auditor.get() else {
@@ -153,10 +158,8 @@ impl Pipeline {
     }
 
     /// Posts the fired watch events to the watchers that have READ permission on the node.
+    #[inline(never)]
     fn deliver(&mut self, tree: &Tree, zxid: i64) {
-        if self.fired.is_empty() {
-            return;
-        }
         let links = self.shared.links.read();
         let settings = self.shared.settings();
         // All watchers of a node receive the same frame, so it is encoded once and copied.

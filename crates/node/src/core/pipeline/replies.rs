@@ -202,6 +202,7 @@ impl Pipeline {
     }
 
     /// Sends a reply that has no transaction.
+    #[inline(never)]
     pub(crate) fn answer(&mut self, tree: &Tree, answer: UnloggedReply) {
         let zxid = tree.last_processed_zxid();
         match answer {
