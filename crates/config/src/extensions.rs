@@ -19,6 +19,8 @@ pub struct Extensions {
     pub administrators: BTreeMap<String, String>,
     /// The server's availability zone, if one is configured.
     pub availability_zone: Option<String>,
+    /// Whether the log bypasses the page cache where that is possible.
+    pub direct_log_writes: bool,
     /// Whether a member detects failures quickly and keeps its clients across elections.
     pub fast_failover: bool,
     /// The silence after which a member with fast failover suspects another, ms.
@@ -43,6 +45,7 @@ impl Extensions {
         Extensions {
             administrators: administrators(v),
             availability_zone: availability_zone(v),
+            direct_log_writes: v.bool(Key::DirectLogWrites),
             fast_failover: v.bool(Key::FastFailover),
             failure_timeout_ms: u64::try_from(v.long(Key::FailureTimeout))
                 .unwrap_or(MIN_FAILURE_TIMEOUT_MS),

@@ -121,6 +121,7 @@ keys! {
         CommitLogCount, "commitLogCount", Property, DecimalInt, "500", "proposals, at least 500; unset: 100000", Honoured, "Maximum lag, in committed proposals, from which a member catches up without a snapshot. Up to 32 MiB of proposals are cached in memory, and the rest are read from the log.";
         SnapshotSizeFactor, "snapshotSizeFactor", Property, Double, "0.33", "0 to 1; 0: no limit; negative: off; unset: 0.33, but never below commitLogCount", Honoured, "Maximum lag, as a fraction of the snapshot size, from which a member catches up from the on-disk log. Zooid compares transaction and node counts; Apache ZooKeeper compares file sizes.";
         AllowDiscontinuousProposals, "test.allowDiscontinuousProposals", Property, Bool, "false", "", NoEffect("a gap in the log is never accepted"), "Disables the check that zxids are consecutive. For tests.";
+        + DirectLogWrites, "directLogWrites", Property, Bool, "true", "", Honoured, "Writes the log with `O_DIRECT` and `O_DSYNC` on ext4 and XFS. With `false`, uses the page cache and `fdatasync`. Both are durable. Only in Zooid.";
     }
     "Sessions and client connections" {
         MinSessionTimeout, "minSessionTimeout", File, Int, "-1", "ms; -1: 2 ticks", Honoured, "Minimum negotiated session timeout.";

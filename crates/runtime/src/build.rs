@@ -360,6 +360,9 @@ impl CoreDependencies<'_> {
         writer.enable_index(&self.setup.dirs);
         if platform::overwrites_in_place(&dir) {
             writer.enable_zero_fill(ZERO_FILL_WARMUP_BATCHES);
+            if config.extensions().direct_log_writes {
+                writer.enable_direct_writes();
+            }
         }
         let mut rule = SnapshotPolicy::new(
             u64::from(config.snapshot.snap_count),

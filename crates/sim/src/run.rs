@@ -103,6 +103,7 @@ fn tuning(seed: u64) -> LogTuning {
     LogTuning {
         zero_fill_after: dice.of(&[None, None, Some(1), Some(4)]),
         proportional_snapshots: dice.once_in(3),
+        direct_writes: dice.once_in(2),
     }
 }
 

@@ -94,6 +94,8 @@ pub(crate) struct LogTuning {
     pub(crate) zero_fill_after: Option<u64>,
     /// Whether snapshots wait for the log to outgrow the last one.
     pub(crate) proportional_snapshots: bool,
+    /// Whether each sync writes whole blocks.
+    pub(crate) direct_writes: bool,
 }
 
 /// A running server.
@@ -212,6 +214,9 @@ impl Server {
             options.log,
             Some(recovered.last_zxid),
         );
+        if tuning.direct_writes {
+            writer.enable_direct_writes();
+        }
         if let Some(batches) = tuning.zero_fill_after {
             writer.enable_zero_fill(batches);
         }

@@ -23,6 +23,12 @@ pub trait FileSystem: Send + Sync + fmt::Debug {
     fn open_read(&self, path: &Path) -> io::Result<Box<dyn File>>;
     /// Opens an existing file for writing; its content stays.
     fn open_write(&self, path: &Path) -> io::Result<Box<dyn File>>;
+    /// Like [`FileSystem::open_write`], but may bypass the page cache and sync within each write. The
+    /// offset, length and address of a write must be multiples of 4,096. [`File::sync_data`] covers only
+    /// the writes through this handle.
+    fn open_direct(&self, path: &Path) -> io::Result<Box<dyn File>> {
+        self.open_write(path)
+    }
     /// Creates a file, or empties an existing one.
     fn create(&self, path: &Path) -> io::Result<Box<dyn File>>;
     /// Gives a file another name, replacing what has it.
@@ -182,6 +188,17 @@ impl FileSystem for OsFileSystem {
         Ok(Box::new(OsFile(file)))
     }
 
+    #[cfg(target_os = "linux")]
+    fn open_direct(&self, path: &Path) -> io::Result<Box<dyn File>> {
+        use std::os::unix::fs::OpenOptionsExt;
+        let mut how = fs::OpenOptions::new();
+        how.read(true).write(true);
+        // The `DSYNC` of rustix is `O_SYNC`, which also syncs the modification time.
+        how.custom_flags(libc::O_DIRECT | libc::O_DSYNC);
+        let file = OsFile(how.open(path)?);
+        Ok(Box::new(SyncedFile(file)))
+    }
+
     fn create(&self, path: &Path) -> io::Result<Box<dyn File>> {
         let mut how = fs::OpenOptions::new();
         how.read(true).write(true).create(true).truncate(true);
@@ -316,6 +333,35 @@ impl File for OsFile {
 
     fn sync_data(&mut self) -> io::Result<()> {
         self.0.sync_data()
+    }
+}
+
+/// A file that is open with `O_DSYNC`.
+#[cfg(target_os = "linux")]
+#[derive(Debug)]
+struct SyncedFile(OsFile);
+
+#[cfg(target_os = "linux")]
+impl File for SyncedFile {
+    fn len(&self) -> io::Result<u64> {
+        self.0.len()
+    }
+
+    fn read_at(&self, buf: &mut [u8], offset: u64) -> io::Result<usize> {
+        self.0.read_at(buf, offset)
+    }
+
+    fn write_at(&mut self, bytes: &[u8], offset: u64) -> io::Result<()> {
+        self.0.write_at(bytes, offset)
+    }
+
+    fn set_len(&mut self, len: u64) -> io::Result<()> {
+        self.0.set_len(len)?;
+        self.0.sync_data()
+    }
+
+    fn sync_data(&mut self) -> io::Result<()> {
+        Ok(())
     }
 }
 

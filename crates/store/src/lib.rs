@@ -23,6 +23,7 @@ mod atomic_file;
 pub mod compact;
 mod compat;
 pub mod cut_entries;
+mod direct;
 mod durable;
 pub mod epochs;
 pub mod error;

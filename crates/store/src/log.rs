@@ -6,6 +6,7 @@
 
 #[doc(hidden)]
 pub use crate::compat::log::*;
+use crate::direct::{BLOCK_BYTES, DirectLog};
 use crate::error::{EntryError, IoContext, StoreError};
 use crate::files::{File, FileSystem, unfinished};
 use crate::layout::{DataDirs, log_name};
@@ -103,6 +104,7 @@ pub struct LogWriter {
     closed: Vec<ClosedLog>,
     poisoned: bool,
     zero_fill: Option<ZeroFill>,
+    is_direct: bool,
     index: LogIndex,
 }
 
@@ -110,6 +112,8 @@ pub struct LogWriter {
 struct OpenLog {
     path: PathBuf,
     file: Box<dyn File>,
+    /// If set, it holds the entries until the sync.
+    direct: Option<DirectLog>,
     /// The last zxid written to the file.
     last_zxid: i64,
     /// Offset of the end of the last entry.
@@ -254,6 +258,7 @@ impl LogWriter {
             closed: Vec::new(),
             poisoned: false,
             zero_fill: None,
+            is_direct: false,
             index: LogIndex::default(),
         }
     }
@@ -269,12 +274,18 @@ impl LogWriter {
         self.zero_fill = (self.options.force_sync).then(|| ZeroFill::new(warmup_batches));
     }
 
+    /// Makes each sync one [direct write](FileSystem::open_direct), from the next file on. Entries are
+    /// then in the file only after the sync. It has no effect without syncs or padding.
+    pub fn enable_direct_writes(&mut self) {
+        self.is_direct = self.options.force_sync && self.options.pre_alloc > 0;
+    }
+
     /// Overwrites the padding ahead of the last entry with zeros, if the next batches would reach a
     /// hole. The file's content and length do not change. Call it between batches, after the last
     /// one has been acknowledged.
     ///
-    /// With `is_idle` the zeros are synced now; otherwise the next batch's sync includes them. A
-    /// full disk only ends the filling of this file. Any other error disables the writer.
+    /// With `is_idle` or direct writes the zeros are synced now; otherwise the next batch's sync
+    /// includes them. A full disk only ends the filling of this file. Any other error disables the writer.
     pub fn fill_ahead(&mut self, is_idle: bool) -> Result<(), StoreError> {
         let Some(fill) = &self.zero_fill else {
             return Ok(());
@@ -419,10 +430,10 @@ impl LogWriter {
         let pre_alloc = self.options.pre_alloc;
         let current = self.current.as_mut().expect("a log file is open");
         current.pad(pre_alloc, len)?;
-        current
-            .file
-            .write_at(bytes, current.end)
-            .on("write to", &current.path)?;
+        match &mut current.direct {
+            Some(direct) => direct.push(bytes),
+            None => (current.file.write_at(bytes, current.end)).on("write to", &current.path)?,
+        }
         if current.end >= current.next_mark {
             current.next_mark =
                 self.index
@@ -440,7 +451,7 @@ impl LogWriter {
         };
         if current.synced < current.end || current.has_unsynced_zeros {
             if self.options.force_sync {
-                current.file.sync_data().on("sync", &current.path)?;
+                current.sync()?;
             }
             current.synced = current.end;
             current.has_unsynced_zeros = false;
@@ -482,9 +493,11 @@ impl LogWriter {
                 .sync_dir(&self.dir)
                 .on("sync directory", &self.dir)?;
         }
+        let direct = (self.is_direct).then(|| DirectLog::open(&*self.files, &path, &header()));
         Ok(OpenLog {
             path,
             file,
+            direct: direct.flatten(),
             last_zxid: first_zxid,
             end: HEADER_LEN,
             synced: HEADER_LEN,
@@ -515,12 +528,32 @@ impl LogWriter {
 }
 
 impl OpenLog {
+    fn sync(&mut self) -> Result<(), StoreError> {
+        if let Some(direct) = self.direct.as_mut().filter(|_| self.synced < self.end) {
+            // A direct write must not extend the file, and syncs only its own blocks.
+            let fits = self.end.next_multiple_of(BLOCK_BYTES as u64) <= self.padded;
+            if fits && !self.has_unsynced_zeros {
+                return direct.sync().on("sync", &self.path);
+            }
+            direct
+                .write_to(&mut *self.file)
+                .on("write to", &self.path)?;
+        }
+        self.file.sync_data().on("sync", &self.path)
+    }
+
     fn write_zeros(&mut self, range: Range<u64>) -> Result<(), StoreError> {
         assert!(self.end <= range.start, "zeros would overwrite an entry");
-        self.has_unsynced_zeros = true;
         self.filled = range.end;
-        let zeros = vec![0; (range.end - range.start) as usize];
-        match self.file.write_at(&zeros, range.start) {
+        let len = (range.end - range.start) as usize;
+        let written = match &mut self.direct {
+            Some(direct) => direct.write_zeros(len, range.start),
+            None => {
+                self.has_unsynced_zeros = true;
+                self.file.write_at(&vec![0; len], range.start)
+            }
+        };
+        match written {
             // The blocks that were allocated remain available to entries, and the log fails only
             // when an entry does not fit.
             Err(error)
@@ -558,6 +591,7 @@ impl OpenLog {
             .write_at(&[0], padded - 1)
             .on("extend", &self.path)?;
         self.padded = padded;
+        self.has_unsynced_zeros = true;
         Ok(())
     }
 }

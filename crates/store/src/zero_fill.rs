@@ -6,7 +6,7 @@
 use std::ops::Range;
 
 /// Zeros are written in aligned blocks of this size, so they never share one with an entry.
-const BLOCK_BYTES: u64 = 4096;
+const BLOCK_BYTES: u64 = crate::direct::BLOCK_BYTES as u64;
 
 /// The number of average batches that one fill provides for.
 const BATCHES_PER_FILL: u64 = 128;

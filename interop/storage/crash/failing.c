@@ -2,16 +2,18 @@
  *
  * FAILING names a file. While it does not exist, nothing happens. Its text is "OP PART": from then on calls of the kind
  * OP ("sync", "write", or "torn": a write of which half is done) on files whose path contains PART fail with EIO.
- * With the OP "stall", syncs wait until the file is removed.
+ * With the OP "stall", syncs wait until the file is removed. A write with O_DSYNC is also a sync.
  * Every failed call is appended to FAILING.calls as a line: "fails", or "again" for one behind the first.
  *
- * LACKS names what the file system cannot do at all: "directory-sync" (EINVAL, as on shared folders), "locks" (ENOLCK).
+ * LACKS names what the file system cannot do at all: "directory-sync" (EINVAL, as on shared folders), "locks" (ENOLCK),
+ * "direct-open" (it refuses O_DIRECT), "small-blocks" (it refuses direct reads and writes of 4 KiB).
  */
 #define _GNU_SOURCE
 #include <dlfcn.h>
 #include <errno.h>
 #include <fcntl.h>
 #include <pthread.h>
+#include <stdarg.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -108,9 +110,36 @@ int fsync(int fd) {
     return ((int (*)(int))next("fsync"))(fd);
 }
 
+int open64(const char *path, int flags, ...) {
+    va_list rest;
+    va_start(rest, flags);
+    int mode = flags & O_CREAT || (flags & O_TMPFILE) == O_TMPFILE ? va_arg(rest, int) : 0;
+    va_end(rest);
+    if (flags & O_DIRECT && lacks("direct-open")) {
+        errno = EINVAL;
+        return -1;
+    }
+    return ((int (*)(const char *, int, ...))next("open64"))(path, flags, mode);
+}
+
+static int is_misaligned(int fd) {
+    if (!lacks("small-blocks") || !(fcntl(fd, F_GETFL) & O_DIRECT))
+        return 0;
+    errno = EINVAL;
+    return 1;
+}
+
+ssize_t pread64(int fd, void *bytes, size_t n, off64_t at) {
+    return is_misaligned(fd) ? -1 : ((ssize_t (*)(int, void *, size_t, off64_t))next("pread64"))(fd, bytes, n, at);
+}
+
 static ssize_t failing_write(const char *name, int fd, const void *bytes, size_t n, off64_t at) {
     ssize_t (*real)(int, const void *, size_t, off64_t) = next(name);
+    if (is_misaligned(fd))
+        return -1;
     int how = fails(fd, "write");
+    if (!how && fcntl(fd, F_GETFL) & O_DSYNC)
+        how = fails(fd, "sync");
     if (!how)
         return real(fd, bytes, n, at);
     if (how == 2 && n > 1)

@@ -5,6 +5,8 @@ import os
 import signal
 import subprocess
 
+import pytest
+
 from harness import wire
 from harness.ensemble import Ensemble
 from harness.expect import DEADLINE_S, eventually, require, same
@@ -46,8 +48,8 @@ def repair_disk(folder):
     return calls
 
 
-def the_log_fails(folder, op, *expected):
-    server = launch_with_shim(folder)
+def the_log_fails(folder, op, *expected, is_direct=False):
+    server = launch_with_shim(folder, *([] if is_direct else ["directLogWrites=false"]))
     server.wait_ready()
     clients = [wire.Client(server.port) for _ in range(CLIENTS)]
     for at, client in enumerate(clients):
@@ -96,6 +98,18 @@ def test_failed_write(folder):
 
 def test_torn_write(folder):
     the_log_fails(folder, "torn", "cannot write to")
+
+
+@pytest.mark.parametrize("op", ["sync", "write", "torn"])
+def test_failed_direct_write(folder, op):
+    """A direct write is the sync."""
+    is_sync = op == "sync" or has_direct_writes(folder)
+    the_log_fails(folder, op, "cannot sync" if is_sync else "cannot write to", is_direct=True)
+
+
+def has_direct_writes(folder):
+    ext4, xfs = "ef53", "58465342"
+    return subprocess.check_output(["stat", "--file-system", "--printf=%t", folder], text=True) in (ext4, xfs)
 
 
 def test_failed_fsync_of_a_new_log(folder):

@@ -7,8 +7,7 @@ from pathlib import Path
 import pytest
 
 from harness import wire
-from harness.expect import eventually
-from harness.process import free_port
+from harness.expect import eventually, free_ports
 from harness.server import INTEROP_OUT
 
 
@@ -20,7 +19,7 @@ def is_listening(port):
 # Containers often forbid io_uring, and some file systems refuse direct I/O, so only the benchmark uses them.
 @pytest.mark.parametrize("design, replicas", [("--inline", 1), ("--inline", 3), ("--hand-back", 3), ("--finish", 3)])
 def test_a_reply_follows_the_logs_of_a_majority(folder, design, replicas):
-    ports = [free_port() for _ in range(replicas)]
+    ports = free_ports(replicas)
     with subprocess.Popen([f"{INTEROP_OUT}/bench/limit", "--buffered", design, folder, *map(str, ports)]) as server:
         try:
             eventually(lambda: all(map(is_listening, ports)), "all replicas listen")

@@ -86,8 +86,11 @@ fn check_crashes(disk: &Disk, acknowledged: i64) {
 
 #[test]
 fn a_crash_at_any_operation_keeps_the_acknowledged_entries() {
-    for is_idle in [false, true] {
+    for (is_idle, is_direct) in [(false, false), (true, false), (false, true)] {
         let (mut log, mut fills) = (TestLog::new(true), 0);
+        if is_direct {
+            log.writer.enable_direct_writes();
+        }
         log.files.record();
         for number in 1..=40 {
             let before = log.acknowledged;

@@ -2,6 +2,7 @@
 //! with crashes.
 
 mod damage;
+mod direct;
 mod failing;
 mod fixtures;
 mod model;
