@@ -778,3 +778,21 @@ impl EnsembleEngine {
         seen.status = status;
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::{CONNECT_RETRY_MS, HISTORY_ENTRIES};
+    use zooid_config::{Config, Key};
+
+    #[test]
+    fn the_defaults_of_the_runtime_are_the_documented_ones() {
+        let documented = |key: Key| -> u64 {
+            let (_, default) = key.spec().unit.split_once("unset: ").unwrap();
+            default.split(',').next().unwrap().parse().unwrap()
+        };
+        let purge = crate::purge::interval(&Config::default_standalone()).unwrap();
+        assert_eq!(documented(Key::PurgeInterval) * 3600, purge.as_secs());
+        assert_eq!(documented(Key::CommitLogCount), HISTORY_ENTRIES as u64);
+        assert_eq!(documented(Key::LeaderConnectDelay), CONNECT_RETRY_MS);
+    }
+}
