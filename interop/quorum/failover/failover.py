@@ -191,7 +191,11 @@ def conditions():
 
 def fail_over(words, base):
     with secure(base) if words.tls else contextlib.nullcontext({}) as settings:
+        settings.update(words.set)
         found = {kind: rounds_of(kind, words.faults, words.rounds, base, settings) for kind in words.kinds}
+    if words.samples:
+        with open(words.samples, "w") as file:
+            json.dump(found, file)
     lines = [
         "## Fail-over over TLS" if words.tls else "## Fail-over",
         "",
@@ -285,6 +289,9 @@ def main() -> None:
         words.add_argument("--" + part, action="store_true", help="run only this part and any others that are named")
     words.add_argument("--tls", action="store_true", help="use quorum and client TLS for the fail-over measurement")
     words.add_argument("--rounds", type=int, default=30, help="how many times to inject each fault")
+    words.add_argument("--set", action="append", default=[], type=lambda text: text.split("=", 1), metavar="KEY=VALUE",
+                       help="override a setting in the fail-over measurement")
+    words.add_argument("--samples", metavar="FILE", help="also write each fail-over time to this file, as JSON")
     words.add_argument("--kinds", default="zj")
     words.add_argument("--faults", type=lambda text: text.split(","), default=list(FAULTS))
     words.add_argument("--move-rounds", type=int, default=5)
