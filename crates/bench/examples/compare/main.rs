@@ -1,4 +1,4 @@
-//! The load generator of `cargo xtask bench-compare --targets`. Unlike `zooid bench`, it spreads its connections over
+//! The load generator of `cargo xtask bench-compare`. Unlike `zooid bench`, it spreads its connections over
 //! several servers, replays the application mix, and speaks etcd's protocol. It prints the JSON of `zooid bench`.
 
 mod etcd;
@@ -7,7 +7,8 @@ use anyhow::{bail, ensure};
 use std::time::Duration;
 use zooid_bench::{BenchConfig, Operation, application, report};
 
-const USAGE: &str = "usage: compare zookeeper|etcd HOST:PORT[,...] set|create|application|WRITE_PERCENT CONNECTIONS OUTSTANDING SECONDS";
+const USAGE: &str = "usage: compare zookeeper|etcd HOST:PORT[,...] set|create|application|WRITE_PERCENT CONNECTIONS OUTSTANDING SECONDS \
+    [warm-up=SECONDS] [rate=PER_SECOND] [keys=COUNT] [keep]";
 
 fn main() -> anyhow::Result<()> {
     let args: Vec<String> = std::env::args().skip(1).collect();
@@ -18,6 +19,7 @@ fn main() -> anyhow::Result<()> {
         connections,
         outstanding,
         seconds,
+        options @ ..,
     ] = &args[..]
     else {
         bail!(USAGE);
@@ -29,16 +31,29 @@ fn main() -> anyhow::Result<()> {
             writes_percent: percent.parse()?,
         },
     };
-    let plan = BenchConfig {
+    let mut plan = BenchConfig {
         connections: connections.parse()?,
         outstanding: outstanding.parse()?,
         warm_up: Duration::from_secs(1),
-        duration: Duration::from_secs(seconds.parse()?),
+        duration: Duration::try_from_secs_f64(seconds.parse()?)?,
         // Sessions are opened one by one and send no pings until the load starts.
         timeout_ms: 600_000,
-        keep: true,
         ..BenchConfig::new(servers, operation)
     };
+    for option in options {
+        match option.split_once('=') {
+            Some(("warm-up", value)) => plan.warm_up = Duration::try_from_secs_f64(value.parse()?)?,
+            Some(("rate", value)) => plan.rate = Some(value.parse()?),
+            Some(("keys", value)) => plan.keys = value.parse()?,
+            None if option == "keep" => plan.keep = true,
+            _ => bail!(USAGE),
+        }
+    }
+    plan.check()?;
+    ensure!(
+        plan.rate.is_none() || protocol != "etcd" && workload != "application",
+        "etcd and the application mix do not support a fixed rate"
+    );
     let runtime = tokio::runtime::Builder::new_multi_thread()
         .enable_all()
         .build()?;
