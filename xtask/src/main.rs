@@ -67,17 +67,24 @@ cargo xtask dist [--machine amd64|arm64]... [--out DIR]
 cargo xtask demo kafka
     downloads Apache Kafka, runs it on Zooid and reports each step
 
-cargo xtask bench-compare [--quick] [--only ROW]... [--rounds COUNT]
-    runs the same workloads on Zooid, Apache ZooKeeper and an echo server; writes
-    bench/RESULTS.md, with --quick bench/QUICK.md, or with --only prints some rows. `bench-compare rows` lists the rows.
-
-cargo xtask bench-compare --targets [--large-tree MILLIONS]... [--seconds SECONDS] [--rounds COUNT]
-    runs write and mixed workloads on one and three servers of Zooid, Apache ZooKeeper and etcd, in about 7 minutes;
-    writes bench/TARGETS.md and its chart. --large-tree adds the write rate and p99 with that many million nodes.
+cargo xtask bench-compare [--only ROW]... [--rounds COUNT] [--seconds SECONDS] [--warm-up SECONDS]
+    compares one and three servers of Zooid, Apache ZooKeeper and etcd, in about 20 minutes; saves the raw results
+    in target/bench, and rewrites the figures of docs/reference/benchmarks.md
+    --only ROW        measures and prints some rows, and leaves the page; `bench-compare rows` lists them
+    --quick           the same for the basic rows, in one round
+    --targets         the same for the write and mixed rows, in one round
+    --rounds 3        samples of each figure
+    --seconds 1.5     duration of each sample
+    --warm-up 20      seconds of load per Java member before the first sample
+    --collector FLAG  gives Java this collector, such as -XX:+UseG1GC, instead of the winner of a trial
+    --large-tree N    also prints the write rate and p99 with N million nodes
+    --render FILE     rewrites the page from raw results instead of measuring; repeat it to combine files
+    ZOOID, BENCH_ETCD, BENCH_COMPARE, BENCH_ECHO and BENCH_LIMIT name prebuilt binaries; the last three are examples
+    of zooid-bench. BENCH_BASELINE names a second Zooid binary, whose results are only printed.
 
 cargo xtask bench-scale [--large] [--quick] [--only PART]...
-    measures how costs scale with nodes, sessions, watches, children and values; writes bench/SCALE.md
-    and its charts. --large goes up to ten million nodes.
+    measures how costs scale with nodes, sessions, watches, children and values; writes tables and charts
+    to target/bench/scale-report. --large goes up to ten million nodes.
 
 cargo xtask bench-instructions [--update]
     counts the instructions of the microbenchmarks (crates/microbench) and compares them with

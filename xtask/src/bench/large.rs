@@ -1,14 +1,15 @@
-//! Benchmarks large trees: memory per node, startup time, and request latency during snapshots.
+//! Benchmarks the cost of the tree's size: memory, startup time, and requests during snapshots.
 
 use std::path::Path;
+use std::process::Command;
 use std::time::Duration;
 
 use anyhow::{Result, bail, ensure};
 
 use super::load::bench;
-use super::page::{Line, figure, median};
+use super::results::{RATE, Recorder, Row};
 use super::server::{Kind, Server, Settings};
-use super::{Options, fresh, remove};
+use super::{Options, fresh, remove, succeed};
 
 pub(crate) const MILLION: usize = 1_000_000;
 
@@ -26,6 +27,9 @@ pub(crate) const JAVA_SMALL: &[&str] = &["-Xmx1g", "-XX:+UseSerialGC"];
 
 /// A heap large enough to avoid garbage collection pauses.
 const JAVA_LARGE: &[&str] = &["-Xms4g", "-Xmx4g", "-XX:+UseSerialGC"];
+
+/// How long after its first reply a server's memory is read.
+const MEMORY_SAMPLE_DELAY: Duration = Duration::from_millis(500);
 
 /// The path length in characters and the data size in bytes.
 pub(crate) const PATH: usize = 40;
@@ -50,43 +54,65 @@ pub(crate) fn payload(nodes: usize) -> f64 {
     (names + nodes * DATA) as f64
 }
 
-/// Measures memory per node.
-pub(crate) fn memory(options: &Options) -> Result<Vec<Line>> {
-    if !options.wants("memory") {
-        return Ok(Vec::new());
+/// Measures the startup time and memory of an empty server, and of one that loads a million nodes.
+pub(crate) fn footprint(options: &Options, recorder: &Recorder) -> Result<()> {
+    let startup = |kind: Kind, server: &Server, tree: &str| {
+        let row = Row::new("footprint", &format!("startup, {tree}"), 1, "ms");
+        recorder.sample(&row, kind.column(), server.start.as_secs_f64() * 1e3)
+    };
+    let memory = |kind: Kind, server: &Server, tree: &str| {
+        std::thread::sleep(MEMORY_SAMPLE_DELAY);
+        let row = Row::new("footprint", &format!("memory, {tree}"), 1, "MB");
+        recorder.sample(&row, kind.column(), server.resident()? as f64 / 1e6)
+    };
+    let turns = || (0..options.rounds).flat_map(|_| Kind::compared());
+    if options.wants("idle") {
+        for kind in turns() {
+            let server = Server::start(
+                kind,
+                &fresh("idle")?,
+                Settings {
+                    lines: &[],
+                    java: JAVA_SMALL,
+                },
+            )?;
+            startup(kind, &server, "empty")?;
+            memory(kind, &server, "empty")?;
+        }
     }
-    println!("memory of a million nodes");
-    let mut resident = [0.0; 2];
-    let mut empty = [0.0; 2];
-    for (at, kind) in [Kind::Zooid, Kind::Java].into_iter().enumerate() {
-        let settings = Settings {
-            lines: NO_SNAPSHOTS,
-            java: JAVA_SMALL,
+    if !options.wants("start") && !options.wants("memory") {
+        return Ok(());
+    }
+    let dir = with_snapshot(MILLION)?;
+    for kind in turns() {
+        let start = |java| {
+            // The previous server's dirty pages would slow this one's fsyncs.
+            succeed(&mut Command::new("sync"))?;
+            let server = Server::start(
+                kind,
+                &dir,
+                Settings {
+                    lines: NO_SNAPSHOTS,
+                    java,
+                },
+            )?;
+            let nodes = server.metric("zk_znode_count")?;
+            ensure!(
+                nodes >= MILLION as f64,
+                "{kind:?} loaded only {nodes} nodes"
+            );
+            Ok(server)
         };
-        let dir = fresh(kind.name())?;
-        let server = Server::start(kind, &dir, settings)?;
-        empty[at] = server.resident()? as f64;
-        bench(&server, &format!("fill {}", tree(MILLION)))?;
-        resident[at] = server.resident()? as f64;
+        let mut server = start(JAVA_LARGE)?;
+        startup(kind, &server, "a million nodes")?;
+        if kind == Kind::Java {
+            server.stop()?;
+            server = start(JAVA_SMALL)?;
+        }
+        memory(kind, &server, "a million nodes")?;
         server.stop()?;
-        remove(&dir)?;
     }
-    let nodes = MILLION as f64;
-    let beyond = (resident[0] - empty[0] - payload(MILLION)) / nodes;
-    let from = format!(
-        "{} MB, including {} MB for an empty server and {} MB of names and data",
-        figure(resident[0] / 1e6),
-        figure(empty[0] / 1e6),
-        figure(payload(MILLION) / 1e6)
-    );
-    let what = "1 M nodes (paths of 40 characters, 100 B): memory overhead per node";
-    Ok(vec![
-        Line::new(what).values(vec![beyond], "B").from(from),
-        Line::new("1 M nodes: resident memory, Zooid / Java").ratios(
-            &[(resident[0] / 1e6, resident[1] / 1e6)],
-            &format!("MB; Java with {}", JAVA_SMALL.join(" ")),
-        ),
-    ])
+    remove(&dir)
 }
 
 /// Creates a directory whose latest snapshot contains all nodes. Java takes a snapshot at each startup.
@@ -103,61 +129,23 @@ fn with_snapshot(nodes: usize) -> Result<std::path::PathBuf> {
     Ok(dir)
 }
 
-/// Measures startup time.
-pub(crate) fn start(options: &Options) -> Result<Vec<Line>> {
-    if !options.wants("start") {
-        return Ok(Vec::new());
+/// Runs the selected measurements of requests during snapshots.
+pub(crate) fn snapshots(options: &Options, recorder: &Recorder) -> Result<()> {
+    if options.wants("snapshot") {
+        Kind::compared().try_for_each(|kind| snapshot(kind, MILLION, options.rounds, recorder))?;
     }
-    println!("start on a million nodes");
-    let dir = with_snapshot(MILLION)?;
-    let settings = Settings {
-        lines: NO_SNAPSHOTS,
-        java: JAVA_LARGE,
-    };
-    let mut pairs = Vec::new();
-    for _ in 0..options.rounds.max(3) {
-        let mut took = [0.0; 2];
-        for (at, kind) in [Kind::Zooid, Kind::Java].into_iter().enumerate() {
-            let server = Server::start(kind, &dir, settings)?;
-            took[at] = server.start.as_secs_f64();
-            server.stop()?;
-        }
-        pairs.push((took[1], took[0]));
+    if options.wants("snapshot-5m") {
+        snapshot(Kind::Zooid, 5 * MILLION, options.rounds, recorder)?;
     }
-    remove(&dir)?;
-    let rate = |(_, zooid): &(f64, f64)| MILLION as f64 / zooid;
-    let what = "startup time with a snapshot of 1 M nodes, until the first reply";
-    Ok(vec![
-        Line::new(format!("{what}: Java / Zooid")).ratios(&pairs, "s"),
-        Line::new(format!("{what}: nodes per second"))
-            .values(pairs.iter().map(rate).collect(), "/s"),
-    ])
-}
-
-/// Measures request latency during snapshots of a million nodes.
-pub(crate) fn snapshots(options: &Options) -> Result<Vec<Line>> {
-    if !options.wants("snapshot") {
-        return Ok(Vec::new());
+    for millions in &options.large_trees {
+        large_tree_writes(*millions, options.seconds.ceil() as usize, recorder)?;
     }
-    let mut lines = snapshot(Kind::Zooid, MILLION, options.rounds)?;
-    lines.extend(snapshot(Kind::Java, MILLION, options.rounds)?);
-    Ok(lines)
-}
-
-/// Measures request latency during snapshots of five million nodes.
-pub(crate) fn snapshots_5m(options: &Options) -> Result<Vec<Line>> {
-    if !options.wants("snapshot-5m") {
-        return Ok(Vec::new());
-    }
-    snapshot(Kind::Zooid, 5 * MILLION, options.rounds)
+    Ok(())
 }
 
 /// Measures latency under a fixed request rate, without snapshots and with back-to-back snapshots.
-fn snapshot(kind: Kind, nodes: usize, rounds: usize) -> Result<Vec<Line>> {
-    println!("snapshots of {nodes} nodes: {}", kind.name());
+fn snapshot(kind: Kind, nodes: usize, rounds: usize, recorder: &Recorder) -> Result<()> {
     let dir = fresh("snapshots")?;
-    let (mut reads, mut writes) = (Vec::new(), Vec::new());
-    let mut busy = Vec::new();
     let settings = |lines| Settings {
         lines,
         java: JAVA_LARGE,
@@ -171,50 +159,29 @@ fn snapshot(kind: Kind, nodes: usize, rounds: usize) -> Result<Vec<Line>> {
     bench(&server, &format!("fill {}", tree(nodes)))?;
     server.stop()?;
     for _ in 0..rounds {
-        let mut tails = [[0.0; 2]; 2];
-        for (at, lines) in [SNAPSHOTS, NO_SNAPSHOTS].into_iter().enumerate() {
+        for (state, lines) in [("during", SNAPSHOTS), ("without", NO_SNAPSHOTS)] {
             let server = Server::start(kind, &dir, settings(lines))?;
             // Both servers also take a snapshot at startup, which must not be measured.
             std::thread::sleep(Duration::from_secs(2));
-            let before = (
-                server.metric("zk_sum_snapshottime")?,
-                server.metric("zk_cnt_snapshottime")?,
-            );
             let measurements = bench(&server, &load)?;
-            tails[at] = [
-                measurements.get("reads_us/p99.9")?,
-                measurements.get("writes_us/p99.9")?,
-            ];
-            if at == 0 {
-                let spent = server.metric("zk_sum_snapshottime")? - before.0;
-                let count = server.metric("zk_cnt_snapshottime")? - before.1;
-                // Warm-up and measurement.
-                busy.push((spent / 11e3, count));
+            for requests in ["reads", "writes"] {
+                let label = format!(
+                    "{} M nodes, {requests} {state} snapshots, p99.9",
+                    nodes / MILLION
+                );
+                let tail = measurements.get(&format!("{requests}_us/p99.9"))?;
+                recorder.sample(&Row::new("snapshots", &label, 1, "µs"), kind.column(), tail)?;
             }
             server.stop()?;
             thin(&dir)?;
         }
-        reads.push((tails[0][0], tails[1][0]));
-        writes.push((tails[0][1], tails[1][1]));
     }
-    remove(&dir)?;
-    let share = median(busy.iter().map(|(share, _)| 100.0 * share).collect());
-    let count = median(busy.iter().map(|(_, count)| *count).collect());
-    let line = |what: &str, pairs: &[(f64, f64)]| {
-        let name = format!(
-            "{}: p99.9 of {what} at 5000/s while a snapshot of {} M nodes is written, relative to no snapshot",
-            if kind == Kind::Zooid { "Zooid" } else { "Java" },
-            nodes / MILLION
-        );
-        let unit = format!("us; {count:.0} snapshots in {share:.0} % of the time");
-        Line::new(name).ratios(pairs, &unit)
-    };
-    Ok(vec![line("reads", &reads), line("writes", &writes)])
+    remove(&dir)
 }
 
 /// Measures what a large tree costs Zooid's writes: their rate with the default snapshot policy, and their p99 while
 /// snapshots are written back to back. `seconds` is the duration of a short run.
-pub(crate) fn write_targets(millions: usize, seconds: usize) -> Result<Vec<Line>> {
+fn large_tree_writes(millions: usize, seconds: usize, recorder: &Recorder) -> Result<()> {
     println!("writes with {millions} M nodes");
     let dir = fresh("large-writes")?;
     let start = |lines| Server::start(Kind::Zooid, &dir, Settings { lines, java: &[] });
@@ -237,26 +204,25 @@ pub(crate) fn write_targets(millions: usize, seconds: usize) -> Result<Vec<Line>
     let (quiet_p99, _) = measure(server, &short, "latency_us/p99")?;
     let (busy_p99, forced) = measure(start(SNAPSHOTS_UNDER_LOAD)?, &single, "latency_us/p99")?;
     ensure!(forced > 0.0, "no snapshot completed during `{single}`");
-    let (rates, snapshots) = rate_over_snapshot_cycles(start(&[])?, seconds)?;
+    let (large_rate, empty_rate) = rate_over_snapshot_cycles(start(&[])?, seconds)?;
     remove(&dir)?;
-    let what = format!("Zooid, one server with {millions} M nodes");
-    Ok(vec![
-        Line::new(format!(
-            "{what}: set 32 x 16 relative to an empty tree (target: at least 0.9)"
-        ))
-        .ratios(&[rates], &format!("/s; {snapshots} snapshots")),
-        Line::new(format!(
-            "{what}: p99 of set 32 x 1 during snapshots relative to none (target: at most 1.5)"
-        ))
-        .ratios(&[(busy_p99, quiet_p99)], &format!("us; {forced} snapshots")),
-    ])
+    for (label, unit, value) in [
+        ("set 32 x 16", RATE, large_rate),
+        ("set 32 x 16 on an empty server", RATE, empty_rate),
+        ("set 32 x 1 during snapshots, p99", "µs", busy_p99),
+        ("set 32 x 1 without snapshots, p99", "µs", quiet_p99),
+    ] {
+        let row = Row::new(&format!("{millions} M nodes"), label, 1, unit);
+        recorder.sample(&row, Kind::Zooid.column(), value)?;
+    }
+    Ok(())
 }
 
-/// Returns the mean set rates of `large` and of an empty server, and the number of snapshots that `large` took.
+/// Returns the mean set rates of `large` and of an empty server.
 ///
 /// The measurement ends with a snapshot, so that it includes their true share of the time. The servers alternate,
 /// because the speed of a virtual machine drifts.
-fn rate_over_snapshot_cycles(large: Server, seconds: usize) -> Result<((f64, f64), f64)> {
+fn rate_over_snapshot_cycles(large: Server, seconds: usize) -> Result<(f64, f64)> {
     const MIN_SLICES: u32 = 8;
     const MAX_SLICES: u32 = 300;
     let dir = fresh("empty-writes")?;
@@ -283,7 +249,7 @@ fn rate_over_snapshot_cycles(large: Server, seconds: usize) -> Result<((f64, f64
             drop(empty);
             remove(&dir)?;
             let slices = f64::from(slices);
-            return Ok(((large_sum / slices, empty_sum / slices), snapshots));
+            return Ok((large_sum / slices, empty_sum / slices));
         }
     }
     bail!("no snapshot completed in {MAX_SLICES} runs of {seconds} s")

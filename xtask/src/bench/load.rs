@@ -1,7 +1,6 @@
 //! Runs `zooid bench` and parses its JSON output.
 
 use std::io::{BufRead, BufReader};
-use std::path::Path;
 use std::process::{Child, Command, Stdio};
 
 use anyhow::{Context, Result, bail};
@@ -13,7 +12,7 @@ use crate::zooid;
 
 /// The JSON output of one run.
 #[derive(Debug, Clone)]
-pub(crate) struct Measurements(Value);
+pub(crate) struct Measurements(pub(crate) Value);
 
 impl Measurements {
     /// Returns the number at a JSON path such as `latency_us/p99.9`.
@@ -27,14 +26,7 @@ impl Measurements {
 
 /// Runs `zooid bench` against a server with the given arguments. Fails if any reply is an error.
 pub(crate) fn bench(server: &Server, words: &str) -> Result<Measurements> {
-    measure(command(server, words), words)
-}
-
-/// Runs `zooid bench` over TLS, trusting the given certificate.
-pub(crate) fn bench_tls(server: &Server, words: &str, certificate: &Path) -> Result<Measurements> {
-    let mut command = command(server, words);
-    command.arg("--tls-ca").arg(certificate);
-    measure(command, words)
+    measure(bench_command(&server.address, words), words)
 }
 
 /// Runs a load generator that prints the JSON of `zooid bench`. `words` names the run in errors.
@@ -59,7 +51,7 @@ pub(crate) struct Held {
 
 impl Held {
     pub(crate) fn start(server: &Server, words: &str) -> Result<Held> {
-        let mut child = command(server, words)
+        let mut child = bench_command(&server.address, words)
             .arg("--hold")
             .stdin(Stdio::piped())
             .stdout(Stdio::piped())
@@ -84,10 +76,10 @@ impl Drop for Held {
     }
 }
 
-fn command(server: &Server, words: &str) -> Command {
+pub(crate) fn bench_command(address: &str, words: &str) -> Command {
     let mut command = Command::new(zooid());
     command
-        .args(["bench", "--json", "--server", &server.address])
+        .args(["bench", "--json", "--server", address])
         .args(words.split_whitespace());
     command
 }

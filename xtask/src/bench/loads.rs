@@ -1,187 +1,169 @@
-//! Benchmarks request throughput and latency with many and with few clients.
+//! Runs the workloads on all products, which take turns within each round because a virtual machine's speed drifts.
 
-use anyhow::Result;
+use std::cell::OnceCell;
 
-use super::load::{Measurements, bench};
-use super::page::{Line, figure, median};
-use super::server::{Kind, Server, Settings};
-use super::{JAVA_FLAGS, Options, fresh};
+use anyhow::{Context, Result};
 
-/// A workload: its result row, name and `zooid bench` arguments.
-struct Load {
-    row: &'static str,
-    name: String,
-    words: String,
-    /// Whether the workload also runs against the echo server.
-    limit: bool,
+use super::cluster::{Cluster, Product};
+use super::generators::generate;
+use super::page::rounded;
+use super::results::{Recorder, Row};
+use super::tls::Identity;
+use super::workloads::{self, COLLECTOR_TRIAL, Group, Load, Workload};
+use super::{Options, distinct};
+
+/// Several times the live data of any workload, and small enough for three members in 16 GiB.
+const JAVA_HEAP: [&str; 2] = ["-Xms3g", "-Xmx3g"];
+
+const COLLECTORS: [&str; 3] = ["-XX:+UseSerialGC", "-XX:+UseParallelGC", "-XX:+UseG1GC"];
+
+const TRIAL_ROUNDS: usize = 2;
+
+pub(crate) struct LoadRunner<'a> {
+    options: &'a Options,
+    recorder: &'a Recorder,
+    /// Selected when Java is first needed.
+    collector: OnceCell<&'a str>,
 }
 
-fn loads(options: &Options) -> Vec<Load> {
-    let load = |row, name: String, words: String, limit| Load {
-        row,
-        name,
-        words,
-        limit,
-    };
-    let wide = |row: &'static str, limit| {
-        let words = format!("{row} --connections 32 --outstanding 16");
-        load(row, format!("{row} 32 x 16"), words, limit)
-    };
-    let mut all = vec![
-        wide("get", true),
-        wide("set", false),
-        wide("create", false),
-        wide("mixed", false),
-    ];
-    for operation in ["get", "set"] {
-        for clients in [1, 10, 100] {
-            let words = format!("{operation} --connections {clients} --outstanding 1");
-            let name = format!("{operation} {clients} x 1");
-            all.push(load("sync", name, words, operation == "get"));
+impl<'a> LoadRunner<'a> {
+    pub(crate) fn new(options: &'a Options, recorder: &'a Recorder) -> Self {
+        LoadRunner {
+            options,
+            recorder,
+            collector: options
+                .collector
+                .as_deref()
+                .map_or_else(OnceCell::new, OnceCell::from),
         }
     }
-    all.retain(|load| options.wants(load.row));
-    all
-}
 
-/// The measurements of all rounds of one workload, by server kind.
-#[derive(Default)]
-struct Rounds {
-    zooid: Vec<Measurements>,
-    java: Vec<Measurements>,
-    echo: Vec<Measurements>,
-    /// Why the workload has no results.
-    failed: Option<String>,
-}
-
-impl Rounds {
-    fn of(&mut self, kind: Kind) -> &mut Vec<Measurements> {
-        match kind {
-            Kind::Zooid => &mut self.zooid,
-            Kind::Java => &mut self.java,
-            Kind::Echo => &mut self.echo,
-        }
-    }
-}
-
-/// Pairs one measurement of two servers, by round.
-fn pairs(one: &[Measurements], other: &[Measurements], way: &str) -> Result<Vec<(f64, f64)>> {
-    let both = one.iter().zip(other);
-    both.map(|(one, other)| Ok((one.get(way)?, other.get(way)?)))
-        .collect()
-}
-
-/// Runs the request benchmarks.
-pub(crate) fn run(options: &Options) -> Result<Vec<Line>> {
-    let loads = loads(options);
-    let mut rounds: Vec<Rounds> = loads.iter().map(|_| Rounds::default()).collect();
-    if loads.is_empty() {
-        return Ok(Vec::new());
-    }
-    for round in 1..=options.rounds {
-        for kind in [Kind::Zooid, Kind::Java, Kind::Echo] {
-            println!(
-                "loads, round {round} of {}: {}",
-                options.rounds,
-                kind.name()
+    /// Measures the selected workloads of `groups` on clusters of `size` members.
+    pub(crate) fn run(&self, groups: &[Group], size: usize, tls: Option<&Identity>) -> Result<()> {
+        let selected: Vec<(&Group, &Workload)> = groups
+            .iter()
+            .filter(|group| group.sizes.contains(&size))
+            .flat_map(|group| group.workloads.iter().map(move |it| (group, it)))
+            .filter(|(_, Workload(row, ..))| self.options.wants(row))
+            .collect();
+        let products = selected.iter().flat_map(|(group, _)| group.products);
+        let mut clusters = Vec::new();
+        for product in distinct(products.filter(|it| it.is_available(size))) {
+            let step = format!("the start of {size} x {}", product.column());
+            clusters.extend(
+                self.recorder
+                    .attempt(&step, self.start(*product, size, tls))?,
             );
-            let settings = Settings {
-                java: JAVA_FLAGS,
-                ..Settings::default()
-            };
-            let server = Server::start(kind, &fresh(kind.name())?, settings)?;
-            if kind == Kind::Java {
-                // Warm up the JIT compiler.
-                bench(&server, "mixed --warm-up 0 --seconds 8")?;
-            }
-            for (load, rounds) in loads.iter().zip(&mut rounds) {
-                if kind != Kind::Echo || load.limit {
-                    let words = format!("{} --warm-up 1 --seconds 3", load.words);
-                    match bench(&server, &words) {
-                        Ok(measurements) => rounds.of(kind).push(measurements),
-                        Err(error) => rounds.failed = Some(format!("{}: {error:#}", kind.name())),
+        }
+        for (group, workload) in selected {
+            let mut clusters: Vec<_> = clusters
+                .iter()
+                .filter(|it| group.products.contains(&it.product))
+                .collect();
+            for _ in 0..self.options.rounds {
+                // A product that fails leaves this workload, because each attempt may last a whole timeout.
+                for cluster in std::mem::take(&mut clusters) {
+                    if self.measure(group.table, workload, cluster, size)? {
+                        clusters.push(cluster);
                     }
                 }
             }
-            server.stop()?;
         }
+        Ok(())
     }
-    let mut lines = Vec::new();
-    for (load, rounds) in loads.iter().zip(&rounds) {
-        if let Some(why) = &rounds.failed {
-            let failed = Line::new(format!("{}: failed", load.name));
-            lines.push(failed.from(why));
-            continue;
-        }
-        lines.extend(match load.row {
-            "sync" => sync_lines(load, rounds)?,
-            _ => wide_lines(load, rounds)?,
+
+    /// Records one sample of each metric. Returns whether the load succeeded.
+    fn measure(
+        &self,
+        table: &str,
+        workload: &Workload,
+        cluster: &Cluster,
+        size: usize,
+    ) -> Result<bool> {
+        let Workload(_, label, load, metrics) = workload;
+        let column = cluster.product.column();
+        let values = generate(*load, cluster, self.options.seconds).and_then(|output| {
+            metrics
+                .iter()
+                .map(|(_, path, _)| output.get(path))
+                .collect::<Result<Vec<f64>>>()
         });
+        let values = self
+            .recorder
+            .attempt(&format!("{label} on {size} x {column}"), values)?;
+        for (index, (suffix, _, unit)) in metrics.iter().enumerate() {
+            let row = Row::new(table, &format!("{label}{suffix}"), size, unit);
+            self.recorder
+                .sample(&row, column, values.as_ref().map(|values| values[index]))?;
+        }
+        Ok(values.is_some())
     }
-    Ok(lines)
-}
 
-fn wide_lines(load: &Load, rounds: &Rounds) -> Result<Vec<Line>> {
-    let Rounds {
-        zooid, java, echo, ..
-    } = rounds;
-    let name = &load.name;
-    let rate = pairs(zooid, java, "rate")?;
-    let tail = pairs(zooid, java, "latency_us/p99.9")?;
-    let throughput = format!("{name}: throughput, Zooid / Java");
-    let slowest = format!("{name}: p99.9, Zooid / Java");
-    let mut lines = vec![Line::new(throughput).ratios(&rate, "/s")];
-    if load.row == "get" {
-        let limit = format!("{name}: throughput, Zooid / echo");
-        let of_limit = pairs(zooid, echo, "rate")?;
-        lines.push(Line::new(limit).ratios(&of_limit, "/s"));
-        lines.push(generator(name, rounds)?);
+    fn start(&self, product: Product, size: usize, tls: Option<&Identity>) -> Result<Cluster> {
+        if product != Product::Java {
+            return Cluster::start(product, size, &[], tls);
+        }
+        let cluster = Cluster::start(product, size, &java_flags(self.collector()?), tls)?;
+        let loads = if tls.is_some() {
+            workloads::TLS_WARM_UP
+        } else {
+            workloads::WARM_UP
+        };
+        // The members' compilers share the cores.
+        warm_up(&cluster, loads, self.options.warm_up_seconds * size as f64)?;
+        Ok(cluster)
     }
-    lines.push(Line::new(slowest).ratios(&tail, "us"));
-    Ok(lines)
-}
 
-/// Reports the load generator's CPU time next to Zooid's, to show whether the generator was the bottleneck.
-fn generator(name: &str, rounds: &Rounds) -> Result<Line> {
-    let cores = |side: &[Measurements]| -> Result<Vec<f64>> {
-        side.iter().map(|run| run.get("client_cores")).collect()
-    };
-    let micros = |side: &[Measurements]| -> Result<f64> {
-        let each = side
+    /// Returns the garbage collector with the highest throughput on one server.
+    fn collector(&self) -> Result<&'a str> {
+        if let Some(collector) = self.collector.get() {
+            return Ok(collector);
+        }
+        let mut trials = Vec::new();
+        for collector in COLLECTORS {
+            let cluster = Cluster::start(Product::Java, 1, &java_flags(collector), None)?;
+            warm_up(
+                &cluster,
+                &[COLLECTOR_TRIAL],
+                self.options.warm_up_seconds / 2.0,
+            )?;
+            trials.push((collector, cluster, 0.0));
+        }
+        for _ in 0..TRIAL_ROUNDS {
+            for (_, cluster, mean_rate) in &mut trials {
+                let output = generate(COLLECTOR_TRIAL, cluster, self.options.seconds)?;
+                *mean_rate += output.get("rate")? / TRIAL_ROUNDS as f64;
+            }
+        }
+        let (fastest, ..) = trials
             .iter()
-            .map(|run| Ok(run.get("client_cores")? / run.get("rate")? * 1e6));
-        Ok(median(each.collect::<Result<_>>()?))
-    };
-    Ok(Line::new(format!(
-        "{name}: cores that the load generator took beside Zooid"
-    ))
-    .values(cores(&rounds.zooid)?, "cores")
-    .from(format!(
-        "{} us a request; beside Java {} cores, beside the echo {}",
-        figure(micros(&rounds.zooid)?),
-        figure(median(cores(&rounds.java)?)),
-        figure(median(cores(&rounds.echo)?)),
-    )))
+            .max_by(|a, b| a.2.total_cmp(&b.2))
+            .context("no collector was tried")?;
+        let rates: Vec<String> = trials
+            .iter()
+            .map(|(flag, _, rate)| {
+                format!("{} {}", flag.trim_start_matches("-XX:+Use"), rounded(*rate))
+            })
+            .collect();
+        let (flags, rates) = (java_flags(fastest).join(" "), rates.join(", "));
+        self.recorder.fact(
+            "JVM options",
+            &format!("`{flags}` (requests/s in the collector trial: {rates})"),
+        )?;
+        Ok(self.collector.get_or_init(|| fastest))
+    }
 }
 
-fn sync_lines(load: &Load, rounds: &Rounds) -> Result<Vec<Line>> {
-    let Rounds {
-        zooid, java, echo, ..
-    } = rounds;
-    let name = &load.name;
-    let mut lines = vec![
-        Line::new(format!("{name}: throughput, Zooid / Java"))
-            .ratios(&pairs(zooid, java, "rate")?, "/s"),
-        Line::new(format!("{name}: p50, Zooid / Java"))
-            .ratios(&pairs(zooid, java, "latency_us/p50")?, "us"),
-        Line::new(format!("{name}: p99.9, Zooid / Java"))
-            .ratios(&pairs(zooid, java, "latency_us/p99.9")?, "us"),
-    ];
-    if load.limit {
-        lines.push(
-            Line::new(format!("{name}: p99.9, Zooid / echo"))
-                .ratios(&pairs(zooid, echo, "latency_us/p99.9")?, "us"),
-        );
+fn java_flags(collector: &str) -> Vec<&str> {
+    [&JAVA_HEAP[..], &[collector]].concat()
+}
+
+fn warm_up(cluster: &Cluster, loads: &[Load], seconds: f64) -> Result<()> {
+    if seconds > 0.0 {
+        println!("warming up for {seconds} s");
+        for load in loads {
+            generate(*load, cluster, seconds / loads.len() as f64)?;
+        }
     }
-    Ok(lines)
+    Ok(())
 }

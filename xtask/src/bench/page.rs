@@ -1,159 +1,201 @@
-//! Formats the comparison report: results and method.
+//! Renders results as tables and charts, and inserts them between the markers of the benchmark page.
 
-use std::fmt::Write as _;
-use std::path::Path;
-use std::process::Command;
+use anyhow::{Context, Result, ensure};
 
-use anyhow::Result;
+use super::distinct;
+use super::plot::{self, BarGroup};
+use super::results::{RATE, Results, Row, Sample, Spread};
+use super::server::Kind;
+use crate::repo;
 
-use super::JAVA_FLAGS;
-use crate::{repo, zooid};
+const PAGE: &str = "docs/reference/benchmarks.md";
 
-/// The paths of the full and the quick report.
-const FILE: &str = "bench/RESULTS.md";
-const QUICK: &str = "bench/QUICK.md";
+/// A generated block is `<!-- results: NAME -->`, its text, and `END`.
+const BEGIN: &str = "<!-- results: ";
+const END: &str = "<!-- end -->";
 
-/// One line of the table.
-#[derive(Debug, Clone)]
-pub(crate) struct Line {
-    pub(crate) what: String,
-    /// The unit suffix, `x` for ratios.
-    pub(crate) unit: &'static str,
-    /// One value per round.
-    pub(crate) values: Vec<f64>,
-    /// A description of the underlying measurements.
-    pub(crate) from: String,
+/// The block that lists the conditions of the run. All others are tables.
+const CONDITIONS: &str = "conditions";
+
+/// The table of each chart, the unit of the rows that it shows, and its title.
+const CHARTS: [(&str, &str, &str); 3] = [
+    (
+        "writes",
+        RATE,
+        "Durable writes per second (higher is better)",
+    ),
+    (
+        "applications",
+        RATE,
+        "Requests per second (higher is better)",
+    ),
+    ("rates", "µs", "Latency in µs (lower is better)"),
+];
+
+/// Renders all results, including those that the page omits.
+pub(crate) fn report(results: &Results) -> String {
+    let mut text = conditions(results);
+    for name in distinct(results.samples.iter().map(|it| &it.row.table)) {
+        text += &format!("\n## {name}\n\n{}", Table::all(results, name).markdown());
+    }
+    text
 }
 
-impl Line {
-    pub(crate) fn new(what: impl Into<String>) -> Line {
-        Line {
-            what: what.into(),
-            unit: "x",
-            values: Vec::new(),
-            from: String::new(),
-        }
+/// Rewrites the page and its charts. Changes nothing if one of its tables has no results.
+pub(crate) fn publish(results: &Results) -> Result<()> {
+    let page = repo().join(PAGE);
+    let text = fill(&std::fs::read_to_string(&page)?, results)
+        .with_context(|| format!("{PAGE} is unchanged"))?;
+    for (name, unit, title) in CHARTS {
+        let chart = Table::published(results, name).chart(unit, title);
+        std::fs::write(page.with_file_name(chart_link(name)), chart)?;
     }
-
-    /// Builds a line of per-round ratios, with the underlying medians.
-    pub(crate) fn ratios(mut self, pairs: &[(f64, f64)], unit: &str) -> Line {
-        let ratio = |(one, other): &(f64, f64)| one / other.max(1e-9);
-        self.values = pairs.iter().map(ratio).collect();
-        let side = |side: fn(&(f64, f64)) -> f64| figure(median(pairs.iter().map(side).collect()));
-        self.from = format!("{} to {} {unit}", side(|pair| pair.0), side(|pair| pair.1));
-        self
-    }
-
-    /// Builds a line of absolute values.
-    pub(crate) fn values(mut self, values: Vec<f64>, unit: &'static str) -> Line {
-        self.values = values;
-        self.unit = unit;
-        self
-    }
-
-    pub(crate) fn from(mut self, text: impl Into<String>) -> Line {
-        self.from = text.into();
-        self
-    }
-
-    fn cells(&self) -> String {
-        format!(
-            "| {} | {} | {} |",
-            self.what,
-            spread(&self.values, self.unit),
-            self.from
-        )
-    }
+    std::fs::write(page, text)?;
+    println!("wrote {PAGE}");
+    Ok(())
 }
 
-/// The report, rewritten after each benchmark group.
-pub(crate) struct Page {
-    head: String,
-    text: String,
+fn chart_link(table: &str) -> String {
+    format!("../images/bench-{table}.svg")
 }
 
-impl Page {
-    pub(crate) fn new(command: &str) -> Result<Page> {
-        let mut head = String::from("# Zooid compared with Apache ZooKeeper 3.9.5\n\n");
-        head.push_str(
-            "Both servers use the same `zoo.cfg` and disk, with fsync on. They run one at a time and share the cores\n\
-             with the load generator, `zooid bench`. The echo server answers each frame with a reply of the right length,\n\
-             which gives an upper bound for this machine and load generator.\n\
-             `bench/NOTES.md` describes the bottlenecks.\n\n\
-             Values are medians over the rounds (lowest-highest). Ratios are computed within each round, which makes them\n\
-             less sensitive to machine noise than absolute values.\n\n",
+fn fill(page: &str, results: &Results) -> Result<String> {
+    let mut parts = page.split(BEGIN);
+    let mut text = parts.next().unwrap_or_default().to_owned();
+    for part in parts {
+        let name = part.split(' ').next().unwrap_or_default();
+        let (_, prose) = part
+            .split_once(END)
+            .with_context(|| format!("the block {name} has no {END}"))?;
+        text += &format!(
+            "{BEGIN}{name} -->\n\n{}\n{END}{prose}",
+            block(name, results)?
         );
-        writeln!(head, "{}", environment(command)?)?;
-        Ok(Page {
-            head,
-            text: String::new(),
-        })
     }
-
-    /// Renders the results and errors collected so far.
-    pub(crate) fn set(&mut self, lines: &[Line], failed: &[String]) -> Result<()> {
-        self.text = self.head.clone() + &table(lines);
-        for failed in failed {
-            writeln!(self.text, "\n**{failed}**")?;
-        }
-        Ok(())
-    }
-
-    pub(crate) fn write(&self, quick: bool) -> Result<()> {
-        let file = if quick { QUICK } else { FILE };
-        std::fs::write(repo().join(file), &self.text)?;
-        Ok(())
-    }
-
-    pub(crate) fn text(&self) -> &str {
-        &self.text
-    }
-}
-
-/// Lists the command, the machine and the versions of a run.
-pub(crate) fn environment(command: &str) -> Result<String> {
-    let mut text = format!("- made by: `{command}`, {}\n", date()?);
-    writeln!(text, "- machine: {}", machine()?)?;
-    writeln!(text, "- versions: {} at {}", version(&zooid())?, commit()?)?;
-    let java = first_line(&said(Command::new("java").arg("-version"))?);
-    let flags = JAVA_FLAGS.join(" ");
-    writeln!(
-        text,
-        "- Apache ZooKeeper 3.9.5 on {java}, {flags}, warmed up after its start"
-    )?;
     Ok(text)
 }
 
-/// The first line that a program prints for `--version`.
-pub(crate) fn version(program: &Path) -> Result<String> {
-    Ok(first_line(&said(Command::new(program).arg("--version"))?))
+fn block(name: &str, results: &Results) -> Result<String> {
+    if name == CONDITIONS {
+        return Ok(conditions(results));
+    }
+    let table = Table::published(results, name);
+    ensure!(
+        !table.0.is_empty(),
+        "the table {name} has no results; measure it with --only, and pass both files with --render"
+    );
+    let chart = CHARTS.iter().find(|chart| chart.0 == name);
+    let image = chart.map(|(_, _, title)| format!("![{title}]({})\n\n", chart_link(name)));
+    Ok(image.unwrap_or_default() + &table.markdown())
 }
 
-pub(crate) fn table(lines: &[Line]) -> String {
-    let rows: String = lines.iter().map(|line| line.cells() + "\n").collect();
-    format!("| what | measured | from |\n|---|---|---|\n{rows}")
+fn conditions(results: &Results) -> String {
+    let line = |(name, text): &(String, String)| format!("- **{name}:** {text}\n");
+    distinct(results.facts.iter().map(line)).concat()
 }
 
-pub(crate) fn median(mut values: Vec<f64>) -> f64 {
-    values.sort_by(f64::total_cmp);
-    match values.len() {
-        0 => f64::NAN,
-        count if count % 2 == 0 => f64::midpoint(values[count / 2 - 1], values[count / 2]),
-        count => values[count / 2],
+struct Table<'a>(Vec<&'a Sample>);
+
+impl<'a> Table<'a> {
+    fn all(results: &'a Results, name: &str) -> Self {
+        Table(
+            results
+                .samples
+                .iter()
+                .filter(|it| it.row.table == name)
+                .collect(),
+        )
+    }
+
+    fn published(results: &'a Results, name: &str) -> Self {
+        let mut table = Table::all(results, name);
+        table.0.retain(|it| it.column != Kind::Baseline.column());
+        table
+    }
+
+    fn rows(&self) -> Vec<&Row> {
+        distinct(self.0.iter().map(|it| &it.row))
+    }
+
+    fn columns(&self) -> Vec<&str> {
+        distinct(self.0.iter().map(|it| it.column.as_str()))
+    }
+
+    fn values(&self, row: &Row, column: &str) -> impl Iterator<Item = Option<f64>> {
+        self.0
+            .iter()
+            .filter(move |it| it.row == *row && it.column == column)
+            .map(|it| it.value)
+    }
+
+    fn spread(&self, row: &Row, column: &str) -> Option<Spread> {
+        Spread::of(self.values(row, column).flatten())
+    }
+
+    fn cell(&self, row: &Row, column: &str) -> String {
+        let mut parts = Vec::from_iter(self.spread(row, column).map(|it| {
+            let [median, lowest, highest] = [it.median, it.lowest, it.highest].map(rounded);
+            format!("**{median}** ({lowest}–{highest})")
+        }));
+        let failed = self.values(row, column).filter(Option::is_none).count();
+        parts.extend((failed > 0).then(|| format!("{failed} failed")));
+        parts.join(", ")
+    }
+
+    /// How many times better Zooid's median is than ZooKeeper's.
+    fn ratio(&self, row: &Row) -> Option<f64> {
+        let median = |kind: Kind| Some(self.spread(row, kind.column())?.median);
+        let ratio = median(Kind::Zooid)? / median(Kind::Java)?;
+        Some(if row.unit == RATE {
+            ratio
+        } else {
+            ratio.recip()
+        })
+    }
+
+    fn markdown(&self) -> String {
+        let columns = self.columns();
+        let mut text = format!("| measure | servers | {} | ratio |\n", columns.join(" | "));
+        text += &format!("|---|{}\n", "--:|".repeat(columns.len() + 2));
+        for row in self.rows() {
+            let label = match row.unit.as_str() {
+                "" => row.label.clone(),
+                RATE => format!("{} (per second)", row.label),
+                unit => format!("{} ({unit})", row.label),
+            };
+            let mut cells = vec![label, row.servers.to_string()];
+            cells.extend(columns.iter().map(|column| self.cell(row, column)));
+            cells.push(self.ratio(row).map(rounded).unwrap_or_default());
+            text += &format!("| {} |\n", cells.join(" | "));
+        }
+        text
+    }
+
+    fn chart(&self, unit: &str, title: &str) -> String {
+        let columns = self.columns();
+        let group = |row: &Row| BarGroup {
+            label: match row.servers {
+                1 => format!("1 server: {}", row.label),
+                servers => format!("{servers} servers: {}", row.label),
+            },
+            values: columns.iter().map(|it| self.spread(row, it)).collect(),
+        };
+        let rows = self.rows().into_iter().filter(|row| row.unit == unit);
+        plot::bars(title, &columns, &rows.map(group).collect::<Vec<_>>())
     }
 }
 
-fn spread(values: &[f64], unit: &str) -> String {
-    if values.is_empty() {
-        return String::new();
+/// Formats a number with three significant digits and thousands separators.
+pub(crate) fn rounded(value: f64) -> String {
+    if value.round() < 1000.0 {
+        return figure(value);
     }
-    let middle = figure(median(values.to_vec()));
-    if values.len() < 2 {
-        return format!("{middle} {unit}");
+    let step = 10f64.powf(value.log10().floor() - 2.0);
+    let mut text = figure((value / step).round() * step);
+    for at in (1..text.len() - 2).rev().step_by(3) {
+        text.insert(at, ',');
     }
-    let lowest = values.iter().copied().fold(f64::INFINITY, f64::min);
-    let highest = values.iter().copied().fold(f64::NEG_INFINITY, f64::max);
-    format!("{middle} {unit} ({}-{})", figure(lowest), figure(highest))
+    text
 }
 
 /// Formats a number with only its significant digits.
@@ -165,64 +207,56 @@ pub(crate) fn figure(value: f64) -> String {
     }
 }
 
-pub(crate) fn machine() -> Result<String> {
-    let cpu = std::fs::read_to_string("/proc/cpuinfo").unwrap_or_default();
-    let model = cpu
-        .lines()
-        .find_map(|line| line.strip_prefix("model name")?.split_once(": "));
-    let model = model.map_or("unknown processor", |(_, name)| name);
-    let cores = std::thread::available_parallelism()?;
-    let kernel = std::fs::read_to_string("/proc/sys/kernel/osrelease").unwrap_or_default();
-    let memory = std::fs::read_to_string("/proc/meminfo").unwrap_or_default();
-    let memory = memory.lines().find_map(|line| {
-        let kib = line.strip_prefix("MemTotal:")?.trim().strip_suffix(" kB")?;
-        kib.parse::<u64>().ok()
-    });
-    Ok(format!(
-        "{cores} cores of {model}, {} GiB, Linux {}",
-        memory.unwrap_or(0) >> 20,
-        kernel.trim()
-    ))
-}
-
-pub(crate) fn date() -> Result<String> {
-    said(Command::new("date").args(["-u", "+%Y-%m-%d %H:%M UTC"]))
-}
-
-fn commit() -> Result<String> {
-    let git = ["describe", "--always", "--dirty", "--exclude=*"];
-    said(Command::new("git").args(git).current_dir(repo()))
-}
-
-fn said(command: &mut Command) -> Result<String> {
-    let output = command.output()?;
-    let text = [output.stdout, output.stderr].concat();
-    Ok(String::from_utf8_lossy(&text).trim().to_owned())
-}
-
-fn first_line(text: &str) -> String {
-    text.lines().next().unwrap_or("unknown").to_owned()
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    #[test]
-    fn line_shows_the_median_range_and_measurements() {
-        let line = Line::new("get");
-        let pairs = [(90.0, 10.0), (70.0, 10.0), (100.0, 10.0)];
-        let cells = line.ratios(&pairs, "/s").cells();
-        let wanted = "| get | 9.00 x (7.00-10.0) | 90.0 to 10.0 /s |";
-        assert_eq!(cells, wanted);
-        let line = Line::new("idle").values(vec![16.0], "MB");
-        assert_eq!(line.cells(), "| idle | 16.0 MB |  |");
+    fn results() -> Results {
+        let mut results = Results::default();
+        for (unit, column, values) in [
+            (
+                RATE,
+                "Zooid",
+                &[Some(1_234_567.0), Some(999.7), Some(200_400.0)][..],
+            ),
+            (RATE, "baseline", &[Some(7.0)]),
+            (RATE, "ZooKeeper", &[Some(40_000.0), Some(60_000.0), None]),
+            ("µs", "Zooid", &[Some(50.0)]),
+            ("µs", "ZooKeeper", &[Some(100.0)]),
+            ("µs", "etcd", &[None]),
+        ] {
+            results.samples.extend(values.iter().map(|&value| Sample {
+                row: Row::new("reads", "get", 3, unit),
+                column: column.into(),
+                value,
+            }));
+        }
+        results
     }
 
     #[test]
-    fn median_of_values() {
-        assert_eq!(median(vec![3.0, 1.0, 2.0]), 2.0);
-        assert_eq!(median(vec![4.0, 1.0, 2.0, 3.0]), 2.5);
-        assert!(median(Vec::new()).is_nan());
+    fn the_page_shows_spread_ratios_and_failures_but_no_baseline() {
+        let page = fill(
+            "a\n<!-- results: reads -->\nold\n<!-- end -->\nb\n",
+            &results(),
+        )
+        .unwrap();
+        assert_eq!(
+            page,
+            "a\n<!-- results: reads -->\n\n\
+             | measure | servers | Zooid | ZooKeeper | etcd | ratio |\n\
+             |---|--:|--:|--:|--:|--:|\n\
+             | get (per second) | 3 | **200,000** (1,000–1,230,000) | **50,000** (40,000–60,000), 1 failed |  | 4.01 |\n\
+             | get (µs) | 3 | **50.0** (50.0–50.0) | **100** (100–100) | 1 failed | 2.00 |\n\
+             \n<!-- end -->\nb\n"
+        );
+        assert_eq!(fill(&page, &results()).unwrap(), page);
+        assert!(report(&results()).contains("| baseline |"));
+    }
+
+    #[test]
+    fn a_partial_run_does_not_replace_the_page() {
+        let error = fill("<!-- results: tls -->\n<!-- end -->", &results()).unwrap_err();
+        assert!(error.to_string().contains("tls has no results"), "{error}");
     }
 }

@@ -2,7 +2,8 @@
 
 use std::fmt::Write as _;
 
-use super::page::figure;
+use super::page::{figure, rounded};
+use super::results::Spread;
 
 const WIDTH: f64 = 640.0;
 const HEIGHT: f64 = 400.0;
@@ -12,7 +13,7 @@ const TOP: f64 = 40.0;
 const BOTTOM: f64 = 50.0;
 
 /// Colours that differ in brightness as well.
-const COLOURS: [&str; 4] = ["#0b5394", "#cc4125", "#6aa84f", "#8e7cc3"];
+const COLOURS: [&str; 4] = ["#2b78c2", "#cc4125", "#6aa84f", "#8e7cc3"];
 
 /// A curve: its name and its points.
 pub(crate) struct Curve {
@@ -126,48 +127,51 @@ pub(crate) fn svg(title: &str, x_name: &str, y_name: &str, curves: &[Curve]) -> 
 /// A labelled group of bars, with one value for each series.
 pub(crate) struct BarGroup {
     pub(crate) label: String,
-    pub(crate) values: Vec<Option<f64>>,
+    pub(crate) values: Vec<Option<Spread>>,
 }
 
-/// Renders horizontal bars on a linear scale, each labelled with its value and series.
+/// Renders horizontal bars for the medians and lines for the ranges. Each group has its own linear scale.
 pub(crate) fn bars(title: &str, series: &[&str], groups: &[BarGroup]) -> String {
-    const LABEL_WIDTH: f64 = 250.0;
-    const VALUE_WIDTH: f64 = 80.0;
-    const BAR_HEIGHT: f64 = 12.0;
+    const LABEL_WIDTH: f64 = 215.0;
+    const VALUE_WIDTH: f64 = 155.0;
+    const BAR_HEIGHT: f64 = 14.0;
+    const HEADER_HEIGHT: f64 = 56.0;
     let group_height = BAR_HEIGHT * (series.len() + 1) as f64;
-    let height = TOP + group_height * groups.len() as f64;
-    let values = groups
-        .iter()
-        .flat_map(|group| group.values.iter().flatten());
-    let scale = (WIDTH - LABEL_WIDTH - VALUE_WIDTH) / values.copied().fold(1.0, f64::max);
+    let height = HEADER_HEIGHT + group_height * groups.len() as f64;
     let mut out = format!(
         "<svg xmlns=\"http://www.w3.org/2000/svg\" viewBox=\"0 0 {WIDTH} {height}\" \
          font-family=\"sans-serif\" font-size=\"11\">\n\
          <rect width=\"{WIDTH}\" height=\"{height}\" fill=\"white\"/>\n\
-         <text x=\"10\" y=\"22\" font-size=\"15\">{}</text>\n",
+         <text x=\"10\" y=\"22\" font-size=\"15\">{}</text>\n\
+         <text x=\"10\" y=\"40\" fill=\"#555\">Bars show medians, and lines show ranges. Each group has its own scale.</text>\n",
         escape(title)
     );
     for (number, group) in groups.iter().enumerate() {
-        let top = TOP + group_height * number as f64;
+        let top = HEADER_HEIGHT + group_height * number as f64;
         let _ = writeln!(
             out,
             "<text x=\"{}\" y=\"{}\" text-anchor=\"end\">{}</text>",
             LABEL_WIDTH - 8.0,
-            top + group_height / 2.0,
+            top + group_height / 2.0 - 3.0,
             escape(&group.label)
         );
+        let highest = group.values.iter().flatten().map(|value| value.highest);
+        let scale = (WIDTH - LABEL_WIDTH - VALUE_WIDTH) / highest.fold(1.0, f64::max);
         for (at, (value, name)) in group.values.iter().zip(series).enumerate() {
             let Some(value) = value else { continue };
-            let (y, width) = (top + BAR_HEIGHT * at as f64, value * scale);
+            let (y, width) = (top + BAR_HEIGHT * at as f64, value.median * scale);
+            let [from, to] = [value.lowest, value.highest].map(|it| LABEL_WIDTH + it * scale);
+            let middle = y + (BAR_HEIGHT - 1.0) / 2.0;
             let _ = writeln!(
                 out,
                 "<rect x=\"{LABEL_WIDTH}\" y=\"{y}\" width=\"{width:.1}\" height=\"{}\" fill=\"{}\"/>\
+                 <path d=\"M{from:.1} {middle}H{to:.1}\" stroke=\"black\"/>\
                  <text x=\"{:.1}\" y=\"{}\">{} {}</text>",
                 BAR_HEIGHT - 1.0,
                 COLOURS[at % COLOURS.len()],
-                LABEL_WIDTH + width + 4.0,
-                y + BAR_HEIGHT - 2.0,
-                figure(*value),
+                to + 4.0,
+                y + BAR_HEIGHT - 3.0,
+                rounded(value.median),
                 escape(name)
             );
         }

@@ -10,25 +10,41 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, bail};
 use zooid_ports::PortReservation;
 
-use super::{example, succeed};
-use crate::{target, zooid};
+use super::{JAVA_RELEASE, example, interop_out, prebuilt, succeed};
+use crate::zooid;
 
 /// The server implementation.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Kind {
     Zooid,
     Java,
-    /// Only parses frames, which gives an upper bound on performance.
-    Echo,
+    /// The Zooid binary that `$BENCH_BASELINE` names. Its results are never published.
+    Baseline,
 }
 
 impl Kind {
-    pub(crate) fn name(self) -> &'static str {
+    pub(crate) fn compared() -> impl Iterator<Item = Kind> {
+        [Kind::Zooid, Kind::Baseline, Kind::Java]
+            .into_iter()
+            .filter(|kind| kind.is_available())
+    }
+
+    pub(crate) fn is_available(self) -> bool {
+        self != Kind::Baseline || prebuilt("baseline").is_some()
+    }
+
+    pub(crate) fn column(self) -> &'static str {
         match self {
-            Kind::Zooid => "zooid",
-            Kind::Java => "java",
-            Kind::Echo => "echo",
+            Kind::Zooid => "Zooid",
+            Kind::Java => "ZooKeeper",
+            Kind::Baseline => "baseline",
         }
+    }
+
+    pub(crate) fn zooid_binary(self) -> PathBuf {
+        prebuilt("baseline")
+            .filter(|_| self == Kind::Baseline)
+            .unwrap_or_else(zooid)
     }
 }
 
@@ -39,7 +55,7 @@ const START: Duration = Duration::from_secs(300);
 /// answers some of them.
 const UNANSWERED: Duration = Duration::from_millis(100);
 
-/// The interval between attempts to reach a starting server.
+/// The shortest interval between attempts to reach a starting server.
 const STEP: Duration = Duration::from_millis(1);
 
 /// Settings common to all servers. Sessions survive pauses on a saturated machine, and the backlog absorbs a connection
@@ -75,9 +91,6 @@ pub(crate) struct Server {
 impl Server {
     /// Starts a server in a directory, reusing its `data` subdirectory if present.
     pub(crate) fn start(kind: Kind, dir: &Path, settings: Settings<'_>) -> Result<Server> {
-        if kind == Kind::Echo {
-            return Server::start_echo(None);
-        }
         // The reservation is needed only until the server listens.
         let port = PortReservation::take();
         let mut server = Server::spawn(kind, dir, settings, port.number)?;
@@ -106,7 +119,7 @@ impl Server {
         let mut command = match kind {
             Kind::Java => java(settings.java),
             _ => {
-                let mut command = Command::new(zooid());
+                let mut command = Command::new(kind.zooid_binary());
                 command.args(["serve", "--config"]);
                 command
             }
@@ -148,7 +161,8 @@ impl Server {
             if self.spawned.elapsed() > START {
                 bail!("the server in {} is not responding", self.dir.display());
             }
-            std::thread::sleep(STEP);
+            // Frequent polls would slow a long startup. This overstates it by at most 1%.
+            std::thread::sleep(STEP.max(self.spawned.elapsed() / 100));
         }
         self.start = self.spawned.elapsed();
         Ok(())
@@ -160,13 +174,8 @@ impl Server {
         answer.is_ok_and(|answer| answer.contains("version:"))
     }
 
-    /// Starts the echo server. `log` is the directory and the number of replicas, if it must sync writes.
-    pub(crate) fn start_echo(log: Option<(&Path, usize)>) -> Result<Server> {
-        let mut command = Command::new(example("echo"));
-        if let Some((dir, replicas)) = log {
-            command.arg("100").arg(dir).arg(replicas.to_string());
-        }
-        let mut child = command
+    pub(crate) fn start_echo() -> Result<Server> {
+        let mut child = Command::new(example("echo"))
             .stdin(Stdio::piped())
             .stdout(Stdio::piped())
             .spawn()
@@ -206,6 +215,18 @@ impl Server {
         Ok(value.map_or(Ok(0.0), |(_, value)| value.trim().parse())?)
     }
 
+    pub(crate) fn pid(&self) -> u32 {
+        self.child.id()
+    }
+
+    /// The user and system CPU time of all threads, in clock ticks.
+    pub(crate) fn cpu_ticks(&self) -> Result<u64> {
+        let stat = std::fs::read_to_string(format!("/proc/{}/stat", self.pid()))?;
+        let (_, fields) = stat.rsplit_once(") ").context("no process name")?;
+        let times = fields.split(' ').skip(11).take(2);
+        Ok(times.map(str::parse::<u64>).sum::<Result<_, _>>()?)
+    }
+
     /// Resident memory, bytes.
     pub(crate) fn resident(&self) -> Result<u64> {
         let status = std::fs::read_to_string(format!("/proc/{}/status", self.child.id()))?;
@@ -223,10 +244,7 @@ impl Server {
 
     /// Stops the server gracefully and waits for it to exit.
     pub(crate) fn stop(mut self) -> Result<()> {
-        // The echo server exits when its standard input closes.
-        if self.child.stdin.take().is_none() {
-            self.signal("TERM")?;
-        }
+        self.signal("TERM")?;
         self.child.wait()?;
         Ok(())
     }
@@ -240,16 +258,18 @@ impl Drop for Server {
     }
 }
 
+pub(crate) fn java_class_path() -> String {
+    let library = interop_out().join("oracle").join(JAVA_RELEASE).join("lib");
+    format!("{0}:{0}/*", library.display())
+}
+
 fn java(flags: &[&str]) -> Command {
-    let library = target().join("interop/oracle/lib");
-    let library = std::env::var_os("INTEROP_OUT")
-        .map_or(library, |out| PathBuf::from(out).join("oracle/lib"));
     let mut command = Command::new("java");
     command
         .args(flags)
         .arg("-Dzookeeper.admin.enableServer=false")
         .arg("-cp")
-        .arg(format!("{0}:{0}/*", library.display()))
+        .arg(java_class_path())
         .arg("org.apache.zookeeper.server.quorum.QuorumPeerMain");
     command
 }
