@@ -6,8 +6,7 @@ use anyhow::{Context, Result};
 
 use super::cluster::{Cluster, Product};
 use super::generators::generate;
-use super::page::rounded;
-use super::results::{Recorder, Row};
+use super::results::{Recorder, Row, rounded};
 use super::tls::Identity;
 use super::workloads::{self, COLLECTOR_TRIAL, Group, Load, Workload};
 use super::{Options, distinct};

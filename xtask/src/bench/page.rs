@@ -4,7 +4,7 @@ use anyhow::{Context, Result, ensure};
 
 use super::distinct;
 use super::plot::{self, BarGroup};
-use super::results::{RATE, Results, Row, Sample, Spread};
+use super::results::{RATE, Results, Row, Sample, Spread, rounded};
 use super::server::Kind;
 use crate::repo;
 
@@ -182,28 +182,6 @@ impl<'a> Table<'a> {
         };
         let rows = self.rows().into_iter().filter(|row| row.unit == unit);
         plot::bars(title, &columns, &rows.map(group).collect::<Vec<_>>())
-    }
-}
-
-/// Formats a number with three significant digits and thousands separators.
-pub(crate) fn rounded(value: f64) -> String {
-    if value.round() < 1000.0 {
-        return figure(value);
-    }
-    let step = 10f64.powf(value.log10().floor() - 2.0);
-    let mut text = figure((value / step).round() * step);
-    for at in (1..text.len() - 2).rev().step_by(3) {
-        text.insert(at, ',');
-    }
-    text
-}
-
-/// Formats a number with only its significant digits.
-pub(crate) fn figure(value: f64) -> String {
-    match value.abs() {
-        size if size >= 100.0 => format!("{value:.0}"),
-        size if size >= 10.0 => format!("{value:.1}"),
-        _ => format!("{value:.2}"),
     }
 }
 

@@ -2,8 +2,7 @@
 
 use std::fmt::Write as _;
 
-use super::page::{figure, rounded};
-use super::results::Spread;
+use super::results::{Spread, figure, rounded};
 
 const WIDTH: f64 = 640.0;
 const HEIGHT: f64 = 400.0;
