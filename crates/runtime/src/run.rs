@@ -13,7 +13,7 @@ use crate::ensemble::members::{self, BoundPorts};
 use crate::error::StartError;
 use crate::inbox::CoreInput;
 use crate::joining;
-use crate::net::clients::accept;
+use crate::net::clients::spawn_accept;
 use crate::net::listen::BoundPort;
 use crate::net::wire::Filters;
 use crate::open::{self, StartupContext, directories, open};
@@ -257,7 +257,7 @@ async fn run<A: Future>(
         ));
     }
     let backup = backup::start(&server);
-    let accepting = tokio::spawn(accept(clients, server.clone()));
+    let accepting = spawn_accept(clients, server.clone());
     systemd::ready(server.member_state().map(|seen| seen.status.role));
     tokio::pin!(stop, running);
     let ended = tokio::select! {

@@ -35,7 +35,7 @@ use tokio::io::{AsyncWrite, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio::sync::Notify;
 use tokio::sync::mpsc::{UnboundedReceiver, unbounded_channel};
-use tokio::task::yield_now;
+use tokio::task::{JoinHandle, yield_now};
 use zooid_config::ClientAddress;
 use zooid_node::account::ExceededLimit;
 use zooid_node::auth::certified;
@@ -68,6 +68,13 @@ pub struct ClientListeners {
     pub moved: UnboundedReceiver<ClientAddress>,
     /// `secureClientPort`.
     pub secure: Listener,
+}
+
+/// Spawns [`accept`]. A future is compiled in the crate that first polls it, so a generic caller would
+/// move the connections' loop to the binary's crate, which is optimised for size.
+#[inline(never)]
+pub(crate) fn spawn_accept(ports: ClientListeners, server: Arc<Server>) -> JoinHandle<()> {
+    tokio::spawn(accept(ports, server))
 }
 
 /// Accepts connections until the runtime shuts down.
