@@ -35,6 +35,12 @@ def require_refused(write):
     assert refusal.value.code == QUOTA_EXCEEDED
 
 
+def require_login_enforced():
+    for host in MEMBERS:
+        with pytest.raises((wire.Refused, wire.Gone)):
+            application(host).get("/")
+
+
 def verify(site, writer, hosts=MEMBERS, **login):
     writer.wait_for_progress()
     writer.stop()
@@ -58,6 +64,7 @@ def test_deploy_and_manage_tls(site):
         site.install("zk3")
         guide.run("status", poll=True)
         guide.run("create")
+    site.run("zooid ls / --server zk1:2281 --tls-ca /etc/zooid/ca.pem --cert /etc/zooid/member.pem", "zk1")
 
     def reloads(host):
         return sum("reloaded the TLS certificates" in line and "peers=members" in line for line in site.log(host).splitlines())
@@ -100,8 +107,7 @@ def test_replace_a_disk(site):
         site.replace_disk("zk2")
         guide.run("status", poll=True)
     verify(site, writer, **LOGIN)
-    with pytest.raises((wire.Refused, wire.Gone)):
-        application().get("/")
+    require_login_enforced()
 
 
 def test_reset_a_foreign_member(site):
@@ -129,30 +135,36 @@ def test_quorum_is_lost(site):
         guide.run("systemctl start")
         for host in ("zk2", "zk3"):
             site.equip(host)
-            site.run(f"cp -a {site.disks['zk1'].path}/zooid.{{overrides.cfg,users}} /var/lib/zooid", host)
+        guide.run("tar -c")
+        for host in ("zk2", "zk3"):
             site.install(host)
         guide.run("status", poll=True)
     require_data(site, "/app", b"kept", **LOGIN)
+    require_login_enforced()
 
 
 def test_secure_an_open_ensemble(site):
     site.deploy()
-    site.run("zooid create /billing && zooid create /billing/key secret && rm -r .config prod")
+    site.run("rm -r .config prod")
     with site.guide("guides/access") as guide:
         guide.run("passwd", input="secret\n")
         billing = site.kazoo(**LOGIN)
         anonymous = application()
         anonymous.create("/lock", flags=wire.EPHEMERAL)
+        guide.run("create /billing")
+        site.run("zooid create /billing/key secret && echo secret > billing.password")
         guide.run("zooid get", code=1, poll=True)
+        guide.run("--sasl")
         billing.create("/billing/new")
         eventually(lambda: "/billing/new" in site.shell("zooid doctor").stdout, "doctor names the open node")
         guide.run("reload", code=1, varies=CLIENT_PORT)
         anonymous.close()
         guide.run("reload")
     assert billing.get("/billing/key")[0] == b"secret"
-    for host in MEMBERS:
-        with pytest.raises((wire.Refused, wire.Gone)):
-            application(host).get("/")
+    require_login_enforced()
+    for _ in range(200):
+        billing.get("/billing/key")
+    eventually(lambda: "/billing/key" in site.run("zooid top --once"), "an administrator sees the rankings")
 
 
 def test_find_and_limit_a_client(site):
@@ -224,7 +236,7 @@ def test_the_disk_is_full(site):
     with site.guide("guides/capacity", "The disk is full") as guide:
         guide.run("status", code=1, poll=True)
         require_refused(lambda: application().create("/app"))
-        guide.run("du", varies=AMOUNT)
+        assert guide.run("du", varies=AMOUNT).split()[1::2] == ["export.tar"]
     for host in MEMBERS:
         site.run("rm /var/lib/zooid/export.tar", host)
     eventually(lambda: "disk alarm" not in site.status(), "the alarm clears")
