@@ -65,6 +65,7 @@ pub(crate) const PLAINTEXT: &[Group] = &[
     Group { table: "rates", sizes: &[1, 3], products: &[Zooid, Java], workloads: &[
         Workload("rate", "1,000 sets/s", Requests("set 32 1 rate=1000"), &[P50, P99]),
         Workload("rate", "5,000 sets/s", Requests("set 32 1 rate=5000"), &[P50, P99]),
+        Workload("rate", "10,000 gets/s", Requests("0 32 1 rate=10000"), &[P50, P999]),
     ] },
     Group { table: "writes", sizes: &[1, 3], products: DURABLE, workloads: &[
         Workload("sync", "set 1 x 1", Requests("set 1 1"), &[P50]),
