@@ -55,6 +55,7 @@ fn the_file_is_the_same() {
 
 /// Backups and learners read the log through the page cache while it is written.
 #[test]
+#[allow(clippy::disallowed_methods, reason = "it tests a race in the kernel")]
 fn a_concurrent_reader_sees_every_synced_byte() {
     let (dir, lengths) = (tempfile::tempdir().unwrap(), [100; 500]);
     let expected = write_log(dir.path(), false, 1 << 20, &lengths, drop);
