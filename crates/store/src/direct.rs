@@ -10,8 +10,9 @@ use std::path::Path;
 /// The alignment of offsets, lengths and memory in a direct write.
 pub(crate) const BLOCK_BYTES: usize = 4096;
 
-/// A larger buffer is freed once a batch does not need it.
-const MAX_IDLE_BUFFER_BYTES: usize = 1 << 20;
+/// A longer batch goes through the page cache. It has no use for a saved system call, and would need a
+/// large aligned copy.
+pub(crate) const MAX_DIRECT_BYTES: usize = 256 << 10;
 
 /// The end of a log file: its last, partial block and the entries that are not written yet.
 #[derive(Debug)]
@@ -66,6 +67,20 @@ impl DirectLog {
         self.offset += self.tail.drop_whole_blocks() as u64;
         Ok(())
     }
+
+    /// Like [`DirectLog::write_to`], followed by further entries of at least one block. Their last,
+    /// partial block waits for the sync.
+    pub(crate) fn write_through(&mut self, file: &mut dyn File, entries: &[u8]) -> io::Result<()> {
+        let (head, rest) = entries.split_at(BLOCK_BYTES - self.tail.len % BLOCK_BYTES);
+        let (blocks, partial) = rest.split_at(rest.len() / BLOCK_BYTES * BLOCK_BYTES);
+        // The kernel would first read a block that is only partly overwritten.
+        self.push(head);
+        self.write_to(file)?;
+        file.write_at(blocks, self.offset)?;
+        self.offset += blocks.len() as u64;
+        self.push(partial);
+        Ok(())
+    }
 }
 
 /// Bytes that begin at an aligned address, followed by zeros up to the end of a block.
@@ -91,8 +106,7 @@ impl AlignedBuffer {
     fn extend(&mut self, bytes: &[u8]) {
         let len = self.len + bytes.len();
         let padded = len.next_multiple_of(BLOCK_BYTES);
-        let capacity = self.memory.len() - self.start;
-        if padded > capacity || capacity > MAX_IDLE_BUFFER_BYTES.max(16 * padded) {
+        if padded > self.memory.len() - self.start {
             let AlignedBuffer {
                 mut memory, start, ..
             } = AlignedBuffer::zeroed(padded.next_power_of_two());

@@ -6,7 +6,7 @@
 
 #[doc(hidden)]
 pub use crate::compat::log::*;
-use crate::direct::{BLOCK_BYTES, DirectLog};
+use crate::direct::{BLOCK_BYTES, DirectLog, MAX_DIRECT_BYTES};
 use crate::error::{EntryError, IoContext, StoreError};
 use crate::files::{File, FileSystem, unfinished};
 use crate::layout::{DataDirs, log_name};
@@ -431,7 +431,13 @@ impl LogWriter {
         let current = self.current.as_mut().expect("a log file is open");
         current.pad(pre_alloc, len)?;
         match &mut current.direct {
-            Some(direct) => direct.push(bytes),
+            Some(direct) if bytes.len() <= MAX_DIRECT_BYTES => direct.push(bytes),
+            Some(direct) => {
+                current.has_unsynced_zeros = true;
+                direct
+                    .write_through(&mut *current.file, bytes)
+                    .on("write to", &current.path)?;
+            }
             None => (current.file.write_at(bytes, current.end)).on("write to", &current.path)?,
         }
         if current.end >= current.next_mark {

@@ -111,6 +111,22 @@ fn a_crash_at_any_operation_keeps_the_acknowledged_entries() {
 }
 
 #[test]
+fn a_batch_that_is_too_large_for_a_direct_write_is_durable() {
+    let mut log = TestLog::new(true);
+    log.writer.enable_direct_writes();
+    log.commit().unwrap();
+    let mut batch = LogBatch::default();
+    (2..=300).for_each(|zxid| batch.push(&payload(zxid)).unwrap());
+    assert!(batch.bytes().len() > 256 << 10);
+    log.writer.write(&batch).unwrap();
+    log.writer.sync().unwrap();
+    log.acknowledged = 300;
+    check_crashes(&log.files.disk(), log.acknowledged);
+    log.commit().unwrap();
+    check_crashes(&log.files.disk(), log.acknowledged);
+}
+
+#[test]
 fn a_fill_changes_neither_the_content_nor_the_length() {
     let mut log = TestLog::before_a_fill();
     let content = |log: &TestLog| {

@@ -44,8 +44,9 @@ fn write_log(
 #[test]
 fn the_file_is_the_same() {
     let dir = tempfile::tempdir().unwrap();
-    // The second entry ends at a block boundary. The large one makes the buffer grow and shrink.
-    let mut lengths = vec![0, 3990, 0, 2_000_000];
+    // The second entry ends at a block boundary. The large ones go through the page cache, before and
+    // after an entry that is not synced yet.
+    let mut lengths = vec![0, 3990, 0, 2_000_000, 300_000, 5, 9000, 300_000];
     lengths.extend((0..100).map(|number| number * 677 % 9000));
     for pre_alloc in [0, 1 << 10, 5 << 10, 64 << 10, 4 << 20] {
         let write = |is_direct| write_log(dir.path(), is_direct, pre_alloc, &lengths, drop);
