@@ -124,7 +124,8 @@ struct OpenLog {
     padded: u64,
     /// [`LogWriter::fill_ahead`] writes no zeros before this offset.
     filled: u64,
-    has_unsynced_zeros: bool,
+    /// Set if zeros or a large batch are in the page cache, which only `fdatasync` covers.
+    has_cached_writes: bool,
     /// The offset from which the next index mark is due.
     next_mark: u64,
 }
@@ -433,7 +434,7 @@ impl LogWriter {
         match &mut current.direct {
             Some(direct) if bytes.len() <= MAX_DIRECT_BYTES => direct.push(bytes),
             Some(direct) => {
-                current.has_unsynced_zeros = true;
+                current.has_cached_writes = true;
                 direct
                     .write_through(&mut *current.file, bytes)
                     .on("write to", &current.path)?;
@@ -455,12 +456,12 @@ impl LogWriter {
         let Some(current) = &mut self.current else {
             return Ok(());
         };
-        if current.synced < current.end || current.has_unsynced_zeros {
+        if current.synced < current.end || current.has_cached_writes {
             if self.options.force_sync {
                 current.sync()?;
             }
             current.synced = current.end;
-            current.has_unsynced_zeros = false;
+            current.has_cached_writes = false;
         }
         // The size limit is checked only here, so a file never closes with unsynced entries.
         if self
@@ -509,7 +510,7 @@ impl LogWriter {
             synced: HEADER_LEN,
             padded: HEADER_LEN,
             filled: 0,
-            has_unsynced_zeros: false,
+            has_cached_writes: false,
             next_mark: MARK_INTERVAL_BYTES,
         })
     }
@@ -538,7 +539,7 @@ impl OpenLog {
         if let Some(direct) = self.direct.as_mut().filter(|_| self.synced < self.end) {
             // A direct write must not extend the file, and syncs only its own blocks.
             let fits = self.end.next_multiple_of(BLOCK_BYTES as u64) <= self.padded;
-            if fits && !self.has_unsynced_zeros {
+            if fits && !self.has_cached_writes {
                 return direct.sync().on("sync", &self.path);
             }
             direct
@@ -555,7 +556,7 @@ impl OpenLog {
         let written = match &mut self.direct {
             Some(direct) => direct.write_zeros(len, range.start),
             None => {
-                self.has_unsynced_zeros = true;
+                self.has_cached_writes = true;
                 self.file.write_at(&vec![0; len], range.start)
             }
         };
@@ -597,7 +598,7 @@ impl OpenLog {
             .write_at(&[0], padded - 1)
             .on("extend", &self.path)?;
         self.padded = padded;
-        self.has_unsynced_zeros = true;
+        self.has_cached_writes = true;
         Ok(())
     }
 }
