@@ -286,33 +286,27 @@ mod tests {
         }
     }
 
-    #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-    async fn racing_threads_lose_no_wake_up() {
-        let (requests, mut inbox) = mpsc::unbounded_channel::<std::sync::mpsc::Sender<()>>();
-        tokio::spawn(SharedTask::new(async move {
-            while let Some(reply) = inbox.recv().await {
-                consume_budget().await;
-                reply.send(()).unwrap();
+    #[tokio::test]
+    async fn a_wake_up_during_the_poll_of_another_thread_is_repeated() {
+        let (polled, mut polls) = mpsc::unbounded_channel();
+        let (resume, resumed) = std::sync::mpsc::channel::<()>();
+        started(poll_fn(move |context| {
+            polled.send(context.waker().clone()).unwrap();
+            if is_inline() {
+                resumed.recv().unwrap_err();
             }
-        }));
-        let client = |is_inline: bool| {
-            let (reply, replied) = std::sync::mpsc::channel();
-            let send = || requests.send(reply.clone()).unwrap();
-            for _ in 0..2_000 {
-                if is_inline {
-                    run_woken(send)
-                } else {
-                    send()
-                }
-                replied
-                    .recv_timeout(std::time::Duration::from_secs(60))
-                    .unwrap();
-            }
-        };
-        std::thread::scope(|scope| {
-            for is_inline in [true, true, false] {
-                scope.spawn(move || client(is_inline));
-            }
-        });
+            Poll::Pending
+        }))
+        .await;
+        let waker = polls.recv().await.unwrap();
+        let poller = std::thread::spawn(|| run_woken(|| waker.wake()));
+        polls.recv().await.unwrap().wake();
+        // The owner finds the future in use.
+        yield_now().await;
+        assert!(polls.is_empty());
+        drop(resume);
+        poller.join().unwrap();
+        yield_now().await;
+        assert_eq!(polls.len(), 1);
     }
 }
