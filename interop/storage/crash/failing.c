@@ -3,6 +3,7 @@
  * FAILING names a file. While it does not exist, nothing happens. Its text is "OP PART": from then on calls of the kind
  * OP ("sync", "write", or "torn": a write of which half is done) on files whose path contains PART fail with EIO.
  * With the OP "stall", syncs wait until the file is removed. A write with O_DSYNC is also a sync.
+ * With the OP "fdatasync", only that call fails.
  * Every failed call is appended to FAILING.calls as a line: "fails", or "again" for one behind the first.
  *
  * LACKS names what the file system cannot do at all: "directory-sync" (EINVAL, as on shared folders), "locks" (ENOLCK),
@@ -90,7 +91,7 @@ int flock(int fd, int operation) {
 }
 
 int fdatasync(int fd) {
-    if (fails(fd, "sync")) {
+    if (fails(fd, "sync") || fails(fd, "fdatasync")) {
         errno = EIO;
         return -1;
     }

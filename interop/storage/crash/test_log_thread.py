@@ -11,7 +11,7 @@ from harness import wire
 from harness.ensemble import Ensemble
 from harness.server import AGAINST_JAVA
 
-from .servers import launch
+from .servers import exit_code, launch
 from .test_disk_errors import LOG, SHIM, fail_disk, has_direct_writes, launch_with_shim, trigger
 
 __test__ = not AGAINST_JAVA
@@ -46,6 +46,18 @@ def test_direct_writes_and_their_fallback(folder, lacks, settings):
     server = launch(folder).wait_ready()
     assert server.read("/a") == b"99"
     server.kill()
+
+
+def test_a_batch_in_the_page_cache_needs_fdatasync(folder):
+    """A direct write of its last block would not make the others durable."""
+    server = launch_with_shim(folder).wait_ready()
+    client = server.client()
+    client.create("/a")
+    fail_disk(folder, "fdatasync", LOG)
+    with pytest.raises((wire.Gone, OSError)):
+        client.set("/a", bytes(300_000))
+    assert exit_code(server) == 1
+    assert "cannot sync" in server.log()
 
 
 def check_stall(servers):
