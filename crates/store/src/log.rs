@@ -275,8 +275,8 @@ impl LogWriter {
         self.zero_fill = (self.options.force_sync).then(|| ZeroFill::new(warmup_batches));
     }
 
-    /// Makes each sync one [direct write](FileSystem::open_direct), from the next file on. Entries are
-    /// then in the file only after the sync. It has no effect without syncs or padding.
+    /// Syncs a small batch with one [direct write](FileSystem::open_direct), from the next file on. Its
+    /// entries are in the file only after the sync. It has no effect without syncs or padding.
     pub fn enable_direct_writes(&mut self) {
         self.is_direct = self.options.force_sync && self.options.pre_alloc > 0;
     }
