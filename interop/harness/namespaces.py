@@ -21,6 +21,7 @@ import pytest
 
 from .expect import describe, require
 from .plugin import install
+from .process import kill_pid_namespace
 
 DEFAULT_OPTIONS = ("--mount", "--net")
 EXIT_TIMEOUT_S = 5
@@ -118,6 +119,8 @@ def run_child(items: list[pytest.Item], mark: pytest.Mark) -> Iterator[pytest.Te
                         child.wait(EXIT_TIMEOUT_S)
                 yield report
         finally:
+            if child.poll() is None:
+                kill_pid_namespace(child.pid)
             child.kill()
 
 

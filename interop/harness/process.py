@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
+import contextlib
 import os
+import select
 import signal
 import subprocess
 from collections.abc import Sequence
@@ -18,6 +20,28 @@ def kill_all() -> None:
     for process in list(LAUNCHED):
         process.kill()
     LAUNCHED.clear()
+
+
+def children(pid: int) -> list[int]:
+    """The children of a single-threaded process. It has none after its exit."""
+    try:
+        with open(f"/proc/{pid}/task/{pid}/children") as file:
+            return [int(child) for child in file.read().split()]
+    except (FileNotFoundError, ProcessLookupError):
+        return []
+
+
+def kill_pid_namespace(unshare: int) -> None:
+    """Kills all processes under an `unshare --pid --fork`, and waits until they have exited.
+
+    `--kill-child` does not wait: they can still write files and hold locks after `unshare` has been killed."""
+    for pid in children(unshare):
+        with contextlib.suppress(ProcessLookupError), contextlib.ExitStack() as stack:
+            first = os.pidfd_open(pid)
+            stack.callback(os.close, first)
+            signal.pidfd_send_signal(first, signal.SIGKILL)
+            # The first process of a namespace exits last.
+            require(select.select([first], [], [], DEADLINE_S)[0], f"the PID namespace of {pid} did not end")
 
 
 def pause_together(*processes: Process) -> None:

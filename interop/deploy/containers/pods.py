@@ -9,7 +9,7 @@ import subprocess
 
 from harness import network, resolver, wire
 from harness.expect import DEADLINE_S, eventually
-from harness.process import Process
+from harness.process import Process, children, kill_pid_namespace
 from harness.server import ZOOID, Server
 
 from .limits import Limits
@@ -44,19 +44,12 @@ class Container(Process):
 
     def children(self) -> list[int]:
         """The PID of the container's first process, if it runs."""
-        try:
-            with open("/proc/%d/task/%d/children" % (self.child.pid, self.child.pid)) as file:
-                return [int(child) for child in file.read().split()]
-        except OSError:
-            return []
+        return children(self.child.pid)
 
     def kill(self) -> None:
         """The volume is unlocked when this returns."""
-        if self.process:
-            for child in self.children():
-                os.kill(child, signal.SIGKILL)
-                # `unshare` waits for its child.
-                self.process.wait(timeout=DEADLINE_S)
+        if self.process and not self.ended():
+            kill_pid_namespace(self.child.pid)
         super().kill()
 
     def word(self, text: str) -> str:

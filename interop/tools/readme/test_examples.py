@@ -5,6 +5,7 @@ Each page runs in a new directory and network namespace, so the default ports ar
 because the binary is already in place, and `python3` has kazoo. The README may use no other programs than `BASIC`.
 """
 
+import fcntl
 import os
 import pty
 import re
@@ -18,6 +19,7 @@ from pathlib import Path
 import pytest
 from harness import manual, server
 from harness.expect import Failure
+from harness.process import kill_pid_namespace
 
 pytestmark = pytest.mark.root
 
@@ -41,7 +43,6 @@ class Terminal:
     """An interactive shell on a pseudo-terminal."""
 
     def __init__(self, shell: str, directory: Path, path: str) -> None:
-        # Closing the shell destroys its PID namespace, which kills every process that the page started.
         separate = ["unshare", "--net", "--pid", "--fork", "--mount-proc", "--kill-child"]
         program, *options = SHELLS[shell]
         words = [*separate, "sh", "-c", 'ip link set lo up && export PATH="$0" && exec "$@"', path,
@@ -68,6 +69,7 @@ class Terminal:
         return "".join(f"{line}\n" for line in text.splitlines() if not re.match(r"\[\d+\]", line))
 
     def close(self) -> None:
+        kill_pid_namespace(self.process)
         os.close(self.fd)
         os.waitpid(self.process, 0)
 
@@ -100,3 +102,16 @@ def test_page(page: Path, shell: str) -> None:
                     raise Failure(f"{step.command}printed {got!r}, not {step.output!r}")
         finally:
             terminal.close()
+
+
+@pytest.mark.parametrize("shell", SHELLS)
+def test_no_process_outlives_its_terminal(shell: str, folder: str) -> None:
+    terminal = Terminal(shell, Path(folder), os.environ["PATH"])
+    try:
+        # A process that has much memory to free exits late. It releases its locks after that.
+        holder = "import os, signal; memory = b'x' * (256 << 20); os.fork() and os._exit(0); signal.pause()"
+        assert terminal.run(f'nohup flock lock {sys.executable} -c "{holder}" >/dev/null 2>&1; flock -n lock true; echo $?\n') == "1\n"
+    finally:
+        terminal.close()
+    with open(Path(folder, "lock")) as lock:
+        fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
