@@ -486,7 +486,7 @@ impl Worker {
             stats.slow_syncs.fetch_add(1, Ordering::Relaxed);
             tracing::warn!(
                 ms = took.as_millis() as u64,
-                file = ?self.parts.disk.log_file(),
+                file = (self.parts.disk.log_file()).map(|it| tracing::field::display(it.display())),
                 "slow transaction log fsync is delaying writes"
             );
         }

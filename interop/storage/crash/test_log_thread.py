@@ -1,6 +1,7 @@
 """The log thread writes directly where it can, and its other work never makes a read wait for the disk."""
 
 import os
+import re
 import select
 import time
 from pathlib import Path
@@ -9,6 +10,7 @@ import pytest
 
 from harness import wire
 from harness.ensemble import Ensemble
+from harness.expect import eventually
 from harness.server import AGAINST_JAVA
 
 from .servers import exit_code, launch
@@ -83,6 +85,7 @@ def check_stall(servers):
 def test_a_stalled_disk_delays_only_writes(folder):
     server = launch_with_shim(folder).wait_ready()
     check_stall([server])
+    eventually(lambda: re.search(r"slow transaction log fsync .* file=/\S+/log\.1$", server.log(), re.MULTILINE), server.log)
     server.kill()
 
 
