@@ -66,6 +66,8 @@ pub struct Disk {
     synced: bool,
     /// Set when a restart or a truncation has begun a log file without a snapshot.
     has_extra_log: bool,
+    /// Whether direct writes were unavailable for the last batch.
+    lacks_direct_writes: bool,
     events: VecDeque<DiskStepResult>,
     mode: RecorderMode,
     /// The last logged zxid that is known to be committed.
@@ -136,6 +138,7 @@ impl Disk {
             written: None,
             synced: false,
             has_extra_log: true,
+            lacks_direct_writes: false,
             events: VecDeque::new(),
         };
         disk.track_commit();
@@ -230,6 +233,7 @@ impl Disk {
         }
         if self.written.is_some() {
             self.log.write()?;
+            self.report_fallback();
             return Ok(Some(DiskStepResult::Written(self.log.entries())));
         }
         let Some((_, QueuedJob::Other(job, incoming))) = self.queue.pop_front() else {
@@ -240,6 +244,19 @@ impl Disk {
         // The events that an operation caused are reported before its completion.
         self.events.push_back(done);
         Ok(self.events.pop_front())
+    }
+
+    /// Warns when direct writes become unavailable, but not again for each later file.
+    fn report_fallback(&mut self) {
+        let error = self.log.writer().direct_write_error();
+        if let Some(error) = error.filter(|_| !self.lacks_direct_writes) {
+            tracing::warn!(
+                dir = %self.dirs.log_dir().display(),
+                %error,
+                "direct log writes are unavailable; using fdatasync, which is equally durable"
+            );
+        }
+        self.lacks_direct_writes = error.is_some();
     }
 
     fn sync_batch(&mut self) -> Result<(), StoreError> {

@@ -24,19 +24,19 @@ pub(crate) struct DirectLog {
 }
 
 impl DirectLog {
-    /// Continues a file that contains only `header`. Returns `None` if the file system refuses direct
+    /// Continues a file that contains only `header`. Fails if the file system refuses direct
     /// I/O, or needs larger blocks.
-    pub(crate) fn open(files: &dyn FileSystem, path: &Path, header: &[u8]) -> Option<DirectLog> {
-        let (file, mut tail) = (
-            files.open_direct(path).ok()?,
-            AlignedBuffer::zeroed(BLOCK_BYTES),
-        );
+    pub(crate) fn open(
+        files: &dyn FileSystem,
+        path: &Path,
+        header: &[u8],
+    ) -> io::Result<DirectLog> {
+        let (file, mut tail) = (files.open_direct(path)?, AlignedBuffer::zeroed(BLOCK_BYTES));
         // A read has the alignment rules of a write, whose failure would stop the server.
-        file.read_at(&mut tail.memory[tail.start..][..BLOCK_BYTES], 0)
-            .ok()?;
+        file.read_at(&mut tail.memory[tail.start..][..BLOCK_BYTES], 0)?;
         tail.len = 0;
         tail.extend(header);
-        Some(DirectLog {
+        Ok(DirectLog {
             file,
             offset: 0,
             tail,

@@ -114,6 +114,8 @@ struct OpenLog {
     file: Box<dyn File>,
     /// If set, it holds the entries until the sync.
     direct: Option<DirectLog>,
+    /// Why `direct` is unset although direct writes are enabled.
+    direct_error: Option<std::io::Error>,
     /// The last zxid written to the file.
     last_zxid: i64,
     /// Offset of the end of the last entry.
@@ -279,6 +281,11 @@ impl LogWriter {
     /// entries are in the file only after the sync. It has no effect without syncs or padding.
     pub fn enable_direct_writes(&mut self) {
         self.is_direct = self.options.force_sync && self.options.pre_alloc > 0;
+    }
+
+    /// The error because of which the current file uses the page cache instead of direct writes.
+    pub fn direct_write_error(&self) -> Option<&std::io::Error> {
+        self.current.as_ref()?.direct_error.as_ref()
     }
 
     /// Overwrites the padding ahead of the last entry with zeros, if the next batches would reach a
@@ -501,10 +508,15 @@ impl LogWriter {
                 .on("sync directory", &self.dir)?;
         }
         let direct = (self.is_direct).then(|| DirectLog::open(&*self.files, &path, &header()));
+        let (direct, direct_error) = match direct.transpose() {
+            Ok(direct) => (direct, None),
+            Err(error) => (None, Some(error)),
+        };
         Ok(OpenLog {
             path,
             file,
-            direct: direct.flatten(),
+            direct,
+            direct_error,
             last_zxid: first_zxid,
             end: HEADER_LEN,
             synced: HEADER_LEN,

@@ -44,6 +44,8 @@ def test_direct_writes_and_their_fallback(folder, lacks, settings):
         client.set("/a", b"%d" % number)
     is_direct = has_direct_writes(folder) and not lacks and not settings
     assert list(direct_flags(server)) == ([os.O_DSYNC] if is_direct else [])
+    warnings = int(has_direct_writes(folder) and bool(lacks))
+    eventually(lambda: server.log().count("direct log writes are unavailable") == warnings, server.log)
     server.kill()
     server = launch(folder).wait_ready()
     assert server.read("/a") == b"99"
