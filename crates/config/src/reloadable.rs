@@ -64,9 +64,15 @@ pub(crate) fn add_overrides(values: &mut Values, path: &Path, text: &[u8]) {
         };
         let weaker = values.value_named(spec.key, &key);
         if let Some(weaker) = weaker.filter(|weaker| weaker.text != value).cloned() {
-            let text = format!(
-                "has no effect: {OVERRIDES_FILE} in dataDir takes precedence until `zooid reload --unset {key}`"
-            );
+            let text = match spec.key {
+                // Unsetting this key would discard every change of `zooid passwd`.
+                Key::SaslPasswordFile => format!(
+                    "has no effect: the users are in {value}, which {OVERRIDES_FILE} in dataDir names"
+                ),
+                _ => format!(
+                    "has no effect: {OVERRIDES_FILE} in dataDir takes precedence until `zooid reload --unset {key}`"
+                ),
+            };
             values.warn(
                 WarningSeverity::Warning,
                 Some(&weaker.origin),

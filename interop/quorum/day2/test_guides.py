@@ -167,6 +167,19 @@ def test_secure_an_open_ensemble(site):
     eventually(lambda: "/billing/key" in site.run("zooid top --once"), "an administrator sees the rankings")
 
 
+def test_move_the_users_out_of_the_overrides(site):
+    site.deploy()
+    site.run(REQUIRE_LOGIN)
+    output = site.run("zooid reload")
+    assert "/var/lib/zooid/zooid.users" in output and "--unset" not in output
+    unset = "zooid reload --unset sasl.passwordFile"
+    assert "removes SASL users: billing" in site.run(f"{unset} --dry-run")
+    for host in MEMBERS:
+        site.run("cp /var/lib/zooid/zooid.users $(sed -n s/^sasl.passwordFile=//p /etc/zooid/zoo.cfg)", host)
+    assert "removes" not in site.run(unset)
+    site.kazoo(**LOGIN).create("/app")
+
+
 def test_find_and_limit_a_client(site):
     def catch_up():
         for witness in witnesses:

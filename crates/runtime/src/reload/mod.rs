@@ -221,6 +221,11 @@ impl Reloader {
             warnings: check(running, &next, &files)?,
             settings,
         };
+        if edits.user.is_none() && !removed_users.is_empty() {
+            let names = Vec::from_iter(removed_users.iter().map(String::as_str)).join(", ");
+            plan.warnings
+                .push(format!("this removes SASL users: {names}"));
+        }
         if let Some(state) = server
             .member_state()
             .filter(|_| outdates_invitations(edits, &plan))
