@@ -132,6 +132,8 @@ def test_quorum_is_lost(site):
         guide.run("status", code=2, poll=True)
         guide.run("status", code=1, poll=True)
         site.kill("zk2")
+        advice = guide.run("--yes")
+        assert "zooid.overrides.cfg" in advice and "zooid.users" in advice
         guide.run("systemctl start")
         for host in ("zk2", "zk3"):
             site.equip(host)

@@ -1,6 +1,7 @@
 //! Renders the assessment and the result of a recovery.
 
 use serde::Serialize;
+use zooid_config::OVERRIDES_FILE;
 use zooid_model::id::HexId;
 use zooid_ops::members::RunningMember;
 use zooid_ops::recover::{Assessment, MemberData, Recovery, server_names};
@@ -128,6 +129,10 @@ fn next_steps(out: &mut String, assessment: &Assessment, recovery: &Recovery) {
             "1. If the members change, list them in each zoo.cfg, or in the file that its dynamicConfigFile names. \
              This member is: server.{id}={}",
             assessment.membership.members[id]
+        ),
+        format!(
+            "Give each new member this member's settings and users, or it may accept clients without a login. They \
+             include {OVERRIDES_FILE} and zooid.users in dataDir, if those exist."
         ),
         format!(
             "2. If other members run Apache ZooKeeper or an earlier release, copy {} to each before you start any, \

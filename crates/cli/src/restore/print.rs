@@ -34,7 +34,8 @@ pub(super) fn restored(restored: &DirectoryRestoreResult, options: &DirectoryOpt
     };
     format!(
         "{}: {nodes} nodes as of {point}; {expired_sessions} sessions expired\n\
-         {next}. Never start it alongside members that kept their data: their later writes would be lost\n",
+         {next}. Never start it alongside members that kept their data: their later writes would be lost\n\
+         Settings and users are not restored: a server that has lost them may accept clients without a login\n",
         options.dirs.data_dir().display()
     )
 }

@@ -51,7 +51,10 @@ async fn a_backup_of_one_server_becomes_three_others() {
             &["--at", &at, "--myid", &number],
         );
         assert_eq!(code, Some(0), "{said}");
-        assert_says(&said, &[&format!("zxid {at}"), "Start it first"]);
+        assert_says(
+            &said,
+            &[&format!("zxid {at}"), "Start it first", "without a login"],
+        );
     }
     let members = [1, 2, 3].map(|id| ensemble.start(id));
     let addresses = members.each_ref().map(Server::address).join(",");
