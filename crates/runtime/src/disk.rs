@@ -26,6 +26,9 @@ use zooid_zab::{DiskOp, DiskOpId};
 /// A repair blocks the log, so the next one waits for this multiple of its duration.
 const REPAIR_BACKOFF_FACTOR: u32 = 10;
 
+/// The workers finish a longer batch, because applying it on the log thread would delay the next sync.
+const MAX_INLINE_BYTES: u64 = 64 << 10;
+
 static MEMORY_RELEASE: OnceLock<fn()> = OnceLock::new();
 
 /// Registers the global allocator's function for [`Disk::set_memory_release`]. Call it before a
@@ -188,6 +191,7 @@ impl DiskThread {
                     waiting: VecDeque::new(),
                     flushing: None,
                     written_count: 0,
+                    batch_offset: 0,
                     member,
                     reclaimer,
                     record_thread,
@@ -284,6 +288,8 @@ struct Worker {
     flushing: Option<(Instant, u64)>,
     /// Transactions written since the start.
     written_count: u64,
+    /// The bytes logged before the latest batch.
+    batch_offset: u64,
     member: Option<UnboundedSender<MemberInput>>,
     reclaimer: Option<SpaceReclaimer>,
     record_thread: Thread,
@@ -418,6 +424,7 @@ impl Worker {
                 self.parts.stats.sample_queue(self.written_count);
                 self.parts.stats.batch_size.add(entries as i64);
                 self.written_count += entries;
+                self.batch_offset = self.parts.shared.backlog.logged_bytes();
                 self.flushing = Some((start, entries));
                 return Ok(true);
             }
@@ -429,8 +436,9 @@ impl Worker {
                 // With nothing left to sync, this thread applies the batch and replies, or acknowledges
                 // it. It holds no task while it uses the disk, so a stall delays only writes.
                 let is_idle = self.parts.stats.queued.load(Ordering::Relaxed) == self.written_count;
+                let bytes = self.parts.shared.backlog.logged_bytes() - self.batch_offset;
                 let tell = || self.core.send(persisted(token, false));
-                let told = match batch.is_some() && is_idle {
+                let told = match batch.is_some() && is_idle && bytes <= MAX_INLINE_BYTES {
                     true => task::run_woken(tell),
                     false => tell(),
                 };

@@ -8,6 +8,8 @@
  *
  * LACKS names what the file system cannot do at all: "directory-sync" (EINVAL, as on shared folders), "locks" (ENOLCK),
  * "direct-open" (it refuses O_DIRECT), "small-blocks" (it refuses direct reads and writes of 4 KiB).
+ *
+ * SENDERS names a file. While it exists, each call of send appends the name of its thread as a line.
  */
 #define _GNU_SOURCE
 #include <dlfcn.h>
@@ -18,6 +20,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/prctl.h>
 #include <sys/stat.h>
 #include <unistd.h>
 
@@ -155,4 +158,16 @@ ssize_t pwrite64(int fd, const void *bytes, size_t n, off64_t at) {
 
 ssize_t pwrite(int fd, const void *bytes, size_t n, off_t at) {
     return failing_write("pwrite", fd, bytes, n, at);
+}
+
+ssize_t send(int fd, const void *bytes, size_t n, int flags) {
+    const char *path = getenv("SENDERS");
+    int out = path ? open(path, O_WRONLY | O_APPEND | O_CLOEXEC) : -1;
+    if (out >= 0) {
+        char name[16];
+        if (prctl(PR_GET_NAME, name) || dprintf(out, "%s\n", name) < 0)
+            abort();
+        close(out);
+    }
+    return ((ssize_t (*)(int, const void *, size_t, int))next("send"))(fd, bytes, n, flags);
 }

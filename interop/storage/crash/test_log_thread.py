@@ -64,6 +64,25 @@ def test_a_batch_in_the_page_cache_needs_fdatasync(folder):
     assert "cannot sync" in server.log()
 
 
+def test_the_log_thread_replies_only_to_small_writes(folder):
+    def replying_threads(size):
+        senders.write_text("")
+        client.set("/a", bytes(size))
+        names = senders.read_text().splitlines()
+        assert names
+        return names
+
+    senders = Path(folder, "senders")
+    server = launch(folder, wrap=("env", "LD_PRELOAD=" + SHIM, f"SENDERS={senders}")).wait_ready()
+    client = server.client()
+    client.create("/a")
+    # A worker replies if it still runs the core or the connection when the sync ends.
+    eventually(lambda: "log" in replying_threads(100), "the log thread replies")
+    for _ in range(20):
+        assert "log" not in replying_threads(200_000)
+    server.kill()
+
+
 def check_stall(servers):
     writer, readers = servers[0].client(), [server.client() for server in servers]
     writer.create("/a")
