@@ -228,16 +228,14 @@ impl Peer {
         }
         self.related_voters().find_map(|(_, other)| {
             let has_history = other.position > Position::default() || other.is_recovering();
-            let witnessed = other.provenance.witnessed.get(&sid);
             if core.is_blank() {
                 (has_history && RepairSafeguard::EmptyMemberRecovers.applies())
                     .then_some(RecoveryCause::Empty)
             } else if own.is_empty() && own.has_entered_epoch_without(other.provenance.committed) {
                 (RepairSafeguard::EmptyEnsembleYields.applies()).then_some(RecoveryCause::Empty)
             } else {
-                let is_outdated = witnessed.is_some_and(|&seen| own.position < seen)
+                let is_outdated = own.is_outdated_for(sid, other)
                     && !self.data.has_served
-                    && !own.tolerates_loss
                     && RepairSafeguard::WitnessedPosition.applies();
                 is_outdated.then_some(RecoveryCause::Outdated)
             }

@@ -6,6 +6,7 @@ use zooid_proto::{JuteError, Reader, Writer};
 
 use super::digests::DigestTrace;
 use crate::headroom::HeadroomReport;
+use crate::io::Sid;
 use crate::mutations::RepairSafeguard;
 
 /// Starts a report, either as a frame of its own or at the end of a notification.
@@ -32,6 +33,12 @@ impl DataReport {
 
     pub(crate) fn is_recovering(&self) -> bool {
         self.provenance.recovery.is_some()
+    }
+
+    /// Whether `witness` has seen this report's member, `sid`, at a later position that it should have kept.
+    pub(crate) fn is_outdated_for(&self, sid: Sid, witness: &DataReport) -> bool {
+        let witnessed = witness.provenance.witnessed.get(&sid);
+        witnessed.is_some_and(|&seen| self.position < seen) && !self.tolerates_loss
     }
 
     /// Whether the reports prove that neither history continues the other. They need not be from the

@@ -3,7 +3,7 @@
 use zooid_proto::provenance::{Position, Provenance, RecoveryCause};
 use zooid_zab::{DataState, DataStatus, DigestTrace, Peer, Port, Proposal, Sid};
 
-use crate::world::{Disk, Event, World, txn};
+use crate::world::{Disk, Event, Rng, World, txn};
 
 /// An ensemble with self-repair that has not started.
 fn new_world(voters: i64) -> World {
@@ -206,6 +206,52 @@ fn most_complete_copy_wins_if_all_voters_are_present() {
     world.start_all();
     assert_eq!(served(&mut world), 5);
     assert_eq!(status(&mut world, 2).lost_after, Some(0x1_0000_0005));
+}
+
+/// Member 1 misses three transactions, and member 2 loses them. Member 3 returns without them, sends the
+/// first report on each connection because of its ID, and stalls at a random point.
+fn assert_loss_is_reported(has_old_image: bool) {
+    for seed in 1..=100 {
+        let (mut world, mut rng) = (serving(3), Rng(seed));
+        let image = volume(&world, 3);
+        write(&mut world);
+        let mut world = with_lagging_member(world);
+        match has_old_image {
+            true => mount(&mut world, 3, image),
+            false => wipe(&mut world, 3),
+        }
+        wipe(&mut world, 2);
+        start(&mut world, &[1, 2]);
+        world.pass(10_000);
+        world.start(3);
+        for _ in 0..rng.below(40) {
+            world.deliver_any(&mut rng);
+        }
+        let mut delayed = Vec::new();
+        for _ in 0..20 {
+            while let Some(&(to, _)) = world.queue.front() {
+                match to {
+                    3 => delayed.extend(world.queue.pop_front()),
+                    _ => assert!(world.deliver_one()),
+                }
+            }
+            world.skip(50);
+        }
+        world.queue = delayed.into_iter().chain(world.queue.drain(..)).collect();
+        assert_eq!(served(&mut world), 6, "seed {seed}");
+        let lost_after = (1..=3).find_map(|sid| status(&mut world, sid).lost_after);
+        assert_eq!(lost_after, Some(0x1_0000_0006), "seed {seed}");
+    }
+}
+
+#[test]
+fn loss_is_reported_before_a_member_knows_that_it_is_wiped() {
+    assert_loss_is_reported(false);
+}
+
+#[test]
+fn loss_is_reported_before_a_member_knows_that_it_is_outdated() {
+    assert_loss_is_reported(true);
 }
 
 #[test]
