@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use zooid_client::{Client, Error, Options, Security, Tls};
+use zooid_client::{Client, Error, FailedAttempt, Options, Security, Tls};
 use zooid_health::{ProbeFailure, ServerReport, parse_srvr};
 
 use crate::transport::{USE_TLS, four_letter_word, speaks_tls};
@@ -10,7 +10,10 @@ use crate::transport::{USE_TLS, four_letter_word, speaks_tls};
 /// How long an explanation may delay an error message, for each server.
 const DIAGNOSIS_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// Opens a session.
+/// How long a caller without patience still waits for a server that may be electing a leader.
+const ELECTION_TIMEOUT: Duration = Duration::from_secs(3);
+
+/// Opens a session. Even without [`Options::patience`], it outlasts an ordinary election.
 ///
 /// # Errors
 /// As for [`Client::connect_secure`], with the reasons that [`diagnose_port`] finds.
@@ -19,17 +22,48 @@ pub async fn connect(
     options: Options,
     security: &Security,
 ) -> Result<Client, Error> {
-    let mut result = Client::connect_secure(servers, options, security).await;
+    let mut result = Client::connect_secure(servers, options.clone(), security).await;
+    if let Err(Error::Connect { attempts }) = &result
+        && options.patience.is_zero()
+        && may_be_electing(attempts, security.tls.as_ref()).await
+    {
+        let patience = ELECTION_TIMEOUT;
+        result = Client::connect_secure(
+            servers,
+            Options {
+                patience,
+                ..options
+            },
+            security,
+        )
+        .await;
+    }
     if let Err(Error::Connect { attempts }) = &mut result {
         for attempt in attempts.iter_mut().filter(|attempt| !attempt.refused) {
-            // An attempt is called `host:port (IP)` if the addresses of one name failed differently.
-            let address = attempt.address.split(' ').next().unwrap_or_default();
-            if let Some(reason) = diagnose_port(address, security.tls.as_ref()).await {
+            if let Some(reason) = diagnose_port(address_of(attempt), security.tls.as_ref()).await {
                 attempt.reason = reason.to_owned();
             }
         }
     }
     result
+}
+
+/// An attempt is called `host:port (IP)` if the addresses of one name failed differently.
+fn address_of(attempt: &FailedAttempt) -> &str {
+    attempt.address.split(' ').next().unwrap_or_default()
+}
+
+/// Whether one of the servers has no leader, or is a member whose election may have just ended.
+async fn may_be_electing(attempts: &[FailedAttempt], tls: Option<&Tls>) -> bool {
+    for attempt in attempts.iter().filter(|attempt| !attempt.refused) {
+        let text = four_letter_word(address_of(attempt), "srvr", tls, DIAGNOSIS_TIMEOUT).await;
+        match text.map(|text| parse_srvr(&text)) {
+            Ok(Err(ProbeFailure::NotServing)) => return true,
+            Ok(Ok(report)) if report.mode != "standalone" => return true,
+            _ => {}
+        }
+    }
+    false
 }
 
 /// Returns why a port that accepts connections grants no session, if the server reveals that.

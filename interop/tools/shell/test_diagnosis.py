@@ -1,6 +1,10 @@
 """Every command explains a refused session or write in the same way."""
 
+import select
+import socket
+import socketserver
 import subprocess
+import threading
 
 import pytest
 
@@ -35,6 +39,35 @@ def test_no_leader(folder):
         eventually(lambda: "not currently serving" in survivor.word("srvr"), "the quorum is lost")
         require_diagnosis(ensemble.connect_string, "no leader", "`zooid status`", "Nothing listens there")
         require_diagnosis(survivor.connect_string, "no leader", commands=["bench get"])
+
+
+@pytest.mark.parametrize("has_ended", [False, True])
+@pytest.mark.parametrize("command", ["ls /", "du"])
+def test_a_command_outlasts_an_election(folder, command, has_ended):
+    class ElectingMember(socketserver.BaseRequestHandler):
+        """Closes connections until it has been asked why, and then forwards them."""
+
+        def handle(self):
+            if was_asked.is_set():
+                with socket.create_connection(("127.0.0.1", server.port)) as upstream:
+                    other = {upstream: self.request, self.request: upstream}
+                    while data := (source := select.select(other, [], [], DEADLINE_S)[0][0]).recv(65536):
+                        other[source].sendall(data)
+            elif self.request.recv(65536).startswith(b"srvr"):
+                was_asked.set()
+                self.request.sendall(state.encode())
+
+    was_asked = threading.Event()
+    with Server(folder, "z") as server, socketserver.ThreadingTCPServer(("127.0.0.1", 0), ElectingMember) as member:
+        state = "This ZooKeeper instance is not currently serving requests\n"
+        if has_ended:
+            state = server.word("srvr").replace("standalone", "follower")
+        threading.Thread(target=member.serve_forever).start()
+        try:
+            done = run(f"127.0.0.1:{member.server_address[1]}", command)
+        finally:
+            member.shutdown()
+    assert done.returncode == 0 and "zookeeper" in done.stdout, done
 
 
 def test_http_port(folder):
