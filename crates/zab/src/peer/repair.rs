@@ -282,7 +282,12 @@ impl Peer {
         let eligibility = if core.is_observer() {
             Eligibility::Unrestricted
         } else if own.is_recovering() {
-            let present = reports.present().filter(|&(sid, _)| config.may_lead(sid));
+            // A blank report predates its sender's knowledge of this recovery. Only the next one tells
+            // whether that member is wiped too, or has received the history since.
+            let is_pending = |sid| reports.last_of(sid).is_some_and(DataReport::is_blank);
+            let present = reports
+                .present()
+                .filter(|&(sid, _)| config.may_lead(sid) && !is_pending(sid));
             let present: BTreeMap<Sid, &DataReport> = present.chain([(sid, own)]).collect();
             // An interrupted synchronisation may have acknowledged more.
             let logged = Position::new(core.store.current_epoch(), core.store.end());

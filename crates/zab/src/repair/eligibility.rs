@@ -38,15 +38,14 @@ impl Eligibility {
         let best = (present.values()).max_by_key(|it| (it.position, !it.is_recovering()));
         let best = best.expect("the member itself is present");
         let former = former_voters(best, config);
-        // A member learns from the others that it is wiped or outdated, so its first report does not say so.
+        // A member learns from the others that it is outdated, so its first report does not say so.
         let is_intact = |&&sid: &&Sid| {
             present.get(&sid).is_some_and(|it| {
-                let is_wiped = it.position == Position::default() && !best.is_empty();
                 // The reports of serving members lag, and cannot be compared.
                 let mut witnesses = present.values().filter(|other| !other.is_serving);
                 let is_outdated =
                     !it.is_serving && witnesses.any(|other| it.is_outdated_for(sid, other));
-                !it.is_recovering() && !is_wiped && !is_outdated
+                !it.is_recovering() && !is_outdated
             })
         };
         // A diverged member's log may be the most complete one, but it cannot lead.

@@ -35,6 +35,11 @@ impl DataReport {
         self.provenance.recovery.is_some()
     }
 
+    /// Whether the member has never accepted an epoch, and knows of no other member's history.
+    pub(crate) fn is_blank(&self) -> bool {
+        self.is_empty() && self.accepted_epoch == 0 && !self.is_recovering()
+    }
+
     /// Whether `witness` has seen this report's member, `sid`, at a later position that it should have kept.
     pub(crate) fn is_outdated_for(&self, sid: Sid, witness: &DataReport) -> bool {
         let witnessed = witness.provenance.witnessed.get(&sid);

@@ -36,7 +36,7 @@ impl Peer {
             let state = match report.provenance.recovery {
                 _ if is_foreign => DataState::Foreign,
                 Some(cause) => DataState::Recovering(cause),
-                None if report.is_empty() && report.accepted_epoch == 0 => DataState::Founding,
+                None if report.is_blank() => DataState::Founding,
                 None => DataState::Intact,
             };
             (sid, state)
