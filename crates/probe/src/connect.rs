@@ -1,4 +1,4 @@
-//! Asks a server why it refuses a session or a write, which the client protocol does not say.
+//! Opens sessions across elections, and asks a server why it refuses a session or a write.
 
 use std::time::Duration;
 
@@ -10,7 +10,7 @@ use crate::transport::{USE_TLS, four_letter_word, speaks_tls};
 /// How long an explanation may delay an error message, for each server.
 const DIAGNOSIS_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// How long a caller without patience still waits for a server that may be electing a leader.
+/// How long to retry a server that may be electing a leader, if the caller has set no timeout.
 const ELECTION_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Opens a session. Even without [`Options::patience`], it outlasts an ordinary election.
