@@ -110,6 +110,8 @@ class Deployment:
         instance = {"name": "web", "id": "one", "address": "127.0.0.1", "port": 80, "serviceType": "DYNAMIC"}
         session.create("/services/web/one", json.dumps(instance).encode(), flags=wire.EPHEMERAL)
         output(ZOOID, "cli", "-server", server.connect_string, "setquota", "-n", "100", "/app")
+        for command in ("admin create alice --output -", "limit set digest:batch --rate 100"):
+            output(ZOOID, *command.split(), "--for", "1h", "--data-dir", server.data)
         session.auth("digest", ADMIN)
         session.call(wire.SET_ACL, wire.set_acl("/", [*wire.OPEN, (31, "auth", "")]))
 

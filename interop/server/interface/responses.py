@@ -18,7 +18,7 @@ READS = """
 / /livez /readyz /stopz /loglevel /metrics /commands /v1/openapi.json /v1/whoami /v1/nodes /v1/nodes/app/text
 /v1/nodes/app/binary /v1/nodes/missing /v1/children/app?stat=true&limit=1 /v1/children/app /v1/acl/app /v1/members
 /v1/elections /v1/sessions /v1/sessions/{session} /v1/recipes /v1/history/app/text /v1/links /v1/backups
-/v1/changes?from=state&prefix=/app /v1/metrics/history
+/v1/changes?from=state&prefix=/app /v1/metrics/history /v1/members?traffic=true
 """.split()
 ALIASES = """
 conf config cons crst env envi gtmk icfg isro lead lsnp mntr obsr orst srst srvr stat stmk sysp wchc wchp wchs
@@ -34,6 +34,8 @@ WRITES = [
     ("DELETE", "/v1/sessions/{session}", None),
     ("GET", "/commands/set_trace_mask?traceMask=0", None),
     ("GET", "/commands/snapshot", None),
+    ("POST", "/commands/shed_connections", '{"percentage": 0}'),
+    ("POST", "/commands/shed", '{"percentage": 0}'),
     ("POST", "/metrics", None),
     ("PUT", "/loglevel", "info"),
     ("POST", "/loglevel", "info"),
@@ -70,6 +72,14 @@ rm /command --server {server}
 doctor {ensemble} --admin-port 0
 context list
 version
+du /app --server {server}
+status {ensemble} --may-stop 1 --admin-port 0
+admin list --data-dir {member}
+limit list --data-dir {member}
+member list --data-dir {member}
+session list --data-dir {member}
+rebalance --dry-run --data-dir {member}
+transfer-leader {leader} --data-dir {member}
 """.strip().splitlines()
 SHELL_COMMANDS = """
 create /shell one, set -s /shell two, get -s /shell, get /app/binary, stat /shell, ls -s /app, getAcl /shell,
@@ -103,7 +113,8 @@ class Http(Shapes):
     controls = ("GET /v1/nodes 200 .path number", "GET /v1/nodes 200 .gone present")
     excluded = (
         r"/monitor .*(_\d+_|_per_namespace)|/system_properties .* \.zookeeper\.| \.user\."
-        r"|/hash .*\[\]|/v1/links .*\.(\w+_ms|place) |/v1/members .*\.warnings\[\]|/v1/metrics/history .*\[\]"
+        r"|/hash .*\[\]|/v1/links .*\.(\w+_ms|place) |/v1/metrics/history .*\[\]"
+        r"|/v1/members\S* .*\.(notes|rates|warnings)\[\]"
     )
 
     def discover(self) -> set[str]:
@@ -170,7 +181,7 @@ class CommandJson(Shapes):
 
     name = "json"
     excluded = (
-        r"\.(findings|notes|steps|warnings)\[\]|^top .* \.(clients|paths|stages|watchers)\[\]|^bench .*_us"
+        r"\.(findings|notes|steps|warnings)\[\]|^top .* \.(clients|paths|stages|watchers|\w+_loads)\[\]|^bench .*_us"
         r"|^link .*\.(head|lag\w+|lastChange|place|sourceHeard) "
     )
 
@@ -178,7 +189,8 @@ class CommandJson(Shapes):
         deployment, facts = self.deployment(), set()
         server = deployment.standalone
         values = {"server": server.connect_string, "http": f"127.0.0.1:{server.admin_port}", "data": server.data,
-                  "ensemble": deployment.leader.connect_string, "out": deployment.folder}
+                  "ensemble": deployment.leader.connect_string, "out": deployment.folder,
+                  "member": deployment.leader.data, "leader": deployment.leader.sid}
         contexts = {"ZOOID_CONTEXT_FILE": str(deployment.folder / "contexts")}
         output(ZOOID, "context", "add", "test", "--server", server.connect_string, env=contexts)
         for command in COMMANDS + [f"cli -server {{server}} {command}" for command in SHELL_COMMANDS]:
