@@ -1,0 +1,151 @@
+"""This build opens the files in testdata/zooid-0.1.1, and everything stored in them still takes effect."""
+
+import json
+import os
+import shutil
+import socket
+import subprocess
+from functools import partial
+from pathlib import Path
+from unittest.mock import patch
+
+import pytest
+
+from harness import wire
+from harness.expect import DEADLINE_S, eventually, require, same
+from harness.process import kill_all
+from harness.server import REPO, ZOOID, Server
+
+# The files contain this path and fixed ports.
+pytestmark = [pytest.mark.namespaces, pytest.mark.usefixtures("bridge")]
+ROOT = Path("/dev/shm/zooid")
+SAMPLES = Path(REPO, "testdata/zooid-0.1.1")
+
+RULES = {"ip:127.0.0.7": "block", "digest:batch": "rate=100", "quotas": "enforce"}
+NO_AUTH, QUOTA_EXCEEDED = -102, -125
+
+
+@pytest.fixture(autouse=True)
+def files():
+    shutil.copytree(SAMPLES, ROOT)
+    # Git does not keep these modes.
+    for private in [*ROOT.glob("*.token"), *ROOT.rglob("zooid.users")]:
+        private.chmod(0o600)
+    yield
+    kill_all()
+    shutil.rmtree(ROOT)
+
+
+def execute(command):
+    return subprocess.run([ZOOID, *command.split()], cwd=ROOT, env=os.environ | {"ZOOID_PASSWORD": "secret"},
+                          stdin=subprocess.DEVNULL, capture_output=True, text=True, timeout=DEADLINE_S)
+
+
+def zooid(command):
+    done = execute(command)
+    same(done.returncode, 0, f"{command}: {done.stdout}{done.stderr}")
+    return done.stdout
+
+
+def refused(command, reason):
+    done = execute(command)
+    require(done.returncode != 0 and reason in done.stdout + done.stderr, f"no {reason!r} in {done}")
+
+
+def start(name, number=1):
+    return Server(str(ROOT / name), "z", ports=(2180 + number, 2880 + number, 3880 + number, 0)).start_as_configured()
+
+
+def refusal(call, *arguments):
+    with pytest.raises(wire.Refused) as raised:
+        call(*arguments)
+    return raised.value.code
+
+
+def check_tree(server):
+    """The nodes, the quota, the limit rules and the credentials."""
+    at = f"--server {server.connect_string}"
+    alice = f"{at} --admin-file alice.token"
+    same(zooid(f"cli {alice} export /app"), (SAMPLES / "app.json").read_text())
+
+    same({rule["subject"]: rule["rule"] for rule in json.loads(zooid(f"limit list --json {alice}"))}, RULES)
+    with patch("socket.create_connection", partial(socket.create_connection, source_address=("127.0.0.7", 0))):
+        with pytest.raises(wire.Gone):
+            server.client()
+    client = server.client()
+    same(client.children("/"), ["app", "zookeeper"])
+    same(refusal(client.get, "/app/private"), NO_AUTH)
+    same(refusal(client.create, "/app/queue/excess"), QUOTA_EXCEEDED)
+    client.close()
+
+    same({one["name"] for one in json.loads(zooid(f"admin list --json {alice}"))} - {"local"}, {"alice", "carol"})
+    same(zooid(f"get /app/private {at} --admin-file carol.token"), "invoice\n")
+    refused(f"get /app/private {at} --admin-file bob.token", "administrator")
+
+
+def check_settings(server):
+    """The overrides and the users, which a backup does not include."""
+    client = server.client(timeout_ms=600_000)
+    same(client.timeout_ms, 50_000)
+    client.close()
+    for mechanism in ("digest-md5", "scram-sha-256"):
+        login = f"--server {server.connect_string} --sasl billing --sasl-mechanism {mechanism}"
+        same(zooid(f"get /app/private {login}"), "invoice\n")
+
+
+def test_standalone_server():
+    server = start("standalone").wait_ready()
+    check_tree(server)
+    check_settings(server)
+
+
+def test_record_detects_lost_writes():
+    zooid("verify --config standalone/zoo.cfg")
+    os.truncate(ROOT / "standalone/data/version-2/log.1", 4096)
+    refused("verify --config standalone/zoo.cfg", "had synced up to")
+
+
+def test_interrupted_compaction_finishes():
+    refused("serve --config compacting/zoo.cfg", "purge --compact")
+    zooid("purge --config compacting/zoo.cfg --compact compacting/scratch")
+    check_tree(start("compacting").wait_ready())
+
+
+def test_ensemble_restarts_and_admits_the_invited_server():
+    def members():
+        listed = json.loads(zooid("member list --json --server 127.0.0.1:2181 --admin-file alice.token"))
+        return [(one["id"], one["state"]) for one in listed if one["role"] in ("leader", "voter")]
+
+    servers = [start(f"member-{number}", number) for number in (1, 2)]
+    for server in servers:
+        server.wait_ready()
+    eventually(lambda: members() == [(1, "up"), (2, "up")], lambda: f"two voters: {members()}")
+    for server in servers:
+        check_tree(server)
+        check_settings(server)
+    status = json.loads(execute("status 127.0.0.1:2181 --admin-port 0 --admin-file alice.token --json").stdout)
+    same([(one["state"], one["repairs"]) for one in status["integrity"]["members"]], [("intact", 0)] * 2)
+
+    invited = start("member-3", 3)
+    eventually(lambda: invited.alive() and not (ROOT / "member-3/data/zooid.admission").exists(), "the server joins")
+    eventually(lambda: members() == [(1, "up"), (2, "up"), (3, "up")], lambda: f"three voters: {members()}")
+    check_tree(invited.wait_ready())
+
+
+def test_restored_directory():
+    check_tree(start("restored").wait_ready())
+
+
+def test_backup_restores_the_same_tree():
+    zooid("backup verify --backup backup")
+    shutil.rmtree(ROOT / "restored/data")
+    zooid("restore --backup backup --data-dir restored/data")
+    check_tree(start("restored").wait_ready())
+
+
+def test_export_imports():
+    shutil.rmtree(ROOT / "standalone/data/version-2")
+    start("standalone").wait_ready()
+    cli = "cli --server 127.0.0.1:2181 --admin-file carol.token"
+    zooid(f"{cli} import app.json")
+    same(zooid(f"{cli} export /app"), (SAMPLES / "app.json").read_text())
