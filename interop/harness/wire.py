@@ -175,7 +175,7 @@ class Client:
         self.send(op, body, xid)
         reply = self.receive()
         while reply.xid == PINGED and op != PING:
-            # A request that has to wait: the server says that it is there.
+            # The reply to an earlier ping, or an unrequested one of Zooid 0.1.1.
             reply = self.receive()
         if reply.code != 0:
             raise Refused(reply.code)

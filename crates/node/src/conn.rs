@@ -12,6 +12,7 @@ mod handshake;
 mod limit;
 mod operator;
 mod pacing;
+mod pings;
 mod queued_reads;
 mod request;
 mod sampled;
@@ -255,6 +256,8 @@ pub struct Conn {
     is_suspended: bool,
     /// The bytes at the start of the input that had arrived when the last read barrier began.
     linearized_bytes: usize,
+    /// The bytes at the start of the input whose pings have been answered ahead of their turn.
+    pings_answered_bytes: usize,
 }
 
 enum State {
@@ -352,6 +355,7 @@ impl Conn {
             is_deferred: false,
             is_suspended: false,
             linearized_bytes: 0,
+            pings_answered_bytes: 0,
         }
     }
 
@@ -386,9 +390,9 @@ impl Conn {
         std::mem::take(&mut self.has_deferred_reply)
     }
 
-    /// Appends a ping reply, so that a client whose request is blocked does not disconnect from a
-    /// silent server. This does not extend the session; see [`Conn::touch`]. Like any reply, it
-    /// requires [`Conn::has_lease`].
+    /// Appends a ping reply that no ping has asked for. The server never does, because a client that
+    /// matches replies by position takes it for the result of a call. This does not extend the session;
+    /// see [`Conn::touch`]. Like any reply, it requires [`Conn::has_lease`].
     pub fn append_keepalive(&self, out: &mut Vec<u8>) {
         if let (State::Open(_), None) = (&self.state, &self.burst) {
             let zxid = self.link.counters.last_zxid.load(Ordering::Relaxed);
@@ -512,6 +516,7 @@ impl Conn {
             woken, consumed, ..
         } = batch;
         self.linearized_bytes = self.linearized_bytes.saturating_sub(consumed);
+        self.pings_answered_bytes = self.pings_answered_bytes.saturating_sub(consumed);
         if frames > 0 {
             self.link.count_received(frames, now.mono_ms);
             shared.stats.received(self.link.id, frames, consumed as u64);

@@ -1,7 +1,7 @@
 //! Makes a connection's replies wait for confirmation from the ensemble: the renewal of the
 //! session's lease, or the barrier of a linearizable read.
 
-use super::{Conn, FrameResult, ReceiveContext, State};
+use super::{Conn, CoreRequest, FrameResult, ReceiveContext, State};
 use crate::service::ServingMode;
 use crate::sessions::Session;
 use crate::time::ClockReading;
@@ -58,11 +58,18 @@ impl Conn {
     /// Blocks the current request until the lease is renewed.
     #[cold]
     pub(super) fn await_lease(&self, batch: &mut ReceiveContext<'_>) -> FrameResult {
-        if let State::Open(session) = &self.state {
-            (batch.shared.sessions).touch(session, self.timeout_ms, batch.now);
-            self.request_lease(session, batch);
-        }
+        self.renew_lease(batch.now, batch.submit);
         FrameResult::Blocked
+    }
+
+    /// Records the client's activity, and asks for the lease that a reply to it needs.
+    pub(super) fn renew_lease(&self, now: ClockReading, submit: &mut Vec<CoreRequest>) {
+        self.touch(now);
+        if let State::Open(session) = &self.state
+            && session.lease.request()
+        {
+            submit.push(self.lease_renewal(session.clone(), now));
+        }
     }
 
     #[cold]

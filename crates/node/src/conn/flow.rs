@@ -1,4 +1,4 @@
-//! Decides what the driver of a client connection waits for: backpressure, keepalives and timeouts.
+//! Decides what the driver of a client connection waits for: backpressure and timeouts.
 //!
 //! The driver repeats three steps: it calls [`ConnFlow::receive`], sends the output, and executes
 //! [`ConnFlow::next_action`]. It owns the socket, the timer and the queues for memory.
@@ -8,7 +8,7 @@ use crate::link::CloseMode;
 use crate::time::ClockReading;
 use std::sync::atomic::Ordering;
 
-const MIN_KEEPALIVE_INTERVAL_MS: i64 = 20;
+const MIN_CHECK_INTERVAL_MS: i64 = 20;
 
 /// A connection with its flow control.
 pub struct ConnFlow {
@@ -19,7 +19,6 @@ pub struct ConnFlow {
     has_reply_turn: bool,
     /// Whether memory is reserved for the large request that is arriving.
     has_request_memory: bool,
-    is_keepalive_due: bool,
     /// When a connection without a session is closed, monotonic ms.
     handshake_deadline_ms: i64,
     /// The latest time that the driver has reported, monotonic ms.
@@ -29,10 +28,12 @@ pub struct ConnFlow {
 struct Queued {
     /// The length of the request that waits, or `None` if a reply does.
     request_bytes: Option<usize>,
-    /// When the wait began or the last keepalive was due, monotonic ms.
+    /// When the wait began or the client was last checked, monotonic ms.
     since_ms: i64,
-    /// The unread bytes in the socket at that keepalive.
+    /// The unread bytes in the socket at that check.
     unread: usize,
+    /// The length of the input at the last call of `receive`.
+    received: usize,
     /// When the client was last seen to send, monotonic ms.
     active_ms: i64,
 }
@@ -46,8 +47,8 @@ pub enum FlowAction {
     AwaitWake,
     /// Read more input. Close the connection at [`ConnFlow::timeout_ms`].
     AwaitInput,
-    /// Queue for the turn to produce a large reply, without reading the socket. Call
-    /// [`ConnFlow::memory_granted`], or [`ConnFlow::keepalive_due`] at [`ConnFlow::timeout_ms`].
+    /// Queue for the turn to produce a large reply. Call [`ConnFlow::memory_granted`], or
+    /// [`ConnFlow::keepalive_due`] at [`ConnFlow::timeout_ms`]. See also [`ConnFlow::reads_ahead`].
     AwaitReplyMemory,
     /// Like `AwaitReplyMemory`, for a request of this many bytes.
     AwaitRequestMemory(usize),
@@ -57,8 +58,8 @@ pub enum FlowAction {
     Word([u8; 4]),
     /// Close the connection.
     Close(CloseReason),
-    /// Wait for a wake-up or [`ConnFlow::timeout_ms`], without reading the socket. Then let other
-    /// connections run.
+    /// Wait for a wake-up or [`ConnFlow::timeout_ms`], and then let other connections run. See also
+    /// [`ConnFlow::reads_ahead`].
     AwaitTurn,
 }
 
@@ -77,7 +78,6 @@ impl ConnFlow {
             queued: None,
             has_reply_turn: false,
             has_request_memory: false,
-            is_keepalive_due: false,
             handshake_deadline_ms: now.mono_ms.saturating_add_unsigned(handshake_timeout_ms),
             now_ms: now.mono_ms,
         }
@@ -101,8 +101,11 @@ impl ConnFlow {
     ) -> ReceiveResult {
         self.now_ms = now.mono_ms;
         let conn = &mut self.conn;
-        if std::mem::take(&mut self.is_keepalive_due) && conn.has_lease(now) {
-            conn.append_keepalive(out);
+        if let Some(queued) = &mut self.queued
+            && std::mem::replace(&mut queued.received, input.len()) < input.len()
+        {
+            conn.touch(now);
+            queued.active_ms = now.mono_ms;
         }
         let has_turn = std::mem::take(&mut self.has_reply_turn);
         let is_exhausted = conn.shared.waiting_room.load(Ordering::Relaxed) < 0;
@@ -113,8 +116,18 @@ impl ConnFlow {
         conn.set_defer_bulk_replies(!has_turn);
         // Events are delivered even while the connection's requests wait for memory.
         conn.is_suspended = self.queued.is_some();
-        let input = if conn.is_suspended { &[] } else { input };
-        let result = conn.receive(input, now, out, submit);
+        let result = conn.receive(
+            if conn.is_suspended { &[] } else { input },
+            now,
+            out,
+            submit,
+        );
+        if conn.is_suspended
+            && result.next == DriverAction::More
+            && !conn.answer_pings_ahead(input, 0, conn.has_lease(now), out)
+        {
+            conn.renew_lease(now, submit);
+        }
         if result.consumed > 0 {
             self.has_request_memory = false;
         }
@@ -130,7 +143,7 @@ impl ConnFlow {
     pub fn next_action(&mut self, next: DriverAction, input: &[u8]) -> FlowAction {
         match next {
             DriverAction::Again => FlowAction::Continue,
-            DriverAction::Wait if self.conn.has_deferred_reply() => self.queue(None),
+            DriverAction::Wait if self.conn.has_deferred_reply() => self.queue(None, input),
             DriverAction::Wait if self.conn.resume_ms().is_some() => FlowAction::AwaitTurn,
             DriverAction::Wait => FlowAction::AwaitWake,
             DriverAction::More => match (&self.queued, input.first_chunk()) {
@@ -138,7 +151,7 @@ impl ConnFlow {
                 (None, Some(length))
                     if input.len() >= Self::LARGE_REQUEST_BYTES && !self.has_request_memory =>
                 {
-                    self.queue(Some(u32::from_be_bytes(*length) as usize))
+                    self.queue(Some(u32::from_be_bytes(*length) as usize), input)
                 }
                 (None, _) => FlowAction::AwaitInput,
             },
@@ -151,14 +164,24 @@ impl ConnFlow {
         }
     }
 
-    fn queue(&mut self, request_bytes: Option<usize>) -> FlowAction {
+    fn queue(&mut self, request_bytes: Option<usize>, input: &[u8]) -> FlowAction {
         let queued = Queued {
             request_bytes,
             since_ms: self.now_ms,
             unread: 0,
+            received: input.len(),
             active_ms: self.now_ms,
         };
         self.queued.insert(queued).action()
+    }
+
+    /// Whether new input also ends the wait for a turn or for memory, because it may contain a ping.
+    /// `input` is what [`ConnFlow::receive`] has not consumed.
+    #[inline]
+    pub fn reads_ahead(&self, input: &[u8]) -> bool {
+        // More input than this would need memory of its own.
+        input.len() < Self::LARGE_REQUEST_BYTES
+            && (self.queued.is_some() || self.conn.pacing.reads_ahead())
     }
 
     /// When the wait for input, memory or a turn times out, monotonic ms.
@@ -170,9 +193,8 @@ impl ConnFlow {
                 false => Some(self.handshake_deadline_ms),
             };
         };
-        // A client disconnects after receiving nothing for two thirds of its session timeout.
         let timeout_ms = self.conn.link.counters.timeout_ms.load(Ordering::Relaxed);
-        Some(queued.since_ms + i64::from(timeout_ms / 4).max(MIN_KEEPALIVE_INTERVAL_MS))
+        Some(queued.since_ms + i64::from(timeout_ms / 4).max(MIN_CHECK_INTERVAL_MS))
     }
 
     /// Ends the wait for memory.
@@ -185,8 +207,8 @@ impl ConnFlow {
         }
     }
 
-    /// Schedules a keepalive for a client that waits for memory. Its pings are not read meanwhile, so
-    /// the number of `unread` bytes in its socket shows whether it is alive.
+    /// Keeps the session of a client that waits for memory, if the client is alive. Its pings may be
+    /// behind a large request, so the number of `unread` bytes in its socket counts as activity.
     pub fn keepalive_due(&mut self, unread: usize, now: ClockReading) {
         let Some(queued) = &mut self.queued else {
             return;
@@ -199,7 +221,7 @@ impl ConnFlow {
         let silent_ms = now.mono_ms - queued.active_ms;
         if self.conn.has_session() && silent_ms >= i64::from(self.conn.timeout_ms) * 2 / 3 {
             // The C client does not ping while a request is in flight. It must reconnect before its
-            // session expires, which more keepalives would prevent.
+            // session expires, which a stream of events would prevent.
             if self.conn.shared.may_log_rejection(now) {
                 tracing::warn!(
                     peer = %self.conn.link.peer,
@@ -211,7 +233,6 @@ impl ConnFlow {
             return self.conn.link.close(CloseMode::Now);
         }
         (queued.since_ms, queued.unread) = (now.mono_ms, unread);
-        self.is_keepalive_due = true;
     }
 
     /// Records that the socket has not accepted all output. The driver must leave the queue for

@@ -1,8 +1,9 @@
 //! Charges a connection for its requests, and delays them for a rate limit, a read permit or the
 //! write window.
 //!
-//! A delayed request stays at the start of the input, so the session's order is unaffected. The
-//! client's pings are stuck behind it, so the connection keeps the session alive meanwhile.
+//! A delayed request stays at the start of the input, so the session's order is unaffected. The C
+//! client sends no pings while it waits, and disconnects after two thirds of its session timeout
+//! without a reply. No request is therefore delayed for more than one third.
 
 use super::{Conn, DriverAction, ReceiveContext, State};
 use crate::cost::{Cost, RateLimit};
@@ -24,8 +25,12 @@ const WRITE_QUANTUM: Cost = Cost::REQUEST.times(64);
 /// The expected cost of each child in a listing.
 const LISTED_CHILD: Cost = Cost::of_bytes(20);
 
-/// kazoo waits for less than a quarter of a short session timeout for the reply to a ping.
-const KEEPALIVES_PER_TIMEOUT: i64 = 6;
+/// The longest delay of one request is the session timeout divided by this.
+const DELAYS_PER_TIMEOUT: i64 = 3;
+
+/// Pings overtake delayed requests once these have blocked the input for the session timeout divided
+/// by this. kazoo waits for less than a quarter of a short timeout for the reply to a ping.
+const BACKLOGS_PER_TIMEOUT: i64 = 8;
 
 /// The scheduling state of one connection.
 #[derive(Default)]
@@ -44,19 +49,12 @@ pub(super) struct Pacing {
     rate_limits: Vec<Arc<RateLimit>>,
     /// When the rate limits allow the next request, monotonic ms.
     throttled_until_ms: Option<i64>,
-    delay: Option<Delay>,
-}
-
-/// The wait of the next request. All times are monotonic ms.
-struct Delay {
-    /// One session timeout after the wait began. Keepalives and throttling end then, because the
-    /// client may have died.
-    deadline_ms: i64,
-    /// The time up to which the meter has the wait.
-    recorded_ms: i64,
-    next_keepalive_ms: i64,
-    /// Set while a keepalive waits for the session's lease.
-    is_keepalive_due: bool,
+    /// While the next request is delayed, the time up to which the meter has the wait, monotonic ms.
+    delay_recorded_ms: Option<i64>,
+    /// When the next request runs without its turn, monotonic ms. Its first delay sets this.
+    deadline_ms: Option<i64>,
+    /// When pings begin to overtake, monotonic ms. The first delay since the input ran out sets this.
+    read_ahead_ms: Option<i64>,
 }
 
 impl Pacing {
@@ -64,6 +62,16 @@ impl Pacing {
     #[inline]
     pub(super) fn leave_queues(&mut self) {
         (self.read_ticket, self.write_ticket) = (None, None);
+    }
+
+    fn is_overdue(&self, now: ClockReading) -> bool {
+        self.deadline_ms.is_some_and(|ms| now.mono_ms >= ms)
+    }
+
+    /// Whether the next request is delayed, and the input after it is searched for pings.
+    #[inline]
+    pub(super) fn reads_ahead(&self) -> bool {
+        (self.delay_recorded_ms.zip(self.read_ahead_ms)).is_some_and(|(now_ms, ms)| now_ms >= ms)
     }
 
     pub(super) fn record_idle_member(&mut self, request_bytes: u32) {
@@ -76,17 +84,15 @@ impl Conn {
     /// without a wake-up. The driver should let other connections run before it calls again.
     #[inline]
     pub fn resume_ms(&self) -> Option<i64> {
-        let delay = self.pacing.delay.as_ref()?;
+        let pacing = &self.pacing;
+        let now_ms = pacing.delay_recorded_ms?;
         // No request is handled during a burst, so the end of its throttling would not end the wait.
-        let throttled_ms = self
-            .pacing
-            .throttled_until_ms
-            .filter(|_| self.burst.is_none());
-        let latest_ms = delay
-            .deadline_ms
-            .min(self.limits.next_check_ms(delay.recorded_ms));
-        let due_ms = throttled_ms.map_or(i64::MAX, |ms| ms.min(latest_ms));
-        Some(due_ms.min(delay.next_keepalive_ms))
+        let throttled_ms = (pacing.throttled_until_ms)
+            .filter(|_| self.burst.is_none())
+            .map(|ms| ms.min(self.limits.next_check_ms(now_ms)));
+        let read_ahead_ms = pacing.read_ahead_ms.filter(|ms| *ms > now_ms);
+        let times = [pacing.deadline_ms, throttled_ms, read_ahead_ms];
+        times.into_iter().flatten().min()
     }
 
     /// Charges the connection for a request that it has answered or submitted.
@@ -120,8 +126,8 @@ impl Conn {
     #[cold]
     fn throttle(&mut self, until_ms: i64, batch: &mut ReceiveContext<'_>) -> bool {
         use OpCode::{Auth, CloseSession, Ping, Sasl};
-        let deadline_ms = (self.pacing.delay.as_ref()).map_or(i64::MAX, |delay| delay.deadline_ms);
-        if batch.now.mono_ms >= until_ms.min(deadline_ms) {
+        // An overdue request is still charged, so the following ones repay the debt.
+        if batch.now.mono_ms >= until_ms || self.pacing.is_overdue(batch.now) {
             self.pacing.throttled_until_ms = None;
             return false;
         }
@@ -172,12 +178,16 @@ impl Conn {
     pub(super) fn admit_events(&mut self, batch: &mut ReceiveContext<'_>) -> bool {
         let is_admitted = self.acquire_read_permit(READ_SLICE, batch);
         if is_admitted {
+            self.pacing.deadline_ms = None;
             self.end_delay(batch.now);
         }
         is_admitted
     }
 
     fn acquire_read_permit(&mut self, expected: Cost, batch: &mut ReceiveContext<'_>) -> bool {
+        if self.pacing.is_overdue(batch.now) {
+            return true;
+        }
         if let Some(ticket) = &mut self.pacing.read_ticket {
             if ticket.is_granted() {
                 return true;
@@ -216,6 +226,12 @@ impl Conn {
             }
         }
         self.pacing.read_ticket = None;
+        if self.pacing.is_overdue(batch.now) {
+            // It runs outside the window. `waitingBytes` still bounds the writes in flight.
+            self.pacing.write_ticket = None;
+            self.charge(Cost::of_write(op, body), batch);
+            return true;
+        }
         self.delay(batch);
         false
     }
@@ -275,42 +291,33 @@ impl Conn {
     fn delay(&mut self, batch: &mut ReceiveContext<'_>) {
         batch.is_delayed = true;
         let (now_ms, timeout_ms) = (batch.now.mono_ms, i64::from(self.timeout_ms));
-        let next_keepalive_ms = now_ms + (timeout_ms / KEEPALIVES_PER_TIMEOUT).max(1);
-        let mut delay = self.end_delay(batch.now).unwrap_or_else(|| {
+        if self.end_delay(batch.now).is_none() {
             self.touch(batch.now);
-            Delay {
-                deadline_ms: now_ms + timeout_ms,
-                recorded_ms: now_ms,
-                next_keepalive_ms,
-                is_keepalive_due: false,
-            }
-        });
-        if now_ms >= delay.next_keepalive_ms {
-            delay.next_keepalive_ms = next_keepalive_ms;
-            delay.is_keepalive_due = now_ms < delay.deadline_ms;
         }
-        if delay.is_keepalive_due && batch.has_lease {
-            delay.is_keepalive_due = false;
-            self.touch(batch.now);
-            self.append_keepalive(batch.out);
-        } else if delay.is_keepalive_due {
+        let pacing = &mut self.pacing;
+        pacing.delay_recorded_ms = Some(now_ms);
+        (pacing.deadline_ms).get_or_insert(now_ms + timeout_ms / DELAYS_PER_TIMEOUT);
+        (pacing.read_ahead_ms).get_or_insert(now_ms + timeout_ms / BACKLOGS_PER_TIMEOUT);
+        if pacing.reads_ahead()
+            && !self.answer_pings_ahead(batch.input, batch.consumed, batch.has_lease, batch.out)
+        {
             self.await_lease(batch);
         }
-        self.pacing.delay = Some(delay);
     }
 
+    /// Records the wait so far. Returns `None` if there is none.
     #[inline]
-    fn end_delay(&mut self, now: ClockReading) -> Option<Delay> {
-        let mut delay = self.pacing.delay.take()?;
-        let since_ms = std::mem::replace(&mut delay.recorded_ms, now.mono_ms);
+    fn end_delay(&mut self, now: ClockReading) -> Option<()> {
+        let since_ms = self.pacing.delay_recorded_ms.take()?;
         self.link.meter.record_delay(now.mono_ms - since_ms);
-        Some(delay)
+        Some(())
     }
 
     /// Records that the current request has been consumed.
     #[inline]
     pub(super) fn end_request(&mut self, now: ClockReading) {
         self.is_deferred = false;
+        self.pacing.deadline_ms = None;
         self.end_delay(now);
     }
 
@@ -320,6 +327,9 @@ impl Conn {
         let pacing = &mut self.pacing;
         if batch.read_cost > Cost::ZERO {
             pacing.recent_reads = batch.read_cost.max(pacing.recent_reads.divided_by(2));
+        }
+        if *next == DriverAction::More {
+            pacing.read_ahead_ms = None;
         }
         if *next == DriverAction::Again && batch.consumed == 0 {
             // Events have filled the output. A delayed request keeps its position, but cannot use a grant.

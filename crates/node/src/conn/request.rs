@@ -55,6 +55,9 @@ impl Conn {
             Some(OpCode::Auth | OpCode::Sasl) if !batch.has_lease => {
                 return self.await_lease(batch);
             }
+            Some(OpCode::Ping) if batch.consumed < self.pings_answered_bytes => {
+                return FrameResult::Done;
+            }
             Some(OpCode::Auth) => return self.auth(header.xid, from, batch),
             Some(OpCode::Sasl) => return self.sasl(header.xid, from, batch),
             _ => {}

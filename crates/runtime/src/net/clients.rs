@@ -353,6 +353,8 @@ async fn drive(
     let max_request_bytes = usize::try_from(server.shared.settings.max_frame_bytes).unwrap_or(0);
     let mut format = StreamFormat::Undetected { max_request_bytes };
     let mut submit = Vec::new();
+    // Set if reading ahead has found the end of the stream. The requests before it still run.
+    let mut is_input_over = false;
     loop {
         task::consume_budget().await;
         let now = priority::poll_if_due(|| server.clock.now());
@@ -399,9 +401,17 @@ async fn drive(
         } else {
             drop(output);
         }
-        match flow.next_action(progress.next, &input) {
+        let action = flow.next_action(progress.next, &input);
+        let reads_ahead = !is_input_over && flow.reads_ahead(&input);
+        match action {
             FlowAction::Continue => yield_now().await,
-            FlowAction::AwaitTurn => await_turn(server, notify, flow.timeout_ms()).await,
+            FlowAction::AwaitTurn => tokio::select! {
+                biased;
+                () = await_wake(server, notify, flow.timeout_ms()) => yield_now().await,
+                is_open = format.read(wire, &mut input), if reads_ahead => {
+                    (is_input_over, longest) = (!is_open?, longest.max(input.len()));
+                }
+            },
             FlowAction::AwaitWake => notify.notified().await,
             FlowAction::AwaitInput => {
                 if input.is_empty() && longest > MAX_IDLE_INPUT_BYTES {
@@ -426,13 +436,24 @@ async fn drive(
                     }
                 }
             }
-            FlowAction::AwaitReplyMemory => {
-                share.join_queue(None);
-                await_memory(flow, wire, around, &mut share, input.len()).await?;
-            }
-            FlowAction::AwaitRequestMemory(bytes) => {
-                share.join_queue(Some(bytes));
-                await_memory(flow, wire, around, &mut share, input.len()).await?;
+            FlowAction::AwaitReplyMemory | FlowAction::AwaitRequestMemory(_) => {
+                share.join_queue(match action {
+                    FlowAction::AwaitRequestMemory(bytes) => Some(bytes),
+                    _ => None,
+                });
+                tokio::select! {
+                    biased;
+                    // Polled first, so that a stream of events cannot starve the waiting request.
+                    () = share.granted(input.len()) => flow.memory_granted(),
+                    () = timer(server, flow.timeout_ms()) => {
+                        let unread = wire.unread_bytes()?.ok_or(io::ErrorKind::UnexpectedEof)?;
+                        flow.keepalive_due(unread, server.clock.now());
+                    }
+                    () = notify.notified() => {}
+                    is_open = format.read(wire, &mut input), if reads_ahead => {
+                        (is_input_over, longest) = (!is_open?, longest.max(input.len()));
+                    }
+                }
             }
             FlowAction::Verify(request) => match logins::verify_credentials(*request).await {
                 Ok(result) => flow.conn().set_auth_result(result),
@@ -454,38 +475,20 @@ async fn drive(
     }
 }
 
-/// Waits for the memory that `share` has queued for, a keepalive or a wake-up. Fails if the client
-/// has closed the connection.
-async fn await_memory(
-    flow: &mut ConnFlow,
-    wire: &mut FilteredSocket,
-    around: &ConnectionContext<'_>,
-    share: &mut ConnectionBudget<'_>,
-    received: usize,
-) -> io::Result<()> {
-    tokio::select! {
-        biased;
-        // Polled first, so that a stream of events cannot starve the waiting request.
-        () = share.granted(received) => flow.memory_granted(),
-        () = timer(around.server, flow.timeout_ms()) => {
-            let unread = wire.unread_bytes()?.ok_or(io::ErrorKind::UnexpectedEof)?;
-            flow.keepalive_due(unread, around.server.clock.now());
-        }
-        () = around.notify.notified() => {}
-    }
-    Ok(())
-}
-
 /// Waits for a wake-up, or until [`Conn::resume_ms`].
 pub async fn await_turn(server: &Server, notify: &Notify, resume_ms: Option<i64>) {
+    await_wake(server, notify, resume_ms).await;
+    yield_now().await;
+}
+
+/// The part of [`await_turn`] that can be cancelled. The caller must then yield: tokio runs a woken
+/// task next, so a permit would pass from one expensive read to another while no socket is polled.
+async fn await_wake(server: &Server, notify: &Notify, resume_ms: Option<i64>) {
     tokio::select! {
         biased;
         () = notify.notified() => {}
         () = timer(server, resume_ms) => {}
     }
-    // Tokio runs a woken task next, so a permit would pass from one expensive read to another while
-    // no socket is polled. A yield lets the thread poll them first.
-    yield_now().await;
 }
 
 /// Completes at a monotonic time, if there is one.

@@ -143,7 +143,7 @@ impl Setup {
         });
     }
 
-    /// Delays requests for up to a whole session timeout.
+    /// Delays requests for as long as a rate limit may.
     fn throttle(&mut self) {
         self.short_sessions(900);
         (self.profile.rate_limit, self.profile.renegotiates) =

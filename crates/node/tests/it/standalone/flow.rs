@@ -1,4 +1,4 @@
-//! A connection's flow control: waiting for memory, a turn or a rate limit, keepalives and timeouts.
+//! A connection's flow control: waiting for memory, a turn or a rate limit, pings and timeouts.
 
 use super::driver::{OPTIONS, create, frame, get, handshake, set};
 use std::sync::Arc;
@@ -8,7 +8,7 @@ use zooid_node::cost::{Cost, RateLimit};
 use zooid_node::{
     ClockReading, Conn, ConnHandle, ConnWaker, DriverAction, ServerCore, ServerState, Settings,
 };
-use zooid_proto::client::{AddWatchRequest, GetChildrenRequest, MultiOp, MultiRequest, xid};
+use zooid_proto::client::{AddWatchRequest, Empty, GetChildrenRequest, MultiOp, MultiRequest, xid};
 use zooid_proto::ops::Request;
 use zooid_tree::Tree;
 
@@ -137,6 +137,20 @@ impl Driver {
         self.flow.conn().link().meter.set_rate_limits(limits);
     }
 
+    fn ping(&mut self) {
+        frame(&mut self.input, xid::PING, &Request::Ping(Empty {}));
+    }
+
+    /// The xids of the replies in the output of the last step.
+    fn xids(&self) -> Vec<i32> {
+        let (mut rest, mut xids) = (&self.output[..], Vec::new());
+        while let Some((length, frame)) = rest.split_first_chunk() {
+            xids.push(i32::from_be_bytes(*frame.first_chunk().unwrap()));
+            rest = &frame[u32::from_be_bytes(*length) as usize..];
+        }
+        xids
+    }
+
     fn expiry_ms(&self) -> i64 {
         self.shared.sessions.all()[0].expires_at_ms()
     }
@@ -171,7 +185,7 @@ fn a_wake_up_does_not_let_a_connection_leave_the_queue() {
 }
 
 #[test]
-fn a_waiting_client_gets_keepalives_and_keeps_its_session_only_if_it_sends() {
+fn a_waiting_client_gets_no_extra_reply_and_keeps_its_session_only_if_it_sends() {
     let mut driver = Driver::waiting();
     let full = ConnFlow::MAX_UNREAD_BYTES;
     for (unread, is_alive) in [
@@ -186,13 +200,34 @@ fn a_waiting_client_gets_keepalives_and_keeps_its_session_only_if_it_sends() {
         assert_eq!(driver.flow.timeout_ms(), Some(driver.now.mono_ms));
         driver.flow.keepalive_due(unread, driver.now);
         assert!(matches!(driver.step(), FlowAction::AwaitReplyMemory));
-        assert_eq!(driver.output[4..8], xid::PING.to_be_bytes());
+        assert!(driver.output.is_empty());
         assert_eq!(
             driver.expiry_ms() > before,
             is_alive,
             "{unread} unread bytes"
         );
     }
+}
+
+#[test]
+fn a_ping_behind_a_reply_that_waits_for_memory_is_answered_once() {
+    let mut driver = Driver::waiting();
+    for _ in 0..8 {
+        driver.now.mono_ms += SESSION_MS / 4;
+        driver.flow.keepalive_due(0, driver.now);
+        assert!(driver.flow.reads_ahead(&driver.input));
+        driver.ping();
+        for expected in [&[xid::PING][..], &[]] {
+            assert!(matches!(driver.step(), FlowAction::AwaitReplyMemory));
+            assert_eq!(driver.xids(), expected);
+        }
+        assert!(driver.expiry_ms() >= driver.now.mono_ms + SESSION_MS);
+    }
+    driver.shared.waiting_room.store(1 << 20, Ordering::Relaxed);
+    driver.flow.memory_granted();
+    driver.ping();
+    assert!(matches!(driver.step(), FlowAction::AwaitInput));
+    assert_eq!(driver.xids(), [2, 3, xid::PING]);
 }
 
 #[test]
@@ -315,24 +350,77 @@ fn a_rate_covers_reads_writes_and_reconnects() {
 }
 
 #[test]
-fn a_throttled_request_keeps_its_session_and_waits_for_one_timeout_at_most() {
+fn a_ping_overtakes_a_long_pipeline_of_short_delays_once() {
+    let mut driver = Driver::scheduled();
+    driver.limit(&[&Arc::new(RateLimit::new(10))]);
+    driver.pipeline(200, &get("/", false));
+    driver.ping();
+    let (mut xids, mut pinged_ms) = (Vec::new(), Vec::new());
+    while !driver.input.is_empty() {
+        let action = driver.step();
+        for xid in driver.xids() {
+            match xid {
+                xid::PING => pinged_ms.push(driver.now.mono_ms),
+                xid => xids.push(xid),
+            }
+        }
+        if let FlowAction::AwaitTurn = action {
+            let reads_ahead = driver.flow.reads_ahead(&driver.input);
+            assert_eq!(reads_ahead, !pinged_ms.is_empty());
+            driver.now.mono_ms = driver.flow.timeout_ms().unwrap();
+        }
+    }
+    assert_eq!(pinged_ms, [SESSION_MS / 8]);
+    assert_eq!(xids, Vec::from_iter(1..=200));
+}
+
+#[test]
+fn a_read_waits_for_a_permit_for_a_third_of_the_timeout_at_most() {
+    let mut driver = Driver::scheduled();
+    let _holders = [(); 4].map(|()| {
+        driver.pipeline(600, &get("/", false));
+        driver.step();
+        driver.step();
+        driver.connect_another()
+    });
+    driver.pipeline(257, &get("/", false));
+    driver.drain();
+    assert_eq!(driver.now.mono_ms, SESSION_MS / 3);
+}
+
+#[test]
+fn a_write_waits_for_the_window_for_a_third_of_the_timeout_at_most() {
+    let mut driver = Driver::scheduled();
+    driver.pipeline(2, &set("/", &vec![7; 1_000_000]));
+    // The core never receives these, as if its disk had stalled.
+    let mut submit = Vec::new();
+    while !driver.input.is_empty() {
+        let (flow, input) = (&mut driver.flow, &mut driver.input);
+        let result = flow.receive(input, driver.now, &mut driver.output, &mut submit);
+        input.drain(..result.consumed);
+        driver.now.mono_ms = flow.timeout_ms().unwrap_or(driver.now.mono_ms);
+    }
+    assert_eq!((submit.len(), driver.now.mono_ms), (2, SESSION_MS / 3));
+}
+
+#[test]
+fn a_throttled_request_waits_for_a_third_of_the_timeout_at_most_and_leaves_its_debt() {
     let mut driver = Driver::scheduled();
     driver.limit(&[&Arc::new(RateLimit::new(1))]);
     driver.pipeline(1, &set("/", &[7; 60_000]));
-    driver.pipeline(1, &get("/", false));
     driver.step();
-    while let FlowAction::AwaitTurn = driver.step() {
-        assert!(!driver.output.is_empty());
-        assert!(driver.expiry_ms() >= driver.now.mono_ms + SESSION_MS);
-        let next_ms = driver.flow.timeout_ms().unwrap();
-        assert!(next_ms - driver.now.mono_ms <= SESSION_MS / 6);
-        driver.now.mono_ms = next_ms;
+    driver.step();
+    for round in 1..=3 {
+        driver.pipeline(1, &get("/", false));
+        while let FlowAction::AwaitTurn = driver.step() {
+            assert!(driver.output.is_empty());
+            driver.now.mono_ms = driver.flow.timeout_ms().unwrap();
+        }
+        assert_eq!(driver.xids(), [1]);
+        assert_eq!(driver.now.mono_ms, round * (SESSION_MS / 3));
     }
-    assert!(driver.input.is_empty());
-    assert_eq!(
-        driver.flow.conn().link().meter.delayed_ms(),
-        SESSION_MS as u64
-    );
+    let delayed_ms = driver.flow.conn().link().meter.delayed_ms();
+    assert_eq!(delayed_ms as i64, driver.now.mono_ms);
 
     driver.pipeline(1, &get("/", false));
     assert!(matches!(driver.step(), FlowAction::AwaitTurn));

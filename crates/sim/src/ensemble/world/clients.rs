@@ -76,7 +76,8 @@ pub(super) struct Connection {
     /// The requests in flight, oldest first. Pings are not among them.
     pub(super) pending: VecDeque<PendingRequest>,
     pub(super) watches: WatchChecker,
-    pub(super) has_open_ping: bool,
+    /// The number of pings without a reply.
+    pub(super) open_pings: u32,
     /// When it last received a frame, or else was opened, µs.
     pub(super) received_us: u64,
     sent_us: u64,
@@ -222,7 +223,7 @@ impl Client {
                 let jitter = hash(connection.socket, 0, 0) % MAX_KAZOO_JITTER_US.min(third / 3);
                 let interval = third - jitter;
                 let quiet = connection.sent_us.max(connection.received_us) + interval;
-                let give_up = connection.has_open_ping.then_some(quiet);
+                let give_up = (connection.open_pings > 0).then_some(quiet);
                 (connection.sent_us + interval, give_up.unwrap_or(u64::MAX))
             }
         })
@@ -397,7 +398,7 @@ impl Simulation {
             pending: VecDeque::new(),
             watches: WatchChecker::new(client.user),
             in_transit: VecDeque::new(),
-            has_open_ping: false,
+            open_pings: 0,
             received_us: self.now_us,
             sent_us: self.now_us,
             pinged_us: self.now_us,
@@ -545,7 +546,8 @@ impl Simulation {
             }
             Some((ping_us, _)) if ping_us <= now => {
                 if let Some(connection) = &mut self.clients[c].connection {
-                    (connection.pinged_us, connection.has_open_ping) = (now, true);
+                    connection.pinged_us = now;
+                    connection.open_pings += 1;
                 }
                 self.log_event(|| format!("client {c} pings"));
                 self.send_frame(c, xid::PING, OpCode::Ping, &Empty {});

@@ -42,11 +42,11 @@ pub(super) struct ServerSocket {
 enum Wait {
     Input,
     Wake,
-    /// The next keepalive of a delayed request, or the end of its throttling.
+    /// The timeout of a delayed request.
     Turn {
         until_us: u64,
     },
-    /// The end of a memory shortage or the next keepalive, whichever is first.
+    /// The end of a memory shortage or the next check of the client, whichever is first.
     Memory {
         until_us: u64,
     },
@@ -76,7 +76,9 @@ impl ServerSocket {
             || match self.wait {
                 Wait::Input => is_readable || now_us >= self.closed_us,
                 Wait::Wake => false,
-                Wait::Turn { until_us } | Wait::Memory { until_us } => now_us >= until_us,
+                Wait::Turn { until_us } | Wait::Memory { until_us } => {
+                    now_us >= until_us || is_readable && self.flow.reads_ahead(&self.input)
+                }
             }
     }
 }
@@ -314,7 +316,7 @@ impl Simulation {
                 };
                 socket.flow.keepalive_due(arrived, now);
             }
-            Wait::Turn { .. } => {}
+            Wait::Turn { until_us } if now_us >= until_us => {}
             // As in the runtime, a wake-up takes precedence over the socket.
             _ if is_woken => {}
             _ if socket.unread.is_empty() => {

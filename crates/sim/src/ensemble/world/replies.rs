@@ -162,7 +162,8 @@ impl Simulation {
         }
         connection.watches.reply(changes, zxid)?;
         if header.xid == xid::PING {
-            connection.has_open_ping = false;
+            connection.open_pings = (connection.open_pings.checked_sub(1))
+                .ok_or("a ping reply that no ping has asked for")?;
             self.log_event(|| format!("client {c} receives a ping reply"));
             return Ok(());
         }
