@@ -65,6 +65,14 @@ def multi(parts: Iterable[tuple[int, bytes]]) -> bytes:
     return b"".join(head.pack(op, False, -1) + body for op, body in parts) + head.pack(-1, True, -1)
 
 
+def multi_errors(reply: "Reply") -> list[int]:
+    """The code of each operation of a failed multi, or nothing if it has succeeded."""
+    body = bytes(reply._rest)
+    if struct.unpack_from(">i?", body) != (-1, False):
+        return []
+    return [code for *_, code in struct.iter_unpack(">i?ii", body[:-9])]
+
+
 class Gone(Exception):
     """The server closed the connection, or did not take it."""
 

@@ -479,13 +479,18 @@ impl Client {
         let failed = codes()
             .position(|code| code != 0 && code != ErrorCode::RuntimeInconsistency.code())
             .or_else(|| codes().position(|code| code != 0));
-        if let Some(index) = failed {
+        if let Some((index, code)) = failed.and_then(|index| Some((index, codes().nth(index)?))) {
+            // These refuse the whole request, so no operation is to blame.
+            if let Some(ErrorCode::ThrottledOp | ErrorCode::MarshallingError) =
+                ErrorCode::from_i32(code)
+            {
+                let (op, path) = (call.op, first.to_owned());
+                return Err(Error::Refused { op, path, code });
+            }
             return Err(Error::Multi {
                 index,
                 path: ops.get(index).map_or("", Op::path).to_owned(),
-                code: codes()
-                    .nth(index)
-                    .expect("the index comes from the same iterator"),
+                code,
                 codes: codes().collect(),
             });
         }

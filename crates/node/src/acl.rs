@@ -92,8 +92,10 @@ pub(crate) fn accept_within<'a>(
                 });
                 for id in authenticated {
                     let bytes = Acl::MIN_BYTES + id.scheme().len() + id.name().len();
-                    let left = budget.checked_sub(bytes);
-                    *budget = left.ok_or(ErrorCode::MarshallingError)?;
+                    *budget = budget.saturating_sub(bytes);
+                    if *budget == 0 {
+                        return Err(ErrorCode::MarshallingError);
+                    }
                     accepted.push(Acl {
                         perms: entry.perms,
                         id: owned(id),

@@ -64,6 +64,7 @@ pub mod provenance;
 pub mod ranking;
 mod read;
 pub mod recover;
+mod refusal;
 mod reply;
 pub mod scheduler;
 pub mod scrub;

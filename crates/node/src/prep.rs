@@ -13,6 +13,7 @@ use crate::keeper::multi::Form;
 use crate::limits::{self, Rule};
 use crate::multi::{self, MultiDecodeFailure};
 use crate::outstanding_changes::{OutstandingChanges, PendingNodeState};
+use crate::refusal::Refusal;
 use crate::time::ClockReading;
 use std::borrow::Cow;
 use zooid_proto::client::{
@@ -174,17 +175,21 @@ impl PrepProcessor {
             (None, None) => Err(ErrorCode::MarshallingError),
         };
         // After the other checks, so that NoNode and NoAuth take precedence.
+        let refusal = |code| Refusal::of(Some(op), body, code);
         let made = match made {
-            Ok(txn) if is_other_node && !is_failed_multi(&txn) => Err(ErrorCode::BadVersion),
-            Ok(_) if work.exceeds_capacity(op) => Err(ErrorCode::QuotaExceeded),
-            made => made,
+            Ok(txn) if is_other_node && !is_failed_multi(&txn) => {
+                Err(Refusal::without_results(ErrorCode::BadVersion))
+            }
+            Ok(_) if work.exceeds_capacity(op) => Err(refusal(ErrorCode::QuotaExceeded)),
+            Err(code) if work.acl_budget == 0 => Err(refusal(code)),
+            made => made.map_err(Refusal::without_results),
         };
         let refused = made.is_err();
-        let txn = made.unwrap_or_else(|code| {
+        let txn = made.unwrap_or_else(|refusal| {
             // The view may already hold part of the request. Later requests must not be validated
             // against changes that will never be applied.
             work.view.roll_back(work.zxid, before);
-            Txn::Error { err: code.code() }
+            refusal.txn()
         });
         let entry = self.entry(requester, txn, settings.digest && !refused, now);
         self.encode(&entry);
@@ -198,8 +203,7 @@ impl PrepProcessor {
             Txn::CloseSession { .. } => Txn::CloseSession { paths: None },
             _ => {
                 self.view.roll_back(self.last_zxid, before);
-                let code = ErrorCode::MarshallingError.code();
-                Txn::Error { err: code }
+                refusal(ErrorCode::MarshallingError).txn()
             }
         };
         self.encode(&self.entry(requester, txn, false, now));
@@ -239,19 +243,18 @@ impl PrepProcessor {
         self.append()
     }
 
-    /// Prepares an error transaction for a malformed request that a learner forwarded. The learner
-    /// waits for it.
+    /// Prepares the transaction that refuses a request which a learner forwarded. The learner waits
+    /// for it.
     pub(crate) fn refuse(
         &mut self,
         tree: &Tree,
         requester: &Requester<'_>,
-        code: ErrorCode,
+        refusal: Refusal,
         now: ClockReading,
     ) -> LogAppend {
         self.view.begin(tree);
         self.last_zxid += 1;
-        let txn = Txn::Error { err: code.code() };
-        self.encode(&self.entry(requester, txn, false, now));
+        self.encode(&self.entry(requester, refusal.txn(), false, now));
         self.append()
     }
 

@@ -33,10 +33,11 @@ def leak(client, node=lambda n: wire.create(f"/leak/{n}", bytes(10_000)), batch=
     """Creates nodes in multis until one is refused."""
     client.create("/leak")
     numbers = itertools.count()
-    with pytest.raises(wire.Refused) as refusal:
-        for _ in range(2000):
-            client.call(wire.MULTI, wire.multi([(wire.CREATE, node(next(numbers))) for _ in range(batch)]))
-    assert refusal.value.code == QUOTA_EXCEEDED
+    for _ in range(2000):
+        reply = client.call(wire.MULTI, wire.multi([(wire.CREATE, node(next(numbers))) for _ in range(batch)]))
+        if wire.multi_errors(reply):
+            break
+    assert wire.multi_errors(reply) == [QUOTA_EXCEEDED] + [-2] * (batch - 1)
 
 
 def require_only_growth_refused(server):

@@ -279,6 +279,10 @@ impl Target {
                 }
                 return Ok(vec![batch]);
             }
+            // A capacity alarm refuses a multi at its first operation.
+            Err(error) if error.code() == Some(ErrorCode::QuotaExceeded) => {
+                return Err(error).context("the target rejects the changes");
+            }
             // It failed on the state node's version, because an earlier multi had failed.
             Ok(()) | Err(Error::Multi { .. }) => return Ok(vec![batch]),
             Err(error) => return Err(error).context("the target rejects the changes"),

@@ -15,6 +15,7 @@ use crate::cost::Cost;
 use crate::keeper::Dialect;
 use crate::link::{CompletedRequest, ConnHandle};
 use crate::read::{AddedWatches, ReadContext};
+use crate::refusal::Refusal;
 use crate::reply;
 use crate::service::ServingMode;
 use crate::shared::ServerState;
@@ -63,8 +64,12 @@ impl Conn {
             _ => {}
         }
         if !meets_requirement(batch.settings, &self.ids) {
-            let refused = ErrorCode::SessionClosedRequireSaslAuth;
-            reply::header(batch.out, header.xid, 0, refused);
+            // A reload can add the requirement while writes are in flight, whose replies come first.
+            if self.unanswered > 0 {
+                return FrameResult::Blocked;
+            }
+            let code = ErrorCode::SessionClosedRequireSaslAuth;
+            Refusal::of(op, from.rest(), code).write(batch.out, header.xid, 0);
             self.sent();
             return FrameResult::close(self.missing_identity());
         }
@@ -219,7 +224,7 @@ impl Conn {
         let tree = batch.tree.as_ref().expect("the batch holds the tree lock");
         if service == ServingMode::ReadOnly && op.is_some_and(needs_leader) {
             let zxid = tree.last_processed_zxid();
-            reply::header(batch.out, header.xid, zxid, ErrorCode::NotReadOnly);
+            Refusal::of(op, body, ErrorCode::NotReadOnly).write(batch.out, header.xid, zxid);
             self.sent();
             return FrameResult::Done;
         }

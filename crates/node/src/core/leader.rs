@@ -8,6 +8,7 @@ use super::proposer::Proposer;
 use crate::alarms::Author;
 use crate::conn::{PendingHandshake, Request, RequestKind};
 use crate::prep::Requester;
+use crate::refusal::Refusal;
 use crate::sessions::SessionOwner;
 use crate::time::ClockReading;
 use std::collections::BTreeSet;
@@ -215,8 +216,10 @@ impl Leader {
             pipeline.count_quota(*code, op, &request.body);
         }
         // Even a rejected request needs a transaction: the learner answers its client on commit.
-        let append =
-            made.unwrap_or_else(|code| self.proposer.prep.refuse(&tree, &requester, code, now));
+        let append = made.unwrap_or_else(|code| {
+            let refusal = Refusal::without_results(code);
+            self.proposer.prep.refuse(&tree, &requester, refusal, now)
+        });
         drop(tree);
         // If the client now reconnects to the leader, its reads must wait for this transaction.
         if let Some(session) = session {
@@ -260,7 +263,8 @@ impl Leader {
             ..Requester::internal(Some(request.session))
         };
         let tree = pipeline.shared.tree.read();
-        let append = self.proposer.prep.refuse(&tree, &requester, code, now);
+        let refusal = Refusal::of(OpCode::from_i32(request.op), &request.body, code);
+        let append = self.proposer.prep.refuse(&tree, &requester, refusal, now);
         drop(tree);
         if let Some(session) = pipeline.shared.sessions.get(request.session) {
             session.proposed(append.zxid);
@@ -301,7 +305,8 @@ impl Leader {
             ..Requester::internal(Some(session))
         };
         let tree = pipeline.shared.tree.read();
-        let append = (self.proposer.prep).refuse(&tree, &requester, ErrorCode::SessionMoved, now);
+        let moved = Refusal::without_results(ErrorCode::SessionMoved);
+        let append = self.proposer.prep.refuse(&tree, &requester, moved, now);
         drop(tree);
         self.proposer.enqueue(pipeline, append, reply);
     }

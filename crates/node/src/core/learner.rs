@@ -227,6 +227,8 @@ impl Learner {
         });
         // Even a local rejection waits its turn: a client expects replies in request order.
         if let Some(code) = refusal_here {
+            // The refusal takes its shape from the request.
+            request.request.body = body;
             let answer = UnloggedReply::Refusal(request, code);
             return self.waiting.answer_in_turn(pipeline, session.id, answer);
         }

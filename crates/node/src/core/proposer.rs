@@ -122,8 +122,9 @@ impl Proposer {
         } else {
             self.prepare_write(pipeline, &request, peer, now)
         };
-        // With fast failover, the request may have to be sent to the next leader.
-        if !pipeline.shared.is_fast_failover_active() {
+        // With fast failover, the request may have to be sent to the next leader. A refusal takes its
+        // shape from the request.
+        if made.is_ok() && !pipeline.shared.is_fast_failover_active() {
             request.shorten();
         }
         match made {

@@ -7,6 +7,7 @@ use crate::audit::{self, requests::MAX_RETAINED_BYTES};
 use crate::conn::{PendingHandshake, RequestKind, SessionRequest, WriteRequest};
 use crate::keeper::multi::{self as keeper_multi, Form};
 use crate::link::{CloseMode, CompletedRequest, ConnHandle, READ_BARRIER};
+use crate::refusal::{Refusal, write_failed_result};
 use crate::reply;
 use crate::service::ServingMode;
 use crate::sessions::Session;
@@ -89,6 +90,14 @@ impl PendingReply {
         self.session.end_write();
         drop(self.permit);
         self.request
+    }
+
+    /// The refusal of this request. A trimmed body no longer shows its shape.
+    fn refusal(&self, code: ErrorCode) -> Refusal {
+        match WriteRequest::counted(&self.body) == self.bytes {
+            true => Refusal::of(Some(self.op), &self.body, code),
+            false => Refusal::without_results(code),
+        }
     }
 
     /// Whether this is a `sync` whose body cannot be parsed.
@@ -178,9 +187,16 @@ impl Pipeline {
                 let close = (op == OpCode::CloseSession).then_some(CloseMode::Flush);
                 // The leader decides the outcome. A learner's own error code may replace the
                 // leader's, but must never turn a committed write into a failure.
-                let refusal = refusal.filter(|_| error.is_some());
+                let refusal = match (error, refusal) {
+                    (Some(_), Some(code)) => Some(Refusal::without_results(code)),
+                    // A leader of release 0.1.1 logs an alarm's refusal of a multi without results.
+                    (Some(err), None) if err == ErrorCode::QuotaExceeded.code() => {
+                        Some(request.refusal(ErrorCode::QuotaExceeded))
+                    }
+                    _ => None,
+                };
                 self.post(request, shown, zxid, close, move |out, xid| match refusal {
-                    Some(code) => reply::header(out, xid, zxid, code),
+                    Some(refusal) => refusal.write(out, xid, zxid),
                     None => write_reply(out, op, xid, zxid, entry, applied),
                 });
             }
@@ -209,8 +225,9 @@ impl Pipeline {
             UnloggedReply::Read(request) => self.answer_queued_read(tree, request),
             UnloggedReply::Refusal(request, code) => {
                 self.log_if_slow(&request, None);
+                let refusal = request.refusal(code);
                 self.post(request, FAILED_OPCODE, zxid, None, |out, xid| {
-                    reply::header(out, xid, zxid, code);
+                    refusal.write(out, xid, zxid);
                 });
             }
             UnloggedReply::CloseLocal(request) => {
@@ -365,14 +382,7 @@ fn multi_reply(out: &mut Vec<u8>, xid: i32, zxid: i64, txns: &[Txn<'_>], applied
 /// One part of the reply to a multi (`OpResult` in Java).
 fn multi_result(to: &mut Writer<'_>, txn: &Txn<'_>, applied: &TxnResult<'_>) {
     if applied.kind == kind::ERROR || applied.err != 0 {
-        MultiHeader {
-            op: -1,
-            done: false,
-            err: applied.err,
-        }
-        .write(to);
-        to.i32(applied.err);
-        return;
+        return write_failed_result(to, applied.err);
     }
     // Container and TTL creates are answered as create2.
     let op = match txn.kind() {

@@ -11,6 +11,7 @@ use zooid_proto::client::create_mode::{
 use zooid_proto::client::{
     CreateRequest, DeleteRequest, MultiOp, MultiRequest, SetAclRequest, SetDataRequest,
 };
+use zooid_proto::keeper::WriteOp;
 use zooid_proto::ops::Request;
 use zooid_proto::records::Acl;
 
@@ -125,7 +126,6 @@ fn the_memory_alarm_refuses_only_growth_and_clears_after_deletes() {
             (set("/0", 10_000), QuotaExceeded),
             (set_acl("/0", 30), QuotaExceeded),
             (set_acl("/0", 31), Ok),
-            (replace("/1", "/moved", 20_000), QuotaExceeded),
             (replace("/1", "/moved", 10_000), Ok),
             (Request::CreateContainer(node("/lock", 0, CONTAINER)), Ok),
             (create("/lock/a", EPHEMERAL), Ok),
@@ -233,14 +233,13 @@ fn the_disk_alarm_refuses_in_order_without_logging() {
                 (create("/b", PERSISTENT), QuotaExceeded),
                 (exists("/a/lock", false), Ok),
                 (Request::Delete(delete("/a/lock")), Ok),
-                (replace("/a", "/b", 0), QuotaExceeded),
                 (sync(), Ok),
                 (set_acl("/a", 31), QuotaExceeded),
                 (Request::Create(node("/b", 5_000, EPHEMERAL)), QuotaExceeded),
             ];
             expect(world, client, &steps);
             assert_eq!(world.newest() - before, 3, "{kind:?}, member {at}");
-            assert_eq!(world.shared(at).capacity.refused_writes(), 5);
+            assert_eq!(world.shared(at).capacity.refused_writes(), 4);
             let (other, _) = world.client(at, NEW);
             assert_eq!(
                 world.call(other, &keeper::multi(&[keeper::delete("/a")])).0,
@@ -248,6 +247,41 @@ fn the_disk_alarm_refuses_in_order_without_logging() {
             );
             set_disks(world, &[0], Level::Low);
             expect(world, client, &[(create("/a", PERSISTENT), Ok)]);
+        }
+    }
+}
+
+#[test]
+fn a_refused_multi_has_one_result_per_operation_on_every_member() {
+    let roles = ["participant", "participant", "participant", "observer"];
+    // The last kind does not learn of alarms, like Java: its leader logs the refusal.
+    for learner in [FAST, PLAIN, Kind::WithoutExtensions] {
+        for (at, &resource) in [0, LEADER, 3]
+            .iter()
+            .flat_map(|at| Resource::ALL.iter().map(move |it| (*at, it)))
+        {
+            let voter = if learner == FAST { FAST } else { PLAIN };
+            let kinds = [learner, voter, voter, learner];
+            let world = &mut World::build(&global_sessions(), &roles, &kinds, 0);
+            let (client, _) = world.client(at, NEW);
+            world.ask(client, &[create("/a", PERSISTENT)]);
+            match resource {
+                Resource::Memory => limit_memory(world, &[1, 2], 100),
+                _ => set_disks(world, &[1, 2], Level::Full),
+            }
+            let ops = [
+                keeper::delete("/a"),
+                WriteOp::Standard(MultiOp::Create(node("/b", 5_000, PERSISTENT))),
+                WriteOp::Standard(MultiOp::Create(node("/c", 0, PERSISTENT))),
+            ];
+            let (code, reply) = world.call(client, &keeper::multi(&ops));
+            let case = format!("{learner:?}, member {at}, {resource:?}");
+            assert_eq!(code, Ok, "{case}");
+            let expected = ["error -125", "error -2", "error -2"];
+            assert_eq!(keeper::results(&reply), expected, "{case}");
+            let (other, _) = world.client(at, NEW);
+            let steps = [(exists("/a", false), Ok), (exists("/b", false), NoNode)];
+            expect(world, other, &steps);
         }
     }
 }

@@ -2,6 +2,7 @@
 //! would be acknowledged and then fail every restart.
 
 use crate::standalone::driver::{Frame, World, create, exists};
+use crate::support::keeper::results;
 use zooid_node::Settings;
 use zooid_proto::ErrorCode;
 use zooid_proto::client::{AuthPacket, CreateRequest, Empty, MultiOp, MultiRequest, create_mode};
@@ -63,12 +64,14 @@ fn a_multi_with_oversized_acls_is_rejected_entirely() {
         })
     };
     // A single operation fits, which shows that only the size causes the rejection.
-    for (count, err) in [(5, ErrorCode::MarshallingError), (1, ErrorCode::Ok)] {
+    let refused = ["error -5", "error -2", "error -2", "error -2", "error -2"];
+    for (count, expected) in [(5, &refused[..]), (1, &["1 /n0"])] {
         let ops = (0..count).map(part).collect();
         world.send(client, &Request::Multi(MultiRequest { ops }));
         world.sync();
         let frames = world.frames(client);
-        assert_eq!(frames[0].err(), err, "{count} parts: {frames:?}");
+        assert_eq!(frames[0].err(), ErrorCode::Ok, "{count} parts: {frames:?}");
+        assert!(matches!(&frames[0], Frame::Reply { body, .. } if results(body) == expected));
     }
     world.send(client, &exists("/n1", false));
     assert_eq!(world.frames(client)[0].err(), ErrorCode::NoNode);

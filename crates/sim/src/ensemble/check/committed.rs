@@ -73,6 +73,16 @@ pub(crate) enum WriteResult {
     MultiFailed,
 }
 
+impl WriteResult {
+    /// The result of a failed multi whose first operation has this error code.
+    pub(crate) fn of_failed_multi(err: i32) -> WriteResult {
+        match err == zooid_proto::ErrorCode::QuotaExceeded.code() {
+            true => WriteResult::Failed(err),
+            false => WriteResult::MultiFailed,
+        }
+    }
+}
+
 /// The origin and the result of a committed transaction.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct CommittedTxn {
@@ -186,7 +196,10 @@ impl CommittedState {
         let is_error = |txn: &Txn<'_>| matches!(txn, Txn::Error { .. });
         let result = match &entry.txn {
             Txn::Error { err } => WriteResult::Failed(*err),
-            Txn::Multi(txns) if txns.iter().any(is_error) => WriteResult::MultiFailed,
+            Txn::Multi(txns) if txns.iter().any(is_error) => match txns[0] {
+                Txn::Error { err } => WriteResult::of_failed_multi(err),
+                _ => WriteResult::MultiFailed,
+            },
             Txn::Multi(txns) => {
                 let mut writer = None;
                 for txn in txns {

@@ -376,9 +376,12 @@ impl Simulation {
             }
         }
         let result = match request.kind {
+            RequestKind::Multi if header.err == ErrorCode::QuotaExceeded.code() => {
+                return Err("a refused multi has no results".into());
+            }
             _ if header.err != 0 => WriteResult::Failed(header.err),
             RequestKind::Multi => match MultiHeader::read(&mut reply.body).map_err(undecodable)? {
-                MultiHeader { op: -1, .. } => WriteResult::MultiFailed,
+                MultiHeader { op: -1, err, .. } => WriteResult::of_failed_multi(err),
                 _ => WriteResult::Applied(Some(id)),
             },
             RequestKind::Set(key) => {
