@@ -251,6 +251,23 @@ impl Member {
         self.peer.request_leadership()
     }
 
+    /// See [`Peer::record_output`].
+    pub fn record_output(
+        &mut self,
+        conn: ConnId,
+        sent: u64,
+        unsent: Option<u64>,
+        now: ClockReading,
+    ) {
+        self.peer
+            .record_output(conn, sent, unsent, now.mono_ms as u64);
+    }
+
+    /// See [`Peer::record_disk_progress`].
+    pub fn record_disk_progress(&mut self, now: ClockReading) {
+        self.peer.record_disk_progress(now.mono_ms as u64);
+    }
+
     /// See [`Peer::enable_reconfig`].
     pub fn enable_reconfig(&mut self) {
         self.peer.enable_reconfig();

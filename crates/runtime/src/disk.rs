@@ -4,6 +4,7 @@
 #[doc(hidden)]
 pub use crate::compat::disk::*;
 use crate::inbox::{CoreInput, MemberInput};
+use crate::platform;
 use crate::reclaim::SpaceReclaimer;
 use crate::scrub::Scrubber;
 use crate::snapshots::Snapshotter;
@@ -42,6 +43,9 @@ pub struct DiskThread {
     scrubber: Option<Scrubber>,
     jobs: Option<Sender<Job>>,
     thread: Option<JoinHandle<()>>,
+    thread_id: Arc<OnceLock<Option<u32>>>,
+    /// The thread's CPU time at the last [`DiskThread::has_progressed`].
+    cpu_ns: Option<u64>,
     stats: Arc<DiskStats>,
 }
 
@@ -180,10 +184,13 @@ impl DiskThread {
         let record_thread = scrubber.record_thread();
         let stats = parts.stats.clone();
         let runtime = tokio::runtime::Handle::try_current().ok();
+        let thread_id = Arc::new(OnceLock::new());
+        let own_id = thread_id.clone();
         let thread = std::thread::Builder::new()
             .name("log".into())
             .spawn(move || {
                 let _guard = AbortOnPanic;
+                own_id.get_or_init(platform::thread_id);
                 let _entered = runtime.as_ref().map(|runtime| runtime.enter());
                 let mut worker = Worker {
                     parts,
@@ -208,6 +215,8 @@ impl DiskThread {
             scrubber: Some(scrubber),
             jobs: Some(jobs),
             thread: Some(thread),
+            thread_id,
+            cpu_ns: None,
             stats,
         })
     }
@@ -246,6 +255,14 @@ impl DiskThread {
             self.stats.record_submitted(1);
         }
         self.send(DiskJobKind::Op(token, op, incoming));
+    }
+
+    /// Whether the thread has run since the last call. Unlike a counter, that covers every long
+    /// operation, and a thread whose disk hangs does not run.
+    pub(crate) fn has_progressed(&mut self) -> bool {
+        let id = self.thread_id.get().copied().flatten();
+        let cpu_ns = id.and_then(platform::thread_cpu_ns);
+        std::mem::replace(&mut self.cpu_ns, cpu_ns) != cpu_ns
     }
 
     /// Has the record written now, instead of after the next disk operation or poll.

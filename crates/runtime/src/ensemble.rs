@@ -83,6 +83,9 @@ const LEADER_DOWN_MS: u64 = 1000;
 /// How often the status shown to operators is refreshed.
 const STATUS_INTERVAL_MS: i64 = 50;
 
+/// How often per tick the progress of synchronisations is sampled.
+const PROGRESS_SAMPLES_PER_TICK: i64 = 8;
+
 /// Builds the initial state and parameters of the consensus protocol.
 pub fn boot(
     config: &Config,
@@ -189,6 +192,8 @@ pub struct EnsembleEngine {
     /// Outgoing connection attempts in flight.
     dialing: BTreeMap<ConnId, PendingDial>,
     incoming: Option<IncomingSnapshot<'static>>,
+    /// When the progress of synchronisations is next sampled, in monotonic milliseconds.
+    next_progress_ms: i64,
     stopped: bool,
     member_state: Arc<Mutex<MemberState>>,
     /// When the status was last published, in monotonic milliseconds.
@@ -245,6 +250,7 @@ impl EnsembleEngine {
             unreachable: UnreachablePeers::default(),
             dialing: BTreeMap::new(),
             incoming: None,
+            next_progress_ms: i64::MIN,
             stopped: false,
         }
     }
@@ -528,6 +534,8 @@ impl Engine for EnsembleEngine {
         self.flush_appends();
         self.update_watchdog();
         self.links.values_mut().for_each(PeerConnHandle::flush);
+        // After the flush, so that the sample includes all queued output.
+        self.sample_progress(now)?;
         // Without a leader there are no heartbeats, so the next turn may be far away.
         self.show(!self.shared.is_running() || self.shows_recovery);
         Ok(self.stopped)
@@ -563,6 +571,26 @@ impl EnsembleEngine {
             let appends = std::mem::replace(&mut self.pending_appends, next);
             self.disk.append_proposals(appends);
         }
+    }
+
+    /// Tells the member how far the synchronisations of its learners, and its own, have advanced.
+    fn sample_progress(&mut self, now: ClockReading) -> Result<(), StartError> {
+        if now.mono_ms < self.next_progress_ms {
+            return Ok(());
+        }
+        let tick_ms = i64::from(self.settings.tick_time_ms);
+        self.next_progress_ms = now.mono_ms + tick_ms / PROGRESS_SAMPLES_PER_TICK;
+        for (&conn, link) in &self.links {
+            let (sent, unsent) = link.output();
+            self.member.record_output(conn, sent, unsent, now);
+        }
+        if self.member.peer().is_sync_awaiting_disk() && self.disk.has_progressed() {
+            self.member.record_disk_progress(now);
+            self.execute_effects()?;
+            self.flush_appends();
+            self.links.values_mut().for_each(PeerConnHandle::flush);
+        }
+        Ok(())
     }
 
     /// Replaces the watchdog's heartbeats before newer ones are sent, so that no older one follows.

@@ -33,7 +33,9 @@ pub struct PeerConnHandle {
     pub(crate) buffered: Vec<u8>,
     /// The number of packets sent, excluding snapshot and log transfers.
     pub(crate) sent: u64,
-    /// The highest zxid in those packets.
+    /// The bytes of packets that were ever passed to the writer.
+    pub(crate) enqueued_bytes: u64,
+    /// The highest zxid in the packets sent.
     pub(crate) last_zxid: i64,
     /// When the connection was established, in Unix milliseconds.
     pub(crate) since_ms: i64,
@@ -56,6 +58,8 @@ pub(crate) struct SendBacklog {
     pub(crate) jobs: AtomicUsize,
     /// Queued bytes that the writer has not picked up.
     pub(crate) bytes: AtomicUsize,
+    /// The bytes of packets that the writer has ever written.
+    pub(crate) written_bytes: AtomicU64,
     /// Unfinished jobs that transfer a snapshot or a log.
     pub(crate) transfers: AtomicUsize,
 }
@@ -130,6 +134,14 @@ impl PeerConnHandle {
         self.backlog.bytes.load(Ordering::Relaxed) + self.buffered.len()
     }
 
+    /// Returns the bytes that the writer has sent and, unless a transfer is unfinished, has yet to send.
+    pub(crate) fn output(&self) -> (u64, Option<u64>) {
+        let is_transferring = self.backlog.transfers.load(Ordering::Acquire) > 0;
+        let written = self.backlog.written_bytes.load(Ordering::Relaxed);
+        let unsent = (!is_transferring).then(|| self.enqueued_bytes - written);
+        (written + self.info.transferred_bytes(), unsent)
+    }
+
     /// Sends the buffered output. The socket usually accepts it immediately, which avoids waking a
     /// task. Any remainder goes to the writer.
     pub fn flush(&mut self) {
@@ -146,6 +158,7 @@ impl PeerConnHandle {
         }
         if written < bytes.len() {
             (self.backlog.bytes).fetch_add(bytes.len() - written, Ordering::Relaxed);
+            self.enqueued_bytes += (bytes.len() - written) as u64;
             self.enqueue(match self.info.port {
                 Port::Election => SendJob::Bytes(bytes.split_off(written)),
                 Port::Quorum | Port::ObserverMaster => SendJob::Packets { bytes, written },

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use zooid_proto::Jute;
 use zooid_proto::quorum::{ForwardedRequest, Limits, PacketDecoder, kind};
 use zooid_proto::records::Id;
+use zooid_proto::zxid::counter;
 
 use crate::core::PeerContext;
 use crate::deadlines::{DeadlineReceiver, DeadlineTable};
@@ -42,6 +43,31 @@ pub(crate) enum Stage {
     UpToDate,
 }
 
+/// How much of the data for a learner that is catching up has been sent.
+#[derive(Debug, Default)]
+pub(crate) struct CatchUp {
+    /// The bytes that the connection had taken at the last report.
+    sent: u64,
+    /// A position at or after the packet that the learner must answer next. Later bytes are no
+    /// progress, because the connection of a hung learner takes pings and proposals too.
+    end: Option<u64>,
+}
+
+impl CatchUp {
+    /// Records a report of the driver, and returns whether it shows progress.
+    pub(crate) fn advance(&mut self, sent: u64, unsent: Option<u64>) -> bool {
+        let before = std::mem::replace(&mut self.sent, sent);
+        let has_progressed = before < sent && self.end.is_none_or(|end| before < end);
+        self.end = self.end.or(unsent.map(|unsent| sent + unsent));
+        has_progressed
+    }
+
+    /// Includes everything that is queued by the next report.
+    pub(crate) fn extend(&mut self) {
+        self.end = None;
+    }
+}
+
 /// One learner connection (`LearnerHandler` in Java).
 #[derive(Debug)]
 pub(crate) struct LearnerHandler {
@@ -58,6 +84,10 @@ pub(crate) struct LearnerHandler {
     pub(crate) decoder: Option<PacketDecoder>,
     /// When the last packet arrived.
     pub(crate) last_received: u64,
+    /// `Some` from the start of the synchronisation until the learner answers UPTODATE.
+    pub(crate) catch_up: Option<CatchUp>,
+    /// When the learner last made progress in catching up. This is no proof of contact.
+    pub(crate) last_progress: u64,
     /// The last tick of the master at which the learner counts as responsive.
     pub(crate) deadline_tick: u64,
     /// The zxids of unacknowledged proposals, each with the time at which it was sent.
@@ -90,6 +120,8 @@ impl LearnerHandler {
             greeting: (0, [0; 4]),
             decoder: Some(PacketDecoder::new(limits)),
             last_received: now,
+            catch_up: None,
+            last_progress: now,
             deadline_tick,
             unacked: VecDeque::new(),
             early_ack: None,
@@ -140,13 +172,23 @@ impl LearnerHandler {
         matches!(self.stage, Stage::Synced | Stage::UpToDate)
     }
 
-    /// The read timeout in ticks. It is longer before UPTODATE, because a learner is silent while
-    /// it or another learner loads a snapshot.
+    /// The read timeout in ticks. It is longer before UPTODATE, because Java is silent while it
+    /// stores a snapshot.
     pub(crate) fn timeout_ticks(&self, init_limit: u64, sync_limit: u64) -> u64 {
         if self.stage == Stage::UpToDate {
             sync_limit
         } else {
             init_limit
+        }
+    }
+
+    /// Counts an ACK as progress while the learner is catching up.
+    pub(crate) fn record_ack(&mut self, zxid: i64, now: u64) {
+        if self.catch_up.is_some() {
+            self.last_progress = now;
+            if self.stage == Stage::UpToDate && counter(zxid) == 0 {
+                self.catch_up = None;
+            }
         }
     }
 

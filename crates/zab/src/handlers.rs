@@ -7,12 +7,12 @@ use tracing::{debug, info};
 use zooid_proto::quorum::{
     EXTENDED_PROTOCOL_VERSION, FAST_FAILOVER_PROTOCOL_VERSION, ForwardedRequest, LeaderPacket,
     LearnerInfo, LearnerPacket, PROTOCOL_VERSION, PacketDecoder, Touch,
-    kind::{RENEW_SESSIONS, REQUEST_LEADERSHIP, SESSION_DEADLINES},
+    kind::{ACK, RENEW_SESSIONS, REQUEST_LEADERSHIP, SESSION_DEADLINES},
 };
 use zooid_proto::zxid::make;
 
 use crate::core::PeerContext;
-use crate::handler::{LearnerHandler, Stage};
+use crate::handler::{CatchUp, LearnerHandler, Stage};
 use crate::history::SyncPlan;
 use crate::io::{ConnId, Sid};
 use crate::java::JavaQuirk;
@@ -94,6 +94,24 @@ impl LearnerHandlers {
     /// Whether the learner has sent a packet within `syncLimit`, or has connected only recently.
     pub(crate) fn is_responsive(&self, handler: &LearnerHandler) -> bool {
         handler.is_identified() && self.tick <= handler.deadline_tick
+    }
+
+    /// See [`Peer::record_output`](crate::Peer::record_output).
+    pub(crate) fn record_output(
+        &mut self,
+        conn: ConnId,
+        sent: u64,
+        unsent: Option<u64>,
+        core: &PeerContext,
+    ) {
+        if let Some(handler) = self.by_conn.get_mut(&conn)
+            && let Some(catch_up) = &mut handler.catch_up
+            && catch_up.advance(sent, unsent)
+        {
+            let ticks = handler.timeout_ticks(core.params.init_limit, core.params.sync_limit);
+            handler.last_progress = core.now;
+            handler.deadline_tick = handler.deadline_tick.max(self.tick + ticks);
+        }
     }
 
     /// When [`LearnerHandlers::half_tick`] next returns `true`.
@@ -214,6 +232,7 @@ impl LearnerHandlers {
             ));
         }
         handler.stage = Stage::Syncing;
+        handler.catch_up = Some(CatchUp::default());
         let deferred = defers_newleader(handler, core);
         let observer = handler.observer;
         let sent = crate::sync::send(core, plan, conn, sid, observer, position, last_committed);
@@ -246,6 +265,10 @@ impl LearnerHandlers {
         if let Some(handler) = self.by_conn.get_mut(&conn) {
             handler.stage = Stage::UpToDate;
             handler.last_received = core.now;
+            let deadline = self.tick + core.params.sync_limit;
+            handler.deadline_tick = handler.deadline_tick.max(deadline);
+            // UPTODATE follows the transactions that were committed during the transfer.
+            handler.catch_up.iter_mut().for_each(CatchUp::extend);
             for sent in &mut handler.unacked {
                 sent.1 = core.now;
             }
@@ -422,6 +445,9 @@ pub(crate) trait LearnerMaster {
                     return self.reject(conn, error, core);
                 }
                 continue;
+            }
+            if packet.kind == ACK {
+                handler.record_ack(packet.zxid, core.now);
             }
             let stage = handler.stage;
             match LearnerPacket::read(packet) {
@@ -627,8 +653,9 @@ pub(crate) trait LearnerMaster {
             let timeout_ms = core.ticks(handler.timeout_ticks(init, sync));
             // A learner with a stalled disk still answers pings, so the age of its oldest
             // unacknowledged proposal is checked separately. Silence is not counted against a
-            // learner that is waiting for the epoch.
-            let lag = handler.unacked.front().map(|sent| sent.1);
+            // learner that is waiting for the epoch or for a quorum.
+            let oldest = handler.unacked.front();
+            let lag = oldest.map(|sent| sent.1.max(handler.last_progress));
             let lags = handler.stage == Stage::UpToDate
                 && lag.is_some_and(|since| core.now > since + core.ticks(sync))
                 && !may_lag(handler, core);
@@ -640,8 +667,8 @@ pub(crate) trait LearnerMaster {
                         handler.sid
                     ),
                 ));
-            } else if core.now > handler.last_received + timeout_ms
-                && handler.stage != Stage::AwaitingEpoch
+            } else if core.now > handler.last_received.max(handler.last_progress) + timeout_ms
+                && !matches!(handler.stage, Stage::AwaitingEpoch | Stage::Synced)
             {
                 expired.push((conn, timeout_reason(handler)));
             }
@@ -704,6 +731,9 @@ fn timeout_reason(handler: &LearnerHandler) -> String {
         Stage::Duplicate { .. } => {
             format!("server {sid} is already connected: two servers share its server ID (myid)")
         }
+        Stage::Syncing => format!(
+            "timed out waiting for a packet from server {sid}: its synchronisation made no progress within initLimit"
+        ),
         _ => format!("timed out waiting for a packet from server {sid}"),
     }
 }

@@ -604,6 +604,14 @@ impl Leader {
     }
 
     pub(crate) fn tick(&mut self, core: &mut PeerContext) {
+        if self.phase == Phase::Synchronizing {
+            // The quorum may need a follower whose synchronisation outlasts `initLimit`.
+            let is_awaited = |one: &&LearnerHandler| one.stage == Stage::Syncing && !one.observer;
+            let followers = self.handlers.values().filter(is_awaited);
+            self.deadline = followers
+                .map(|one| one.last_progress + core.ticks(core.params.init_limit))
+                .fold(self.deadline, u64::max);
+        }
         if self.phase != Phase::Broadcast && core.now >= self.deadline {
             let why = format!("no quorum within initLimit ({:?})", self.phase);
             core.leave(NextRole::Look, why);
@@ -626,6 +634,10 @@ impl Leader {
         self.close_timed_out(core);
         self.recheck_quorums(core);
         if self.phase != Phase::Broadcast {
+            // A learner that is ready waits for the slower ones only while it receives packets.
+            if !core.model.has(JavaQuirk::SilentDuringSync) {
+                self.handlers.ping(self.last_proposed, core);
+            }
             return;
         }
         // A partitioned leader cannot commit, but it would keep serving stale reads.

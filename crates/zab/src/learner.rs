@@ -114,6 +114,8 @@ pub(crate) struct Learner {
     upstream: Upstream,
     /// The last zxid of the snapshot received from the leader, or `i64::MIN` if there was none.
     snapshot_zxid: i64,
+    /// When progress was last reported to the master.
+    last_progress_report: u64,
     /// Log appends that are not acknowledged yet, in zxid order.
     acks: VecDeque<PendingWrite<i64>>,
     /// The observers that use this follower as their master.
@@ -138,6 +140,7 @@ impl Learner {
             state: State::AwaitingLeaderInfo,
             upstream: Upstream::new(vote.leader, observer, core),
             snapshot_zxid: i64::MIN,
+            last_progress_report: 0,
             acks: VecDeque::new(),
             observers: LearnerHandlers::new(core),
             java: JavaQueue::default(),
@@ -175,6 +178,10 @@ impl Learner {
             return LearnerMaster::received(self, conn, bytes, core);
         }
         self.upstream.reset_read_timeout(core.now);
+        // Pings and proposals keep arriving while the disk hangs, so only the history counts.
+        if matches!(self.state, State::Syncing { .. }) && !self.state.is_blocked_on_disk() {
+            self.report_progress(core);
+        }
         self.read(bytes, core);
     }
 
@@ -190,6 +197,7 @@ impl Learner {
             // The packets that arrived in the meantime are still in the decoder.
             self.read(&[], core);
         }
+        self.report_progress(core);
     }
 
     fn read(&mut self, bytes: &[u8], core: &mut PeerContext) {

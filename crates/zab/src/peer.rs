@@ -7,6 +7,7 @@ mod monitor;
 mod repair;
 mod sessions;
 mod status;
+mod sync;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

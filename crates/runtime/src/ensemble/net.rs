@@ -207,6 +207,7 @@ impl PeerNetwork {
                 && self.entrance.sends_initial_message_first(port),
             buffered: Vec::new(),
             sent: 0,
+            enqueued_bytes: 0,
             last_zxid: -1,
             since_ms: 0,
             to,
@@ -256,6 +257,7 @@ impl PeerNetwork {
         fed: &AtomicU64,
     ) -> io::Result<()> {
         let (mut out, mut queue) = (Vec::new(), SendQueue::default());
+        let written = &backlog.written_bytes;
         while let Some(job) = inbox.recv().await {
             let to = &mut *to.lock().await;
             let mut taken = 1;
@@ -277,43 +279,42 @@ impl PeerNetwork {
                             out.extend_from_slice(&bytes);
                         }
                         if out.len() >= WRITE_BATCH_BYTES {
-                            flush(to, &mut out).await?;
+                            flush(to, &mut out, written).await?;
                         }
                     }
                     SendJob::Snapshot(mut outgoing) => {
                         // Nothing overtakes a snapshot. Proposals queued during the transfer
                         // wait behind it, so the learner receives them after the state that they
                         // apply to.
-                        flush(to, &mut out).await?;
+                        flush(to, &mut out, written).await?;
                         let mut slice_start = Instant::now();
                         while outgoing
                             .step(&self.shared, NODES_PER_LOCK, &mut out)
                             .map_err(|_| io::ErrorKind::Interrupted)?
                         {
-                            fed.fetch_add(out.len() as u64, Ordering::Relaxed);
-                            flush(to, &mut out).await?;
+                            flush(to, &mut out, fed).await?;
                             if slice_start.elapsed() >= SNAPSHOT_SLICE {
                                 task::requeue().await;
                                 slice_start = Instant::now();
                             }
                         }
-                        backlog.transfers.fetch_sub(1, Ordering::Relaxed);
+                        backlog.transfers.fetch_sub(1, Ordering::Release);
                     }
                     SendJob::Log { after, upto } => {
-                        flush(to, &mut out).await?;
+                        flush(to, &mut out, written).await?;
                         self.send_log(to, after, upto, fed).await?;
-                        backlog.transfers.fetch_sub(1, Ordering::Relaxed);
+                        backlog.transfers.fetch_sub(1, Ordering::Release);
                     }
                     SendJob::Close => {
                         // The core closed this connection, so errors are not reported.
-                        if flush(to, &mut out).await.is_ok() {
+                        if flush(to, &mut out, written).await.is_ok() {
                             let _ = to.end().await;
                         }
                         return Ok(());
                     }
                 }
             }
-            flush(to, &mut out).await?;
+            flush(to, &mut out, written).await?;
             // Only after the flush: a count of zero must mean that every queued job has been
             // written.
             backlog.jobs.fetch_sub(taken, Ordering::Release);
@@ -340,8 +341,7 @@ impl PeerNetwork {
             })
         });
         while let Some(part) = inbox.recv().await {
-            fed.fetch_add(part.len() as u64, Ordering::Relaxed);
-            to.write_all(&part).await?;
+            write_counted(to, &part, fed).await?;
         }
         match reading.await {
             Ok(Ok(())) => Ok(()),
@@ -392,9 +392,18 @@ fn prepare(stream: &TcpStream, port: Port, keep_alive: bool, reachability: Optio
     }
 }
 
-async fn flush(to: &mut WriteHalf, out: &mut Vec<u8>) -> io::Result<()> {
+/// Adds to `count` as the socket takes the bytes, which shows the progress on a slow link.
+async fn write_counted(to: &mut WriteHalf, bytes: &[u8], count: &AtomicU64) -> io::Result<()> {
+    for part in bytes.chunks(WRITE_BATCH_BYTES / 2) {
+        to.write_all(part).await?;
+        count.fetch_add(part.len() as u64, Ordering::Relaxed);
+    }
+    Ok(())
+}
+
+async fn flush(to: &mut WriteHalf, out: &mut Vec<u8>, count: &AtomicU64) -> io::Result<()> {
     if !out.is_empty() {
-        to.write_all(out).await?;
+        write_counted(to, out, count).await?;
         out.clear();
         if out.capacity() > 4 * WRITE_BATCH_BYTES {
             *out = Vec::new();

@@ -11,6 +11,7 @@ use zooid_proto::zxid::make;
 use super::{ForwardingState, Learner, State};
 use crate::core::{NextRole, PeerContext};
 use crate::io::{Effect, Sid};
+use crate::java::JavaQuirk;
 use crate::mutations::{PeerSafeguard, without};
 use crate::quorum::QuorumVerifier;
 use crate::snapshot_receiver::SnapshotReceiver;
@@ -20,6 +21,9 @@ use crate::store::PendingWrite;
 /// allows.
 const HAND_OVER_ABANDONED: &str =
     "hand-over abandoned: the new leader requires a TRUNC or SNAP sync";
+
+/// The zxid of an ACK that only reports progress. Every Zooid release restarts its timeout for it.
+const PROGRESS_ZXID: i64 = 0;
 
 /// The progress of a synchronisation. SNAP starts at the first step, TRUNC at the second and DIFF
 /// at the third.
@@ -211,6 +215,25 @@ impl Learner {
         // Time spent on the local disk must not count against the leader.
         self.upstream.reset_read_timeout(core.now);
         true
+    }
+
+    /// Tells the master, at most twice per tick, that the synchronisation has advanced.
+    pub(crate) fn report_progress(&mut self, core: &mut PeerContext) {
+        let (State::Syncing { stats, .. } | State::PersistingHistory { stats, .. }) = &self.state
+        else {
+            return;
+        };
+        let due = stats.started_at.max(self.last_progress_report) + core.params.tick_ms / 2;
+        // Java takes any ACK for that of NEWLEADER. An observer master passes on only the extensions
+        // of its leader, so its heartbeats identify it.
+        let master = self.master();
+        let is_zooid = self.leader_has_extensions
+            || master != self.leader() && core.elections.detector.sends_heartbeats(master);
+        if core.now >= due && is_zooid && !core.model.has(JavaQuirk::SilentDuringSync) {
+            self.last_progress_report = core.now;
+            let zxid = PROGRESS_ZXID;
+            self.upstream.send(&LearnerPacket::Ack { zxid }, core);
+        }
     }
 
     pub(super) fn count_sync_bytes(&mut self, bytes: u64) {

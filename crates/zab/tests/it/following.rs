@@ -128,7 +128,7 @@ fn follower_synchronises_by_trunc() {
 }
 
 /// The snapshot stream of an empty database, as it follows SNAP.
-fn empty_state() -> String {
+pub(crate) fn empty_state() -> String {
     let zeros = "00".repeat(60);
     let config = world::config(3, 0, 0);
     bare(&format!(

@@ -16,5 +16,6 @@ mod partitions;
 mod recorded;
 mod repair;
 mod settings;
+mod slow_sync;
 mod storm;
 mod world;

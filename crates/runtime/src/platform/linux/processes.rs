@@ -151,6 +151,12 @@ pub fn threads() -> Vec<Thread> {
     threads.collect()
 }
 
+/// Returns how many nanoseconds a thread of this process has run.
+pub(crate) fn thread_cpu_ns(id: u32) -> Option<u64> {
+    let text = fs::read_to_string(format!("/proc/self/task/{id}/schedstat")).ok()?;
+    text.split_whitespace().next()?.parse().ok()
+}
+
 /// Returns the [`Thread::id`] of the calling thread.
 pub(crate) fn thread_id() -> Option<u32> {
     let path = fs::read_link("/proc/thread-self").ok()?;

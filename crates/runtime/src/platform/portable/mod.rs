@@ -201,6 +201,11 @@ pub(crate) fn thread_id() -> Option<u32> {
     None
 }
 
+/// Returns `None`, because threads have no ID.
+pub(crate) fn thread_cpu_ns(_id: u32) -> Option<u64> {
+    None
+}
+
 /// Returns how many bytes of memory this process may use.
 pub fn memory_limit() -> Option<u64> {
     static TOTAL: LazyLock<Option<u64>> = LazyLock::new(|| utilities::sysctl("hw.memsize"));

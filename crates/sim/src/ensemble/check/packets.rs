@@ -200,6 +200,11 @@ impl QuorumConnState {
     }
 
     fn ack(&mut self, zxid: i64) -> PacketCheckResult {
+        // A report of progress.
+        if zxid == 0 && self.sync.is_some() && !self.new_leader_acked {
+            self.extension(0)?;
+            return self.extension(1);
+        }
         let new_leader = self.new_leader.ok_or("I13: nothing to acknowledge")?;
         if !self.new_leader_acked {
             require(
