@@ -17,6 +17,9 @@ pub(crate) const HOLDING_LEARNER_VERSION: i32 = 0x10002;
 /// How many transactions such a learner gets from the log. It could not defer more, at 64 bytes each.
 const MAX_HOLDING_DIFF_ENTRIES: u64 = 1 << 20;
 
+/// The nodes of an empty tree: the root, `/zookeeper` and its two children.
+const BUILT_IN_NODES: u64 = 4;
+
 /// Chooses how to bring a learner from `position` to `last_committed`. A snapshot replaces a long
 /// read from the log, but only a very long one if it would disconnect the learner's clients.
 pub(crate) fn plan(
@@ -29,7 +32,9 @@ pub(crate) fn plan(
     let java = core.model.has(JavaQuirk::SnapshotAtEpochStart)
         && position > last_committed
         && counter(position) == 0;
-    if java || core.params.force_snapshot {
+    // Zxid 0 is no common state: a restored `snapshot.0` has nodes that are in no log.
+    let lacks_base = position == 0 && (last_committed > 0 || core.state_nodes > BUILT_IN_NODES);
+    if java || lacks_base || core.params.force_snapshot {
         return SyncPlan::Snap;
     }
     match history.plan(position, last_committed) {

@@ -166,6 +166,17 @@ fn leader_sends_snapshot_to_a_learner_far_behind() {
 }
 
 #[test]
+fn learner_at_zxid_zero_receives_a_snapshot_unless_the_leader_is_empty() {
+    let (diff, snap) = ("0000000d", "0000000f");
+    for (log, nodes, expected) in [(&[(1, 3)][..], 4, snap), (&[], 5, snap), (&[], 4, diff)] {
+        let mut harness = Harness::lead(boot(3, 3, log));
+        harness.input(Input::StateSize { nodes });
+        let conn = harness.join(1, 1, 0, 0, 0);
+        assert_eq!(&harness.take(conn)[..8], expected, "{log:?}, {nodes} nodes");
+    }
+}
+
+#[test]
 fn leader_rejects_a_learner_with_newer_history() {
     let mut harness = Harness::lead(boot(3, 3, &[(0x1_0000_0001, 0x1_0000_0009)]));
     let conn = harness.join(1, 1, 1, 1, 0x1_0000_000a);
