@@ -198,8 +198,8 @@ pub(super) async fn restore(
         return status_response(command, StatusCode::INTERNAL_SERVER_ERROR);
     }
     if server.ensemble.is_some() {
-        let why = "an ensemble member cannot be restored over HTTP: stop all members, leave only the snapshot in each \
-             data directory, and start them";
+        let why = "an ensemble member cannot be restored over HTTP: take a backup with `zooid backup`, stop all \
+             members, and run `zooid restore` on each (docs/guides/restore.md)";
         return response_with_reason(command, StatusCode::CONFLICT, why);
     }
     if axum::body::HttpBody::is_end_stream(&body) {
