@@ -169,7 +169,7 @@ impl DiskThread {
             parts.disk.set_memory_release(release);
         }
         if let Some(reclaimer) = &mut reclaimer {
-            reclaimer.publish_initial_level(&parts.disk);
+            reclaimer.start(&parts.disk)?;
         }
         let (jobs, inbox) = channel();
         let repairs = jobs.clone();

@@ -1,7 +1,7 @@
 //! Frees disk space with snapshots and purges, and publishes the server's disk level.
 //!
-//! The log thread measures between batches, so no write rate can outrun the checks. The snapshot
-//! and the purge run on other threads.
+//! The log thread measures between batches, so no write rate can outrun the checks. The snapshot,
+//! the purge and the measurement of a separate `dataDir` run on other threads.
 
 mod policy;
 mod volumes;
@@ -18,6 +18,7 @@ use std::sync::Arc;
 use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant};
 use tokio::sync::mpsc::UnboundedSender;
+use volumes::SnapshotVolumeMonitor;
 use zooid_config::Config;
 use zooid_node::capacity::Level;
 use zooid_node::disk::Disk;
@@ -57,7 +58,10 @@ pub(crate) struct SpaceReclaimer {
     /// See [`purge::retain_range`].
     retain: Option<RangeInclusive<usize>>,
     compact_remedy: String,
-    has_one_volume: bool,
+    /// `None` if the snapshots are on the log's volume.
+    snapshot_volume: Option<SnapshotVolumeMonitor>,
+    /// [`Snapshotter::written_count`] at the last check.
+    written_count: usize,
     /// The last measurement.
     usage: Option<Usage>,
     measurement_failed: bool,
@@ -97,7 +101,8 @@ impl SpaceReclaimer {
                 "add space, or stop the server and run `{}`",
                 purge::compact_command(config)
             ),
-            has_one_volume: volumes::are_shared(&dirs),
+            snapshot_volume: None,
+            written_count: 0,
             usage: None,
             measurement_failed: false,
             next_check: now,
@@ -119,12 +124,17 @@ impl SpaceReclaimer {
 
     /// Publishes the first level, before any client can write. It starts no snapshot, because a
     /// member's tree may include transactions that are not committed.
-    pub(crate) fn publish_initial_level(&mut self, disk: &Disk) {
+    pub(crate) fn start(&mut self, disk: &Disk) -> io::Result<()> {
+        if !volumes::are_shared(&self.dirs) {
+            let monitor = SnapshotVolumeMonitor::start(disk.files().clone(), self.dirs.clone());
+            self.snapshot_volume = Some(monitor?);
+        }
         self.read_tree();
         if let Ok(usage) = self.measure(disk) {
             let (purge, _) = self.plan_purge(disk, &usage);
             self.publish(usage, usage.decide(Remedy::Unavailable, purge).level);
         }
+        Ok(())
     }
 
     /// When [`SpaceReclaimer::poll`] is due if nothing is logged.
@@ -150,7 +160,7 @@ impl SpaceReclaimer {
                 next.min(self.next_check_bytes)
             };
         }
-        let is_busy = self.snapshot.is_some() || self.purge.is_some();
+        let is_busy = self.snapshot.is_some() || self.purge.is_some() || self.is_outdated();
         self.next_check = Instant::now()
             + if is_busy {
                 BUSY_INTERVAL
@@ -162,17 +172,26 @@ impl SpaceReclaimer {
 
     /// Whether a snapshot would take the space that the log needs.
     pub(crate) fn forbids_snapshot(&self) -> bool {
-        self.has_one_volume && self.usage.is_some_and(|usage| !usage.fits_snapshot())
+        self.snapshot_volume.is_none() && self.usage.is_some_and(|usage| !usage.fits_snapshot())
     }
 
     /// Waits for the purge. Call it before files are cut or replaced, which could remove the one
     /// snapshot that the purge keeps.
     pub(crate) fn finish_purge(&mut self) {
         match self.purge.take().map(JoinHandle::join) {
-            None => {}
+            None => return,
             Some(Ok(true)) => self.release_deadline = Instant::now() + RELEASE_TIMEOUT,
             Some(_) => self.next_purge = Instant::now() + RETRY_INTERVAL,
         }
+        if let Some(monitor) = &mut self.snapshot_volume {
+            monitor.invalidate();
+        }
+    }
+
+    /// Whether the last snapshot or purge has yet to be measured.
+    fn is_outdated(&self) -> bool {
+        let monitor = self.snapshot_volume.as_ref();
+        monitor.is_some_and(SnapshotVolumeMonitor::is_outdated)
     }
 
     /// Measures and acts. Returns whether the log should wait.
@@ -182,6 +201,13 @@ impl SpaceReclaimer {
             self.finish_purge();
         }
         let snapshot = self.advance_snapshot(disk);
+        if let Some(monitor) = &mut self.snapshot_volume {
+            let count = self.snapshots.written_count();
+            if std::mem::replace(&mut self.written_count, count) != count {
+                monitor.invalidate();
+            }
+            monitor.refresh(!self.usage.is_some_and(|usage| usage.is_ample()));
+        }
         let usage = self.measure(disk);
         let had_failed = std::mem::replace(&mut self.measurement_failed, usage.is_err());
         let usage = match usage {
@@ -253,13 +279,14 @@ impl SpaceReclaimer {
     }
 
     fn measure(&self, disk: &Disk) -> io::Result<Usage> {
-        let (log_dir, snap_dir) = (self.dirs.log_dir(), self.dirs.snap_dir());
+        let log_dir = self.dirs.log_dir();
+        let separate = self.snapshot_volume.as_ref().map(|it| it.latest());
+        let snapshot_volume = separate.transpose()?.map(|latest| latest.volume);
         let last_node_bytes = self.shared.backlog.snapshot_bytes();
-        let measure = |with_logs: &[_], with_snapshots: &[_]| {
-            let snapshot_volume = || volumes::measure(&snap_dir, with_snapshots);
+        let measure = |listed: &[_]| {
             io::Result::Ok(Usage {
-                log_volume: volumes::measure(&log_dir, with_logs)?,
-                snapshot_volume: (!self.has_one_volume).then(snapshot_volume).transpose()?,
+                log_volume: volumes::measure(&log_dir, listed)?,
+                snapshot_volume,
                 snapshot_bytes: estimate_snapshot(
                     self.node_bytes,
                     last_node_bytes,
@@ -270,10 +297,10 @@ impl SpaceReclaimer {
                 level: self.shared.capacity.disk(),
             })
         };
-        match measure(&[], &[])? {
+        match measure(&[])? {
             usage if usage.is_ample() => Ok(usage),
-            _ if self.has_one_volume => measure(&self.dirs.version_dirs(&**disk.files()), &[]),
-            _ => measure(&[self.dirs.log_dir()], &[self.dirs.snap_dir()]),
+            _ if snapshot_volume.is_some() => measure(&[self.dirs.log_dir()]),
+            _ => measure(&self.dirs.version_dirs(&**disk.files())),
         }
     }
 
@@ -282,7 +309,8 @@ impl SpaceReclaimer {
         let Some(retain) = self.retain.clone() else {
             return (Remedy::Disabled, Vec::new());
         };
-        if self.purge.is_some() {
+        // A decision from an outdated measurement would purge more than necessary.
+        if self.purge.is_some() || self.is_outdated() {
             return (Remedy::Running, Vec::new());
         }
         if !usage.is_under_pressure()
@@ -291,7 +319,11 @@ impl SpaceReclaimer {
         {
             return (Remedy::Unavailable, Vec::new());
         }
-        let snapshots = self.dirs.snapshots(&**disk.files()).unwrap_or_default();
+        let snapshots = match &self.snapshot_volume {
+            None => self.dirs.snapshots(&**disk.files()).ok(),
+            Some(monitor) => monitor.latest().ok().and_then(|it| it.snapshots.clone()),
+        };
+        let snapshots = snapshots.unwrap_or_default();
         let logs = self.dirs.logs(&**disk.files()).unwrap_or_default();
         let covered = disk.release_covered_logs(&logs);
         let needed = self.shared.feed.log_retained_after();

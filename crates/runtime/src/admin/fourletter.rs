@@ -8,6 +8,7 @@ use crate::admin::{keeper, listing, self_report};
 use crate::state::Server;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use tokio::runtime::{Handle, RuntimeFlavor};
 use zooid_node::ConnHandle;
 use zooid_proto::words::{KEEPER_WORDS, OPT_IN_WORDS, TELNET_CLOSE};
 
@@ -35,11 +36,25 @@ pub fn answer(server: &Arc<Server>, link: &Arc<ConnHandle>, word: [u8; 4], rest:
         argument: rest,
         now: server.clock.now(),
     };
-    let text = text(&ask, name).unwrap_or_default();
+    let text = match may_stall(&ask, name) {
+        true => tokio::task::block_in_place(|| text(&ask, name)),
+        false => text(&ask, name),
+    };
+    let text = text.unwrap_or_default();
     let packets = text.chars().count().div_ceil(PACKET_CHARS) as u64;
     stats.sent(link.id, packets);
     link.counters.sent.fetch_add(packets, Ordering::Relaxed);
     text.into_bytes()
+}
+
+/// Whether a word would occupy a worker while a separate `dataDir` is stalled, and so delay writes.
+fn may_stall(ask: &CommandContext<'_>, name: &str) -> bool {
+    let reads_files = matches!(name, "mntr" | "dirs" | "csnp")
+        || name == "srvr" && responses::has_zooid_argument(ask);
+    let is_threaded = |runtime: Handle| runtime.runtime_flavor() == RuntimeFlavor::MultiThread;
+    reads_files
+        && ask.server.dirs.data_dir() != ask.server.dirs.data_log_dir()
+        && Handle::try_current().is_ok_and(is_threaded)
 }
 
 fn text(ask: &CommandContext<'_>, name: &str) -> Option<String> {
