@@ -24,6 +24,11 @@ impl ProvenanceSlot {
         self.latest.lock().clone()
     }
 
+    /// Like [`ProvenanceSlot::take_urgent`], without clearing the flag.
+    pub(crate) fn has_urgent(&self) -> bool {
+        self.is_urgent.load(Ordering::Acquire)
+    }
+
     /// Whether an urgent value was published since the last call. Call [`ProvenanceSlot::latest`]
     /// afterwards.
     #[inline]

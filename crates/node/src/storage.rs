@@ -239,10 +239,12 @@ impl Recorder {
             image,
             is_unsynced,
         } = &mut *self.written.lock();
-        let has_failed = self.is_committing.swap(true, SeqCst);
-        let is_urgent = slot.take_urgent() || has_failed;
-        self.is_committing.store(is_urgent, SeqCst);
-        let must_sync = must_sync || is_urgent;
+        // The log thread waits while this flag is set, so a routine write must never set it.
+        if slot.has_urgent() {
+            self.is_committing.store(true, SeqCst);
+            slot.take_urgent();
+        }
+        let must_sync = must_sync || self.is_committing.load(SeqCst);
         let mut next = record.clone();
         storage.inventory.lock().fill(&mut next);
         next.provenance = slot.latest().unwrap_or(next.provenance);
