@@ -100,6 +100,25 @@ pub fn srvr_data_fault(response: &str) -> Option<String> {
     ))
 }
 
+/// Returns a finding for each disk that has no room to synchronise or repair a member's data.
+pub(crate) fn missing_space(survey: &Survey) -> impl Iterator<Item = Finding> {
+    survey.reports().flat_map(|(member, report)| {
+        report.missing_bytes.iter().map(|(setting, bytes)| {
+            let (level, purpose) = match member.report {
+                Ok(_) => (Level::Risk, "repair its files"),
+                Err(_) => (Level::Blocker, "synchronise"),
+            };
+            let megabytes = bytes.div_ceil(1_000_000);
+            Finding::new(
+                level,
+                member.name(),
+                format!("needs {megabytes} MB more on the disk of {setting} to {purpose}"),
+                "free that space or enlarge the volume; the server then continues without a restart",
+            )
+        })
+    })
+}
+
 /// Returns the findings about each member's data.
 pub(crate) fn findings(integrity: &Integrity, has_quorum: bool) -> Vec<Finding> {
     let mut findings = Vec::new();

@@ -33,6 +33,9 @@ pub struct SelfReport {
     pub hides_traffic: bool,
     /// Whether the server refused to reload changed TLS files, which a restart would load.
     pub has_rejected_certificate: bool,
+    /// The space that a synchronisation or repair lacks, by the setting that names the directory.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub missing_bytes: BTreeMap<String, u64>,
     /// For an administrator: the chain that the server presents to other members.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub chain: Chain,

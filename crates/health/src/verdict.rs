@@ -106,6 +106,7 @@ impl Survey {
         let survives_one_loss = quorum.is_available && members.iter().all(|one| one.may_stop);
 
         let mut findings = Vec::from_iter(integrity::waiting(self, &integrity));
+        findings.extend(integrity::missing_space(self));
         findings.extend(integrity::findings(&integrity, quorum.is_available));
         findings.extend(absent_members(sample, &integrity, &quorum, &members));
         match quorum.is_split {

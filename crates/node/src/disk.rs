@@ -49,6 +49,28 @@ pub struct SnapshotFormat {
     pub last_zxid_section: bool,
 }
 
+/// A write that may need much space. It leaves no file if it fails, so it can be repeated.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum LargeWrite {
+    /// A snapshot of the tree that replaces all files.
+    Replacement,
+    /// A snapshot of the tree that replaces damaged files. The log waits for it.
+    Repair,
+    /// A copy of about this many bytes, before a truncation or replacement. No file may be purged.
+    Copy(u64),
+}
+
+/// Provides the space for a [`LargeWrite`].
+pub trait SpaceProvider: Send + Sync {
+    /// Makes room, and calls `write` until it succeeds or is given up.
+    fn run(
+        &self,
+        kind: LargeWrite,
+        write: &mut dyn FnMut() -> Result<(), StoreError>,
+    ) -> Result<(), StoreError>;
+}
+
 /// The persistent storage of one server.
 ///
 /// It must not be used after an error, because the state of the page cache is unknown after a
@@ -73,6 +95,7 @@ pub struct Disk {
     /// The last logged zxid that is known to be committed.
     committed: i64,
     release_memory: fn(),
+    space: Option<Arc<dyn SpaceProvider>>,
 }
 
 enum QueuedJob {
@@ -129,6 +152,7 @@ impl Disk {
                 .unwrap_or_default(),
             committed: 0,
             release_memory: || {},
+            space: None,
             files,
             dirs,
             shared,
@@ -149,6 +173,11 @@ impl Disk {
     /// freeing a tree and building the next, if both do not fit.
     pub fn set_memory_release(&mut self, release: fn()) {
         self.release_memory = release;
+    }
+
+    /// Sets what makes room for large writes. Without it, each is tried once.
+    pub fn set_space_provider(&mut self, space: Arc<dyn SpaceProvider>) {
+        self.space = Some(space);
     }
 
     /// Queues a transaction to be logged.
@@ -554,7 +583,7 @@ impl Disk {
     fn replace_files(&mut self, zxid: i64) -> Result<(), StoreError> {
         self.begin_change(zxid)?;
         // The new snapshot must be durable before any old file is removed.
-        let taken = self.snapshot()?;
+        let taken = self.snapshot(LargeWrite::Replacement)?;
         self.log.restart_after(zxid)?;
         self.remove_all_except(&taken.path)?;
         self.shared.storage.inventory.lock().synced = taken.zxid;
@@ -565,8 +594,23 @@ impl Disk {
         Ok(())
     }
 
-    fn snapshot(&self) -> Result<ZxidFile, StoreError> {
-        write_snapshot(&self.files, &self.dirs, &self.shared, self.format)
+    fn snapshot(&self, kind: LargeWrite) -> Result<ZxidFile, StoreError> {
+        self.with_room(kind, || {
+            write_snapshot(&self.files, &self.dirs, &self.shared, self.format)
+        })
+    }
+
+    fn with_room<T>(
+        &self,
+        kind: LargeWrite,
+        mut write: impl FnMut() -> Result<T, StoreError>,
+    ) -> Result<T, StoreError> {
+        let Some(space) = &self.space else {
+            return write();
+        };
+        let mut written = None;
+        space.run(kind, &mut || write().map(|value| written = Some(value)))?;
+        Ok(written.expect("only a write that succeeded counts"))
     }
 
     /// Removes all logs, and all snapshots except `snapshot`.

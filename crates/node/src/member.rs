@@ -47,6 +47,8 @@ pub struct Member {
     /// Whether the member is in read-only mode.
     read_only: bool,
     stopping: bool,
+    /// See [`Member::discard_snapshot`].
+    is_snapshot_discarded: bool,
     /// Whether the last digest that was passed to the peer differed from the log's.
     has_digest_mismatch: bool,
     failover: FailoverState,
@@ -117,6 +119,7 @@ impl Member {
             leaderless_since_ms: now.mono_ms,
             read_only: false,
             stopping: false,
+            is_snapshot_discarded: false,
             has_digest_mismatch: false,
             measure: MemberTimers::new(now),
         };
@@ -266,6 +269,12 @@ impl Member {
     /// See [`Peer::record_disk_progress`].
     pub fn record_disk_progress(&mut self, now: ClockReading) {
         self.peer.record_disk_progress(now.mono_ms as u64);
+    }
+
+    /// Reports that the snapshot in transfer is not being stored. The driver must complete its
+    /// [`DiskOp::InstallSnapshot`] without executing it: see [`Peer::abandon_install`].
+    pub fn discard_snapshot(&mut self) {
+        self.is_snapshot_discarded = true;
     }
 
     /// See [`Peer::enable_reconfig`].
@@ -546,6 +555,7 @@ impl Member {
                 return Some(MemberOutput::Effect(effect));
             }
             Effect::SnapshotBegin => {
+                self.is_snapshot_discarded = false;
                 // A snapshot shows neither the outcome of requests nor the events that were missed.
                 self.release_clients("the leader sends a snapshot", now);
                 return Some(MemberOutput::Effect(effect));
@@ -560,6 +570,14 @@ impl Member {
         if let DiskOp::Append(proposal) = &op {
             let (shared, role) = (&self.shared, self.role);
             self.measure.logged(shared, role, token, proposal, now);
+        }
+        if matches!(op, DiskOp::InstallSnapshot { .. }) && self.is_snapshot_discarded {
+            self.peer.abandon_install(token);
+            return DiskJob {
+                token,
+                op,
+                keeps_tree: true,
+            };
         }
         self.prepare_hold_for(&op, now);
         let keeps_tree = self.failover.holds_clients();

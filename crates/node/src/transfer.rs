@@ -203,6 +203,11 @@ impl<'p> IncomingSnapshot<'p> {
         Ok(())
     }
 
+    /// See [`Spool::discarded_bytes`]. Such a state cannot be installed.
+    pub fn discarded_bytes(&self) -> Option<(u64, u64)> {
+        self.spool.as_ref()?.discarded_bytes()
+    }
+
     /// The number of nodes received so far.
     pub fn nodes(&self) -> u64 {
         self.nodes
@@ -311,12 +316,12 @@ mod tests {
             assert_eq!(incoming.nodes(), 0);
             incoming
         });
-        let (path, _) = files.contents().pop_first().unwrap();
-        let in_data = bytes.windows(9).position(|data| data == [99; 9]).unwrap();
+        let (path, content) = files.contents().pop_first().unwrap();
+        assert!(content.len() < bytes.len() / 4, "it is compressed");
         files
             .open_write(&path)
             .unwrap()
-            .write_at(&[0], in_data as u64)
+            .write_at(&[!content[100]], 100)
             .unwrap();
         assert!(
             damaged

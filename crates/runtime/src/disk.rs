@@ -5,7 +5,7 @@
 pub use crate::compat::disk::*;
 use crate::inbox::{CoreInput, MemberInput};
 use crate::platform;
-use crate::reclaim::SpaceReclaimer;
+use crate::reclaim::{RoomMaker, SpaceReclaimer};
 use crate::scrub::Scrubber;
 use crate::snapshots::Snapshotter;
 use crate::task;
@@ -46,6 +46,7 @@ pub struct DiskThread {
     thread_id: Arc<OnceLock<Option<u32>>>,
     /// The thread's CPU time at the last [`DiskThread::has_progressed`].
     cpu_ns: Option<u64>,
+    room: Option<Arc<RoomMaker>>,
     stats: Arc<DiskStats>,
 }
 
@@ -74,6 +75,10 @@ enum DiskJobKind {
     Op(DiskOpId, DiskOp, Option<Box<IncomingSnapshot<'static>>>),
     Snapshot,
     Repair,
+    /// Makes room for a spool that has begun.
+    PrepareSpool,
+    /// Completes the abandoned installation with this token once a spool of this size would fit.
+    AwaitSpool(DiskOpId, Option<u64>),
     /// Makes the end of the channel a clean stop.
     Close,
 }
@@ -170,7 +175,9 @@ impl DiskThread {
         }
         if let Some(reclaimer) = &mut reclaimer {
             reclaimer.start(&parts.disk)?;
+            parts.disk.set_space_provider(reclaimer.room.clone());
         }
+        let room = reclaimer.as_ref().map(|reclaimer| reclaimer.room.clone());
         let (jobs, inbox) = channel();
         let repairs = jobs.clone();
         let scrubber = Scrubber::start(
@@ -217,6 +224,7 @@ impl DiskThread {
             thread: Some(thread),
             thread_id,
             cpu_ns: None,
+            room,
             stats,
         })
     }
@@ -262,7 +270,21 @@ impl DiskThread {
     pub(crate) fn has_progressed(&mut self) -> bool {
         let id = self.thread_id.get().copied().flatten();
         let cpu_ns = id.and_then(platform::thread_cpu_ns);
-        std::mem::replace(&mut self.cpu_ns, cpu_ns) != cpu_ns
+        std::mem::replace(&mut self.cpu_ns, cpu_ns) != cpu_ns && !self.is_waiting_for_space()
+    }
+
+    pub(crate) fn is_waiting_for_space(&self) -> bool {
+        self.room.as_ref().is_some_and(|room| room.is_waiting())
+    }
+
+    /// Makes room for the snapshot that is being spooled. The tree gives the only estimate of its size.
+    pub(crate) fn prepare_spool(&self) {
+        self.send(DiskJobKind::PrepareSpool);
+    }
+
+    /// Completes an abandoned installation once there is room for the next spool, if that needs any.
+    pub(crate) fn await_spool(&self, token: DiskOpId, bytes: Option<u64>) {
+        self.send(DiskJobKind::AwaitSpool(token, bytes));
     }
 
     /// Has the record written now, instead of after the next disk operation or poll.
@@ -286,6 +308,7 @@ impl DiskThread {
 
     /// Waits for all submitted operations to complete and joins the thread.
     pub fn stop(mut self) {
+        self.room.iter().for_each(|room| room.stop_waiting());
         self.scrubber = None;
         self.send(DiskJobKind::Close);
         // Closing the channel ends the thread only after it has received every queued job.
@@ -369,11 +392,20 @@ impl Worker {
         }
     }
 
+    /// Returns the means to purge, once no other purge is running.
+    fn room(&mut self) -> Option<&RoomMaker> {
+        self.finish_purge();
+        self.reclaimer.as_ref().map(|reclaimer| &*reclaimer.room)
+    }
+
     fn repair(&mut self) -> Result<(), StoreError> {
         self.finish_purge();
         let start = Instant::now();
         if let (Some(zxid), Some(member)) = (self.parts.disk.repair_files()?, &self.member) {
             let _ = member.send(MemberInput::LogStartsAt(zxid));
+        }
+        if !self.parts.shared.storage.scrub_stats().needs_repair {
+            *self.parts.snapshots.shortage.lock() = None;
         }
         self.next_repair = Instant::now() + start.elapsed() * REPAIR_BACKOFF_FACTOR;
         Ok(())
@@ -415,6 +447,19 @@ impl Worker {
             DiskJobKind::Op(token, op, incoming) => self.parts.disk.enqueue(token, op, incoming),
             DiskJobKind::Snapshot => self.start_snapshot(),
             DiskJobKind::Repair => self.is_repair_due = queued >= self.next_repair,
+            DiskJobKind::PrepareSpool => {
+                if let Some(room) = self.room() {
+                    room.prepare_snapshot();
+                }
+            }
+            // The peer receives a snapshot only while no operation is in flight, so this overtakes none.
+            DiskJobKind::AwaitSpool(token, bytes) => {
+                if let (Some(room), Some(bytes)) = (self.room(), bytes) {
+                    room.await_spool(bytes);
+                }
+                let emptied = false;
+                let _ = self.core.send(CoreInput::Persisted { token, emptied });
+            }
             DiskJobKind::Close => self.is_closing = true,
         }
     }

@@ -86,6 +86,9 @@ const STATUS_INTERVAL_MS: i64 = 50;
 /// How often per tick the progress of synchronisations is sampled.
 const PROGRESS_SAMPLES_PER_TICK: i64 = 8;
 
+/// A tree takes at most about this multiple of its uncompressed snapshot in memory.
+const MAX_MEMORY_PER_SNAPSHOT_BYTE: u64 = 4;
+
 /// Builds the initial state and parameters of the consensus protocol.
 pub fn boot(
     config: &Config,
@@ -192,6 +195,9 @@ pub struct EnsembleEngine {
     /// Outgoing connection attempts in flight.
     dialing: BTreeMap<ConnId, PendingDial>,
     incoming: Option<IncomingSnapshot<'static>>,
+    /// Set if the last spool has failed, and has shown that the next snapshot needs none.
+    fits_in_memory: bool,
+    is_stopping: bool,
     /// When the progress of synchronisations is next sampled, in monotonic milliseconds.
     next_progress_ms: i64,
     stopped: bool,
@@ -250,6 +256,8 @@ impl EnsembleEngine {
             unreachable: UnreachablePeers::default(),
             dialing: BTreeMap::new(),
             incoming: None,
+            fits_in_memory: false,
+            is_stopping: false,
             next_progress_ms: i64::MIN,
             stopped: false,
         }
@@ -352,7 +360,45 @@ impl EnsembleEngine {
         };
         // Completions are cumulative, so no operation may overtake an append.
         self.flush_appends();
-        self.disk.submit_job(job, incoming);
+        let discarded = incoming.as_ref().and_then(|it| it.discarded_bytes());
+        let Some((spool_bytes, content_bytes)) = discarded else {
+            return self.disk.submit_job(job, incoming);
+        };
+        let needed =
+            self.shared.tree.read().memory_bytes() + content_bytes * MAX_MEMORY_PER_SNAPSHOT_BYTE;
+        self.fits_in_memory =
+            (self.shared.capacity.max_tree_bytes()).is_none_or(|max| needed <= max);
+        let bytes = (!self.fits_in_memory).then_some(spool_bytes);
+        self.disk.await_spool(job.token, bytes);
+    }
+
+    fn begin_snapshot(&mut self) -> Result<IncomingSnapshot<'static>, StartError> {
+        if std::mem::take(&mut self.fits_in_memory) || self.shared.capacity.fits_second_tree() {
+            return Ok(IncomingSnapshot::new(&self.settings));
+        }
+        tracing::info!("spooling the leader's snapshot to disk because memory is short");
+        self.disk.prepare_spool();
+        let (files, dirs) = (self.net.files.clone(), &self.net.dirs);
+        Ok(IncomingSnapshot::spooled(&self.settings, files, dirs)?)
+    }
+
+    fn receive_snapshot(&mut self, bytes: &[u8]) -> Result<(), StartError> {
+        let Some(incoming) = &mut self.incoming else {
+            return Ok(());
+        };
+        match incoming.take(bytes) {
+            Ok(()) => {}
+            // The transfer continues, because only its end shows how much space it needs.
+            Err(error) if incoming.discarded_bytes().is_some() => {
+                tracing::warn!(error, "cannot spool the leader's snapshot");
+                self.member.discard_snapshot();
+            }
+            Err(what) => {
+                let what = format!("cannot read the leader's snapshot: {what}");
+                return Err(StartError::Ensemble(what));
+            }
+        }
+        Ok(())
     }
 
     /// Executes the member's pending effects.
@@ -438,24 +484,8 @@ impl EnsembleEngine {
                     }
                 }
                 Effect::Disk { .. } => unreachable!("disk operations arrive as jobs"),
-                Effect::SnapshotBegin if !self.shared.capacity.fits_second_tree() => {
-                    tracing::info!(
-                        "spooling the leader's snapshot to disk because memory is short"
-                    );
-                    let (files, dirs) = (self.net.files.clone(), &self.net.dirs);
-                    self.incoming = Some(IncomingSnapshot::spooled(&self.settings, files, dirs)?);
-                }
-                Effect::SnapshotBegin => {
-                    self.incoming = Some(IncomingSnapshot::new(&self.settings))
-                }
-                Effect::SnapshotBytes(bytes) => {
-                    if let Some(incoming) = &mut self.incoming
-                        && let Err(what) = incoming.take(&bytes)
-                    {
-                        let what = format!("cannot read the leader's snapshot: {what}");
-                        return Err(StartError::Ensemble(what));
-                    }
-                }
+                Effect::SnapshotBegin => self.incoming = Some(self.begin_snapshot()?),
+                Effect::SnapshotBytes(bytes) => self.receive_snapshot(&bytes)?,
                 Effect::SnapshotAbort => self.incoming = None,
                 // The consensus layer logs the reason for the change.
                 Effect::Role(role) => {
@@ -500,6 +530,7 @@ impl Engine for EnsembleEngine {
     }
 
     fn stop(&mut self, now: ClockReading) {
+        self.is_stopping = true;
         self.member.input(Input::Stop, now);
     }
 
@@ -538,7 +569,7 @@ impl Engine for EnsembleEngine {
         self.sample_progress(now)?;
         // Without a leader there are no heartbeats, so the next turn may be far away.
         self.show(!self.shared.is_running() || self.shows_recovery);
-        Ok(self.stopped)
+        Ok(self.stopped || self.is_stopping && self.disk.is_waiting_for_space())
     }
 
     fn has_writes_in_flight(&self) -> bool {

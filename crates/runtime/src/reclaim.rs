@@ -3,9 +3,11 @@
 //! The log thread measures between batches, so no write rate can outrun the checks. The snapshot,
 //! the purge and the measurement of a separate `dataDir` run on other threads.
 
+mod large_writes;
 mod policy;
 mod volumes;
 
+pub(crate) use large_writes::RoomMaker;
 pub(crate) use policy::AMPLE_BYTES;
 
 use crate::inbox::MemberInput;
@@ -13,7 +15,6 @@ use crate::purge;
 use crate::snapshots::Snapshotter;
 use policy::{Remedy, Usage, estimate_snapshot};
 use std::io;
-use std::ops::RangeInclusive;
 use std::sync::Arc;
 use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant};
@@ -23,7 +24,7 @@ use zooid_config::Config;
 use zooid_node::capacity::Level;
 use zooid_node::disk::Disk;
 use zooid_node::{ServerState, ServingMode};
-use zooid_store::purge::{Retention, verify};
+use zooid_store::purge::Retention;
 use zooid_store::{DataDirs, StoreError};
 use zooid_tree::Tree;
 
@@ -54,9 +55,7 @@ pub(crate) struct SpaceReclaimer {
     shared: Arc<ServerState>,
     snapshots: Arc<Snapshotter>,
     dirs: DataDirs,
-    member: Option<UnboundedSender<MemberInput>>,
-    /// See [`purge::retain_range`].
-    retain: Option<RangeInclusive<usize>>,
+    pub(crate) room: Arc<RoomMaker>,
     compact_remedy: String,
     /// `None` if the snapshots are on the log's volume.
     snapshot_volume: Option<SnapshotVolumeMonitor>,
@@ -96,7 +95,14 @@ impl SpaceReclaimer {
     ) -> SpaceReclaimer {
         let (shared, now) = (snapshots.shared.clone(), Instant::now());
         SpaceReclaimer {
-            retain: purge::retain_range(config),
+            room: Arc::new(RoomMaker {
+                snapshots: snapshots.clone(),
+                files: snapshots.files.clone(),
+                dirs: dirs.clone(),
+                member,
+                retain: purge::retain_range(config),
+                state: Default::default(),
+            }),
             compact_remedy: format!(
                 "add space, or stop the server and run `{}`",
                 purge::compact_command(config)
@@ -118,7 +124,6 @@ impl SpaceReclaimer {
             shared,
             snapshots,
             dirs,
-            member,
         }
     }
 
@@ -231,7 +236,7 @@ impl SpaceReclaimer {
             .set_disk_exhausted(decision.is_exhausted);
         self.snapshots.set_urgent(usage.is_under_pressure());
         if decision.starts_purge {
-            self.start_purge(disk, steps);
+            self.start_purge(steps);
         }
         if decision.starts_snapshot {
             self.snapshot = Some(SnapshotStage::AwaitingApply(disk.roll_for_snapshot()?));
@@ -243,7 +248,7 @@ impl SpaceReclaimer {
         self.read_tree();
         let is_writing = self.shared.backlog.is_snapshot_in_progress();
         // A member counts as standalone until its core exists.
-        let is_starting = self.member.is_some() && self.shared.service() == ServingMode::Alone;
+        let is_starting = self.room.member.is_some() && self.shared.service() == ServingMode::Alone;
         let may_start = !is_starting && self.shared.is_running() && disk.has_only_appends();
         match self.snapshot {
             _ if is_writing => {}
@@ -306,7 +311,7 @@ impl SpaceReclaimer {
 
     /// Returns the purges that would remove something, the mildest first, with their snapshot counts.
     fn plan_purge(&self, disk: &Disk, usage: &Usage) -> (Remedy, Vec<(usize, Retention)>) {
-        let Some(retain) = self.retain.clone() else {
+        let Some(retain) = self.room.retain.clone() else {
             return (Remedy::Disabled, Vec::new());
         };
         // A decision from an outdated measurement would purge more than necessary.
@@ -344,21 +349,11 @@ impl SpaceReclaimer {
     }
 
     /// Runs `steps` until one removes something. A damaged snapshot can make a step ineffective.
-    fn start_purge(&mut self, disk: &Disk, steps: Vec<(usize, Retention)>) {
-        let (files, dirs) = (disk.files().clone(), self.dirs.clone());
-        let (snapshots, member) = (self.snapshots.clone(), self.member.clone());
+    fn start_purge(&mut self, steps: Vec<(usize, Retention)>) {
+        let room = self.room.clone();
         let run = move || {
-            let oldest = steps.into_iter().find_map(|(count, retention)| {
-                // A snapshot that becomes the only one is always read back.
-                let is_good =
-                    |file: &_| count > 1 && snapshots.is_known_good(file) || verify(&*files, file);
-                purge::for_space(&*files, &dirs, retention, is_good)
-            });
-            if let (Some(oldest), Some(member)) = (oldest, member) {
-                let first = purge::log_start(&dirs, &*files).unwrap_or(oldest + 1);
-                let _ = member.send(MemberInput::LogStartsAt(first));
-            }
-            oldest.is_some()
+            let mut steps = steps.into_iter();
+            steps.any(|(count, retention)| room.purge(count, retention))
         };
         match thread::Builder::new().name("purge".into()).spawn(run) {
             Ok(purge) => self.purge = Some(purge),
@@ -402,7 +397,7 @@ impl SpaceReclaimer {
     }
 
     fn remedy(&self, usage: &Usage) -> &str {
-        match &self.retain {
+        match &self.room.retain {
             _ if !usage.fits_snapshot() => &self.compact_remedy,
             None => "add space, run `zooid purge`, or remove autopurge.purgeInterval=0",
             Some(retain) if *retain.start() > 1 => {

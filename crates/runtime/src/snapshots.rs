@@ -27,7 +27,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(20);
 /// Takes snapshots of one server, one at a time.
 pub struct Snapshotter {
     pub(crate) shared: Arc<ServerState>,
-    files: Arc<dyn FileSystem>,
+    pub(crate) files: Arc<dyn FileSystem>,
     dirs: DataDirs,
     compression: Compression,
     /// Whether the last-zxid section is written.
@@ -37,6 +37,8 @@ pub struct Snapshotter {
     is_urgent: AtomicBool,
     /// Snapshots written by this process: they are known to be good.
     written: Mutex<Vec<ZxidFile>>,
+    /// The setting of the directory that has no room for a large write, and the missing bytes.
+    pub(crate) shortage: Mutex<Option<(&'static str, u64)>>,
     /// How long each one took, ms.
     pub time_ms: Summary,
 }
@@ -59,6 +61,7 @@ impl Snapshotter {
             running: AtomicBool::new(false),
             is_urgent: AtomicBool::new(false),
             written: Mutex::default(),
+            shortage: Mutex::default(),
             time_ms: Summary::default(),
         }
     }

@@ -2,20 +2,25 @@
 
 use crate::error::{IoContext, StoreError};
 use crate::files::{File, FileSystem, UNFINISHED};
-use simd_adler32::Adler32;
+use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-const CHUNK_BYTES: usize = 256 << 10;
+/// The content is compressed in blocks of this size.
+const BLOCK_BYTES: usize = 32 << 10;
 
-/// A temporary file that is never synced. It is removed on drop, or by the next start.
+/// A compressed temporary file that is never synced. It is removed on drop, or by the next start.
 pub struct Spool {
     files: Arc<dyn FileSystem>,
     path: PathBuf,
-    file: Box<dyn File>,
+    /// `None` once the content is discarded.
+    file: Option<Box<dyn File>>,
     len: u64,
-    /// The transfer format has no checksum, and a failed writeback is not reported without a sync.
-    checksum: Adler32,
+    /// The length and checksum of each block. The transfer format has no checksum, and a failed
+    /// writeback is not reported without a sync.
+    blocks: Vec<(u32, u32)>,
+    /// The content after the last block.
+    tail: Vec<u8>,
 }
 
 impl Spool {
@@ -30,47 +35,94 @@ impl Spool {
         Ok(Spool {
             files,
             path,
-            file,
+            file: Some(file),
             len: 0,
-            checksum: Adler32::new(),
+            blocks: Vec::new(),
+            tail: Vec::new(),
         })
     }
 
-    /// Appends `bytes`.
+    /// Appends `bytes`. A full disk discards the content, and later bytes are only counted.
     pub fn append(&mut self, bytes: &[u8]) -> Result<(), StoreError> {
-        self.file
-            .write_at(bytes, self.len)
-            .on("write to", &self.path)?;
-        self.len += bytes.len() as u64;
-        self.checksum.write(bytes);
-        Ok(())
+        self.tail.extend_from_slice(bytes);
+        let whole = self.tail.len() - self.tail.len() % BLOCK_BYTES;
+        let (mut encoder, mut out) = (snap::raw::Encoder::new(), Vec::new());
+        for block in self.tail[..whole].chunks(BLOCK_BYTES) {
+            let block = encoder.compress_vec(block).expect("a block is small");
+            self.blocks.push((block.len() as u32, checksum(&block)));
+            out.extend_from_slice(&block);
+        }
+        self.tail.drain(..whole);
+        let offset = self.len;
+        self.len += out.len() as u64;
+        let Some(file) = self.file.as_mut().filter(|_| whole > 0) else {
+            return Ok(());
+        };
+        let written = file.write_at(&out, offset);
+        if let Err(error) = &written
+            && matches!(
+                error.kind(),
+                ErrorKind::StorageFull | ErrorKind::QuotaExceeded
+            )
+        {
+            self.discard();
+        }
+        written.on("write to", &self.path)
+    }
+
+    /// If the content was discarded, returns the length that its file would have, and its own.
+    pub fn discarded_bytes(&self) -> Option<(u64, u64)> {
+        let content = self.blocks.len() as u64 * BLOCK_BYTES as u64 + self.tail.len() as u64;
+        self.file.is_none().then_some((self.len, content))
     }
 
     /// Passes the content to `consume` in chunks.
     pub fn read(&self, mut consume: impl FnMut(&[u8]) -> Result<(), String>) -> Result<(), String> {
-        let (mut chunk, mut offset, mut checksum) = (vec![0; CHUNK_BYTES], 0, Adler32::new());
-        loop {
-            let read = self.file.read_at(&mut chunk, offset).on("read", &self.path);
-            match read.map_err(|error| error.to_string())? {
-                0 if checksum.finish() == self.checksum.finish() => return Ok(()),
-                0 => {
-                    return Err(format!(
-                        "{} has changed since it was written: check the disk",
-                        self.path.display()
-                    ));
-                }
-                len => {
-                    checksum.write(&chunk[..len]);
-                    consume(&chunk[..len])?;
-                    offset += len as u64;
-                }
-            }
+        let path = self.path.display();
+        let file = self.file.as_deref();
+        let file = file.ok_or_else(|| format!("{path} could not be written"))?;
+        let (mut decoder, mut block, mut offset) = (snap::raw::Decoder::new(), Vec::new(), 0);
+        for &(len, expected) in &self.blocks {
+            block.resize(len as usize, 0);
+            let read = read_exact(file, &mut block, offset).on("read", &self.path);
+            read.map_err(|error| error.to_string())?;
+            offset += u64::from(len);
+            let content = (checksum(&block) == expected).then(|| decoder.decompress_vec(&block));
+            let Some(Ok(content)) = content else {
+                return Err(format!(
+                    "{path} has changed since it was written: check the disk"
+                ));
+            };
+            consume(&content)?;
+        }
+        consume(&self.tail)
+    }
+
+    /// Removes the file only once, because a later spool may reuse its name.
+    fn discard(&mut self) {
+        if self.file.take().is_some() {
+            let _ = self.files.remove(&self.path);
         }
     }
 }
 
 impl Drop for Spool {
     fn drop(&mut self) {
-        let _ = self.files.remove(&self.path);
+        self.discard();
     }
+}
+
+fn checksum(block: &[u8]) -> u32 {
+    simd_adler32::adler32(&block)
+}
+
+fn read_exact(file: &dyn File, buf: &mut [u8], offset: u64) -> io::Result<()> {
+    let mut filled = 0;
+    while filled < buf.len() {
+        match file.read_at(&mut buf[filled..], offset + filled as u64)? {
+            0 => return Err(ErrorKind::UnexpectedEof.into()),
+            len => filled += len,
+        }
+    }
+    Ok(())
 }

@@ -57,6 +57,7 @@ enum StateUpdate {
     Installed(i64),
     StatePersisted(i64),
     Config,
+    Cancelled,
 }
 
 /// The in-memory view of this server's persistent state.
@@ -348,6 +349,13 @@ impl Store {
         self.persisted(token);
     }
 
+    /// Records that the operation `token` will complete without changing anything.
+    pub(crate) fn cancel(&mut self, token: DiskOpId) {
+        if let Some(write) = self.pending.iter_mut().find(|write| write.0 == token) {
+            write.1 = StateUpdate::Cancelled;
+        }
+    }
+
     /// Returns the proof that `pending` is durable, once it is. `guard` names the rule that relies
     /// on the proof, so that mutation tests can disable it.
     pub(crate) fn durable<T: Copy>(
@@ -396,7 +404,7 @@ impl Store {
                 self.history.reset(zxid);
                 self.logged = zxid;
             }
-            StateUpdate::Config => {}
+            StateUpdate::Config | StateUpdate::Cancelled => {}
         }
     }
 }

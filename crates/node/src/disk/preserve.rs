@@ -3,7 +3,7 @@
 //! Data that was committed gets a full copy and a warning. A tail that was not known to be
 //! committed is the routine result of a failover, and goes to one small file.
 
-use super::Disk;
+use super::{Disk, LargeWrite};
 use crate::lineage;
 use crate::storage::committed_up_to;
 use std::path::{Path, PathBuf};
@@ -112,7 +112,10 @@ impl Disk {
                 preserved_data_command(kept)
             )
         };
-        let kept = kept::preserve(&*self.files, &self.dirs, note, cut)?;
+        // The other files are linked.
+        let copied = cut.and_then(|path| self.files.stat(path).ok()?);
+        let kind = LargeWrite::Copy(copied.map_or(0, |meta| meta.len));
+        let kept = self.with_room(kind, || kept::preserve(&*self.files, &self.dirs, note, cut))?;
         let way_back = preserved_data_command(&kept);
         tracing::warn!(
             nodes,

@@ -1,6 +1,6 @@
 //! Rewrites lost or damaged files from memory, and records a clean stop.
 
-use super::Disk;
+use super::{Disk, LargeWrite};
 use std::path::{Path, PathBuf};
 use zooid_proto::provenance::Position;
 use zooid_store::error::IoContext;
@@ -113,7 +113,7 @@ impl Disk {
         if bad.is_empty() {
             return Ok(());
         }
-        let taken = self.snapshot()?;
+        let taken = self.snapshot(LargeWrite::Repair)?;
         for path in bad.iter().filter(|path| **path != taken.path) {
             if self.files.stat(path).on("look at", path)?.is_none() {
                 continue;

@@ -73,6 +73,9 @@ fn describe(server: &Server, is_administrator: bool) -> SelfReport {
     own.state = state.to_owned();
     own.hides_traffic = !is_administrator && config.metrics.hottest > 0 && !config.shows_hottest();
     own.has_rejected_certificate = !server.security.rejected_reloads().is_empty();
+    let shortage = *server.snapshots.shortage.lock();
+    own.missing_bytes
+        .extend(shortage.map(|(setting, bytes)| (setting.to_owned(), bytes)));
     if let Some(seen) = seen {
         own.id = Some(seen.status.sid);
         own.set_membership(

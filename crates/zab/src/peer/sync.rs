@@ -1,8 +1,9 @@
 //! The peer's interface for what only its driver knows about a synchronisation.
 
 use super::{Peer, State};
+use crate::core::NextRole;
 use crate::handlers::LearnerMaster;
-use crate::io::ConnId;
+use crate::io::{ConnId, DiskOpId};
 
 impl Peer {
     /// Reports, several times per tick, how many bytes the connection of a learner has taken. `unsent`
@@ -17,6 +18,17 @@ impl Peer {
             _ => return,
         };
         handlers.record_output(conn, sent, unsent, &self.core);
+    }
+
+    /// Ends the role, because the driver could not store the snapshot that `token` would install. The
+    /// data stays as it is. The next election begins when the driver reports `token` as complete.
+    pub fn abandon_install(&mut self, token: DiskOpId) {
+        self.core.store.cancel(token);
+        if matches!(self.state, State::Learning(_)) {
+            let why = "the leader's snapshot does not fit on the disk";
+            self.core.leave(NextRole::Look, why);
+            self.run_transitions();
+        }
     }
 
     /// Whether this learner's synchronisation waits for a disk operation.

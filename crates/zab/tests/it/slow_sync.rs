@@ -106,3 +106,19 @@ fn learner_reports_progress_only_to_zooid() {
         }
     }
 }
+
+#[test]
+fn abandoned_installation_keeps_the_history() {
+    let (mut harness, conn) = Harness::follow(boot(1, 3, &LOG));
+    harness.give(conn, "00000011 0000000200000000 00000004 00010000 ffffffff");
+    harness.hold = true;
+    let snap = "0000000f 0000000200000007 ffffffff ffffffff";
+    let stream = [snap, &empty_state(), SIGNATURE, &newleader(NEWLEADER)];
+    harness.give(conn, &stream.concat());
+    harness.take(conn);
+    harness.peer.abandon_install(harness.held[0]);
+    harness.release();
+    assert_eq!(harness.take(conn), "");
+    let status = harness.peer.status();
+    assert_eq!((status.role, status.last_zxid), (Role::Looking, LOG[0].1));
+}
