@@ -194,6 +194,8 @@ pub(crate) const PARTS: &[Part] = &[
     // A member that gets no CPU for seconds cannot renew the short sessions of this suite.
     suite(Exclusive, "availability", &["java", "mvn", "go", "gcc", "apt-get", "ip", "nft", "unshare"],
         "five client libraries across leader failures; stale reads, leases, upgrade and rollback").after_build(),
+    suite(Exclusive, "matrix", &["java", "mvn", "go", "gcc", "apt-get", "npm", "ip", "unshare"],
+        "eight client libraries under each kind of delay and refusal"),
     suite(Exclusive, "curator", JAVA,
         "Curator and its recipes"),
     suite(Exclusive, "java", JAVA,

@@ -1,0 +1,34 @@
+"""The failures of libraries that the matrix accepts. test_java.py reproduces each one on Apache ZooKeeper."""
+
+from dataclasses import dataclass
+
+from .driver import NOT_READ_ONLY, QUOTA_EXCEEDED, THROTTLED
+
+LONG_STALL = "long-stall"
+"""A disk stall of half the session timeout."""
+
+Cause = int | str
+"""The error code of a refusal, or `LONG_STALL`."""
+
+
+@dataclass(frozen=True)
+class KnownFailure:
+    library: str
+    cause: Cause
+    result: str
+    """The start of a call's result. If the process exits first, the result is `exit STATUS`."""
+    needs_multi: bool = False
+
+
+KNOWN_FAILURES = (
+    # An unknown error code is an uncaught exception.
+    KnownFailure("node", QUOTA_EXCEEDED, "exit 1"),
+    KnownFailure("node", THROTTLED, "exit 1"),
+    # An unknown error code becomes Unimplemented.
+    KnownFailure("zookeeper", QUOTA_EXCEEDED, "error -6"),
+    KnownFailure("zookeeper", THROTTLED, "error -6"),
+    # zoo_multi aborts on a reply without results.
+    KnownFailure("c", NOT_READ_ONLY, "exit -6", needs_multi=True),
+    # It abandons a connection that is silent for two fifths of the session timeout.
+    KnownFailure("zookeeper-client", LONG_STALL, "error Custom"),
+)
