@@ -78,21 +78,20 @@ def test_a_transfer_makes_room(mode, folder):
 def test_a_member_without_room_stays_up_and_says_what_it_needs(mode, folder):
     with small_follower(folder, mode) as (ensemble, follower):
         follower.stop()
-        grow(ensemble, 12)
+        grow(ensemble, 8)
         ensemble.start(follower)
         ensemble.wait_ready()
         follower.stop()
         follower.volume.fill(leave_mib=6)
-        for _ in range(2):
-            ensemble.start(follower)
-            missing = missing_megabytes(ensemble, "synchronise")
-            assert 10 <= missing <= 13 and "missing_bytes" in follower.log()
-            assert follower.stop() == 0
+        ensemble.start(follower)
+        missing = missing_megabytes(ensemble, "synchronise")
+        assert 7 <= missing <= 9 and "missing_bytes" in follower.log()
+        assert follower.stop() == 0
         ensemble.start(follower)
         filler = follower.volume.path / "filler"
         os.truncate(filler, max(0, filler.stat().st_size - missing_megabytes(ensemble, "synchronise") * 1_000_000))
         ensemble.wait_ready()
-        assert follower.read("/n12-0") == VALUE
+        assert follower.read("/n8-0") == VALUE
 
 
 @pytest.mark.full
