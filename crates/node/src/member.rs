@@ -98,10 +98,13 @@ impl Member {
     /// Like [`Member::new`], for a newly created peer and its initial configuration.
     pub fn with_peer(
         shared: Arc<ServerState>,
-        peer: Peer,
+        mut peer: Peer,
         config: String,
         now: ClockReading,
     ) -> Member {
+        // The first synchronisation may precede the first tick.
+        let nodes = shared.tree.read().len() as u64;
+        peer.handle(Input::StateSize { nodes }, now.mono_ms as u64);
         let mut core = ServerCore::new(shared.clone(), now);
         // A new core serves as a standalone server. A member must not serve before it has a leader.
         core.stop_serving();

@@ -9,6 +9,7 @@ use crate::core::PeerContext;
 use crate::history::{SyncEntries, SyncPlan};
 use crate::io::{ConnId, Effect, Sid, SyncReport};
 use crate::java::JavaQuirk;
+use crate::mutations::RepairSafeguard;
 
 /// The protocol version in the FOLLOWERINFO or OBSERVERINFO of a learner that holds clients. Java and
 /// earlier releases accept any version from 0x10000.
@@ -33,7 +34,10 @@ pub(crate) fn plan(
         && position > last_committed
         && counter(position) == 0;
     // Zxid 0 is no common state: a restored `snapshot.0` has nodes that are in no log.
-    let lacks_base = position == 0 && (last_committed > 0 || core.state_nodes > BUILT_IN_NODES);
+    let has_nodes = core.state_nodes > BUILT_IN_NODES && core.state_nodes != u64::MAX;
+    let lacks_base = position == 0
+        && (last_committed > 0 || has_nodes)
+        && RepairSafeguard::ZeroGetsSnapshot.applies();
     if java || lacks_base || core.params.force_snapshot {
         return SyncPlan::Snap;
     }

@@ -76,6 +76,8 @@ pub enum RepairSafeguard {
     ObserverReconnects,
     /// Transactions beyond a leader's snapshot are preserved even if they changed no node (`node::disk`).
     RewoundTailPreserved,
+    /// A learner at zxid 0 gets a snapshot, unless its master is empty too.
+    ZeroGetsSnapshot,
 }
 
 #[cfg(feature = "mutations")]

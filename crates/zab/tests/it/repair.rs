@@ -518,7 +518,6 @@ fn removal_of_each_rule_is_caught() {
         (FoundingSuperseded, uncommitted_proposal_of_an_empty_ensemble_is_replaced),
         (FoundingSuperseded, uncommitted_proposal_of_an_empty_ensemble_does_not_block_growth),
         (FoundingForgotten, uncommitted_proposal_of_an_empty_ensemble_does_not_block_growth),
-        (EmptyTreeReplaced, member_that_missed_the_growth_of_its_empty_ensemble_takes_a_snapshot),
         (RestoreOriginReported, unused_restore_does_not_replace_a_newly_founded_ensemble),
         (ObserverReconnects, diverged_observer_without_heartbeats_reconnects_to_the_voters),
         (LeaderHeardFirst, vote_that_an_empty_member_passes_on_merges_no_histories),
@@ -530,4 +529,18 @@ fn removal_of_each_rule_is_caught() {
         result.is_ok().then_some(rule)
     });
     assert_eq!(missed.collect::<Vec<_>>(), []);
+}
+
+/// A leader of release 0.1.1 sends a DIFF to a learner at zxid 0.
+#[cfg(feature = "mutations")]
+#[test]
+fn member_that_served_empty_requests_the_snapshot_from_an_earlier_release() {
+    use zooid_zab::mutations::RepairSafeguard::{self, *};
+    let test = member_that_missed_the_growth_of_its_empty_ensemble_takes_a_snapshot;
+    RepairSafeguard::disable([ZeroGetsSnapshot]);
+    test();
+    RepairSafeguard::disable([ZeroGetsSnapshot, EmptyTreeReplaced]);
+    let result = std::panic::catch_unwind(test);
+    RepairSafeguard::disable([]);
+    assert!(result.is_err());
 }
