@@ -6,9 +6,11 @@ from .driver import NOT_READ_ONLY, QUOTA_EXCEEDED, THROTTLED
 
 LONG_STALL = "long-stall"
 """A disk stall of half the session timeout."""
+LONG_BACKLOG = "long-backlog"
+"""Over 64 KiB of one connection's requests wait for longer than the session timeout, while replies keep arriving."""
 
 Cause = int | str
-"""The error code of a refusal, or `LONG_STALL`."""
+"""The error code of a refusal, or one of the delays above."""
 
 
 @dataclass(frozen=True)
@@ -31,4 +33,6 @@ KNOWN_FAILURES = (
     KnownFailure("c", NOT_READ_ONLY, "exit -6", needs_multi=True),
     # It abandons a connection that is silent for two fifths of the session timeout.
     KnownFailure("zookeeper-client", LONG_STALL, "error Custom"),
+    # It abandons a connection whose ping is unanswered for a third of the session timeout, whatever else arrives.
+    KnownFailure("kazoo", LONG_BACKLOG, "error -4"),
 )

@@ -12,6 +12,7 @@ from harness.plugin import full
 from harness.server import AGAINST_JAVA, KIND, ZOOID
 
 from . import scenarios
+from .known_failures import LONG_BACKLOG
 from .servers import running, stalled_disks
 from .workload import MIXED, SESSION_TIMEOUT_MS, SMALL_BYTES, WRITES, Workload
 
@@ -108,23 +109,29 @@ def test_long_stall(folder, layout, ops, size):
 
 
 @only_zooid
-@pytest.mark.parametrize(
-    ("layout", "timeout_ms", "seconds"),
-    [
-        ("follower", SESSION_TIMEOUT_MS, DELAY_S),
-        full("standalone", SESSION_TIMEOUT_MS, DELAY_S),
-        # These outlast the session timeout.
-        full("standalone", 20_000, 25),
-        full("follower", 20_000, 25),
-    ],
-)
-def test_rate_limit(folder, layout, timeout_ms, seconds):
+@pytest.mark.parametrize("layout", [full("standalone"), "follower"])
+def test_rate_limit(folder, layout):
     with running(layout, folder) as servers:
-        workload = Workload(servers[0], folder, timeout_ms)
+        workload = Workload(servers[0], folder)
         workload.check_healthy()
         with rate_limit(servers[0], 1):
-            calls = delay(workload, size=COSTLY_BYTES, seconds=seconds)
+            calls = delay(workload, size=COSTLY_BYTES)
         workload.check(calls)
+        workload.check_healthy()
+
+
+@only_zooid
+@pytest.mark.full
+@pytest.mark.parametrize(("size", "cause"), [(SMALL_BYTES, None), (COSTLY_BYTES, LONG_BACKLOG)])
+@pytest.mark.parametrize("layout", ["standalone", "follower"])
+def test_long_rate_limit(folder, layout, size, cause):
+    """The calls wait for longer than the session timeout."""
+    with running(layout, folder) as servers:
+        workload = Workload(servers[0], folder)
+        workload.check_healthy()
+        with rate_limit(servers[0], 1):
+            calls = delay(workload, size=size, seconds=SESSION_TIMEOUT_MS / 1000 + DELAY_S)
+        workload.check(calls, cause)
         workload.check_healthy()
 
 

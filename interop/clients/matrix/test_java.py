@@ -8,9 +8,9 @@ from harness.expect import eventually, same
 
 from . import scenarios
 from .driver import NOT_READ_ONLY, QUOTA_EXCEEDED, THROTTLED
-from .known_failures import KNOWN_FAILURES, LONG_STALL
+from .known_failures import KNOWN_FAILURES, LONG_BACKLOG, LONG_STALL
 from .servers import running, stalled_disks
-from .workload import MIXED, SMALL_BYTES, Workload
+from .workload import MIXED, SMALL_BYTES, WRITES, Workload
 
 pytestmark = pytest.mark.java
 
@@ -38,7 +38,20 @@ def throttled_writes(folder):
     return workload.observed
 
 
+def long_backlog(folder):
+    """Java has no rate limit. With these settings it executes one request at a time, and a write takes 0.4 s."""
+    properties = ["-Dzookeeper.request_throttle_max_requests=1", "-Dzookeeper.flushDelay=1200"]
+    with running("standalone", folder, kind="j", setup=lambda server: server.properties.extend(properties)) as [server]:
+        workload = Workload(server, folder, timeout_ms=12_000)
+        # All connections share one queue, in which other libraries would get no replies at all.
+        workload.drivers = [driver for driver in workload.drivers if driver.library.name == "kazoo"]
+        workload.connect()
+        workload.check(workload.submit(WRITES, 48, 5000), LONG_BACKLOG)
+    return workload.observed
+
+
 SCENARIOS = {
+    LONG_BACKLOG: long_backlog,
     QUOTA_EXCEEDED: lambda folder: scenarios.hard_quota("standalone", folder, "j"),
     THROTTLED: throttled_writes,
     NOT_READ_ONLY: lambda folder: scenarios.read_only_mode(folder, "j"),

@@ -11,7 +11,7 @@ from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 
 from harness import wire
-from harness.expect import eventually, require, same
+from harness.expect import eventually, note, require, same
 from harness.server import Server
 
 from .driver import LIBRARIES, Driver, Library
@@ -116,6 +116,8 @@ class Workload:
             assert call.result
             for failure in known:
                 if failure.library == call.driver.library.name and call.result.startswith(failure.result):
+                    if failure not in self.observed:
+                        note(f"known failure: {call.driver!r} has {call.result!r} under {cause}")
                     self.observed.add(failure)
                     # A write that was not refused has an unknown outcome, but still must not be repeated.
                     result, effects = call.result, effects | {NO_EFFECT}
