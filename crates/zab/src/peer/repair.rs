@@ -37,6 +37,8 @@ pub(super) struct DataMonitor {
     /// See [`PeerOptions::max_acknowledged`].
     max_acknowledged: Option<Position>,
     has_served: bool,
+    /// Whether a review has seen the current role serve.
+    is_service_recorded: bool,
     /// Set once a blank member has waited long enough for the other voters.
     may_found: bool,
     has_yielded_to_data: bool,
@@ -112,8 +114,20 @@ impl Peer {
         (self.core.repair.eligibility.abstains()).then_some(self.data.next_review)
     }
 
-    /// Records how much of the log is known to be committed. Call it before a role ends, too.
-    pub(super) fn record_commit(&mut self) {
+    /// Records what the ending role has learned since the last review.
+    pub(super) fn record_role_end(&mut self) {
+        self.record_commit();
+        // UPTODATE can arrive together with the packet that ends the role. After a review, a
+        // recovery would be a new one, which must not be ended here.
+        let is_unreviewed = self.core.repair.is_enabled && !self.data.is_service_recorded;
+        if is_unreviewed && matches!(&self.state, State::Learning(it) if it.is_up_to_date()) {
+            self.record_service();
+        }
+        self.data.is_service_recorded = false;
+    }
+
+    /// Records how much of the log is known to be committed.
+    fn record_commit(&mut self) {
         let is_serving = self.is_serving();
         let (store, repair) = (&mut self.core.store, &mut self.core.repair);
         if is_serving && repair.is_enabled {
@@ -151,6 +165,7 @@ impl Peer {
             data.status.lost_after = Some(zxid);
         }
         (data.has_served, data.max_acknowledged) = (true, None);
+        data.is_service_recorded = true;
         core.repair.has_refused_leader = false;
         provenance.standalone_after = None;
         let voters = core.committed.voters();
