@@ -2,7 +2,7 @@
 
 A program in drivers/ takes the arguments `HOST:PORT SESSION_TIMEOUT_MS [read-only]`, and prints `ready` when it has a
 session. Each input line `OP PATH SIZE` starts one call with SIZE bytes of data, without waiting for earlier calls. When
-the call returns, the program prints `PATH ok VALUE` or `PATH error CODE`. It never retries, although its library may.
+the call returns, the program prints `PATH ok VALUE` or `PATH error CODE`. It never retries.
 
     OP          call                                    VALUE
     ephemeral   creates the ephemeral node PATH/e       the created path

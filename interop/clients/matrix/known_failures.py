@@ -2,7 +2,7 @@
 
 from dataclasses import dataclass
 
-from .driver import NOT_READ_ONLY, QUOTA_EXCEEDED, THROTTLED
+from .driver import QUOTA_EXCEEDED, THROTTLED
 
 LONG_STALL = "long-stall"
 """A disk stall of half the session timeout."""
@@ -19,7 +19,6 @@ class KnownFailure:
     cause: Cause
     result: str
     """The start of a call's result. If the process exits first, the result is `exit STATUS`."""
-    needs_multi: bool = False
 
 
 KNOWN_FAILURES = (
@@ -29,8 +28,6 @@ KNOWN_FAILURES = (
     # An unknown error code becomes Unimplemented.
     KnownFailure("zookeeper", QUOTA_EXCEEDED, "error -6"),
     KnownFailure("zookeeper", THROTTLED, "error -6"),
-    # zoo_multi aborts on a reply without results.
-    KnownFailure("c", NOT_READ_ONLY, "exit -6", needs_multi=True),
     # It abandons a connection that is silent for two fifths of the session timeout.
     KnownFailure("zookeeper-client", LONG_STALL, "error Custom"),
     # It abandons a connection whose ping is unanswered for a third of the session timeout, whatever else arrives.

@@ -4,12 +4,12 @@ import time
 from collections.abc import Sequence
 
 from harness import wire
-from harness.expect import eventually, require, same
+from harness.expect import same
 
-from .driver import NOT_READ_ONLY, QUOTA_EXCEEDED
+from .driver import QUOTA_EXCEEDED
 from .known_failures import LONG_STALL, KnownFailure
 from .servers import running, session, stalled_disks
-from .workload import REFUSAL_ROUNDS, ROOT, Workload
+from .workload import ROOT, Workload
 
 LONG_STALL_S = 12
 
@@ -26,28 +26,6 @@ def hard_quota(layout: str, folder: str, kind: str) -> set[KnownFailure]:
             workload.check_refusal(QUOTA_EXCEEDED)
             client.call(wire.SET, wire.set_data(f"{quota}/zookeeper_limits", b"count=-1,bytes=-1"))
         workload.check_healthy()
-    return workload.observed
-
-
-def read_only_mode(folder: str, kind: str) -> set[KnownFailure]:
-    # A read-only Java member opens only local sessions.
-    settings = {"localSessionsEnabled": "true", "localSessionsUpgradingEnabled": "true"}
-    with running("follower", folder, settings, kind, lambda it: it.properties.append("-Dreadonlymode.enabled=true")) as servers:
-        member = servers[0]
-        workload = Workload(member, folder, read_only=True)
-        # A member that was in the quorum would first wait for a new leader.
-        for server in servers:
-            server.kill()
-        member.start_as_configured()
-        eventually(lambda: member.mode() == "read-only", f"{member!r} is read-only")
-        unsupported = [driver for driver in workload.drivers if not driver.library.has_read_only]
-        workload.drivers = [driver for driver in workload.drivers if driver.library.has_read_only]
-        for driver in unsupported:
-            driver.start()
-        # Java's refusals overtake the replies to earlier reads, which breaks the connection.
-        workload.check_refusal(NOT_READ_ONLY, [["get"], ["create", "set"], ["multi"]] if member.is_java else REFUSAL_ROUNDS)
-        for driver in unsupported:
-            require(driver.alive() and not driver.is_ready(), f"{driver!r} has a session on a read-only member")
     return workload.observed
 
 

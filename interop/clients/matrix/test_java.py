@@ -7,7 +7,7 @@ from harness import wire
 from harness.expect import eventually, same
 
 from . import scenarios
-from .driver import NOT_READ_ONLY, QUOTA_EXCEEDED, THROTTLED
+from .driver import QUOTA_EXCEEDED, THROTTLED
 from .known_failures import KNOWN_FAILURES, LONG_BACKLOG, LONG_STALL
 from .servers import running, stalled_disks
 from .workload import MIXED, SMALL_BYTES, WRITES, Workload
@@ -54,7 +54,6 @@ SCENARIOS = {
     LONG_BACKLOG: long_backlog,
     QUOTA_EXCEEDED: lambda folder: scenarios.hard_quota("standalone", folder, "j"),
     THROTTLED: throttled_writes,
-    NOT_READ_ONLY: lambda folder: scenarios.read_only_mode(folder, "j"),
     LONG_STALL: lambda folder: scenarios.long_stall("standalone", folder, "j", MIXED, SMALL_BYTES),
 }
 

@@ -4,13 +4,14 @@ from pathlib import Path
 
 import pytest
 from harness import wire
+from harness.expect import eventually, require
 from harness.plugin import full, zooid_only
 from harness.server import KIND
 
 from . import scenarios
-from .driver import QUOTA_EXCEEDED, THROTTLED
+from .driver import NOT_READ_ONLY, QUOTA_EXCEEDED, THROTTLED
 from .servers import running, session, wait_for_code
-from .workload import Workload
+from .workload import REFUSAL_ROUNDS, Workload
 
 MAX_TREE_BYTES = 4_000_000
 FILLER_BYTES = 500_000
@@ -59,5 +60,23 @@ def test_hard_quota(folder, layout):
     scenarios.hard_quota(layout, folder, KIND)
 
 
-def test_read_only_mode(folder):
-    scenarios.read_only_mode(folder, KIND)
+@pytest.mark.parametrize("kind", [KIND, pytest.param("j", id="reference", marks=[pytest.mark.full, pytest.mark.java])])
+def test_read_only_mode(folder, kind):
+    # A read-only Java member opens only local sessions.
+    settings = {"localSessionsEnabled": "true", "localSessionsUpgradingEnabled": "true"}
+    with running("follower", folder, settings, kind, lambda it: it.properties.append("-Dreadonlymode.enabled=true")) as servers:
+        member = servers[0]
+        workload = Workload(member, folder, read_only=True)
+        # A member that was in the quorum would first wait for a new leader.
+        for server in servers:
+            server.kill()
+        member.start_as_configured()
+        eventually(lambda: member.mode() == "read-only", f"{member!r} is read-only")
+        unsupported = [driver for driver in workload.drivers if not driver.library.has_read_only]
+        workload.drivers = [driver for driver in workload.drivers if driver.library.has_read_only]
+        for driver in unsupported:
+            driver.start()
+        # Java's refusals overtake the replies to earlier reads, and its refusal of a multi aborts the C client.
+        workload.check_refusal(NOT_READ_ONLY, [["get"], ["create", "set"]] if member.is_java else REFUSAL_ROUNDS)
+        for driver in unsupported:
+            require(driver.alive() and not driver.is_ready(), f"{driver!r} has a session on a read-only member")

@@ -105,8 +105,7 @@ class Workload:
         """Requires that each call succeeds and is executed once. If `cause` is an error code, each write must instead
         fail with it and have no effect. Only a known failure with this cause may have another result."""
         self.wait(calls)
-        has_multi = any(call.op == "multi" for call in calls)
-        known = [one for one in KNOWN_FAILURES if one.cause == cause and (has_multi or not one.needs_multi)]
+        known = [one for one in KNOWN_FAILURES if one.cause == cause]
         problems: dict[Driver, list[str]] = {}
         for call, stat in zip(calls, self._stats([call.path for call in calls])):
             if isinstance(cause, int) and call.op != "get":

@@ -4,7 +4,7 @@ import asyncio
 import os
 import sys
 
-from aiozk import ZKClient
+from aiozk import RetryPolicy, ZKClient
 
 
 async def call(client: ZKClient, op: str, path: str, data: bytes) -> object:
@@ -38,7 +38,9 @@ async def report(client: ZKClient, op: str, path: str, size: str) -> None:
 async def main() -> None:
     # The library prints each error code that it does not know.
     sys.stdout = sys.stderr
-    client = ZKClient(sys.argv[1], session_timeout=int(sys.argv[2]) / 1000, allow_read_only=len(sys.argv) > 3)
+    # By default the library resends a call after a disconnect, which repeats a write and hides the disconnect otherwise.
+    once, timeout_s = RetryPolicy.once(), int(sys.argv[2]) / 1000
+    client = ZKClient(sys.argv[1], session_timeout=timeout_s, retry_policy=once, allow_read_only=len(sys.argv) > 3)
     await client.start()
     os.write(1, b"ready\n")
     async with asyncio.TaskGroup() as calls:
