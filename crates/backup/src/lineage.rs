@@ -15,7 +15,7 @@ use zooid_model::id::{HexId, parse_hex, parse_id};
 use zooid_proto::timeline::Timeline;
 use zooid_proto::zxid::{counter, epoch, make};
 use zooid_store::layout::{LOG, SNAPSHOT, zxid_of};
-use zooid_store::tail::{LogRangeItem, LogRangeReader};
+use zooid_store::tail;
 use zooid_store::{AtomicFile, DataDirs, OsFileSystem, record};
 
 use crate::error::BackupError;
@@ -211,18 +211,7 @@ impl Lineage {
 
     /// Returns whether transactions are known to lie between `previous` and `zxid`, which starts an epoch in the local log.
     pub(crate) fn has_gap(&self, previous: i64, zxid: i64) -> Result<bool, BackupError> {
-        // The record may not have this epoch yet, but a leader's snapshot names a transaction too.
-        let mut snapshots = self.dirs.snapshots(&OsFileSystem)?.into_iter();
-        if snapshots.any(|it| previous < it.zxid && it.zxid < zxid && counter(it.zxid) != 0) {
-            return Ok(true);
-        }
-        let mut log = LogRangeReader::open(&OsFileSystem, &self.dirs, zxid - 1, zxid)?;
-        Ok(match log.next_found(&OsFileSystem)? {
-            Some(LogRangeItem::Transaction { payload, .. }) => {
-                self.timeline.has_gap(previous, zxid, payload)
-            }
-            _ => false,
-        })
+        Ok(tail::has_gap(&OsFileSystem, &self.dirs, previous, zxid)?)
     }
 
     /// Classifies a zxid of this ensemble without I/O. `head` is the last committed zxid.

@@ -2,14 +2,13 @@
 
 use std::io::ErrorKind::NotFound;
 use std::path::PathBuf;
-use std::sync::Arc;
 
 use zooid_backup::{BackupLogItem, History as Backup};
-use zooid_proto::zxid::follows;
 use zooid_store::log_reader::LogReader;
+use zooid_store::tail::has_gap;
 use zooid_store::{DataDirs, OsFileSystem, StoreError};
 
-use crate::storage::{MAX_ENTRY_BYTES, ReadError, Snapshot, Storage};
+use crate::storage::{MAX_ENTRY_BYTES, ReadError, Storage, is_empty_range};
 
 /// A local log file or its part between two index marks, or a log segment in the backup.
 #[derive(Debug)]
@@ -20,9 +19,9 @@ pub struct Segment {
 
 #[derive(Debug)]
 enum SegmentOrigin {
-    /// A file, and the zxids of the snapshots.
-    Local(DataDirs, PathBuf, Arc<[i64]>),
-    Backup(Backup),
+    Local(DataDirs, PathBuf),
+    /// A backup, and the directories whose log continues it.
+    Backup(Backup, Option<DataDirs>),
 }
 
 /// What [`Segment::read`] passes to its visitor.
@@ -41,14 +40,13 @@ impl Storage {
             return Ok(Vec::new());
         };
         let logs = dirs.logs(&OsFileSystem)?;
-        let snapshots: Arc<[i64]> = self.snapshots()?.iter().map(Snapshot::zxid).collect();
         let logs = logs.into_iter().rev().filter(|log| log.len > 0);
         let mut segments = Vec::new();
         for log in logs {
             let marks = dirs.log_marks(&log).into_iter().rev().map(|mark| mark.zxid);
             segments.extend(marks.chain([log.zxid]).map(|first| Segment {
                 after: first - 1,
-                origin: SegmentOrigin::Local(dirs.clone(), log.path.clone(), snapshots.clone()),
+                origin: SegmentOrigin::Local(dirs.clone(), log.path.clone()),
             }));
         }
         Ok(segments)
@@ -61,7 +59,7 @@ impl Storage {
         };
         let segments = backup.begins().map(|(after, _)| Segment {
             after,
-            origin: SegmentOrigin::Backup(backup.clone()),
+            origin: SegmentOrigin::Backup(backup.clone(), self.dirs().cloned()),
         });
         let mut segments: Vec<Segment> = segments.collect();
         segments.sort_by_key(|segment| std::cmp::Reverse(segment.after));
@@ -78,9 +76,9 @@ impl Segment {
     /// Visits the transactions up to and including `upto`. If the segment ends earlier, the rest is a gap.
     pub fn read(&self, upto: i64, visit: &mut dyn FnMut(SegmentItem<'_>)) -> Result<(), ReadError> {
         let mut last = self.after;
-        let (dirs, path, snapshots) = match &self.origin {
-            SegmentOrigin::Local(dirs, path, snapshots) => (dirs, path, snapshots),
-            SegmentOrigin::Backup(backup) => {
+        let (dirs, path) = match &self.origin {
+            SegmentOrigin::Local(dirs, path) => (dirs, path),
+            SegmentOrigin::Backup(backup, dirs) => {
                 let mut segments = backup.segments();
                 loop {
                     match segments.advance(last, upto)? {
@@ -92,7 +90,10 @@ impl Segment {
                             last = zxid;
                         }
                         BackupLogItem::Nothing if last < upto => {
-                            visit(SegmentItem::GapBefore(upto + 1));
+                            let is_joined = |dirs| is_empty_range(dirs, last, upto);
+                            if dirs.as_ref().map(is_joined).transpose()? != Some(true) {
+                                visit(SegmentItem::GapBefore(upto + 1));
+                            }
                             return Ok(());
                         }
                         BackupLogItem::Nothing | BackupLogItem::Joined => return Ok(()),
@@ -100,36 +101,34 @@ impl Segment {
                 }
             }
         };
-        let reader = match LogReader::open(&OsFileSystem, path, MAX_ENTRY_BYTES) {
-            Ok(reader) => Some(reader),
+        let mut reader = match LogReader::open(&OsFileSystem, path, MAX_ENTRY_BYTES) {
+            Ok(reader) => reader,
             // A purge removed the file after the directory was listed.
-            Err(StoreError::Io { source, .. }) if source.kind() == NotFound => None,
+            Err(StoreError::Io { source, .. }) if source.kind() == NotFound => {
+                if last < upto {
+                    visit(SegmentItem::GapBefore(upto + 1));
+                }
+                return Ok(());
+            }
             Err(error) => return Err(error.into()),
         };
-        // Zxids cannot show a gap at the end of an epoch, but a snapshot from the leader inside that range does.
-        let is_next = |last: i64, next: i64| {
-            let is_between = |zxid: &i64| last < *zxid && *zxid < next;
-            next == last + 1 || follows(last, next) && !snapshots.iter().any(is_between)
-        };
         let mut next = upto + 1;
-        if let Some(mut reader) = reader {
-            reader.seek(dirs, self.after + 1)?;
-            while let Some(entry) = reader.next_entry()? {
-                if entry.zxid > upto {
-                    next = entry.zxid;
-                    break;
+        reader.seek(dirs, self.after + 1)?;
+        while let Some(entry) = reader.next_entry()? {
+            if entry.zxid > upto {
+                next = entry.zxid;
+                break;
+            }
+            // Java logs some transactions twice.
+            if entry.zxid > last {
+                if has_gap(&OsFileSystem, dirs, last, entry.zxid)? {
+                    visit(SegmentItem::GapBefore(entry.zxid));
                 }
-                // Java logs some transactions twice.
-                if entry.zxid > last {
-                    if !is_next(last, entry.zxid) {
-                        visit(SegmentItem::GapBefore(entry.zxid));
-                    }
-                    visit(SegmentItem::Transaction(entry.zxid, entry.payload));
-                    last = entry.zxid;
-                }
+                visit(SegmentItem::Transaction(entry.zxid, entry.payload));
+                last = entry.zxid;
             }
         }
-        if last < upto && !is_next(last, next) {
+        if last < upto && has_gap(&OsFileSystem, dirs, last, next)? {
             visit(SegmentItem::GapBefore(next));
         }
         Ok(())

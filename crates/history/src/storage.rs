@@ -171,8 +171,7 @@ impl Storage {
         for file in dirs.snapshots(&OsFileSystem)? {
             // A snapshot that the leader sent stands in for transactions that this server never logged.
             if let Some(newer) = oldest
-                && counter(newer) != 0
-                && !is_logged(dirs, newer)?
+                && !is_logged(dirs, file.zxid, newer)?
             {
                 break;
             }
@@ -230,10 +229,27 @@ fn stored_snapshots(backup: &Backup) -> impl Iterator<Item = Snapshot> {
     stored.map(|stored| Snapshot(SnapshotOrigin::Backup(backup.clone(), stored.clone())))
 }
 
-fn is_logged(dirs: &DataDirs, zxid: i64) -> Result<bool, StoreError> {
-    let mut tail = LogRangeReader::open(&OsFileSystem, dirs, zxid - 1, zxid)?;
-    let found = tail.next_found(&OsFileSystem)?;
-    Ok(matches!(found, Some(LogRangeItem::Transaction { .. })))
+/// Returns whether the log has the last transaction of the snapshot at `newer`.
+fn is_logged(dirs: &DataDirs, older: i64, newer: i64) -> Result<bool, StoreError> {
+    // The initial zxid of an epoch does not name that transaction, so the log must lead up to it.
+    let after = if counter(newer) == 0 {
+        older
+    } else {
+        newer - 1
+    };
+    let mut tail = LogRangeReader::open(&OsFileSystem, dirs, after, newer)?;
+    while let Some(item) = tail.next_found(&OsFileSystem)? {
+        if matches!(item, LogRangeItem::Gap { .. }) {
+            return Ok(false);
+        }
+    }
+    Ok(true)
+}
+
+/// Returns whether the directories show that the range `(after, upto]` has no transaction.
+pub(crate) fn is_empty_range(dirs: &DataDirs, after: i64, upto: i64) -> Result<bool, StoreError> {
+    let mut tail = LogRangeReader::open(&OsFileSystem, dirs, after, upto)?;
+    Ok(tail.next_found(&OsFileSystem)?.is_none())
 }
 
 /// Returns, for each local segment, the preceding zxid and the time of its first transaction.

@@ -1,15 +1,20 @@
 //! Compares point-in-time queries with data directories that Apache ZooKeeper wrote.
 
-use crate::{HistoryEvent, Node, NodeChange, Sources, Transaction, TreeAt};
+use crate::{
+    HistoryEvent, Node, NodeChange, Segment, SegmentItem, Sources, Storage, Transaction, TreeAt,
+};
 use std::path::Path;
 use zooid_backup::PointInTime;
 use zooid_backup::{Archive, EncryptionKeys, LogSegment, Timeline};
+use zooid_proto::provenance::Provenance;
 use zooid_proto::records::Acl;
 use zooid_proto::txn::{LogEntry, Txn, TxnHeader};
+use zooid_proto::zxid::make;
 use zooid_store::DataDirs;
 use zooid_store::OsFileSystem;
 use zooid_store::log::{LogBatch, LogOptions, LogWriter};
 use zooid_store::log_reader::LogReader;
+use zooid_store::record;
 
 fn java(fixture: &str) -> Sources {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../testdata/java-3.9.5");
@@ -275,55 +280,16 @@ fn the_history_of_a_restored_server_spans_two_timelines() {
 
 #[test]
 fn a_time_that_a_clock_passed_twice_is_rejected() {
-    let first = DataDirs::new(java("rolled-logs/data").data_dir.unwrap(), None)
-        .snapshots(&OsFileSystem)
-        .unwrap()
-        .pop()
-        .unwrap();
     // The clock is set back within a log file, or across a restart.
     for files in [
         &[&[100, 900, 200, 1000][..]][..],
         &[&[100], &[900], &[200, 1000]],
     ] {
         let dir = tempfile::tempdir().unwrap();
-        let dirs = DataDirs::new(dir.path(), None);
-        std::fs::create_dir(dirs.snap_dir()).unwrap();
-        std::fs::copy(&first.path, dirs.snap_dir().join("snapshot.0")).unwrap();
+        let dirs = empty_directory(dir.path());
         let mut zxids = 1..;
         for times in files {
-            let mut batch = LogBatch::default();
-            for (&time_ms, zxid) in times.iter().zip(&mut zxids) {
-                let txn = Txn::CreateSession { timeout_ms: 4000 };
-                let header = TxnHeader {
-                    client_id: zxid,
-                    cxid: 0,
-                    zxid,
-                    time_ms,
-                    kind: txn.kind(),
-                };
-                batch
-                    .push_with(|out| {
-                        LogEntry {
-                            header,
-                            txn,
-                            digest: None,
-                        }
-                        .encode(out)
-                    })
-                    .unwrap();
-            }
-            let options = LogOptions {
-                pre_alloc: 4096,
-                ..LogOptions::default()
-            };
-            let mut log = LogWriter::new(
-                std::sync::Arc::new(OsFileSystem),
-                dirs.log_dir(),
-                options,
-                None,
-            );
-            log.write(&batch).unwrap();
-            log.sync().unwrap();
+            write_log(&dirs, times.iter().copied().zip(&mut zxids));
         }
         let sources = Sources {
             data_dir: Some(dir.path().to_owned()),
@@ -341,6 +307,93 @@ fn a_time_that_a_clock_passed_twice_is_rejected() {
         let error = at(500).unwrap_err().to_string();
         assert!(error.contains("--at 0x1 or --at 0x3"), "{error}");
     }
+}
+
+#[test]
+fn a_lost_epoch_is_a_gap() {
+    let dir = tempfile::tempdir().unwrap();
+    let dirs = empty_directory(dir.path());
+    let [first, lost, last] = [1, 2, 3].map(|epoch| make(epoch, 1));
+    for zxid in [first, lost, last] {
+        write_log(&dirs, [(0, zxid)]);
+    }
+    let mut provenance = Provenance::default();
+    let mut log = LogReader::open(
+        &OsFileSystem,
+        &dirs.logs(&OsFileSystem).unwrap()[2].path,
+        100,
+    )
+    .unwrap();
+    provenance
+        .timeline
+        .observe(lost, last, log.next_entry().unwrap().unwrap().payload);
+    record::rewrite(&OsFileSystem, &dirs, &provenance, last).unwrap();
+    let storage = Storage::of_server(&dirs, None);
+    let gaps = |segments: &[Segment]| {
+        let (mut gaps, mut upto) = (Vec::new(), last);
+        for segment in segments {
+            let visit = &mut |item: SegmentItem<'_>| {
+                if let SegmentItem::GapBefore(zxid) = item {
+                    gaps.push(zxid);
+                }
+            };
+            segment.read(upto, visit).unwrap();
+            upto = segment.after();
+        }
+        gaps
+    };
+    let sources = Sources {
+        data_dir: Some(dir.path().to_owned()),
+        ..Sources::default()
+    };
+    let walk = || transactions(&sources, PointInTime::Latest, &mut |_| Ok(()));
+    let listed = storage.local_segments().unwrap();
+    assert_eq!(gaps(&listed), [0; 0]);
+    walk().unwrap();
+
+    std::fs::remove_file(&dirs.logs(&OsFileSystem).unwrap()[1].path).unwrap();
+    assert_eq!(gaps(&listed).first(), Some(&last));
+    assert_eq!(gaps(&storage.local_segments().unwrap()), [last]);
+    walk().unwrap_err();
+}
+
+/// Creates a data directory with the snapshot of an empty tree.
+fn empty_directory(path: &Path) -> DataDirs {
+    let fixture = DataDirs::new(java("rolled-logs/data").data_dir.unwrap(), None);
+    let first = fixture.snapshots(&OsFileSystem).unwrap().pop().unwrap();
+    let dirs = DataDirs::new(path, None);
+    std::fs::create_dir(dirs.snap_dir()).unwrap();
+    std::fs::copy(&first.path, dirs.snap_dir().join("snapshot.0")).unwrap();
+    dirs
+}
+
+/// Writes a log file that creates a session for each time and zxid.
+fn write_log(dirs: &DataDirs, txns: impl IntoIterator<Item = (i64, i64)>) {
+    let mut batch = LogBatch::default();
+    for (time_ms, zxid) in txns {
+        let txn = Txn::CreateSession { timeout_ms: 4000 };
+        let header = TxnHeader {
+            client_id: zxid,
+            cxid: 0,
+            zxid,
+            time_ms,
+            kind: txn.kind(),
+        };
+        let entry = LogEntry {
+            header,
+            txn,
+            digest: None,
+        };
+        batch.push_with(|out| entry.encode(out)).unwrap();
+    }
+    let options = LogOptions {
+        pre_alloc: 4096,
+        ..LogOptions::default()
+    };
+    let files = std::sync::Arc::new(OsFileSystem);
+    let mut log = LogWriter::new(files, dirs.log_dir(), options, None);
+    log.write(&batch).unwrap();
+    log.sync().unwrap();
 }
 
 /// Visits every transaction from the start of the history, and fails if any is missing.

@@ -132,6 +132,12 @@ impl Timeline {
         epoch(zxid) > epoch(previous) && self.start_at(make(epoch(zxid), 1)).is_some_and(is_skipped)
     }
 
+    /// The zxid that is recorded to precede `txn`, the first transaction of an epoch.
+    pub fn predecessor(&self, zxid: i64, txn: &[u8]) -> Option<i64> {
+        let start = self.start_at(zxid)?;
+        (start.fingerprint == fingerprint(txn)).then_some(start.previous)
+    }
+
     /// The newest epoch whose start is recorded.
     pub fn last_epoch(&self) -> Option<i64> {
         self.starts.last().map(|start| epoch(start.zxid))

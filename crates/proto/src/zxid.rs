@@ -16,7 +16,7 @@ pub fn make(epoch: i64, counter: u32) -> i64 {
 }
 
 /// Returns whether `next` can directly follow `last`: it is the next zxid in the same epoch, or the
-/// first of a later epoch.
+/// first of a later epoch. Across epochs, this does not show that no transaction lies between them.
 pub fn follows(last: i64, next: i64) -> bool {
     let same_epoch = epoch(next) == epoch(last) && last.checked_add(1) == Some(next);
     same_epoch || (epoch(next) > epoch(last) && counter(next) == 1)

@@ -25,6 +25,7 @@ mod compat;
 pub mod cut_entries;
 mod direct;
 mod durable;
+mod epoch_boundary;
 pub mod epochs;
 pub mod error;
 mod extent;

@@ -5,13 +5,16 @@
 
 #[doc(hidden)]
 pub use crate::compat::tail::*;
+use crate::epoch_boundary::EpochBoundary;
 use crate::error::StoreError;
 use crate::files::FileSystem;
 use crate::layout::{DataDirs, ZxidFile};
 use crate::log_reader::{LogEntry, LogReader};
+use crate::record::read_provenance;
 use std::collections::VecDeque;
 use std::io::ErrorKind::NotFound;
 use std::path::{Path, PathBuf};
+use zooid_proto::provenance::Provenance;
 use zooid_proto::zxid::{counter, follows};
 
 /// A reader for the transactions in a zxid range.
@@ -19,12 +22,14 @@ use zooid_proto::zxid::{counter, follows};
 pub struct LogRangeReader {
     dirs: DataDirs,
     logs: VecDeque<ZxidFile>,
+    snapshots: Vec<ZxidFile>,
+    /// If unset, it is read from the record at each epoch boundary.
+    provenance: Option<Box<Provenance>>,
     reader: Option<LogReader>,
     /// The last transaction that was read or reported missing.
     position: i64,
     upto: i64,
-    /// Whether the log is known to be contiguous from `position`. If so, the first transaction of a
-    /// later epoch can follow without a gap.
+    /// Whether the log or a snapshot has `position`, and no log file has vanished since.
     anchored: bool,
     /// Whether the reader's current entry follows a gap that was just reported, and has yet to be
     /// returned.
@@ -65,18 +70,27 @@ impl LogRangeReader {
         while logs.get(1).is_some_and(|next| next.zxid <= after) {
             logs.pop_front();
         }
-        // Recovery from a snapshot needs every later transaction, so the log is contiguous from a
-        // snapshot's zxid.
+        // A purge removes a snapshot before the logs that follow it. In this order of listing, a
+        // snapshot therefore shows that none of those had been purged.
         let snapshots = dirs.snapshots(files)?;
         Ok(LogRangeReader {
             dirs: dirs.clone(),
             logs,
+            provenance: None,
             reader: None,
             position: after,
             upto,
             anchored: snapshots.iter().any(|snapshot| snapshot.zxid == after),
+            snapshots,
             entry_pending: false,
         })
+    }
+
+    /// Checks epoch boundaries against a running server's provenance, which is newer than its record.
+    #[must_use]
+    pub fn with_provenance(mut self, provenance: Provenance) -> LogRangeReader {
+        self.provenance = Some(Box::new(provenance));
+        self
     }
 
     /// Resumes at a location recorded by an earlier reader, if that location is still valid.
@@ -120,7 +134,7 @@ impl LogRangeReader {
     ) -> Result<Option<LogRangeItem<'_>>, StoreError> {
         while self.position < self.upto {
             if !self.entry_pending && !self.advance(files)? {
-                return Ok(self.end());
+                return self.end(files);
             }
             self.entry_pending = false;
             let entry = self.reader.as_ref().and_then(LogReader::entry);
@@ -130,11 +144,9 @@ impl LogRangeReader {
                 continue;
             }
             if zxid > self.upto {
-                return Ok(self.end());
+                return self.end(files);
             }
-            let is_next =
-                zxid == self.position + 1 || self.anchored && follows(self.position, zxid);
-            if !is_next {
+            if zxid != self.position + 1 && !self.precedes_epoch(files, zxid)? {
                 self.entry_pending = true;
                 return Ok(Some(self.gap(zxid - 1)));
             }
@@ -162,14 +174,32 @@ impl LogRangeReader {
     }
 
     /// Handles a log that has no more entries up to `upto`, reporting any remainder as a gap.
-    fn end(&mut self) -> Option<LogRangeItem<'static>> {
-        // The initial zxid of an epoch (counter 0) belongs to no transaction, so nothing is
-        // missing.
-        if self.anchored && counter(self.upto) == 0 && follows(self.position, self.upto + 1) {
+    fn end(&mut self, files: &dyn FileSystem) -> Result<Option<LogRangeItem<'static>>, StoreError> {
+        // The initial zxid of an epoch (counter 0) belongs to no transaction.
+        if counter(self.upto) == 0 && self.precedes_epoch(files, self.upto + 1)? {
             self.position = self.upto;
-            return None;
+            return Ok(None);
         }
-        Some(self.gap(self.upto))
+        Ok(Some(self.gap(self.upto)))
+    }
+
+    /// Whether `next` begins a later epoch, and no transaction is missing before it.
+    fn precedes_epoch(&self, files: &dyn FileSystem, next: i64) -> Result<bool, StoreError> {
+        if !follows(self.position, next) {
+            return Ok(false);
+        }
+        let entry = self.reader.as_ref().and_then(LogReader::entry);
+        let boundary = EpochBoundary {
+            previous: self.position,
+            next,
+            txn: entry.filter(|it| it.zxid == next).map(|it| it.payload),
+            is_anchored: self.anchored,
+        };
+        let provenance: &Provenance = match &self.provenance {
+            Some(provenance) => provenance,
+            None => &read_provenance(files, &self.dirs)?.unwrap_or_default(),
+        };
+        Ok(boundary.is_contiguous(files, provenance, &self.snapshots))
     }
 
     fn gap(&mut self, upto: i64) -> LogRangeItem<'static> {
@@ -194,11 +224,30 @@ impl LogRangeReader {
                     Some(reader)
                 }
                 // A purge removed the file after the directory was listed.
-                Err(StoreError::Io { source, .. }) if source.kind() == NotFound => None,
+                Err(StoreError::Io { source, .. }) if source.kind() == NotFound => {
+                    self.anchored = false;
+                    None
+                }
                 Err(error) => return Err(error),
             };
         }
     }
+}
+
+/// Returns whether transactions are known to lie between `previous` and `next`. Unlike a
+/// [`LogRangeReader`], it does not require the log to have `previous`.
+pub fn has_gap(
+    files: &dyn FileSystem,
+    dirs: &DataDirs,
+    previous: i64,
+    next: i64,
+) -> Result<bool, StoreError> {
+    if next == previous + 1 {
+        return Ok(false);
+    }
+    let mut log = LogRangeReader::open(files, dirs, previous, next - 1)?;
+    log.anchored = true;
+    Ok(log.next_found(files)?.is_some())
 }
 
 #[cfg(test)]
@@ -206,7 +255,20 @@ mod tests {
     use super::*;
     use crate::log::{LogBatch, LogOptions, LogWriter, TXN_HEADER_BYTES};
     use crate::mem::MemFileSystem;
+    use crate::record;
+    use crate::snapshot::{Compression, SnapshotNode, SnapshotWriter};
     use std::sync::Arc;
+    use zooid_proto::records::StatPersisted;
+
+    const E1: i64 = 1 << 32;
+    const E2: i64 = 2 << 32;
+    const E3: i64 = 3 << 32;
+
+    fn payload(zxid: i64) -> Vec<u8> {
+        let mut payload = vec![0; TXN_HEADER_BYTES + 9];
+        payload[12..20].copy_from_slice(&zxid.to_be_bytes());
+        payload
+    }
 
     /// Creates a log with one file per list. Each list must be contiguous.
     fn logs(lists: &[&[i64]]) -> (MemFileSystem, DataDirs) {
@@ -220,9 +282,7 @@ mod tests {
         for zxids in lists {
             let mut batch = LogBatch::default();
             for zxid in *zxids {
-                let mut payload = vec![0; TXN_HEADER_BYTES + 9];
-                payload[12..20].copy_from_slice(&zxid.to_be_bytes());
-                batch.push(&payload).unwrap();
+                batch.push(&payload(*zxid)).unwrap();
             }
             let mut log = LogWriter::new(Arc::new(files.clone()), dirs.log_dir(), options, None);
             log.write(&batch).unwrap();
@@ -277,6 +337,94 @@ mod tests {
         assert_eq!(read(&files, &dirs, two + 1, three), []);
         // The log cannot show what followed the fifth transaction.
         assert_eq!(read(&files, &dirs, one + 5, two), [(one + 5, two)]);
+    }
+
+    /// Writes a snapshot whose only node was last changed by `mzxid`.
+    fn snapshot(files: &MemFileSystem, dirs: &DataDirs, zxid: i64, mzxid: i64) {
+        let (files, dir) = (Arc::new(files.clone()), dirs.snap_dir());
+        let (sessions, acls) = (std::iter::empty(), std::iter::empty());
+        let mut writer =
+            SnapshotWriter::create(files, &dir, zxid, Compression::Plain, sessions, acls).unwrap();
+        let stat = StatPersisted {
+            mzxid,
+            ..StatPersisted::default()
+        };
+        writer
+            .node(&SnapshotNode {
+                path: "".into(),
+                data: None,
+                acl_id: -1,
+                stat,
+            })
+            .unwrap();
+        writer.finish(None, None).unwrap();
+    }
+
+    fn record(files: &MemFileSystem, dirs: &DataDirs, change: impl FnOnce(&mut Provenance)) {
+        let mut provenance = Provenance::default();
+        change(&mut provenance);
+        record::rewrite(files, dirs, &provenance, 0).unwrap();
+    }
+
+    #[test]
+    fn any_evidence_of_a_transaction_between_two_epochs_is_a_gap() {
+        type Setup = fn(&MemFileSystem, &DataDirs);
+        #[rustfmt::skip]
+        let cases: &[(&str, Setup, bool)] = &[
+            ("no record", |_, _| {}, false),
+            ("timeline", |f, d| record(f, d, |it| it.timeline.observe(E1 + 2, E3 + 1, &payload(E3 + 1))), false),
+            ("longer epoch", |f, d| record(f, d, |it| it.timeline.observe(E1 + 3, E3 + 1, &payload(E3 + 1))), true),
+            ("whole epoch", |f, d| record(f, d, |it| it.timeline.observe(E2 + 1, E3 + 1, &payload(E3 + 1))), true),
+            ("replaced history", |f, d| record(f, d, |it| it.timeline.observe(E2 + 1, E3 + 1, b"other")), false),
+            ("commit", |f, d| record(f, d, |it| it.committed.zxid = E1 + 2), false),
+            ("later commit", |f, d| record(f, d, |it| it.committed.zxid = E1 + 3), true),
+            ("fork", |f, d| record(f, d, |it| it.timeline.record_fork(E1 + 2, 3)), false),
+            ("later fork", |f, d| record(f, d, |it| it.timeline.record_fork(E1 + 3, 3)), true),
+            ("snapshot", |f, d| snapshot(f, d, E1 + 2, E1 + 2), false),
+            ("later snapshot", |f, d| snapshot(f, d, E2 + 1, 0), true),
+            ("idle epoch", |f, d| snapshot(f, d, E2, E1 + 2), false),
+            ("fuzzy snapshot", |f, d| snapshot(f, d, E3, E3 + 1), false),
+            ("unfinished snapshot", |f, d| f.put(d.snap_dir().join("snapshot.300000000"), ""), false),
+            ("SNAP from an idle leader", |f, d| snapshot(f, d, E3, E1 + 3), true),
+        ];
+        for &(name, setup, is_gap) in cases {
+            let (files, dirs) = logs(&[&[E1 + 1, E1 + 2], &[E3 + 1]]);
+            setup(&files, &dirs);
+            for upto in [E3, E3 + 1] {
+                let mut expected = vec![(E1 + 2, E1 + 2)];
+                expected.extend(is_gap.then_some((E1 + 2, E3)));
+                expected.extend((upto > E3).then_some((upto, upto)));
+                assert_eq!(read(&files, &dirs, E1 + 1, upto), expected, "{name}");
+            }
+            assert_eq!(
+                has_gap(&files, &dirs, E1 + 2, E3 + 1).unwrap(),
+                is_gap,
+                "{name}"
+            );
+        }
+    }
+
+    #[test]
+    fn the_timeline_joins_an_epoch_to_a_purged_transaction() {
+        let (files, dirs) = logs(&[&[E2 + 1]]);
+        assert_eq!(read(&files, &dirs, E1 + 2, E2 + 1)[0], (E1 + 2, E2));
+        record(&files, &dirs, |it| {
+            it.timeline.observe(E1 + 2, E2 + 1, &payload(E2 + 1))
+        });
+        assert_eq!(read(&files, &dirs, E1 + 2, E2 + 1), [(E2 + 1, E2 + 1)]);
+    }
+
+    #[test]
+    fn a_whole_epoch_may_be_purged_during_the_read() {
+        let (files, dirs) = logs(&[&[E1 + 1], &[E2 + 1], &[E3 + 1]]);
+        let mut tail = LogRangeReader::open(&files, &dirs, E1, E3 + 1).unwrap();
+        tail.next_found(&files).unwrap();
+        files.remove(&dirs.logs(&files).unwrap()[1].path).unwrap();
+        let gap = LogRangeItem::Gap {
+            after: E1 + 1,
+            upto: E3,
+        };
+        assert_eq!(tail.next_found(&files).unwrap(), Some(gap));
     }
 
     #[test]

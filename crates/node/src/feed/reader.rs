@@ -128,7 +128,9 @@ impl CommitFeedReader {
                 }
                 FeedPoll::InLog { upto } => {
                     let files = &*self.files;
-                    let mut tail = LogRangeReader::open(files, &self.dirs, self.position, upto)?;
+                    let provenance = self.shared.provenance.latest().unwrap_or_default();
+                    let mut tail = LogRangeReader::open(files, &self.dirs, self.position, upto)?
+                        .with_provenance(provenance);
                     if let Some(place) = &self.log_position {
                         tail.skip_to(files, place)?;
                     }

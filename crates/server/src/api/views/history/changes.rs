@@ -7,7 +7,6 @@ use zooid_history::{EffectKind, NodeTracker, SegmentItem};
 use zooid_proto::Jute;
 use zooid_proto::records::Acl;
 use zooid_proto::txn::{LogEntry, TxnHeader};
-use zooid_proto::zxid::follows;
 
 /// The bytes of data in one page. Older changes go to the next page.
 pub(super) const MAX_DATA_BYTES: usize = 4 << 20;
@@ -66,7 +65,7 @@ pub(super) struct Changes<'a> {
     pub(super) may_read: Option<bool>,
     /// The number of gaps among the wanted transactions.
     pub(super) gaps: u32,
-    /// The bounds of the last gap in which transactions are certainly missing.
+    /// The bounds of the last gap.
     pub(super) missing: Option<(i64, i64)>,
     /// The first boundary or gap after `upto`, and the last `setACL` between the two.
     later_end: Option<AclHistoryEvent>,
@@ -120,9 +119,7 @@ impl<'a> Changes<'a> {
     /// Records that transactions may be missing between the last one and `next`.
     fn gap(&mut self, next: i64) {
         self.tracker.gap();
-        if !follows(self.last, next) {
-            self.missing = Some((self.last, next));
-        }
+        self.missing = Some((self.last, next));
         if self.last < self.upto {
             self.gaps += 1;
             self.may_read = None;
