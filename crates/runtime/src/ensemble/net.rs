@@ -25,9 +25,9 @@ use tokio::net::TcpStream;
 use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
 use tokio::sync::{Mutex, Semaphore};
 use zooid_node::ServerState;
+use zooid_proto::provenance::Provenance;
 use zooid_proto::quorum::LeaderPacket;
-use zooid_proto::timeline::Timeline;
-use zooid_store::scan::LogScan;
+use zooid_store::tail::{LogRangeItem, LogRangeReader};
 use zooid_store::{DataDirs, FileSystem, StoreError};
 use zooid_zab::{ConnId, Port, Sid};
 
@@ -334,9 +334,9 @@ impl PeerNetwork {
         // write fails, dropping the receiver stops the reading thread.
         let (parts, mut inbox) = tokio::sync::mpsc::channel(2);
         let (files, dirs) = (self.files.clone(), self.dirs.clone());
-        let timeline = self.shared.provenance.latest().unwrap_or_default().timeline;
+        let provenance = self.shared.provenance.latest().unwrap_or_default();
         let reading = tokio::task::spawn_blocking(move || {
-            read_log(&*files, &dirs, &timeline, after, upto, |part| {
+            read_log(&*files, &dirs, provenance, after, upto, |part| {
                 parts.blocking_send(part).is_ok()
             })
         });
@@ -417,29 +417,17 @@ async fn flush(to: &mut WriteHalf, out: &mut Vec<u8>, count: &AtomicU64) -> io::
 fn read_log(
     files: &dyn FileSystem,
     dirs: &DataDirs,
-    timeline: &Timeline,
+    provenance: Provenance,
     after: i64,
     upto: i64,
     mut send: impl FnMut(Vec<u8>) -> bool,
 ) -> Result<(), StoreError> {
-    let logs = dirs.logs(files)?;
-    let mut scan =
-        LogScan::new(files, logs, after + 1, Some(after), i32::MAX as usize).with_index(dirs);
+    let mut log = LogRangeReader::open(files, dirs, after, upto)?.with_provenance(provenance);
     let mut part = Vec::new();
     let mut last = after;
-    while last < upto && scan.advance()? {
-        let Some(entry) = scan.entry() else {
-            break;
-        };
-        if entry.zxid <= last {
-            continue;
-        }
-        if entry.zxid > upto || timeline.has_gap(last, entry.zxid, entry.payload) {
-            break;
-        }
-        last = entry.zxid;
-        let txn = entry.payload.into();
-        let zxid = entry.zxid;
+    while let Some(LogRangeItem::Transaction { zxid, payload }) = log.next_found(files)? {
+        last = zxid;
+        let txn = payload.into();
         LeaderPacket::Proposal { zxid, txn }.encode(&mut part);
         LeaderPacket::Commit { zxid }.encode(&mut part);
         if part.len() >= WRITE_BATCH_BYTES && !send(std::mem::take(&mut part)) {
