@@ -75,6 +75,13 @@ pub fn open(
     for left in dirs.remove_unfinished(&**files)? {
         tracing::info!(file = %left.display(), "removed an incomplete file left by the previous process");
     }
+    if let Some(synced) = found.original_synced {
+        tracing::warn!(
+            last_zxid = format_args!("0x{:x}", found.recovered.last_zxid.max(0)),
+            original_zxid = format_args!("0x{synced:x}"),
+            "this directory is a copy of a running server's, and lacks that server's last writes"
+        );
+    }
     log_warnings(&found.recovered, &found.tree, damage.is_some());
     complete(files, dirs, settings, options, found, damage, now())
 }
@@ -191,6 +198,7 @@ fn complete(
         let mut inventory = shared.storage.inventory.lock();
         inventory.stopped_at = record.stopped_at.filter(|_| provenance.recovery.is_some());
         record.provenance = provenance.clone();
+        record.is_live = true;
         let recorder = Recorder::start(files.clone(), dirs.clone(), mode, record, &inventory)?;
         shared.storage.recorder.get_or_init(|| recorder);
         shared.provenance.publish(provenance, false);

@@ -57,6 +57,10 @@ pub trait FileSystem: Send + Sync + fmt::Debug {
     /// Drops the first `len` bytes of a file from the cache, where that is possible, so that the
     /// next read checks the disk.
     fn evict(&self, _path: &Path, _len: u64) {}
+    /// What tells a file from its copies, if that is known.
+    fn identity(&self, _path: &Path) -> Option<FileIdentity> {
+        None
+    }
     /// Whether two paths name one existing directory.
     fn same(&self, a: &Path, b: &Path) -> bool;
     /// Takes an exclusive lock on a file, created if need be, that ends with the returned guard or
@@ -106,6 +110,26 @@ pub struct FileMetadata {
     pub is_dir: bool,
     /// Modification time in Unix seconds, or 0 if the file system does not record it.
     pub modified_s: i64,
+}
+
+/// The attributes that a file keeps across renames, remounts and reboots, but that a copy does not
+/// inherit. The device number is not among them, because a remount can change it.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct FileIdentity {
+    pub(crate) inode: i64,
+    /// The creation time in Unix nanoseconds, or 0 if it is unknown.
+    pub(crate) created_ns: i64,
+}
+
+impl FileIdentity {
+    /// Prefers creation times: some file systems renumber inodes at a remount, and others give a
+    /// restored file the inode that the original has just freed.
+    pub(crate) fn is_same_file(self, other: FileIdentity) -> bool {
+        match self.created_ns == 0 || other.created_ns == 0 {
+            true => self.inode == other.inode,
+            false => self.created_ns == other.created_ns,
+        }
+    }
 }
 
 /// The reason why a lock could not be acquired.
@@ -266,6 +290,17 @@ impl FileSystem for OsFileSystem {
             let len = std::num::NonZeroU64::new(len);
             let _ = rustix::fs::fadvise(file, 0, len, rustix::fs::Advice::DontNeed);
         }
+    }
+
+    fn identity(&self, path: &Path) -> Option<FileIdentity> {
+        use std::os::unix::fs::MetadataExt;
+        let meta = fs::metadata(path).ok()?;
+        let created = meta.created().ok();
+        let created = created.and_then(|t| t.duration_since(std::time::UNIX_EPOCH).ok());
+        Some(FileIdentity {
+            inode: meta.ino().cast_signed(),
+            created_ns: created.map_or(0, |d| d.as_nanos() as i64),
+        })
     }
 
     fn same(&self, a: &Path, b: &Path) -> bool {

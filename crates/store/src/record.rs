@@ -5,12 +5,12 @@
 //! overwrites the second frame without a sync; if a power failure tears it, the first one applies.
 //!
 //! A frame is `ZOID`, the length and Adler-32 of its body, and the body. The body starts with the
-//! format number.
+//! format number. Readers ignore bytes after the fields that they know.
 
 use crate::durable::replace_durably;
 use crate::epochs::Epochs;
 use crate::error::{IoContext, StoreError};
-use crate::files::{FileSystem, read_small, unfinished};
+use crate::files::{FileIdentity, FileSystem, read_small, unfinished};
 use crate::layout::DataDirs;
 use std::path::Path;
 use zooid_proto::jute::{JuteError, Reader, Writer};
@@ -46,6 +46,10 @@ pub struct Record {
     pub snapshots: Vec<i64>,
     /// The history of the data.
     pub provenance: Provenance,
+    /// Whether a server is writing the directories. A copy of them is then not atomic.
+    pub is_live: bool,
+    /// The files that a live record was written to.
+    originals: Vec<FileIdentity>,
 }
 
 /// The records of both directories, combined.
@@ -58,13 +62,18 @@ pub struct StoredRecords {
     pub is_unreadable: bool,
     /// Whether `dataLogDir` was last used with another `dataDir`.
     pub is_mismatched: bool,
+    /// Whether every intact record is a copy of a live one. The copied log may end before its claims.
+    pub is_live_copy: bool,
 }
 
 /// Reads the records. One copy suffices, because operators move logs with or without it.
 pub fn read(files: &dyn FileSystem, dirs: &DataDirs) -> Result<StoredRecords, StoreError> {
     let mut stored = StoredRecords::default();
+    let mut has_original = false;
     for dir in dirs.version_dirs(files) {
-        match (read_copy(files, &dir)?, &stored.newest) {
+        let copy = read_copy(files, &dir)?;
+        has_original |= matches!(&copy, RecordCopy::Intact(it) if !it.is_copied_to(files, &dir));
+        match (copy, &stored.newest) {
             (RecordCopy::Absent, _) => {}
             (RecordCopy::Damaged, _) => stored.is_unreadable = true,
             (RecordCopy::Intact(log), Some(data)) if !log.pairs_with(data) => {
@@ -75,6 +84,7 @@ pub fn read(files: &dyn FileSystem, dirs: &DataDirs) -> Result<StoredRecords, St
         }
     }
     stored.is_unreadable &= stored.newest.is_none();
+    stored.is_live_copy = stored.newest.is_some() && !has_original;
     Ok(stored)
 }
 
@@ -100,6 +110,7 @@ pub fn rewrite(
         stopped_at: None,
         snapshots: Vec::new(),
         provenance: provenance.clone(),
+        is_live: false,
         ..previous
     };
     record.commit(files, dirs).map(drop)
@@ -129,14 +140,29 @@ impl Record {
         files: &dyn FileSystem,
         dirs: &DataDirs,
     ) -> Result<RecordImage, StoreError> {
+        let version_dirs = dirs.version_dirs(files);
+        self.originals.clear();
+        for dir in &version_dirs {
+            // The replacement below reuses this file, and the rename keeps its identity.
+            if self.is_live && files.identity(dir).is_some() {
+                let path = unfinished(&dir.join(FILE_NAME));
+                files.create(&path).on("create", &path)?;
+                self.originals.extend(files.identity(&path));
+            }
+        }
         let frame = self.next_frame();
         let second_frame = frame.len().next_multiple_of(FRAME_ALIGNMENT);
         let mut bytes = frame.clone();
         bytes.resize(second_frame, 0);
         bytes.extend(frame);
-        for dir in dirs.version_dirs(files) {
+        for dir in &version_dirs {
             let path = dir.join(FILE_NAME);
             replace_durably(files, &unfinished(&path), &path, &bytes)?;
+        }
+        // On a file system without stable identities, the original must not pass for a copy.
+        if version_dirs.iter().any(|dir| self.is_copied_to(files, dir)) {
+            self.is_live = false;
+            return self.commit(files, dirs);
         }
         Ok(RecordImage {
             bytes,
@@ -164,6 +190,12 @@ impl Record {
         Ok(())
     }
 
+    /// Whether the record's file in `dir` is known to be none of those that a live server wrote.
+    fn is_copied_to(&self, files: &dyn FileSystem, dir: &Path) -> bool {
+        let is_other = |file| !self.originals.iter().any(|it| it.is_same_file(file));
+        !self.originals.is_empty() && files.identity(&dir.join(FILE_NAME)).is_some_and(is_other)
+    }
+
     fn pairs_with(&self, other: &Record) -> bool {
         self.pair_id == other.pair_id || self.pair_id == 0 || other.pair_id == 0
     }
@@ -188,6 +220,13 @@ impl Record {
         out.count(Some(self.snapshots.len()));
         self.snapshots.iter().for_each(|&zxid| out.i64(zxid));
         self.provenance.encode(out);
+        if !self.originals.is_empty() {
+            out.count(Some(self.originals.len()));
+            for file in &self.originals {
+                out.i64(file.inode);
+                out.i64(file.created_ns);
+            }
+        }
     }
 
     /// Returns `None` for the format of a later release.
@@ -199,7 +238,7 @@ impl Record {
         if body.i32()? != FORMAT {
             return Ok(None);
         }
-        Ok(Some(Record {
+        let mut record = Record {
             sequence: body.i64()?,
             pair_id: body.i64()?,
             synced: body.i64()?,
@@ -209,7 +248,16 @@ impl Record {
                 .map(|_| body.i64())
                 .collect::<Result<_, _>>()?,
             provenance: Provenance::decode(body)?,
-        }))
+            ..Record::default()
+        };
+        record.is_live = body.remaining() > 0;
+        if record.is_live {
+            for _ in 0..body.i32()? {
+                let (inode, created_ns) = (body.i64()?, body.i64()?);
+                record.originals.push(FileIdentity { inode, created_ns });
+            }
+        }
+        Ok(Some(record))
     }
 }
 
@@ -259,6 +307,7 @@ fn frame_body(bytes: &[u8]) -> Option<&[u8]> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::files::OsFileSystem;
     use crate::mem::MemFileSystem;
 
     const PATH: &str = "/data/version-2/zooid-record";
@@ -314,5 +363,84 @@ mod tests {
         assert_eq!(record.provenance.voters, Some([1, 2].into()));
         record.sequence -= 1;
         assert_eq!(record.next_frame(), sample);
+
+        // A live record appends to that body, which is all that 0.1.1 reads.
+        let originals = [
+            &1_i32.to_be_bytes()[..],
+            &7_i64.to_be_bytes(),
+            &9_i64.to_be_bytes(),
+        ];
+        let sample = frame(&[frame_body(&sample).unwrap(), &originals.concat()].concat());
+        let mut live = read_bytes(&sample).newest.unwrap();
+        assert!(live.is_live && !record.is_live);
+        assert_eq!(live.originals, [identity(7, 9)]);
+        live.sequence -= 1;
+        assert_eq!(live.next_frame(), sample);
+    }
+
+    fn identity(inode: i64, created_ns: i64) -> FileIdentity {
+        FileIdentity { inode, created_ns }
+    }
+
+    #[test]
+    fn a_remount_keeps_the_identity_and_a_reused_inode_does_not() {
+        for (now, is_same) in [
+            ((8, 9), true),
+            ((7, 10), false),
+            ((7, 0), true),
+            ((8, 0), false),
+        ] {
+            assert_eq!(
+                identity(7, 9).is_same_file(identity(now.0, now.1)),
+                is_same,
+                "{now:?}"
+            );
+        }
+    }
+
+    #[test]
+    fn a_live_copy_has_no_original_record() {
+        let (root, files) = (tempfile::tempdir().unwrap(), &OsFileSystem);
+        let dirs = |data, logs| DataDirs::new(root.path().join(data), Some(root.path().join(logs)));
+        let (original, copy) = (dirs("data", "logs"), dirs("data-copy", "logs-copy"));
+        let pairs = [
+            (original.snap_dir(), copy.snap_dir()),
+            (original.log_dir(), copy.log_dir()),
+        ];
+        for dir in pairs.iter().flat_map(|(from, to)| [from, to]) {
+            files.create_dirs(dir).unwrap();
+        }
+        // Creation times are coarse, so the commits below repeat until they differ from these.
+        for (_, to) in &pairs {
+            files.create(&to.join(FILE_NAME)).unwrap();
+        }
+        let copy_records = || {
+            for (from, to) in &pairs {
+                std::fs::copy(from.join(FILE_NAME), to.join(FILE_NAME)).unwrap();
+            }
+        };
+        let is_live_copy = |dirs: &DataDirs| read(files, dirs).unwrap().is_live_copy;
+        let mut record = Record {
+            is_live: true,
+            ..Record::default()
+        };
+        let mut commits = (0..10_000).map(|_| {
+            let mut image = record.commit(files, &original).unwrap();
+            record.update(files, &original, &mut image).unwrap();
+            copy_records();
+            is_live_copy(&copy)
+        });
+        assert!(commits.any(|is_recognised| is_recognised));
+        for dirs in [
+            &original,
+            &dirs("data", "logs-copy"),
+            &dirs("data-copy", "logs"),
+        ] {
+            assert!(!is_live_copy(dirs), "{dirs:?}");
+        }
+        record.is_live = false;
+        record.commit(files, &original).unwrap();
+        copy_records();
+        assert!(!is_live_copy(&copy));
     }
 }

@@ -2,13 +2,14 @@
 
 import re
 import shutil
+import struct
 import subprocess
 from pathlib import Path
 
 import pytest
 
 from harness.ensemble import Ensemble
-from harness.expect import DEADLINE_S, require, same
+from harness.expect import DEADLINE_S, eventually, require, same
 from harness.server import AGAINST_JAVA, ZOOID
 
 from .servers import contains, last_zxid, serve, wait_for_log
@@ -63,6 +64,38 @@ def test_the_advised_truncation_lets_a_damaged_server_start(folder, is_unmounted
         contains(report, "zooid-replaced.1")
         same(Path(folder, "logs/zooid-replaced.1/version-2/log.1").read_bytes(), damaged)
         same(server.read("/n0"), b"kept")
+
+
+def test_a_live_copy_starts_but_the_original_must_be_complete(folder):
+    server, log = filled(folder)
+    client, end = server.client(), len(log.read_bytes().rstrip(b"\0"))
+    for _ in range(10):
+        client.set("/n0", b"x" * 1_000_000)
+    record, synced = Path(folder, "data/version-2/zooid-record"), struct.pack(">q", last_zxid(server))
+    eventually(lambda: synced in record.read_bytes(), "the record has the last write")
+    server.kill()
+
+    def copy(name):
+        for directory in ("data", "logs"):
+            shutil.copytree(Path(folder, directory), Path(folder, name, directory))
+        return Path(folder, name), Path(folder, name, log.relative_to(folder))
+
+    # A slow copy reads the end of the log before it is written, and later parts after that.
+    for name, unwritten in [("fast", log.stat().st_size - end), ("slow", 65536)]:
+        place, copied_log = copy(name)
+        with copied_log.open("r+b") as file:
+            file.seek(end)
+            file.write(bytes(unwritten))
+        restored = start(str(place))
+        same([restored.read("/n0"), restored.read("/n99")], [b"kept"] * 2)
+        wait_for_log(restored, "copy of a running server")
+        restored.stop()
+
+    # The last copy has become an original, and was stopped cleanly.
+    shutil.copytree(place / "data", Path(folder, "cold"))
+    contains(zooid(1, "verify", Path(folder, "cold")), "had synced up to")
+    log.unlink()
+    contains(zooid(1, "serve", "--config", Path(folder, "zoo.cfg")), "had synced up to")
 
 
 def test_removed_directories_are_rewritten_before_a_stop(folder):

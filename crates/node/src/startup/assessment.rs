@@ -35,6 +35,8 @@ pub struct Assessment {
     pub provenance: Provenance,
     pub(super) record: Record,
     pub(super) epochs: Epochs,
+    /// For a copy that ends early, the zxid up to which the original had synced.
+    pub(super) original_synced: Option<i64>,
     removal: Option<Removal>,
 }
 
@@ -90,6 +92,14 @@ pub fn assess(
     if RepairSafeguard::StaleRecordDiscounted.applies() {
         discount_stale(&mut record, on_disk, &snapshots, &logs, options.redundancy);
     }
+    // A copy of a running server's files is not atomic: its log may end before the record's claim, and
+    // at any unwritten region. A member with peers needs no exception, because it repairs itself.
+    let (mut options, mut original_synced) = (options.clone(), None);
+    if stored.is_live_copy && options.redundancy != Redundancy::Replicated {
+        original_synced = Some(std::mem::take(&mut record.synced));
+        options.recover.max_unsynced = u64::MAX;
+    }
+    let options = &options;
     let continuity = Continuity {
         timeline: record.provenance.timeline.clone(),
         committed: record.provenance.committed.zxid.min(record.synced),
@@ -118,6 +128,9 @@ pub fn assess(
     let (epochs, epoch_damage) =
         check_epochs(files, dirs, options, &record, on_disk, &prefix.recovered)?;
     let mut provenance = record.provenance.clone();
+    if original_synced.is_some() {
+        provenance.committed.zxid = provenance.committed.zxid.min(last_zxid);
+    }
     if prefix.timeline.conflicts_with(&provenance.timeline) {
         // Another program has replaced the history that the record describes.
         provenance = Provenance::default();
@@ -142,6 +155,7 @@ pub fn assess(
         provenance,
         record,
         epochs,
+        original_synced: original_synced.filter(|synced| *synced > last_zxid),
         removal,
     })
 }

@@ -85,7 +85,8 @@ pub enum Damage {
     /// The data ends before the recorded position.
     #[error(
         "the data ends at zxid {last_zxid:#x}, but this server had synced up to {synced:#x}: a log in {} is missing \
-         or damaged, or the volume of dataLogDir is not mounted", .log_dir.display()
+         or damaged, the volume of dataLogDir is not mounted, or the files were copied during writes (then remove \
+         each zooid-record from the copy)", .log_dir.display()
     )]
     #[non_exhaustive]
     Incomplete {
