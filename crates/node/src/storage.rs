@@ -74,6 +74,8 @@ pub(crate) struct Inventory {
     /// Files in which scrubbing has found damage.
     pub(crate) damaged: Vec<PathBuf>,
     pub(crate) stats: ScrubStats,
+    /// Set at a clean stop.
+    pub(crate) is_closed: bool,
     /// The next values of the record's fields with these names.
     pub(crate) synced: i64,
     pub(crate) epochs: Option<Epochs>,
@@ -158,6 +160,7 @@ impl Inventory {
     }
 
     fn fill(&self, record: &mut Record) {
+        record.is_live &= !self.is_closed;
         record.synced = self.synced;
         record.epochs = self.epochs;
         record.stopped_at = self.stopped_at;

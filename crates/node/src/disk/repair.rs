@@ -33,6 +33,7 @@ impl Disk {
                 .epochs
                 .map(|epochs| Position::new(epochs.current, inventory.synced));
         }
+        inventory.is_closed = true;
         drop(inventory);
         self.shared.write_record(true)
     }
