@@ -6,6 +6,7 @@ mod condition;
 mod connections;
 mod episodes;
 mod expiry;
+mod feed;
 pub(super) mod incidents;
 mod invariants;
 mod net;

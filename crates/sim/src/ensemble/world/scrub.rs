@@ -43,6 +43,7 @@ impl Simulation {
             PRESENCE_INTERVAL_US,
             Event::Scrub(s, self.servers[s].incarnation),
         );
+        self.read_feed(s);
         self.write_record(s);
         let server = &mut self.servers[s];
         let process = server.process.as_mut().expect("the server is running");

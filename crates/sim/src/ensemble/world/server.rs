@@ -12,7 +12,7 @@ use zooid_node::{ClockReading, CoreRequest, ServerState, Settings};
 use zooid_proto::quorum::LeaderPacket;
 use zooid_proto::zxid::counter;
 use zooid_store::layout::DirLocks;
-use zooid_store::scan::LogScan;
+use zooid_store::tail::{LogRangeItem, LogRangeReader};
 use zooid_tree::{Tree, TreeOptions};
 use zooid_zab::{
     ConnId, DataState, DiskOp, Effect, Input, LogSyncPolicy, Peer, PeerOptions, PeerSettings,
@@ -23,6 +23,7 @@ use super::LinkId;
 use super::clients::ServerTerm;
 use super::condition::Condition;
 use super::connections::ServerSocket;
+use super::feed::FeedChecker;
 use super::scrub::PRESENCE_INTERVAL_US;
 use super::{Event, Simulation};
 use crate::dice::hash;
@@ -84,6 +85,7 @@ pub(super) struct Process {
     /// Whether an [`Event::Sockets`] is scheduled for the runnable connections.
     pub(super) has_sockets_event: bool,
     pub(super) has_record_event: bool,
+    pub(super) feed: Option<FeedChecker>,
     /// The current term, or else the most recent one.
     pub(super) term: ServerTerm,
     /// Whether it has served as a voter with fast failover, and joined no other kind of term since.
@@ -355,6 +357,7 @@ impl Simulation {
             submissions: Vec::new(),
             has_sockets_event: false,
             has_record_event: false,
+            feed: None,
             term: ServerTerm::default(),
             knows_silences: false,
             role: Role::Looking,
@@ -737,20 +740,15 @@ impl Simulation {
             .latest()
             .unwrap_or_default();
         let disk = &self.servers[s].disk.volume;
-        let logs = disk.dirs.logs(&disk.files);
-        let logs = logs.map_err(|error| error.to_string())?;
-        let max = i32::MAX as usize;
-        let mut scan = LogScan::new(&disk.files, logs, after + 1, Some(after), max);
+        let mut log = LogRangeReader::open(&disk.files, &disk.dirs, after, upto)
+            .map_err(|error| error.to_string())?
+            .with_provenance(provenance);
         let (mut bytes, mut last) = (Vec::new(), after);
-        while last < upto && scan.advance().map_err(|error| error.to_string())? {
-            let Some(entry) = scan.entry().filter(|entry| entry.zxid > last) else {
-                continue;
-            };
-            if provenance.timeline.has_gap(last, entry.zxid, entry.payload) {
-                break;
-            }
-            last = entry.zxid;
-            let (zxid, txn) = (entry.zxid, entry.payload.into());
+        while let Some(LogRangeItem::Transaction { zxid, payload }) =
+            (log.next_found(&disk.files)).map_err(|error| error.to_string())?
+        {
+            last = zxid;
+            let txn = payload.into();
             LeaderPacket::Proposal { zxid, txn }.encode(&mut bytes);
             LeaderPacket::Commit { zxid }.encode(&mut bytes);
         }
