@@ -1,8 +1,18 @@
 //! Prepares the subtrees that only administrators can change: limit rules and credentials.
 
 use anyhow::anyhow;
-use zooid_client::{Client, CreateMode, Error, ErrorCode};
+use zooid_client::{Client, CreateMode, Error, ErrorCode, Op};
+use zooid_node::administrators::REVOKED;
 use zooid_node::limits::Rule;
+use zooid_proto::path;
+use zooid_proto::reserved::ADMINISTRATORS;
+use zooid_subtree::Walker;
+
+/// The length of a credential's name: a SHA-256 in hexadecimal.
+const HASH_BYTES: usize = 64;
+
+/// Keeps the replacement of a parent within one request, whatever a client has put below it.
+const MAX_REVOCATIONS: usize = 1000;
 
 /// Creates the parent of guarded nodes. It replaces nodes that an ordinary client has put there.
 pub(crate) async fn create_parent(client: &Client, parent: &str) -> Result<(), Error> {
@@ -17,10 +27,35 @@ pub(crate) async fn create_parent(client: &Client, parent: &str) -> Result<(), E
         result => return result.map(drop),
     }
     if !has_parent(client, parent).await? {
-        zooid_subtree::delete_all(client, parent).await?;
-        create().await?;
+        replace_parent(client, parent).await?;
     }
     Ok(())
+}
+
+/// Deletes a subtree whose root has another ACL, and creates the root anew. Revocations stay in force throughout.
+async fn replace_parent(client: &Client, parent: &str) -> Result<(), Error> {
+    let (mut revocations, mut others) = (Vec::new(), Vec::new());
+    let mut walker = Walker::new(client, parent).with_data();
+    while let Some(visit) = walker.next().await? {
+        let node = visit.readable()?;
+        let is_revocation = node.data.as_deref() == Some(REVOKED.as_bytes())
+            && path::parent(&node.path) == Some(ADMINISTRATORS)
+            && node.path.len() == ADMINISTRATORS.len() + 1 + HASH_BYTES;
+        if is_revocation && revocations.len() < MAX_REVOCATIONS {
+            revocations.push(node.path);
+        } else if node.path != parent {
+            others.push(node.path);
+        }
+    }
+    for path in others.iter().rev() {
+        client.delete(path, None).await?;
+    }
+    let acl = Rule::acl();
+    let create = |path, data| Op::create(path, data, &acl, CreateMode::Persistent);
+    let mut ops = Vec::from_iter(revocations.iter().map(|path| Op::delete(path, None)));
+    ops.extend([Op::delete(parent, None), create(parent, "")]);
+    ops.extend(revocations.iter().map(|path| create(path, REVOKED)));
+    client.multi(&ops).await.map(drop)
 }
 
 pub(crate) async fn has_parent(client: &Client, parent: &str) -> Result<bool, Error> {

@@ -6,7 +6,7 @@ use crate::path::is_within;
 use crate::read::NodeReadResult;
 use crate::tracker::{OperationError, Problem, ProgressTracker};
 use crate::walk::Walker;
-use crate::write::{BatchWriter, MAX_BATCH_OPS, Status, Write};
+use crate::write::{BatchWriter, MAX_BATCH_OPS, Status, Write, check_unguarded};
 
 /// Options of [`delete_subtree`].
 #[derive(Debug, Clone, Copy)]
@@ -41,6 +41,16 @@ impl PostOrder {
         let is_open = |write: &Write| next.is_some_and(|next| is_within(next.path(), write.path()));
         self.0.pop_if(|write| !is_open(write))
     }
+}
+
+/// Deletes one node, unless it is a credential or a limit rule. The leader would take that for the request of
+/// `zooid admin rm` or `zooid limit rm`.
+///
+/// # Errors
+/// As [`Client::delete`].
+pub async fn delete_node(client: &Client, path: &str, version: Option<i32>) -> Result<(), Error> {
+    check_unguarded(client, "Delete", path)?;
+    client.delete(path, version).await
 }
 
 /// Deletes the nodes of a subtree, and reports those that remain.
@@ -99,6 +109,7 @@ pub async fn delete_atomically(
     max_nodes: usize,
 ) -> Result<bool, Error> {
     let attempt = async {
+        check_unguarded(client, "Delete", root)?;
         // A rejected write is logged too, so do not send one that cannot succeed.
         match client.exists(root).await? {
             Some(stat) if (1..max_nodes).contains(&(stat.num_children as usize)) => {
@@ -119,7 +130,7 @@ pub async fn delete_atomically(
 /// # Errors
 /// The root does not exist, or a node cannot be deleted. Other nodes may have been deleted.
 pub async fn delete_all(client: &Client, root: &str) -> Result<(), Error> {
-    match client.delete(root, None).await {
+    match delete_node(client, root, None).await {
         Err(error) if error.code() == Some(ErrorCode::NotEmpty) => {}
         done => return done,
     }

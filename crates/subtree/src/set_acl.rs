@@ -6,8 +6,10 @@ use zooid_client::{Acl, Client, Error, Stat};
 use crate::read::MAX_IN_FLIGHT;
 use crate::tracker::{OperationError, Problem, ProgressTracker};
 use crate::walk::Walker;
+use crate::write::check_unguarded;
 
-/// Sets the ACL of `root` and its descendants, and passes each new `Stat` to `on_set`.
+/// Sets the ACL of `root` and its descendants, and passes each new `Stat` to `on_set`. It skips the
+/// credentials and limit rules.
 ///
 /// # Errors
 /// The walk or `on_set` fails, or too many nodes have a problem.
@@ -19,7 +21,9 @@ pub async fn set_acl_recursive(
     tracker: &mut ProgressTracker,
     mut on_set: impl FnMut(&str, &Stat) -> std::io::Result<()>,
 ) -> Result<(), OperationError> {
-    let mut walker = Walker::new(client, root);
+    check_unguarded(client, "SetACL", root)?;
+    let session = client.clone();
+    let mut walker = Walker::new(client, root).skip(move |path| session.is_guarded(path));
     loop {
         // A node's children are listed before its ACL changes, so the new ACL cannot hide them.
         let mut paths = Vec::new();

@@ -223,6 +223,10 @@ impl<T> BatchWriter<T> {
                 self.reject(&write, ErrorCode::InvalidAcl.code())
             }
             Write::RaiseCounter { steps: 0, .. } => Status::Applied,
+            // A leader of an earlier release would apply it.
+            _ if self.client.is_guarded(write.path()) => {
+                self.reject(&write, ErrorCode::NoAuth.code())
+            }
             Write::RaiseCounter { path, steps } if ops > max_ops || bytes > MAX_BATCH_BYTES => {
                 self.raise_in_chunks(path, *steps).await?
             }
@@ -369,6 +373,15 @@ impl<T> BatchWriter<T> {
             }
         }
     }
+}
+
+/// Refuses a write to a credential or a limit rule, as the leader does.
+pub(crate) fn check_unguarded(client: &Client, op: &'static str, path: &str) -> Result<(), Error> {
+    if !client.is_guarded(path) {
+        return Ok(());
+    }
+    let (path, code) = (path.to_owned(), ErrorCode::NoAuth.code());
+    Err(Error::Refused { op, path, code })
 }
 
 /// Sends one transaction. Returns the index and error code of the rejected write, if any.

@@ -6,7 +6,7 @@ use zooid_client::{
     Acl, Error, ErrorCode, FailedAttempt, NoReplyReason, SessionState, WatchedEvent, perms,
 };
 use zooid_proto::path::{PathError, parent};
-use zooid_proto::reserved::CLOSED;
+use zooid_proto::reserved::{CLOSED, is_guarded};
 use zooid_subtree::Problem;
 
 use crate::advice;
@@ -146,6 +146,11 @@ fn rejection(error: &Error, path: &str) -> String {
         Some(ErrorCode::NoAuth) if path == CLOSED => {
             format!(
                 "Insufficient permission : {path} (when ACLs protect other nodes, only super may change this one: run `addauth` first)"
+            )
+        }
+        Some(ErrorCode::NoAuth) if is_guarded(path) => {
+            format!(
+                "Insufficient permission : {path} (only `zooid admin` and `zooid limit` change this node)"
             )
         }
         Some(ErrorCode::NoAuth) => format!("Insufficient permission : {path}"),

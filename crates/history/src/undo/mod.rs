@@ -111,8 +111,8 @@ impl UndoPlan {
         anyhow::ensure!(
             !changes
                 .iter()
-                .any(|change| is_within(&change.path, reserved::ADMINISTRATORS)),
-            "cannot revert {zxid:#x}: it changed an administrator's credential. Use zooid admin instead"
+                .any(|change| reserved::is_guarded(&change.path)),
+            "cannot revert {zxid:#x}: it changed an administrator's credential or a limit rule. Use zooid admin or zooid limit instead"
         );
         changes.reverse();
         let is_deletion = changes

@@ -9,6 +9,7 @@ use rustix::fs::{FileType, fstat};
 use zooid_client::{Client, CreateMode, Error, ErrorCode, Stat, WatchKind};
 use zooid_model::units::millis;
 use zooid_proto::path::parent;
+use zooid_subtree::delete::delete_node;
 use zooid_subtree::display::json_line;
 use zooid_subtree::path::child;
 use zooid_subtree::{Walker, acl, create_with_parents, set_acl_recursive};
@@ -302,7 +303,7 @@ pub(super) async fn delete(shell: &mut Shell, args: Args) -> ShellResult {
         }
         _ => return Err(argument_count_error()),
     };
-    shell.client.delete(path, args.number("v")?).await?;
+    delete_node(&shell.client, path, args.number("v")?).await?;
     Ok(shell.out.reply(&Reply::Deleted { deleted: path }, "")?)
 }
 

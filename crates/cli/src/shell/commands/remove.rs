@@ -2,7 +2,7 @@
 
 use std::io::{self, IsTerminal as _};
 
-use zooid_subtree::delete::{DeleteOptions, delete_atomically, delete_subtree};
+use zooid_subtree::delete::{DeleteOptions, delete_atomically, delete_node, delete_subtree};
 use zooid_subtree::{MAX_BATCH_OPS, ProgressListener as _, Walker};
 
 use super::{argument_count_error, check_problems, exactly};
@@ -54,7 +54,7 @@ pub(super) async fn rm(shell: &mut Shell, args: Args) -> ShellResult {
     let mut deleted = 0;
     for path in paths {
         if !args.has("r") {
-            shell.client.delete(path, None).await?;
+            delete_node(&shell.client, path, None).await?;
         } else if !interactive || confirm(shell, path).await? {
             delete(shell, path, MAX_BATCH_OPS, "").await?;
         } else {

@@ -21,7 +21,8 @@ use axum::routing::{MethodRouter, get, post};
 use axum::{Extension, Router};
 use std::sync::Arc;
 use zooid_http::axum;
-use zooid_proto::{JuteError, text};
+use zooid_proto::reserved::is_guarded;
+use zooid_proto::{ErrorCode, JuteError, text};
 
 pub(super) fn routes() -> Router<Arc<ApiState>> {
     let node = get(read::get)
@@ -48,6 +49,15 @@ fn with_subpaths(
     all.route(prefix, methods.clone())
         .route(&format!("{prefix}/"), methods.clone())
         .route(&format!("{prefix}/{{*path}}"), methods)
+}
+
+/// Rejects a write to a credential or a limit rule. The leader cannot tell every such write from that of a command.
+fn check_unguarded(path: &str) -> Result<(), Problem> {
+    if !is_guarded(path) {
+        return Ok(());
+    }
+    let why = format!("only zooid admin and zooid limit change {path:?}");
+    Err(Problem::from(ErrorCode::NoAuth).with_detail(why))
 }
 
 fn bad(why: String) -> Problem {

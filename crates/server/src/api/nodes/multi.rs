@@ -67,6 +67,13 @@ pub(super) async fn post(
     let _permit = budget.reserve(body.len()).await;
     let ops = parse(&body).map_err(bad)?;
     drop(body);
+    // The leader refuses the other writes, unless they come with such a create.
+    for (number, op) in (1..).zip(&ops) {
+        if let MultiOp::Create2(create) = op {
+            super::check_unguarded(create.path.as_deref().unwrap_or_default())
+                .map_err(|problem| problem.of_operation(number))?;
+        }
+    }
     let request = MultiRequest { ops };
     let answer = context.submit(OpCode::Multi, &request).await?;
     let mut results = Vec::with_capacity(request.ops.len());

@@ -46,6 +46,7 @@ pub(super) async fn post(context: RequestContext, sent: Body) -> Result<Response
     let acl = acl.map_err(|error| bad(format!("the parameter acl is not an ACL: {error}")))?;
     let path = context.raw_path()?;
     check(&path, is_sequential(mode)).map_err(bad)?;
+    super::check_unguarded(&path)?;
     let new = NewNode {
         path,
         data: body(&context.api, sent).await?,
@@ -97,6 +98,7 @@ fn written(status: StatusCode, path: &str, now: &Stat) -> Response {
 
 pub(super) async fn delete(context: RequestContext) -> Result<Response, Problem> {
     let (path, query) = (context.path()?, context.query(&["recursive", "limit"])?);
+    super::check_unguarded(&path)?;
     let conditions = Preconditions::of(&context.headers)?;
     let (is_recursive, limit) = (query.flag("recursive")?, query.number("limit")?);
     if !is_recursive && limit.is_some() {
