@@ -14,7 +14,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use zooid_proto::path::QUOTA;
 use zooid_proto::records::Id;
-use zooid_proto::reserved::{ADMINISTRATORS, LIMITS};
+use zooid_proto::reserved::LIMITS;
 use zooid_proto::txn::Txn;
 use zooid_tree::visit::is_below;
 use zooid_tree::{NodeRef, QuotaStats, Tree};
@@ -145,12 +145,6 @@ impl RuleState {
 fn stored_rule(tree: &Tree, path: &str) -> Option<Rule> {
     let (node, name) = (tree.get(path)?, &path[LIMITS.len() + 1..]);
     Rule::decode(name, node.data()?, tree.acl(node.acl()), &node.stat())
-}
-
-/// Whether only an administrator may change the node at `path`.
-#[inline]
-pub(crate) fn is_guarded(path: &str) -> bool {
-    holds_rules(path) || path.starts_with(ADMINISTRATORS) && is_below(path, ADMINISTRATORS)
 }
 
 #[inline]

@@ -108,7 +108,7 @@ impl<'w> PrepContext<'w> {
             }
             WriteOp::TryRemove(r) => {
                 let path = self.checked_path(r.path)?;
-                match self.delete(Some(path.clone()), r.version) {
+                match self.delete(Some(path.clone()), r.version, false) {
                     Err(NoNode | BadVersion | NotEmpty) => Ok(no_effect(path)),
                     deleted => deleted,
                 }
@@ -168,6 +168,7 @@ impl<'w> PrepContext<'w> {
             let node = self.existing(path)?;
             self.allowed(&node, perms::DELETE)?;
             self.may_change(path)?;
+            self.check_removable(path, &node, false)?;
             let total = paths.len() + node.live_children() as usize;
             if total > request.limit as usize {
                 return Err(ErrorCode::NotEmpty);
