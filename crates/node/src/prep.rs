@@ -1,6 +1,7 @@
 //! Validates write requests and prepares their transactions. The checks run in the same order as in
 //! Apache ZooKeeper (`PrepRequestProcessor` in Java).
 
+mod guarded;
 mod keeper;
 mod leadership;
 
@@ -24,6 +25,7 @@ use zooid_proto::leadership::TransferRequest;
 use zooid_proto::ops::{CzxidGuardedWrite, Request};
 use zooid_proto::path::{self, CONFIG, QUOTA};
 use zooid_proto::records::{Acl, Id, StatPersisted, perms};
+use zooid_proto::reserved::is_guarded;
 use zooid_proto::txn::{
     CheckVersionTxn, CreateContainerTxn, CreateTtlTxn, CreateTxn, DeleteTxn, LogEntry, SetAclTxn,
     SetDataTxn, Txn, TxnDigest, TxnHeader,
@@ -319,7 +321,7 @@ impl<'w> PrepContext<'w> {
             Request::Create2(r) => self.create(OpCode::Create2, r.into()),
             Request::CreateContainer(r) => self.create(OpCode::CreateContainer, r.into()),
             Request::CreateTtl(r) => self.create(OpCode::CreateTtl, r.into()),
-            Request::Delete(r) => self.delete(r.path, r.version),
+            Request::Delete(r) => self.delete(r.path, r.version, r.version == -1),
             Request::DeleteContainer(r) => self.delete_container(r.path),
             Request::SetData(r) => self.set_data(r.path, r.data, r.version),
             Request::SetAcl(r) => self.set_acl(r.path, r.acl, r.version),
@@ -366,7 +368,7 @@ impl<'w> PrepContext<'w> {
     }
 
     fn open(&self, path: &str) -> Result<(), ErrorCode> {
-        if limits::is_guarded(path) && !is_administrator(self.requester.ids) {
+        if is_guarded(path) && !is_administrator(self.requester.ids) {
             return Err(ErrorCode::NoAuth);
         }
         self.view.check_open(path, self.requester.session)
@@ -438,12 +440,13 @@ impl<'w> PrepContext<'w> {
         let is_valid = path::validate(&path).is_ok();
         let slash = path::last_slash(&path).filter(|_| is_valid || !path.contains('\0'));
         let slash = slash.ok_or(ErrorCode::BadArguments)?;
-        let is_rule = limits::is_guarded(&path)
+        let is_rule = is_guarded(&path)
             && flags == create_mode::PERSISTENT
-            && op != OpCode::CreateContainer;
+            && op != OpCode::CreateContainer
+            && list.as_ref().is_some_and(|list| *list == Rule::acl());
         let list = match list {
             // `may_change` below requires an administrator.
-            Some(list) if is_rule && list == Rule::acl() => list,
+            Some(list) if is_rule => list,
             list => self.accept_acl(list)?,
         };
         // Keep the requested path, because a sequential create appends a suffix to `path`.
@@ -462,6 +465,9 @@ impl<'w> PrepContext<'w> {
             path::validate(&path).map_err(|_| ErrorCode::BadArguments)?;
         }
         self.may_change(&path)?;
+        if !is_rule {
+            guarded::check_unguarded(&path)?;
+        }
         let hash = self.tree.hash(&path);
         if self.view.get_hashed(self.tree, &path, hash).is_some() {
             return Err(ErrorCode::NodeExists);
@@ -562,7 +568,13 @@ impl<'w> PrepContext<'w> {
         Ok((path, slash))
     }
 
-    fn delete<'b>(&mut self, path: Str<'b>, version: i32) -> Result<Txn<'b>, ErrorCode> {
+    /// `is_command`: see [`PrepContext::check_removable`].
+    fn delete<'b>(
+        &mut self,
+        path: Str<'b>,
+        version: i32,
+        is_command: bool,
+    ) -> Result<Txn<'b>, ErrorCode> {
         self.session()?;
         let (path, slash) = Self::deletable(path)?;
         let parent_path = &path[..slash];
@@ -570,6 +582,7 @@ impl<'w> PrepContext<'w> {
         self.allowed(&parent, perms::DELETE)?;
         self.may_change(&path)?;
         let node = self.existing(&path)?;
+        self.check_removable(&path, &node, is_command)?;
         next_version(node.stat.map_or(0, |stat| stat.version), version)?;
         if node.children > 0 {
             return Err(ErrorCode::NotEmpty);
@@ -627,6 +640,7 @@ impl<'w> PrepContext<'w> {
         let path = validated(path)?;
         let node = self.existing(&path)?;
         self.allowed(&node, perms::WRITE)?;
+        guarded::check_unguarded(&path)?;
         self.may_change(&path)?;
         check_quota_node(&path, data.as_deref())?;
         if limits::checks_quotas(self.settings, self.tree) {
@@ -664,6 +678,7 @@ impl<'w> PrepContext<'w> {
         let list = self.accept_acl(list)?;
         let node = self.existing(&path)?;
         self.allowed(&node, perms::ADMIN)?;
+        guarded::check_unguarded(&path)?;
         self.open(&path)?;
         let stat = node.stat.expect("an existing node has a state");
         let version = next_version(stat.aversion, version)?;
@@ -760,6 +775,7 @@ impl<'w> PrepContext<'w> {
         let before = self.view.digest();
         let mut txns = Vec::with_capacity(ops.len());
         let mut failed = false;
+        let replaces_rule = guarded::replaces_rule(&ops);
         for op in ops {
             if failed {
                 txns.push(Txn::Error {
@@ -767,7 +783,11 @@ impl<'w> PrepContext<'w> {
                 });
                 continue;
             }
-            match self.part(op) {
+            let made = match op {
+                MultiOp::Delete(r) if replaces_rule => self.delete(r.path, r.version, true),
+                op => self.part(op),
+            };
+            match made {
                 Ok(txn) => txns.push(txn),
                 Err(ErrorCode::MarshallingError) => return Err(ErrorCode::MarshallingError),
                 Err(code) => {
@@ -800,7 +820,7 @@ impl<'w> PrepContext<'w> {
                 self.create(op, CreateParams::from(r).without_ttl())
             }
             MultiOp::CreateTtl(r) => self.create(OpCode::CreateTtl, r.into()),
-            MultiOp::Delete(r) => self.delete(r.path, r.version),
+            MultiOp::Delete(r) => self.delete(r.path, r.version, false),
             MultiOp::SetData(r) => self.set_data(r.path, r.data, r.version),
             MultiOp::Check(r) => self.check(r.path, r.version),
             MultiOp::GetData(_) | MultiOp::GetChildren(_) => Err(ErrorCode::MarshallingError),
@@ -810,7 +830,7 @@ impl<'w> PrepContext<'w> {
     /// As in Java, hard limits are checked against applied usage, not against writes in flight.
     fn quota(&self, path: &str, bytes: i64, count: i64) -> Result<(), ErrorCode> {
         // A quota on `/zookeeper` must not prevent new rules.
-        if !limits::checks_quotas(self.settings, self.tree) || limits::is_guarded(path) {
+        if !limits::checks_quotas(self.settings, self.tree) || is_guarded(path) {
             return Ok(());
         }
         let Some(quota) = self.tree.quota_for(path) else {
