@@ -185,12 +185,17 @@ impl Engine for StandaloneEngine {
     }
 
     fn restore(&mut self, restored: RestoreRequest) {
-        let RestoreRequest { zxid, state, done } = restored;
+        let RestoreRequest {
+            zxid,
+            mut state,
+            done,
+        } = restored;
         // Dropping `done` tells the caller that nothing was restored.
         if self.stopping || self.restoring.is_some() {
             return;
         }
         self.restoring = Some(done);
+        self.core.keep_guarded_nodes(&mut state);
         self.core.begin_restore(zxid);
         let install = DiskOp::InstallSnapshot { zxid };
         self.disk.submit(RESTORE, install, &mut Some(*state));

@@ -58,6 +58,11 @@ impl ServerCore {
         self.enter(Role::ReadOnly);
     }
 
+    /// Carries the current credentials, revocations and limit rules into the state that a restore installs.
+    pub fn keep_guarded_nodes(&self, state: &mut crate::transfer::IncomingSnapshot<'_>) {
+        state.keep_guarded_nodes(&self.pipeline.shared.tree.read());
+    }
+
     /// Disconnects all clients. The driver then queues the installation of the state at `zxid`
     /// after all earlier disk operations.
     pub fn begin_restore(&mut self, zxid: i64) {
