@@ -1,12 +1,15 @@
 //! Streams a full state from a leader to a learner (SNAP). The format is the body of a snapshot
 //! file, without header or checksums.
 
+mod guarded;
+
 use crate::Settings;
 #[doc(hidden)]
 pub use crate::compat::transfer::*;
 use crate::lineage::StateOutline;
 use crate::recover::Recovery;
 use crate::shared::ServerState;
+use guarded::GuardedNodes;
 use std::sync::Arc;
 use zooid_proto::quorum::{Limits, SnapshotDecoder, SnapshotEncoder, SnapshotItem, Touch};
 use zooid_store::recover::RecoveryTarget;
@@ -103,6 +106,7 @@ pub struct IncomingSnapshot<'p> {
     spool: Option<Spool>,
     nodes: u64,
     ended: bool,
+    kept: GuardedNodes,
 }
 
 impl<'p> IncomingSnapshot<'p> {
@@ -116,6 +120,7 @@ impl<'p> IncomingSnapshot<'p> {
             recovery,
             nodes: 0,
             ended: false,
+            kept: GuardedNodes::default(),
         }
     }
 
@@ -235,7 +240,9 @@ impl<'p> IncomingSnapshot<'p> {
             ));
         }
         self.recovery.end_snapshot(zxid, &SnapshotMeta::default())?;
-        Ok(self.recovery.into_tree())
+        let mut tree = self.recovery.into_tree();
+        self.kept.replace_in(&mut tree);
+        Ok(tree)
     }
 }
 
