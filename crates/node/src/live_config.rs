@@ -50,7 +50,7 @@ impl LiveConfig {
         self.current.store(slot.0, Ordering::Release);
     }
 
-    /// Changes when a stream that was authorized only at its start must be authorized again.
+    /// Changes when an open request must be authenticated again.
     pub fn access_version(&self) -> u64 {
         self.access_version.load(Ordering::Acquire)
     }

@@ -159,7 +159,7 @@ def test_clients_that_would_be_locked_out_are_named(deploy):
     for client in clients:
         with pytest.raises(wire.Gone):
             client.get("/")
-    eventually(lambda: b"access settings have changed" in stream.read1(), "the anonymous stream ends")
+    eventually(lambda: b"requires authentication" in stream.read1(), "the anonymous stream ends")
     assert get(d.hosts[1], "/v1/changes").status == 401
     d.zooid("reload", "--unset", "sessionRequireClientSASLAuth")
     d.hosts[2].client().get("/")

@@ -42,11 +42,15 @@ impl Conn {
         Err(invalid_credential())
     }
 
-    /// Closes the connection if its credential was revoked or has expired. The tree must not be locked.
+    /// Closes the connection if it has lost access, before it gets a further reply or event. The tree must not be
+    /// locked.
     #[inline]
-    pub(super) fn check_credential(&self, now: ClockReading) -> Option<DriverAction> {
-        let credential = self.credential.as_ref()?;
-        (!self.shared.accepts(credential, now)).then(|| DriverAction::Close(invalid_credential()))
+    pub(super) fn check_access(&mut self, now: ClockReading) -> Option<DriverAction> {
+        let reason = match &self.credential {
+            Some(credential) => (!self.shared.accepts(credential, now)).then(invalid_credential),
+            None => self.has_become_blocked(now).then_some(CloseReason::Now),
+        };
+        reason.map(DriverAction::Close)
     }
 }
 

@@ -1,6 +1,6 @@
 //! Applies the rules of `zooid limit` to a connection.
 
-use super::Conn;
+use super::{Conn, State};
 use crate::auth::is_administrator;
 use crate::limits::{Action, RuleState};
 use crate::time::ClockReading;
@@ -13,6 +13,8 @@ const RULE_CHECK_INTERVAL_MS: i64 = 1000;
 #[derive(Default)]
 pub(super) struct ConnLimits {
     is_reserved: bool,
+    /// Whether a request has been checked against the rules. Until then, a client may be logging in as the super user.
+    has_sent_request: bool,
     /// The version of the rules and the number of identities from which `rules` was selected.
     /// Identities are only ever added.
     selected_at: (u64, usize),
@@ -80,13 +82,25 @@ impl Conn {
 
     /// Whether a rule blocks the connection. If so, its session cannot be resumed here either.
     #[inline]
-    pub(super) fn is_blocked(&self, session: i64, now: ClockReading) -> bool {
+    pub(super) fn is_blocked(&mut self, session: i64, now: ClockReading) -> bool {
+        self.limits.has_sent_request = true;
         let rules = &self.limits.rules;
         !rules.is_empty()
             && self
                 .find_block(rules, now)
                 .inspect(|block| block.block_session(session))
                 .is_some()
+    }
+
+    /// Applies [`Conn::is_blocked`] between requests, when the connection may have watch events to send.
+    #[inline]
+    pub(super) fn has_become_blocked(&mut self, now: ClockReading) -> bool {
+        let session = match &self.state {
+            State::Open(session) if self.limits.has_sent_request => session.id,
+            _ => return false,
+        };
+        self.refresh_rules(now);
+        self.is_blocked(session, now)
     }
 
     /// Returns the rule that blocks the connection, and logs it.

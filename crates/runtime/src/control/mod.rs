@@ -76,18 +76,20 @@ pub(crate) async fn serve(
     timeout(auth_timeout, read_until(wire, &mut input, has_secret)).await??;
     let secret = input.split_to(AdminSecret::TEXT_BYTES + 1);
     let secret = String::from_utf8_lossy(&secret).trim_end().parse().ok();
-    let credential = secret.and_then(|secret| {
-        server
-            .shared
-            .authenticate(&secret, is_local, server.clock.now())
-    });
+    let authenticate =
+        || (server.shared).authenticate(secret.as_ref()?, is_local, server.clock.now());
+    let mut credential = authenticate();
+    if credential.is_some() {
+        let is_complete = |input: &[u8]| input.ends_with(b"\n") || input.len() > MAX_REQUEST_BYTES;
+        timeout(TRANSFER_TIMEOUT, read_until(wire, &mut input, is_complete)).await??;
+        // The client may have held back its request until after a revocation.
+        credential = authenticate();
+    }
     let Some(credential) = credential else {
         let why = "the administrator credential is unknown, revoked or expired";
         server.handshakes.log_closed(peer, why);
         return send(wire, reply("denied", &why).as_bytes()).await;
     };
-    let is_complete = |input: &[u8]| input.ends_with(b"\n") || input.len() > MAX_REQUEST_BYTES;
-    timeout(TRANSFER_TIMEOUT, read_until(wire, &mut input, is_complete)).await??;
     let response = match str::from_utf8(&input)
         .ok()
         .and_then(|line| line.split_once(' '))

@@ -2,18 +2,23 @@
 
 use super::ApiState;
 use super::problem::Problem;
-use crate::admin::http::access::{Credentials, is_local, presented_secret};
+use crate::admin::http::access::{Credentials, Presented, is_local, presented_secret};
 use axum::extract::{Request, State};
 use axum::http::{HeaderMap, StatusCode};
 use axum::middleware::Next;
 use axum::response::Response;
+use parking_lot::Mutex;
 use std::net::SocketAddr;
 use std::sync::Arc;
+use std::time::{Duration, Instant};
 use zooid_config::ApiAccess;
 use zooid_http::{Caller, axum};
 use zooid_node::auth::ip_identity;
 use zooid_proto::ErrorCode;
 use zooid_proto::records::Id;
+
+/// How soon an open request notices that its certificate has expired, or that a changed file rejects it.
+const CERTIFICATE_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// An authenticated caller.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -39,11 +44,89 @@ impl Principal {
     }
 }
 
+/// What a caller has presented. A request keeps it, and is authorized again whenever it acts or sends data.
+pub(crate) struct Access {
+    api: Arc<ApiState>,
+    request: Presented,
+    proof: Mutex<Option<Arc<Proof>>>,
+}
+
+/// The result of authentication, which is too slow to repeat for every event of a stream.
+struct Proof {
+    credentials: Credentials,
+    principal: Principal,
+    access_version: u64,
+    made: Instant,
+}
+
+impl Access {
+    /// Decides whether the caller has access now, for a new and for an open request. Call it after reading data and
+    /// before sending it, so that nothing committed after a revocation is sent.
+    pub(crate) async fn authorize(&self) -> Result<(), Problem> {
+        self.prove().await.map(drop)
+    }
+
+    async fn prove(&self) -> Result<Arc<Proof>, Problem> {
+        let (api, request) = (&self.api, &self.request);
+        api.check_origin(&request.caller, &request.headers)?;
+        let known = self.proof.lock().clone();
+        let proof = match known {
+            Some(proof) if self.is_current(&proof) => proof,
+            known => self.authenticate(known.as_deref()).await?,
+        };
+        if proof.credentials.administrator.is_none() {
+            api.check_identity(&proof.principal)?;
+        }
+        Ok(proof)
+    }
+
+    fn is_current(&self, proof: &Proof) -> bool {
+        let (shared, now) = (&self.api.server.shared, self.api.server.clock.now());
+        let administrator = proof.credentials.administrator.as_ref();
+        proof.access_version == shared.live_config.access_version()
+            && administrator.is_none_or(|credential| shared.accepts(credential, now))
+            && (self.request.caller.identities.is_empty()
+                || proof.made.elapsed() < CERTIFICATE_CHECK_INTERVAL)
+    }
+
+    /// An open request continues only with all of its identities, because it has used them to select data.
+    async fn authenticate(&self, known: Option<&Proof>) -> Result<Arc<Proof>, Problem> {
+        let server = &self.api.server;
+        let access_version = server.shared.live_config.access_version();
+        let credentials = Credentials::of(server, &self.request).await;
+        let is_same = |new: &Credentials| known.is_none_or(|old| old.principal.ids == new.ids());
+        let credentials = credentials.filter(is_same).ok_or_else(|| {
+            let why = match known {
+                Some(_) => {
+                    "the credentials of this request were revoked, or have expired or changed"
+                }
+                None => {
+                    "invalid Authorization header: send Basic, digest USER:PASSWORD, x509 with a \
+                         certificate, or Bearer with the secret of a current administrator"
+                }
+            };
+            Problem::new(StatusCode::UNAUTHORIZED, why)
+        })?;
+        let proof = Arc::new(Proof {
+            principal: Principal {
+                ids: credentials.ids(),
+                peer: credentials.peer,
+            },
+            credentials,
+            access_version,
+            made: Instant::now(),
+        });
+        *self.proof.lock() = Some(proof.clone());
+        Ok(proof)
+    }
+}
+
 /// The request extension by which [`authorize`] passes an admitted caller to the handler.
 #[derive(Clone)]
 pub(super) struct AuthorizedCaller {
     pub(super) principal: Principal,
     pub(super) credentials: Credentials,
+    pub(super) access: Arc<Access>,
 }
 
 /// The middleware in front of every route that serves data.
@@ -53,28 +136,28 @@ pub(super) async fn authorize(
     next: Next,
 ) -> Result<Response, Problem> {
     let (mut parts, body) = request.into_parts();
-    let caller = parts.extensions.get::<Caller>().ok_or_else(|| {
+    let request = Presented::of(&parts).ok_or_else(|| {
         let why = "the HTTP server did not identify the caller";
         Problem::new(StatusCode::INTERNAL_SERVER_ERROR, why)
     })?;
-    api.check_origin(caller, &parts.headers)?;
-    let credentials = Credentials::of(&api.server, &parts).await.ok_or_else(|| {
-        let why = "invalid Authorization header: send Basic, digest USER:PASSWORD, x509 with a \
-                   certificate, or Bearer with the secret of a current administrator";
-        Problem::new(StatusCode::UNAUTHORIZED, why)
-    })?;
-    let principal = Principal {
-        ids: credentials.ids(),
-        peer: credentials.peer,
-    };
-    if credentials.administrator.is_none() {
-        api.check_identity(&principal)?;
-    }
-    parts.extensions.insert(AuthorizedCaller {
-        principal,
-        credentials,
+    let access = Arc::new(Access {
+        api,
+        request,
+        proof: Mutex::default(),
     });
-    Ok(next.run(Request::from_parts(parts, body)).await)
+    let proof = access.prove().await?;
+    parts.extensions.insert(AuthorizedCaller {
+        principal: proof.principal.clone(),
+        credentials: proof.credentials.clone(),
+        access: access.clone(),
+    });
+    let is_read = parts.method.is_safe();
+    let response = next.run(Request::from_parts(parts, body)).await;
+    // The outcome of a write is reported, because it has taken effect.
+    if is_read {
+        access.authorize().await?;
+    }
+    Ok(response)
 }
 
 impl ApiState {
@@ -83,7 +166,7 @@ impl ApiState {
         let refusal = caller.foreign.or(match self.server.config().admin.api {
             ApiAccess::All => None,
             ApiAccess::Local if is_local(caller, headers) => None,
-            // `authorize` verifies the secret next.
+            // The secret is verified next.
             ApiAccess::Local if !self.server.config().admin.api_is_set && presented_secret(headers).is_some() => None,
             ApiAccess::Local => Some(
                 "the data API answers only programs on the server's own machine: api.access=all opens it to others",

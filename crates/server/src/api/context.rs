@@ -1,7 +1,7 @@
 //! The extractor that gives a handler its caller, node path and query parameters.
 
 use super::ApiState;
-use super::auth::{AuthorizedCaller, Principal};
+use super::auth::{Access, AuthorizedCaller, Principal};
 use super::problem::Problem;
 use super::query::Query;
 use super::session_pool::Reply;
@@ -20,6 +20,7 @@ pub(crate) struct RequestContext {
     pub(crate) api: Arc<ApiState>,
     pub(crate) principal: Principal,
     pub(crate) credentials: Credentials,
+    pub(crate) access: Arc<Access>,
     pub(crate) headers: HeaderMap,
     /// The HTTP connection, for handlers that wait on it.
     pub(crate) control: Option<RequestControl>,
@@ -36,6 +37,7 @@ impl FromRequestParts<Arc<ApiState>> for RequestContext {
         let AuthorizedCaller {
             principal,
             credentials,
+            access,
         } = parts.extensions.remove().ok_or_else(|| {
             let why = "this route is not behind the authorization layer";
             Problem::new(StatusCode::INTERNAL_SERVER_ERROR, why)
@@ -43,6 +45,7 @@ impl FromRequestParts<Arc<ApiState>> for RequestContext {
         Ok(RequestContext {
             principal,
             credentials,
+            access,
             api: api.clone(),
             headers: parts.headers.clone(),
             control: parts.extensions.get::<RequestControl>().cloned(),
@@ -58,14 +61,7 @@ impl RequestContext {
         op: OpCode,
         request: &impl Jute<'a>,
     ) -> Result<Reply, Problem> {
-        // A long poll or a stream may outlast the credential.
-        let server = &self.api.server;
-        if let Some(credential) = &self.credentials.administrator
-            && !server.shared.accepts(credential, server.clock.now())
-        {
-            let why = "the administrator credential was revoked or has expired";
-            return Err(Problem::new(StatusCode::UNAUTHORIZED, why));
-        }
+        self.access.authorize().await?;
         self.api.submit(&self.principal, op, request).await
     }
 

@@ -51,7 +51,6 @@ impl Problem {
     }
 
     /// The description.
-    #[cfg(test)]
     pub(crate) fn detail(&self) -> &str {
         &self.detail
     }

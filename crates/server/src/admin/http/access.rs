@@ -39,6 +39,24 @@ pub(crate) const SEND_SECRET: &str =
 /// The number of permission bits: create, read, write, delete and admin.
 const PERMISSION_BITS: i32 = 5;
 
+/// The parts of a request that identify its caller.
+#[derive(Clone)]
+pub(crate) struct Presented {
+    pub(crate) caller: Caller,
+    pub(crate) headers: HeaderMap,
+    chain: Option<PeerCertificates>,
+}
+
+impl Presented {
+    pub(crate) fn of(request: &Parts) -> Option<Presented> {
+        Some(Presented {
+            caller: request.extensions.get::<Caller>()?.clone(),
+            headers: request.headers.clone(),
+            chain: request.extensions.get().cloned(),
+        })
+    }
+}
+
 /// The verified identities of one request.
 #[derive(Debug, Clone)]
 pub(crate) struct Credentials {
@@ -55,13 +73,13 @@ pub(crate) struct Credentials {
 
 impl Credentials {
     /// Authenticates a request. `None`: its `Authorization` header or its forwarded address is invalid.
-    pub(crate) async fn of(server: &Arc<Server>, request: &Parts) -> Option<Credentials> {
-        let (caller, headers) = (request.extensions.get::<Caller>()?, &request.headers);
+    pub(crate) async fn of(server: &Arc<Server>, request: &Presented) -> Option<Credentials> {
+        let (caller, headers) = (&request.caller, &request.headers);
         let ip = address(server, caller, headers)?;
         let mut credentials = Credentials {
             peer: SocketAddr::new(ip, caller.address.port()),
             is_local: is_local(caller, headers),
-            certificate: certificate_identities(server, caller, request.extensions.get()),
+            certificate: certificate_identities(server, caller, request.chain.as_ref()),
             header: Vec::new(),
             administrator: None,
         };
@@ -130,13 +148,21 @@ pub(super) async fn check(
     server: &Arc<Server>,
     request: &Parts,
 ) -> Result<CallerInfo, AccessRejection> {
-    let credentials = Credentials::of(server, request)
+    authorize(server, Presented::of(request).ok_or(UNAUTHENTICATED)?).await
+}
+
+async fn authorize(
+    server: &Arc<Server>,
+    request: Presented,
+) -> Result<CallerInfo, AccessRejection> {
+    let credentials = Credentials::of(server, &request)
         .await
         .ok_or(UNAUTHENTICATED)?;
     Ok(CallerInfo {
         user: credentials.require_administrator(server)?,
         peer: credentials.peer,
         ids: credentials.header,
+        request: Some(request),
     })
 }
 
@@ -146,9 +172,20 @@ pub(super) struct CallerInfo {
     /// The identities, for log lines.
     pub(super) user: String,
     pub(super) ids: Vec<Id<'static>>,
+    /// `None` only in tests.
+    pub(super) request: Option<Presented>,
 }
 
 impl CallerInfo {
+    /// Repeats [`check`] for a command that has waited.
+    pub(super) async fn check_again(&self, server: &Arc<Server>) -> Result<(), AccessRejection> {
+        let Some(request) = self.request.clone() else {
+            return Ok(());
+        };
+        let is_same = authorize(server, request).await?.ids == self.ids;
+        is_same.then_some(()).ok_or(UNAUTHENTICATED)
+    }
+
     /// Records a command in the audit log if the caller has an administrator's credential. The commands of other
     /// callers appear only in the server's log.
     pub(super) fn audit(&self, server: &Server, command: &'static str, succeeded: bool) {

@@ -39,8 +39,8 @@ const RESERVED_FREE_BYTES: u64 = 64 << 20;
 /// The size of a node in a snapshot, excluding its path and data.
 const NODE_BYTES: u64 = 76;
 
-const NEEDS_ADMINISTRATOR: &str = "only an administrator can restore credentials or limit rules, or replace stored \
-                                   credentials: send Authorization: Bearer SECRET";
+const NEEDS_ADMINISTRATOR: &str = "only an administrator can restore credentials or limit rules, or restore a server that \
+                                   stores credentials: send Authorization: Bearer SECRET";
 
 /// A rate limit of one operation per interval.
 struct TransferRateLimit {
@@ -141,6 +141,9 @@ pub(super) async fn snapshot(
             };
         }
     };
+    if let Err((status, why)) = by.check_again(server).await {
+        return response_with_reason(command, status, why);
+    }
     tracing::info!(
         peer = %by.peer,
         user = by.user,
@@ -205,7 +208,7 @@ pub(super) async fn restore(
     if axum::body::HttpBody::is_end_stream(&body) {
         return status_response(command, StatusCode::BAD_REQUEST);
     }
-    // A restore would also undo the revocation of a configured credential.
+    // A server that has administrators leaves restores to them.
     let is_super = by.ids.iter().any(|id| id.scheme() == SUPER);
     if !is_super
         && server
@@ -228,7 +231,7 @@ pub(super) async fn restore(
     // Log first, because the restore continues if the caller disconnects.
     tracing::warn!(peer = %by.peer, user = by.user, "an operator is uploading a snapshot that will replace all data");
     let begun = Instant::now();
-    match install_upload(admin, body, restoring, is_super).await {
+    match install_upload(admin, body, restoring, by, is_super).await {
         Ok(zxid) => {
             let ms = i64::try_from(begun.elapsed().as_millis()).unwrap_or(i64::MAX);
             counters.restore_ms.add(ms);
@@ -253,6 +256,7 @@ async fn install_upload(
     admin: &AdminState,
     body: Body,
     restoring: OwnedMutexGuard<()>,
+    by: &CallerInfo,
     is_super: bool,
 ) -> io::Result<i64> {
     let server = &admin.server;
@@ -275,6 +279,8 @@ async fn install_upload(
         Ok::<_, io::Error>((read.map_err(io::Error::other)?, restoring))
     });
     let ((incoming, zxid), _restoring) = read.await.map_err(io::Error::other)??;
+    let is_authorized = by.check_again(server).await;
+    is_authorized.map_err(|(_, why)| io::Error::other(why))?;
     let (done, is_done) = oneshot::channel();
     let restored = RestoreRequest {
         zxid,
@@ -345,6 +351,7 @@ mod tests {
             peer: ([127, 0, 0, 1], 9).into(),
             user: String::new(),
             ids: Vec::new(),
+            request: None,
         }
     }
 

@@ -219,13 +219,12 @@ async fn changes(
     };
     let (prefixes, data) = (prefixes(query.texts("prefix"))?, data(query.text("data"))?);
     let with_tree = query.flag("before")?;
-    let access_version = context.api.server.shared.live_config.access_version();
     // Apply the client port's authentication requirements.
     context.submit(OpCode::WhoAmI, &Empty {}).await?;
     let RequestContext {
         api,
         principal,
-        credentials,
+        access,
         control,
         ..
     } = context;
@@ -320,8 +319,7 @@ async fn changes(
         last_sent: Instant::now(),
         has_caught_up: false,
         replaced,
-        access_version,
-        administrator: credentials.administrator,
+        access,
         ahead: None,
     };
     tokio::spawn(reader.run());

@@ -10,6 +10,7 @@ use super::scan::{TreeScan, check_leader};
 use super::send_budget::Client;
 use super::source::{PageSource, SourceStart};
 use super::subscription::{Subscription, heartbeat};
+use crate::api::auth::Access;
 use bytes::Bytes;
 use std::pin::pin;
 use std::sync::Arc;
@@ -19,7 +20,6 @@ use tokio::task::yield_now;
 use tokio::time::timeout;
 use zooid_model::api::changes::StreamEnd;
 use zooid_model::id::HexId;
-use zooid_node::administrators::Credential;
 use zooid_node::feed;
 use zooid_proto::zxid::counter;
 
@@ -67,9 +67,7 @@ pub(super) struct Reader {
     pub(super) has_caught_up: bool,
     /// The feed's count of state replacements at the time of the request.
     pub(super) replaced: u64,
-    /// The version of the access settings that authorized the request.
-    pub(super) access_version: u64,
-    pub(super) administrator: Option<Credential>,
+    pub(super) access: Arc<Access>,
     /// Since when the cursor has been ahead of this member.
     pub(super) ahead: Option<Instant>,
 }
@@ -308,17 +306,8 @@ impl Reader {
     }
 
     async fn send(&mut self, events: Bytes) -> Result<(), StreamEndReason> {
-        if self.streams.server.shared.live_config.access_version() != self.access_version {
-            let why = "the server's access settings have changed: resume from the cursor";
-            return Err(StreamError::Failed(why.to_owned()).into());
-        }
-        let server = &self.streams.server;
-        if let Some(credential) = &self.administrator
-            && !server.shared.accepts(credential, server.clock.now())
-        {
-            let why = "the administrator credential was revoked or has expired";
-            return Err(StreamError::Failed(why.to_owned()).into());
-        }
+        let access = self.access.authorize().await;
+        access.map_err(|problem| StreamError::Failed(problem.detail().to_owned()))?;
         let events = self.count(events).await?;
         // The wait for the budget does not count as this reader's stall.
         self.last_sent = Instant::now();

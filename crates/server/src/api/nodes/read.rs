@@ -228,6 +228,7 @@ async fn send_states(
             line.reacquire_permit().await;
         }
         let found = read_node(context, path, true).await?;
+        context.access.authorize().await?;
         let state = mzxid_of(&found);
         if sent != Some(state) {
             let event = match &found {
@@ -248,6 +249,7 @@ async fn send_states(
             match timeout(HEARTBEAT_INTERVAL, waiter.changed()).await {
                 Ok(is_open) => break is_open,
                 Err(_) => {
+                    context.access.authorize().await?;
                     let _ = events.send(Bytes::from_static(b":\n\n")).await;
                 }
             }
