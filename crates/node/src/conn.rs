@@ -465,7 +465,7 @@ impl Conn {
             Some(_) => self.continue_burst(&mut batch),
             None => ended,
         };
-        let ended = ended.or_else(|| self.check_credential(now));
+        let ended = ended.or_else(|| self.check_access(now));
         let next = loop {
             if let Some(next) = ended {
                 break next;
