@@ -306,17 +306,7 @@ fn activate(server: &Server, new: &Config, files: &EditedFiles) -> Result<(), St
         auditor.reload(&new.settings);
     }
     shared.live_config.publish(slot);
-    let http_access = |config: &Config| {
-        let settings = config.settings.clone();
-        (
-            config.admin.clone(),
-            settings.enforced_schemes,
-            settings.super_digest,
-        )
-    };
-    if http_access(old) != http_access(new) {
-        shared.live_config.invalidate_access();
-    }
+    shared.live_config.invalidate_access();
     admin_token::configure(server, new);
     shared.capacity.set_max_tree_bytes(memory::for_tree(new));
     let throttle = &new.settings.connection_throttle;
