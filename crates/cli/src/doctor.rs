@@ -12,7 +12,7 @@ use zooid_health::{
     CheckOutcome, Diagnosis, DiagnosisInputs, EnsembleSample, Finding, Level, Status,
     redact_config, redact_metrics,
 };
-use zooid_ops::open_subtrees;
+use zooid_ops::{open_subtrees, readable_secrets};
 use zooid_server::security::TlsContexts;
 use zooid_store::AtomicFile;
 
@@ -62,7 +62,9 @@ fn doctor(args: &DoctorArgs) -> anyhow::Result<u8> {
     let (mut prober, admin) = args.ensemble.prober_and_administrator()?;
     let config = args.ensemble.config.as_deref();
     let config_file = config.map(validate);
-    let further = Vec::from_iter(certificate_files(&args.ensemble));
+    let mut further = Vec::from_iter(certificate_files(&args.ensemble));
+    let readable = (args.ensemble.local_config()).map(|config| readable_secrets::check(&config));
+    further.extend(readable.into_iter().flatten().map(|it| ("exposure", it)));
     let (survey, plaintext, open) = block_on(async {
         let survey = prober.survey().await;
         let plaintext = prober.check_exposure(survey.sample()).await;

@@ -7,7 +7,8 @@ use crate::limits::Rule;
 use parking_lot::RwLock;
 use sha2::{Digest, Sha256};
 use std::collections::BTreeMap;
-use std::sync::OnceLock;
+use std::panic::RefUnwindSafe;
+use std::sync::{Arc, OnceLock};
 use zooid_proto::admin::{AdminSecret, is_valid_name};
 use zooid_proto::records::Id;
 use zooid_proto::reserved::ADMINISTRATORS;
@@ -93,11 +94,24 @@ impl Credential {
     }
 }
 
+/// The secret of [`LOCAL`], and the file that holds it.
+pub trait LocalToken: Send + Sync + RefUnwindSafe {
+    /// Returns the secret.
+    fn secret(&self) -> &AdminSecret;
+
+    /// Whether only the server's user can have read the file.
+    ///
+    /// # Errors
+    /// The file cannot be examined.
+    fn is_private(&self) -> std::io::Result<bool>;
+}
+
 /// The credentials that a server has in addition to those in its tree.
 #[derive(Default)]
 pub struct Administrators {
-    /// The secret of [`LOCAL`]. Unset if none is published.
+    /// The first secret of [`LOCAL`]. It counts until [`Administrators::set_local_token`] is called.
     pub local_secret: OnceLock<AdminSecret>,
+    local_token: OnceLock<RwLock<Option<Arc<dyn LocalToken>>>>,
     /// The names in the setting `administrators`, by hash.
     configured: RwLock<BTreeMap<String, String>>,
 }
@@ -108,16 +122,39 @@ impl Administrators {
         *self.configured.write() = names;
     }
 
-    /// Returns the local administrator if `wanted` is the hash of its secret.
-    pub(crate) fn find_local(&self, wanted: &str) -> Option<Credential> {
-        (hash(self.local_secret.get()?) == wanted).then(|| Credential::unstored(LOCAL, wanted))
+    /// Replaces the token of [`LOCAL`].
+    pub fn set_local_token(&self, token: Option<Arc<dyn LocalToken>>) {
+        *self.local_token.get_or_init(RwLock::default).write() = token;
     }
 
-    /// Returns the credential with this hash, even if it has expired. A node overrides the configuration.
+    /// Returns the token of [`LOCAL`], if one is published.
+    pub fn local_token(&self) -> Option<Arc<dyn LocalToken>> {
+        self.local_token.get()?.read().clone()
+    }
+
+    /// Whether `wanted` is the hash of a token that another user may have read. Only then is the file examined.
+    pub(crate) fn is_exposed(&self, wanted: &str) -> bool {
+        self.local_token().is_some_and(|token| {
+            hash(token.secret()) == wanted && !token.is_private().unwrap_or(false)
+        })
+    }
+
+    /// Returns the local administrator if `wanted` is the hash of its secret.
+    pub(crate) fn find_local(&self, wanted: &str) -> Option<Credential> {
+        let own = match self.local_token.get() {
+            Some(token) => hash(token.read().as_ref()?.secret()),
+            None => hash(self.local_secret.get()?),
+        };
+        (own == wanted).then(|| Credential::unstored(LOCAL, wanted))
+    }
+
+    /// Returns the credential with this hash, even if it has expired. Any node overrides the configuration, so a
+    /// revocation holds even if another leader has let a client change it.
     pub(crate) fn find(&self, tree: &Tree, hash: &str) -> Option<Credential> {
         match tree.get(&format!("{ADMINISTRATORS}/{hash}")) {
             Some(node) if tree.acl(node.acl()) == Rule::acl() => Credential::decode(hash, &node),
-            _ => Some(Credential::unstored(
+            Some(_) => None,
+            None => Some(Credential::unstored(
                 self.configured.read().get(hash)?,
                 hash,
             )),

@@ -40,6 +40,7 @@ pub mod disk;
 mod dry_run;
 pub mod ensemble;
 pub mod error;
+pub mod file_modes;
 pub mod inbox;
 pub mod joining;
 mod leadership_request;
@@ -67,6 +68,7 @@ pub mod systemd;
 mod task;
 #[doc(hidden)]
 pub mod testing;
+pub mod used_invitation;
 pub mod visibility;
 mod wake;
 

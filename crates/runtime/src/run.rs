@@ -232,6 +232,8 @@ async fn run<A: Future>(
     admin::quit::listen(server.clone())?;
     admin_token::configure(&server, &server.config);
     admin_token::publish(&server);
+    tokio::spawn(admin_token::watch(Arc::downgrade(&server)));
+    crate::file_modes::restrict_overrides(&server.config);
     let address = *server.client_address.read();
     tracing::info!(
         address = address.map(tracing::field::display),
@@ -249,6 +251,9 @@ async fn run<A: Future>(
     let _metrics = admin::scrape::serve(&server).await;
     if server.ensemble.is_some() && server.config.settings.reconfig {
         tokio::spawn(joining::watch(server.clone()));
+    }
+    if server.ensemble.is_some() {
+        tokio::spawn(crate::used_invitation::report(Arc::downgrade(&server)));
     }
     if !server.config.owners.is_empty() {
         tokio::spawn(owners::protect(

@@ -1,6 +1,7 @@
 //! Decides in which files a reload saves its edits, and replaces those files.
 
 use super::messages::{Edits, UserEdit};
+use crate::file_modes::{NOT_OWNER, OTHERS, restrict, secrets_in};
 use rustix::fs::{Access, access};
 use std::collections::BTreeSet;
 use std::os::unix::fs::MetadataExt;
@@ -161,15 +162,32 @@ impl EditedFiles {
         all.filter(|file| file.old != file.new)
     }
 
+    /// Returns the permission bits that a file must not have, because of the hashes that this reload puts in it. The
+    /// operator's files keep their group, which may be the server's.
+    fn denied_bits(&self, file: &FileEdit) -> u32 {
+        let secrets = secrets_in(&file.new);
+        let is_users = self.users.as_ref().is_some_and(|it| it.path == file.path);
+        if file.path == self.overrides.path && !secrets.is_empty() {
+            NOT_OWNER
+        } else if is_users || !secrets.is_subset(&secrets_in(&file.old)) {
+            OTHERS
+        } else {
+            0
+        }
+    }
+
     /// Writes the new contents to temporary files, and removes those.
     pub(super) fn check_writable(&self) -> Result<(), String> {
-        self.changed()
-            .try_for_each(|file| file.write(&file.new, |mut draft| draft.finish().map(drop)))
+        self.changed().try_for_each(|file| {
+            // The file may not be private yet.
+            let blank = vec![b' '; file.new.len()];
+            file.write(&blank, 0, |mut draft| draft.finish().map(drop))
+        })
     }
 
     pub(super) fn save(&self) -> Result<(), String> {
         self.changed()
-            .try_for_each(|file| file.write(&file.new, AtomicFile::commit))
+            .try_for_each(|file| file.write(&file.new, self.denied_bits(file), AtomicFile::commit))
     }
 
     /// Reverts a complete or partial [`EditedFiles::save`].
@@ -177,7 +195,7 @@ impl EditedFiles {
         for file in self.changed().rev() {
             let current = FileEdit::read(&file.path)?.old;
             if current == file.new {
-                file.write(&file.old, AtomicFile::commit)?;
+                file.write(&file.old, 0, AtomicFile::commit)?;
             } else if current != file.old {
                 return Err(format!("{} has changed again", file.path.display()));
             }
@@ -207,9 +225,17 @@ impl FileEdit {
         self.new = with_setting(&self.new, key, value);
     }
 
-    fn write(&self, text: &[u8], finish: fn(AtomicFile) -> io::Result<()>) -> Result<(), String> {
-        // Only the overrides can be new. Tools that read the data directory need them too.
-        let written = AtomicFile::create(&self.path, 0o644).and_then(|mut draft| {
+    fn write(
+        &self,
+        text: &[u8],
+        denied: u32,
+        finish: fn(AtomicFile) -> io::Result<()>,
+    ) -> Result<(), String> {
+        // A draft inherits the mode of its target. Only the overrides can be new, and tools that read the data directory
+        // need them too.
+        let draft = restrict(&self.path, denied)
+            .and_then(|()| AtomicFile::create(&self.path, 0o644 & !denied));
+        let written = draft.and_then(|mut draft| {
             io::Write::write_all(&mut draft, text)?;
             finish(draft)
         });
