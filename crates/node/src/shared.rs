@@ -212,7 +212,9 @@ impl ServerState {
         is_local: bool,
         now: ClockReading,
     ) -> Option<Credential> {
-        self.find_credential(&administrators::hash(secret), is_local, now)
+        let hash = administrators::hash(secret);
+        let is_local = is_local && !self.administrators.is_exposed(&hash);
+        self.find_credential(&hash, is_local, now)
     }
 
     /// Whether an authenticated credential is still valid.
