@@ -134,7 +134,7 @@ async fn request_admission(
     Ok(std::fs::remove_file(data_dir.join(ADMISSION_FILE))?)
 }
 
-fn is_in_sync(server: &Server) -> bool {
+pub(crate) fn is_in_sync(server: &Server) -> bool {
     (server.member_state()).is_some_and(|seen| seen.status.progress == ZabState::Broadcast)
 }
 

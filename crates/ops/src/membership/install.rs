@@ -15,7 +15,7 @@ use zooid_proto::address;
 use zooid_runtime::admission::{ADMISSION_FILE, Admission};
 use zooid_runtime::config_files::ConfigFiles;
 use zooid_runtime::control::export_settings::{SCRIPTS, SettingsTemplate};
-use zooid_runtime::{claim, open::directories};
+use zooid_runtime::{claim, open::directories, used_invitation};
 use zooid_store::{AtomicFile, OsFileSystem};
 
 use super::invitation::{Invitation, JoinToken};
@@ -126,6 +126,11 @@ pub fn install(token: &JoinToken, file: &Path, data_dir: Option<&Path>) -> anyho
     let text = std::fs::read(file).with_context(|| format!("cannot read {}", file.display()))?;
     if let Some(path) = &parse(file, &text)?.dynamic_config_file {
         share_with_server(path, &config.data_dir)?;
+    }
+    if invitation.admission.is_none() {
+        let holders = used_invitation::record(&config.data_dir, token.id(), token.contacts.clone())
+            .with_context(|| format!("cannot write to {}", config.data_dir.display()))?;
+        share_with_server(&holders, &config.data_dir)?;
     }
     // This comes last, so that an interrupted installation is repeated.
     let installed = config.data_dir.join(INSTALLED_FILE);

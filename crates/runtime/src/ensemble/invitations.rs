@@ -16,6 +16,9 @@ use zooid_zab::Sid;
 /// Starts a request. No member starts a connection with its first byte.
 const MAGIC: &[u8; 8] = b"ZOOIDJN1";
 
+/// Starts the report that an invitation has been used. Whoever knows its ID can send it.
+const USED_MAGIC: &[u8; 8] = b"ZOOIDUS1";
+
 /// The size limit of a control request, which has delivered the content.
 const MAX_CONTENT_BYTES: u64 = 1 << 20;
 
@@ -53,6 +56,11 @@ impl Invitations {
         let mut id = InvitationId::default();
         stream.read_exact(&mut magic).await?;
         stream.read_exact(&mut id).await?;
+        if magic == *USED_MAGIC {
+            // An invitation to enter the membership is needed until the server has.
+            (self.pending()).retain(|_, invitation| invitation.is_new || invitation.id != id);
+            return Ok(None);
+        }
         let found = (self.pending().values())
             .find(|invitation| magic == *MAGIC && invitation.id == id)
             .map(|invitation| (invitation.member.id, invitation.content.clone()));
@@ -70,9 +78,27 @@ impl Invitations {
 /// # Errors
 /// The member is unreachable, or does not respond within `limit`.
 pub async fn fetch(address: &str, id: &InvitationId, limit: Duration) -> io::Result<Vec<u8>> {
+    exchange(address, MAGIC, id, limit).await
+}
+
+/// Makes a member forget the invitation of a server that the membership already lists.
+pub(crate) async fn report_used(
+    address: &str,
+    id: &InvitationId,
+    limit: Duration,
+) -> io::Result<()> {
+    exchange(address, USED_MAGIC, id, limit).await.map(drop)
+}
+
+async fn exchange(
+    address: &str,
+    magic: &[u8],
+    id: &InvitationId,
+    limit: Duration,
+) -> io::Result<Vec<u8>> {
     let request = async {
         let mut stream = TcpStream::connect(zooid_proto::address::endpoint(address)?).await?;
-        stream.write_all(&[&MAGIC[..], id].concat()).await?;
+        stream.write_all(&[magic, id].concat()).await?;
         let mut content = Vec::new();
         match (stream.take(MAX_CONTENT_BYTES).read_to_end(&mut content)).await {
             // A member without invitations rejects the request as an invalid greeting.
