@@ -70,11 +70,18 @@ pub(crate) fn run(args: ContextArgs) -> anyhow::Result<ExitCode> {
     let path = zooid_options::context_file_path()?;
     match args.action {
         ContextCommand::Add { context, force } => {
-            let name = context.name.clone();
+            let (name, recipients) = (context.name.clone(), context.plaintext_recipients());
             ContextFile::update(&path, |file| file.add(*context, force))?;
             print(&format!(
                 "Added context {name}. To make it the current one: zooid context use {name}\n"
             ))?;
+            if !recipients.is_empty() {
+                print_error(&format!(
+                    "zooid: warning: without TLS, any program that listens at {} receives this context's secret: \
+                     use --tls-ca FILE with a TLS port",
+                    recipients.join(", ")
+                ));
+            }
         }
         ContextCommand::Use { name, .. } => {
             ContextFile::update(&path, |file| file.select(name.as_deref()))?;

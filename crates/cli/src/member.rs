@@ -9,6 +9,7 @@ use anyhow::ensure;
 use clap::{Args, Subcommand};
 use jiff::SignedDuration;
 use zooid_ops::membership::{Change, MAX_INVITATION_TTL, PreparedChange, Roster};
+use zooid_options::context::ContextFile;
 
 use crate::admin_args::AdminArgs;
 use crate::ensemble::args::positive_seconds;
@@ -177,12 +178,31 @@ fn apply(change: &Change, invitation: InvitationArgs, args: ChangeArgs) -> anyho
             return Ok(print("Dry run: nothing was changed.\n")?);
         }
         let (host, valid) = (prepared.host().to_owned(), SignedDuration::try_from(ttl)?);
-        Ok(print(&match prepared.apply(admin, ttl).await? {
+        let outdated = outdated_contexts(&prepared);
+        let command = prepared.apply(admin, ttl).await?;
+        outdated.iter().for_each(|warning| print_error(warning));
+        Ok(print(&match command {
             Some(command) => format!("Run this on {host} within {valid:#}, as the server's user.\n\
                  For a service, stop it, run this as root with --no-start, and start it:\n\n  {command}\n"),
             None => format!("Done. If the server on {host} is running, stop it.\n"),
         })?)
     })
+}
+
+/// Returns a warning for each of the user's contexts that lists an address which the change vacates.
+fn outdated_contexts(change: &PreparedChange) -> Vec<String> {
+    let file = zooid_options::context_file_path().and_then(|it| ContextFile::load_or_default(&it));
+    let file = file.unwrap_or_default();
+    let warnings = file.contexts().iter().filter_map(|context| {
+        let (name, vacated) = (&context.name, change.vacated(&context.server).join(", "));
+        (!vacated.is_empty()).then(|| {
+            format!(
+                "zooid: warning: the context {name} still lists {vacated}, where another program could receive its \
+                 credentials: update it with `zooid context add {name} --force`"
+            )
+        })
+    });
+    warnings.collect()
 }
 
 fn confirm_reconfig() -> bool {

@@ -119,7 +119,7 @@ pub async fn connect_string(admin: &Administrator) -> anyhow::Result<(String, bo
             .filter(|_| Some(&one.address) == local.as_ref());
         let port = hosts::port_of(&one.address).parse().ok();
         let public = listed.and_then(|member| match uses_tls {
-            true => hosts::secure_address(member, port?),
+            true => hosts::secure_address(member, admin.secure_port().or(port)?),
             false => hosts::client_address(member, port),
         });
         public.unwrap_or_else(|| one.address.clone())

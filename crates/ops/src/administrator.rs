@@ -1,10 +1,12 @@
 //! Gives an administrator a session and control requests on the members of an ensemble.
 
+mod member_tls;
+
 use std::fmt;
 use std::pin::Pin;
 use std::time::{Duration, Instant};
 
-use anyhow::{Context as _, anyhow, bail};
+use anyhow::{anyhow, bail};
 use tokio::sync::{Mutex, OnceCell};
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
@@ -18,10 +20,7 @@ use zooid_proto::admin::AdminSecret;
 use zooid_runtime::admin_token::{AdminToken, TOKEN_FILE};
 use zooid_runtime::control::Operation;
 use zooid_runtime::control::credentials::{ListCredentials, ListedCredential};
-use zooid_runtime::security;
-use zooid_tls::{ClientAuth, Context};
 
-use crate::container::probe::unverified_context;
 use crate::credentials;
 
 /// How long each member may take to answer while the ensemble is discovered.
@@ -78,14 +77,16 @@ pub struct Administrator {
     security: Security,
     auth: Vec<(String, Vec<u8>)>,
     local_config: Option<Config>,
+    /// The TLS port of the other members, if the local one is reached on its plaintext port.
+    secure_port: Option<u16>,
     session: OnceCell<Client>,
     /// The time and the result of the last attempt to store a temporary credential.
     delegation: Mutex<Option<(Instant, Result<AdminSecret, String>)>>,
 }
 
 impl Administrator {
-    /// Acts as the owner of a running server's data directory. `tls` replaces the server's own stores if its only port
-    /// requires TLS.
+    /// Acts as the owner of a running server's data directory. `tls` replaces the server's own stores on the TLS
+    /// ports.
     ///
     /// # Errors
     /// The token or a store cannot be read.
@@ -98,13 +99,14 @@ impl Administrator {
             )
         })?;
         let own_host = token.address.ip().to_string();
-        let tls = token
-            .uses_tls
-            .then(|| member_tls(&config, own_host, tls))
-            .transpose()?;
+        let (secure_port, tls) = match token.uses_tls {
+            true => (None, Some(member_tls::for_all(&config, own_host, tls)?)),
+            false => member_tls::for_other_hosts(&config, own_host, tls).unzip(),
+        };
         let security = Security { tls, login: None }.with_administrator(token.secret);
         Ok(Administrator {
             local_config: Some(config),
+            secure_port,
             ..Administrator::remote(&token.address.to_string(), security, Vec::new())
         })
     }
@@ -120,6 +122,7 @@ impl Administrator {
             security,
             auth,
             local_config: None,
+            secure_port: None,
             session: OnceCell::new(),
             delegation: Mutex::new(None),
         }
@@ -184,6 +187,7 @@ impl Administrator {
     fn prober_with(&self, security: Security) -> anyhow::Result<Prober> {
         let prober =
             Prober::new(Some(&self.servers), None, 0, security).map_err(anyhow::Error::msg)?;
+        let prober = (self.secure_port.into_iter()).fold(prober, Prober::with_secure_port);
         Ok(prober
             .with_auth(self.auth.clone())
             .best_effort(PROBE_TIMEOUT))
@@ -303,6 +307,10 @@ impl Administrator {
         })
     }
 
+    pub(crate) fn secure_port(&self) -> Option<u16> {
+        self.secure_port
+    }
+
     pub(crate) fn session_id(&self) -> Option<i64> {
         Some(self.session.get()?.credentials().id)
     }
@@ -418,23 +426,4 @@ async fn await_acceptance(address: String, security: Security) -> Option<Vec<Lis
             result => return result.ok(),
         }
     }
-}
-
-/// Returns the TLS settings of a local administrator. Other hosts are always verified.
-fn member_tls(config: &Config, own_host: String, given: Option<Tls>) -> anyhow::Result<Tls> {
-    let Some(port) = &config.clients_tls else {
-        return given.context("the server accepts only TLS: pass its --config, or --tls-ca");
-    };
-    let settings = security::settings(&port.tls);
-    let verified = match given {
-        Some(tls) if settings.client_auth == ClientAuth::Need => return Ok(tls),
-        Some(tls) => tls,
-        None => Context::load(settings)?.into(),
-    };
-    // The token is valid only while its server runs, and so holds this local port.
-    let own = unverified_context(&port.tls)?;
-    Ok(Tls::new(move |host| match host == own_host {
-        true => own.connect_unverified(host),
-        false => verified.filter(&zooid_proto::address::join(host, 0)),
-    }))
 }

@@ -7,6 +7,7 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context as _, anyhow, bail, ensure};
 use clap::Args;
 use serde::{Deserialize, Serialize};
+use zooid_proto::address;
 use zooid_proto::admin::AdminSecret;
 use zooid_store::AtomicFile;
 
@@ -144,6 +145,17 @@ impl Context {
             .map(|(_, name)| (*name).to_owned())
             .chain(sasl)
             .collect()
+    }
+
+    /// Returns the client addresses on other hosts that would receive a secret or password without TLS.
+    pub fn plaintext_recipients(&self) -> Vec<String> {
+        let uses_tls = self.profile(Path::new("")).is_ok_and(|it| it.uses_tls());
+        if uses_tls || self.admin_file.is_none() && self.auth_file.is_none() {
+            return Vec::new();
+        }
+        let mut servers = zooid_client::servers(&self.server).unwrap_or_default();
+        servers.retain(|it| address::split(it).is_none_or(|(host, _)| !address::is_loopback(host)));
+        servers
     }
 
     /// Makes every path absolute, so that the context works from any directory.

@@ -129,6 +129,12 @@ impl Prober {
         self
     }
 
+    /// Sets the TLS port of the members whose `server.N` line names none.
+    pub fn with_secure_port(mut self, port: u16) -> Prober {
+        self.secure_port = Some(port);
+        self
+    }
+
     /// Replaces the TLS settings and credentials.
     pub fn set_security(&mut self, security: Security) {
         self.security = security;

@@ -21,6 +21,12 @@ pub fn is_wildcard(host: &str) -> bool {
     ip(host).is_some_and(|ip| ip.is_unspecified())
 }
 
+/// Returns whether the host is `localhost` or a loopback address, which no other machine can listen on.
+pub fn is_loopback(host: &str) -> bool {
+    host.eq_ignore_ascii_case("localhost")
+        || ip(host).is_some_and(|ip| ip.to_canonical().is_loopback())
+}
+
 /// Removes the brackets around an IPv6 literal.
 pub fn without_brackets(host: &str) -> &str {
     let inner = host

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, bail, ensure};
 use zooid_client::Reconfig;
-use zooid_config::Membership;
+use zooid_config::{Member, Membership};
 use zooid_proto::path::CONFIG;
 use zooid_proto::{ErrorCode, address};
 use zooid_runtime::control::export_settings::{ExportSettings, SettingsTemplate};
@@ -79,6 +79,39 @@ impl PreparedChange {
     /// Returns the host of the member that the change applies to.
     pub fn host(&self) -> &str {
         &self.plan.member.addresses[0].host
+    }
+
+    /// Returns the addresses in a connect string at which a member listens that this change removes or moves.
+    pub fn vacated(&self, servers: &str) -> Vec<String> {
+        let before = &self.roster.facts.membership.members;
+        let mut servers = zooid_client::servers(servers).unwrap_or_default();
+        let leaving = before.values().filter(|old| {
+            (self.plan.after.members.get(&old.id)).is_none_or(|new| !new.has_addresses_of(old))
+        });
+        let leaving = Vec::from_iter(leaving);
+        let is_at = |member: &Member, server: &str| {
+            let Some((host, port)) = address::split(server) else {
+                return false;
+            };
+            // A line need not name the ports, or may name only one of them.
+            let has_port = |member: &Member| {
+                let clients = [member.plaintext_client(), member.secure_client()];
+                let mut probed = (self.roster.contacts.values().map(|(it, _)| it))
+                    .chain(self.roster.failures.iter().map(|(it, _)| it))
+                    .filter(|it| it.id == Some(member.id))
+                    .filter_map(|it| address::split(&it.address));
+                clients.iter().flatten().any(|it| it.port == port) || probed.any(|it| it.1 == port)
+            };
+            let is_on_host = |member: &Member| {
+                let mut hosts = member.addresses.iter().map(|it| &it.host);
+                hosts
+                    .any(|it| it == host || resolve(it).iter().any(|ip| resolve(host).contains(ip)))
+            };
+            is_on_host(member)
+                && (has_port(member) || !self.plan.after.members.values().any(is_on_host))
+        };
+        servers.retain(|server| leaving.iter().any(|member| is_at(member, server)));
+        servers
     }
 
     /// Describes the change, its consequences and what the operator must provide, one line each.
