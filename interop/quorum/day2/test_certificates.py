@@ -116,3 +116,18 @@ def test_rolling_restart(deploy, secure):
             d.zooid("status", "--may-stop", host.sid)
             restart(host)
             d.writer.wait_for_progress()
+
+
+def test_a_local_administrator_reaches_other_hosts_over_tls(deploy):
+    d = deploy(secure=True)
+    host = d.followers()[0]
+    host.stop()
+    host.configure({"clientPort": 2181})
+    host.start()
+    d.wait_ready()
+    assert (host.data / "zooid.admin").read_text().split()[-1] == "plain"
+    # The other members have no plaintext port, so they answer only over TLS.
+    created = host.zooid("admin", "create", "alice", "--config", CONFIG)
+    assert all(one.address in created.stdout for one in d.running()), created
+    assert host.zooid("member", "list", "--json", "--config", CONFIG).stdout.count('"up"') == 3
+    assert "skipped" not in str(host.zooid("admin", "rm", "alice", "--config", CONFIG))

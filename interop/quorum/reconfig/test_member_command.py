@@ -3,6 +3,7 @@
 import contextlib
 import os
 import re
+import shutil
 
 import pytest
 
@@ -40,7 +41,8 @@ def join(ensemble, local, *words):
     return new
 
 
-def test_reconfiguration_is_enabled_without_a_restart(folder):
+def test_reconfiguration_is_enabled_without_a_restart(folder, monkeypatch):
+    monkeypatch.setenv("XDG_CONFIG_HOME", folder)
     with Ensemble("zzz", folder, dynamic=True) as ensemble:
         first, second, _ = ensemble.members
         refused(member(first, "remove", 2), "pass --enable-reconfig")
@@ -49,8 +51,25 @@ def test_reconfiguration_is_enabled_without_a_restart(folder):
         ensemble.end()
         ensemble.start()
         ensemble.wait_ready()
-        succeeds(member(first, "remove", second.sid))
+        for name, servers in (("outdated", ensemble.connect_string), ("current", first.connect_string)):
+            succeeds(run([ZOOID, "context", "add", name, "--server", servers]))
+        removed = member(first, "remove", second.sid)
+        succeeds(removed)
+        same(re.findall(r"context (\w+) still lists (\S+),", removed[2]), [("outdated", second.connect_string)])
         same(re.findall(r"server\.(\d)", read_config(first)[0].decode()), ["1", "3", "4"])
+
+
+def test_an_invitation_ends_when_its_member_has_synchronised(folder):
+    with Ensemble("zzz", folder, dynamic=True) as ensemble:
+        first, _, old = ensemble.members
+        old.kill()
+        shutil.rmtree(old.data)
+        ensemble.wait_ready()
+        token = succeeds(member(first, "replace", old.sid)).split()[-1]
+        old.launch([ZOOID, "serve", "--config", old.config, "--join", token])
+        ensemble.wait_ready()
+        again = [ZOOID, "serve", "--config", f"{folder}/other.cfg", "--data-dir", f"{folder}/other", "--join", token, "--no-start"]
+        eventually(lambda: run(again)[2].count("expired, used or withdrawn") == 2, lambda: str(run(again)))
 
 
 @full

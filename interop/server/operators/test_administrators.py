@@ -17,7 +17,7 @@ from harness.expect import DEADLINE_S, eventually, require, same
 from harness.plugin import on, zooid_only
 from harness.server import ZOOID, Server
 
-from .test_limits import DEFAULTS, FAULTY, INVALID_ACL, DefaultEnsemble, prepare, refusal, says, succeeds
+from .test_limits import DEFAULTS, FAULTY, INVALID_ACL, LIMITS, DefaultEnsemble, prepare, refusal, says, succeeds
 from .test_transfer_leader import ACCESS, SUPER, zooid
 
 PARENT = "/zookeeper/administrators"
@@ -153,8 +153,53 @@ def test_no_tool_brings_a_credential_back(server):
     says(zooid("undo", revocation, "--data-dir", server.data, *local).stderr, "Use zooid admin")
     same(names("--config", server.config), [])
 
+    succeeds("limit", "set", f"ip:{FAULTY}", "--block", "--for", "1h", *local)
+    rules = succeeds("limit", "list", "--json", *local)
     same(server.request("POST", "/commands/restore", snapshot, **create("alice", server)).status, 200)
-    same(names("--config", server.config), ["eve"])
+    for _ in ("restored", "restarted"):
+        same((names("--config", server.config), succeeds("limit", "list", "--json", *local)), (["alice"], rules))
+        server.stop()
+        server.start().wait_ready()
+
+
+@zooid_only
+def test_data_commands_leave_credentials_and_rules_alone(folder):
+    with Server(f"{folder}/server", settings={"administrators": f"first:{HASH}"}) as server:
+        create("alice", server)
+        alice, rule = ["--context", "alice"], f"{LIMITS}/ip:{FAULTY}"
+        succeeds("admin", "rm", "first", *alice)
+        succeeds("limit", "set", f"ip:{FAULTY}", "--block", *alice)
+        server.client().create("/app")
+        succeeds("cli", *alice, "setAcl", "-R", "/", "world:anyone:r")
+        same(refusal(server.client().set, "/app", b""), -102)
+        succeeds("cli", "--server", server.connect_string + "/zookeeper", "--admin-file", "alice.token", "setAcl", "-R", "/", "world:anyone:r")
+        for words in (["deleteall", "/zookeeper"], ["deleteall", PARENT], ["rm", "-rf", LIMITS], ["delete", rule], ["rm", rule],
+                      ["set", rule, "x"], ["setAcl", "-R", PARENT, "world:anyone:r"]):
+            says(fails("cli", *alice, *words), "only `zooid admin` and `zooid limit`")
+        same(names(*alice), ["alice"])
+        says(succeeds("limit", "list", *alice), FAULTY)
+
+
+@zooid_only
+def test_files_with_secrets_are_private(server):
+    token, overrides = Path(server.data, "zooid.admin"), Path(server.data, "zooid.overrides.cfg")
+    digest = "DigestAuthenticationProvider.superDigest=super:D/InIHSb7yEEbrWz8b9l71RjZJU="
+    os.chmod(server.config, 0o444)
+    succeeds("reload", "--set", "maxClientCnxns=70", "--config", server.config)
+    succeeds("reload", "--set", digest, "--config", server.config)
+    same(overrides.stat().st_mode & 0o77, 0)
+    overrides.chmod(0o644)
+    says(zooid("doctor", "--config", server.config).stdout, f"chmod o= {overrides}")
+
+    shutil.copy(token, "copy")
+    token.chmod(0o644)
+    token.chmod(0o600)
+    says(fails("ls", "/", "--server", server.connect_string, "--admin-file", "copy"), REVOKED)
+    eventually(lambda: zooid("admin", "list", "--config", server.config).returncode == 0, "a new token")
+    says(server.log(), "replacing the token")
+    server.stop()
+    server.start_as_configured().wait_ready()
+    same(overrides.stat().st_mode & 0o7, 0)
 
 
 @zooid_only
@@ -176,6 +221,13 @@ def test_another_local_user_gains_nothing():
 def test_a_tls_context_never_sends_its_secret_in_the_clear():
     succeeds("context", "add", "tls", "--server", "127.0.0.2:1", "--http-server", "127.0.0.2:1", "--tls", "--admin-file", "known.token")
     says(zooid("changes", "--context", "tls").stderr, "without TLS")
+
+
+@zooid_only
+def test_a_context_without_tls_is_warned_about():
+    for options, is_warned in ((["zk1:2181"], True), (["zk1:2281", "--tls"], False), (["localhost:2181,127.0.0.2:2181"], False)):
+        output = succeeds("context", "add", "prod", "--force", "--admin-file", "known.token", "--server", *options)
+        same("without TLS" in output, is_warned, output)
 
 
 @zooid_only

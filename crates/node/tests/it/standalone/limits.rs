@@ -3,12 +3,15 @@
 use super::closed::ask;
 use crate::standalone::driver::{OPTIONS, PeerId, World, create, delete, get, handshake, set};
 use zooid_node::Settings;
+use zooid_node::administrators::REVOKED;
 use zooid_node::auth::administrator_ids;
 use zooid_node::limits::{Rule, has_unenforced_quota};
 use zooid_proto::ErrorCode::{InvalidAcl, NoAuth, Ok, QuotaExceeded};
-use zooid_proto::client::{AuthPacket, CreateRequest, SetAclRequest};
+use zooid_proto::client::{
+    AuthPacket, CreateRequest, DeleteRequest, MultiOp, MultiRequest, SetAclRequest,
+};
 use zooid_proto::ops::Request;
-use zooid_proto::reserved::LIMITS;
+use zooid_proto::reserved::{ADMINISTRATORS, LIMITS};
 use zooid_proto::txn::{CreateTxn, SetDataTxn, Txn, TxnHeader};
 use zooid_tree::Tree;
 
@@ -63,17 +66,17 @@ fn only_an_administrator_changes_rules_even_with_skip_acl() {
         acl: Some(zooid_node::acl::open()),
         version: -1,
     });
-    for request in [
-        rule(bob, BLOCK),
-        set(bob, b""),
-        open,
-        delete(bob),
-        delete(LIMITS),
-        create(LIMITS, b"", 0),
+    for (request, code) in [
+        (rule(bob, BLOCK), Ok),
+        (set(bob, b""), NoAuth),
+        (open, NoAuth),
+        (delete(bob), Ok),
+        (delete(LIMITS), Ok),
+        (create(LIMITS, b"", 0), NoAuth),
     ] {
         let request = [request];
         assert_eq!(ask(&mut world, client, &request), [NoAuth], "{request:?}");
-        assert_eq!(ask(&mut world, admin, &request), [Ok], "{request:?}");
+        assert_eq!(ask(&mut world, admin, &request), [code], "{request:?}");
     }
     let beside = "/zookeeper/limits2";
     assert_eq!(
@@ -84,6 +87,60 @@ fn only_an_administrator_changes_rules_even_with_skip_acl() {
         ),
         [InvalidAcl, Ok]
     );
+}
+
+#[test]
+fn an_administrator_deletes_guarded_nodes_only_as_the_commands_do() {
+    let (mut world, admin) = world(World::settings());
+    let (credential, revocation) = ("/zookeeper/administrators/a", "/zookeeper/administrators/b");
+    let removal = |path: &'static str, version| DeleteRequest {
+        path: Some(path.into()),
+        version,
+    };
+    let multi = |path, replacement: Option<Request<'static>>| {
+        let mut ops = vec![MultiOp::Delete(removal(path, -1))];
+        if let Some(Request::Create(new)) = replacement {
+            ops.push(MultiOp::Create2(new));
+        }
+        Request::Multi(MultiRequest { ops })
+    };
+    // The data is as long as a revocation's.
+    let grant = "format=1 name=al";
+    let stored = [
+        rule(ADMINISTRATORS, ""),
+        rule(credential, grant),
+        rule(LOCAL, BLOCK),
+    ];
+    assert_eq!(ask(&mut world, admin, &stored), [Ok; 3]);
+    let in_flight = [rule(revocation, REVOKED), delete(revocation)];
+    assert_eq!(ask(&mut world, admin, &in_flight), [Ok, NoAuth]);
+    for (request, code) in [
+        (delete(revocation), NoAuth),
+        (multi(revocation, Some(rule(revocation, grant))), NoAuth),
+        (multi(credential, Some(rule(credential, grant))), NoAuth),
+        (multi(credential, None), NoAuth),
+        (multi(LOCAL, None), NoAuth),
+        (multi(LOCAL, Some(create(LOCAL, b"", 0))), NoAuth),
+        (Request::Delete(removal(LOCAL, 0)), NoAuth),
+        (multi(LOCAL, Some(rule(LOCAL, "format=1 rate=1"))), Ok),
+        (delete(LOCAL), Ok),
+        (delete(credential), Ok),
+    ] {
+        let request = [request];
+        assert_eq!(ask(&mut world, admin, &request), [code], "{request:?}");
+    }
+}
+
+#[test]
+fn a_blocked_client_gets_no_further_event() {
+    let (mut world, admin) = world(World::settings());
+    let (client, _) = world.connect(60_000);
+    assert_eq!(ask(&mut world, client, &[get("/", true)]), [Ok]);
+    assert_eq!(
+        ask(&mut world, admin, &[rule(LOCAL, BLOCK), set("/", b"late")]),
+        [Ok, Ok]
+    );
+    assert!(world.frames(client).is_empty() && world.ended(client).is_some());
 }
 
 #[test]

@@ -1,6 +1,7 @@
 //! Tests of the API against running servers.
 
 mod administrators;
+mod ended;
 mod limits;
 mod matrix;
 mod requests;
@@ -22,7 +23,7 @@ use tokio::sync::oneshot;
 use tokio::task::JoinHandle;
 use tokio::time::{sleep, timeout};
 use zooid_client::{Acl, Client, CreateMode, Options, Security};
-use zooid_config::{Config, ConfigSources};
+use zooid_config::{ActiveValues, ConfigSources};
 use zooid_tls::Context;
 
 const DEADLINE: Duration = Duration::from_secs(120);
@@ -94,11 +95,15 @@ impl TestServer {
                 .replace("PORT", &clients.port().to_string())
                 .replace("HOST", &ip.to_string()),
         );
-        let config = Config::load(ConfigSources {
-            text: Some(text.into_bytes()),
+        let file = dir.join("zoo.cfg");
+        std::fs::write(&file, text).unwrap();
+        let loaded = ActiveValues::load(ConfigSources {
+            file: Some(file),
             ..ConfigSources::default()
         });
-        let config = config.unwrap_or_else(|error| panic!("{error}")).config;
+        let (loaded, values) = loaded.unwrap_or_else(|error| panic!("{error}"));
+        let config = loaded.config;
+        zooid_runtime::reload::enable(&config, values);
         let (stop, signal) = oneshot::channel();
         let stopped = tokio::spawn(serve(config, async move {
             let _ = signal.await;
