@@ -38,7 +38,7 @@ fn rewrite(text: &[u8], dynamic_file: &str, [erase_client, erase_secure]: [bool;
         gone.push("secureClientPort");
     }
     let is_gone = |name: &str| gone.iter().any(|key| name.starts_with(key));
-    let (rest, _) = without(text, is_gone);
+    let (rest, ..) = partition(text, is_gone);
     with_setting(
         &rest,
         Key::DynamicConfigFile.spec().name,
@@ -47,53 +47,64 @@ fn rewrite(text: &[u8], dynamic_file: &str, [erase_client, erase_secure]: [bool;
 }
 
 /// Returns the configuration file with `key` set to `value`, or without `key` if that is `None`.
-/// All other lines are preserved.
+/// All other lines are preserved. Setting a value leaves `dynamicConfigFile` last, as Java does:
+/// start scripts that regenerate the file keep only that line.
 pub fn with_setting(text: &[u8], key: &str, value: Option<&str>) -> Vec<u8> {
-    let (mut out, offset) = without(text, |name| name == key);
+    let (mut out, _, offset) = partition(text, |name| name == key);
     let Some(value) = value else {
         return out;
     };
-    let offset = offset.unwrap_or_else(|| {
-        let continues = natural_lines(&out)
-            .last()
-            .is_some_and(|line| is_continued(line));
-        if out.last().is_some_and(|&last| last != b'\n') {
-            out.push(b'\n');
-        }
-        out.extend(continues.then_some(b'\n'));
-        out.len()
-    });
+    let offset = offset.unwrap_or_else(|| end_entry(&mut out));
     out.splice(
         offset..offset,
         format!("{key}={}\n", escaped(value)).bytes(),
     );
+    let (mut out, last, _) = partition(&out, |name| name == Key::DynamicConfigFile.spec().name);
+    if !last.is_empty() {
+        end_entry(&mut out);
+        out.extend(last);
+    }
     out
 }
 
-/// Removes the entries with matching keys. Also returns the offset at which the first one was.
-fn without(text: &[u8], matches: impl Fn(&str) -> bool) -> (Vec<u8>, Option<usize>) {
+/// Terminates the last entry, so that another can follow. Returns the new length.
+fn end_entry(text: &mut Vec<u8>) -> usize {
+    let continues = natural_lines(text)
+        .last()
+        .is_some_and(|line| is_continued(line));
+    if text.last().is_some_and(|&last| last != b'\n') {
+        text.push(b'\n');
+    }
+    text.extend(continues.then_some(b'\n'));
+    text.len()
+}
+
+/// Returns the text without the entries with matching keys, those entries, and the offset at which
+/// the first one was.
+fn partition(text: &[u8], matches: impl Fn(&str) -> bool) -> (Vec<u8>, Vec<u8>, Option<usize>) {
     let entries = properties::parse(text).unwrap_or_default();
     let dropped: Vec<usize> = entries
         .iter()
         .filter(|entry| matches(entry.key.trim()))
         .map(|entry| entry.line)
         .collect();
-    let (mut out, mut offset) = (Vec::with_capacity(text.len()), None);
+    let (mut out, mut removed, mut offset) = (Vec::with_capacity(text.len()), Vec::new(), None);
     let mut dropping = false;
     for (index, line) in natural_lines(text).into_iter().enumerate() {
         dropping |= dropped.contains(&(index + 1));
         if dropping {
             offset.get_or_insert(out.len());
+            removed.extend_from_slice(line);
         } else {
             out.extend_from_slice(line);
         }
         dropping &= is_continued(line);
     }
-    (out, offset)
+    (out, removed, offset)
 }
 
 /// Splits text into lines, keeping their terminators.
-fn natural_lines(text: &[u8]) -> Vec<&[u8]> {
+pub(crate) fn natural_lines(text: &[u8]) -> Vec<&[u8]> {
     let mut lines = Vec::new();
     let mut rest = text;
     while let Some(end) = rest.iter().position(|byte| matches!(byte, b'\r' | b'\n')) {
@@ -163,6 +174,22 @@ mod tests {
     fn what_is_rewritten_twice_names_one_file() {
         let once = rewritten("initLimit=5\n", false);
         assert_eq!(rewritten(&once, false), once);
+    }
+
+    #[test]
+    fn the_dynamic_file_stays_on_the_last_line() {
+        for (text, expected) in [
+            ("b=1\ndynamicConfigFile=/d\n", "b=1\na=2\n"),
+            ("dynamicConfigFile=/d", "a=2\n"),
+            ("dynamicConfigFile=/d\na=1\n# end", "a=2\n# end\n"),
+            ("a=1\ndynamicConfigFile=/d\nb=\\", "a=2\nb=\\\n\n"),
+        ] {
+            let edited = with_setting(text.as_bytes(), "a", Some("2"));
+            let expected = format!("{expected}dynamicConfigFile=/d\n");
+            assert_eq!(String::from_utf8(edited).unwrap(), expected);
+            // Callers compare the result to find out whether the file has a key.
+            assert_eq!(with_setting(text.as_bytes(), "c", None), text.as_bytes());
+        }
     }
 
     #[test]

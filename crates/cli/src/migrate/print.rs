@@ -70,6 +70,9 @@ pub(super) fn additions(settings: &SettingsComparison) -> String {
         for line in &addition.lines {
             let _ = writeln!(out, "  {line}");
         }
+        if file == "zoo.cfg" {
+            out += "If its last line sets dynamicConfigFile, insert them before that line.\n";
+        }
         if addition.lines.iter().any(|line| line.starts_with('#')) {
             out += "Replace each <value> with that of the Java server, and uncomment its line.\n";
         }
