@@ -99,14 +99,14 @@ fn describe(args: &InitArgs, ensemble: &NewEnsemble, dir: &Path) -> String {
         format!(
             " as root (Debian package):\n  \
              install -g zooid -m 640 conf/* {conf}\n  \
-             install -o zooid -g zooid -m 640 data/myid {data}\n  \
+             install -o zooid -g zooid -m 640 data/* {data}\n  \
              systemctl enable zooid && systemctl restart zooid\n"
         )
     } else {
         format!(
             " as the server's user:\n  \
              mkdir -p {conf} && cp conf/* {conf}\n  \
-             mkdir -p -m 750 {data} && cp data/myid {data}\n  \
+             mkdir -p -m 750 {data} && cp data/* {data}\n  \
              zooid serve --config {}\n",
             args.config_dir.join("zoo.cfg").display()
         )

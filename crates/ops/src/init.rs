@@ -11,6 +11,7 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context as _, Result, bail, ensure};
 use zooid_pki::{CertificateSubject, InitOptions, KeyKind};
 use zooid_store::AtomicFile;
+use zooid_store::layout::INITIALIZE;
 
 use crate::{credentials, shell};
 
@@ -243,6 +244,8 @@ pub(crate) fn write_member(
          syncLimit=5\n\
          reconfigEnabled=true\n\
          standaloneEnabled=false\n\
+         # An empty member votes only if the file `initialize` is in dataLogDir, or else in dataDir.\n\
+         db.autocreate=false\n\
          \n\
          # Authentication is optional for clients. `zooid passwd` adds users.\n\
          authProvider.1=org.apache.zookeeper.server.auth.SASLAuthenticationProvider\n\
@@ -253,6 +256,7 @@ pub(crate) fn write_member(
     );
     write_private(&dir.join("conf"), "zoo.cfg", &config)?;
     write_private(&dir.join("conf"), "users", "")?;
+    write_private(&dir.join("data"), INITIALIZE, "")?;
     write_private(&dir.join("data"), "myid", &format!("{id}\n"))
 }
 

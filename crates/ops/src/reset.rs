@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use anyhow::{Context as _, bail};
 use zooid_backup::RESTORED;
 use zooid_backup::lineage::LINEAGE;
-use zooid_config::{Config, Role, stored_membership_path};
+use zooid_config::{Config, Membership, Role, properties, stored_membership_path};
 use zooid_runtime::claim;
 use zooid_store::error::IoContext as _;
 use zooid_store::truncate::finish_emptying;
@@ -83,6 +83,8 @@ impl Reset<'_> {
     pub fn run(&self) -> anyhow::Result<Option<DataDirs>> {
         let (dirs, data_dir) = (&self.dirs, self.dirs.data_dir());
         let _locks = claim::claim(dirs, &OsFileSystem, true)?;
+        // A reset must also work on files that cannot be read.
+        let has_other_voters = self.has_other_voters().unwrap_or(false);
         // From here on, a server completes the reset instead of starting on a part of the files.
         self.request()?;
         finish_emptying(&OsFileSystem, dirs)?;
@@ -96,18 +98,45 @@ impl Reset<'_> {
                 None => OsFileSystem.remove(&path).on("remove", &path)?,
             }
         }
-        fork::retire_membership_files(data_dir, "reset", self.config.file.as_deref())?;
+        // The file of a member that founded its ensemble alone still lists only that member. Without
+        // the stored membership, it would found another one.
+        let file = self.config.file.as_deref();
+        if !(has_other_voters && self.file_lists_one_voter()?) {
+            fork::retire_membership_files(data_dir, "reset", file)?;
+        }
+        // A restore needs the votes of reset members. A sole voter that had no data may have lost its
+        // disk, and with it the membership, so it stays out.
+        let marker = dirs.initialize_marker();
+        if !self.config.db_autocreate && (has_other_voters || copy.is_some()) {
+            write_atomically(&marker, "").on("write", &marker)?;
+        } else {
+            OsFileSystem.remove(&marker).on("remove", &marker)?;
+        }
+        let log_dir = dirs.data_log_dir();
+        OsFileSystem
+            .sync_dir(log_dir)
+            .on("sync directory", log_dir)?;
         for dirs in copy.iter().chain([dirs]) {
             fork::set_ownership(dirs, &self.dirs)?;
         }
-        for (path, dir) in [
-            (dirs.initialize_marker(), dirs.data_log_dir()),
-            (self.request_file(), data_dir),
-        ] {
-            OsFileSystem.remove(&path).on("remove", &path)?;
-            OsFileSystem.sync_dir(dir).on("sync directory", dir)?;
-        }
+        let request = self.request_file();
+        OsFileSystem.remove(&request).on("remove", &request)?;
+        OsFileSystem
+            .sync_dir(data_dir)
+            .on("sync directory", data_dir)?;
         Ok(copy)
+    }
+
+    fn file_lists_one_voter(&self) -> anyhow::Result<bool> {
+        let text = self.config.file.as_ref().map(fs::read).transpose()?;
+        let entries = properties::parse(&text.unwrap_or_default()).unwrap_or_default();
+        let mut listed = Membership::default();
+        for entry in entries.iter().filter(|it| it.key.starts_with("server.")) {
+            // An invalid line prevents the start anyway.
+            let _ = listed.add(entry.key.trim(), entry.value.trim(), true);
+        }
+        let members = listed.members.values();
+        Ok(members.filter(|it| it.role == Role::Participant).count() == 1)
     }
 
     fn has_other_voters(&self) -> anyhow::Result<bool> {

@@ -57,6 +57,45 @@ async fn the_only_copy_is_reset_only_with_force() {
     assert_serves(&data, "/", "/app").await;
 }
 
+/// The stored membership is the only record that the founder of a grown ensemble has peers.
+#[tokio::test]
+async fn a_reset_founder_keeps_the_stored_membership() {
+    let dir = tempfile::tempdir().expect("a temporary directory");
+    let ensemble = Ensemble::new(dir.path(), 3);
+    let [_two, three] = [2, 3].map(|id| {
+        ensemble.add_settings(id, "reconfigEnabled=true");
+        ensemble.start(id)
+    });
+    put(&three.client().await, "/app").await;
+    let text = fs::read_to_string(ensemble.config(1)).expect("readable");
+    let members = Vec::from_iter(text.lines().filter(|line| line.starts_with("server.")));
+    let stored = ensemble.data(1).join("zoo1.cfg.dynamic.1");
+    fs::write(&stored, members.join("\n")).expect("room");
+    ensemble.configure(1, &[1]);
+    ensemble.add_settings(1, "reconfigEnabled=true\nstandaloneEnabled=false");
+    let reset = format!("reset -c {}", ensemble.config(1).display());
+    expect(0, command(&reset), &[]);
+    assert!(stored.exists());
+    assert!(has(&ensemble.start(1).client().await, "/app").await);
+}
+
+#[tokio::test]
+async fn without_autocreate_a_reset_member_votes_unless_it_may_have_lost_its_peers() {
+    let dir = tempfile::tempdir().expect("a temporary directory");
+    let ensemble = Ensemble::new(dir.path(), 3);
+    let reset = |id, members: &[usize], options| {
+        ensemble.configure(id, members);
+        ensemble.add_settings(id, "db.autocreate=false\nstandaloneEnabled=false");
+        let line = format!("reset -c {} {options}", ensemble.config(id).display());
+        expect(0, command(&line), &[]);
+        ensemble.data(id).join("initialize").exists()
+    };
+    assert!(!reset(1, &[1], ""), "a founder with a new disk");
+    write_nodes(&ensemble.data(1), &["/old"]).await;
+    assert!(reset(1, &[1], "--force"));
+    assert!(reset(2, &[1, 2, 3], ""));
+}
+
 /// With `--peers`, the membership is stored in the data directory.
 #[tokio::test]
 async fn an_interrupted_reset_is_completed_and_retires_the_stored_membership() {
