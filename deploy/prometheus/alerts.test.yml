@@ -438,6 +438,23 @@ tests:
               summary: "zk1 is rejecting connections because a connection limit is reached."
               runbook_url: docs/reference/alerts.md#zookeeperconnectionsrefused
 
+  - name: ZooKeeperClientLimitNearlyReached
+    interval: 1m
+    input_series:
+      - {series: 'client_limit_demand{job="zookeeper", instance="zk1", setting="watches.bytes"}', values: '900x20'}
+      - {series: 'client_limit{job="zookeeper", instance="zk1", setting="watches.bytes"}', values: '1000x20'}
+      - {series: 'client_limit_demand{job="zookeeper", instance="zk1", setting="maxIdentities"}', values: '200x20'}
+      - {series: 'client_limit{job="zookeeper", instance="zk1", setting="maxIdentities"}', values: '256x20'}
+    alert_rule_test:
+      - {alertname: ZooKeeperClientLimitNearlyReached, eval_time: 1m, exp_alerts: []}
+      - alertname: ZooKeeperClientLimitNearlyReached
+        eval_time: 20m
+        exp_alerts:
+          - exp_labels: {instance: zk1, job: zookeeper, setting: watches.bytes, severity: warning}
+            exp_annotations:
+              summary: "The clients of zk1 need 90% of watches.bytes."
+              runbook_url: docs/reference/alerts.md#zookeeperclientlimitnearlyreached
+
   - name: ZooKeeperFilesRunOut
     interval: 1m
     input_series:

@@ -298,6 +298,14 @@ groups:
           summary: "{{ $labels.instance }} is using {{ $value | humanizePercentage }} of its file descriptor limit."
           runbook_url: docs/reference/alerts.md#zookeeperfilesrunout
 
+      - alert: ZooKeeperClientLimitNearlyReached
+        expr: client_limit_demand{job="zookeeper"} / client_limit{job="zookeeper"} >= 0.8
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: "The clients of {{ $labels.instance }} need {{ $value | humanizePercentage }} of {{ $labels.setting }}."
+          runbook_url: docs/reference/alerts.md#zookeeperclientlimitnearlyreached
+
   # These rules use the metrics of `zooid link run --listen` and `zooid-kafka`, under any job name.
   - name: zookeeper-links
     rules:

@@ -29,6 +29,10 @@ pub struct Extensions {
     pub linearizable_reads: bool,
     /// The memory for the tree, if it is configured. 0 means no limit.
     pub max_tree_bytes: Option<u64>,
+    /// The number of identities that a connection may have.
+    pub max_identities: u64,
+    /// Whether `waitingBytes.session` is configured. Its default applies only under memory pressure.
+    pub is_session_bytes_set: bool,
     /// The stores for connections to the client ports of other members.
     pub clients_outbound: Option<OutboundStores>,
     /// The stores for connections to the quorum and election ports of other members.
@@ -51,6 +55,8 @@ impl Extensions {
                 .unwrap_or(MIN_FAILURE_TIMEOUT_MS),
             linearizable_reads: v.bool(Key::LinearizableReads),
             max_tree_bytes: max_tree_bytes(v),
+            max_identities: max_identities(v),
+            is_session_bytes_set: v.text(Key::WaitingBytesSession).is_some(),
             clients_outbound: OutboundStores::find(v, TlsScope::Clients),
             members_outbound: OutboundStores::find(v, TlsScope::Members),
             is_snap_count_set: snap_count
@@ -106,6 +112,20 @@ fn max_tree_bytes(v: &mut Values) -> Option<u64> {
     let expected = "expected a number of bytes without a unit, at least 1048576, or 0 for no limit";
     only(v, Key::MaxTreeBytes, |text| parse(text).is_some(), expected);
     parse(&v.text(Key::MaxTreeBytes)?)
+}
+
+/// One connection needs several identities: its address, a certificate, a login and their roles.
+const MIN_IDENTITIES: i64 = 16;
+
+fn max_identities(v: &mut Values) -> u64 {
+    let count = v.long(Key::MaxIdentities);
+    if count < MIN_IDENTITIES {
+        v.problem_key(
+            Key::MaxIdentities,
+            format!("expected at least {MIN_IDENTITIES}"),
+        );
+    }
+    count.max(MIN_IDENTITIES).unsigned_abs()
 }
 
 /// A shorter timeout would not outlast the retransmission of a lost TCP segment.

@@ -139,15 +139,15 @@ keys! {
         NioShutdownTimeout, "nio.shutdownTimeout", Property, Long, "5000", "ms", NoEffect(THREADS), "Shutdown timeout of the NIO worker threads.";
         ClientTcpKeepAlive, "clientTcpKeepAlive", Property, Bool, "false", "", Honoured, "TCP keep-alive on client connections.";
         NettyAdvancedFlowControl, "netty.advancedFlowControl.enabled", Property, Bool, "false", "", NoEffect(NETTY_OR_NIO), "Enables Netty's advanced flow control.";
-        NettyHandshakeLimit, "netty.server.outstandingHandshake.limit", Property, Int, "-1", "handshakes; 0 or less: 1000", Honoured, "Maximum number of concurrent TLS handshakes. Further connections are closed.";
+        NettyHandshakeLimit, "netty.server.outstandingHandshake.limit", Property, Int, "-1", "handshakes; 0 or less: one per 200 KiB of waitingBytes.all, at least 1000", Honoured, "Maximum number of concurrent TLS handshakes; one address may have half. Further connections are closed.";
         NettyEarlyDrop, "netty.server.earlyDropSecureConnectionHandshakes", Property, Bool, "false", "", Honoured, "Closes TLS connections before the handshake if the server cannot serve them.";
         ClientPortUnification, "client.portUnification", Property, Bool, "false", "", Honoured, "Accepts both TLS and plaintext on the client port.";
-        WaitingBytesSession, "waitingBytes.session", Property, DecimalLong, "16777216", "bytes, at least 1048576", Honoured, "Per-client buffer limit. A client is disconnected if replies and events exceed it while its socket is full, and throttled if its outstanding requests do. This key and the next five exist only in Zooid.";
+        WaitingBytesSession, "waitingBytes.session", Property, DecimalLong, "16777216", "bytes, at least 1048576", Honoured, "Per-client buffer limit. A client is disconnected if replies and events exceed it while its socket is full, and throttled if its outstanding requests do. Unless it is set, no client is disconnected while three quarters of waitingBytes.all are free. This key and the next five exist only in Zooid.";
         WaitingBytesAddress, "waitingBytes.address", Property, DecimalLong, "", "bytes, at least 1048576; default: half of waitingBytes.all", Honoured, "Buffer limit for all clients of one address.";
         WaitingBytesAll, "waitingBytes.all", Property, DecimalLong, "", "bytes, at least 1048576; default: 1 GiB, but at most a quarter of the memory", Honoured, "Buffer limit for all clients combined.";
-        WatchesSession, "watches.session", Property, DecimalLong, "1000000", "paths; 0 or less: no limit", Honoured, "Maximum number of watched paths per connection. Further watch requests fail with error -125.";
-        WatchesAddress, "watches.address", Property, DecimalLong, "4000000", "paths; 0 or less: no limit", Honoured, "Maximum number of watched paths for all clients of one address.";
-        WatchesBytes, "watches.bytes", Property, DecimalLong, "", "bytes, at least 1048576; default: an eighth of the memory", Honoured, "Memory limit for all watches. New watches may use half; the rest is reserved for clients that reconnect from another server. One address may use half of either limit.";
+        WatchesSession, "watches.session", Property, DecimalLong, "0", "paths; 0 or less: no limit", Honoured, "Maximum number of watched paths per connection. Further watch requests fail with error -125.";
+        WatchesAddress, "watches.address", Property, DecimalLong, "0", "paths; 0 or less: no limit", Honoured, "Maximum number of watched paths for all clients of one address.";
+        WatchesBytes, "watches.bytes", Property, DecimalLong, "", "bytes, at least 1048576; default: the unused part of maxTreeBytes, but at least an eighth of the memory", Honoured, "Memory limit for all watches; see [limits.md](limits.md#watches).";
         JuteMaxBuffer, "jute.maxbuffer", CommandLine, Int, "1048575", "bytes", Honoured, "Maximum size of a request, string or buffer.";
         JuteMaxBufferExtra, "jute.maxbuffer.extrasize", Property, Int, "", "bytes, at least 1024; default: jute.maxbuffer", NoEffect("the size of a stored record is limited only by its file"), "Allowance added to jute.maxbuffer when reading log and snapshot records.";
         IntBufferStartingSize, "intBufferStartingSizeBytes", Property, Int, "1024", "bytes, at least 32", NoEffect(BUFFERS), "Initial size of a serialisation buffer.";
@@ -160,6 +160,7 @@ keys! {
         ContainerMaxNeverUsed, "znode.container.maxNeverUsedIntervalMs", CommandLine, Long, "0", "ms; 0: never", Honoured, "Time after which a container node that never had a child is deleted.";
         EnforceQuota, "enforceQuota", Property, Bool, "false", "", Honoured, "Rejects writes that exceed a hard quota.";
         + MaxTreeBytes, "maxTreeBytes", Property, DecimalLong, "", "bytes, at least 1048576; 0: no limit; default: 85% of the memory less 48 MiB, but at least half", Honoured, "Memory for nodes, ACLs and sessions. When no quorum has room, writes that add data fail with error -125. Only in Zooid.";
+        + MaxIdentities, "maxIdentities", Property, StrictInt, "256", "identities, at least 16", Honoured, "Maximum number of identities per connection. Their names may total 4 KiB times this number. Only in Zooid.";
     }
     "Request pipeline and throttling" {
         GlobalOutstandingLimit, "globalOutstandingLimit", Property, Int, "1000", "requests", Honoured, "Maximum number of requests in flight. Above it, the server stops reading from connections.";

@@ -206,7 +206,12 @@ fn reject_misspelt(v: &mut Values, key: Key) {
 
 /// Reads again the parts of the configuration that depend on reloadable keys.
 fn rebuild(v: &mut Values, running: &Config) -> Config {
+    let mut clients_tls = running.clients_tls.clone();
+    if let Some(tls) = &mut clients_tls {
+        tls.handshake_limit = positive(v.int(Key::NettyHandshakeLimit));
+    }
     let config = Config {
+        clients_tls,
         properties: secrets::hide_values(&v.properties),
         max_client_cnxns: v.int(Key::MaxClientCnxns),
         max_cnxns: positive(v.int(Key::MaxCnxns)),

@@ -6,6 +6,7 @@ use crate::keys::Key;
 use crate::lookup;
 use crate::problem::{ValueOrigin, WarningSeverity};
 use crate::properties::Entry;
+use crate::rewrite::{natural_lines, with_setting};
 use crate::values::Values;
 
 /// The file in `dataDir` in which a server saves settings if it cannot write its configuration file.
@@ -20,6 +21,14 @@ pub(crate) const RELOADABLE: &[Key] = &[
     Key::MaxClientCnxns,
     Key::MaxCnxns,
     Key::MaxTreeBytes,
+    Key::WaitingBytesSession,
+    Key::WaitingBytesAddress,
+    Key::WaitingBytesAll,
+    Key::WatchesSession,
+    Key::WatchesAddress,
+    Key::WatchesBytes,
+    Key::MaxIdentities,
+    Key::NettyHandshakeLimit,
     Key::GlobalOutstandingLimit,
     Key::MultiReadMaxOps,
     Key::MultiReadMaxResponseBytes,
@@ -50,10 +59,45 @@ pub(crate) const RELOADABLE: &[Key] = &[
     Key::SessionRequireClientSaslAuth,
 ];
 
+/// Version 0.1.1 cannot reload these keys, and does not start if [`OVERRIDES_FILE`] sets one. Their
+/// lines therefore begin with [`FORMAT_2`], which it reads as a comment.
+const SINCE_FORMAT_2: &[Key] = &[
+    Key::WaitingBytesSession,
+    Key::WaitingBytesAddress,
+    Key::WaitingBytesAll,
+    Key::WatchesSession,
+    Key::WatchesAddress,
+    Key::WatchesBytes,
+    Key::MaxIdentities,
+    Key::NettyHandshakeLimit,
+];
+const FORMAT_2: &[u8] = b"#format2 ";
+
+/// Like [`with_setting`], for the content of [`OVERRIDES_FILE`].
+pub fn with_override(text: &[u8], key: &str, value: Option<&str>) -> Vec<u8> {
+    if !lookup::find(key).is_some_and(|spec| SINCE_FORMAT_2.contains(&spec.key)) {
+        return with_setting(text, key, value);
+    }
+    let entry = format!("{key}=");
+    let hidden = [FORMAT_2, entry.as_bytes()].concat();
+    let mut lines = natural_lines(text);
+    lines.retain(|line| !line.starts_with(&hidden));
+    let edited = with_setting(&lines.concat(), key, value);
+    let lines = natural_lines(&edited).into_iter();
+    let parts = lines.flat_map(|line| match line.starts_with(entry.as_bytes()) {
+        true => [FORMAT_2, line],
+        false => [&[], line],
+    });
+    parts.flatten().copied().collect()
+}
+
 /// Adds the content of [`OVERRIDES_FILE`], which takes precedence over the sources added so far.
 pub(crate) fn add_overrides(values: &mut Values, path: &Path, text: &[u8]) {
     let text = text.strip_prefix("\u{feff}".as_bytes()).unwrap_or(text);
-    for Entry { key, value, line } in values.entries(path, text) {
+    let lines = natural_lines(text).into_iter();
+    let text =
+        Vec::from_iter(lines.map(|line| line.strip_prefix(FORMAT_2).unwrap_or(line))).concat();
+    for Entry { key, value, line } in values.entries(path, &text) {
         let path = path.to_owned();
         let origin = ValueOrigin::File { path, line };
         // Ignoring a line could drop an authentication requirement.
@@ -81,5 +125,27 @@ pub(crate) fn add_overrides(values: &mut Values, path: &Path, text: &[u8]) {
             );
         }
         values.add_file_entry(key, value, origin);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::properties;
+
+    #[test]
+    fn new_overrides_are_comments_for_version_0_1_1() {
+        const SAMPLE: &[u8] = b"maxCnxns=5\n#format2 watches.session=7\n";
+        let set = |text, value| with_override(text, "watches.session", value);
+        assert_eq!(
+            set(b"maxCnxns=5\n#format2 watches.session=1\n", Some("7")),
+            SAMPLE
+        );
+        assert_eq!(set(b"maxCnxns=5\nwatches.session = 1\n", Some("7")), SAMPLE);
+        assert_eq!(set(SAMPLE, None), b"maxCnxns=5\n");
+        assert_eq!(properties::parse(SAMPLE).unwrap().len(), 1);
+        let mut values = Values::default();
+        add_overrides(&mut values, Path::new(OVERRIDES_FILE), SAMPLE);
+        assert_eq!(values.long(Key::WatchesSession), 7);
     }
 }

@@ -9,6 +9,7 @@ const MAX_OUTSTANDING_REQUESTS: i64 = 1000;
 const MAX_DESCRIPTOR_PERCENT: i64 = 85;
 /// Space for a snapshot and a new log segment.
 const MIN_FREE_BYTES: i64 = 1_000_000_000;
+const MAX_CLIENT_LIMIT_PERCENT: i64 = 80;
 const MIN_CERTIFICATE_DAYS: i64 = 14;
 
 /// What is wrong with a server, and the remedy.
@@ -137,7 +138,26 @@ pub(crate) fn memory(report: &ServerReport) -> Vec<Problem> {
             limit / 1_000_000
         )
     });
-    Vec::from_iter(alarm.into_iter().chain(low).map(|text| (text, ADVICE)))
+    let tree = alarm.into_iter().chain(low).map(|text| (text, ADVICE));
+    tree.chain(client_limits(report)).collect()
+}
+
+/// Checks the limits that Apache ZooKeeper lacks. The server lists them, so a new one needs no check.
+fn client_limits(report: &ServerReport) -> Vec<Problem> {
+    const ADVICE: &str = "find the client with zooid top, or raise the limit with zooid reload --set (docs/reference/limits.md)";
+    let metrics = &report.health_metrics;
+    let demands = metrics.series("client_limit_demand");
+    let problems = demands.filter_map(|(series, labels)| {
+        let setting = labels.get("setting")?;
+        let limit = metrics.number(&format!("client_limit{{setting=\"{setting}\"}}"))?;
+        let percent = metrics
+            .number(series)?
+            .saturating_mul(100)
+            .checked_div(limit)?;
+        let text = format!("clients need {percent}% of {setting} ({limit})");
+        (percent >= MAX_CLIENT_LIMIT_PERCENT).then_some((text, ADVICE))
+    });
+    problems.collect()
 }
 
 pub(crate) fn sequences(report: &ServerReport) -> Vec<Problem> {

@@ -2,22 +2,26 @@
 //! events, and watches. Each is limited per connection and per client address, so that one client
 //! cannot starve the others.
 
+mod active;
+mod demand;
+mod watches;
+
+use crate::ServerState;
 #[doc(hidden)]
 pub use crate::compat::account::*;
+pub use active::ActiveLimits;
+pub use demand::{Demand, demands};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
+pub(crate) use watches::evict_watchers;
+pub use watches::required_watch_bytes;
 use zooid_config::ClientLimits;
 use zooid_tree::WatchUsage;
-
-/// The watch allowance that remains when watch memory is full: this many paths per connection, none
-/// longer than `MAX_GUARANTEED_PATH_BYTES` bytes.
-const GUARANTEED_WATCHES: usize = 1000;
-const MAX_GUARANTEED_PATH_BYTES: usize = 1024;
 
 /// The combined resource usage of all connections from one client address.
 #[derive(Debug)]
 pub struct ClientUsage {
-    limits: ClientLimits,
+    limits: Arc<ActiveLimits>,
     bytes: AtomicI64,
     watches: Arc<WatchUsage>,
 }
@@ -32,8 +36,17 @@ pub struct ExceededLimit {
 }
 
 impl ClientUsage {
-    /// Creates an account with no usage.
+    /// Creates an account with no usage and fixed limits.
     pub fn new(limits: ClientLimits) -> ClientUsage {
+        ClientUsage::with_limits(Arc::new(ActiveLimits::new(&limits)))
+    }
+
+    /// Creates an account with no usage, whose limits follow those of the server.
+    pub fn of_server(shared: &ServerState) -> ClientUsage {
+        ClientUsage::with_limits(shared.client_limits.clone())
+    }
+
+    fn with_limits(limits: Arc<ActiveLimits>) -> ClientUsage {
         ClientUsage {
             limits,
             bytes: AtomicI64::new(0),
@@ -42,7 +55,7 @@ impl ClientUsage {
     }
 
     /// The active limits, which the server has scaled to its memory.
-    pub(crate) fn limits(&self) -> &ClientLimits {
+    pub(crate) fn limits(&self) -> &ActiveLimits {
         &self.limits
     }
 
@@ -54,31 +67,29 @@ impl ClientUsage {
     /// Returns the limit on unsent output that a connection has exceeded, if any.
     ///
     /// The connection has `waiting` unsent bytes, of which `more` were just added. `of_address` is
-    /// the total for its address. `is_full` means that the server-wide budget is exhausted.
+    /// the total for its address. `free` is what remains of the server-wide budget.
     /// `is_caught_up` exempts the connection from its own limit.
     pub(crate) fn exceeded_limit(
         &self,
         waiting: usize,
         more: i64,
         of_address: i64,
-        is_full: bool,
+        free: i64,
         is_caught_up: bool,
     ) -> Option<ExceededLimit> {
         let limits = &self.limits;
-        if waiting as u64 > limits.session_bytes && !is_caught_up {
-            return Some(ExceededLimit {
-                key: "waitingBytes.session",
-                limit: limits.session_bytes,
-            });
-        }
-        if more <= 0 || waiting <= GUARANTEED_UNSENT_BYTES {
-            return None;
-        }
         let reached = |key, limit| Some(ExceededLimit { key, limit });
-        if is_full {
-            reached("waitingBytes.all", limits.all_bytes)
-        } else if of_address.unsigned_abs() > limits.address_bytes && of_address > 0 {
-            reached("waitingBytes.address", limits.address_bytes)
+        if waiting as u64 > limits.session_bytes.get()
+            && !is_caught_up
+            && waiting as u64 > limits.max_queued_bytes(waiting as u64, free)
+        {
+            reached("waitingBytes.session", limits.session_bytes.get())
+        } else if more <= 0 || waiting <= GUARANTEED_UNSENT_BYTES {
+            None
+        } else if free < 0 {
+            reached("waitingBytes.all", limits.all_bytes.get())
+        } else if of_address.unsigned_abs() > limits.address_bytes.get() && of_address > 0 {
+            reached("waitingBytes.address", limits.address_bytes.get())
         } else {
             None
         }
@@ -88,56 +99,13 @@ impl ClientUsage {
     /// submits more.
     pub(crate) fn must_wait(&self, in_flight: u64) -> bool {
         let all = self.bytes.load(Ordering::Relaxed);
-        in_flight > self.limits.session_bytes
-            || u64::try_from(all).is_ok_and(|all| all > self.limits.address_bytes)
+        in_flight > self.limits.session_bytes.get()
+            || u64::try_from(all).is_ok_and(|all| all > self.limits.address_bytes.get())
     }
 
     /// The combined watch usage of the address.
     pub(crate) fn watches(&self) -> &Arc<WatchUsage> {
         &self.watches
-    }
-
-    /// Returns the watch limit that a new watch exceeds, if any. The connection watches `own`
-    /// paths, the newest of which is `length` bytes long, and all watches on the server use `bytes`
-    /// of memory.
-    ///
-    /// New watches may use half of the budget. A reconnecting client may use all of it, so that the
-    /// watches of a failed server's clients fit on any other server. One address may use half of
-    /// either amount.
-    pub(crate) fn too_many_watches(
-        &self,
-        own: usize,
-        length: usize,
-        bytes: usize,
-        is_reconnect: bool,
-    ) -> Option<ExceededLimit> {
-        let exceeds = |limit: u64, count: usize| limit > 0 && count as u64 > limit;
-        let limits = &self.limits;
-        let (address_watches, budget) = match is_reconnect {
-            true => (limits.address_watches.saturating_mul(2), limits.watch_bytes),
-            false => (limits.address_watches, limits.watch_bytes / 2),
-        };
-        // A path that several connections watch is stored only once.
-        let of_address = self.watches.bytes().min(bytes);
-        let is_full = bytes as u64 > budget || of_address as u64 > budget / 2;
-        if exceeds(limits.session_watches, own) {
-            Some(ExceededLimit {
-                key: "watches.session",
-                limit: limits.session_watches,
-            })
-        } else if exceeds(address_watches, self.watches.paths()) {
-            Some(ExceededLimit {
-                key: "watches.address",
-                limit: limits.address_watches,
-            })
-        } else if is_full && (own > GUARANTEED_WATCHES || length > MAX_GUARANTEED_PATH_BYTES) {
-            Some(ExceededLimit {
-                key: "watches.bytes",
-                limit: limits.watch_bytes,
-            })
-        } else {
-            None
-        }
     }
 }
 

@@ -166,13 +166,18 @@ pub const MAX_WAITING_BYTES: usize = 16 << 20;
 /// its mailbox beyond [`GUARANTEED_UNSENT_BYTES`].
 pub const MAX_WAITING_BYTES_IN_ALL: i64 = 1 << 30;
 
-/// The maximum number of identities per connection. Each is compared with each ACL entry, and only
+/// The default of `maxIdentities`. Each identity is compared with each ACL entry, and only
 /// a client that keeps adding passwords reaches the limit.
 pub const MAX_IDENTITIES: usize = 256;
 
-/// The maximum total size of a connection's identities, in bytes. A digest user name can have any
-/// length.
+/// The maximum total size of a connection's identities in bytes, by default. A digest user name can
+/// have any length.
 pub const MAX_IDENTITY_BYTES: usize = 1 << 20;
+
+fn identity_usage(ids: &[Id<'_>]) -> u64 {
+    let bytes: usize = ids.iter().map(|id| id.name().len()).sum();
+    (ids.len()).max(bytes.div_ceil(MAX_IDENTITY_BYTES / MAX_IDENTITIES)) as u64
+}
 
 /// The opcode that counters show for a handshake.
 pub const SESSION_OPENED: i32 = -10;
@@ -402,7 +407,7 @@ impl ConnHandle {
     }
 
     /// Adds identities, ignoring duplicates. Returns `false`, and adds none, if the result would
-    /// exceed [`MAX_IDENTITIES`] or [`MAX_IDENTITY_BYTES`].
+    /// exceed `maxIdentities`.
     pub fn add_identities(&self, ids: Vec<Id<'static>>) -> bool {
         let mut current = self.identities.write();
         let mut all = current.to_vec();
@@ -411,12 +416,16 @@ impl ConnHandle {
                 all.push(id);
             }
         }
-        let bytes: usize = all.iter().map(|id| id.name().len()).sum();
-        let few = all.len() <= MAX_IDENTITIES && bytes <= MAX_IDENTITY_BYTES;
+        let few = identity_usage(&all) <= self.account.limits().identities.get();
         if few {
             *current = all.into();
         }
         few
+    }
+
+    /// The lowest `maxIdentities` that allows the connection's identities.
+    pub(crate) fn identity_usage(&self) -> u64 {
+        identity_usage(&self.identities.read())
     }
 
     /// Updates the mailbox, and returns whether the connection must be woken. That is unnecessary
@@ -460,9 +469,9 @@ impl ConnHandle {
         }
         let waiting = bytes + output.shared_bytes;
         let is_caught_up = self.caught_up.load(Ordering::Relaxed);
-        let reached =
-            self.account
-                .exceeded_limit(waiting, added, of_address, budget < 0, is_caught_up);
+        let reached = self
+            .account
+            .exceeded_limit(waiting, added, of_address, budget, is_caught_up);
         if let Some(reached) = reached {
             let _ = self.exceeded_limit.set(reached);
         }

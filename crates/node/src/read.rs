@@ -214,11 +214,11 @@ impl ReadContext<'_> {
         }
         let before = watches.bytes();
         let own = watches.add_counted(conn, path, mode, account.watches());
-        let bytes = watches.bytes();
-        if bytes == before {
+        if watches.bytes() == before {
             return Ok(());
         }
-        let reached = account.too_many_watches(own, path.len(), bytes, is_reconnect);
+        let reached =
+            account.too_many_watches((self.tree, &watches), conn, own, path.len(), is_reconnect);
         if reached.is_none() {
             return Ok(());
         }
@@ -321,7 +321,7 @@ impl ReadContext<'_> {
         for path in self.tree.ephemerals(self.session) {
             self.charge(Cost::NODE + Cost::of_bytes(path.len()));
             if all || path.starts_with(prefix) {
-                spend(&mut budget, LENGTH_BYTES + path.len())?;
+                self.spend_recorded(&mut budget, LENGTH_BYTES + path.len())?;
                 paths.push(Some(Cow::Owned(path)));
             }
         }
@@ -392,15 +392,25 @@ impl ReadContext<'_> {
         let mut budget = self.reply_budget();
         for (op, path) in reads {
             match self.readable(path) {
-                Ok(node) if op == OpCode::GetData => spend(&mut budget, node.data_len())?,
+                Ok(node) if op == OpCode::GetData => {
+                    self.spend_recorded(&mut budget, node.data_len())?
+                }
                 Ok(node) => (node.children_bytes()).try_for_each(|name| {
                     self.charge(Cost::of_bytes(LENGTH_BYTES + name.len()));
-                    spend(&mut budget, LENGTH_BYTES + name.len())
+                    self.spend_recorded(&mut budget, LENGTH_BYTES + name.len())
                 })?,
                 Err(_) => {}
             }
         }
-        Ok(self.reply_budget() - budget)
+        Ok(self.reply_budget().saturating_sub(budget))
+    }
+
+    /// Deducts `bytes` from what remains of the [`ReadContext::reply_budget`], and records the size
+    /// of the reply so far.
+    fn spend_recorded(&self, budget: &mut usize, bytes: usize) -> Result<(), ErrorCode> {
+        let spent = self.reply_budget().saturating_sub(*budget);
+        self.link.account().limits().record_reply(spent + bytes);
+        spend(budget, bytes)
     }
 
     /// The size limit of a reply that covers many nodes. In a small container, the memory budget
@@ -410,7 +420,7 @@ impl ReadContext<'_> {
     }
 
     fn memory_budget(&self) -> usize {
-        usize::try_from(self.link.account().limits().all_bytes).unwrap_or(usize::MAX)
+        usize::try_from(self.link.account().limits().all_bytes.get()).unwrap_or(usize::MAX)
     }
 
     /// Restores a reconnecting client's watches. A watch that missed a change fires immediately,

@@ -1,6 +1,7 @@
 //! The state shared by the core and all connections of one server.
 
 use crate::Settings;
+use crate::account::ActiveLimits;
 use crate::administrators::{self, Administrators, Credential};
 use crate::audit::{self, AuditEntry, Auditor, Operation, Outcome};
 use crate::auth::sasl::SaslAcceptorFactory;
@@ -62,6 +63,8 @@ pub struct ServerState {
     pub large_request_bytes: AtomicI64,
     /// The remaining budget for unsent replies and events, in bytes.
     pub waiting_room: Arc<AtomicI64>,
+    /// The limits on each client's buffers, watches and identities.
+    pub client_limits: Arc<ActiveLimits>,
     /// Transactions after which the tree's digest differed from the log's.
     pub digest_mismatches: AtomicU64,
     /// Digests for the `hash` command.
@@ -146,6 +149,7 @@ impl ServerState {
             provenance: ProvenanceSlot::default(),
             linearizable_reads: AtomicBool::new(false),
             truncation_keeps_tree: AtomicBool::new(false),
+            client_limits: Arc::new(ActiveLimits::new(&settings.client_limits)),
             settings,
             live_config: LiveConfig::default(),
             tree: RwLock::new(tree),

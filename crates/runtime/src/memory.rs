@@ -18,6 +18,26 @@ pub fn for_http() -> usize {
     at_most(usize::MAX, 4) / zooid_http::BYTES_PER_REQUEST
 }
 
+/// Less freed memory is not worth a purge of the allocator.
+const MIN_RELEASED_BYTES: usize = 8 << 20;
+
+/// Returns memory to the operating system after `bytes` were freed. The limits already offer that
+/// memory to the tree and to other clients, whose threads could not reuse it.
+pub(crate) fn release_freed(bytes: usize) {
+    if bytes >= MIN_RELEASED_BYTES
+        && let Some(&release) = crate::disk::MEMORY_RELEASE.get()
+    {
+        tokio::task::spawn_blocking(release);
+    }
+}
+
+/// Returns the memory that the tree and the watches share. A `maxTreeBytes` above its default, or
+/// none, promises no more memory.
+pub(crate) fn for_tree_and_watches(config: &Config) -> u64 {
+    let default = platform::memory_limit().map_or(u64::MAX, default_max_tree_bytes);
+    for_tree(config).map_or(default, |bytes| bytes.min(default))
+}
+
 /// Returns the memory for the tree, or `None` if it is unlimited.
 pub(crate) fn for_tree(config: &Config) -> Option<u64> {
     let default = || platform::memory_limit().map(default_max_tree_bytes);

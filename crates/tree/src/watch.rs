@@ -8,6 +8,7 @@
 mod fanout;
 
 use crate::acl::AclId;
+use crate::allocation::allocated;
 use crate::apply::{Change, ChangeKind};
 use crate::arena::Slab;
 #[doc(hidden)]
@@ -172,7 +173,7 @@ impl WatchUsage {
 
 /// Returns the estimated memory of one watch on a path that no other connection watches.
 fn cost(path: &str) -> usize {
-    WATCH_BYTES + PATH_BYTES + path.len()
+    WATCH_BYTES + PATH_BYTES + allocated(path.len())
 }
 
 /// All watches of a server.
@@ -202,6 +203,8 @@ struct ConnWatches {
     last_trigger: u64,
     /// IDs of the watched paths, unordered. Each watch stores its index in this list.
     paths: Vec<u32>,
+    /// The memory that the watches would use if no other connection shared their paths.
+    bytes: usize,
     /// The usage counters of the connection's group.
     group_usage: Arc<WatchUsage>,
     data_watches: u32,
@@ -339,6 +342,7 @@ impl Watches {
             let conn = &mut self.conns[slot];
             conn.paths.push(id);
             self.bytes += WATCH_BYTES;
+            conn.bytes += cost(path);
             conn.group_usage.add(path);
         }
         self.count(slot, id, before, before | flag);
@@ -349,6 +353,20 @@ impl Watches {
     /// new path.
     pub fn bytes(&self) -> usize {
         self.bytes
+    }
+
+    /// Returns the memory that a connection's watches would use if it shared no paths.
+    pub fn bytes_of(&self, conn: ConnId) -> usize {
+        let slot = self.slots.get(&conn);
+        slot.map_or(0, |&slot| self.conns[slot].bytes)
+    }
+
+    /// Returns each connection that has watches, with the number of its paths, its
+    /// [`Watches::bytes_of`], and the usage of its group.
+    pub fn holders(&self) -> impl Iterator<Item = (ConnId, usize, usize, &WatchUsage)> {
+        let conns = (0..self.conns.end()).map(|slot| &self.conns[slot]);
+        (conns.filter(|conn| !conn.paths.is_empty()))
+            .map(|conn| (conn.id, conn.paths.len(), conn.bytes, &*conn.group_usage))
     }
 
     /// Removes a connection's watches of the given type on `path`. Returns `false` if there were
@@ -642,11 +660,15 @@ impl Watches {
     /// path's watch is updated with the new index.
     fn unlink_from_conn(&mut self, watch: Watch) {
         let ConnWatches {
-            paths, group_usage, ..
+            paths,
+            bytes,
+            group_usage,
+            ..
         } = &mut self.conns[watch.conn];
         self.bytes -= WATCH_BYTES;
         let place = watch.position();
         let path = paths.swap_remove(place);
+        *bytes -= cost(&self.paths[path].path);
         group_usage.remove(&self.paths[path].path);
         if let Some(&moved) = paths.get(place) {
             let moved = self.watch_mut(moved, watch.conn);
@@ -744,7 +766,7 @@ impl Watches {
 
     fn insert_path(&mut self, path: &str, watch: Watch) -> u32 {
         let hash = self.index.hash(path);
-        self.bytes += PATH_BYTES + path.len();
+        self.bytes += PATH_BYTES + allocated(path.len());
         let id = self.paths.insert(PathWatches {
             path: path.into(),
             data_watches: 0,
@@ -758,7 +780,7 @@ impl Watches {
 
     fn remove_path(&mut self, id: u32) {
         let watched = self.paths.remove(id);
-        self.bytes -= PATH_BYTES + watched.path.len();
+        self.bytes -= PATH_BYTES + allocated(watched.path.len());
         assert_eq!(
             watched.data_watches, 0,
             "{} must have no watches",

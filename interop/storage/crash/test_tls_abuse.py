@@ -121,7 +121,8 @@ def test_abuse_over_tls(folder):
     with open(logins, "w") as file:
         file.write(LOGINS)
     server = serve("z", folder, "client.portUnification=true", "ssl.keyStore.location=" + own,
-                   "ssl.trustStore.location=" + authority, properties="-Djava.security.auth.login.config=" + logins)
+                   "ssl.trustStore.location=" + authority, f"netty.server.outstandingHandshake.limit={HALF_OPEN}",
+                   properties="-Djava.security.auth.login.config=" + logins)
     wire.Client.tls = ssl.create_default_context(cafile=authority)
     wire.Client.tls.load_cert_chain(ann)
     try:

@@ -37,7 +37,7 @@ fn a_reloadable_key_gives_the_same_configuration_as_a_restart() {
     let keys = zooid_config::KEYS
         .iter()
         .map(|spec| spec.name.replace('*', ""));
-    let keys = keys.chain(["maxTreeBytes".to_owned()]);
+    let keys = keys.chain(["maxTreeBytes", "maxIdentities"].map(str::to_owned));
     let keys = Vec::from_iter(keys.filter(|key| check_reloadable(key).is_ok()));
     assert!(keys.len() > 30);
     for key in keys {

@@ -3,7 +3,6 @@
 use super::verification::{AuthOutcome, AuthRequest, AuthResult, SaslExchangeState};
 use super::{CloseReason, Conn, DriverAction, FrameResult, ReceiveContext, count};
 use crate::auth::{self, EnsembleMatch, Scheme};
-use crate::link::{MAX_IDENTITIES, MAX_IDENTITY_BYTES};
 use crate::reply;
 use zooid_proto::client::{AuthPacket, SaslRequest};
 use zooid_proto::records::Id;
@@ -103,8 +102,9 @@ impl Conn {
 
     fn add(&mut self, ids: Vec<Id<'static>>) -> Result<(), String> {
         if !self.link.add_identities(ids) {
+            let limit = self.link.account().limits().identities.get();
             return Err(format!(
-                "a connection can have at most {MAX_IDENTITIES} identities, totalling {MAX_IDENTITY_BYTES} bytes: \
+                "a connection can have at most {limit} identities (maxIdentities), of 4 KiB on average: \
                  the client should open another session for other users"
             ));
         }

@@ -73,7 +73,7 @@ impl Conn {
     /// replies even if every node has reached the maximum size.
     fn max_queued_reads(&self) -> usize {
         let limits = self.link.account().limits();
-        let bytes = limits.session_bytes.min(limits.address_bytes);
+        let bytes = limits.session_bytes.get().min(limits.address_bytes.get());
         let spare_bytes = bytes.saturating_sub(GUARANTEED_UNSENT_BYTES as u64);
         let node_bytes = u64::from(self.shared.settings.max_frame_bytes.max(1).unsigned_abs());
         (spare_bytes / node_bytes).min(MAX_QUEUED_READS as u64) as usize

@@ -9,6 +9,7 @@ use zooid_probe::Prober;
 use zooid_proto::members::Member;
 
 use super::java_server::{self, JavaServer};
+use super::limits;
 
 /// The name by which a difference in the `server.N` lines is accepted.
 const MEMBERSHIP_KEY: &str = "server";
@@ -77,6 +78,7 @@ impl SettingsComparison {
         result
             .findings
             .extend(small_buffers(ensemble, required_max_buffer));
+        result.findings.extend(limits::compare(ensemble, sources));
         let unaccepted = sources.filter(|_| !accepted.iter().any(|key| key == MEMBERSHIP_KEY));
         result
             .findings

@@ -10,6 +10,7 @@ mod follow;
 mod health;
 mod inspection;
 mod java_server;
+mod limits;
 mod plan;
 mod releases;
 mod settings;

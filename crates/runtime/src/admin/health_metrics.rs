@@ -53,7 +53,9 @@ const DATA_METRICS: [&str; 9] = [
     "preserved_data_bytes",
 ];
 
-const LIMIT_METRICS: [&str; 4] = [
+const LIMIT_METRICS: [&str; 6] = [
+    "client_limit",
+    "client_limit_demand",
     "client_addresses_at_limit",
     "client_limit_rules",
     "client_connections_limit",

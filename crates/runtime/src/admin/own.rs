@@ -12,9 +12,11 @@ use crate::backup::BackupMetricsSnapshot;
 #[doc(hidden)]
 pub use crate::compat::admin_own::*;
 use crate::descriptors;
+use crate::net::greet::max_handshakes;
 use crate::space;
 use std::borrow::Cow;
 use std::collections::HashMap;
+use zooid_node::account::{self, Demand};
 use zooid_node::hottest::{Access, Hotspot, HotspotReport};
 use zooid_node::limits::has_unenforced_quota;
 use zooid_node::operations::Traffic;
@@ -61,6 +63,8 @@ own! {
     Gauge client_limit_rules { "" }, limit_rules, "Active rules of `zooid limit` that throttle or block clients.";
     Gauge client_connections_limit { "" }, connections_limit, "Number of connections at which new clients are refused: the lower of maxCnxns and the clients' share of the open file limit.";
     Gauge client_addresses_at_limit { "" }, addresses_at_limit, "Client addresses that have maxClientCnxns connections, so that their next one is refused.";
+    Gauge client_limit { "setting" }, |at| demands(at, |it| it.limit), "The value in effect of each enabled limit that Apache ZooKeeper lacks.";
+    Gauge client_limit_demand { "setting" }, |at| demands(at, |it| it.required), "The lowest value of that limit that would affect no current client.";
     Gauge hard_quotas_unenforced { "" }, unenforced_quotas, "1 if a hard quota is set, but neither enforceQuota nor `zooid limit set quotas` enforces it.";
     Gauge session_watches { "session, client" }, watches, "Watched paths of the sessions with the most watches.";
     Gauge client_memory_bytes { "kind" }, |at| memory(at, |(used, _)| used), "Memory held for clients. kind is replies (unsent replies and events) or requests (large requests that are partly received or unanswered).";
@@ -215,6 +219,21 @@ fn clients(at: &MetricsSnapshot<'_>, value: fn(&Hotspot<std::net::IpAddr>) -> f6
 fn limit_rules(at: &MetricsSnapshot<'_>) -> Vec<Sample> {
     let count = at.server.shared.limits.client_rules(at.now);
     vec![Sample::new("", Vec::new(), count as f64)]
+}
+
+fn demands(at: &MetricsSnapshot<'_>, value: fn(&Demand) -> u64) -> Vec<Sample> {
+    let mut all = account::demands(&at.server.shared, at.now.mono_ms);
+    all.extend(max_handshakes(at.server).map(|limit| {
+        let required = at.server.handshakes.required_limit();
+        Demand::new(
+            "netty.server.outstandingHandshake.limit",
+            required,
+            limit.into(),
+        )
+    }));
+    let sample =
+        |it: &Demand| Sample::new("", vec![("setting", it.setting.into())], value(it) as f64);
+    all.iter().map(sample).collect()
 }
 
 fn connections_limit(at: &MetricsSnapshot<'_>) -> Vec<Sample> {

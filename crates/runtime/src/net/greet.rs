@@ -14,8 +14,24 @@ use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 use tokio::net::TcpStream;
 
-/// The default limit on handshakes in flight. Each holds up to 100 KiB of buffers.
-const DEFAULT_MAX_HANDSHAKES: u32 = 1000;
+/// By default, handshakes may take half as much memory as `waitingBytes.all`. Each holds up to
+/// 100 KiB of buffers.
+const BUDGET_BYTES_PER_HANDSHAKE: u64 = 200 << 10;
+const MIN_DEFAULT_HANDSHAKES: u32 = 1000;
+
+/// Returns the limit on handshakes in flight, or `None` if clients cannot use TLS.
+pub(crate) fn max_handshakes(server: &Server) -> Option<u32> {
+    let config = server.config();
+    let limit = config.clients_tls.as_ref()?.handshake_limit;
+    limit.or_else(|| {
+        let count = super::room::limits(config).all_bytes / BUDGET_BYTES_PER_HANDSHAKE;
+        Some(
+            u32::try_from(count)
+                .unwrap_or(u32::MAX)
+                .max(MIN_DEFAULT_HANDSHAKES),
+        )
+    })
+}
 
 /// The first byte of every TLS connection. No plaintext ZooKeeper client starts with it, because
 /// its first frame would be 352 MiB long.
@@ -62,9 +78,8 @@ impl AcceptedConnection {
     /// Counts a TLS handshake. Returns `false` if a limit is reached.
     fn count(&mut self) -> bool {
         let (handshakes, address) = (&self.server.handshakes, self.peer.ip());
-        let tls = self.server.config.clients_tls.as_ref();
-        let limit = tls.and_then(|tls| tls.handshake_limit);
-        match handshakes.add(address, limit.unwrap_or(DEFAULT_MAX_HANDSHAKES)) {
+        let limit = max_handshakes(&self.server).unwrap_or(MIN_DEFAULT_HANDSHAKES);
+        match handshakes.add(address, limit) {
             Ok(()) => self.is_counted = true,
             Err((limit, what)) => {
                 handshakes.exceeded.fetch_add(1, Ordering::Relaxed);

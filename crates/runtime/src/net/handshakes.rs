@@ -38,6 +38,12 @@ impl TlsHandshakeTracker {
         self.in_flight.lock().values().copied().map(u64::from).sum()
     }
 
+    /// Returns the lowest limit that allows the handshakes in flight.
+    pub(crate) fn required_limit(&self) -> u64 {
+        let busiest = self.in_flight.lock().values().copied().max().unwrap_or(0);
+        (u64::from(busiest) * u64::from(PER_ADDRESS_DIVISOR)).max(self.in_flight_count())
+    }
+
     /// Counts a connection to a port that accepts plaintext. As in Java, only servers with TLS
     /// count these.
     pub fn count_plain(&self, address: IpAddr) {

@@ -17,7 +17,8 @@ use zooid_node::account::ClientUsage;
 
 /// Counts and limits the connections on all client ports.
 pub struct ConnectionLimiter {
-    limits: ClientLimits,
+    /// `None` follows the server's limits.
+    limits: Option<ClientLimits>,
     counts: Mutex<ConnectionCounts>,
     refused: RejectionLogLimiter,
     /// The reserved connections for other hosts and for this one. They are separate, so that no
@@ -97,14 +98,22 @@ impl Admission {
 }
 
 impl ConnectionLimiter {
-    /// Creates a limiter with no connections.
+    /// Creates a limiter with no connections, whose accounts have fixed limits.
     pub fn new(limits: ClientLimits) -> ConnectionLimiter {
+        ConnectionLimiter {
+            limits: Some(limits),
+            ..ConnectionLimiter::reloadable()
+        }
+    }
+
+    /// Creates a limiter with no connections, whose accounts follow the server's limits.
+    pub(super) fn reloadable() -> ConnectionLimiter {
         let taken = ConnectionCounts {
             limit: descriptors::for_clients(),
             ..ConnectionCounts::default()
         };
         ConnectionLimiter {
-            limits,
+            limits: None,
             counts: Mutex::new(taken),
             refused: RejectionLogLimiter::default(),
             reserved: [(); 2].map(|()| Arc::new(Semaphore::new(RESERVED_CONNECTIONS as usize))),
@@ -146,7 +155,7 @@ impl ConnectionLimiter {
             .entry(address)
             .or_insert_with(|| AddressUsage {
                 at: [0; 3],
-                account: Arc::new(ClientUsage::new(self.limits.clone())),
+                account: self.new_account(server),
             });
         here.at[security as usize] += 1;
         Some(ConnectionPermit {
@@ -181,8 +190,13 @@ impl ConnectionLimiter {
         let reserve = self.reserved[usize::from(is_local)].clone();
         Some(Admission::Reserved {
             _permit: reserve.try_acquire_owned().ok()?,
-            account: Arc::new(ClientUsage::new(self.limits.clone())),
+            account: self.new_account(server),
         })
+    }
+
+    fn new_account(&self, server: &Server) -> Arc<ClientUsage> {
+        let fixed = self.limits.clone().map(ClientUsage::new);
+        Arc::new(fixed.unwrap_or_else(|| ClientUsage::of_server(&server.shared)))
     }
 
     fn refuse(

@@ -58,13 +58,35 @@ pub fn limits(config: &Config) -> ClientLimits {
 /// The memory budget that all clients share.
 pub struct MemoryBudget {
     shared: Arc<ServerState>,
-    bytes: i64,
+    bytes: AtomicI64,
     /// The holder of this lock produces the next large reply.
     reply_queue: Mutex<()>,
     requests: Semaphore,
-    units: u32,
+    permits: parking_lot::Mutex<RequestPermits>,
     /// The stall timeouts for reading replies and for sending requests.
     stall_timeouts: [StallTimeout; 2],
+}
+
+/// The size of the semaphore for large requests.
+#[derive(Default)]
+struct RequestPermits {
+    /// The permits that exist. After a reload, this exceeds `limit` until permits are returned.
+    total: usize,
+    limit: u32,
+    /// The largest request so far. It may still be queued, and fewer permits would never serve it.
+    largest: u32,
+}
+
+impl RequestPermits {
+    fn resize(&mut self, semaphore: &Semaphore) {
+        let wanted = self.limit.max(self.largest) as usize;
+        if wanted > self.total {
+            semaphore.add_permits(wanted - self.total);
+            self.total = wanted;
+        } else if wanted < self.total {
+            self.total -= semaphore.forget_permits(self.total - wanted);
+        }
+    }
 }
 
 /// A permit that a connection has waited for.
@@ -78,19 +100,31 @@ pub enum MemoryPermit<'r> {
 impl MemoryBudget {
     /// Creates an unused budget.
     pub fn new(config: &Config, shared: Arc<ServerState>) -> MemoryBudget {
-        let all = limits(config).all_bytes;
-        let bytes = i64::try_from(all).unwrap_or(i64::MAX);
-        shared.waiting_room.store(bytes, Ordering::Relaxed);
-        let units =
-            u32::try_from(all / REQUEST_BUDGET_DIVISOR / BYTES_PER_PERMIT).unwrap_or(u32::MAX);
-        MemoryBudget {
+        shared.waiting_room.store(0, Ordering::Relaxed);
+        let budget = MemoryBudget {
             shared,
-            bytes,
+            bytes: AtomicI64::new(0),
             reply_queue: Mutex::new(()),
-            requests: Semaphore::new(units as usize),
-            units,
+            requests: Semaphore::new(0),
+            permits: parking_lot::Mutex::default(),
             stall_timeouts: Default::default(),
-        }
+        };
+        budget.configure(config);
+        budget
+    }
+
+    /// Applies the client limits of `config` to this budget and to all connections.
+    pub(crate) fn configure(&self, config: &Config) {
+        let scaled = limits(config);
+        let tree_memory = memory::for_tree_and_watches(config);
+        (self.shared.client_limits).configure(config, &scaled, tree_memory);
+        let bytes = i64::try_from(scaled.all_bytes).unwrap_or(i64::MAX);
+        let mut permits = self.permits.lock();
+        let before = self.bytes.swap(bytes, Ordering::Relaxed);
+        self.free().fetch_add(bytes - before, Ordering::Relaxed);
+        let units = scaled.all_bytes / REQUEST_BUDGET_DIVISOR / BYTES_PER_PERMIT;
+        permits.limit = u32::try_from(units).unwrap_or(u32::MAX);
+        permits.resize(&self.requests);
     }
 
     /// Whether the budget is exhausted, so that large replies must queue.
@@ -105,10 +139,12 @@ impl MemoryBudget {
     /// Returns `(used, limit)` in bytes, first for replies and events, then for large requests.
     pub fn sums(&self) -> [(i64, i64); 2] {
         let unit = BYTES_PER_PERMIT as i64;
-        let requests = i64::from(self.units) * unit;
+        let permits = self.permits.lock();
+        let requests = permits.total as i64 * unit;
         let free = self.requests.available_permits() as i64 * unit;
         let left = self.free().load(Ordering::Relaxed);
-        [(self.bytes - left, self.bytes), (requests - free, requests)]
+        let bytes = self.bytes.load(Ordering::Relaxed);
+        [(bytes - left, bytes), (requests - free, requests)]
     }
 
     /// Waits until the budget is no longer exhausted. The reply may then exceed what is free.
@@ -125,7 +161,13 @@ impl MemoryBudget {
     /// Waits for budget for a request of `bytes`. A request larger than the budget takes all of it.
     pub async fn for_request(&self, bytes: usize) -> MemoryPermit<'_> {
         let units = u32::try_from(bytes as u64 / BYTES_PER_PERMIT + 1).unwrap_or(u32::MAX);
-        let units = units.min(self.units);
+        let units = {
+            let mut permits = self.permits.lock();
+            let units = units.min(permits.limit);
+            permits.largest = permits.largest.max(units);
+            permits.resize(&self.requests);
+            units
+        };
         if let Ok(permit) = self.requests.try_acquire_many(units) {
             self.stall_timeouts[SENDING].reset_to_max();
             return MemoryPermit::Request(permit);
@@ -423,6 +465,29 @@ mod tests {
         drop(long);
         next.await;
         assert_eq!(room.sums()[1], (0, all));
+    }
+
+    #[tokio::test]
+    async fn a_reload_resizes_the_budget_while_it_is_in_use() {
+        let server = server(&[]);
+        let (room, mut config) = (&server.room, server.config.clone());
+        let mut resize = |bytes| {
+            let limits = &mut config.settings.client_limits;
+            (limits.all_bytes, limits.all_bytes_is_set) = (bytes, true);
+            room.configure(&config);
+        };
+        resize(8 << 20);
+        let _output = room.hold(6 << 20);
+        let first = room.for_request(3 << 19).await;
+        let mut second = pin!(room.for_request(1 << 20));
+        assert!(waits(second.as_mut()) && !room.is_full());
+        resize(1 << 20);
+        assert!(room.is_full());
+        // The queued request is larger than the new budget.
+        drop(first);
+        assert!(!waits(second.as_mut()));
+        resize(64 << 20);
+        assert_eq!(room.sums(), [(6 << 20, 64 << 20), (0, 16 << 20)]);
     }
 
     #[tokio::test]

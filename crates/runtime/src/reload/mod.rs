@@ -309,6 +309,7 @@ fn activate(server: &Server, new: &Config, files: &EditedFiles) -> Result<(), St
     shared.live_config.invalidate_access();
     admin_token::configure(server, new);
     shared.capacity.set_max_tree_bytes(memory::for_tree(new));
+    server.room.configure(new);
     let throttle = &new.settings.connection_throttle;
     if old.settings.connection_throttle != *throttle {
         let now = server.clock.now();

@@ -40,7 +40,7 @@ fn watches_per_session_are_limited() {
 
 #[test]
 fn long_paths_are_watched_while_there_is_memory() {
-    let mut world = limited(|settings| settings.client_limits.watch_bytes = 20_000);
+    let mut world = limited(|settings| settings.client_limits.watch_bytes = 10_000);
     let (client, _) = world.connect(10_000);
     let mut watch = |path: &str| {
         world.send(client, &exists(path, true));
@@ -84,9 +84,9 @@ fn watch_memory_is_reserved_for_other_addresses_and_reconnects() {
         }
         count - before
     });
-    assert_eq!(taken, [4, 4, 1]);
+    assert_eq!(taken, [9, 3, 1]);
     let (client, _) = world.connect(10_000);
-    world.send(client, &set_watches((100..109).map(long)));
+    world.send(client, &set_watches((100..103).map(long)));
     assert_eq!(world.frames(client)[0].err(), ErrorCode::Ok);
     assert_eq!(world.ended(client), None);
     world.send(client, &set_watches([long(200)]));

@@ -1,0 +1,136 @@
+//! Holds the client limits of a running server, which a reload replaces.
+
+use parking_lot::Mutex;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
+use zooid_config::{ClientLimits, Config};
+
+use crate::link::MAX_IDENTITIES;
+
+/// By default, stalled clients keep their output until this part of `waitingBytes.all` is in use.
+const QUEUED_BYTES_DIVISOR: u64 = 4;
+
+/// A large reply is reported for at least this long.
+const PEAK_INTERVAL_MS: i64 = 300_000;
+
+/// A number that the request path reads without a lock.
+#[derive(Debug, Default)]
+pub(crate) struct Limit(AtomicU64);
+
+impl Limit {
+    #[inline]
+    pub(crate) fn get(&self) -> u64 {
+        self.0.load(Relaxed)
+    }
+
+    fn set(&self, value: u64) {
+        self.0.store(value, Relaxed);
+    }
+}
+
+/// The limits that the accounts of one server share. See [`ClientLimits`] for their meaning.
+#[derive(Debug, Default)]
+pub struct ActiveLimits {
+    pub(crate) session_bytes: Limit,
+    pub(crate) address_bytes: Limit,
+    pub(crate) all_bytes: Limit,
+    pub(crate) identities: Limit,
+    pub(super) session_watches: Limit,
+    pub(super) address_watches: Limit,
+    /// The watch memory that is available however large the tree is.
+    min_watch_bytes: Limit,
+    /// The memory that the tree and the watches share; 0 if `watches.bytes` is configured.
+    shared_bytes: Limit,
+    is_session_bytes_default: AtomicBool,
+    /// The largest reply since the current interval began.
+    largest_reply: AtomicU64,
+    /// The start of that interval in monotonic ms, and the largest reply of the previous one.
+    previous_peak: Mutex<(i64, u64)>,
+}
+
+impl ActiveLimits {
+    pub(crate) fn new(limits: &ClientLimits) -> ActiveLimits {
+        let active = ActiveLimits::default();
+        active.store(limits);
+        active.identities.set(MAX_IDENTITIES as u64);
+        active
+    }
+
+    /// Applies `config` to all accounts. `scaled` are its limits, fitted to the machine. By default,
+    /// watches may also use what the tree leaves of `tree_memory` bytes.
+    pub fn configure(&self, config: &Config, scaled: &ClientLimits, tree_memory: u64) {
+        let extensions = config.extensions();
+        let configured = &config.settings.client_limits;
+        self.store(scaled);
+        self.identities.set(extensions.max_identities);
+        let is_shared = configured.watch_bytes == u64::MAX;
+        self.shared_bytes
+            .set(if is_shared { tree_memory } else { 0 });
+        // A program that embeds the server may have assigned the field.
+        let is_default = !extensions.is_session_bytes_set
+            && configured.session_bytes == ClientLimits::default().session_bytes;
+        self.is_session_bytes_default.store(is_default, Relaxed);
+    }
+
+    fn store(&self, limits: &ClientLimits) {
+        self.session_bytes.set(limits.session_bytes);
+        self.address_bytes.set(limits.address_bytes);
+        self.all_bytes.set(limits.all_bytes);
+        self.session_watches.set(limits.session_watches);
+        self.address_watches.set(limits.address_watches);
+        self.min_watch_bytes.set(limits.watch_bytes);
+    }
+
+    /// Returns the limit on the unsent output of a connection that has `waiting` such bytes, while
+    /// `free` bytes of the server-wide budget remain.
+    pub(super) fn max_queued_bytes(&self, waiting: u64, free: i64) -> u64 {
+        let all = self.all_bytes.get();
+        let others = all.saturating_add_signed(-free).saturating_sub(waiting);
+        let spare = match self.is_session_bytes_default.load(Relaxed) {
+            true => (all / QUEUED_BYTES_DIVISOR).saturating_sub(others),
+            false => 0,
+        };
+        self.session_bytes.get().max(spare)
+    }
+
+    /// Returns the memory for all watches beside a tree of this size.
+    pub(super) fn watch_bytes(&self, tree_bytes: u64) -> u64 {
+        let unused = self.shared_bytes.get().saturating_sub(tree_bytes);
+        self.min_watch_bytes.get().max(unused)
+    }
+
+    /// Whether the memory for watches shrinks as the tree grows.
+    pub(super) fn shares_memory(&self) -> bool {
+        self.shared_bytes.get() > 0
+    }
+
+    /// Records the size of a reply to which `multiRead.maxResponseBytes` applies.
+    pub(crate) fn record_reply(&self, bytes: usize) {
+        // The load keeps the cache line shared between threads.
+        if bytes as u64 > self.largest_reply.load(Relaxed) {
+            self.largest_reply.fetch_max(bytes as u64, Relaxed);
+        }
+    }
+
+    /// Returns the largest recorded reply of the last few minutes.
+    pub(super) fn recent_reply_bytes(&self, now_ms: i64) -> u64 {
+        let mut previous = self.previous_peak.lock();
+        if now_ms - previous.0 >= PEAK_INTERVAL_MS {
+            *previous = (now_ms, self.largest_reply.swap(0, Relaxed));
+        }
+        previous.1.max(self.largest_reply.load(Relaxed))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_large_reply_is_reported_for_one_more_interval() {
+        let limits = ActiveLimits::default();
+        limits.record_reply(900);
+        limits.record_reply(5);
+        let seen = [0, 1, 1, 2].map(|n| limits.recent_reply_bytes(n * PEAK_INTERVAL_MS));
+        assert_eq!(seen, [900, 900, 900, 0]);
+    }
+}

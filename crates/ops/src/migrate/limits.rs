@@ -1,0 +1,140 @@
+//! Compares the load on the running Java members with the limits that only Zooid has.
+
+use zooid_config::{Config, ConfigSources, examine};
+use zooid_health::{EnsembleSample, Finding, Level, ServerImplementation, ServerReport};
+use zooid_node::account::required_watch_bytes;
+
+/// The memory of a watch on a path of 112 bytes. Java does not report the paths' lengths.
+const WATCH_BYTES: u64 = 200;
+
+/// Watches that need less fit wherever a JVM does.
+const NOTABLE_WATCH_BYTES: u64 = 16 << 20;
+
+/// Returns a risk for each limit that the clients may exceed.
+///
+/// Java reports only totals, so this assumes the worst case: one connection has all watches of its
+/// member, and all clients move to one member during the migration.
+pub(super) fn compare(ensemble: &EnsembleSample, sources: Option<&ConfigSources>) -> Vec<Finding> {
+    let servers = || ensemble.serving().map(|(_, server)| server);
+    let java = || servers().filter(|it| it.kind == ServerImplementation::Java);
+    if java().next().is_none() {
+        return Vec::new();
+    }
+    let number = |server: &ServerReport, name: &str| u64::try_from(server.metric(name)?).ok();
+    let largest = |name| java().filter_map(|it| number(it, name)).max();
+    let Some(busiest) = largest("watch_count") else {
+        return vec![Finding::new(
+            Level::Note,
+            "limits",
+            "the clients' watches and replies were not compared with Zooid's limits, because no Java member answers mntr",
+            "add mntr to 4lw.commands.whitelist (docs/reference/limits.md)",
+        )];
+    };
+    let watches = servers().filter_map(|it| number(it, "watch_count"));
+    let watches = watches.fold(0, u64::saturating_add);
+    let [all, own] = [watches, busiest].map(|count| count.saturating_mul(WATCH_BYTES));
+    let watch_bytes = required_watch_bytes(all, own, all);
+    let reply = largest("max_client_response_size").unwrap_or(0);
+    let connections = java().map(|it| it.connections).max().unwrap_or(0);
+
+    let config = sources.cloned().and_then(|mut sources| {
+        sources.is_afar = true;
+        examine(sources).config
+    });
+    let config = config.unwrap_or_else(Config::default_standalone);
+    let limits = &config.settings.client_limits;
+    let tls = config.clients_tls.as_ref();
+    let handshakes = tls.and_then(|it| it.handshake_limit).map_or(0, u64::from);
+    let max_reply = config.settings.multi_read_max_bytes as u64;
+    let table = [
+        ("watches.bytes", watch_bytes, limits.watch_bytes),
+        ("watches.session", busiest, limits.session_watches),
+        ("watches.address", watches, limits.address_watches),
+        ("waitingBytes.address", reply, limits.address_bytes),
+        ("waitingBytes.all", reply, limits.all_bytes),
+        ("multiRead.maxResponseBytes", reply, max_reply),
+        (
+            "netty.server.outstandingHandshake.limit",
+            connections,
+            handshakes,
+        ),
+    ];
+    let load = format!(
+        "{watches} watches, replies of up to {reply} bytes, and up to {connections} connections per member"
+    );
+    let risks = table.into_iter().filter_map(|(setting, required, configured)| {
+        // Only a member that already runs Zooid knows the defaults that depend on its memory.
+        let series = format!("client_limit{{setting=\"{setting}\"}}");
+        let limits = servers().filter_map(|it| number(it, &series)).chain([configured]);
+        let limit = limits.filter(|&it| it > 0).min().filter(|&it| required > it)?;
+        Some(Finding::new(
+            Level::Risk,
+            "limits",
+            format!("the clients may exceed {setting} ({limit}), which Java does not enforce: they have {load}"),
+            format!("set {setting} to at least {required} (docs/reference/limits.md)"),
+        ))
+    });
+    let mut findings: Vec<_> = risks.collect();
+    if findings.is_empty() {
+        let text = format!(
+            "the configured limits allow {load}; Java does not report queued output or identities"
+        );
+        findings.push(Finding::new(Level::Ok, "limits", text, ""));
+    }
+    if watch_bytes >= NOTABLE_WATCH_BYTES && limits.watch_bytes == u64::MAX {
+        let mib = watch_bytes >> 20;
+        findings.push(Finding::new(
+            Level::Note,
+            "limits",
+            format!("{watches} watches need up to about {mib} MiB of watches.bytes, which by default is the memory that the tree leaves"),
+            format!("give each member {mib} MiB of memory more than the tree needs (docs/reference/limits.md)"),
+        ));
+    }
+    findings
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use zooid_health::testing::{at, ensemble, set_metric};
+
+    fn findings(sample: &EnsembleSample, text: &str, level: Level) -> Vec<String> {
+        let sources = ConfigSources {
+            text: Some(format!("dataDir=/data\n{text}").into_bytes()),
+            ..ConfigSources::default()
+        };
+        at(&compare(sample, Some(&sources)), level)
+    }
+
+    #[test]
+    fn the_load_on_java_is_compared_with_each_limit() {
+        let mut sample = ensemble();
+        assert!(findings(&sample, "", Level::Note)[0].contains("not compared"));
+        set_metric(&mut sample, 1, "watch_count", "400000");
+        set_metric(&mut sample, 2, "watch_count", "100000");
+        set_metric(&mut sample, 2, "max_client_response_size", "3000000");
+        assert_eq!(findings(&sample, "", Level::Risk), [""; 0]);
+        assert!(
+            findings(&sample, "", Level::Note)[0]
+                .contains("500000 watches need up to about 178 MiB")
+        );
+        for (setting, low, enough) in [
+            ("watches.bytes", 100_000_000, 200_000_000),
+            ("watches.session", 399_999, 400_000),
+            ("watches.address", 499_999, 500_000),
+            ("waitingBytes.address", 2_000_000, 3_000_000),
+            ("multiRead.maxResponseBytes", 2_000_000, 3_000_000),
+        ] {
+            let risks = |value| findings(&sample, &format!("{setting}={value}"), Level::Risk);
+            assert!(risks(low)[0].contains(&format!("{setting} ({low})")));
+            assert_eq!(risks(enough), [""; 0]);
+        }
+        set_metric(
+            &mut sample,
+            3,
+            "client_limit{setting=\"watches.bytes\"}",
+            "7",
+        );
+        assert!(findings(&sample, "", Level::Risk)[0].contains("watches.bytes (7)"));
+    }
+}
