@@ -92,6 +92,10 @@ impl Alarms {
         let (capacity, tree) = (&self.shared.capacity, self.shared.tree.read());
         let (tree_bytes, applied_zxid) = (tree.memory_bytes(), tree.last_processed_zxid());
         drop(tree);
+        // Checked once per MiB of growth.
+        if tree_bytes >> 20 > capacity.tree_bytes.load(Ordering::Relaxed) >> 20 {
+            crate::account::evict_watchers(&self.shared, tree_bytes);
+        }
         capacity.tree_bytes.store(tree_bytes, Ordering::Relaxed);
         let before = capacity.level(Resource::Memory);
         let level = before.next(tree_bytes, capacity.headroom().max_tree_bytes);

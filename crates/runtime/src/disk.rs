@@ -30,7 +30,7 @@ const REPAIR_BACKOFF_FACTOR: u32 = 10;
 /// The workers finish a longer batch, because applying it on the log thread would delay the next sync.
 const MAX_INLINE_BYTES: u64 = 64 << 10;
 
-static MEMORY_RELEASE: OnceLock<fn()> = OnceLock::new();
+pub(crate) static MEMORY_RELEASE: OnceLock<fn()> = OnceLock::new();
 
 /// Registers the global allocator's function for [`Disk::set_memory_release`]. Call it before a
 /// server starts.

@@ -13,7 +13,7 @@ use crate::net::keeper_stream::StreamFormat;
 use crate::net::listen::{BoundPort, Listener, listen};
 use crate::net::places::{Admission, ConnectionLimiter, PortSecurity};
 use crate::net::port_moves;
-use crate::net::room::{self, ConnectionBudget, MemoryBudget, TransferProgress};
+use crate::net::room::{ConnectionBudget, MemoryBudget, TransferProgress};
 use crate::net::wire::{FilteredSocket, MAX_IDLE_BUFFER_BYTES};
 use crate::platform;
 use crate::priority;
@@ -79,7 +79,7 @@ pub(crate) fn spawn_accept(ports: ClientListeners, server: Arc<Server>) -> JoinH
 
 /// Accepts connections until the runtime shuts down.
 pub async fn accept(ports: ClientListeners, server: Arc<Server>) {
-    let places = Arc::new(ConnectionLimiter::new(room::limits(&server.config)));
+    let places = Arc::new(ConnectionLimiter::reloadable());
     let threads = tokio::runtime::Handle::current().metrics().num_workers();
     server.shared.scheduler.set_threads(threads);
     let tls = server.config.clients_tls.as_ref();
@@ -271,9 +271,11 @@ async fn serve(
         notify: &notify,
     };
     let ended = drive(&mut flow, &mut wire, &around).await;
+    let watch_bytes = shared.watches.lock().bytes_of(flow.conn().link().id);
     while flow.conn().close_slice() {
         tokio::task::yield_now().await;
     }
+    crate::memory::release_freed(watch_bytes);
     match ended {
         Ok(DisconnectReason::Closed) => {}
         Ok(DisconnectReason::Control) => {

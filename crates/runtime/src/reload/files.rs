@@ -218,11 +218,18 @@ impl FileEdit {
     }
 
     fn has(&self, key: &str) -> bool {
-        with_setting(&self.new, key, None) != self.new
+        self.edited(key, None) != self.new
+    }
+
+    fn edited(&self, key: &str, value: Option<&str>) -> Vec<u8> {
+        match self.path.ends_with(OVERRIDES_FILE) {
+            true => zooid_config::with_override(&self.new, key, value),
+            false => with_setting(&self.new, key, value),
+        }
     }
 
     fn set(&mut self, key: &str, value: Option<&str>) {
-        self.new = with_setting(&self.new, key, value);
+        self.new = self.edited(key, value);
     }
 
     fn write(

@@ -218,10 +218,7 @@ impl SessionPool {
         let same_address = open.iter().find(|(other, _)| other.ip == owner.ip);
         let account = match same_address {
             Some((_, session)) => session.account.clone(),
-            None => {
-                let limits = self.server.shared.settings.client_limits.clone();
-                Arc::new(ClientUsage::new(limits))
-            }
+            None => Arc::new(ClientUsage::of_server(&self.server.shared)),
         };
         let (queue, taken) = channel(QUEUE_CAPACITY);
         let session = Arc::new(Session {

@@ -56,7 +56,7 @@ impl ServerFixture {
         assert_eq!(made, 0);
         let listener = listen(Some("127.0.0.1"), 0, 0).await.unwrap();
         let address = listener.local_addr().unwrap();
-        let places = Arc::new(ConnectionLimiter::new(room::limits(&server.config)));
+        let places = Arc::new(ConnectionLimiter::reloadable());
         let accepting = server.clone();
         tokio::spawn(async move {
             let (_, never) = unbounded_channel();
