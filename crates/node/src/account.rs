@@ -4,7 +4,7 @@
 
 mod active;
 mod demand;
-mod watches;
+pub(crate) mod watches;
 
 use crate::ServerState;
 #[doc(hidden)]
@@ -13,7 +13,6 @@ pub use active::ActiveLimits;
 pub use demand::{Demand, demands};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
-pub(crate) use watches::evict_watchers;
 pub use watches::required_watch_bytes;
 use zooid_config::ClientLimits;
 use zooid_tree::WatchUsage;

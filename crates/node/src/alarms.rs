@@ -94,7 +94,7 @@ impl Alarms {
         drop(tree);
         // Checked once per MiB of growth.
         if tree_bytes >> 20 > capacity.tree_bytes.load(Ordering::Relaxed) >> 20 {
-            crate::account::evict_watchers(&self.shared, tree_bytes);
+            crate::account::watches::evict_watchers(&self.shared, tree_bytes);
         }
         capacity.tree_bytes.store(tree_bytes, Ordering::Relaxed);
         let before = capacity.level(Resource::Memory);
