@@ -157,3 +157,17 @@ def test_member_with_a_small_buffer_is_reported(folder):
         ensemble.wait_ready()
         assert len(small.read("/large")) == len(LARGE)
         assert "jute.maxbuffer" not in doctor()
+
+
+@pytest.mark.java
+def test_watches_are_compared_with_the_limits(folder):
+    with Server(folder, kind="j") as java:
+        client = java.client()
+        for number in range(30):
+            client.exists(f"/{number}", watch=True)
+        for limit, is_exceeded in (29, True), (30, False):
+            config = Path(folder, "zooid.cfg")
+            config.write_text(f"{Path(java.config).read_text()}\nwatches.session={limit}\n")
+            plan = migrate(folder, "plan", java.connect_string, "--config", str(config), "--json").json()
+            risks = texts(plan, "risk", "limits")
+            assert any("watches.session (29)" in text and "30 watches" in text for text in risks) == is_exceeded, plan
