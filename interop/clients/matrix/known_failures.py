@@ -32,4 +32,6 @@ KNOWN_FAILURES = (
     KnownFailure("zookeeper-client", LONG_STALL, "error Custom"),
     # It abandons a connection whose ping is unanswered for a third of the session timeout, whatever else arrives.
     KnownFailure("kazoo", LONG_BACKLOG, "error -4"),
+    # The same after two thirds. It pings only after a third without replies.
+    KnownFailure("aiozk", LONG_BACKLOG, "error TimeoutError"),
 )

@@ -43,10 +43,16 @@ def long_backlog(folder):
     properties = ["-Dzookeeper.request_throttle_max_requests=1", "-Dzookeeper.flushDelay=1200"]
     with running("standalone", folder, kind="j", setup=lambda server: server.properties.extend(properties)) as [server]:
         workload = Workload(server, folder, timeout_ms=12_000)
-        # All connections share one queue, in which other libraries would get no replies at all.
-        workload.drivers = [driver for driver in workload.drivers if driver.library.name == "kazoo"]
-        workload.connect()
-        workload.check(workload.submit(WRITES, 48, 5000), LONG_BACKLOG)
+        # All connections share one queue, in which a second library would get no replies at all.
+        for driver in [driver for driver in workload.drivers if driver.library.name in ("kazoo", "aiozk")]:
+            workload.drivers = [driver]
+            workload.connect()
+            # One pause of over a third of the session timeout makes the library ping.
+            with stalled_disks([server]):
+                calls = workload.submit(WRITES, 48, 5000)
+                time.sleep(5)
+            workload.check(calls, LONG_BACKLOG)
+            driver.kill()
     return workload.observed
 
 
