@@ -56,9 +56,10 @@ impl Refusal {
         if self.operations == 0 {
             return reply::header(out, xid, zxid, self.code);
         }
-        // These two describe the connection, and clients expect them in the header, where Java puts them.
+        // aiozk takes a body after an error for the next frame, so only a connection's last reply has
+        // both. Clients look for this code in the header, where Java puts it.
         let header = match self.code {
-            ErrorCode::NotReadOnly | ErrorCode::SessionClosedRequireSaslAuth => self.code,
+            ErrorCode::SessionClosedRequireSaslAuth => self.code,
             _ => ErrorCode::Ok,
         };
         reply::reply_with_error(out, xid, zxid, header, |to| {

@@ -288,7 +288,9 @@ def test_read_only_member_serves_reads(ensemble):
         same(error(client.get, "/none"), NO_NODE, "a node that is not there")
         same(client.exists("/global")["ephemeralOwner"], writer.id, "a node whose owner is somewhere else")
         replies = client.pipeline(WRITES + [(wire.GET, wire.reading("/read"))])
-        same([reply.code for reply in replies], [NOT_READ_ONLY] * len(WRITES) + [0], "codes on %r" % member)
+        # Zooid refuses a multi in its results, and Java in the header.
+        codes = [reply.code or wire.multi_errors(reply)[0] for reply in replies[:-1]] + [replies[-1].code]
+        same(codes, [NOT_READ_ONLY] * len(WRITES) + [0], "codes on %r" % member)
         same({reply.zxid for reply in replies}, {member.zxid()}, "zxids of replies")
         same(member.zxid(), zxid, "the state after that")
         client.ping()
