@@ -220,6 +220,15 @@ const FINAL_COMMIT_GRACE_US: u64 = 2_000_000;
 /// The longest that a request may be in flight at the end of a run, µs.
 const MAX_FINAL_REPLY_US: u64 = 5_000_000;
 
+fn serving(role: Role) -> bool {
+    match role {
+        Role::Looking => false,
+        Role::Leading { serving, .. }
+        | Role::Following { serving, .. }
+        | Role::Observing { serving, .. } => serving,
+    }
+}
+
 impl Simulation {
     /// An ensemble that has not started.
     pub fn new(plan: Plan, story: bool) -> Simulation {

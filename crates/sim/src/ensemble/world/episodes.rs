@@ -10,7 +10,7 @@ use zooid_zab::DataState;
 
 use super::condition::{Condition, Damage};
 use super::repair::Succession;
-use super::server::serving;
+use super::serving;
 use super::{Event, Simulation};
 use crate::dice::SimRng;
 use crate::ensemble::divergence;

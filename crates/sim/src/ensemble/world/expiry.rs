@@ -12,7 +12,7 @@ use zooid_proto::zxid::make;
 use zooid_proto::{Jute, Reader};
 use zooid_zab::Role;
 
-use super::server::serving;
+use super::serving;
 use super::{Event, Simulation};
 use crate::ensemble::check::quorum::is_quorum;
 use crate::ensemble::disk::PendingDiskOp;

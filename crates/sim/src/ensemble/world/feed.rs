@@ -16,7 +16,7 @@ use zooid_store::tail::{LogRangeItem, LogRangeReader};
 use zooid_zab::Proposal;
 
 use super::Simulation;
-use super::server::serving;
+use super::serving;
 use crate::dice::{SimRng, hash};
 use crate::ensemble::history::HistoryId;
 use crate::ensemble::volume::Volume;

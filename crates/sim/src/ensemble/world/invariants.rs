@@ -14,7 +14,7 @@ use super::LinkId;
 use super::Simulation;
 use super::clients::ServerTerm;
 use super::condition::Damage;
-use super::server::serving;
+use super::serving;
 use crate::dice::hash;
 use crate::ensemble::check;
 use crate::ensemble::check::committed::{TTL_KEY, WriteResult, key_of};

@@ -20,7 +20,8 @@ use zooid_zab::{DataState, DataStatus, Proposal};
 
 use super::Simulation;
 use super::condition::Damage;
-use super::server::{Process, serving};
+use super::server::Process;
+use super::serving;
 use crate::ensemble::check::disk::check_recovered_state;
 use crate::ensemble::check::epochs::EpochChecker;
 use crate::ensemble::check::sessions::SessionChecker;

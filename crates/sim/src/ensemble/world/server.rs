@@ -25,7 +25,7 @@ use super::condition::Condition;
 use super::connections::ServerSocket;
 use super::feed::FeedChecker;
 use super::scrub::PRESENCE_INTERVAL_US;
-use super::{Event, Simulation};
+use super::{Event, Simulation, serving};
 use crate::dice::hash;
 use crate::ensemble::check::access::User;
 use crate::ensemble::disk::{Disk, OpenStorage, PendingDiskOp};
@@ -203,15 +203,6 @@ pub(super) fn led_epoch(role: Role) -> Option<i64> {
             epoch,
         } => Some(epoch),
         _ => None,
-    }
-}
-
-pub(super) fn serving(role: Role) -> bool {
-    match role {
-        Role::Looking => false,
-        Role::Leading { serving, .. }
-        | Role::Following { serving, .. }
-        | Role::Observing { serving, .. } => serving,
     }
 }
 
