@@ -122,9 +122,9 @@ impl ConnFlow {
             out,
             submit,
         );
-        if conn.is_suspended
-            && result.next == DriverAction::More
-            && !conn.answer_pings_ahead(input, 0, conn.has_lease(now), out)
+        let is_queued = conn.is_suspended && result.next == DriverAction::More;
+        if (is_queued || conn.has_deferred_reply)
+            && !conn.answer_pings_ahead(&input[result.consumed..], 0, conn.has_lease(now), out)
         {
             conn.renew_lease(now, submit);
         }

@@ -83,16 +83,12 @@ impl ServerFixture {
         let mut socket = socket.connect(self.address).await.unwrap();
         let hello = [
             &[0; 12][..],
-            // These clients do not ping.
             &60_000_i32.to_be_bytes(),
             &[0; 8],
             &text(&[0; 16]),
         ];
         socket.write_all(&text(&hello.concat())).await.unwrap();
-        let (client, _) = self.open_session(socket).await;
-        // A queued connection then sends a ping every 20 ms.
-        client.link.counters.timeout_ms.store(80, Ordering::Relaxed);
-        client
+        self.open_session(socket).await.0
     }
 
     /// Answers the connect request that was sent on `socket`. Returns the client and the response.
@@ -150,8 +146,9 @@ impl Client {
         timeout(LONG, next).await.expect("nothing comes")
     }
 
-    /// Waits for the ping that the server sends while a request is queued.
-    async fn is_told_to_wait(&mut self) {
+    /// Sends a ping, and requires its reply next. That shows that any earlier request is queued.
+    async fn ping(&mut self) {
+        self.send(OpCode::Ping, &[]).await;
         assert_eq!(self.frame().await[..4], xid::PING.to_be_bytes());
     }
 
@@ -191,7 +188,7 @@ async fn a_stalled_client_does_not_block_large_replies() {
     let room = &tested.server.room;
     let others = room.hold(room.sums()[0].1 as usize + 1);
     still.get().await;
-    still.is_told_to_wait().await;
+    still.ping().await;
     tested.fill(&still).await;
     drop(others);
     let next = timeout(LONG, room.for_reply()).await;
@@ -204,9 +201,19 @@ async fn a_stalled_client_does_not_block_large_requests() {
     let mut still = tested.connect().await;
     let room = &tested.server.room;
     let others = room.for_request(usize::MAX).await;
-    let begun = [&1_000_000_i32.to_be_bytes()[..], &[0; 100_000]].concat();
+    let begun = [&1_000_000_i32.to_be_bytes()[..], &[0; 200_000]].concat();
+    // A queued connection then looks at its socket every 20 ms, and unread input extends the session.
+    still.link.counters.timeout_ms.store(80, Ordering::Relaxed);
+    let sessions = &tested.server.shared.sessions;
+    sessions.touch(&still.session, 0, tested.server.clock.now());
+    let end = still.session.expires_at_ms();
     still.socket.write_all(&begun).await.unwrap();
-    still.is_told_to_wait().await;
+    let queued = async {
+        while still.session.expires_at_ms() == end {
+            yield_now().await;
+        }
+    };
+    timeout(LONG, queued).await.expect("it does not queue");
     tested.fill(&still).await;
     drop(others);
     let next = timeout(LONG, room.for_request(usize::MAX)).await;
@@ -237,28 +244,23 @@ async fn a_long_request_counts_until_its_own_answer() {
 }
 
 #[tokio::test]
-async fn a_queued_client_keeps_its_session_only_if_it_sends() {
+async fn the_pings_of_a_queued_client_are_answered_once_and_keep_its_session() {
     let mut tested = ServerFixture::new().await;
     let mut client = tested.connect().await;
     let room = &tested.server.room;
-    let _others = room.hold(room.sums()[0].1 as usize + 1);
+    let others = room.hold(room.sums()[0].1 as usize + 1);
     client.get().await;
-    client.is_told_to_wait().await;
+    client.ping().await;
     let (sessions, session) = (&tested.server.shared.sessions, client.session.clone());
     sessions.touch(&session, 0, tested.server.clock.now());
     let end = session.expires_at_ms();
-    for _ in 0..3 {
-        client.is_told_to_wait().await;
+    client.ping().await;
+    assert!(session.expires_at_ms() > end, "its ping was not seen");
+    drop(others);
+    client.get().await;
+    for _ in 0..2 {
+        assert_eq!(client.frame().await[..4], 1_i32.to_be_bytes());
     }
-    assert_eq!(session.expires_at_ms(), end);
-    client.send(OpCode::Ping, &[]).await;
-    let heard = async {
-        while session.expires_at_ms() == end {
-            client.is_told_to_wait().await;
-        }
-    };
-    let heard = timeout(LONG, heard).await;
-    assert!(heard.is_ok(), "its ping was not seen");
 }
 
 /// With coarser steps, a slow reader would look like a stalled one.
