@@ -416,7 +416,8 @@ fn failed_member(
         (ProbeFailure::NotServing, _) => (
             Level::Blocker,
             "is running and waiting for a quorum".to_owned(),
-            "start the other voters; if they are running, check its log",
+            "start the other voters; if they are running, check its log. With db.autocreate=false, an empty member votes \
+             only if it has the file `initialize`",
         ),
         (ProbeFailure::Unexpected(_), _) => {
             (Level::Blocker, failure.to_string(), "check the address")

@@ -104,26 +104,16 @@ impl Reset<'_> {
         if !(has_other_voters && self.file_lists_one_voter()?) {
             fork::retire_membership_files(data_dir, "reset", file)?;
         }
-        // A restore needs the votes of reset members. A sole voter that had no data may have lost its
-        // disk, and with it the membership, so it stays out.
-        let marker = dirs.initialize_marker();
-        if !self.config.db_autocreate && (has_other_voters || copy.is_some()) {
-            write_atomically(&marker, "").on("write", &marker)?;
-        } else {
-            OsFileSystem.remove(&marker).on("remove", &marker)?;
-        }
-        let log_dir = dirs.data_log_dir();
-        OsFileSystem
-            .sync_dir(log_dir)
-            .on("sync directory", log_dir)?;
         for dirs in copy.iter().chain([dirs]) {
             fork::set_ownership(dirs, &self.dirs)?;
         }
-        let request = self.request_file();
-        OsFileSystem.remove(&request).on("remove", &request)?;
-        OsFileSystem
-            .sync_dir(data_dir)
-            .on("sync directory", data_dir)?;
+        for (path, dir) in [
+            (dirs.initialize_marker(), dirs.data_log_dir()),
+            (self.request_file(), data_dir),
+        ] {
+            OsFileSystem.remove(&path).on("remove", &path)?;
+            OsFileSystem.sync_dir(dir).on("sync directory", dir)?;
+        }
         Ok(copy)
     }
 

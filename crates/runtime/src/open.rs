@@ -457,4 +457,10 @@ fn log_recovery(opened: &OpenedData, took: Duration) {
         ms = took.as_millis() as u64,
         "recovered"
     );
+    if matches!(recovered.base, RecoveryBase::Uninitialised) {
+        tracing::info!(
+            "this member is empty and does not vote until a leader has synchronised it. To found an ensemble, or to vote \
+             for a restored member, create the file `initialize` in dataLogDir (default: dataDir) and restart"
+        );
+    }
 }

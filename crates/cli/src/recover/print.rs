@@ -146,7 +146,8 @@ fn next_steps(out: &mut String, assessment: &Assessment, recovery: &Recovery) {
                 .to_owned(),
         );
     }
-    paragraphs.push("3. Start this member first. Empty and recovering members then join it. Check them with: zooid status".to_owned());
+    paragraphs.push("3. Start this member first. Empty and recovering members then join it. With db.autocreate=false, an empty \
+         member also needs an empty file `initialize` in dataLogDir, or in dataDir if that is not set. Check them with: zooid status".to_owned());
     if !assessment.absent.is_empty() {
         paragraphs.push(format!(
             "4. If {} ever return, run `zooid reset` on them before they start. To list the writes that only they \

@@ -27,7 +27,8 @@ pub(super) fn restored(restored: &DirectoryRestoreResult, options: &DirectoryOpt
     } = restored;
     let next = match options.server_id {
         Some(_) => {
-            "Start it first, and then the other members with no data but myid. If one of them runs Apache ZooKeeper \
+            "Start it first, and then the other members with no data but myid. With db.autocreate=false, they also need \
+             an empty file `initialize` in dataLogDir, or in dataDir if that is not set. If one of them runs Apache ZooKeeper \
              or an earlier release, copy this dataDir and dataLogDir to it beforehand and correct myid there"
         }
         None => "Start a standalone server on it",

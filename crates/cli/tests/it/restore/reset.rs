@@ -79,21 +79,18 @@ async fn a_reset_founder_keeps_the_stored_membership() {
     assert!(has(&ensemble.start(1).client().await, "/app").await);
 }
 
+/// Two such members would otherwise found an empty ensemble while the third is down.
 #[tokio::test]
-async fn without_autocreate_a_reset_member_votes_unless_it_may_have_lost_its_peers() {
+async fn without_autocreate_a_reset_member_may_not_vote() {
     let dir = tempfile::tempdir().expect("a temporary directory");
     let ensemble = Ensemble::new(dir.path(), 3);
-    let reset = |id, members: &[usize], options| {
-        ensemble.configure(id, members);
-        ensemble.add_settings(id, "db.autocreate=false\nstandaloneEnabled=false");
-        let line = format!("reset -c {} {options}", ensemble.config(id).display());
-        expect(0, command(&line), &[]);
-        ensemble.data(id).join("initialize").exists()
-    };
-    assert!(!reset(1, &[1], ""), "a founder with a new disk");
+    ensemble.add_settings(1, "db.autocreate=false");
     write_nodes(&ensemble.data(1), &["/old"]).await;
-    assert!(reset(1, &[1], "--force"));
-    assert!(reset(2, &[1, 2, 3], ""));
+    let marker = ensemble.data(1).join("initialize");
+    fs::write(&marker, "").expect("room");
+    let reset = format!("reset -c {}", ensemble.config(1).display());
+    expect(0, command(&reset), &[]);
+    assert!(!marker.exists());
 }
 
 /// With `--peers`, the membership is stored in the data directory.
