@@ -88,11 +88,13 @@ pub fn install(token: &JoinToken, file: &Path, data_dir: Option<&Path>) -> anyho
     check_host(own, &text)?;
     if keeps_settings {
         // Overrides and passwords can be in the data directory, and so be lost with the disk.
+        let relocate = |path: &Path| {
+            let relative = path.strip_prefix(&template.data_dir).ok()?;
+            Some(config.data_dir.join(relative))
+        };
         files.extend(template.files.iter().filter_map(|(path, content)| {
-            let path = config
-                .data_dir
-                .join(path.strip_prefix(&template.data_dir).ok()?);
-            (!path.exists()).then(|| (path, content.clone()))
+            let target = relocate(path).filter(|target| !target.exists())?;
+            Some((target, copy_of(path, content, relocate)))
         }));
     }
 
@@ -217,12 +219,7 @@ fn instantiate(
         text = with_setting(&text, key, None);
     }
     text = with_setting(&text, "dataDir", Some(&template.data_dir.to_string_lossy()));
-    for entry in properties::parse(&text).unwrap_or_default() {
-        let old = Path::new(entry.value.trim());
-        if let Some(new) = relocate(old).filter(|new| new != old) {
-            text = with_setting(&text, &entry.key, Some(&new.to_string_lossy()));
-        }
-    }
+    text = with_relocated_paths(text, relocate);
     text.extend(format!("{}\n", membership.dynamic_file(false)).bytes());
 
     let files = template.files.iter().filter_map(|(path, content)| {
@@ -233,12 +230,31 @@ fn instantiate(
             .filter(|_| SCRIPTS.iter().any(|it| path.ends_with(it)));
         let script =
             script.map(|it| it.replace(&*old_dir.to_string_lossy(), &new_dir.to_string_lossy()));
-        Some((
-            target,
-            script.map_or_else(|| content.clone(), String::into_bytes),
-        ))
+        let content = match script {
+            Some(script) => script.into_bytes(),
+            None => copy_of(path, content, relocate),
+        };
+        Some((target, content))
     });
     (text, files.collect())
+}
+
+/// The content of another member's file for this one. Overrides can name files in its directories.
+fn copy_of(path: &Path, content: &[u8], relocate: impl Fn(&Path) -> Option<PathBuf>) -> Vec<u8> {
+    match path.ends_with(zooid_config::OVERRIDES_FILE) {
+        true => with_relocated_paths(content.to_vec(), relocate),
+        false => content.to_vec(),
+    }
+}
+
+fn with_relocated_paths(mut text: Vec<u8>, relocate: impl Fn(&Path) -> Option<PathBuf>) -> Vec<u8> {
+    for entry in properties::parse(&text).unwrap_or_default() {
+        let old = Path::new(entry.value.trim());
+        if let Some(new) = relocate(old).filter(|new| new != old) {
+            text = with_setting(&text, &entry.key, Some(&new.to_string_lossy()));
+        }
+    }
+    text
 }
 
 fn with_bind_host(mut text: Vec<u8>, host: &str) -> Vec<u8> {
@@ -332,4 +348,20 @@ fn write(path: &Path, content: &[u8]) -> anyhow::Result<()> {
     };
     (replace().map_err(|error| with_owner(error, path)))
         .with_context(|| format!("cannot write {}", path.display()))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn copied_overrides_name_the_new_members_own_files() {
+        let relocate = |path: &Path| Some(Path::new("/two").join(path.strip_prefix("/one").ok()?));
+        let text = b"maxCnxns=5\nsasl.passwordFile=/one/zooid.users\n";
+        assert_eq!(
+            copy_of(Path::new("/one/zooid.overrides.cfg"), text, relocate),
+            b"maxCnxns=5\nsasl.passwordFile=/two/zooid.users\n"
+        );
+        assert_eq!(copy_of(Path::new("/one/zooid.users"), text, relocate), text);
+    }
 }
