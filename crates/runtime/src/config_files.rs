@@ -90,7 +90,13 @@ impl ConfigFiles {
             return Ok(());
         }
         let text = self.read(files)?;
-        self.replace(files, &self.path_with_suffix(".bak"), &text)
+        let backup = self.path_with_suffix(".bak");
+        self.replace(files, &backup, &text)?;
+        if !crate::file_modes::secrets_in(&text).is_empty() {
+            // Not every file system has permissions.
+            let _ = crate::file_modes::restrict(&backup, crate::file_modes::OTHERS);
+        }
+        Ok(())
     }
 
     /// Writes a proposed membership.

@@ -18,7 +18,16 @@ pub(crate) const OTHERS: u32 = 0o007;
 pub fn readable_secrets(config: &Config) -> BTreeSet<PathBuf> {
     let has_secret = |file: &PathBuf| file.is_file() && !secrets_of(file).is_empty();
     let overrides = config.data_dir.join(OVERRIDES_FILE);
-    let settings = config.file.clone().into_iter().chain([overrides]);
+    let copies = config.file.iter().flat_map(|file| {
+        let mut backup = file.clone().into_os_string();
+        backup.push(".bak");
+        [
+            file.clone(),
+            backup.into(),
+            file.with_extension("cfg.before-join"),
+        ]
+    });
+    let settings = copies.chain([overrides]);
     let mut files = BTreeSet::from_iter(settings.filter(has_secret));
     files.extend(config.sasl.password_file.clone());
     // A JAAS file for Kerberos names only a keytab.
