@@ -91,7 +91,7 @@ impl Administrator {
     /// # Errors
     /// The token or a store cannot be read.
     pub fn local(config: Config, tls: Option<Tls>) -> anyhow::Result<Administrator> {
-        let token = AdminToken::read(&config.data_dir).map_err(|error| {
+        let token = AdminToken::read_current(&config.data_dir).map_err(|error| {
             anyhow!(
                 "cannot read {}: {error}. Run this on the host of a running member, as the server's user or root, \
                  with its --config or --data-dir; or select an administrator's --context",

@@ -14,7 +14,7 @@ use std::net::{Ipv4Addr, SocketAddr};
 use std::os::unix::fs::{MetadataExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Weak};
-use std::time::Duration;
+use std::time::{Duration, Instant, UNIX_EPOCH};
 use zooid_config::Config;
 use zooid_node::administrators::LocalToken;
 use zooid_proto::admin::AdminSecret;
@@ -26,6 +26,9 @@ const FORMAT: &str = "format=1";
 
 /// How often the file is examined for changes.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
+
+/// How long after a change of the file a command waits for the next token.
+const REPLACE_TIMEOUT: Duration = CHECK_INTERVAL.saturating_mul(2);
 
 /// Held while a file and its token are replaced together.
 static PUBLISHING: Mutex<()> = Mutex::new(());
@@ -49,6 +52,32 @@ impl AdminToken {
     pub fn read(data_dir: &Path) -> io::Result<AdminToken> {
         let token = AdminToken::parse(&fs::read_to_string(data_dir.join(TOKEN_FILE))?);
         token.ok_or_else(|| io::Error::new(io::ErrorKind::InvalidData, "unknown format"))
+    }
+
+    /// Like [`AdminToken::read`], but if the file has just been changed, as by `chown -R`, this blocks
+    /// until the server has replaced it.
+    ///
+    /// # Errors
+    /// As for [`AdminToken::read`].
+    pub fn read_current(data_dir: &Path) -> io::Result<AdminToken> {
+        let (file, start) = (data_dir.join(TOKEN_FILE), Instant::now());
+        let mut is_stale = false;
+        loop {
+            let is_changed = fs::metadata(&file).map(|it| {
+                let changed = Duration::new(it.ctime().unsigned_abs(), it.ctime_nsec() as u32);
+                let is_recent = (UNIX_EPOCH + changed)
+                    .elapsed()
+                    .is_ok_and(|age| age < REPLACE_TIMEOUT);
+                is_recent && (it.ctime(), it.ctime_nsec()) != (it.mtime(), it.mtime_nsec())
+            });
+            let token = AdminToken::read(data_dir);
+            // The file is briefly missing or empty while it is replaced.
+            is_stale = is_changed.unwrap_or(false) || is_stale && token.is_err();
+            if !is_stale || start.elapsed() >= REPLACE_TIMEOUT {
+                return token;
+            }
+            std::thread::sleep(CHECK_INTERVAL / 20);
+        }
     }
 
     fn parse(text: &str) -> Option<AdminToken> {
