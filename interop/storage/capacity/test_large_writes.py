@@ -36,12 +36,12 @@ def grow(ensemble, mib, value=VALUE):
 
 @contextlib.contextmanager
 def small_follower(folder, mode, properties=()):
-    """Yields an ensemble with a 4 MiB tree, and a follower with three snapshots of it on a 32 MiB `volume`."""
+    """Yields an ensemble with a 4 MiB tree, and a follower with three snapshots of it on a 64 MiB `volume`."""
     settings = {"forceSnapshotSync": "true", "maxTreeBytes": MAX_TREE_BYTES[mode]}
     ensemble = Ensemble("zzz", folder, settings, properties=properties)
     follower = ensemble.members[0]
     follower.settings |= {"dataLogDir": os.path.join(follower.folder, "log"), "snapCount": 20}
-    follower.volume = Volume(follower.data, 32)
+    follower.volume = Volume(follower.data, 64)
     with contextlib.ExitStack() as stack:
         stack.callback(follower.volume.unmount)
         stack.enter_context(ensemble)
@@ -85,13 +85,15 @@ def test_a_member_without_room_stays_up_and_says_what_it_needs(mode, folder):
         follower.volume.fill(leave_mib=6)
         ensemble.start(follower)
         missing = missing_megabytes(ensemble, "synchronise")
-        assert 7 <= missing <= 9 and "missing_bytes" in follower.log()
+        assert 22 <= missing <= 25 and "missing_bytes" in follower.log()
         assert follower.stop() == 0
         ensemble.start(follower)
         filler = follower.volume.path / "filler"
         os.truncate(filler, max(0, filler.stat().st_size - missing_megabytes(ensemble, "synchronise") * 1_000_000))
         ensemble.wait_ready()
         assert follower.read("/n8-0") == VALUE
+        for _ in range(3):
+            follower.client().set("/n8-0", VALUE)
 
 
 @pytest.mark.full
@@ -113,7 +115,7 @@ def test_a_repair_without_room_says_what_it_needs(folder):
             file.unlink()
         follower.volume.fill(leave_mib=1)
         follower.resume()
-        assert 3 <= missing_megabytes(ensemble, "repair") <= 5
+        assert 18 <= missing_megabytes(ensemble, "repair") <= 21
         follower.volume.unfill()
         eventually(lambda: "missing_bytes" not in follower.word("srvr zooid"), "the repair succeeds")
         assert follower.volume.files("snapshot")

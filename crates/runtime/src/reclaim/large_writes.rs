@@ -7,7 +7,7 @@ use super::policy::estimate_snapshot;
 use crate::inbox::MemberInput;
 use crate::purge;
 use crate::snapshots::Snapshotter;
-use crate::space::{self, FULL_BYTES};
+use crate::space::{self, FULL_BYTES, RESERVE_BYTES};
 use std::ops::RangeInclusive;
 use std::path::Path;
 use std::sync::Arc;
@@ -25,6 +25,9 @@ const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// A write is repeated after this long in any case: its size may be overestimated, the leader's tree
 /// may shrink, and quotas are not measured.
 const RETRY_INTERVAL: Duration = Duration::from_secs(300);
+
+/// What a member asks for beyond the write itself: its reserve file, and as much for the log.
+const OPERATING_BYTES: u64 = 2 * RESERVE_BYTES;
 
 /// Purges for one server, and implements its [`SpaceProvider`].
 pub(crate) struct RoomMaker {
@@ -112,7 +115,7 @@ impl RoomMaker {
     /// Publishes that a write of `bytes` has failed, and returns the free space that it needs.
     fn report_shortage(&self, dir: &Path, bytes: u64) -> u64 {
         let free_bytes = free(dir);
-        let wanted_bytes = bytes.max(free_bytes).saturating_add(FULL_BYTES);
+        let wanted_bytes = bytes.max(free_bytes).saturating_add(OPERATING_BYTES);
         let missing_bytes = wanted_bytes - free_bytes;
         let setting = match dir == self.dirs.data_dir() {
             true => "dataDir",
