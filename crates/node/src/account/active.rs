@@ -1,7 +1,6 @@
 //! Holds the client limits of a running server, which a reload replaces.
 
-use parking_lot::Mutex;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
+use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering::Relaxed};
 use zooid_config::{ClientLimits, Config};
 
 use crate::link::MAX_IDENTITIES;
@@ -43,8 +42,10 @@ pub struct ActiveLimits {
     is_session_bytes_default: AtomicBool,
     /// The largest reply since the current interval began.
     largest_reply: AtomicU64,
-    /// The start of that interval in monotonic ms, and the largest reply of the previous one.
-    previous_peak: Mutex<(i64, u64)>,
+    /// The start of that interval, monotonic ms.
+    interval_start_ms: AtomicI64,
+    /// The largest reply of the previous interval.
+    previous_reply: AtomicU64,
 }
 
 impl ActiveLimits {
@@ -113,11 +114,16 @@ impl ActiveLimits {
 
     /// Returns the largest recorded reply of the last few minutes.
     pub(super) fn recent_reply_bytes(&self, now_ms: i64) -> u64 {
-        let mut previous = self.previous_peak.lock();
-        if now_ms - previous.0 >= PEAK_INTERVAL_MS {
-            *previous = (now_ms, self.largest_reply.swap(0, Relaxed));
+        let restart = |start_ms| (now_ms - start_ms >= PEAK_INTERVAL_MS).then_some(now_ms);
+        if (self
+            .interval_start_ms
+            .fetch_update(Relaxed, Relaxed, restart))
+        .is_ok()
+        {
+            self.previous_reply
+                .store(self.largest_reply.swap(0, Relaxed), Relaxed);
         }
-        previous.1.max(self.largest_reply.load(Relaxed))
+        (self.previous_reply.load(Relaxed)).max(self.largest_reply.load(Relaxed))
     }
 }
 
