@@ -199,7 +199,7 @@ keys! {
         Server, "server.*", File, Text, "", "host:port:port[:role][;[host:]port][;[host:]securePort]", Honoured, "Defines a member, as in `server.1=zk1:2888:3888`. A TLS address alone follows `;;`. ZooKeeper before 3.10 cannot read a line that has one. With only one participant, the server runs standalone.";
         Group, "group*", File, Text, "", "group.G=id:id", Honoured, "Defines a group of members for hierarchical quorums.";
         Weight, "weight*", File, Text, "", "weight.N=w", Honoured, "Weight of a member in its group.";
-        InitLimit, "initLimit", File, Int, "", "ticks", Honoured, "Timeout for a member to connect to the leader and synchronise. Required in an ensemble.";
+        InitLimit, "initLimit", File, Int, "", "ticks", Honoured, "Timeout for a member to connect to the leader, and for a synchronisation that makes no progress. Required in an ensemble.";
         SyncLimit, "syncLimit", File, Int, "", "ticks", Honoured, "Maximum time that a member may lag behind the leader. Required in an ensemble.";
         ConnectToLearnerMasterLimit, "connectToLearnerMasterLimit", File, Int, "0", "ticks; 0: initLimit; in any case at most 2000 ms", Honoured, "Timeout for connecting to the leader.";
         PeerType, "peerType", File, Text, "participant", "participant or observer", Honoured, "Role of this server. The role in the membership takes precedence.";
