@@ -116,7 +116,7 @@ def test_auth_acl_that_expands_to_gigabytes(server):
     client.auth("digest", "u" * 500_000 + ":password")
     body = wire.multi([(wire.CREATE, wire.create("/n", acl=[(31, "auth", "")], flags=wire.SEQUENTIAL))] * 20_000)
     cap_memory(server)
-    same(code_of(client, wire.MULTI, body), -5, "error")
+    same(wire.multi_errors(client.call(wire.MULTI, body)), [-5] + [-2] * 19_999, "errors")
 
 
 @input_check()
@@ -219,6 +219,6 @@ def test_multi_that_expands_beyond_the_log_limit(server):
         client.auth("digest", "user%d:secret" % user)
     parts = [(wire.CREATE, wire.create("/grown%d" % at, b"", [(31, "auth", "")])) for at in range(2000)]
     reply = client.pipeline([(wire.MULTI, wire.multi(parts))])[0]
-    same(reply.code, -5, "error of a multi of 5 MB")
+    same(wire.multi_errors(reply), [-5] + [-2] * 1999, "errors of a multi of 5 MB")
     reply = client.pipeline([(wire.EXISTS, wire.reading("/grown0"))])[0]
     same(reply.code, -101, "a part of a refused multi")
