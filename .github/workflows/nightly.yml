@@ -37,3 +37,24 @@ jobs:
       name: simulator
       # Each run has its own range of seeds.
       script: cargo xtask sim --for 2h --seed "$((GITHUB_RUN_NUMBER * 1000000))"
+
+  storage-faults:
+    uses: ./.github/workflows/test.yml
+    with:
+      name: storage-faults
+      script: cargo xtask sim storage --hours 1000 --seed "$((GITHUB_RUN_NUMBER * 1000000))"
+
+  previous-release:
+    uses: ./.github/workflows/test.yml
+    with:
+      name: previous-release
+      # The commit is release 0.1.1.
+      script: |
+        git fetch --depth 1 origin 965cb20fdac0e06a53d6eae6f115740aa3150422
+        git worktree add /tmp/released FETCH_HEAD
+        (cd /tmp/released && cargo build --locked --release --package zooid-cli)
+        .ci/run build oracle
+        export ZOOID=$PWD/target/checked/zooid ZOOID_RELEASED=/tmp/released/target/release/zooid
+        interop/run repair -m slow
+        interop/run availability -m slow -k released
+        interop/run capacity -m slow -k released

@@ -88,3 +88,5 @@ def test_the_full_run_and_the_simulator_are_scheduled():
     assert workflow["on"]["schedule"]
     assert script(workflow["jobs"]["full"]) == ".ci/run --full"
     assert script(workflow["jobs"]["simulator"]).startswith("cargo xtask sim --for ")
+    assert "sim storage" in (storage := script(workflow["jobs"]["storage-faults"])) and "GITHUB_RUN_NUMBER" in storage
+    assert "ZOOID_RELEASED" in script(workflow["jobs"]["previous-release"])
