@@ -57,4 +57,3 @@ jobs:
         export ZOOID=$PWD/target/checked/zooid ZOOID_RELEASED=/tmp/released/target/release/zooid
         interop/run repair -m slow
         interop/run availability -m slow -k released
-        interop/run capacity -m slow -k released

@@ -1,6 +1,6 @@
 """Servers on small volumes: early snapshots and purges, the disk alarm, and `zooid purge --compact`.
 
-`ZOOID_RELEASED=BINARY interop/run capacity -m slow` lets an earlier release fill the disks.
+`ZOOID_RELEASED=BINARY interop/run capacity -m slow` lets release 0.1.0 fill the disks. Later ones purge in time.
 """
 
 import contextlib
@@ -317,7 +317,7 @@ def test_disks_that_a_released_version_filled(count, has_reserve, folder, mount)
     with running(count, folder, mount, released) as servers:
         client, acknowledged = servers[-1].client(), 0
         with pytest.raises(wire.Gone):
-            while True:
+            for _ in range(20_000):
                 client.set("/", VALUE)
                 acknowledged += 1
         for server in servers:
