@@ -3,6 +3,8 @@
 //! One table defines all keys and is the source of warnings, messages and the manual.
 //! [`Config::load`] builds the typed configuration, and [`check`] produces a report about it.
 
+#![cfg_attr(not(feature = "internal"), allow(dead_code, unreachable_pub))]
+
 mod admin;
 mod argfile;
 mod audit;
@@ -17,6 +19,9 @@ mod exposure;
 mod extensions;
 mod flags;
 mod input;
+#[cfg(feature = "internal")]
+#[doc(hidden)]
+pub mod internal;
 mod jaas;
 mod java;
 mod java_defaults;

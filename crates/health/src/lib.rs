@@ -3,6 +3,8 @@
 //! A caller collects one [`ServerReport`] per member into a [`Survey`] and calls [`Survey::evaluate`]. `zooid status`,
 //! `top`, `doctor`, `/stopz` and `GET /v1/members` differ only in how they collect the reports.
 
+#![cfg_attr(not(feature = "internal"), allow(dead_code, unreachable_pub))]
+
 pub mod activity;
 mod agreement;
 mod backup;
@@ -12,6 +14,9 @@ mod elections;
 mod ensemble;
 mod finding;
 mod integrity;
+#[cfg(feature = "internal")]
+#[doc(hidden)]
+pub mod internal;
 mod limits;
 mod metrics;
 mod quorum;

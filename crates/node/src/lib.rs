@@ -28,6 +28,8 @@
 //! Once the transaction is durable, the core applies it under the tree's write lock and posts the
 //! watch events and the reply to mailboxes. The driver then wakes those connections.
 
+#![cfg_attr(not(feature = "internal"), allow(dead_code, unreachable_pub))]
+
 pub mod account;
 pub mod acl;
 pub mod administrators;
@@ -48,6 +50,9 @@ pub mod disk;
 pub mod ensemble_stats;
 pub mod feed;
 pub mod hottest;
+#[cfg(feature = "internal")]
+#[doc(hidden)]
+pub mod internal;
 pub mod keeper;
 pub mod limits;
 mod lineage;

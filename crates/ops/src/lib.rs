@@ -3,6 +3,8 @@
 //!
 //! Nothing here parses command lines or prints. Progress is reported through callbacks.
 
+#![cfg_attr(not(feature = "internal"), allow(dead_code, unreachable_pub))]
+
 pub mod accounts;
 pub mod administrator;
 pub mod backup;
@@ -17,6 +19,9 @@ mod files;
 mod fork;
 mod guarded;
 pub mod init;
+#[cfg(feature = "internal")]
+#[doc(hidden)]
+pub mod internal;
 pub mod java_env;
 pub mod leadership;
 pub mod limits;

@@ -1,10 +1,15 @@
 //! Discovers the members of an ensemble and collects their reports over the network, for `zooid-health` to evaluate.
 
+#![cfg_attr(not(feature = "internal"), allow(dead_code, unreachable_pub))]
+
 mod admin;
 mod connect;
 pub mod control;
 mod exposure;
 pub mod hosts;
+#[cfg(feature = "internal")]
+#[doc(hidden)]
+pub mod internal;
 mod member;
 mod prober;
 mod transport;

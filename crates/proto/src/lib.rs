@@ -28,6 +28,8 @@
 //! - [`reserved`]: the paths of Zooid's own nodes
 //! - [`text`]: decoding of text files; [`random`]: a seeded generator
 
+#![cfg_attr(not(feature = "internal"), allow(dead_code, unreachable_pub))]
+
 #[macro_use]
 pub mod jute;
 pub mod address;
@@ -38,6 +40,9 @@ pub mod compression;
 pub mod defaults;
 pub mod error;
 pub mod filter;
+#[cfg(feature = "internal")]
+#[doc(hidden)]
+pub mod internal;
 mod java;
 pub mod keeper;
 pub mod leadership;

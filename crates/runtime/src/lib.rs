@@ -23,6 +23,8 @@
 //! - [`clock`]: wall and monotonic time
 //! - [`platform`]: what differs between Linux and macOS
 
+#![cfg_attr(not(feature = "internal"), allow(dead_code, unreachable_pub))]
+
 pub mod admin;
 pub mod admin_token;
 pub mod admission;
@@ -42,6 +44,9 @@ pub mod ensemble;
 pub mod error;
 pub mod file_modes;
 pub mod inbox;
+#[cfg(feature = "internal")]
+#[doc(hidden)]
+pub mod internal;
 pub mod joining;
 mod leadership_request;
 pub mod link;

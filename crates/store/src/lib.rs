@@ -19,6 +19,8 @@
 //! The crate reads no clock and starts no threads. Allocations grow with the bytes actually read,
 //! never with a length declared in a file.
 
+#![cfg_attr(not(feature = "internal"), allow(dead_code, unreachable_pub))]
+
 mod atomic_file;
 pub mod compact;
 mod compat;
@@ -30,6 +32,9 @@ pub mod epochs;
 pub mod error;
 mod extent;
 pub mod files;
+#[cfg(feature = "internal")]
+#[doc(hidden)]
+pub mod internal;
 pub mod kept;
 pub mod layout;
 pub mod log;

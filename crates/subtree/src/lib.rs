@@ -10,6 +10,8 @@
 //! them. An operation reports progress and per-node problems through a [`ProgressTracker`] and continues;
 //! it returns an [`OperationError`] only if it cannot continue.
 
+#![cfg_attr(not(feature = "internal"), allow(dead_code, unreachable_pub))]
+
 pub mod acl;
 pub mod copy;
 mod create;
@@ -18,6 +20,9 @@ pub mod diff;
 pub mod display;
 pub mod export;
 pub mod filter;
+#[cfg(feature = "internal")]
+#[doc(hidden)]
+pub mod internal;
 pub mod outline;
 pub mod path;
 pub mod quota;

@@ -13,6 +13,8 @@
 //! - `memory`: the estimate of a tree's memory
 //! - [`watch`]: watches and the events that they produce
 
+#![cfg_attr(not(feature = "internal"), allow(dead_code, unreachable_pub))]
+
 pub mod acl;
 mod allocation;
 pub mod apply;
@@ -21,6 +23,9 @@ mod compat;
 mod counters;
 pub mod digest;
 mod index;
+#[cfg(feature = "internal")]
+#[doc(hidden)]
+pub mod internal;
 pub mod listing;
 pub mod load;
 mod memory;

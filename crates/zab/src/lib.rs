@@ -5,6 +5,8 @@
 //! executes the resulting [`Effect`]s. Transactions are opaque except for their header and the
 //! configuration in a reconfiguration.
 
+#![cfg_attr(not(feature = "internal"), allow(dead_code, unreachable_pub))]
+
 pub mod boot;
 mod cause;
 mod compat;
@@ -19,6 +21,9 @@ mod handler;
 mod handlers;
 mod headroom;
 mod history;
+#[cfg(feature = "internal")]
+#[doc(hidden)]
+pub mod internal;
 pub mod io;
 #[cfg(feature = "mutations")]
 pub mod java;

@@ -1,0 +1,1 @@
+//! Items for Zooid's own crates. They are not offered to other programs, and any release may change them.
