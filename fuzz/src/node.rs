@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use zooid_node::internal::{RequestSink, RequestSource};
 use zooid_node::sessions::password;
 use zooid_node::{
     ClockReading, Conn, ConnHandle, ConnWaker, DriverAction, LogAppend, ServerCore, ServerState,
@@ -212,12 +213,12 @@ impl Server {
             let (mut out, mut submit) = (Vec::new(), Vec::new());
             let progress = client
                 .conn
-                .receive(&client.input, self.now, &mut out, &mut submit);
+                .handle_input(&client.input, self.now, &mut out, &mut submit);
             whole_frames(&out);
             sent += out.len();
             client.input.drain(..progress.consumed);
             for submit in submit {
-                self.core.submit(submit, self.now);
+                self.core.accept(submit, self.now);
             }
             match progress.next {
                 DriverAction::Again if sent < MAX_OUTPUT => {}

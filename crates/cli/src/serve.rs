@@ -18,7 +18,6 @@ pub(crate) fn run(sources: ConfigSources, level: Option<String>) -> ExitCode {
     loaded
         .warnings
         .extend(crate::server_config::use_kerberos_config(&loaded.config));
-    zooid_ops::reload::enable(&loaded.config, values);
     logging::start(level, &loaded.config.messages, loaded.config.my_id);
     if let Err(error) = zooid_ops::container::prepare_data_dir(&mut loaded.config) {
         let dir = loaded.config.data_dir.display();
@@ -51,7 +50,7 @@ pub(crate) fn run(sources: ConfigSources, level: Option<String>) -> ExitCode {
     );
     let ended = runtime.block_on(async {
         let stop = signals::stop()?;
-        zooid_server::serve(loaded.config, stop).await
+        zooid_server::internal::serve(loaded.config, values, stop).await
     });
     // Do not wait for the remaining connection tasks: they end with the process.
     runtime.shutdown_background();

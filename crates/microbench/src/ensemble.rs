@@ -5,8 +5,9 @@ use crate::node::{NOW, REPLY_HEADER_BYTES, STAT_BYTES, connect, handshake, set_f
 use crate::samples::{self, NODES};
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use zooid_node::internal::{RequestSink, RequestSource, Submission};
 use zooid_node::member::{Member, MemberOutput};
-use zooid_node::{ClockReading, Conn, CoreRequest, ServerState, Settings};
+use zooid_node::{ClockReading, Conn, ServerState, Settings};
 use zooid_zab::{ConnId, Effect, Input, PeerSettings, RecoveredPeerState, Role};
 
 const MEMBERS: usize = 3;
@@ -20,7 +21,7 @@ struct Server {
     member: Member,
     conn: Conn,
     out: Vec<u8>,
-    submits: Vec<CoreRequest>,
+    submits: Vec<Submission>,
     /// The other end of each connection to a member.
     links: BTreeMap<ConnId, (usize, ConnId)>,
 }
@@ -54,10 +55,10 @@ impl Server {
     }
 
     fn receive(&mut self, input: &[u8], now: ClockReading) {
-        let result = (self.conn).receive(input, now, &mut self.out, &mut self.submits);
+        let result = (self.conn).handle_input(input, now, &mut self.out, &mut self.submits);
         assert_eq!(result.consumed, input.len());
         for request in self.submits.drain(..) {
-            self.member.submit(request, now);
+            self.member.accept(request, now);
         }
     }
 }

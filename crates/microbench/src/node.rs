@@ -6,11 +6,11 @@ use std::hint::black_box;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Instant;
+use zooid_node::internal::{RequestSink, RequestSource, Submission};
 use zooid_node::log::{Log, SnapshotPolicy};
 use zooid_node::snapshot::SnapshotTask;
 use zooid_node::{
-    ClockReading, Conn, ConnHandle, ConnWaker, CoreRequest, DriverAction, ServerCore, ServerState,
-    Settings,
+    ClockReading, Conn, ConnHandle, ConnWaker, DriverAction, ServerCore, ServerState, Settings,
 };
 use zooid_proto::Writer;
 use zooid_proto::client::{
@@ -42,7 +42,7 @@ pub(crate) struct ServerFixture {
     log: Log,
     conn: Conn,
     pub(crate) out: Vec<u8>,
-    submits: Vec<CoreRequest>,
+    submits: Vec<Submission>,
 }
 
 struct NoopWake;
@@ -91,7 +91,7 @@ impl ServerFixture {
         self.out.clear();
         self.receive(input);
         for submit in self.submits.drain(..) {
-            self.core.submit(submit, NOW);
+            self.core.accept(submit, NOW);
         }
         let appends = self.core.take_appends();
         self.log.push(&appends).expect("they are short");
@@ -106,7 +106,7 @@ impl ServerFixture {
 
     fn receive(&mut self, input: &[u8]) {
         let (out, submits) = (&mut self.out, &mut self.submits);
-        let progress = self.conn.receive(black_box(input), NOW, out, submits);
+        let progress = self.conn.handle_input(black_box(input), NOW, out, submits);
         assert!(progress.consumed == input.len() && progress.next == DriverAction::More);
     }
 }

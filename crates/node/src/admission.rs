@@ -1,8 +1,7 @@
 //! Counts the requests in the pipeline, and the bytes of large ones, against the server's limits.
 //!
-//! A connection calls [`acquire`] for each request that it submits. The released
-//! [`CoreRequest`](crate::CoreRequest) cannot carry a [`Permit`], so the core attaches one on arrival.
-//! Nothing else changes these counters. The permit also holds the request's share of the write window.
+//! A connection acquires a [`Permit`] for each request that it submits, and the request carries it until
+//! it is answered or dropped. The permit also holds the request's share of the write window.
 
 use crate::Settings;
 use crate::cost::Cost;
@@ -40,32 +39,34 @@ impl RequestSize {
     }
 }
 
-/// Takes the capacity for a request that is being submitted. Returns whether it is the only one.
-#[inline]
-pub(crate) fn acquire(shared: &ServerState, size: RequestSize) -> bool {
-    if size.large_bytes > 0 {
-        (shared.large_request_bytes).fetch_add(size.large_bytes, Ordering::Relaxed);
-    }
-    shared.outstanding.fetch_add(1, Ordering::Relaxed) == 0
-}
-
-/// The core's handle to the counters. Permits share this handle and not the server state, whose
+/// One connection's handle to the counters. Permits share this handle and not the server state, whose
 /// reference count every connection thread contends for.
-pub(crate) struct Admission(Arc<ServerState>);
+pub(crate) struct Admission(pub Arc<ServerState>);
 
 impl Admission {
     pub(crate) fn new(shared: Arc<ServerState>) -> Arc<Admission> {
         Arc::new(Admission(shared))
     }
 
-    /// Takes ownership of capacity that a connection has acquired.
+    /// Takes the capacity for a request. Also returns whether it is the only one in the pipeline.
     #[inline]
-    pub(crate) fn adopt(self: &Arc<Admission>, size: RequestSize, window_share: Cost) -> Permit {
-        Permit {
+    pub(crate) fn acquire(
+        self: &Arc<Self>,
+        size: RequestSize,
+        window_share: Cost,
+    ) -> (Permit, bool) {
+        if size.large_bytes > 0 {
+            (self.0.large_request_bytes).fetch_add(size.large_bytes, Ordering::Relaxed);
+        }
+        let permit = Permit {
             admission: self.clone(),
             size,
             window_share,
-        }
+        };
+        (
+            permit,
+            self.0.outstanding.fetch_add(1, Ordering::Relaxed) == 0,
+        )
     }
 }
 
@@ -74,9 +75,9 @@ impl Admission {
 /// Drop it before the reply is posted. Otherwise the client's next request could be refused for the
 /// capacity of its previous one.
 pub(crate) struct Permit {
-    admission: Arc<Admission>,
-    size: RequestSize,
-    window_share: Cost,
+    pub admission: Arc<Admission>,
+    pub size: RequestSize,
+    pub window_share: Cost,
 }
 
 impl Drop for Permit {

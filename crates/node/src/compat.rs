@@ -1,4 +1,16 @@
-//! Keeps the released names of items that have moved or were renamed.
+//! Keeps the released items that the server does not use: former names, and adapters.
+
+#![allow(
+    clippy::disallowed_types,
+    clippy::disallowed_methods,
+    clippy::disallowed_fields
+)]
+
+pub(crate) mod driver;
+pub(crate) mod request;
+
+pub use request::CoreRequest;
+pub(crate) use request::DetachedShares;
 
 pub use crate::{
     AuthRequest as Proof, AuthResult as Judged, ClockReading as Now, CloseMode as Close,
@@ -20,6 +32,7 @@ pub(crate) mod auth_sasl {
 }
 
 pub(crate) mod conn {
+    pub use super::request::CoreRequest;
     pub use crate::conn::{
         AuthRequest as Proof, AuthResult as Judged, CloseReason as Closing, CoreRequest as Submit,
         DriverAction as Next, ReceiveResult as Progress,

@@ -17,7 +17,7 @@ mod queued_reads;
 mod request;
 mod sampled;
 mod slow_reads;
-mod submission;
+pub(crate) mod submission;
 mod verification;
 
 pub use flow::{ConnFlow, FlowAction};
@@ -27,12 +27,14 @@ pub(crate) use request::log_refused_watch;
 pub(crate) use sampled::{SampledRead, first_path};
 use slow_reads::ReadBatch;
 pub(crate) use slow_reads::{SlowRead, SlowReadCause};
-pub(crate) use submission::{PendingHandshake, Request, RequestKind, SessionRequest, Submission};
+pub(crate) use submission::{
+    PendingHandshake, Request, RequestKind, SessionRequest, Submission, SubmissionKind,
+};
 pub use verification::{AuthRequest, AuthResult};
 
 use crate::account::ExceededLimit;
 use crate::administrators::Credential;
-use crate::admission::{self, RequestSize};
+use crate::admission::{Admission, Permit, RequestSize};
 #[doc(hidden)]
 pub use crate::compat::conn::*;
 use crate::cost::Cost;
@@ -40,7 +42,6 @@ use crate::hottest::Sampler;
 use crate::keeper::Dialect;
 use crate::link::{CloseMode, ConnHandle, NO_OPERATION, READ_BARRIER, bump};
 use crate::operations::TrafficAccumulator;
-use crate::reply;
 use crate::scheduler::READ_SLICE;
 use crate::sessions::Session;
 use crate::shared::ServerState;
@@ -49,9 +50,8 @@ use parking_lot::RwLockReadGuard;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use verification::SaslExchangeState;
-use zooid_proto::client::xid;
+use zooid_proto::OpCode;
 use zooid_proto::records::Id;
-use zooid_proto::{ErrorCode, OpCode};
 use zooid_tree::Tree;
 
 /// The output size, in bytes, at which control returns to the driver so that it can send.
@@ -59,32 +59,6 @@ const OUTPUT_FLUSH_BYTES: usize = 64 * 1024;
 
 /// Replies of up to this many bytes are produced even under memory pressure.
 const MAX_SMALL_REPLY_BYTES: usize = 4 * 1024;
-
-/// A request that a connection submits to the core.
-pub enum CoreRequest {
-    /// A write.
-    Write(Box<WriteRequest>),
-    /// A new session.
-    Open {
-        /// The requesting connection.
-        link: Arc<ConnHandle>,
-        /// Negotiated timeout, ms.
-        timeout_ms: i32,
-        /// Monotonic time at which the handshake was read, ms.
-        received_ms: i64,
-    },
-    /// A session that a client resumes on a new connection.
-    Revalidate {
-        /// The requesting connection.
-        link: Arc<ConnHandle>,
-        /// The session ID. The password has been verified.
-        session: i64,
-        /// Negotiated timeout, ms.
-        timeout_ms: i32,
-        /// Monotonic time at which the handshake was read, ms.
-        received_ms: i64,
-    },
-}
 
 /// A request submitted to the core: a write, or a read that is queued between two writes.
 pub struct WriteRequest {
@@ -203,6 +177,7 @@ pub enum CloseReason {
 /// One client connection.
 pub struct Conn {
     shared: Arc<ServerState>,
+    admission: Arc<Admission>,
     link: Arc<ConnHandle>,
     state: State,
     dialect: Dialect,
@@ -278,7 +253,7 @@ struct ReceiveContext<'t> {
     /// Replies and events for the client.
     out: &'t mut Vec<u8>,
     /// Writes for the core.
-    submit: &'t mut Vec<CoreRequest>,
+    submit: &'t mut Vec<Submission>,
     woken: Vec<Arc<ConnHandle>>,
     /// The tree, locked by the first read.
     tree: Option<RwLockReadGuard<'t, Tree>>,
@@ -326,6 +301,7 @@ impl Conn {
             sampler: shared.stats.sampler(link.id),
             pacing: Pacing::default(),
             ranked: sampled::RankedTotals::default(),
+            admission: Admission::new(shared.clone()),
             shared,
             link,
             state: State::Handshake,
@@ -390,14 +366,9 @@ impl Conn {
         std::mem::take(&mut self.has_deferred_reply)
     }
 
-    /// Appends a ping reply that no ping has asked for. The server never does, because a client that
-    /// matches replies by position takes it for the result of a call. This does not extend the session;
-    /// see [`Conn::touch`]. Like any reply, it requires [`Conn::has_lease`].
-    pub fn append_keepalive(&self, out: &mut Vec<u8>) {
-        if let (State::Open(_), None) = (&self.state, &self.burst) {
-            let zxid = self.link.counters.last_zxid.load(Ordering::Relaxed);
-            reply::header(out, xid::PING, zxid.max(0), ErrorCode::Ok);
-        }
+    /// Whether the session is open, and no burst of events is half sent.
+    pub(crate) fn is_between_frames(&self) -> bool {
+        matches!((&self.state, &self.burst), (State::Open(_), None))
     }
 
     /// The number of writes submitted to the core, including the handshake.
@@ -427,12 +398,12 @@ impl Conn {
 
     /// Handles as many frames of `input` as it can, and what the core has put into the mailbox.
     /// Replies and events are appended to `out`, writes to `submit`.
-    pub fn receive(
+    pub(crate) fn handle_input(
         &mut self,
         input: &[u8],
         now: ClockReading,
         out: &mut Vec<u8>,
-        submit: &mut Vec<CoreRequest>,
+        submit: &mut Vec<Submission>,
     ) -> ReceiveResult {
         let max_output = if self.defer_large_replies {
             MAX_SMALL_REPLY_BYTES
@@ -633,14 +604,17 @@ impl Conn {
         })
     }
 
-    /// Accounts for a request of `bytes` that was submitted to the core.
-    fn count_submitted(&mut self, bytes: u32, size: RequestSize) {
-        if admission::acquire(&self.shared, size) && self.unanswered == 0 {
+    /// Accounts for a request of `bytes` that goes to the core, and returns its permit.
+    #[inline]
+    fn admit(&mut self, bytes: u32, size: RequestSize, window_share: Cost) -> Permit {
+        let (permit, is_alone) = self.admission.acquire(size, window_share);
+        if is_alone && self.unanswered == 0 {
             self.pacing.record_idle_member(bytes);
         }
         self.unanswered += 1;
         self.in_flight_bytes += u64::from(bytes);
         self.link.account().add(bytes.into());
+        permit
     }
 
     fn count_answered(&mut self, answers: usize, bytes: u64) {

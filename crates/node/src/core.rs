@@ -21,11 +21,10 @@ mod waiting;
 pub(crate) use leader::LeaderOutput;
 pub(crate) use learner::LeaderRequest;
 
-use crate::admission::Admission;
 pub use crate::append::LogAppend;
 #[doc(hidden)]
 pub use crate::compat::core::*;
-use crate::conn::{CoreRequest, Request, Submission};
+use crate::conn::{Request, Submission, SubmissionKind};
 use crate::cost::Cost;
 use crate::link::ConnHandle;
 use crate::sessions::SessionExpiryQueue;
@@ -50,7 +49,6 @@ const COST_PER_LOCK: Cost = Cost::REQUEST.times(256);
 pub struct ServerCore {
     role: Role,
     pipeline: Pipeline,
-    admission: Arc<Admission>,
     expiry: SessionExpiryQueue,
     recent_holds: hold::RecentHolds,
     sweeps: sweep::SweepSchedule,
@@ -64,11 +62,10 @@ impl ServerCore {
     pub fn new(shared: Arc<ServerState>, now: ClockReading) -> ServerCore {
         crate::closed::warn_if_closed(&shared.tree.read());
         let interval = shared.settings.container_check_interval_ms;
-        let mut pipeline = Pipeline::new(shared.clone(), now);
+        let mut pipeline = Pipeline::new(shared, now);
         ServerCore {
             role: Role::Standalone(Proposer::new(&mut pipeline, false)),
             pipeline,
-            admission: Admission::new(shared),
             expiry: SessionExpiryQueue::default(),
             recent_holds: hold::RecentHolds::default(),
             sweeps: sweep::SweepSchedule::new(interval, now),
@@ -91,19 +88,18 @@ impl ServerCore {
     }
 
     /// Accepts a request from a connection.
-    pub fn submit(&mut self, submit: CoreRequest, now: ClockReading) {
-        match self.decode(submit) {
-            Submission::RenewLease { session, .. } => self.request_renewal(session, now),
-            Submission::Request(request) => self.submit_with(request, None, now),
+    pub(crate) fn accept(&mut self, submission: Submission, now: ClockReading) {
+        match submission.0 {
+            SubmissionKind::RenewLease { session, .. } => self.request_renewal(session, now),
+            SubmissionKind::Request(request) => self.submit_with(request, None, now),
         }
     }
 
-    #[inline]
-    pub(crate) fn decode(&self, request: CoreRequest) -> Submission {
-        Submission::decode(request, &self.pipeline.shared.settings, &self.admission)
+    pub(crate) fn shared(&self) -> &Arc<ServerState> {
+        &self.pipeline.shared
     }
 
-    /// Accepts a decoded request. In an ensemble, `peer` validates reconfig requests.
+    /// Accepts a request that has a reply. In an ensemble, `peer` validates reconfig requests.
     pub(crate) fn submit_with(&mut self, request: Request, peer: Option<&Peer>, now: ClockReading) {
         self.role.submit(&mut self.pipeline, request, peer, now);
     }

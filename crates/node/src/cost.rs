@@ -2,7 +2,6 @@
 //! which needs no clock.
 
 use parking_lot::Mutex;
-use std::collections::VecDeque;
 use std::ops::{Add, AddAssign, SubAssign};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -145,9 +144,7 @@ pub struct CostMeter {
     rate_limits: Mutex<Vec<Arc<RateLimit>>>,
     /// Spares the connection the lock of `rate_limits`.
     has_new_rate_limits: AtomicBool,
-    /// The xid and the share of the write window of each write on its way to the core. The released
-    /// `WriteRequest` cannot carry the share.
-    window_shares: Mutex<VecDeque<(i32, Cost)>>,
+    pub(crate) detached_shares: crate::compat::DetachedShares,
 }
 
 impl CostMeter {
@@ -193,23 +190,5 @@ impl CostMeter {
 
     pub(crate) fn record_delay(&self, ms: i64) {
         (self.delayed_ms).fetch_add(ms.max(0) as u64, Ordering::Relaxed);
-    }
-
-    pub(crate) fn push_window_share(&self, xid: i32, share: Cost) {
-        self.window_shares.lock().push_back((xid, share));
-    }
-
-    /// The share of a request that has reached the core. Requests arrive in order, so each share is
-    /// taken once. A client that repeats an xid can only move a share to an earlier request.
-    #[inline]
-    pub(crate) fn take_window_share(&self, xid: i32) -> Cost {
-        let mut shares = self.window_shares.lock();
-        match shares.front() {
-            Some(&(first, share)) if first == xid => {
-                shares.pop_front();
-                share
-            }
-            _ => Cost::ZERO,
-        }
     }
 }

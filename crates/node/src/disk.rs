@@ -78,7 +78,7 @@ pub trait SpaceProvider: Send + Sync {
 pub struct Disk {
     files: Arc<dyn FileSystem>,
     dirs: DataDirs,
-    shared: Arc<ServerState>,
+    pub(crate) shared: Arc<ServerState>,
     log: Log,
     format: SnapshotFormat,
     queue: VecDeque<(DiskOpId, QueuedJob)>,
@@ -183,22 +183,6 @@ impl Disk {
     /// Queues a transaction to be logged.
     pub fn append(&mut self, token: DiskOpId, append: LogAppend) {
         self.queue.push_back((token, QueuedJob::Append(append)));
-    }
-
-    /// Like [`Disk::submit`], for an operation from the released `Member::poll`.
-    pub fn enqueue(
-        &mut self,
-        token: DiskOpId,
-        op: DiskOp,
-        incoming: Option<Box<IncomingSnapshot<'static>>>,
-    ) {
-        let keeps_tree = self.shared.truncation_keeps_tree.load(Ordering::Relaxed);
-        let job = DiskJob {
-            token,
-            op,
-            keeps_tree,
-        };
-        self.submit(job, incoming);
     }
 
     /// Queues a job. `incoming` is the state that [`DiskOp::InstallSnapshot`] installs.

@@ -1,1 +1,109 @@
 //! Items for Zooid's own crates. They are not offered to other programs, and any release may change them.
+
+pub use crate::compat::driver::released_disk_job;
+pub use crate::conn::submission::Submission;
+
+use crate::admission::{Admission, RequestSize};
+use crate::conn::{ConnFlow, RequestKind, WriteRequest};
+use crate::cost::Cost;
+use crate::disk::DiskJob;
+use crate::member::Member;
+use crate::sessions::Session;
+use crate::{ClockReading, Conn, ConnHandle, ReceiveResult, ServerCore, ServerState};
+use std::any::Any;
+use std::sync::{Arc, OnceLock};
+use zooid_zab::{DiskOp, DiskOpId};
+
+/// The connection's end of the request path.
+pub trait RequestSource {
+    /// Handles the frames of `input` and the mailbox. Replies and events go to `out`, requests to `submit`.
+    fn handle_input(
+        &mut self,
+        input: &[u8],
+        now: ClockReading,
+        out: &mut Vec<u8>,
+        submit: &mut Vec<Submission>,
+    ) -> ReceiveResult;
+}
+
+impl RequestSource for Conn {
+    #[inline]
+    fn handle_input(
+        &mut self,
+        input: &[u8],
+        now: ClockReading,
+        out: &mut Vec<u8>,
+        submit: &mut Vec<Submission>,
+    ) -> ReceiveResult {
+        Conn::handle_input(self, input, now, out, submit)
+    }
+}
+
+impl RequestSource for ConnFlow {
+    #[inline]
+    fn handle_input(
+        &mut self,
+        input: &[u8],
+        now: ClockReading,
+        out: &mut Vec<u8>,
+        submit: &mut Vec<Submission>,
+    ) -> ReceiveResult {
+        ConnFlow::handle_input(self, input, now, out, submit)
+    }
+}
+
+/// The core's end of the request path.
+pub trait RequestSink {
+    /// Accepts a request. Those of one connection must arrive in order.
+    fn accept(&mut self, submission: Submission, now: ClockReading);
+}
+
+impl RequestSink for ServerCore {
+    #[inline]
+    fn accept(&mut self, submission: Submission, now: ClockReading) {
+        ServerCore::accept(self, submission, now);
+    }
+}
+
+impl RequestSink for Member {
+    #[inline]
+    fn accept(&mut self, submission: Submission, now: ClockReading) {
+        Member::accept(self, submission, now);
+    }
+}
+
+impl Submission {
+    /// An operator's request, on the new connection `conn`, to close a global session.
+    pub fn close_session(conn: &mut Conn, session: Arc<Session>, now: ClockReading) -> Self {
+        conn.end_other_session(session, now)
+    }
+
+    /// A new session, for a simulation without connections.
+    pub fn open(shared: &Arc<ServerState>, link: Arc<ConnHandle>, times: (i32, i64)) -> Self {
+        let (permit, _) =
+            Admission::new(shared.clone()).acquire(RequestSize::HANDSHAKE, Cost::ZERO);
+        Submission::handshake(link, None, times, shared.settings(), permit)
+    }
+
+    /// A write, for a simulation without connections.
+    pub fn write(shared: &Arc<ServerState>, request: WriteRequest) -> Self {
+        let size = RequestSize::of_request(shared.settings(), &request.body);
+        let (permit, _) = Admission::new(shared.clone()).acquire(size, Cost::ZERO);
+        Submission::new(RequestKind::of(request.op), Box::new(request), permit)
+    }
+}
+
+/// The job of a server that holds no clients meanwhile.
+pub fn disk_job(token: DiskOpId, op: DiskOp) -> DiskJob {
+    DiskJob {
+        token,
+        op,
+        keeps_tree: false,
+    }
+}
+
+/// The private state of the runtime that drives this server.
+#[inline]
+pub fn runtime_slot(shared: &ServerState) -> &OnceLock<Box<dyn Any + Send + Sync>> {
+    &shared.runtime
+}

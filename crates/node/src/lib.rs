@@ -88,9 +88,7 @@ pub mod transfer;
 
 #[doc(hidden)]
 pub use compat::*;
-pub use conn::{
-    AuthRequest, AuthResult, CloseReason, Conn, CoreRequest, DriverAction, ReceiveResult,
-};
+pub use conn::{AuthRequest, AuthResult, CloseReason, Conn, DriverAction, ReceiveResult};
 pub use core::{LogAppend, ServerCore};
 pub use link::{CloseMode, ConnHandle, ConnId, ConnWaker};
 pub use service::ServingMode;

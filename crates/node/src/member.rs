@@ -10,7 +10,7 @@ mod failover;
 mod metrics;
 mod repair;
 
-use crate::conn::{CoreRequest, Request, SessionRequest, Submission};
+use crate::conn::{Request, SessionRequest, Submission, SubmissionKind};
 use crate::core::{LeaderOutput, LeaderRequest, LogAppend, ServerCore};
 use crate::disk::DiskJob;
 use crate::link::ConnHandle;
@@ -29,7 +29,7 @@ use zooid_zab::{
 
 /// One member of an ensemble.
 pub struct Member {
-    shared: Arc<ServerState>,
+    pub(crate) shared: Arc<ServerState>,
     core: ServerCore,
     peer: Peer,
     /// The pending disk operation that replaces the tree. Nothing is applied until it completes.
@@ -153,13 +153,13 @@ impl Member {
     }
 
     /// Accepts a request from a connection.
-    pub fn submit(&mut self, submit: CoreRequest, now: ClockReading) {
-        match self.core.decode(submit) {
-            Submission::RenewLease { link, session } => {
+    pub(crate) fn accept(&mut self, submission: Submission, now: ClockReading) {
+        match submission.0 {
+            SubmissionKind::RenewLease { link, session } => {
                 self.fence_if_moved(&link, session.id);
                 self.core.request_renewal(session, now);
             }
-            Submission::Request(request) => self.submit_request(request, now),
+            SubmissionKind::Request(request) => self.submit_request(request, now),
         }
     }
 
@@ -215,7 +215,7 @@ impl Member {
             return self.begin_drain(now);
         }
         if self.peer.tracks_session_owners() {
-            // The writes that `submit` has admitted must precede a move that this input may bring.
+            // The writes that `accept` has admitted must precede a move that this input may bring.
             self.flush_to_peer(now);
         }
         self.peer.handle(input, now.mono_ms as u64);
@@ -413,24 +413,6 @@ impl Member {
         }
     }
 
-    /// Like [`Member::poll_output`], for a driver that passes disk operations to
-    /// [`Disk::enqueue`](crate::disk::Disk::enqueue).
-    pub fn poll(&mut self, now: ClockReading) -> Option<Effect> {
-        Some(match self.poll_output(now)? {
-            MemberOutput::Effect(effect) => effect,
-            MemberOutput::Disk(job) => {
-                if let DiskOp::Truncate { .. } = job.op {
-                    let keeps_tree = &self.shared.truncation_keeps_tree;
-                    keeps_tree.store(job.keeps_tree, Ordering::Relaxed);
-                }
-                Effect::Disk {
-                    token: job.token,
-                    op: job.op,
-                }
-            }
-        })
-    }
-
     /// The connections to wake because their mailboxes have new content.
     pub fn take_woken(&mut self) -> std::vec::Drain<'_, Arc<ConnHandle>> {
         self.core.take_woken()
@@ -488,7 +470,7 @@ impl Member {
             Effect::Apply(proposal) => self.apply_or_defer(proposal, now),
             Effect::Request { conn, request } => {
                 if request.op == OpCode::Reconfig.code() {
-                    // As in `submit`: the peer must know of any reconfig that is already prepared.
+                    // As in `accept`: the peer must know of any reconfig that is already prepared.
                     self.flush_to_peer(now);
                 }
                 self.core.learner_request(conn.0, &request, &self.peer, now);

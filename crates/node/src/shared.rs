@@ -25,6 +25,7 @@ use crate::throttle::ConnectionThrottle;
 use crate::time::ClockReading;
 use hashbrown::HashMap;
 use parking_lot::{Mutex, MutexGuard, RwLock};
+use std::any::Any;
 use std::net::IpAddr;
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock};
@@ -99,6 +100,8 @@ pub struct ServerState {
     pub availability_zone: OnceLock<String>,
     /// What is known about the origin and completeness of the data.
     pub provenance: ProvenanceSlot,
+    /// The private state of the runtime, which this crate never reads.
+    pub(crate) runtime: OnceLock<Box<dyn Any + Send + Sync>>,
     /// See [`ServerState::enable_linearizable_reads`].
     linearizable_reads: AtomicBool,
     /// Carries `DiskJob::keeps_tree` between the released `Member::poll` and `Disk::enqueue`, whose
@@ -147,6 +150,7 @@ impl ServerState {
             auditor: OnceLock::new(),
             availability_zone: OnceLock::new(),
             provenance: ProvenanceSlot::default(),
+            runtime: OnceLock::new(),
             linearizable_reads: AtomicBool::new(false),
             truncation_keeps_tree: AtomicBool::new(false),
             client_limits: Arc::new(ActiveLimits::new(&settings.client_limits)),

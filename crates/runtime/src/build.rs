@@ -7,20 +7,22 @@ use crate::disk::{self, ConfigWriterFn, DiskStats, DiskThread};
 use crate::ensemble::entrance::PeerAuthenticator;
 use crate::ensemble::members::{BoundPorts, MemberListeners};
 use crate::ensemble::net::PeerNetwork;
+use crate::ensemble::status::MemberStatus;
 use crate::ensemble::{self, EnsembleEngine};
 use crate::error::StartError;
-use crate::inbox::{CoreInput, MemberInput};
+use crate::inbox::{CoreMessage, MemberInput};
 use crate::net::clients;
 use crate::net::handshakes::TlsHandshakeTracker;
 use crate::net::listen::BoundPort;
 use crate::net::room::MemoryBudget;
 use crate::open::{OpenedStorage, StartupContext, config_files, snapshot_format};
 use crate::reclaim::SpaceReclaimer;
+use crate::runtime_state::RuntimeState;
 use crate::snapshots::Snapshotter;
+use crate::state::Server;
 use crate::state::SnapshotTransferMetrics;
-use crate::state::{MemberState, Server};
 use crate::{backup, logins, platform, priority, purge, space};
-use parking_lot::{Mutex, RwLock};
+use parking_lot::RwLock;
 use std::hash::{BuildHasher, RandomState};
 use std::io;
 use std::sync::Arc;
@@ -112,7 +114,7 @@ pub fn build(
         inputs,
         stats: stats.clone(),
     };
-    let (running, ensemble) = match &setup.config.ensemble {
+    let (running, member) = match &setup.config.ensemble {
         None => (parts.spawn_standalone()?, None),
         Some(member) => {
             let own = MemberDependencies {
@@ -127,7 +129,16 @@ pub fn build(
             (running, Some(seen))
         }
     };
+    let ensemble = member.as_ref().map(|member| member.state.clone());
+    RuntimeState::new(
+        core.clone(),
+        member,
+        setup.config.extensions(),
+        secure.local_addr(),
+    )
+    .install(&shared);
     let server = Arc::new(Server {
+        core: crate::compat::server::sender(core, shared.clone()),
         client_address: RwLock::new(client.local_addr()),
         secure_address: secure.local_addr(),
         security: setup.security,
@@ -138,7 +149,6 @@ pub fn build(
         shared,
         clock: setup.clock,
         dirs: setup.dirs,
-        core,
         disk: stats,
         snapshots,
         backup: backup.then(Arc::default),
@@ -195,8 +205,8 @@ struct CoreDependencies<'a> {
     shared: Arc<ServerState>,
     snapshots: Arc<Snapshotter>,
     last_zxid: i64,
-    core: UnboundedSender<CoreInput>,
-    inputs: UnboundedReceiver<CoreInput>,
+    core: UnboundedSender<CoreMessage>,
+    inputs: UnboundedReceiver<CoreMessage>,
     stats: Arc<DiskStats>,
 }
 
@@ -218,14 +228,18 @@ impl CoreDependencies<'_> {
         let alone = StandaloneEngine::new(core, disk, clock.now());
         // Spawn the core, because a future polled outside the worker threads pays more for each
         // wake-up.
-        Ok(priority::spawn(crate::core::run(alone, self.inputs, clock)))
+        Ok(priority::spawn(crate::core::drive(
+            alone,
+            self.inputs,
+            clock,
+        )))
     }
 
     fn member(
         self,
         member: &EnsembleConfig,
         own: MemberDependencies,
-    ) -> Result<(CoreTask, Arc<Mutex<MemberState>>), StartError> {
+    ) -> Result<(CoreTask, Arc<MemberStatus>), StartError> {
         let StartupContext {
             config,
             dirs,
@@ -315,9 +329,9 @@ impl CoreDependencies<'_> {
         let peer = Peer::with_options(boot, &options, now.mono_ms as u64);
         let member = Member::with_peer(self.shared.clone(), peer, membership, now);
         let runner = EnsembleEngine::new(member, self.shared, net, disk, ports, *clock, own.inputs);
-        let seen = runner.member_state();
+        let seen = runner.status.clone();
         let watchdog = runner.watchdog.clone();
-        let core = crate::core::run(runner, self.inputs, *clock);
+        let core = crate::core::drive(runner, self.inputs, *clock);
         let core = watchdog.supervise(core, max_busy)?;
         Ok((priority::spawn(core), seen))
     }
@@ -345,7 +359,7 @@ impl CoreDependencies<'_> {
             stats: self.stats.clone(),
             write_config,
         };
-        DiskThread::start_for(parts, self.core.clone(), member, Some(reclaimer))
+        DiskThread::start_for(parts, Box::new(self.core.clone()), member, Some(reclaimer))
     }
 
     fn log(&self) -> Log {

@@ -1,4 +1,13 @@
-//! Keeps the released names of items that have moved or were renamed.
+//! Keeps the released items that the product does not use: former names, and adapters.
+
+#![allow(
+    clippy::disallowed_types,
+    clippy::disallowed_methods,
+    clippy::disallowed_fields
+)]
+
+mod engine;
+pub(crate) mod server;
 
 pub(crate) mod admin_ask {
     pub use crate::admin::ask::CommandContext as Ask;
@@ -56,6 +65,7 @@ pub(crate) mod claim {
 }
 
 pub(crate) mod core {
+    pub use super::engine::{Engine, run};
     pub use crate::core::{MAX_INPUTS_PER_ITERATION as INPUTS_PER_TURN, StandaloneEngine as Alone};
 }
 
@@ -115,6 +125,7 @@ pub(crate) mod ensemble_unreached {
 }
 
 pub(crate) mod inbox {
+    pub use super::engine::CoreInput;
     pub use crate::inbox::{
         DialError as Failure, ListenAddress as Place, RejectedConnection as TurnedAway,
         RestoreRequest as Restored,
@@ -188,6 +199,10 @@ pub(crate) mod purge {
     pub use crate::purge::LOG_CHECK_INTERVAL as LOOK_EVERY;
 }
 
+pub(crate) mod reload {
+    pub use super::server::enable;
+}
+
 pub(crate) mod security {
     pub use crate::security::TlsContexts as Security;
 }
@@ -203,6 +218,7 @@ pub(crate) mod space {
 }
 
 pub(crate) mod state {
+    pub use super::engine::CoreInput;
     pub use crate::state::{
         MemberState as Seen, ObserverConnection as Observer, PacketCounts as Counts,
         SnapshotTransferMetrics as Transferred,
@@ -452,7 +468,3 @@ mod methods {
         }
     }
 }
-
-// Released auto traits, which private fields no longer provide.
-impl std::panic::UnwindSafe for crate::ensemble::roles::RoleHistory {}
-impl std::panic::RefUnwindSafe for crate::ensemble::roles::RoleHistory {}

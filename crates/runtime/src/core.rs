@@ -5,7 +5,7 @@ use crate::clock::Clock;
 pub use crate::compat::core::*;
 use crate::disk::DiskThread;
 use crate::error::StartError;
-use crate::inbox::{CoreInput, RestoreRequest};
+use crate::inbox::{CoreMessage, RestoreRequest};
 use crate::task;
 use crate::wake::wake_all;
 use std::future::{Future, pending};
@@ -13,7 +13,8 @@ use std::pin::pin;
 use std::time::{Duration, Instant};
 use tokio::sync::mpsc::UnboundedReceiver;
 use tokio::sync::oneshot;
-use zooid_node::{ClockReading, CoreRequest, ServerCore};
+use zooid_node::internal::{RequestSink, Submission, disk_job};
+use zooid_node::{ClockReading, ServerCore};
 use zooid_zab::{DiskOp, DiskOpId};
 
 /// The maximum number of inputs processed before the core checks timers and submits transactions to
@@ -27,9 +28,9 @@ const MAX_BUSY: Duration = Duration::from_micros(500);
 const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The state machine that the event loop drives.
-pub trait Engine: Send {
+pub(crate) trait StateMachine<R = Submission>: Send {
     /// Handles a submission from a connection.
-    fn submit(&mut self, submit: CoreRequest, now: ClockReading);
+    fn submit(&mut self, submit: R, now: ClockReading);
 
     /// Reports that this disk operation and all earlier ones are complete. `emptied` is set if a
     /// truncation had no data from which to rebuild the earlier state.
@@ -47,9 +48,7 @@ pub trait Engine: Send {
 
     /// Whether a write is waiting for its commit. If none is, the next one does not wait for others to
     /// join its batch.
-    fn has_writes_in_flight(&self) -> bool {
-        true
-    }
+    fn has_writes_in_flight(&self) -> bool;
 
     /// Returns the deadline for the next turn, in monotonic milliseconds.
     fn next_turn_ms(&self, now: ClockReading) -> i64;
@@ -62,9 +61,9 @@ pub trait Engine: Send {
 }
 
 /// Runs an engine until it is stopped or fails.
-pub async fn run(
-    mut engine: impl Engine,
-    mut inputs: UnboundedReceiver<CoreInput>,
+pub(crate) async fn drive<R>(
+    mut engine: impl StateMachine<R>,
+    mut inputs: UnboundedReceiver<CoreMessage<R>>,
     clock: Clock,
 ) -> Result<(), StartError> {
     let mut batch = Vec::with_capacity(MAX_INPUTS_PER_ITERATION);
@@ -114,19 +113,19 @@ pub async fn run(
         for input in batch.drain(..) {
             match input {
                 // The request is neither executed nor answered. The client sees a connection loss.
-                CoreInput::Submit(_) if stopping.is_some() => {}
-                CoreInput::Submit(submits) => {
+                CoreMessage::Submit(_) if stopping.is_some() => {}
+                CoreMessage::Submit(submits) => {
                     for submit in submits {
                         engine.submit(submit, now);
                     }
                 }
-                CoreInput::Restore(restored) => engine.restore(restored),
-                CoreInput::Persisted { token, emptied } => engine.persisted(token, emptied, now),
-                CoreInput::DiskFailed(error) => {
+                CoreMessage::Restore(restored) => engine.restore(restored),
+                CoreMessage::Persisted { token, emptied } => engine.persisted(token, emptied, now),
+                CoreMessage::DiskFailed(error) => {
                     tracing::error!(%error, "disk write failed: shutting down without acknowledging further writes");
                     return Err(error.into());
                 }
-                CoreInput::Stop => {
+                CoreMessage::Stop => {
                     stopping = Some(Instant::now() + SHUTDOWN_TIMEOUT);
                     engine.stop(now);
                 }
@@ -139,8 +138,11 @@ pub async fn run(
 ///
 /// Tokio runs a woken task next. Each connection would therefore get a turn of its own, with its own
 /// writes to the other members. A disk completion is never delayed, because replies wait for it.
-async fn gather_requests(inputs: &mut UnboundedReceiver<CoreInput>, batch: &mut Vec<CoreInput>) {
-    let is_request = |input: &CoreInput| matches!(input, CoreInput::Submit(_));
+async fn gather_requests<R>(
+    inputs: &mut UnboundedReceiver<CoreMessage<R>>,
+    batch: &mut Vec<CoreMessage<R>>,
+) {
+    let is_request = |input: &CoreMessage<R>| matches!(input, CoreMessage::Submit(_));
     if batch.is_empty() || !batch.iter().all(is_request) {
         return;
     }
@@ -154,7 +156,7 @@ async fn gather_requests(inputs: &mut UnboundedReceiver<CoreInput>, batch: &mut 
 
 /// The engine of a standalone server.
 pub struct StandaloneEngine {
-    core: ServerCore,
+    pub(crate) core: ServerCore,
     disk: DiskThread,
     next_tick_ms: i64,
     stopping: bool,
@@ -178,10 +180,10 @@ impl StandaloneEngine {
     }
 }
 
-impl Engine for StandaloneEngine {
-    fn submit(&mut self, submit: CoreRequest, now: ClockReading) {
+impl StateMachine for StandaloneEngine {
+    fn submit(&mut self, submit: Submission, now: ClockReading) {
         self.core.set_wall_clock(now);
-        self.core.submit(submit, now);
+        self.core.accept(submit, now);
     }
 
     fn restore(&mut self, restored: RestoreRequest) {
@@ -198,7 +200,8 @@ impl Engine for StandaloneEngine {
         self.core.keep_guarded_nodes(&mut state);
         self.core.begin_restore(zxid);
         let install = DiskOp::InstallSnapshot { zxid };
-        self.disk.submit(RESTORE, install, &mut Some(*state));
+        self.disk
+            .submit_job(disk_job(RESTORE, install), Some(*state));
     }
 
     fn persisted(&mut self, token: DiskOpId, _emptied: bool, now: ClockReading) {
@@ -263,7 +266,7 @@ mod tests {
     use super::*;
 
     /// Returns the size of a batch that begins with `first`, while three connections are runnable.
-    async fn gathered(first: CoreInput) -> usize {
+    async fn gathered(first: CoreMessage) -> usize {
         let (sender, mut inputs) = tokio::sync::mpsc::unbounded_channel();
         let core = tokio::spawn(async move {
             let mut batch = vec![first];
@@ -271,15 +274,15 @@ mod tests {
             batch.len()
         });
         for sender in std::iter::repeat_n(sender, 3) {
-            tokio::spawn(async move { drop(sender.send(CoreInput::Submit(Vec::new()))) });
+            tokio::spawn(async move { drop(sender.send(CoreMessage::Submit(Vec::new()))) });
         }
         core.await.unwrap()
     }
 
     #[tokio::test]
     async fn only_requests_wait_for_runnable_connections() {
-        assert_eq!(gathered(CoreInput::Submit(Vec::new())).await, 4);
+        assert_eq!(gathered(CoreMessage::Submit(Vec::new())).await, 4);
         let (token, emptied) = (1, false);
-        assert_eq!(gathered(CoreInput::Persisted { token, emptied }).await, 1);
+        assert_eq!(gathered(CoreMessage::Persisted { token, emptied }).await, 1);
     }
 }

@@ -3,7 +3,7 @@
 
 #[doc(hidden)]
 pub use crate::compat::disk::*;
-use crate::inbox::{CoreInput, MemberInput};
+use crate::inbox::{CoreMessage, CoreSender, MemberInput};
 use crate::platform;
 use crate::reclaim::{RoomMaker, SpaceReclaimer};
 use crate::scrub::Scrubber;
@@ -40,6 +40,7 @@ pub fn set_memory_release(release: fn()) {
 
 /// A handle to the log thread.
 pub struct DiskThread {
+    pub(crate) shared: Arc<ServerState>,
     scrubber: Option<Scrubber>,
     jobs: Option<Sender<Job>>,
     thread: Option<JoinHandle<()>>,
@@ -72,7 +73,6 @@ enum DiskJobKind {
     /// A member's transactions.
     Proposals(Vec<DiskJob>),
     Job(DiskJob, Option<Box<IncomingSnapshot<'static>>>),
-    Op(DiskOpId, DiskOp, Option<Box<IncomingSnapshot<'static>>>),
     Snapshot,
     Repair,
     /// Makes room for a spool that has begun.
@@ -155,18 +155,10 @@ impl DiskStats {
 }
 
 impl DiskThread {
-    /// Starts the thread.
-    pub fn start(
-        parts: DiskThreadContext,
-        core: UnboundedSender<CoreInput>,
-    ) -> std::io::Result<DiskThread> {
-        DiskThread::start_for(parts, core, None, None)
-    }
-
-    /// Like [`DiskThread::start`]. A `member` is told when a repair has shortened its log.
+    /// Starts the thread. A `member` is told when a repair has shortened its log.
     pub(crate) fn start_for(
         mut parts: DiskThreadContext,
-        core: UnboundedSender<CoreInput>,
+        core: Box<dyn CoreSender>,
         member: Option<UnboundedSender<MemberInput>>,
         mut reclaimer: Option<SpaceReclaimer>,
     ) -> std::io::Result<DiskThread> {
@@ -189,7 +181,7 @@ impl DiskThread {
             },
         )?;
         let record_thread = scrubber.record_thread();
-        let stats = parts.stats.clone();
+        let (shared, stats) = (parts.shared.clone(), parts.stats.clone());
         let runtime = tokio::runtime::Handle::try_current().ok();
         let thread_id = Arc::new(OnceLock::new());
         let own_id = thread_id.clone();
@@ -215,10 +207,11 @@ impl DiskThread {
                 };
                 if let Err(error) = worker.run(&inbox) {
                     // Never retry: after a failed sync, the state of the page cache is unknown.
-                    let _ = worker.core.send(CoreInput::DiskFailed(error));
+                    worker.core.post(CoreMessage::DiskFailed(error));
                 }
             })?;
         Ok(DiskThread {
+            shared,
             scrubber: Some(scrubber),
             jobs: Some(jobs),
             thread: Some(thread),
@@ -246,23 +239,6 @@ impl DiskThread {
     /// Submits any other job of a member, with the snapshot that it installs.
     pub(crate) fn submit_job(&self, job: DiskJob, incoming: Option<IncomingSnapshot<'static>>) {
         self.send(DiskJobKind::Job(job, incoming.map(Box::new)));
-    }
-
-    /// Submits an operation. Installing a snapshot takes the received state from `incoming`.
-    pub fn submit(
-        &self,
-        token: DiskOpId,
-        op: DiskOp,
-        incoming: &mut Option<IncomingSnapshot<'static>>,
-    ) {
-        let incoming = match op {
-            DiskOp::InstallSnapshot { .. } => incoming.take().map(Box::new),
-            _ => None,
-        };
-        if let DiskOp::Append(_) = op {
-            self.stats.record_submitted(1);
-        }
-        self.send(DiskJobKind::Op(token, op, incoming));
     }
 
     /// Whether the thread has run since the last call. Unlike a counter, that covers every long
@@ -321,7 +297,7 @@ impl DiskThread {
 
 struct Worker {
     parts: DiskThreadContext,
-    core: UnboundedSender<CoreInput>,
+    core: Box<dyn CoreSender>,
     /// The submission time and size of each group of transactions that is not durable yet.
     waiting: VecDeque<(Instant, u64)>,
     /// The start time and size of the batch being synced.
@@ -416,7 +392,6 @@ impl Worker {
         let count = match &work {
             DiskJobKind::Appends(appends) => appends.len() as u64,
             DiskJobKind::Proposals(proposals) => proposals.len() as u64,
-            DiskJobKind::Op(_, DiskOp::Append(_), _) => 1,
             _ => 0,
         };
         if count > 0 {
@@ -424,7 +399,7 @@ impl Worker {
             self.parts.stats.queue_ms.add_many(waited, count);
             self.waiting.push_back((queued, count));
         }
-        if let DiskJobKind::Job(DiskJob { op, .. }, _) | DiskJobKind::Op(_, op, _) = &work
+        if let DiskJobKind::Job(DiskJob { op, .. }, _) = &work
             && matches!(
                 op,
                 DiskOp::Truncate { .. } | DiskOp::InstallSnapshot { .. } | DiskOp::Keep { .. }
@@ -444,7 +419,6 @@ impl Worker {
                 }
             }
             DiskJobKind::Job(job, incoming) => self.parts.disk.submit(job, incoming),
-            DiskJobKind::Op(token, op, incoming) => self.parts.disk.enqueue(token, op, incoming),
             DiskJobKind::Snapshot => self.start_snapshot(),
             DiskJobKind::Repair => self.is_repair_due = queued >= self.next_repair,
             DiskJobKind::PrepareSpool => {
@@ -458,7 +432,7 @@ impl Worker {
                     room.await_spool(bytes);
                 }
                 let emptied = false;
-                let _ = self.core.send(CoreInput::Persisted { token, emptied });
+                self.core.post(CoreMessage::Persisted { token, emptied });
             }
             DiskJobKind::Close => self.is_closing = true,
         }
@@ -478,7 +452,7 @@ impl Worker {
 
     /// Reports a step's result. Returns `false` if the core has exited.
     fn report_step(&mut self, step: DiskStepResult, start: Instant) -> Result<bool, StoreError> {
-        let persisted = |token, emptied| CoreInput::Persisted { token, emptied };
+        let persisted = |token, emptied| CoreMessage::Persisted { token, emptied };
         let told = match step {
             // Written is not durable. The core hears nothing until the sync has completed.
             DiskStepResult::Written(entries) => {
@@ -499,7 +473,7 @@ impl Worker {
                 // it. It holds no task while it uses the disk, so a stall delays only writes.
                 let is_idle = self.parts.stats.queued.load(Ordering::Relaxed) == self.written_count;
                 let bytes = self.parts.shared.backlog.logged_bytes() - self.batch_offset;
-                let tell = || self.core.send(persisted(token, false));
+                let tell = || self.core.post(persisted(token, false));
                 let told = match batch.is_some() && is_idle && bytes <= MAX_INLINE_BYTES {
                     true => task::run_woken(tell),
                     false => tell(),
@@ -507,12 +481,12 @@ impl Worker {
                 self.record_thread.unpark();
                 told
             }
-            DiskStepResult::CannotTruncate(token) => self.core.send(persisted(token, true)),
+            DiskStepResult::CannotTruncate(token) => self.core.post(persisted(token, true)),
             DiskStepResult::Config(token, op) => {
                 // Written on this thread, so the files change in order with the log and before the
                 // completion is reported.
                 (self.parts.write_config)(&op)?;
-                self.core.send(persisted(token, false))
+                self.core.post(persisted(token, false))
             }
             DiskStepResult::Closed(log) => {
                 tracing::debug!(file = %log.path.display(), "closed a log file");
@@ -527,7 +501,7 @@ impl Worker {
                 return Ok(true);
             }
         };
-        Ok(told.is_ok())
+        Ok(told)
     }
 
     /// Records the latencies of a batch whose write began at `written` and whose sync ran from

@@ -11,13 +11,14 @@ pub mod remarks;
 pub mod roles;
 pub mod sasl;
 mod send_queue;
+pub(crate) mod status;
 pub mod unreached;
 mod watchdog;
 
 use crate::clock::Clock;
 #[doc(hidden)]
 pub use crate::compat::ensemble::*;
-use crate::core::{Engine, MAX_INPUTS_PER_ITERATION};
+use crate::core::{MAX_INPUTS_PER_ITERATION, StateMachine};
 use crate::disk::DiskThread;
 use crate::error::StartError;
 use crate::inbox::{DialError, MemberInput, PeerEvent, RejectedConnection};
@@ -32,6 +33,7 @@ use net::PeerNetwork;
 use parking_lot::Mutex;
 use remarks::WarningLimiter;
 use roles::RoleHistory;
+use status::MemberStatus;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
@@ -40,10 +42,11 @@ use unreached::UnreachablePeers;
 use watchdog::Watchdog;
 use zooid_config::{Config, EnsembleConfig, Membership};
 use zooid_node::disk::DiskJob;
+use zooid_node::internal::{RequestSink, Submission};
 use zooid_node::member::{Member, MemberOutput};
 use zooid_node::recover::CommittedLogTail;
 use zooid_node::transfer::{IncomingSnapshot, OutgoingSnapshot};
-use zooid_node::{ClockReading, CoreRequest, ServerState, Settings};
+use zooid_node::{ClockReading, ServerState, Settings};
 use zooid_store::epochs::Epochs;
 use zooid_zab::{
     ConnId, DataState, DiskOp, DiskOpId, Effect, Input, LearnerStatus, LogSyncPolicy, PeerSettings,
@@ -172,7 +175,7 @@ struct PendingDial {
 
 /// Runs consensus and the state machine in a single task.
 pub struct EnsembleEngine {
-    member: Member,
+    pub(crate) member: Member,
     shared: Arc<ServerState>,
     net: PeerNetwork,
     disk: DiskThread,
@@ -201,7 +204,7 @@ pub struct EnsembleEngine {
     /// When the progress of synchronisations is next sampled, in monotonic milliseconds.
     next_progress_ms: i64,
     stopped: bool,
-    member_state: Arc<Mutex<MemberState>>,
+    pub(crate) status: Arc<MemberStatus>,
     /// When the status was last published, in monotonic milliseconds.
     published_ms: i64,
     /// Whether that status has a recovering member. The end of a recovery is published without delay.
@@ -222,19 +225,24 @@ impl EnsembleEngine {
     ) -> EnsembleEngine {
         let (leadership, leadership_requests) = mpsc::channel(1);
         let election_log = ElectionLog::new(member.peer().election_cause(), clock.now());
-        let mut roles = RoleHistory::new(election_log, net.entrance.hosts.clone(), leadership);
-        roles.data = Some(member.peer().data_status());
-        roles.record_membership(&member.peer().config());
-        let member_state = Arc::new(Mutex::new(MemberState {
+        let state = Arc::new(Mutex::new(MemberState {
             status: member.peer().status(),
             leading_since_ms: None,
             elections: 1,
-            roles,
+            roles: RoleHistory::new(election_log),
             observers: Vec::new(),
             counted_before: BTreeMap::new(),
         }));
+        let status = Arc::new(MemberStatus {
+            state,
+            data: Mutex::new(Some(member.peer().data_status())),
+            membership: Mutex::default(),
+            hosts: net.entrance.hosts.clone(),
+            leadership,
+        });
+        status.record_membership(&member.peer().config());
         EnsembleEngine {
-            member_state,
+            status,
             published_ms: i64::MIN,
             shows_recovery: false,
             watchdog: Watchdog::new(shared.clone()),
@@ -261,11 +269,6 @@ impl EnsembleEngine {
             next_progress_ms: i64::MIN,
             stopped: false,
         }
-    }
-
-    /// Returns the status for operators, which the runner keeps up to date.
-    pub fn member_state(&self) -> Arc<Mutex<MemberState>> {
-        self.member_state.clone()
     }
 
     fn change_leadership(&mut self, request: LeadershipRequest, now: ClockReading) {
@@ -498,9 +501,7 @@ impl EnsembleEngine {
                 }
                 Effect::Config(text) => {
                     tracing::info!(members = text, "membership is active");
-                    self.member_state
-                        .lock()
-                        .record_membership(&self.member.peer().config());
+                    self.status.record_membership(&self.member.peer().config());
                     match Membership::parse(&text, true) {
                         Ok(membership) => self.ports.follow(&membership),
                         Err(error) => unreachable!("agreement has read it: {error}"),
@@ -516,9 +517,9 @@ impl EnsembleEngine {
     }
 }
 
-impl Engine for EnsembleEngine {
-    fn submit(&mut self, submit: CoreRequest, now: ClockReading) {
-        self.member.submit(submit, now);
+impl StateMachine for EnsembleEngine {
+    fn submit(&mut self, submit: Submission, now: ClockReading) {
+        self.member.accept(submit, now);
     }
 
     fn persisted(&mut self, token: DiskOpId, emptied: bool, now: ClockReading) {
@@ -805,21 +806,18 @@ impl EnsembleEngine {
         let is_recovering = |state: &DataState| matches!(state, DataState::Recovering(_));
         self.shows_recovery =
             is_recovering(&data.state) || data.members.values().any(is_recovering);
-        let mut seen = self.member_state.lock();
+        let mut seen = self.status.state.lock();
         let is_there = |conn: &ConnId| self.links.contains_key(conn);
         seen.counted_before.retain(|conn, _| is_there(conn));
         seen.observers = observers;
-        if seen
-            .data
-            .as_ref()
-            .is_some_and(|old| old.state != data.state)
-        {
+        let state = data.state;
+        let old = self.status.data.lock().replace(data);
+        if old.is_some_and(|old| old.state != state) {
             // Until the record has the end of a recovery, a power failure repeats it.
             self.disk.request_record();
         }
-        seen.data = Some(data);
         if seen.status.config_version != status.config_version {
-            seen.record_membership(&self.member.peer().config());
+            self.status.record_membership(&self.member.peer().config());
         }
         if status.role == Role::Looking && seen.status.role != Role::Looking {
             seen.elections += 1;
@@ -830,7 +828,7 @@ impl EnsembleEngine {
         };
         seen.roles.record(status.role, now);
         let cause = self.member.peer().election_cause();
-        (seen.election_log).record(status.sid, status.role, cause, now);
+        (seen.roles.election_log).record(status.sid, status.role, cause, now);
         if seen.status.role != status.role {
             systemd::changed(status.role);
         }

@@ -5,16 +5,17 @@ pub use crate::compat::inbox::*;
 use crate::link::PeerConnHandle;
 use std::fmt;
 use std::net::SocketAddr;
+use tokio::sync::mpsc::UnboundedSender;
 use tokio::sync::{OwnedSemaphorePermit, oneshot};
-use zooid_node::CoreRequest;
+use zooid_node::internal::Submission;
 use zooid_node::transfer::IncomingSnapshot;
 use zooid_store::StoreError;
 use zooid_zab::{ConnId, DiskOpId, Port};
 
 /// One message to the core of any server.
-pub enum CoreInput {
+pub(crate) enum CoreMessage<R = Submission> {
     /// Requests of one connection, in order.
-    Submit(Vec<CoreRequest>),
+    Submit(Vec<R>),
     /// Disk operations up to this one are done.
     Persisted {
         /// The last operation that is done.
@@ -28,6 +29,25 @@ pub enum CoreInput {
     DiskFailed(StoreError),
     /// A request to shut down.
     Stop,
+}
+
+/// The sending end of the core's inbox.
+pub(crate) trait CoreSender: Send + Sync {
+    /// Returns `false` if the core has exited.
+    fn post(&self, message: CoreMessage) -> bool;
+
+    /// Whether the core has exited.
+    fn has_exited(&self) -> bool;
+}
+
+impl CoreSender for UnboundedSender<CoreMessage> {
+    fn post(&self, message: CoreMessage) -> bool {
+        self.send(message).is_ok()
+    }
+
+    fn has_exited(&self) -> bool {
+        self.is_closed()
+    }
 }
 
 /// A snapshot's state, to be installed on a standalone server.

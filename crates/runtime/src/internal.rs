@@ -1,1 +1,30 @@
 //! Items for Zooid's own crates. They are not offered to other programs, and any release may change them.
+
+use crate::inbox::{CoreMessage, RestoreRequest};
+use crate::reload::Reloader;
+use crate::state::Server;
+use zooid_config::ActiveValues;
+use zooid_node::internal::Submission;
+
+/// Moves the requests of one connection to the core.
+pub fn submit(server: &Server, requests: &mut Vec<Submission>) {
+    server.submit(requests);
+}
+
+/// Asks the core to replace its state. If it cannot, it drops [`RestoreRequest::done`].
+pub fn restore(server: &Server, request: RestoreRequest) {
+    server.runtime().core.post(CoreMessage::Restore(request));
+}
+
+pub fn has_core_exited(server: &Server) -> bool {
+    server.runtime().core.has_exited()
+}
+
+pub fn is_member(server: &Server) -> bool {
+    server.member().is_some()
+}
+
+/// Allows reloading a server whose configuration was loaded together with `values`.
+pub fn enable_reload(server: &Server, values: ActiveValues) {
+    *server.runtime().reloader.lock() = Some(Reloader::new(values));
+}

@@ -5,7 +5,7 @@
 //! - [`claim`]: exclusive write access to a data directory
 //! - [`core`]: the event loop; [`inbox`]: its messages; [`link`]: its connections to members
 //! - [`error`]: startup and fatal errors
-//! - [`state`]: state shared by all components
+//! - [`state`]: state shared by all components; `runtime_state`: its private part
 //! - [`net::clients`]: the client ports; [`net::greet`]: their TLS handshakes
 //! - [`ensemble`]: the network and disk I/O of an ensemble member
 //! - [`disk`]: the log thread; [`snapshots`]: the snapshot thread; [`purge`]: file retention
@@ -63,6 +63,7 @@ pub mod purge;
 mod reclaim;
 pub mod reload;
 pub mod run;
+mod runtime_state;
 mod scrub;
 pub mod security;
 pub mod snapshots;

@@ -3,14 +3,14 @@
 
 #[doc(hidden)]
 pub use crate::compat::operator::*;
-use crate::inbox::CoreInput;
 use crate::state::Server;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::Arc;
 use tokio::sync::Notify;
 use zooid_node::auth::administrator_ids;
+use zooid_node::internal::{RequestSource, Submission};
 use zooid_node::sessions::password;
-use zooid_node::{Conn, ConnHandle, ConnWaker, CoreRequest, DriverAction};
+use zooid_node::{Conn, ConnHandle, ConnWaker, DriverAction};
 use zooid_proto::client::{ConnectRequest, ReplyHeader, RequestHeader};
 use zooid_proto::{ErrorCode, Jute, OpCode, Writer};
 
@@ -67,7 +67,7 @@ pub async fn end_session(server: &Arc<Server>, id: i64, timeout_ms: i32) -> Resu
         let output = run_connection(server, (conn, notify), input, Vec::new()).await;
         return result(answer(&output, XID + 1));
     };
-    let close = conn.close_other_session(session, server.clock.now());
+    let close = Submission::close_session(&mut conn, session, server.clock.now());
     let output = run_connection(server, (conn, notify), Vec::new(), vec![close]).await;
     // The reply is the only frame.
     let reply = output
@@ -104,18 +104,13 @@ async fn run_connection(
     server: &Server,
     (mut conn, notify): (Conn, Arc<Notify>),
     mut input: Vec<u8>,
-    mut submit: Vec<CoreRequest>,
+    mut submit: Vec<Submission>,
 ) -> Vec<u8> {
     let mut output = Vec::new();
     loop {
-        let progress = conn.receive(&input, server.clock.now(), &mut output, &mut submit);
+        let progress = conn.handle_input(&input, server.clock.now(), &mut output, &mut submit);
         progress.woken.iter().for_each(|link| link.wake());
-        if !submit.is_empty() {
-            // The send fails only when the server is shutting down.
-            let _ = server
-                .core
-                .send(CoreInput::Submit(std::mem::take(&mut submit)));
-        }
+        server.submit(&mut submit);
         input.drain(..progress.consumed);
         match progress.next {
             DriverAction::Again => {}

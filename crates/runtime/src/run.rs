@@ -11,7 +11,7 @@ use crate::clock::Clock;
 use crate::descriptors;
 use crate::ensemble::members::{self, BoundPorts};
 use crate::error::StartError;
-use crate::inbox::CoreInput;
+use crate::inbox::CoreMessage;
 use crate::joining;
 use crate::net::clients::spawn_accept;
 use crate::net::listen::BoundPort;
@@ -237,10 +237,10 @@ async fn run<A: Future>(
     let address = *server.client_address.read();
     tracing::info!(
         address = address.map(tracing::field::display),
-        tls_address = server.secure_address.map(tracing::field::display),
+        tls_address = server.tls_address().map(tracing::field::display),
         ms = server.clock.now().mono_ms,
         "{}",
-        match (address.or(server.secure_address), &server.ensemble) {
+        match (address.or(server.tls_address()), server.member()) {
             (None, _) => "running without a client port: clientPort is not set",
             (Some(_), None) => "serving clients",
             (Some(_), Some(_)) =>
@@ -249,10 +249,10 @@ async fn run<A: Future>(
     );
     let _application = application(server.clone()).await;
     let _metrics = admin::scrape::serve(&server).await;
-    if server.ensemble.is_some() && server.config.settings.reconfig {
+    if server.member().is_some() && server.config.settings.reconfig {
         tokio::spawn(joining::watch(server.clone()));
     }
-    if server.ensemble.is_some() {
+    if server.member().is_some() {
         tokio::spawn(crate::used_invitation::report(Arc::downgrade(&server)));
     }
     if !server.config.owners.is_empty() {
@@ -271,7 +271,7 @@ async fn run<A: Future>(
             systemd::stopping();
             accepting.abort();
             server.shared.stop_serving();
-            let _ = server.core.send(CoreInput::Stop);
+            server.runtime().core.post(CoreMessage::Stop);
             let ended = running.await;
             send_last_replies(&server).await;
             ended

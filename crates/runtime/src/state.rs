@@ -6,8 +6,6 @@ use crate::clock::Clock;
 pub use crate::compat::state::*;
 use crate::disk::DiskStats;
 use crate::ensemble::roles::RoleHistory;
-#[doc(hidden)]
-pub use crate::inbox::CoreInput;
 pub use crate::leadership_request::LeadershipRequest;
 use crate::net::handshakes::TlsHandshakeTracker;
 use crate::net::room::MemoryBudget;
@@ -17,17 +15,15 @@ use crate::snapshots::Snapshotter;
 use parking_lot::{Mutex, RwLock};
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
-use std::ops::{Deref, DerefMut};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use tokio::sync::mpsc::UnboundedSender;
 use zooid_config::Config;
 use zooid_health::Leadership;
 use zooid_node::{ClockReading, ServerState};
 use zooid_store::DataDirs;
 use zooid_zab::ConnId;
 
-/// A running server.
+/// A running server. Programs build it with a literal, so new state goes in `RuntimeState`.
 pub struct Server {
     /// Its configuration at startup. Read reloadable settings through [`Server::config()`].
     pub config: Config,
@@ -52,7 +48,7 @@ pub struct Server {
     /// The address of the client port, if any.
     pub client_address: RwLock<Option<SocketAddr>>,
     /// The core's inbox.
-    pub core: UnboundedSender<CoreInput>,
+    pub core: crate::compat::server::ReleasedSender,
     /// The log thread's metrics.
     pub disk: Arc<DiskStats>,
     /// The snapshot writer.
@@ -115,22 +111,6 @@ pub struct MemberState {
     pub counted_before: BTreeMap<ConnId, PacketCounts>,
 }
 
-// Programs build `MemberState` with a literal, so it cannot gain a field. `RoleHistory` holds the
-// further state, and this keeps the released `state.election_log` valid.
-impl Deref for MemberState {
-    type Target = RoleHistory;
-
-    fn deref(&self) -> &RoleHistory {
-        &self.roles
-    }
-}
-
-impl DerefMut for MemberState {
-    fn deref_mut(&mut self) -> &mut RoleHistory {
-        &mut self.roles
-    }
-}
-
 /// The connection to an observer.
 #[derive(Debug, Clone, Copy)]
 pub struct ObserverConnection {
@@ -180,33 +160,24 @@ impl ObserverConnection {
 }
 
 impl Server {
-    /// Returns the current configuration.
-    pub fn config(&self) -> &Config {
-        self.shared.live_config.get().unwrap_or(&self.config)
-    }
-
     /// Returns the current address of the TLS-only client port.
     pub(crate) fn tls_address(&self) -> Option<SocketAddr> {
-        self.handshakes
-            .moved_address
-            .lock()
-            .unwrap_or(self.secure_address)
+        *self.runtime().tls_address.read()
     }
 
     /// Returns the ensemble status, or `None` on a standalone server.
     pub fn member_state(&self) -> Option<MemberState> {
-        self.ensemble.as_ref().map(|seen| seen.lock().clone())
+        self.member().map(|member| member.state.lock().clone())
     }
 
     /// Returns the leader under which this member serves, if it does.
     pub fn leadership(&self) -> Option<Leadership> {
-        self.ensemble.as_ref()?.lock().election_log.leadership()
+        self.member()?.state.lock().roles.election_log.leadership()
     }
 
     /// Queues a request to move leadership. Returns `false` on a standalone server, or if a request
     /// is already queued. Only the member's role shows whether the request has succeeded.
     pub fn change_leadership(&self, request: LeadershipRequest) -> bool {
-        let seen = self.ensemble.as_ref();
-        seen.is_some_and(|seen| seen.lock().leadership.try_send(request).is_ok())
+        (self.member()).is_some_and(|member| member.leadership.try_send(request).is_ok())
     }
 }

@@ -9,6 +9,9 @@ pub mod admin;
 mod api;
 mod compat;
 mod console;
+#[cfg(feature = "internal")]
+#[doc(hidden)]
+pub mod internal;
 pub mod run;
 
 pub use compat::*;

@@ -1,4 +1,10 @@
-//! Keeps the released names of items that have moved or were renamed.
+//! Keeps the released items that the product does not use: former names, and adapters.
+
+#![allow(
+    clippy::disallowed_types,
+    clippy::disallowed_methods,
+    clippy::disallowed_fields
+)]
 
 pub(crate) mod check {
     pub use crate::check::{
@@ -150,6 +156,26 @@ mod methods {
 
         pub fn take_made(&mut self) -> Vec<LogAppend> {
             self.take_prepared()
+        }
+    }
+}
+
+mod requests {
+    use std::sync::Arc;
+    use zooid_node::internal::{RequestSink, Submission};
+    use zooid_node::{ClockReading, CoreRequest, ServerState};
+
+    impl crate::workload::Client {
+        /// The next request.
+        pub fn next(&mut self, shared: &Arc<ServerState>, now: ClockReading) -> CoreRequest {
+            self.next_request(shared, None, now).into_released(now)
+        }
+    }
+
+    impl crate::server::Server {
+        /// Takes one request.
+        pub fn submit(&mut self, submit: CoreRequest, now: ClockReading) {
+            self.accept(Submission::from_released(submit, self.shared()), now);
         }
     }
 }

@@ -9,12 +9,13 @@ use crate::workload::Client;
 use std::fmt;
 use std::sync::Arc;
 use zooid_node::disk::{Disk, DiskStepResult as Done};
+use zooid_node::internal::{RequestSink, Submission};
 use zooid_node::log::{Log, SnapshotPolicy};
 use zooid_node::recover::RecoveredTree;
 use zooid_node::scrub;
 use zooid_node::snapshot::SnapshotTask;
 use zooid_node::startup::{self, OpenedData, Redundancy, StartupOptions};
-use zooid_node::{ClockReading, CoreRequest, LogAppend, ServerCore, ServerState, Settings};
+use zooid_node::{ClockReading, LogAppend, ServerCore, ServerState, Settings};
 use zooid_store::layout::{DirLocks, ZxidFile};
 use zooid_store::log::{LogOptions, LogWriter};
 use zooid_store::purge::{MIN_RETAIN, purge, verify};
@@ -186,6 +187,12 @@ pub(crate) fn start_up(
     Ok((opened.map_err(|error| error.to_string())?, locks))
 }
 
+impl RequestSink for Server {
+    fn accept(&mut self, submission: Submission, now: ClockReading) {
+        self.core.accept(submission, now);
+    }
+}
+
 impl Server {
     /// Starts a server with the same sequence of operations as the real one. `seed` determines the
     /// client requests.
@@ -255,8 +262,8 @@ impl Server {
         match step {
             Step::Ask(n) => {
                 for _ in 0..n {
-                    let submit = self.client.next(&self.shared, now);
-                    self.core.submit(submit, now);
+                    let submit = self.client.next_request(&self.shared, None, now);
+                    self.core.accept(submit, now);
                 }
             }
             Step::Core => {
@@ -277,11 +284,6 @@ impl Server {
             Step::Purge => self.purge(),
         }
         Ok(())
-    }
-
-    /// Takes one request.
-    pub fn submit(&mut self, submit: CoreRequest, now: ClockReading) {
-        self.core.submit(submit, now);
     }
 
     /// Runs until every submitted request is acknowledged. Snapshots make no progress meanwhile.

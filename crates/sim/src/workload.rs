@@ -4,7 +4,8 @@
 use crate::dice::SimRng;
 use std::sync::Arc;
 use zooid_node::conn::WriteRequest;
-use zooid_node::{ClockReading, ConnHandle, ConnWaker, CoreRequest, ServerState};
+use zooid_node::internal::Submission;
+use zooid_node::{ClockReading, ConnHandle, ConnWaker, ServerState};
 use zooid_proto::client::{
     CheckVersionRequest, CreateRequest, CreateTtlRequest, DeleteRequest, MultiOp, MultiRequest,
     SetAclRequest, SetDataRequest, create_mode,
@@ -34,8 +35,13 @@ impl Client {
         }
     }
 
-    /// The next request.
-    pub fn next(&mut self, shared: &Arc<ServerState>, now: ClockReading) -> CoreRequest {
+    /// The next request. With `create`, any write creates that empty node.
+    pub(crate) fn next_request(
+        &mut self,
+        shared: &Arc<ServerState>,
+        create: Option<&str>,
+        now: ClockReading,
+    ) -> Submission {
         self.xid += 1;
         let link = Arc::new(ConnHandle::new(
             shared.next_conn(),
@@ -50,16 +56,23 @@ impl Client {
             .filter_map(|id| shared.sessions.get(*id))
             .collect();
         if sessions.is_empty() || sessions.len() < 6 && self.rng.once_in(12) {
-            return CoreRequest::Open {
-                link,
-                timeout_ms: self.rng.of(&[6000, 10_000, 60_000]),
-                received_ms: now.mono_ms,
-            };
+            let timeout_ms = self.rng.of(&[6000, 10_000, 60_000]);
+            return Submission::open(shared, link, (timeout_ms, now.mono_ms));
         }
         let session = self.rng.of(&sessions);
         shared.sessions.touch(&session, session.timeout_ms(), now);
-        let (op, body) = self.request();
-        CoreRequest::Write(Box::new(WriteRequest {
+        let (mut op, mut body) = self.request();
+        if let Some(path) = create {
+            let create = CreateRequest {
+                path: Some(path.into()),
+                data: None,
+                acl: self.acl(),
+                flags: create_mode::PERSISTENT,
+            };
+            (op, body) = (OpCode::Create, Vec::new());
+            create.write(&mut Writer::for_network(&mut body));
+        }
+        let request = WriteRequest {
             ids: link.identities(),
             link,
             session,
@@ -68,28 +81,8 @@ impl Client {
             body,
             received_ms: now.mono_ms,
             is_measured: false,
-        }))
-    }
-
-    /// Like [`Client::next`], but any write creates the empty node `path`.
-    pub(crate) fn next_create(
-        &mut self,
-        shared: &Arc<ServerState>,
-        path: &str,
-        now: ClockReading,
-    ) -> CoreRequest {
-        let mut request = self.next(shared, now);
-        if let CoreRequest::Write(write) = &mut request {
-            let create = CreateRequest {
-                path: Some(path.into()),
-                data: None,
-                acl: self.acl(),
-                flags: create_mode::PERSISTENT,
-            };
-            (write.op, write.body) = (OpCode::Create, Vec::new());
-            create.write(&mut Writer::for_network(&mut write.body));
-        }
-        request
+        };
+        Submission::write(shared, request)
     }
 
     fn request(&mut self) -> (OpCode, Vec<u8>) {

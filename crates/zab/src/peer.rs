@@ -26,7 +26,6 @@ use crate::io::{ConnId, Effect, Input, Port, Role, Sid};
 use crate::java::JavaQuirk;
 use crate::leader::{self, Leader};
 use crate::learner::Learner;
-use crate::notice::PeerOutput;
 use crate::options::PeerOptions;
 use crate::quorum::QuorumVerifier;
 use crate::reconfig::{self, ReconfigRequest};
@@ -188,15 +187,6 @@ impl Peer {
         }
         self.dispatch(input);
         self.run_transitions();
-    }
-
-    /// Like [`Peer::poll_output`], for a driver without fast failover, which needs no notices.
-    pub fn poll_effect(&mut self) -> Option<Effect> {
-        loop {
-            if let PeerOutput::Effect(effect) = self.poll_output()? {
-                return Some(effect);
-            }
-        }
     }
 
     /// Returns the measurements taken since the last call. Those beyond an internal limit are

@@ -1,11 +1,12 @@
 //! Makes a connection's replies wait for confirmation from the ensemble: the renewal of the
 //! session's lease, or the barrier of a linearizable read.
 
-use super::{Conn, CoreRequest, FrameResult, ReceiveContext, State};
+use super::{Conn, FrameResult, ReceiveContext, RequestKind, State, Submission};
 use crate::service::ServingMode;
 use crate::sessions::Session;
 use crate::time::ClockReading;
 use std::sync::Arc;
+use zooid_proto::OpCode;
 use zooid_zab::mutations::{PeerSafeguard, without};
 
 impl Conn {
@@ -63,19 +64,22 @@ impl Conn {
     }
 
     /// Records the client's activity, and asks for the lease that a reply to it needs.
-    pub(super) fn renew_lease(&self, now: ClockReading, submit: &mut Vec<CoreRequest>) {
+    pub(super) fn renew_lease(&self, now: ClockReading, submit: &mut Vec<Submission>) {
         self.touch(now);
         if let State::Open(session) = &self.state
             && session.lease.request()
         {
-            submit.push(self.lease_renewal(session.clone(), now));
+            submit.push(Submission::lease_renewal(
+                self.link.clone(),
+                session.clone(),
+            ));
         }
     }
 
     #[cold]
     pub(super) fn request_lease(&self, session: &Arc<Session>, batch: &mut ReceiveContext<'_>) {
         if session.lease.request() {
-            let renewal = self.lease_renewal(session.clone(), batch.now);
+            let renewal = Submission::lease_renewal(self.link.clone(), session.clone());
             batch.submit.push(renewal);
         }
     }
@@ -99,10 +103,10 @@ impl Conn {
             if !without(PeerSafeguard::WaitingReadIsActivity) {
                 (batch.shared.sessions).touch(session, self.timeout_ms, batch.now);
             }
-            let barrier = self.read_barrier(session.clone(), batch.now);
+            let (kind, session) = (RequestKind::ReadBarrier, session.clone());
+            let barrier = self.admit_without_body(kind, (OpCode::Sync, 1), session, batch.now);
             batch.submit.push(barrier);
             self.linearized_bytes = batch.input.len();
-            self.count_submitted_without_body();
         }
     }
 }

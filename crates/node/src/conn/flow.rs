@@ -3,7 +3,7 @@
 //! The driver repeats three steps: it calls [`ConnFlow::receive`], sends the output, and executes
 //! [`ConnFlow::next_action`]. It owns the socket, the timer and the queues for memory.
 
-use super::{AuthRequest, CloseReason, Conn, CoreRequest, DriverAction, ReceiveResult};
+use super::{AuthRequest, CloseReason, Conn, DriverAction, ReceiveResult, Submission};
 use crate::link::CloseMode;
 use crate::time::ClockReading;
 use std::sync::atomic::Ordering;
@@ -92,12 +92,12 @@ impl ConnFlow {
     /// Like [`Conn::receive`], within the memory that the connection may use. `out` must be empty, and
     /// all of it must be sent.
     #[inline]
-    pub fn receive(
+    pub(crate) fn handle_input(
         &mut self,
         input: &[u8],
         now: ClockReading,
         out: &mut Vec<u8>,
-        submit: &mut Vec<CoreRequest>,
+        submit: &mut Vec<Submission>,
     ) -> ReceiveResult {
         self.now_ms = now.mono_ms;
         let conn = &mut self.conn;
@@ -116,7 +116,7 @@ impl ConnFlow {
         conn.set_defer_bulk_replies(!has_turn);
         // Events are delivered even while the connection's requests wait for memory.
         conn.is_suspended = self.queued.is_some();
-        let result = conn.receive(
+        let result = conn.handle_input(
             if conn.is_suspended { &[] } else { input },
             now,
             out,

@@ -1,8 +1,9 @@
 //! Handles the connect request, which opens a new session or resumes an existing one.
 
-use super::{CloseReason, Conn, CoreRequest, FrameResult, ReceiveContext, State, count};
+use super::{CloseReason, Conn, FrameResult, ReceiveContext, State, Submission, count};
 use crate::admission::RequestSize;
 use crate::auth::is_administrator;
+use crate::cost::Cost;
 use crate::reply;
 use crate::service::ServingMode;
 use crate::sessions::{Session, is_password, password};
@@ -103,12 +104,7 @@ impl Conn {
         if service == ServingMode::ReadOnly && !batch.shared.settings.local_sessions {
             return FrameResult::close(CloseReason::ReadOnly);
         }
-        let submit = CoreRequest::Open {
-            link: self.link.clone(),
-            timeout_ms: self.timeout_ms,
-            received_ms: batch.now.mono_ms,
-        };
-        self.submit_to_core(submit, batch)
+        self.submit_to_core(None, batch)
     }
 
     fn resume_session(
@@ -128,13 +124,7 @@ impl Conn {
         }
         // The core orders the new connection after the session's earlier writes. A read-only server has none.
         if service != ServingMode::ReadOnly && is_password(id, password) {
-            let submit = CoreRequest::Revalidate {
-                link: self.link.clone(),
-                session: id,
-                timeout_ms,
-                received_ms: batch.now.mono_ms,
-            };
-            return self.submit_to_core(submit, batch);
+            return self.submit_to_core(Some(id), batch);
         }
         let sessions = &shared.sessions;
         let (link, woken) = (&self.link, &mut batch.woken);
@@ -156,12 +146,14 @@ impl Conn {
     /// Submits the handshake to the core. No further frame is handled until the core answers.
     fn submit_to_core(
         &mut self,
-        submit: CoreRequest,
+        resumed: Option<i64>,
         batch: &mut ReceiveContext<'_>,
     ) -> FrameResult {
         self.state = State::Opening;
-        self.count_submitted(0, RequestSize::HANDSHAKE);
-        batch.submit.push(submit);
+        let permit = self.admit(0, RequestSize::HANDSHAKE, Cost::ZERO);
+        let (link, times) = (self.link.clone(), (self.timeout_ms, batch.now.mono_ms));
+        let handshake = Submission::handshake(link, resumed, times, batch.settings, permit);
+        batch.submit.push(handshake);
         FrameResult::Done
     }
 

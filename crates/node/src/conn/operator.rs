@@ -1,6 +1,6 @@
 //! Lets an operator's connection close the session of another client.
 
-use super::{Conn, CoreRequest, State};
+use super::{Conn, RequestKind, State, Submission};
 use crate::sessions::Session;
 use crate::time::ClockReading;
 use std::sync::Arc;
@@ -16,13 +16,17 @@ impl Conn {
     ///
     /// # Panics
     /// Panics if this connection has received a handshake.
-    pub fn close_other_session(&mut self, session: Arc<Session>, now: ClockReading) -> CoreRequest {
+    pub(crate) fn end_other_session(
+        &mut self,
+        session: Arc<Session>,
+        now: ClockReading,
+    ) -> Submission {
         assert!(
             matches!(self.state, State::Handshake),
             "the connection is new"
         );
         self.state = State::Leaving(None);
-        self.count_submitted_without_body();
-        self.request_without_body((OpCode::CloseSession, Conn::OPERATOR_XID), session, now)
+        let header = (OpCode::CloseSession, Conn::OPERATOR_XID);
+        self.admit_without_body(RequestKind::Write, header, session, now)
     }
 }

@@ -207,22 +207,24 @@ impl Conn {
         false
     }
 
-    /// Whether a request may go to the core now. If so, it is charged and must be submitted.
+    /// Returns its share of the write window if a request may go to the core now. It is then charged,
+    /// and must be submitted.
     #[inline]
     pub(super) fn admit_write(
         &mut self,
-        (op, xid): (OpCode, i32),
+        op: OpCode,
         body: &[u8],
         batch: &mut ReceiveContext<'_>,
-    ) -> bool {
+    ) -> Option<Cost> {
         if (self.pacing.write_ticket.as_mut()).is_none_or(Ticket::is_granted) {
             let cost = Cost::of_write(op, body);
             let share = cost + self.pacing.fan_out_per_write;
             let in_flight =
                 share.times(self.unanswered + 1) + Cost::of_bytes(self.in_flight_bytes as usize);
-            if in_flight <= WRITE_ALLOWANCE || self.enter_window(xid, share, body.len(), batch) {
+            let is_exempt = in_flight <= WRITE_ALLOWANCE;
+            if is_exempt || self.enter_window(share, body.len(), batch) {
                 self.charge(cost, batch);
-                return true;
+                return Some(if is_exempt { Cost::ZERO } else { share });
             }
         }
         self.pacing.read_ticket = None;
@@ -230,19 +232,13 @@ impl Conn {
             // It runs outside the window. `waitingBytes` still bounds the writes in flight.
             self.pacing.write_ticket = None;
             self.charge(Cost::of_write(op, body), batch);
-            return true;
+            return Some(Cost::ZERO);
         }
         self.delay(batch);
-        false
+        None
     }
 
-    fn enter_window(
-        &mut self,
-        xid: i32,
-        share: Cost,
-        body_bytes: usize,
-        batch: &ReceiveContext<'_>,
-    ) -> bool {
+    fn enter_window(&mut self, share: Cost, body_bytes: usize, batch: &ReceiveContext<'_>) -> bool {
         let slot = &mut self.pacing.write_ticket;
         slot.take_if(|ticket| ticket.share() < share);
         let ticket = slot.get_or_insert_with(|| {
@@ -254,7 +250,6 @@ impl Conn {
         let is_granted = ticket.is_granted();
         if is_granted {
             ticket.spend(share);
-            self.link.meter.push_window_share(xid, share);
         }
         is_granted
     }

@@ -2,11 +2,11 @@
 //! the tree.
 
 use super::dialect::ExtensionReply;
-use super::queued_reads::{BlockedRead, is_queueable};
+use super::queued_reads::BlockedRead;
 use super::sampled::SampledRead;
 use super::{
-    CloseReason, Conn, CoreRequest, FrameResult, MAX_SMALL_REPLY_BYTES, ReceiveContext, State,
-    WriteRequest, count,
+    CloseReason, Conn, FrameResult, MAX_SMALL_REPLY_BYTES, ReceiveContext, RequestKind, State,
+    Submission, WriteRequest, count,
 };
 use crate::account::ExceededLimit;
 use crate::admission::RequestSize;
@@ -84,7 +84,7 @@ impl Conn {
             body = translated.as_deref().unwrap_or(body);
         }
         let shared = batch.shared;
-        if RequestSize::of_request(&shared.settings, body).exceeds_large_request_limit(shared)
+        if RequestSize::of_request(batch.settings, body).exceeds_large_request_limit(shared)
             && !is_bulk_read
         {
             count(&shared.stats.events.large_requests_rejected);
@@ -104,11 +104,6 @@ impl Conn {
         }
     }
 
-    /// Accounts for a request to the core that no frame carried.
-    pub(super) fn count_submitted_without_body(&mut self) {
-        self.count_submitted(0, RequestSize::of_request(&self.shared.settings, &[]));
-    }
-
     /// Submits a write or a queued read to the core.
     fn submit(
         &mut self,
@@ -124,9 +119,12 @@ impl Conn {
             || self.link.account().must_wait(self.in_flight_bytes * weight);
         // The configured limits apply only to a connection with a write in flight, whose reply will
         // wake it. Every connection can therefore make progress.
-        if too_many && self.unanswered > 0 || !self.admit_write((op, xid), body, batch) {
+        if too_many && self.unanswered > 0 {
             return FrameResult::Blocked;
         }
+        let Some(window_share) = self.admit_write(op, body, batch) else {
+            return FrameResult::Blocked;
+        };
         let State::Open(session) = &self.state else {
             unreachable!("only a client with a session writes")
         };
@@ -148,7 +146,8 @@ impl Conn {
         );
         let mut is_measured = false;
         let mut received_ms = batch.now.mono_ms;
-        if is_queueable(op.code()) {
+        let kind = RequestKind::of(op);
+        if kind == RequestKind::QueuedRead {
             // The core samples the read and reports it if it is slow.
             self.queued_reads += 1;
             received_ms = self.waits_since_ms.take().unwrap_or(received_ms);
@@ -156,7 +155,7 @@ impl Conn {
             self.run.end(operations, self.link.id);
             is_measured = self.sampled_write(shared, (op, body), weight, batch.now);
         }
-        batch.submit.push(CoreRequest::Write(Box::new(WriteRequest {
+        let request = Box::new(WriteRequest {
             link: self.link.clone(),
             session: session.clone(),
             op,
@@ -165,9 +164,10 @@ impl Conn {
             ids: self.ids.clone(),
             received_ms,
             is_measured,
-        })));
-        let size = RequestSize::of_request(&shared.settings, body);
-        self.count_submitted(WriteRequest::counted(body), size);
+        });
+        let size = RequestSize::of_request(batch.settings, body);
+        let permit = self.admit(WriteRequest::counted(body), size, window_share);
+        batch.submit.push(Submission::new(kind, request, permit));
         self.link
             .counters
             .outstanding

@@ -1,13 +1,9 @@
-//! Converts between the released [`CoreRequest`] and the requests that the core works with.
-//!
-//! `CoreRequest` cannot gain variants. A request that a connection makes on its own behalf is
-//! therefore encoded as a write with the opcode `check`, which no client's request has here, and its
-//! kind in the xid. Only this module knows that encoding.
+//! Defines the one type in which requests travel from a connection to the core.
 
 use super::queued_reads::is_queueable;
-use super::{Conn, CoreRequest, WriteRequest};
+use super::{Conn, WriteRequest};
 use crate::Settings;
-use crate::admission::{Admission, Permit, RequestSize};
+use crate::admission::{Permit, RequestSize};
 use crate::cost::Cost;
 use crate::link::{ConnHandle, NO_OPERATION, SESSION_OPENED};
 use crate::sessions::Session;
@@ -15,11 +11,10 @@ use crate::time::ClockReading;
 use std::sync::Arc;
 use zooid_proto::OpCode;
 
-const RENEW_LEASE: (OpCode, i32) = (OpCode::Check, 0);
-const READ_BARRIER: (OpCode, i32) = (OpCode::Check, 1);
+/// A request on its way to the core. A driver only passes it on. Dropping it releases its capacity.
+pub struct Submission(pub(crate) SubmissionKind);
 
-/// A decoded [`CoreRequest`].
-pub(crate) enum Submission {
+pub(crate) enum SubmissionKind {
     /// Renew the session's lease, then wake the connection. This has no reply and needs no permit.
     RenewLease {
         link: Arc<ConnHandle>,
@@ -72,59 +67,52 @@ pub(crate) enum RequestKind {
 }
 
 impl Submission {
-    #[inline]
-    pub(crate) fn decode(
-        request: CoreRequest,
+    /// A handshake that resumes the session `resumed`, or else opens one.
+    pub(crate) fn handshake(
+        link: Arc<ConnHandle>,
+        resumed: Option<i64>,
+        (timeout_ms, received_ms): (i32, i64),
         settings: &Settings,
-        admission: &Arc<Admission>,
+        permit: Permit,
     ) -> Submission {
-        let handshake = |link, timeout_ms, received_ms, op| PendingHandshake {
+        let handshake = PendingHandshake {
             link,
             timeout_ms,
             received_ms,
-            op,
-            permit: admission.adopt(RequestSize::HANDSHAKE, Cost::ZERO),
+            // As in Java, resuming a session is not counted as an operation.
+            op: resumed.map_or(SESSION_OPENED, |_| NO_OPERATION),
+            permit,
         };
-        Submission::Request(match request {
-            CoreRequest::Write(request) => Request::Session(SessionRequest {
-                kind: match (request.op, request.xid) {
-                    RENEW_LEASE => {
-                        let WriteRequest { link, session, .. } = *request;
-                        return Submission::RenewLease { link, session };
-                    }
-                    READ_BARRIER => RequestKind::ReadBarrier,
-                    (OpCode::Sync, _) => RequestKind::Sync,
-                    (op, _) if is_queueable(op.code()) => RequestKind::QueuedRead,
-                    _ => RequestKind::Write,
-                },
-                permit: admission.adopt(
-                    RequestSize::of_request(settings, &request.body),
-                    request.link.meter.take_window_share(request.xid),
-                ),
-                request,
-            }),
-            CoreRequest::Open {
-                link,
-                timeout_ms,
-                received_ms,
-            } => {
-                let handshake = handshake(link, timeout_ms, received_ms, SESSION_OPENED);
-                match settings.local_sessions {
-                    true => Request::OpenLocal(handshake),
-                    false => Request::Open(handshake),
-                }
-            }
-            CoreRequest::Revalidate {
-                link,
-                session,
-                timeout_ms,
-                received_ms,
-            } => Request::Resume {
-                // As in Java, resuming a session is not counted as an operation.
-                handshake: handshake(link, timeout_ms, received_ms, NO_OPERATION),
-                session,
-            },
-        })
+        Submission(SubmissionKind::Request(match resumed {
+            Some(session) => Request::Resume { handshake, session },
+            None if settings.local_sessions => Request::OpenLocal(handshake),
+            None => Request::Open(handshake),
+        }))
+    }
+
+    #[inline]
+    pub(crate) fn new(kind: RequestKind, request: Box<WriteRequest>, permit: Permit) -> Submission {
+        Submission(SubmissionKind::Request(Request::Session(SessionRequest {
+            kind,
+            request,
+            permit,
+        })))
+    }
+
+    pub(crate) fn lease_renewal(link: Arc<ConnHandle>, session: Arc<Session>) -> Submission {
+        Submission(SubmissionKind::RenewLease { link, session })
+    }
+}
+
+impl RequestKind {
+    /// The kind of a request that a client has sent.
+    #[inline]
+    pub(crate) fn of(op: OpCode) -> RequestKind {
+        match op {
+            OpCode::Sync => RequestKind::Sync,
+            op if is_queueable(op.code()) => RequestKind::QueuedRead,
+            _ => RequestKind::Write,
+        }
     }
 }
 
@@ -141,29 +129,37 @@ impl Request {
 }
 
 impl Conn {
-    pub(super) fn lease_renewal(&self, session: Arc<Session>, now: ClockReading) -> CoreRequest {
-        self.request_without_body(RENEW_LEASE, session, now)
-    }
-
-    pub(super) fn read_barrier(&self, session: Arc<Session>, now: ClockReading) -> CoreRequest {
-        self.request_without_body(READ_BARRIER, session, now)
-    }
-
-    pub(super) fn request_without_body(
-        &self,
+    /// Admits a request that no frame carried.
+    pub(super) fn admit_without_body(
+        &mut self,
+        kind: RequestKind,
         (op, xid): (OpCode, i32),
         session: Arc<Session>,
         now: ClockReading,
-    ) -> CoreRequest {
-        CoreRequest::Write(Box::new(WriteRequest {
-            link: self.link.clone(),
+    ) -> Submission {
+        let size = RequestSize::of_request(self.shared.settings(), &[]);
+        let request =
+            WriteRequest::without_body(self.link.clone(), session, (op, xid), now.mono_ms);
+        Submission::new(kind, request, self.admit(0, size, Cost::ZERO))
+    }
+}
+
+impl WriteRequest {
+    pub(crate) fn without_body(
+        link: Arc<ConnHandle>,
+        session: Arc<Session>,
+        (op, xid): (OpCode, i32),
+        received_ms: i64,
+    ) -> Box<WriteRequest> {
+        Box::new(WriteRequest {
+            ids: link.identities(),
+            link,
             session,
             op,
             xid,
             body: Vec::new(),
-            ids: self.ids.clone(),
-            received_ms: now.mono_ms,
+            received_ms,
             is_measured: false,
-        }))
+        })
     }
 }

@@ -156,7 +156,7 @@ pub fn membership(server: &Server) -> Membership {
 
 /// Explains why its data keeps this member from serving, if it does.
 pub fn data_fault(server: &Server) -> Option<String> {
-    match data_metrics::state_of(server.member_state().as_ref()).is_fault() {
+    match data_metrics::state_of(server.data_status().as_ref()).is_fault() {
         true => srvr_data_fault(&health_metrics::idle_lines(server)),
         false => None,
     }

@@ -2,20 +2,18 @@
 
 use crate::admin::metric_family::{Labels, Sample};
 use crate::admin::metrics::MetricsSnapshot;
-use crate::state::MemberState;
 use zooid_model::api::integrity::MemberDataState;
 use zooid_store::OsFileSystem;
 use zooid_store::kept::{PRESERVED_DIR_PREFIX, list_preserved};
 use zooid_zab::{DataState, DataStatus};
 
 /// Returns the state of a server's data. A standalone server starts only with intact data.
-pub(super) fn state_of(member: Option<&MemberState>) -> MemberDataState {
-    let status = member.and_then(|member| member.data.as_ref());
+pub(super) fn state_of(status: Option<&DataStatus>) -> MemberDataState {
     status.map_or(MemberDataState::Intact, |status| reported(status.state))
 }
 
 pub(super) fn state(at: &MetricsSnapshot<'_>) -> Vec<Sample> {
-    let current = state_of(at.member.as_ref());
+    let current = state_of(status(at));
     let samples = MemberDataState::ALL.iter().map(|&state| {
         let labels = vec![("state", state.name().into())];
         Sample::new("", labels, (state == current).into())
@@ -89,7 +87,7 @@ fn unlabelled(value: u64) -> Vec<Sample> {
 }
 
 fn status<'a>(at: &'a MetricsSnapshot<'_>) -> Option<&'a DataStatus> {
-    at.member.as_ref()?.data.as_ref()
+    at.data.as_ref()
 }
 
 fn flag(labels: Labels) -> Sample {

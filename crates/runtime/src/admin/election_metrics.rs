@@ -10,7 +10,7 @@ use zooid_node::ensemble_stats::FailoverStats;
 use zooid_zab::ElectionCause;
 
 fn log<'a>(at: &'a MetricsSnapshot<'_>) -> Option<&'a ElectionLog> {
-    at.member.as_ref().map(|member| &member.election_log)
+    at.member.as_ref().map(|member| &member.roles.election_log)
 }
 
 fn last<'a>(at: &'a MetricsSnapshot<'_>) -> Option<&'a Election> {

@@ -190,8 +190,8 @@ pub(in crate::admin) fn observers(ask: &CommandContext<'_>) -> Fields {
 
 /// Resets the counters of observer connections.
 pub(in crate::admin) fn reset_observers(ask: &CommandContext<'_>) -> Fields {
-    if let Some(seen) = &ask.server.ensemble {
-        let mut seen = seen.lock();
+    if let Some(member) = ask.server.member() {
+        let mut seen = member.state.lock();
         let counts = seen.observers.iter().map(|one| (one.conn, one.counts));
         seen.counted_before = counts.collect();
     }

@@ -39,12 +39,9 @@ pub fn in_force(server: &Server) -> Membership {
 /// Returns the membership by which this server counts votes. Until it has synchronised, its tree may hold another.
 pub(super) fn own_membership(server: &Server) -> Membership {
     let own = server
-        .ensemble
-        .as_ref()
-        .and_then(|seen| seen.lock().membership.clone());
-    own.as_deref()
-        .or(server.config.membership.as_ref())
-        .cloned()
+        .member()
+        .and_then(|member| member.membership.lock().committed.clone());
+    own.or_else(|| server.config().membership.clone())
         .unwrap_or_default()
 }
 

@@ -51,6 +51,7 @@ pub struct MetricsSnapshot<'a> {
     pub now: ClockReading,
     totals: Totals,
     pub(super) member: Option<MemberState>,
+    pub(super) data: Option<zooid_zab::DataStatus>,
     /// Whether percentiles cover the last few minutes, as for Prometheus, or all samples.
     pub(super) is_recent: bool,
     /// Whether the reader may see every path and client.
@@ -65,6 +66,7 @@ impl<'a> MetricsSnapshot<'a> {
             now,
             totals: server.shared.stats.totals(),
             member: server.member_state(),
+            data: server.data_status(),
             is_recent: true,
             is_for_administrator: false,
         }

@@ -35,7 +35,7 @@ impl fmt::Display for CandidateAddress {
 /// Returns a member's candidate addresses, plaintext first. A port that the membership omits is assumed to be
 /// this server's.
 pub fn candidate_addresses(server: &Server, member: &Member) -> Vec<CandidateAddress> {
-    let known = (server.ensemble.as_ref()).map(|seen| seen.lock().hosts.of(member.id));
+    let known = server.member().map(|own| own.hosts.of(member.id));
     let hosts = member_hosts(member, known.unwrap_or_default());
     let mut candidates = Vec::new();
     let mut add = |listed, own: Option<SocketAddr>, tls: Option<&Context>| {

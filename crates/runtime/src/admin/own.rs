@@ -134,7 +134,7 @@ fn requests(at: &MetricsSnapshot<'_>) -> Vec<Sample> {
 
 fn stages(at: &MetricsSnapshot<'_>) -> Vec<Sample> {
     let stages = &at.server.shared.stats.stages;
-    let is_member = at.server.ensemble.is_some();
+    let is_member = at.server.member().is_some();
     let shown = Stage::ALL.into_iter();
     let shown = shown.filter(|stage| is_member || *stage != Stage::Quorum);
     let samples = shown.flat_map(|stage| {

@@ -84,7 +84,10 @@ fn describe(server: &Server, is_administrator: bool) -> SelfReport {
         );
         let learners = seen.status.learners.iter().filter(|one| one.synced);
         own.learners = learners.map(|one| one.sid).collect();
-        own.removed = seen.removed.clone();
+        let removed = server
+            .member()
+            .map(|it| it.membership.lock().removed.clone());
+        own.removed = removed.unwrap_or_default();
         own.settings = settings(server, is_administrator);
         let has_http = config.admin.enabled && config.admin.https != AdminHttps::Only;
         own.http_port = u16::try_from(config.admin.port)

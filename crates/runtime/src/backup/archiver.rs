@@ -121,7 +121,7 @@ impl Archiver {
             .await?;
         // A stopped member does not advance the checkpoint, because the ensemble may commit without
         // it.
-        let checkpointed = match is_running || self.server.ensemble.is_none() {
+        let checkpointed = match is_running || self.server.member().is_none() {
             true => {
                 writer
                     .write_checkpoint(

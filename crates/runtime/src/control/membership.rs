@@ -10,7 +10,8 @@ use zooid_config::Member;
 use super::operation::{Caller, Operation};
 use crate::admin::member::members;
 use crate::ensemble::invitations::{Invitation, InvitationId};
-use crate::state::{MemberState, Server};
+use crate::ensemble::status::MemberStatus;
+use crate::state::Server;
 
 /// The longest lifetime of an invitation.
 pub const MAX_INVITATION_TTL: Duration = Duration::from_secs(24 * 3600);
@@ -50,15 +51,16 @@ impl Operation for GetMembership {
     }
 
     async fn run(self, server: &Arc<Server>, _: &Caller) -> Result<MembershipState, String> {
-        let (state, membership) = (member_state(server)?, members(server));
-        let pending = state.hosts.invitations.pending();
+        let (own, membership) = (own_status(server)?, members(server));
+        let status = own.state.lock().status.clone();
+        let pending = own.hosts.invitations.pending();
         let invited = pending.iter().filter(|(_, it)| it.is_new);
         Ok(MembershipState {
-            id: state.status.sid,
+            id: status.sid,
             membership,
             reconfig_enabled: server.shared.settings().reconfig,
             standalone_enabled: server.config.standalone_enabled,
-            learners: state.status.learners.iter().map(|it| it.sid).collect(),
+            learners: status.learners.iter().map(|it| it.sid).collect(),
             invited: (invited.map(|(&id, it)| (id, it.member.to_string()))).collect(),
         })
     }
@@ -105,8 +107,8 @@ impl Operation for Invite {
 
     async fn run(self, server: &Arc<Server>, _: &Caller) -> Result<(), String> {
         let member = Member::parse(self.server_id, &self.line, true)?;
-        let state = member_state(server)?;
-        let mut pending = state.hosts.invitations.pending();
+        let own = own_status(server)?;
+        let mut pending = own.hosts.invitations.pending();
         match pending.get(&member.id) {
             Some(other) if other.is_new && !other.member.has_addresses_of(&member) => {
                 return Err(format!(
@@ -155,12 +157,12 @@ impl Operation for WithdrawInvitation {
     }
 
     async fn run(self, server: &Arc<Server>, _: &Caller) -> Result<(), String> {
-        let state = member_state(server)?;
-        state.hosts.invitations.pending().remove(&self.server_id);
+        let own = own_status(server)?;
+        own.hosts.invitations.pending().remove(&self.server_id);
         Ok(())
     }
 }
 
-fn member_state(server: &Server) -> Result<MemberState, String> {
-    (server.member_state()).ok_or_else(|| "this server is standalone".to_owned())
+fn own_status(server: &Server) -> Result<&MemberStatus, String> {
+    (server.member()).ok_or_else(|| "this server is standalone".to_owned())
 }

@@ -6,7 +6,6 @@ use crate::admin_token;
 #[doc(hidden)]
 pub use crate::compat::net_clients::*;
 use crate::control;
-use crate::inbox::CoreInput;
 use crate::logins;
 use crate::net::greet::AcceptedConnection;
 use crate::net::keeper_stream::StreamFormat;
@@ -40,6 +39,7 @@ use zooid_config::ClientAddress;
 use zooid_node::account::ExceededLimit;
 use zooid_node::auth::certified;
 use zooid_node::conn::{ConnFlow, FlowAction};
+use zooid_node::internal::RequestSource;
 use zooid_node::{CloseReason, Conn, ConnHandle, ConnWaker, DriverAction};
 use zooid_proto::admin::CONTROL_WORD;
 use zooid_proto::filter::FilterError;
@@ -188,7 +188,7 @@ async fn move_port(
         }
     };
     match is_secure {
-        true => *server.handshakes.moved_address.lock() = Some(listener.local_addr()),
+        true => *server.runtime().tls_address.write() = listener.local_addr(),
         false => *server.client_address.write() = listener.local_addr(),
     }
     admin_token::publish(server);
@@ -362,16 +362,11 @@ async fn drive(
         let now = priority::poll_if_due(|| server.clock.now());
         // Taken out, not borrowed: the task may await with it and resume on another thread.
         let mut output = OUTPUT.take();
-        let progress = flow.receive(&input, now, &mut output, &mut submit);
+        let progress = flow.handle_input(&input, now, &mut output, &mut submit);
         progress.woken.iter().for_each(|link| link.wake());
         // Submitted before any output is sent, so a slow reader does not delay these writes. One
         // channel and one sending task keep them in request order.
-        if !submit.is_empty() {
-            // The send fails only when the server is shutting down.
-            let _ = server
-                .core
-                .send(CoreInput::Submit(std::mem::take(&mut submit)));
-        }
+        server.submit(&mut submit);
         let conn = flow.conn();
         conn.log_slow_reads(&input, now, || server.clock.coarse_ms());
         // Copy the offending frame for the log before it is consumed.

@@ -17,9 +17,6 @@ const PER_ADDRESS_DIVISOR: u32 = 2;
 #[derive(Default)]
 pub struct TlsHandshakeTracker {
     pub(super) in_flight: Mutex<HashMap<IpAddr, u32>>,
-    /// The address of the TLS port once a reconfiguration has moved or closed it. The released
-    /// `Server` has no mutable field for it.
-    pub(crate) moved_address: Mutex<Option<Option<SocketAddr>>>,
     /// Failed handshakes.
     pub failed: AtomicU64,
     /// Connections closed because too many handshakes were in flight.

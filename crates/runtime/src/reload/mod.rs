@@ -4,6 +4,7 @@ mod clients;
 mod files;
 mod messages;
 
+pub use crate::compat::reload::*;
 pub use messages::{Change, Edits, LockedOutClient, Plan, UserEdit};
 
 use crate::admin::cluster::membership;
@@ -11,10 +12,9 @@ use crate::state::Server;
 use crate::{admin_token, config_files, log_level, logins, memory, open};
 use clients::AccessChange;
 use files::{EditedFiles, user_names};
-use parking_lot::Mutex;
-use std::collections::{BTreeMap, BTreeSet};
+use parking_lot::MutexGuard;
+use std::collections::BTreeSet;
 use std::hash::{BuildHasher, RandomState};
-use std::path::PathBuf;
 use zooid_config::{ActiveValues, Config, ReloadedConfig, SettingChange};
 use zooid_node::throttle::ConnectionThrottle;
 use zooid_store::OsFileSystem;
@@ -24,28 +24,16 @@ const MAX_NAMED_CLIENTS: usize = 100;
 
 const LOG_LEVEL: &str = "log.level";
 
-/// The servers that can reload, by data directory. The released [`Server`] cannot gain a field.
-static RELOADERS: Mutex<BTreeMap<PathBuf, Reloader>> = Mutex::new(BTreeMap::new());
-
-/// Allows reloading the server that will run with `config`, which was loaded together with `values`.
-pub fn enable(config: &Config, values: ActiveValues) {
-    let reloader = Reloader {
-        values,
-        hasher: RandomState::new(),
-        undo: None,
-    };
-    RELOADERS.lock().insert(config.data_dir.clone(), reloader);
-}
-
 /// Runs one step of a reload. It blocks on file I/O.
 pub(crate) fn with_reloader<T>(
     server: &Server,
     step: impl FnOnce(&mut Reloader) -> Result<T, String>,
 ) -> Result<T, String> {
-    let mut reloaders = RELOADERS.lock();
-    let reloader = reloaders.get_mut(&server.config.data_dir);
+    let own = MutexGuard::try_map(server.runtime().reloader.lock(), Option::as_mut).ok();
+    let mut reloader = (own.or_else(|| crate::compat::server::enabled_reloader(server)))
+        .ok_or("this server is embedded in a program that does not support reloading")?;
     let _rewriting = config_files::REWRITING.lock();
-    step(reloader.ok_or("this server is embedded in a program that does not support reloading")?)
+    step(&mut reloader)
 }
 
 pub(crate) struct Reloader {
@@ -71,6 +59,14 @@ struct Validated {
 }
 
 impl Reloader {
+    pub(crate) fn new(values: ActiveValues) -> Reloader {
+        Reloader {
+            values,
+            hasher: RandomState::new(),
+            undo: None,
+        }
+    }
+
     pub(crate) fn plan(&self, server: &Server, edits: &Edits) -> Result<Plan, String> {
         let validated = self.validate(server, edits)?;
         validated.files.check_writable()?;
@@ -111,11 +107,11 @@ impl Reloader {
             removed_users: &removed_users,
         };
         access.disconnect(&server.shared);
-        if let Some(state) = server
-            .member_state()
+        if let Some(member) = server
+            .member()
             .filter(|_| outdates_invitations(edits, &plan))
         {
-            state.hosts.invitations.pending().clear();
+            member.hosts.invitations.pending().clear();
         }
         for Change { key, old, new } in &plan.changes {
             tracing::info!(key, old, new, "setting changed");
@@ -226,11 +222,11 @@ impl Reloader {
             plan.warnings
                 .push(format!("this removes SASL users: {names}"));
         }
-        if let Some(state) = server
-            .member_state()
+        if let Some(member) = server
+            .member()
             .filter(|_| outdates_invitations(edits, &plan))
         {
-            let pending = state.hosts.invitations.pending();
+            let pending = member.hosts.invitations.pending();
             plan.warnings.extend(pending.iter().filter(|(_, it)| it.is_new).map(|(id, _)| {
                 format!(
                     "this withdraws the invitation of server.{id}, which has the previous settings: stop that server if \

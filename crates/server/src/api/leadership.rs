@@ -40,7 +40,7 @@ async fn transfer_leader(context: RequestContext, body: Body) -> Result<Response
         return Err(Problem::new(StatusCode::BAD_REQUEST, why));
     }
     let server = &context.api.server;
-    let from = match (server.leadership(), &server.ensemble) {
+    let from = match (server.leadership(), &server.config().ensemble) {
         (Some(from), _) => from,
         // A standalone server rejects the request itself, after it has checked the caller's rights.
         (None, None) => Leadership {

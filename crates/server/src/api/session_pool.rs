@@ -5,7 +5,6 @@
 
 use super::auth::Principal;
 use super::problem::Problem;
-use crate::inbox::CoreInput;
 use crate::state::Server;
 use parking_lot::Mutex;
 use std::collections::HashMap;
@@ -18,6 +17,7 @@ use tokio::sync::{Notify, oneshot, watch};
 use tokio::time::{Instant, sleep_until, timeout};
 use zooid_http::axum::http::StatusCode;
 use zooid_node::account::ClientUsage;
+use zooid_node::internal::RequestSource;
 use zooid_node::{CloseReason, Conn, ConnHandle, ConnWaker, DriverAction};
 use zooid_proto::client::{
     ConnectRequest, ConnectResponse, RemoveWatchesRequest, ReplyHeader, RequestHeader,
@@ -381,13 +381,9 @@ impl Driver {
             let now = self.server.clock.now();
             let progress = self
                 .conn
-                .receive(&self.input, now, &mut output, &mut submit);
+                .handle_input(&self.input, now, &mut output, &mut submit);
             progress.woken.iter().for_each(|link| link.wake());
-            if !submit.is_empty() {
-                // The core ends only with the server.
-                let submit = CoreInput::Submit(std::mem::take(&mut submit));
-                let _ = self.server.core.send(submit);
-            }
+            zooid_runtime::internal::submit(&self.server, &mut submit);
             let clock = self.server.clock;
             self.conn
                 .log_slow_reads(&self.input, now, || clock.coarse_ms());

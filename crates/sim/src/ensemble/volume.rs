@@ -3,6 +3,7 @@
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use zooid_node::internal::RequestSink;
 use zooid_node::snapshot::SnapshotTask;
 use zooid_node::startup::{OpenedData, StartupOptions};
 use zooid_node::{ClockReading, ServerState, Settings};
@@ -230,7 +231,7 @@ impl Volume {
         let (mut client, mut txns) = (Client::new(0), Vec::new());
         for n in 0..writes {
             let path = format!("/standalone-{}-{n}", now.mono_ms);
-            server.submit(client.next_create(server.shared(), &path, now), now);
+            server.accept(client.next_request(server.shared(), Some(&path), now), now);
             server
                 .step(Step::Core, now)
                 .map_err(|error| error.to_string())?;

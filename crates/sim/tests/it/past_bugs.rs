@@ -5,7 +5,8 @@
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use zooid_node::conn::WriteRequest;
-use zooid_node::{ClockReading, ConnHandle, ConnWaker, CoreRequest, LogAppend};
+use zooid_node::internal::{RequestSink, Submission};
+use zooid_node::{ClockReading, ConnHandle, ConnWaker, LogAppend};
 use zooid_proto::client::{
     CreateRequest, CreateTtlRequest, DeleteRequest, MultiOp, MultiRequest, SetAclRequest,
     SetDataRequest, create_mode,
@@ -70,14 +71,8 @@ impl World {
     fn open(&mut self) -> i64 {
         let before = self.sessions();
         let link = self.link();
-        self.server.submit(
-            CoreRequest::Open {
-                link,
-                timeout_ms: 30_000,
-                received_ms: NOW.mono_ms,
-            },
-            NOW,
-        );
+        let open = Submission::open(self.server.shared(), link, (30_000, NOW.mono_ms));
+        self.server.accept(open, NOW);
         self.settle();
         let new = self.sessions().into_iter().find(|id| !before.contains(id));
         new.expect("a new session")
@@ -104,8 +99,8 @@ impl World {
             received_ms: NOW.mono_ms,
             is_measured: false,
         };
-        self.server
-            .submit(CoreRequest::Write(Box::new(request)), NOW);
+        let write = Submission::write(self.server.shared(), request);
+        self.server.accept(write, NOW);
     }
 
     fn create(&mut self, session: i64, path: &str, flags: i32) {

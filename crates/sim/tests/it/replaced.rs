@@ -4,6 +4,7 @@
 use std::path::Path;
 use std::sync::Arc;
 use zooid_node::disk::{Disk, DiskStepResult, SnapshotFormat, write_snapshot};
+use zooid_node::internal::disk_job;
 use zooid_node::log::{Log, SnapshotPolicy};
 use zooid_node::recover::Recovery;
 use zooid_node::snapshot::SnapshotTask;
@@ -120,7 +121,8 @@ impl Server {
         incoming: Option<IncomingSnapshot<'static>>,
     ) -> Vec<DiskStepResult> {
         self.token += 1;
-        self.disk.enqueue(self.token, op, incoming.map(Box::new));
+        self.disk
+            .submit(disk_job(self.token, op), incoming.map(Box::new));
         self.finish()
     }
 

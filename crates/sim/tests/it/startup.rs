@@ -4,6 +4,7 @@ use crate::replaced::{apply, entry, incoming, tree};
 use std::path::Path;
 use std::sync::Arc;
 use zooid_node::disk::Disk;
+use zooid_node::internal::disk_job;
 use zooid_node::log::{Log, SnapshotPolicy};
 use zooid_node::snapshot::SnapshotTask;
 use zooid_node::startup::{self, Redundancy, StartupError, StartupOptions};
@@ -88,7 +89,7 @@ impl Server {
     }
 
     fn run(&mut self, op: DiskOp) {
-        self.disk.enqueue(0, op, None);
+        self.disk.submit(disk_job(0, op), None);
         self.finish();
     }
 
@@ -97,7 +98,8 @@ impl Server {
         let op = DiskOp::InstallSnapshot {
             zxid: theirs.last_processed_zxid(),
         };
-        self.disk.enqueue(0, op, Some(Box::new(incoming(theirs))));
+        self.disk
+            .submit(disk_job(0, op), Some(Box::new(incoming(theirs))));
         self.finish();
     }
 

@@ -62,7 +62,10 @@ impl Harness {
     }
 
     pub(crate) fn effects(&mut self) {
-        while let Some(effect) = self.peer.poll_effect() {
+        while let Some(output) = self.peer.poll_output() {
+            let zooid_zab::PeerOutput::Effect(effect) = output else {
+                continue;
+            };
             match &effect {
                 Effect::Dial { conn, port, .. } => match port {
                     Port::Election => self.election.push(*conn),

@@ -4,9 +4,10 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use zooid_node::account::ClientUsage;
+use zooid_node::internal::{RequestSink, RequestSource, Submission};
 use zooid_node::{
-    ClockReading, CloseReason, Conn, ConnHandle, ConnWaker, CoreRequest, DriverAction, LogAppend,
-    ServerCore, ServerState, Settings,
+    ClockReading, CloseReason, Conn, ConnHandle, ConnWaker, DriverAction, LogAppend, ServerCore,
+    ServerState, Settings,
 };
 use zooid_proto::client::{
     ConnectRequest, ConnectResponse, CreateRequest, DeleteRequest, ExistsRequest, GetDataRequest,
@@ -32,7 +33,7 @@ pub(crate) struct World {
     peers: Vec<Peer>,
     /// Whether submitted requests are held back from the core.
     pub held: bool,
-    submitted: VecDeque<CoreRequest>,
+    submitted: VecDeque<Submission>,
     /// Transactions that the log thread would be writing.
     writing: VecDeque<LogAppend>,
     /// What is on disk.
@@ -203,7 +204,7 @@ impl World {
         let mut output = Vec::new();
         let _ = self.peers[peer]
             .conn
-            .receive(&[], self.now, &mut output, &mut Vec::new());
+            .handle_input(&[], self.now, &mut output, &mut Vec::new());
         output.len()
     }
 
@@ -309,7 +310,7 @@ impl World {
             while !self.held
                 && let Some(submit) = self.submitted.pop_front()
             {
-                self.core.submit(submit, self.now);
+                self.core.accept(submit, self.now);
             }
             while self.core.advance() {}
             self.core.take_woken().for_each(|link| link.wake());
@@ -328,10 +329,11 @@ impl World {
     fn drive(&mut self, peer: PeerId) {
         let peer = &mut self.peers[peer];
         while peer.ended.is_none() {
-            let mut submit: Vec<CoreRequest> = Vec::new();
+            let mut submit: Vec<Submission> = Vec::new();
             // Start empty, as after a send: a connection pauses while its output buffer is full.
             let mut output = Vec::new();
-            let progress = (peer.conn).receive(&peer.input, self.now, &mut output, &mut submit);
+            let progress =
+                (peer.conn).handle_input(&peer.input, self.now, &mut output, &mut submit);
             // This is an upper bound: a reply to a request with the notification xid also counts.
             let events = event_bytes(&output);
             peer.output.append(&mut output);

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use zooid_node::conn::{ConnFlow, FlowAction};
 use zooid_node::cost::{Cost, RateLimit};
+use zooid_node::internal::{RequestSink, RequestSource};
 use zooid_node::{
     ClockReading, Conn, ConnHandle, ConnWaker, DriverAction, ServerCore, ServerState, Settings,
 };
@@ -80,10 +81,10 @@ impl Driver {
         self.output.clear();
         let result = self
             .flow
-            .receive(&self.input, self.now, &mut self.output, &mut submit);
+            .handle_input(&self.input, self.now, &mut self.output, &mut submit);
         self.input.drain(..result.consumed);
         for request in submit {
-            self.core.submit(request, self.now);
+            self.core.accept(request, self.now);
         }
         for append in self.core.take_appends() {
             self.core.durable(append.zxid);
@@ -396,7 +397,7 @@ fn a_write_waits_for_the_window_for_a_third_of_the_timeout_at_most() {
     let mut submit = Vec::new();
     while !driver.input.is_empty() {
         let (flow, input) = (&mut driver.flow, &mut driver.input);
-        let result = flow.receive(input, driver.now, &mut driver.output, &mut submit);
+        let result = flow.handle_input(input, driver.now, &mut driver.output, &mut submit);
         input.drain(..result.consumed);
         driver.now.mono_ms = flow.timeout_ms().unwrap_or(driver.now.mono_ms);
     }

@@ -1,12 +1,14 @@
 //! Tests over real sockets that stalled clients do not block other clients.
 
 use super::*;
+use crate::inbox::CoreMessage;
+use crate::runtime_state::RuntimeState;
 use crate::testing;
 use tokio::io::AsyncReadExt;
 use tokio::net::TcpSocket;
 use tokio::task::yield_now;
 use tokio::time::timeout;
-use zooid_node::CoreRequest;
+use zooid_node::internal::Submission;
 use zooid_node::link::{CompletedRequest, SESSION_OPENED};
 use zooid_node::sessions::Session;
 use zooid_proto::OpCode;
@@ -21,7 +23,7 @@ const LONG: Duration = Duration::from_secs(20);
 struct ServerFixture {
     server: Arc<Server>,
     address: SocketAddr,
-    core: UnboundedReceiver<CoreInput>,
+    core: UnboundedReceiver<CoreMessage>,
 }
 
 /// A client with a session and a small receive buffer.
@@ -34,10 +36,9 @@ struct Client {
 impl ServerFixture {
     /// Starts a server with a node `/long`, whose data must queue when the budget is exhausted.
     async fn new() -> ServerFixture {
-        let mut server = Arc::into_inner(testing::server(&[])).unwrap();
+        let server = testing::server(&[]);
         let (sender, core) = unbounded_channel();
-        server.core = sender;
-        let server = Arc::new(server);
+        RuntimeState::new(sender, None, server.config().extensions(), None).install(&server.shared);
         let txn = Txn::Create(CreateTxn {
             path: "/long".into(),
             data: Some([7; 10_000].as_slice().into()),
@@ -70,8 +71,8 @@ impl ServerFixture {
     }
 
     /// Returns the next request submitted to the core.
-    async fn submitted(&mut self) -> CoreRequest {
-        let Some(CoreInput::Submit(submitted)) = self.core.recv().await else {
+    async fn submitted(&mut self) -> Submission {
+        let Some(CoreMessage::Submit(submitted)) = self.core.recv().await else {
             panic!("something else than requests");
         };
         submitted.into_iter().next().unwrap()
@@ -93,9 +94,10 @@ impl ServerFixture {
 
     /// Answers the connect request that was sent on `socket`. Returns the client and the response.
     async fn open_session(&mut self, socket: TcpStream) -> (Client, Vec<u8>) {
-        let CoreRequest::Open { link, .. } = self.submitted().await else {
-            panic!("no handshake");
-        };
+        self.submitted().await;
+        let links = self.server.shared.links.read().clone();
+        let is_own = |link: &Arc<ConnHandle>| link.peer == socket.local_addr().unwrap();
+        let link = links.into_values().find(is_own).unwrap();
         let now = self.server.clock.now();
         let session = self.server.shared.sessions.create(6000, &link, now);
         if link.post(|mailbox| mailbox.established = Some(session.clone())) {
@@ -226,9 +228,9 @@ async fn a_long_request_counts_until_its_own_answer() {
     let mut client = tested.connect().await;
     let body = |length| [&text(b"/long")[..], &text(&vec![7; length]), &[255; 4]].concat();
     client.send(OpCode::SetData, &body(200_000)).await;
-    assert!(matches!(tested.submitted().await, CoreRequest::Write(_)));
+    let _in_flight = tested.submitted().await;
     client.send(OpCode::SetData, &body(1)).await;
-    assert!(matches!(tested.submitted().await, CoreRequest::Write(_)));
+    let _in_flight = tested.submitted().await;
     let used = || tested.server.room.sums()[1].0;
     assert!(used() >= 200_000);
     // The permit is released even if the client has stopped reading.

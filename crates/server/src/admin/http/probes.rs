@@ -11,7 +11,7 @@ pub(super) type ProbeResult = Result<String, String>;
 
 /// Whether the core is running. A restart would not help a member that recovers, waits or is foreign.
 pub(super) fn liveness(server: &Server) -> ProbeResult {
-    match server.core.is_closed() {
+    match zooid_runtime::internal::has_core_exited(server) {
         false => Ok("lives".to_owned()),
         true => Err("this server is shutting down".to_owned()),
     }

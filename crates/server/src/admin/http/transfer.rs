@@ -5,7 +5,7 @@ use super::{AdminState, json, json_response};
 use crate::admin::commands::Command;
 use crate::admin::query::query;
 use crate::admin::value::{Fields, fields};
-use crate::inbox::{CoreInput, RestoreRequest};
+use crate::inbox::RestoreRequest;
 use crate::space;
 use axum::body::Body;
 use axum::http::StatusCode;
@@ -26,6 +26,7 @@ use zooid_node::auth::SUPER;
 use zooid_node::transfer::IncomingSnapshot;
 use zooid_proto::records::Acl;
 use zooid_proto::reserved::ADMINISTRATORS;
+use zooid_runtime::internal;
 use zooid_store::files::unfinished;
 use zooid_store::snapshot::{SnapshotNode, SnapshotSink, read_any};
 
@@ -200,7 +201,7 @@ pub(super) async fn restore(
     if !server.config.snapshot.serialize_last_processed_zxid {
         return status_response(command, StatusCode::INTERNAL_SERVER_ERROR);
     }
-    if server.ensemble.is_some() {
+    if internal::is_member(server) {
         let why = "an ensemble member cannot be restored over HTTP: take a backup with `zooid backup`, stop all \
              members, and run `zooid restore` on each (docs/guides/restore.md)";
         return response_with_reason(command, StatusCode::CONFLICT, why);
@@ -288,8 +289,7 @@ async fn install_upload(
         done,
     };
     let stopped = || io::Error::other("this server is stopping");
-    let sent = server.core.send(CoreInput::Restore(restored));
-    sent.map_err(|_| stopped())?;
+    internal::restore(server, restored);
     is_done.await.map_err(|_| stopped())?;
     Ok(zxid)
 }

@@ -22,6 +22,7 @@ use zooid_model::api::changes::StreamEnd;
 use zooid_model::id::HexId;
 use zooid_node::feed;
 use zooid_proto::zxid::counter;
+use zooid_runtime::internal;
 
 /// The maximum interval between two events.
 const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(5);
@@ -193,7 +194,7 @@ impl Reader {
     /// which continues the same history.
     fn is_restored(&self) -> bool {
         let server = &self.streams.server;
-        server.ensemble.is_none() && server.shared.feed.snapshots() != self.replaced
+        !internal::is_member(server) && server.shared.feed.snapshots() != self.replaced
     }
 
     /// Fails if the cursor stays ahead of this member. The reader would otherwise resume in the middle of another
@@ -212,7 +213,7 @@ impl Reader {
         };
         let since = *self.ahead.get_or_insert_with(Instant::now);
         // A standalone server cannot lag.
-        match server.ensemble.is_some() && since.elapsed() < LAG_TIMEOUT {
+        match internal::is_member(server) && since.elapsed() < LAG_TIMEOUT {
             true => Ok(()),
             false => Err(StreamError::Missing {
                 after: cursor.zxid,

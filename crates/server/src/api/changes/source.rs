@@ -20,6 +20,7 @@ use zooid_node::feed::{CommitFeedReader, Event, committed};
 use zooid_node::{ConnWaker, LogAppend, ServerState};
 use zooid_proto::Reader;
 use zooid_proto::zxid::counter;
+use zooid_runtime::internal;
 use zooid_store::snapshot::{SnapshotMeta, SnapshotNode, SnapshotSink};
 use zooid_store::{OsFileSystem, StoreError};
 use zooid_tree::SnapshotWalk;
@@ -275,7 +276,7 @@ pub(super) fn check_ancestry(server: &Server, zxid: i64) -> Result<(), StreamErr
     match server.lineage()?.check_zxid(zxid, head) {
         Ancestry::Ancestor => Ok(()),
         // A member may still catch up with the cursor. A standalone server cannot lag.
-        Ancestry::Ahead if server.ensemble.is_some() => Ok(()),
+        Ancestry::Ahead if internal::is_member(server) => Ok(()),
         Ancestry::Ahead | Ancestry::Diverged | Ancestry::Unknown => {
             Err(StreamError::Diverged(zxid))
         }

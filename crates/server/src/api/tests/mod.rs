@@ -103,9 +103,8 @@ impl TestServer {
         });
         let (loaded, values) = loaded.unwrap_or_else(|error| panic!("{error}"));
         let config = loaded.config;
-        zooid_runtime::reload::enable(&config, values);
         let (stop, signal) = oneshot::channel();
-        let stopped = tokio::spawn(serve(config, async move {
+        let stopped = tokio::spawn(crate::internal::serve(config, values, async move {
             let _ = signal.await;
         }));
         let started = Instant::now();

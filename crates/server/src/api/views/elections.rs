@@ -139,7 +139,7 @@ fn roles(server: &Server) -> Vec<RoleChange> {
             _ => continue,
         };
         // Both histories are written with one clock reading.
-        let mut elections = seen.election_log.recent();
+        let mut elections = seen.roles.election_log.recent();
         let election =
             elections.find(|one| one.ended == change.at && Some(one.leadership.epoch) == epoch);
         changes.push(RoleChange {

@@ -5,6 +5,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use zooid_node::conn::{ConnFlow, FlowAction};
 use zooid_node::cost::{Cost, RateLimit};
+use zooid_node::internal::{RequestSink, RequestSource};
 use zooid_node::{Conn, ConnHandle, ConnWaker};
 
 use super::{Event, Simulation};
@@ -236,7 +237,7 @@ impl Simulation {
         let process = self.process(s);
         for request in std::mem::take(&mut process.submissions) {
             if !process.stopping {
-                process.member.submit(request, now);
+                process.member.accept(request, now);
             }
         }
     }
@@ -332,7 +333,7 @@ impl Simulation {
             .waiting_room
             .store(free_bytes, Ordering::Relaxed);
         let (flow, mut output) = (&mut socket.flow, Vec::new());
-        let progress = flow.receive(&socket.input, now, &mut output, &mut process.submissions);
+        let progress = flow.handle_input(&socket.input, now, &mut output, &mut process.submissions);
         progress.woken.iter().for_each(|link| link.wake());
         flow.conn()
             .log_slow_reads(&socket.input, now, || now.mono_ms);

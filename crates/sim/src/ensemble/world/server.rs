@@ -5,10 +5,11 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use zooid_node::disk::DiskJob;
+use zooid_node::internal::Submission;
 use zooid_node::member::{Member, MemberOutput};
 use zooid_node::startup::{OpenedData, Redundancy, StartupOptions};
 use zooid_node::transfer::{IncomingSnapshot, OutgoingSnapshot};
-use zooid_node::{ClockReading, CoreRequest, ServerState, Settings};
+use zooid_node::{ClockReading, ServerState, Settings};
 use zooid_proto::quorum::LeaderPacket;
 use zooid_proto::zxid::counter;
 use zooid_store::layout::DirLocks;
@@ -81,7 +82,7 @@ pub(super) struct Process {
     pub(super) accepted: u64,
     pub(super) sockets: Vec<ServerSocket>,
     /// The requests that connections have submitted, and the core has not received.
-    pub(super) submissions: Vec<CoreRequest>,
+    pub(super) submissions: Vec<Submission>,
     /// Whether an [`Event::Sockets`] is scheduled for the runnable connections.
     pub(super) has_sockets_event: bool,
     pub(super) has_record_event: bool,

@@ -1,0 +1,46 @@
+//! Holds what an ensemble member publishes to the rest of the server.
+
+use super::entrance::PeerHosts;
+use crate::leadership_request::LeadershipRequest;
+use crate::state::MemberState;
+use parking_lot::Mutex;
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use tokio::sync::mpsc::Sender;
+use zooid_proto::members::Membership;
+use zooid_zab::DataStatus;
+
+/// The status of a member. The engine updates `data` and `membership` no later than `state`, so a reader
+/// that takes `state` first never pairs a role with older facts. That is also the lock order.
+pub(crate) struct MemberStatus {
+    /// Its role and its learners.
+    pub state: Arc<Mutex<MemberState>>,
+    /// The state of its data, once the engine has published it.
+    pub data: Mutex<Option<DataStatus>>,
+    pub membership: Mutex<MembershipHistory>,
+    /// The hosts of the other members, also of those that the membership lists with a wildcard.
+    pub hosts: Arc<PeerHosts>,
+    /// Passes an operator's request to the engine.
+    pub leadership: Sender<LeadershipRequest>,
+}
+
+#[derive(Default)]
+pub(crate) struct MembershipHistory {
+    /// The committed membership, once the engine has published it.
+    pub committed: Option<Membership>,
+    /// The servers that have left the membership since startup.
+    pub removed: BTreeSet<i64>,
+}
+
+impl MemberStatus {
+    /// Records the text of the committed membership.
+    pub(crate) fn record_membership(&self, text: &str) {
+        let new = Membership::parse(text, true).unwrap_or_default();
+        let MembershipHistory { committed, removed } = &mut *self.membership.lock();
+        // A joining server starts with a provisional membership of version 0, which lists itself.
+        let old = committed.iter().filter(|old| old.version > 0);
+        removed.extend(old.flat_map(|old| old.members.keys()));
+        removed.retain(|id| !new.members.contains_key(id));
+        *committed = Some(new);
+    }
+}
