@@ -181,10 +181,22 @@ impl Config {
         positive(self.max_client_cnxns)
     }
 
-    /// Returns the settings that have no field here, because a new field would break struct literals.
-    /// They are converted from [`Config::properties`], which a program may have changed.
-    pub fn extensions(&self) -> Extensions {
-        Extensions::read(&mut Values::of_properties(|name| self.property(name)))
+    /// Parses the settings that have no field here, from fields that a program may have changed.
+    pub(crate) fn parse_extensions(&self) -> Extensions {
+        let mut all = Extensions::read(&mut Values::of_properties(|name| self.property(name)));
+        let entries = crate::properties::parse_text(&self.initial_text).unwrap_or_default();
+        let entry = |key: Key| entries.iter().rfind(|entry| entry.key == key.spec().name);
+        // The released field has only hours.
+        all.purge_interval = self.purge.interval_hours.map(u64::from).map(|hours| {
+            let exact =
+                entry(Key::PurgeInterval).and_then(|it| time_interval_ms(java_trim(&it.value)));
+            let exact = exact.filter(|ms| ms.div_ceil(HOUR_MS) == hours);
+            Duration::from_millis(exact.unwrap_or(hours * HOUR_MS))
+        });
+        all.has_snap_retain_count = entry(Key::SnapRetainCount).is_some()
+            || Key::SnapRetainCount.spec().default.parse() != Ok(self.purge.retain);
+        all.has_snap_count |= Key::SnapCount.spec().default.parse() != Ok(self.snapshot.snap_count);
+        all
     }
 
     /// Returns the HTTPS port of the Prometheus provider and its TLS settings.
@@ -193,61 +205,11 @@ impl Config {
         metrics::https(&mut values, self.metrics.provider)
     }
 
-    /// Returns the configured purge interval. The first purge runs at startup.
-    pub fn purge_interval(&self) -> Option<Duration> {
-        // The released field has only hours, and a program may have assigned it.
-        let hours = u64::from(self.purge.interval_hours?);
-        let entries = crate::properties::parse_text(&self.initial_text).unwrap_or_default();
-        let entry = (entries.iter()).rfind(|entry| entry.key == Key::PurgeInterval.spec().name);
-        let exact = entry.and_then(|entry| time_interval_ms(java_trim(&entry.value)));
-        let exact = exact.filter(|ms| ms.div_ceil(HOUR_MS) == hours);
-        Some(Duration::from_millis(exact.unwrap_or(hours * HOUR_MS)))
-    }
-
-    /// Whether `autopurge.snapRetainCount` is set, even to its default. If not, a nearly full disk
-    /// retains fewer snapshots.
-    pub fn has_snap_retain_count(&self) -> bool {
-        let spec = Key::SnapRetainCount.spec();
-        let entries = crate::properties::parse_text(&self.initial_text).unwrap_or_default();
-        spec.default.parse() != Ok(self.purge.retain)
-            || entries.iter().any(|entry| entry.key == spec.name)
-    }
-
     /// Returns a system property, and for a hidden password its real value.
-    fn property(&self, name: &str) -> Option<&str> {
+    pub(crate) fn property(&self, name: &str) -> Option<&str> {
         let shown = self.properties.get(name)?;
         let real = self.sasl.properties.0.get(name);
         Some(real.filter(|_| shown == secrets::HIDDEN).unwrap_or(shown))
-    }
-
-    /// Whether `snapCount` has a valid value, even its default. If not, snapshots also wait for the
-    /// log to outgrow the last one.
-    pub fn has_snap_count(&self) -> bool {
-        // A program may have assigned the field without setting the property.
-        self.extensions().is_snap_count_set
-            || Key::SnapCount.spec().default.parse() != Ok(self.snapshot.snap_count)
-    }
-
-    /// See [`Extensions::availability_zone`].
-    pub fn availability_zone(&self) -> Option<&str> {
-        self.extensions().availability_zone?;
-        self.property(&Key::AvailabilityZone.spec().properties()[0])
-            .map(java_trim)
-    }
-
-    /// See [`Extensions::fast_failover`].
-    pub fn fast_failover(&self) -> bool {
-        self.extensions().fast_failover
-    }
-
-    /// See [`Extensions::failure_timeout_ms`].
-    pub fn failure_timeout_ms(&self) -> u64 {
-        self.extensions().failure_timeout_ms
-    }
-
-    /// See [`Extensions::linearizable_reads`].
-    pub fn linearizable_reads(&self) -> bool {
-        self.extensions().linearizable_reads
     }
 }
 

@@ -1,6 +1,7 @@
 //! Reads and validates the settings for which the released [`Config`](crate::Config) has no field.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use zooid_proto::admin::is_valid_name;
 
@@ -37,7 +38,14 @@ pub struct Extensions {
     pub clients_outbound: Option<OutboundStores>,
     /// The stores for connections to the quorum and election ports of other members.
     pub members_outbound: Option<OutboundStores>,
-    pub(crate) is_snap_count_set: bool,
+    /// The configured purge interval. The first purge runs at startup.
+    pub purge_interval: Option<Duration>,
+    /// Whether `autopurge.snapRetainCount` is set, even to its default. If not, a nearly full disk
+    /// retains fewer snapshots.
+    pub has_snap_retain_count: bool,
+    /// Whether `snapCount` has a valid value, even its default. If not, snapshots also wait for the
+    /// log to outgrow the last one.
+    pub has_snap_count: bool,
     #[cfg(test)]
     test_password: Option<String>,
 }
@@ -59,7 +67,10 @@ impl Extensions {
             is_session_bytes_set: v.text(Key::WaitingBytesSession).is_some(),
             clients_outbound: OutboundStores::find(v, TlsScope::Clients),
             members_outbound: OutboundStores::find(v, TlsScope::Members),
-            is_snap_count_set: snap_count
+            // These two are no system properties. `Config::parse_extensions` takes them from the file.
+            purge_interval: None,
+            has_snap_retain_count: false,
+            has_snap_count: snap_count
                 .is_some_and(|text| Key::SnapCount.spec().parse(&text).is_ok()),
             #[cfg(test)]
             test_password: v.text(Key::TestPassword),
@@ -165,7 +176,10 @@ mod tests {
     fn a_new_key_is_read_reported_and_documented() {
         let loaded = Config::load(sources("test.password=s3cret")).unwrap();
         assert_eq!(loaded.warnings, []);
-        assert_eq!(loaded.config.extensions().test_password.unwrap(), "s3cret");
+        assert_eq!(
+            loaded.config.parse_extensions().test_password.unwrap(),
+            "s3cret"
+        );
         assert!(!format!("{:?}", loaded.config).contains("s3cret"));
         let report = |line| crate::check(sources(line)).text;
         assert!(report("test.password=s3cret").contains("test.password=***"));
@@ -200,7 +214,7 @@ mod tests {
     #[test]
     fn a_tree_limit_is_a_plausible_number_of_bytes() {
         let load = |value| Config::load(sources(&format!("maxTreeBytes={value}"))).ok();
-        let limit = |value| load(value).map(|it| it.config.extensions().max_tree_bytes);
+        let limit = |value| load(value).map(|it| it.config.parse_extensions().max_tree_bytes);
         assert_eq!(
             ["0", "1048576"].map(limit),
             [Some(Some(0)), Some(Some(1 << 20))]
@@ -211,10 +225,10 @@ mod tests {
     #[test]
     fn a_program_can_change_a_setting_through_its_property() {
         let mut config = Config::default_standalone();
-        assert!(config.fast_failover());
+        assert!(config.parse_extensions().fast_failover);
         config
             .properties
             .insert("zookeeper.fastFailover".into(), "false".into());
-        assert!(!config.fast_failover());
+        assert!(!config.parse_extensions().fast_failover);
     }
 }

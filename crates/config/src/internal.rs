@@ -1,1 +1,6 @@
 //! Items for Zooid's own crates. They are not offered to other programs, and any release may change them.
+
+/// Parses the extensions of a configuration that was just loaded. A running server keeps the result.
+pub fn parse_extensions(config: &crate::Config) -> crate::Extensions {
+    config.parse_extensions()
+}

@@ -15,7 +15,6 @@ use std::os::unix::fs::{MetadataExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant, UNIX_EPOCH};
-use zooid_config::Config;
 use zooid_node::administrators::LocalToken;
 use zooid_proto::admin::AdminSecret;
 
@@ -105,11 +104,8 @@ pub fn generate_secret() -> io::Result<AdminSecret> {
 }
 
 /// Applies the setting `administrators`.
-pub(crate) fn configure(server: &Server, config: &Config) {
-    server
-        .shared
-        .administrators
-        .configure(config.extensions().administrators);
+pub(crate) fn configure(server: &Server) {
+    (server.shared.administrators).configure(server.extensions().administrators.clone());
 }
 
 /// A token whose file has been written.

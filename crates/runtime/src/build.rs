@@ -30,7 +30,8 @@ use std::time::Duration;
 use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
 use tokio::task::JoinHandle;
 use zooid_backup::lineage::Lineage;
-use zooid_config::{ClientAddress, EnsembleConfig, MetricsProvider};
+use zooid_config::internal::parse_extensions;
+use zooid_config::{ClientAddress, EnsembleConfig, Extensions, MetricsProvider};
 use zooid_node::disk::{Disk, load_epochs};
 use zooid_node::log::{Log, SnapshotPolicy};
 use zooid_node::member::Member;
@@ -74,6 +75,7 @@ pub fn build(
     opened: OpenedStorage,
     ports: ReservedPorts,
 ) -> Result<AssembledServer, StartError> {
+    let extensions = parse_extensions(&setup.config);
     let backlog = setup.config.client_port_listen_backlog;
     let (client, secure) = (
         ports.clients.listen(backlog)?,
@@ -96,8 +98,8 @@ pub fn build(
         // Pin all logs before the first purge, because the backup's progress is not known yet.
         shared.feed.retain_log_after(Some(0));
     }
-    spawn_maintenance_tasks(&setup, &snapshots, &member_inbox);
-    (shared.capacity).set_max_tree_bytes(crate::memory::for_tree(&setup.config));
+    spawn_maintenance_tasks(&setup, &extensions, &snapshots, &member_inbox);
+    (shared.capacity).set_max_tree_bytes(crate::memory::for_tree(&extensions));
     logins::start(&setup.config, &shared)?;
     let clock = setup.clock;
     (shared.stats.stages).set_clock(Box::new(move || clock.micros()));
@@ -107,6 +109,7 @@ pub fn build(
     }
     let parts = CoreDependencies {
         setup: &setup,
+        extensions: &extensions,
         shared: shared.clone(),
         snapshots: snapshots.clone(),
         last_zxid,
@@ -130,13 +133,7 @@ pub fn build(
         }
     };
     let ensemble = member.as_ref().map(|member| member.state.clone());
-    RuntimeState::new(
-        core.clone(),
-        member,
-        setup.config.extensions(),
-        secure.local_addr(),
-    )
-    .install(&shared);
+    RuntimeState::new(core.clone(), member, extensions, secure.local_addr()).install(&shared);
     let server = Arc::new(Server {
         core: crate::compat::server::sender(core, shared.clone()),
         client_address: RwLock::new(client.local_addr()),
@@ -181,6 +178,7 @@ fn watch_certificates(server: &Arc<Server>) {
 /// Spawns the background tasks that monitor disk space and purge old files.
 fn spawn_maintenance_tasks(
     setup: &StartupContext,
+    extensions: &Extensions,
     snapshots: &Arc<Snapshotter>,
     inbox: &UnboundedSender<MemberInput>,
 ) {
@@ -191,7 +189,7 @@ fn spawn_maintenance_tasks(
         let (files, dirs, member) = (files.clone(), dirs.clone(), inbox.clone());
         tokio::spawn(purge::watch(files, dirs, member, purge::LOG_CHECK_INTERVAL));
     }
-    if let Some(interval) = purge::interval(config) {
+    if let Some(interval) = purge::period(config, extensions) {
         let retain = config.purge.retain as usize;
         let (files, dirs, snapshots) = (files.clone(), dirs.clone(), snapshots.clone());
         let member = config.ensemble.is_some().then(|| inbox.clone());
@@ -202,6 +200,7 @@ fn spawn_maintenance_tasks(
 /// The inputs for building the core of a standalone server or a member.
 struct CoreDependencies<'a> {
     setup: &'a StartupContext,
+    extensions: &'a Extensions,
     shared: Arc<ServerState>,
     snapshots: Arc<Snapshotter>,
     last_zxid: i64,
@@ -308,7 +307,7 @@ impl CoreDependencies<'_> {
                 _ => Ok(()),
             }),
         )?;
-        let extensions = config.extensions();
+        let extensions = self.extensions;
         if extensions.linearizable_reads {
             self.shared.enable_linearizable_reads();
         }
@@ -348,8 +347,12 @@ impl CoreDependencies<'_> {
             ..
         } = self.setup;
         let (files, dirs, shared) = (files.clone(), dirs.clone(), self.shared.clone());
-        let reclaimer =
-            SpaceReclaimer::new(config, dirs.clone(), self.snapshots.clone(), member.clone());
+        let reclaimer = SpaceReclaimer::new(
+            (config, self.extensions),
+            dirs.clone(),
+            self.snapshots.clone(),
+            member.clone(),
+        );
         let slow_sync_ms = u64::try_from(config.log.fsync_warning_threshold_ms).unwrap_or(0);
         let parts = disk::DiskThreadContext {
             disk: Disk::new(files, dirs, shared, self.log(), snapshot_format(config)),
@@ -374,7 +377,7 @@ impl CoreDependencies<'_> {
         writer.enable_index(&self.setup.dirs);
         if platform::overwrites_in_place(&dir) {
             writer.enable_zero_fill(ZERO_FILL_WARMUP_BATCHES);
-            if config.extensions().direct_log_writes {
+            if self.extensions.direct_log_writes {
                 writer.enable_direct_writes();
             }
         }
@@ -383,7 +386,7 @@ impl CoreDependencies<'_> {
             config.snapshot.size_limit_bytes,
             RandomState::new().hash_one(0),
         );
-        if !config.has_snap_count() {
+        if !self.extensions.has_snap_count {
             rule = rule.proportional(self.shared.backlog.clone());
         }
         Log::new(writer, rule)

@@ -197,6 +197,11 @@ pub(crate) mod operator {
 
 pub(crate) mod purge {
     pub use crate::purge::LOG_CHECK_INTERVAL as LOOK_EVERY;
+
+    /// Returns the purge interval, or `None` if purging is disabled.
+    pub fn interval(config: &zooid_config::Config) -> Option<std::time::Duration> {
+        crate::purge::period(config, &config.extensions())
+    }
 }
 
 pub(crate) mod reload {

@@ -847,7 +847,9 @@ mod tests {
             let (_, default) = key.spec().unit.split_once("unset: ").unwrap();
             default.split(',').next().unwrap().parse().unwrap()
         };
-        let purge = crate::purge::interval(&Config::default_standalone()).unwrap();
+        let config = Config::default_standalone();
+        let extensions = zooid_config::internal::parse_extensions(&config);
+        let purge = crate::purge::period(&config, &extensions).unwrap();
         assert_eq!(documented(Key::PurgeInterval) * 3600, purge.as_secs());
         assert_eq!(documented(Key::CommitLogCount), HISTORY_ENTRIES as u64);
         assert_eq!(documented(Key::LeaderConnectDelay), CONNECT_RETRY_MS);

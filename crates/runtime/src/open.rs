@@ -17,6 +17,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 use zooid_backup::lineage::Lineage;
 use zooid_config::Config;
+use zooid_config::internal::parse_extensions;
 use zooid_node::ServerState;
 use zooid_node::disk::SnapshotFormat;
 use zooid_node::recover::{CommittedLogTail, RecoveryProgress};
@@ -71,17 +72,18 @@ pub async fn open(setup: &StartupContext) -> Result<OpenedStorage, StartError> {
         files,
         ..
     } = setup;
+    let extensions = parse_extensions(config);
     // Everything below assumes that no other process writes to the directories.
     let locks = lock(dirs, &**files, config.datadir_autocreate)?;
     if let Some(why) = space::explain_full(dirs) {
         tracing::warn!("{why}");
         space::release_reserve(dirs);
-        ensure_free_space(setup).await?;
+        ensure_free_space(setup, &extensions).await?;
     }
     let start_ms = setup.clock.now().mono_ms;
     let (locks, opened, loaded_at_ms) = read(setup, locks).await?;
     let (shared, recovered) = (opened.shared, opened.recovered);
-    if let Some(zone) = config.extensions().availability_zone {
+    if let Some(zone) = extensions.availability_zone {
         shared.availability_zone.get_or_init(|| zone);
     }
     let events = &shared.stats.events;
@@ -113,7 +115,7 @@ pub async fn open(setup: &StartupContext) -> Result<OpenedStorage, StartError> {
     } else if recovered.log.entries > 0
         && config.ensemble.is_none()
         && fits_snapshot(dirs, &shared)
-        && (config.has_snap_count()
+        && (extensions.has_snap_count
             || shared.backlog.justifies_startup_snapshot()
             || shared.backlog.is_snapshot_old(setup.clock.now().wall_ms))
     {
@@ -343,7 +345,10 @@ fn lock(dirs: &DataDirs, files: &dyn FileSystem, autocreate: bool) -> Result<Dir
 
 /// Fails if the disk is still full after a purge. The server would otherwise stop as soon as it
 /// logged the first client's session.
-async fn ensure_free_space(setup: &StartupContext) -> Result<(), StartError> {
+async fn ensure_free_space(
+    setup: &StartupContext,
+    extensions: &zooid_config::Extensions,
+) -> Result<(), StartError> {
     let StartupContext {
         config,
         dirs,
@@ -352,7 +357,7 @@ async fn ensure_free_space(setup: &StartupContext) -> Result<(), StartError> {
     } = setup;
     dirs.remove_unfinished(&**files)?;
     if space::explain_full(dirs).is_some()
-        && let Some(retain) = purge::retain_range(config)
+        && let Some(retain) = purge::retain_range(config, extensions)
     {
         // A refused start must purge nothing.
         let options = startup_options(config);

@@ -8,7 +8,7 @@ use std::ops::RangeInclusive;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::mpsc::UnboundedSender;
-use zooid_config::Config;
+use zooid_config::{Config, Extensions};
 use zooid_store::layout::ZxidFile;
 use zooid_store::{DataDirs, FileSystem, purge};
 
@@ -19,20 +19,23 @@ pub const LOG_CHECK_INTERVAL: Duration = Duration::from_secs(30);
 
 /// Returns the purge interval, or `None` if purging is disabled. Unlike in Java it is enabled by
 /// default, because a full disk stops the server.
-pub fn interval(config: &Config) -> Option<Duration> {
+pub(crate) fn period(config: &Config, extensions: &Extensions) -> Option<Duration> {
     let default = (!config.purge.interval_is_set).then_some(DEFAULT_INTERVAL);
-    config.purge_interval().or(default)
+    extensions.purge_interval.or(default)
 }
 
 /// Returns how many snapshots a nearly full disk may be left with, or `None` if purging is disabled.
-pub(crate) fn retain_range(config: &Config) -> Option<RangeInclusive<usize>> {
+pub(crate) fn retain_range(
+    config: &Config,
+    extensions: &Extensions,
+) -> Option<RangeInclusive<usize>> {
     let max = (config.purge.retain as usize).max(purge::MIN_RETAIN);
-    let min = if config.has_snap_retain_count() {
+    let min = if extensions.has_snap_retain_count {
         max
     } else {
         1
     };
-    interval(config).map(|_| min..=max)
+    period(config, extensions).map(|_| min..=max)
 }
 
 /// Purges because space is low, and logs the lost history. If anything was removed, returns the
@@ -167,8 +170,9 @@ mod tests {
                 text: Some(format!("dataDir=/data\nclientPort=2181\n{line}").into()),
                 ..Default::default()
             };
+            let config = Config::load(sources).unwrap().config;
             assert_eq!(
-                retain_range(&Config::load(sources).unwrap().config),
+                retain_range(&config, &zooid_config::internal::parse_extensions(&config)),
                 expected,
                 "{line}"
             );

@@ -88,7 +88,7 @@ enum SnapshotStage {
 
 impl SpaceReclaimer {
     pub(crate) fn new(
-        config: &Config,
+        (config, extensions): (&Config, &zooid_config::Extensions),
         dirs: DataDirs,
         snapshots: Arc<Snapshotter>,
         member: Option<UnboundedSender<MemberInput>>,
@@ -100,7 +100,7 @@ impl SpaceReclaimer {
                 files: snapshots.files.clone(),
                 dirs: dirs.clone(),
                 member,
-                retain: purge::retain_range(config),
+                retain: purge::retain_range(config, extensions),
                 state: Default::default(),
             }),
             compact_remedy: format!(

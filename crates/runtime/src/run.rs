@@ -230,7 +230,7 @@ async fn run<A: Future>(
         leave_no_core_dumps();
     }
     admin::quit::listen(server.clone())?;
-    admin_token::configure(&server, &server.config);
+    admin_token::configure(&server);
     admin_token::publish(&server);
     tokio::spawn(admin_token::watch(Arc::downgrade(&server)));
     crate::file_modes::restrict_overrides(&server.config);

@@ -20,7 +20,7 @@ pub(crate) struct RuntimeState {
     /// `None` unless the server knows the sources of its configuration.
     pub reloader: Mutex<Option<Reloader>>,
     /// The parsed extensions of the current configuration.
-    pub extensions: RwLock<Extensions>,
+    pub extensions: RwLock<Arc<Extensions>>,
     /// A reconfiguration can move or close the TLS-only client port.
     pub tls_address: RwLock<Option<SocketAddr>>,
 }
@@ -36,7 +36,7 @@ impl RuntimeState {
             core: Box::new(core),
             member,
             reloader: Mutex::new(None),
-            extensions: RwLock::new(extensions),
+            extensions: RwLock::new(extensions.into()),
             tls_address: RwLock::new(tls_address),
         })
     }
@@ -55,6 +55,10 @@ impl Server {
         state
             .downcast_ref()
             .expect("only this crate fills the slot")
+    }
+
+    pub(crate) fn extensions(&self) -> Arc<Extensions> {
+        self.runtime().extensions.read().clone()
     }
 
     pub(crate) fn member(&self) -> Option<&MemberStatus> {

@@ -11,7 +11,8 @@ use std::net::IpAddr;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, SystemTime};
 use tokio::time::Instant;
-use zooid_config::{ClientAuth, Config, Member, StoreConfig, TlsConfig};
+use zooid_config::internal::parse_extensions;
+use zooid_config::{ClientAuth, Config, Extensions, Member, StoreConfig, TlsConfig};
 use zooid_tls::{CertificateDer, CertificateSummary, Context, Settings, StoreFile, TlsError};
 
 /// How often the files are checked for changes.
@@ -57,12 +58,13 @@ impl TlsContexts {
         let admin = config.admin.tls.as_ref();
         let client_trust = config.admin.client_trust.as_ref();
         let metrics = config.metrics_https().map(|(_, tls)| tls);
+        let extensions = parse_extensions(config);
         Ok(TlsContexts {
             clients: clients
-                .map(|tls| clients_context(config, tls))
+                .map(|tls| clients_context(&extensions, tls))
                 .transpose()?,
             members: members
-                .map(|tls| members_context(config, tls))
+                .map(|tls| members_context(&extensions, tls))
                 .transpose()?,
             admin: admin.map(context).transpose()?,
             client_trust: client_trust.map(context).transpose()?,
@@ -82,7 +84,8 @@ impl TlsContexts {
         let Some(members) = config.ensemble.as_ref().and_then(|own| own.tls.as_ref()) else {
             return Ok(());
         };
-        let context = members_context(config, &members.tls).map_err(|error| error.to_string())?;
+        let context = members_context(&parse_extensions(config), &members.tls)
+            .map_err(|error| error.to_string())?;
         let own = config.membership.as_ref().zip(config.my_id);
         verify_member(&context, own.and_then(|(all, id)| all.members.get(&id)))
     }
@@ -346,9 +349,9 @@ pub fn leave_no_core_dumps() {
 
 /// Apache ZooKeeper's server never opens the outgoing stores of the client ports, and they may be
 /// meant for `zkCli.sh`. Zooid needs them only to query other members, so a failure is not fatal.
-fn clients_context(config: &Config, tls: &TlsConfig) -> Result<Context, StartError> {
+fn clients_context(extensions: &Extensions, tls: &TlsConfig) -> Result<Context, StartError> {
     let inbound = context(tls)?;
-    let stores = config.extensions().clients_outbound;
+    let stores = extensions.clients_outbound.clone();
     Ok(match stores.map(|stores| context(&stores.apply_to(tls))) {
         Some(Ok(outbound)) => inbound.with_outbound(outbound),
         Some(Err(error)) => {
@@ -359,9 +362,9 @@ fn clients_context(config: &Config, tls: &TlsConfig) -> Result<Context, StartErr
     })
 }
 
-fn members_context(config: &Config, tls: &TlsConfig) -> Result<Context, StartError> {
+fn members_context(extensions: &Extensions, tls: &TlsConfig) -> Result<Context, StartError> {
     let inbound = context(tls)?;
-    Ok(match config.extensions().members_outbound {
+    Ok(match extensions.members_outbound.clone() {
         Some(stores) => inbound.with_outbound(context(&stores.apply_to(tls))?),
         None => inbound,
     })
@@ -402,7 +405,7 @@ pub fn tls_configs(config: &Config) -> Vec<(&'static str, TlsConfig)> {
     let mut all: Vec<_> = tls_ports(config)
         .map(|(name, tls)| (name, tls.clone()))
         .collect();
-    let extensions = config.extensions();
+    let extensions = parse_extensions(config);
     let members = config.ensemble.as_ref().and_then(|own| own.tls.as_ref());
     if let Some((members, stores)) = members.zip(extensions.members_outbound) {
         all.push(("connections to members", stores.apply_to(&members.tls)));

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::path::Path;
 
+use zooid_config::internal::parse_extensions;
 use zooid_config::{Config, ConfigError, ConfigSources, SystemProperty};
 
 /// `UPDATE_DOCS=1 cargo test -p zooid-config --test it manual::` writes the page.
@@ -70,9 +71,9 @@ fn load(base: &str, setting: &str) -> Result<Config, ConfigError> {
 /// Returns the effective values, without the fields that only record what was written.
 fn effective_values(mut config: Config) -> impl PartialEq {
     let derived = (
-        config.fast_failover(),
-        config.failure_timeout_ms(),
-        config.linearizable_reads(),
+        parse_extensions(&config).fast_failover,
+        parse_extensions(&config).failure_timeout_ms,
+        parse_extensions(&config).linearizable_reads,
         config.metrics_https(),
     );
     config.initial_text.clear();

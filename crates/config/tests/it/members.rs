@@ -1,5 +1,6 @@
 //! Tests the settings of an ensemble member.
 
+use zooid_config::internal::parse_extensions;
 use zooid_config::*;
 
 /// Loads the configuration of one of three members, with these extra lines.
@@ -49,12 +50,23 @@ fn failover_switches() {
         ("fastFailover=false\nlinearizableReads=false", false, false),
     ] {
         let config = loaded(lines).expect(lines).config;
-        assert_eq!(config.fast_failover(), fast_failover, "{lines}");
-        assert_eq!(config.linearizable_reads(), linearizable_reads, "{lines}");
+        assert_eq!(
+            parse_extensions(&config).fast_failover,
+            fast_failover,
+            "{lines}"
+        );
+        assert_eq!(
+            parse_extensions(&config).linearizable_reads,
+            linearizable_reads,
+            "{lines}"
+        );
         assert_eq!(warning_count(lines), 0, "{lines}");
     }
     for (lines, ms) in [("", 500), ("failureTimeoutMs=2500", 2500)] {
-        assert_eq!(loaded(lines).expect(lines).config.failure_timeout_ms(), ms);
+        assert_eq!(
+            parse_extensions(&loaded(lines).expect(lines).config).failure_timeout_ms,
+            ms
+        );
     }
     for (lines, message) in [
         ("failureTimeoutMs=2", "expected at least 500 milliseconds"),

@@ -1,5 +1,6 @@
 //! Settings of Apache ZooKeeper releases after 3.9.5, known and unknown.
 
+use zooid_config::internal::parse_extensions;
 use zooid_config::{
     Config, ConfigSources, LoadedConfig, SystemProperty, default_differences,
     is_unknown_security_key,
@@ -113,7 +114,11 @@ fn an_incomplete_https_port_for_metrics_never_falls_back_to_plaintext() {
 fn the_purge_interval_takes_a_unit() {
     let seconds = |text| {
         let loaded = Config::load(sources(&format!("autopurge.purgeInterval = {text} "))).ok()?;
-        Some(loaded.config.purge_interval().map(|time| time.as_secs()))
+        Some(
+            parse_extensions(&loaded.config)
+                .purge_interval
+                .map(|time| time.as_secs()),
+        )
     };
     let texts = ["2", "2000ms", "45s", "90M", "3h", "30d"];
     let expected = [7200, 2, 45, 5400, 10_800, 2_592_000];

@@ -1,7 +1,7 @@
 //! Holds the client limits of a running server, which a reload replaces.
 
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering::Relaxed};
-use zooid_config::{ClientLimits, Config};
+use zooid_config::{ClientLimits, Config, Extensions};
 
 use crate::link::MAX_IDENTITIES;
 
@@ -58,8 +58,12 @@ impl ActiveLimits {
 
     /// Applies `config` to all accounts. `scaled` are its limits, fitted to the machine. By default,
     /// watches may also use what the tree leaves of `tree_memory` bytes.
-    pub fn configure(&self, config: &Config, scaled: &ClientLimits, tree_memory: u64) {
-        let extensions = config.extensions();
+    pub fn configure(
+        &self,
+        (config, extensions): (&Config, &Extensions),
+        scaled: &ClientLimits,
+        tree_memory: u64,
+    ) {
         let configured = &config.settings.client_limits;
         self.store(scaled);
         self.identities.set(extensions.max_identities);

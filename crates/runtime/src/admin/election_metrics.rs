@@ -31,7 +31,7 @@ pub(super) fn leadership(at: &MetricsSnapshot<'_>, value: fn(Leadership) -> i64)
 }
 
 pub(super) fn fast_failover_enabled(at: &MetricsSnapshot<'_>) -> Vec<Sample> {
-    unlabelled(log(at).map(|_| at.server.config.fast_failover().into()))
+    unlabelled(log(at).map(|_| at.server.extensions().fast_failover.into()))
 }
 
 pub(super) fn fast_failover_active(at: &MetricsSnapshot<'_>) -> Vec<Sample> {

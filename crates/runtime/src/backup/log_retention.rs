@@ -78,7 +78,7 @@ impl LogRetentionHold {
 
     /// Releases and purges the oldest files while the limit is exceeded. Runs until shutdown.
     pub(super) async fn watch(self: Arc<Self>) {
-        let Some(_) = purge::interval(&self.server.config) else {
+        let Some(_) = purge::period(self.server.config(), &self.server.extensions()) else {
             // Purging is disabled, so removing files is up to the operator.
             return;
         };

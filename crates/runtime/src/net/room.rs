@@ -21,7 +21,8 @@ use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
 use std::time::Duration;
 use tokio::sync::{Mutex, MutexGuard, Semaphore, SemaphorePermit};
 use tokio::time::{Instant, Sleep, sleep_until};
-use zooid_config::{ClientLimits, Config};
+use zooid_config::internal::parse_extensions;
+use zooid_config::{ClientLimits, Config, Extensions};
 use zooid_node::conn::ConnFlow;
 use zooid_node::{Conn, ServerState};
 
@@ -109,15 +110,15 @@ impl MemoryBudget {
             permits: parking_lot::Mutex::default(),
             stall_timeouts: Default::default(),
         };
-        budget.configure(config);
+        budget.configure(config, &parse_extensions(config));
         budget
     }
 
     /// Applies the client limits of `config` to this budget and to all connections.
-    pub(crate) fn configure(&self, config: &Config) {
+    pub(crate) fn configure(&self, config: &Config, extensions: &Extensions) {
         let scaled = limits(config);
-        let tree_memory = memory::for_tree_and_watches(config);
-        (self.shared.client_limits).configure(config, &scaled, tree_memory);
+        let tree_memory = memory::for_tree_and_watches(extensions);
+        (self.shared.client_limits).configure((config, extensions), &scaled, tree_memory);
         let bytes = i64::try_from(scaled.all_bytes).unwrap_or(i64::MAX);
         let mut permits = self.permits.lock();
         let before = self.bytes.swap(bytes, Ordering::Relaxed);
@@ -474,7 +475,7 @@ mod tests {
         let mut resize = |bytes| {
             let limits = &mut config.settings.client_limits;
             (limits.all_bytes, limits.all_bytes_is_set) = (bytes, true);
-            room.configure(&config);
+            room.configure(&config, &parse_extensions(&config));
         };
         resize(8 << 20);
         let _output = room.hold(6 << 20);

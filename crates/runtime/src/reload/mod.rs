@@ -15,6 +15,8 @@ use files::{EditedFiles, user_names};
 use parking_lot::MutexGuard;
 use std::collections::BTreeSet;
 use std::hash::{BuildHasher, RandomState};
+use std::sync::Arc;
+use zooid_config::internal::parse_extensions;
 use zooid_config::{ActiveValues, Config, ReloadedConfig, SettingChange};
 use zooid_node::throttle::ConnectionThrottle;
 use zooid_store::OsFileSystem;
@@ -301,11 +303,15 @@ fn activate(server: &Server, new: &Config, files: &EditedFiles) -> Result<(), St
     if let Some(auditor) = shared.auditor.get() {
         auditor.reload(&new.settings);
     }
+    let extensions = Arc::new(parse_extensions(new));
+    *server.runtime().extensions.write() = extensions.clone();
     shared.live_config.publish(slot);
     shared.live_config.invalidate_access();
-    admin_token::configure(server, new);
-    shared.capacity.set_max_tree_bytes(memory::for_tree(new));
-    server.room.configure(new);
+    admin_token::configure(server);
+    shared
+        .capacity
+        .set_max_tree_bytes(memory::for_tree(&extensions));
+    server.room.configure(new, &extensions);
     let throttle = &new.settings.connection_throttle;
     if old.settings.connection_throttle != *throttle {
         let now = server.clock.now();

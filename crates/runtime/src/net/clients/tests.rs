@@ -8,6 +8,7 @@ use tokio::io::AsyncReadExt;
 use tokio::net::TcpSocket;
 use tokio::task::yield_now;
 use tokio::time::timeout;
+use zooid_config::internal::parse_extensions;
 use zooid_node::internal::Submission;
 use zooid_node::link::{CompletedRequest, SESSION_OPENED};
 use zooid_node::sessions::Session;
@@ -38,7 +39,8 @@ impl ServerFixture {
     async fn new() -> ServerFixture {
         let server = testing::server(&[]);
         let (sender, core) = unbounded_channel();
-        RuntimeState::new(sender, None, server.config().extensions(), None).install(&server.shared);
+        RuntimeState::new(sender, None, parse_extensions(server.config()), None)
+            .install(&server.shared);
         let txn = Txn::Create(CreateTxn {
             path: "/long".into(),
             data: Some([7; 10_000].as_slice().into()),
