@@ -210,15 +210,41 @@ fn rebuild(v: &mut Values, running: &Config) -> Config {
     if let Some(tls) = &mut clients_tls {
         tls.handshake_limit = positive(v.int(Key::NettyHandshakeLimit));
     }
+    // A program may have assigned the other fields, and they must keep their values until a restart.
+    let (new, admin) = (
+        Settings::read(v, running.ensemble.as_ref()),
+        AdminConfig::read(v),
+    );
     let config = Config {
         clients_tls,
         properties: secrets::hide_values(&v.properties),
         max_client_cnxns: v.int(Key::MaxClientCnxns),
         max_cnxns: positive(v.int(Key::MaxCnxns)),
-        settings: Settings::read(v, running.ensemble.as_ref()),
+        settings: Settings {
+            min_session_timeout_ms: new.min_session_timeout_ms,
+            max_session_timeout_ms: new.max_session_timeout_ms,
+            super_digest: new.super_digest,
+            digest_auth: new.digest_auth,
+            auth: new.auth,
+            enforced_schemes: new.enforced_schemes,
+            enforce_quota: new.enforce_quota,
+            reconfig: new.reconfig,
+            outstanding_limit: new.outstanding_limit,
+            multi_read_max_ops: new.multi_read_max_ops,
+            multi_read_max_bytes: new.multi_read_max_bytes,
+            throttled_op_wait_ms: new.throttled_op_wait_ms,
+            slow_request_ms: new.slow_request_ms,
+            client_limits: new.client_limits,
+            connection_throttle: new.connection_throttle,
+            ..running.settings.clone()
+        },
         sasl: SaslConfig::read(v),
         four_letter_words: four_letter_words(v),
-        admin: AdminConfig::read(v),
+        admin: AdminConfig {
+            api: admin.api,
+            api_is_set: admin.api_is_set,
+            ..running.admin.clone()
+        },
         messages: MessagesConfig::read(v),
         ..running.clone()
     };

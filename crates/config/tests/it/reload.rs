@@ -78,6 +78,15 @@ fn other_keys_keep_their_values_and_stay_listed() {
 }
 
 #[test]
+fn a_field_that_a_program_has_assigned_outlasts_a_reload() {
+    let (mut loaded, values) = ActiveValues::load(sources("")).unwrap();
+    loaded.config.settings.max_frame_bytes = 4096;
+    loaded.config.admin.snapshot_enabled ^= true;
+    let reloaded = values.reload(&loaded.config, sources("").text, b"");
+    assert_eq!(reloaded.unwrap().live, loaded.config);
+}
+
+#[test]
 fn invalid_values_are_refused() {
     for (lines, message) in [
         ("enforceQuota=ture", "expected true or false"),
