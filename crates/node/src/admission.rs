@@ -35,7 +35,7 @@ impl RequestSize {
     pub(crate) fn exceeds_large_request_limit(self, shared: &ServerState) -> bool {
         self.large_bytes > 0
             && shared.large_request_bytes.load(Ordering::Relaxed) + self.large_bytes
-                > shared.settings.large_request_max_bytes
+                > shared.settings().large_request_max_bytes
     }
 }
 

@@ -52,7 +52,7 @@ pub fn features(shared: &ServerState) -> Features {
         | Feature::RemoveRecursive
         | Feature::CheckStat
         | Feature::TryRemove => writes,
-        Feature::CreateTtl => shared.settings.extended_types,
+        Feature::CreateTtl => shared.settings().extended_types,
         _ => false,
     };
     Feature::ALL.iter().copied().filter(is_offered).collect()
@@ -62,7 +62,7 @@ pub fn features(shared: &ServerState) -> Features {
 /// data and never reach the log, so memory bounds them, and `jute.maxbuffer` only other requests.
 pub(crate) fn max_request_bytes(shared: &ServerState, link: &ConnHandle) -> i32 {
     let bytes = link.account().limits().all_bytes.get() / REQUEST_LIMIT_DIVISOR;
-    (i32::try_from(bytes).unwrap_or(i32::MAX)).max(shared.settings.max_frame_bytes)
+    (i32::try_from(bytes).unwrap_or(i32::MAX)).max(shared.settings().max_frame_bytes)
 }
 
 /// Whether reading `path` enables the extensions for a connection.

@@ -347,7 +347,7 @@ impl Member {
 
     /// When the member will enter read-only mode, if it can (`QuorumPeer.run` in Java).
     fn read_only_at(&self) -> Option<i64> {
-        let settings = &self.shared.settings;
+        let settings = self.shared.settings();
         let wants = settings.read_only_mode
             && !self.read_only
             && !self.stopping
@@ -676,7 +676,7 @@ impl Member {
 
     /// The interval between session activity reports. The leader asks for them twice per tick.
     fn report_interval_ms(&self) -> i64 {
-        (i64::from(self.shared.settings.tick_time_ms) / 4).max(1)
+        (i64::from(self.shared.settings().tick_time_ms) / 4).max(1)
     }
 }
 

@@ -179,13 +179,6 @@ impl ServerState {
         }
     }
 
-    /// Returns the current settings.
-    #[inline]
-    pub fn settings(&self) -> &Settings {
-        let reloaded = self.live_config.get();
-        reloaded.map_or(&self.settings, |config| &config.settings)
-    }
-
     /// Whether a rejected request may be logged. This allows one line per second for the whole
     /// server.
     pub(crate) fn may_log_rejection(&self, now: ClockReading) -> bool {

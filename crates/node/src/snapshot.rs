@@ -95,7 +95,7 @@ impl SnapshotTask {
     ) -> Result<ZxidFile, StoreError> {
         let walk = self.walk;
         // Java writes a zero digest if there has been no transaction.
-        let digest = shared.settings.digest.then_some(SnapshotDigest {
+        let digest = shared.settings().digest.then_some(SnapshotDigest {
             zxid: walk.zxid,
             version: DIGEST_VERSION,
             value: if walk.zxid == 0 { 0 } else { walk.digest },

@@ -170,7 +170,7 @@ fn watch_certificates(server: &Arc<Server>) {
     let weak = Arc::downgrade(server);
     tokio::spawn(server.security.clone().watch_member(move || {
         let server = weak.upgrade()?;
-        let id = server.config.ensemble.as_ref()?.sid;
+        let id = server.config().ensemble.as_ref()?.sid;
         crate::admin::member::in_force(&server).members.remove(&id)
     }));
 }

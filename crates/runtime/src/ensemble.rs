@@ -247,7 +247,7 @@ impl EnsembleEngine {
             shows_recovery: false,
             watchdog: Watchdog::new(shared.clone()),
             member,
-            settings: shared.settings.clone(),
+            settings: shared.settings().clone(),
             shared,
             net,
             disk,

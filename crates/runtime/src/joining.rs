@@ -41,7 +41,7 @@ pub async fn watch(server: Arc<Server>) {
     if let Err(error) = request_admission(&server).await {
         tracing::error!(%error, "cannot join the ensemble: stop this server, and repeat `zooid member add`");
     }
-    let config = &server.config;
+    let config = server.config();
     let [leave, leave_id] = [LEAVE, LEAVE_ID].map(|name| config.data_dir.join(name));
     for file in [&leave, &leave_id].into_iter().filter(|file| file.exists()) {
         // The file is left over from an abandoned request to the previous process.
@@ -101,7 +101,7 @@ pub async fn watch(server: Arc<Server>) {
 async fn request_admission(
     server: &Arc<Server>,
 ) -> Result<(), Box<dyn std::error::Error + Send + Sync>> {
-    let data_dir = &server.config.data_dir;
+    let data_dir = &server.config().data_dir;
     let Some(admission) = Admission::read(data_dir)? else {
         return Ok(());
     };

@@ -40,7 +40,7 @@ pub async fn protect(server: Arc<Server>, users: Vec<String>) {
             "restricted this node's ACL to these users"
         );
     }
-    let pending = server.config.data_dir.join(PENDING);
+    let pending = server.config().data_dir.join(PENDING);
     if let Err(error) = std::fs::remove_file(&pending) {
         tracing::warn!(file = %pending.display(), %error, "cannot remove the marker file; the initial ACLs will be applied again at the next start");
     }

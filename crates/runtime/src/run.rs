@@ -223,7 +223,7 @@ async fn run<A: Future>(
         running,
         locks: _locks,
     } = built;
-    let member = server.config.ensemble.as_ref();
+    let member = server.config().ensemble.as_ref();
     let knows_passwords = server.shared.exchanges.get().is_some()
         || member.is_some_and(|member| member.sasl.is_some());
     if knows_passwords || server.security.has_keys() {
@@ -233,7 +233,7 @@ async fn run<A: Future>(
     admin_token::configure(&server);
     admin_token::publish(&server);
     tokio::spawn(admin_token::watch(Arc::downgrade(&server)));
-    crate::file_modes::restrict_overrides(&server.config);
+    crate::file_modes::restrict_overrides(server.config());
     let address = *server.client_address.read();
     tracing::info!(
         address = address.map(tracing::field::display),
@@ -249,16 +249,16 @@ async fn run<A: Future>(
     );
     let _application = application(server.clone()).await;
     let _metrics = admin::scrape::serve(&server).await;
-    if server.member().is_some() && server.config.settings.reconfig {
+    if server.member().is_some() && server.config().settings.reconfig {
         tokio::spawn(joining::watch(server.clone()));
     }
     if server.member().is_some() {
         tokio::spawn(crate::used_invitation::report(Arc::downgrade(&server)));
     }
-    if !server.config.owners.is_empty() {
+    if !server.config().owners.is_empty() {
         tokio::spawn(owners::protect(
             server.clone(),
-            server.config.owners.clone(),
+            server.config().owners.clone(),
         ));
     }
     let backup = backup::start(&server);

@@ -3,7 +3,7 @@
 use crate::disk::{Disk, DiskJob};
 use crate::member::{Member, MemberOutput};
 use crate::transfer::IncomingSnapshot;
-use crate::{ClockReading, Conn, ServerState, reply};
+use crate::{ClockReading, Conn, ServerState, Settings, reply};
 use std::sync::atomic::Ordering;
 use zooid_proto::ErrorCode;
 use zooid_proto::client::xid;
@@ -60,5 +60,14 @@ impl Conn {
             let zxid = self.link().counters.last_zxid.load(Ordering::Relaxed);
             reply::header(out, xid::PING, zxid.max(0), ErrorCode::Ok);
         }
+    }
+}
+
+impl ServerState {
+    /// Returns the current settings.
+    #[inline]
+    pub fn settings(&self) -> &Settings {
+        let reloaded = self.live_config.get();
+        reloaded.map_or(&self.settings, |config| &config.settings)
     }
 }

@@ -116,7 +116,7 @@ impl Conn {
     /// next address.
     fn check_ensemble_name(&self, name: &[u8]) -> Result<(), CloseReason> {
         let events = &self.shared.stats.events;
-        match EnsembleMatch::of(&self.shared.settings, name) {
+        match EnsembleMatch::of(self.shared.settings(), name) {
             EnsembleMatch::Nothing => count(&events.ensemble_auth_skipped),
             EnsembleMatch::This => count(&events.ensemble_auth_succeeded),
             EnsembleMatch::Other => {

@@ -84,7 +84,7 @@ impl Conn {
             tracing::warn!(
                 peer = %self.link.peer,
                 length,
-                limit = self.shared.settings.max_frame_bytes,
+                limit = self.shared.settings().max_frame_bytes,
                 "request rejected: its length exceeds jute.maxbuffer"
             );
         }

@@ -101,7 +101,7 @@ impl Conn {
     ) -> FrameResult {
         // A new session needs a leader. Java answers with a frame that is not an answer to a
         // handshake, and the client waits until it times out.
-        if service == ServingMode::ReadOnly && !batch.shared.settings.local_sessions {
+        if service == ServingMode::ReadOnly && !batch.shared.settings().local_sessions {
             return FrameResult::close(CloseReason::ReadOnly);
         }
         self.submit_to_core(None, batch)

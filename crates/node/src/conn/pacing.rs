@@ -264,7 +264,7 @@ impl Conn {
         let found_idle = std::mem::take(&mut self.pacing.found_idle);
         // A failed write has no opcode here. It, a `sync` or a local session may need no commit.
         let is_commit = match OpCode::from_i32(first.op) {
-            _ if first.op == SESSION_OPENED => !self.shared.settings.local_sessions,
+            _ if first.op == SESSION_OPENED => !self.shared.settings().local_sessions,
             Some(OpCode::CloseSession | OpCode::Sync) | None => false,
             Some(op) => op.class() == OpClass::Write,
         };

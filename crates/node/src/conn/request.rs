@@ -48,7 +48,7 @@ impl Conn {
         let is_bulk_read = is_keeper && op == Some(OpCode::MultiRead);
         if is_keeper
             && !is_bulk_read
-            && frame.len() > batch.shared.settings.max_frame_bytes as usize
+            && frame.len() > batch.shared.settings().max_frame_bytes as usize
         {
             return self.reject_oversized(&header, frame.len(), batch);
         }

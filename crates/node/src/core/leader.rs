@@ -109,7 +109,7 @@ impl Leader {
 
     /// Records that the end of a session was applied.
     pub(super) fn session_ended(&mut self, pipeline: &Pipeline, session: i64) {
-        if pipeline.shared.settings.local_sessions {
+        if pipeline.shared.settings().local_sessions {
             self.ended_sessions.insert(session);
         }
         self.proposer.deadlines.remove(session);
@@ -353,7 +353,7 @@ impl Leader {
 
     fn is_outage(&self, pipeline: &Pipeline, gap_ms: i64) -> bool {
         self.leases.is_some()
-            && gap_ms > MIN_OUTAGE_MS.max(pipeline.shared.settings.tick_time_ms.into())
+            && gap_ms > MIN_OUTAGE_MS.max(pipeline.shared.settings().tick_time_ms.into())
             && !without(PeerSafeguard::ExpiryNeedsContact)
     }
 

@@ -59,7 +59,7 @@ impl SweepSchedule {
         let Some(due_ms) = self.due_ms().filter(|at| *at <= now.mono_ms) else {
             return;
         };
-        let settings = &pipeline.shared.settings;
+        let settings = pipeline.shared.settings();
         let interval_ms = self.interval_ms;
         self.due_ms = now.mono_ms + interval_ms;
         // A sweep that waited for a quorum runs just as the delayed writes arrive, so it spares the

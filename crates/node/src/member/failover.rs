@@ -246,7 +246,7 @@ impl Member {
         let is_same_epoch = epoch == before.epoch;
         if !self.peer.leader_has_fast_failover() {
             self.release_clients("the new leader does not have fast failover", now);
-        } else if matches!(role, Role::Leading { .. }) && !self.shared.settings.leader_serves {
+        } else if matches!(role, Role::Leading { .. }) && !self.shared.settings().leader_serves {
             self.release_clients("this server leads, and leaderServes is off", now);
         } else if self.peer.fast_failover_since() > before.epoch + 1
             && !without(PeerSafeguard::MissedEpochDisconnects)

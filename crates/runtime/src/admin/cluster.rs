@@ -104,8 +104,8 @@ fn assemble(mut sample: EnsembleSample, observed: Vec<Observation>) -> Survey {
 
 /// Adds each member's busiest paths and clients, as far as its HTTP port shows them to anyone.
 pub async fn add_traffic(server: &Server, survey: &mut Survey) {
-    let own_id = server.config.ensemble.as_ref().map(|own| own.sid);
-    let commands = server.config.admin.command_url.trim_end_matches('/');
+    let own_id = server.config().ensemble.as_ref().map(|own| own.sid);
+    let commands = server.config().admin.command_url.trim_end_matches('/');
     let mut tasks = JoinSet::new();
     for (member, report) in survey.reports().filter(|(one, _)| one.id != own_id) {
         let host = member
@@ -193,7 +193,11 @@ fn observe_self(server: &Server, config: Option<&Member>) -> Observation {
     );
     let member = MemberSample {
         address: (listed.or(bound.map(|address| address.to_string()))).unwrap_or_default(),
-        id: server.config.ensemble.as_ref().map(|ensemble| ensemble.sid),
+        id: server
+            .config()
+            .ensemble
+            .as_ref()
+            .map(|ensemble| ensemble.sid),
         report: parse_srvr(&response),
     };
     (member, response)

@@ -124,7 +124,7 @@ fn operation(last_op: &AtomicI32) -> &'static str {
 pub fn dump(ask: &CommandContext<'_>) -> Fields {
     let shared = &ask.server.shared;
     let mut out = Fields::default();
-    if shared.settings.local_sessions {
+    if shared.settings().local_sessions {
         out.add("expiry_time_to_local_session_ids", sessions(ask, true));
     }
     if shared.is_learning() || shared.is_read_only() {
@@ -186,7 +186,7 @@ fn ephemerals(ask: &CommandContext<'_>) -> Value {
 /// groups both kinds into buckets of that timeout.
 fn connections(ask: &CommandContext<'_>) -> Value {
     let server = ask.server;
-    let step_ms = i64::try_from(server.config.sessionless_timeout_ms).unwrap_or(i64::MAX);
+    let step_ms = i64::try_from(server.config().sessionless_timeout_ms).unwrap_or(i64::MAX);
     let to_mono = ask.now.mono_ms - ask.now.wall_ms;
     let mut sets = ExpiryBuckets::new();
     for link in sorted(server) {

@@ -103,7 +103,7 @@ pub(super) fn idle_lines(server: &Server) -> String {
     // `zooid recover` uses the zxid to find the most up-to-date member after quorum loss.
     let zxid = server.shared.tree.read().last_processed_zxid();
     let mut lines = format!("Zxid: 0x{zxid:x}\n");
-    if let Some(ensemble) = &server.config.ensemble {
+    if let Some(ensemble) = &server.config().ensemble {
         lines += &format!("Server ID: {}\n", ensemble.sid);
     }
     let mut metrics = Fields::default();

@@ -124,7 +124,7 @@ pub(in crate::admin) fn dump(ask: &CommandContext<'_>) -> Fields {
 }
 
 pub(in crate::admin) fn initial_configuration(ask: &CommandContext<'_>) -> Fields {
-    fields! { "initial_configuration": ask.server.config.initial_text.clone() }
+    fields! { "initial_configuration": ask.server.config().initial_text.clone() }
 }
 
 /// Reports the newest snapshot on disk, from its file name and completion time.
@@ -316,14 +316,14 @@ fn addresses(member: &Member, port: fn(&MemberAddress) -> u16) -> Fields {
 fn client_address(ask: &CommandContext<'_>, member: &Member) -> String {
     let server = ask.server;
     let is_own = server
-        .config
+        .config()
         .ensemble
         .as_ref()
         .is_some_and(|own| own.sid == member.id);
     match (member.plaintext_client(), *server.client_address.read()) {
         (Some(client), _) => address(&client.host, client.port),
         (None, Some(own)) if is_own => {
-            let host = server.config.client_port_address.as_deref();
+            let host = server.config().client_port_address.as_deref();
             address(host.unwrap_or("0.0.0.0"), own.port())
         }
         _ => String::new(),

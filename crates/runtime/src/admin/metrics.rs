@@ -95,7 +95,7 @@ impl<'a> MetricsSnapshot<'a> {
     }
 
     pub fn config(&self) -> &MetricsConfig {
-        &self.server.config.metrics
+        &self.server.config().metrics
     }
 
     /// Whether Java's gauges are present. Java registers them only while a member has a leader or
@@ -122,7 +122,7 @@ impl<'a> MetricsSnapshot<'a> {
 
     /// A leader, or a follower with `observerMasterPort`.
     fn serves_observers(&self) -> Option<&MemberState> {
-        let ensemble = self.server.config.ensemble.as_ref();
+        let ensemble = self.server.config().ensemble.as_ref();
         let has_port = ensemble.is_some_and(|ensemble| ensemble.observer_master_port != 0);
         self.member().filter(|seen| match seen.status.role {
             Role::Leading { .. } => true,
@@ -187,7 +187,7 @@ fn summary(name: &str, view: &SummaryView, out: &mut Fields) {
 pub fn reset(server: &Server) {
     server.shared.proposal_sizes.reset();
     // A periodic `srst` would otherwise hide the events since the last scrape from every alert.
-    if server.config.metrics.provider == MetricsProvider::Prometheus {
+    if server.config().metrics.provider == MetricsProvider::Prometheus {
         return server.shared.stats.reset_server_stats();
     }
     server.shared.stats.reset();

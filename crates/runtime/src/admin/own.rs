@@ -154,7 +154,7 @@ fn memory(at: &MetricsSnapshot<'_>, value: fn((i64, i64)) -> i64) -> Vec<Sample>
 
 /// Omits operations that have had no requests.
 fn max_buffer(at: &MetricsSnapshot<'_>) -> Vec<Sample> {
-    let bytes = at.server.config.settings.max_frame_bytes;
+    let bytes = at.server.config().settings.max_frame_bytes;
     vec![Sample::new("", Vec::new(), f64::from(bytes))]
 }
 

@@ -78,7 +78,7 @@ pub(super) fn server_stats(ask: &CommandContext<'_>) -> Fields {
         out.add("digest_mismatches", mismatches);
         out.add("zooid_version", crate::VERSION);
         out.add("role_since", member::since_ms(ask.server));
-        if let Some(ensemble) = &ask.server.config.ensemble {
+        if let Some(ensemble) = &ask.server.config().ensemble {
             out.add("server_id", ensemble.sid);
         }
         let at = metrics::MetricsSnapshot::now(ask.server, ask.now);

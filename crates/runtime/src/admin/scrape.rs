@@ -52,7 +52,7 @@ fn names(asked: &str) -> Vec<String> {
 
 /// Serves the Prometheus provider's ports, if configured. A failure to bind one is not fatal.
 pub async fn serve(server: &Arc<Server>) -> Option<HttpServer> {
-    let config = &server.config.metrics;
+    let config = &server.config().metrics;
     if config.provider != MetricsProvider::Prometheus {
         return None;
     }
@@ -76,8 +76,8 @@ pub async fn serve(server: &Arc<Server>) -> Option<HttpServer> {
 
 fn ports(server: &Server) -> Vec<(i32, AcceptedProtocols)> {
     use AcceptedProtocols::{Both, Plain, Tls};
-    let http = server.config.metrics.http_port;
-    let https = server.config.metrics_https().map(|(port, _)| port.into());
+    let http = server.config().metrics.http_port;
+    let https = server.config().metrics_https().map(|(port, _)| port.into());
     match https.zip(server.security.metrics.clone()) {
         None if http == -1 => {
             tracing::error!(
@@ -100,7 +100,7 @@ async fn listen(
 ) -> io::Result<()> {
     let port = u16::try_from(port);
     let port = port.map_err(|_| io::Error::other("the port must be between 0 and 65535"))?;
-    let sockets = BoundPort::new(Some(&server.config.metrics.http_host), port)
+    let sockets = BoundPort::new(Some(&server.config().metrics.http_host), port)
         .await?
         .into_sockets();
     let options = Options {

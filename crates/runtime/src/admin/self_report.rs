@@ -108,7 +108,7 @@ fn is_membership_public(server: &Server) -> bool {
 }
 
 fn settings(server: &Server, is_administrator: bool) -> BTreeMap<String, String> {
-    let (settings, Some(ensemble)) = (server.shared.settings(), &server.config.ensemble) else {
+    let (settings, Some(ensemble)) = (server.shared.settings(), &server.config().ensemble) else {
         return BTreeMap::new();
     };
     let mut all = vec![

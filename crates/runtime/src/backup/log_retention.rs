@@ -101,7 +101,7 @@ impl LogRetentionHold {
         let Ok(free) = space::free(self.server.dirs.data_log_dir()) else {
             return;
         };
-        let set = self.server.config.backup.as_ref();
+        let set = self.server.config().backup.as_ref();
         let set = set.and_then(|config| config.max_log_bytes);
         let headroom = self.server.shared.backlog.snapshot_bytes() + reclaim::AMPLE_BYTES;
         let Some(needed) = first_within_limit(&logs, stored, |unarchived_bytes| {
@@ -116,7 +116,7 @@ impl LogRetentionHold {
         self.retain_after(needed);
         let (dirs, snapshots) = (&self.server.dirs, self.server.snapshots.clone());
         let files: Arc<dyn FileSystem> = Arc::new(OsFileSystem);
-        let retain = self.server.config.purge.retain as usize;
+        let retain = self.server.config().purge.retain as usize;
         let keeps = self.server.shared.feed.log_retained_after();
         let known = move |file: &ZxidFile| snapshots.is_known_good(file);
         purge::once(&files, dirs, retain, keeps, known).await;

@@ -72,7 +72,7 @@ pub fn open(config: &BackupConfig) -> Result<Archive, BackupError> {
 
 /// Starts the backup if this server takes part in it.
 pub fn start(server: &Arc<Server>) -> Option<BackupHandle> {
-    let (Some(config), Some(metrics)) = (&server.config.backup, &server.backup) else {
+    let (Some(config), Some(metrics)) = (&server.config().backup, &server.backup) else {
         return None;
     };
     let failed = |error| tracing::error!(%error, "cannot start the backup");
@@ -107,10 +107,10 @@ pub fn start(server: &Arc<Server>) -> Option<BackupHandle> {
         }
         tokio::spawn(hold.clone().watch());
         let has_peers =
-            server.config.ensemble.is_some() && config.archiver == BackupWriterChoice::Any;
-        let rank = if has_peers { rank(&server.config) } else { 0 };
+            server.config().ensemble.is_some() && config.archiver == BackupWriterChoice::Any;
+        let rank = if has_peers { rank(server.config()) } else { 0 };
         let mut archiver = archiver::Archiver {
-            name: name(&server.config),
+            name: name(server.config()),
             lease: WriterLease::new(rank, config.interval_ms.cast_signed(), writer_id),
             has_peers,
             excluded: Vec::new(),

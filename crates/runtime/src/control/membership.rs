@@ -59,7 +59,7 @@ impl Operation for GetMembership {
             id: status.sid,
             membership,
             reconfig_enabled: server.shared.settings().reconfig,
-            standalone_enabled: server.config.standalone_enabled,
+            standalone_enabled: server.config().standalone_enabled,
             learners: status.learners.iter().map(|it| it.sid).collect(),
             invited: (invited.map(|(&id, it)| (id, it.member.to_string()))).collect(),
         })

@@ -71,7 +71,7 @@ impl Operation for OpenSubtrees {
     async fn run(self, server: &Arc<Server>, _: &Caller) -> Result<OpenNodes, String> {
         let shared = &server.shared;
         let generation = shared.generation();
-        let mut scan = Scan::new(&shared.tree.read(), shared.settings.skip_acl);
+        let mut scan = Scan::new(&shared.tree.read(), shared.settings().skip_acl);
         for _ in 0..MAX_LOCKS {
             tokio::task::yield_now().await;
             let tree = shared.tree.read();

@@ -82,7 +82,7 @@ pub async fn accept(ports: ClientListeners, server: Arc<Server>) {
     let places = Arc::new(ConnectionLimiter::reloadable());
     let threads = tokio::runtime::Handle::current().metrics().num_workers();
     server.shared.scheduler.set_threads(threads);
-    let tls = server.config.clients_tls.as_ref();
+    let tls = server.config().clients_tls.as_ref();
     let door = match tls.is_some_and(|tls| tls.is_unified) {
         true => PortSecurity::Both,
         false => PortSecurity::Plain,
@@ -90,7 +90,7 @@ pub async fn accept(ports: ClientListeners, server: Arc<Server>) {
     let (move_client, client_moved) = unbounded_channel();
     let (move_secure, secure_moved) = unbounded_channel();
     tokio::join!(
-        port_moves::dispatch(&server.config, ports.moved, move_client, move_secure),
+        port_moves::dispatch(server.config(), ports.moved, move_client, move_secure),
         accept_at(ports.client, client_moved, door, &places, &server),
         accept_at(
             ports.secure,
@@ -133,7 +133,7 @@ async fn accept_at(
             let _ = stream.set_nodelay(true);
         }
         limit_unsent_bytes(&stream);
-        if server.config.client_tcp_keep_alive {
+        if server.config().client_tcp_keep_alive {
             let _ = SockRef::from(&stream).set_keepalive(true);
         }
         let own = stream.local_addr().map(|own| own.ip().to_canonical());
@@ -173,7 +173,7 @@ async fn move_port(
     server: &Server,
 ) -> Listener {
     let listener = match to {
-        Some(to) => rebind(old, &to, server.config.client_port_listen_backlog).await,
+        Some(to) => rebind(old, &to, server.config().client_port_listen_backlog).await,
         None => {
             let links = server.shared.links.read();
             let on_port = links
@@ -352,7 +352,7 @@ async fn drive(
     let mut share = ConnectionBudget::new(around.budget);
     // `longest` tracks the allocation size, because `capacity` excludes consumed bytes.
     let (mut input, mut longest) = (BytesMut::new(), 0);
-    let max_request_bytes = usize::try_from(server.shared.settings.max_frame_bytes).unwrap_or(0);
+    let max_request_bytes = usize::try_from(server.shared.settings().max_frame_bytes).unwrap_or(0);
     let mut format = StreamFormat::Undetected { max_request_bytes };
     let mut submit = Vec::new();
     // Set if reading ahead has found the end of the stream. The requests before it still run.
@@ -589,7 +589,7 @@ async fn send(
 
 fn report(link: &ConnHandle, server: &Server, closing: &CloseReason, first: &[u8]) {
     let peer = link.peer;
-    let settings = &server.shared.settings;
+    let settings = server.shared.settings();
     match closing {
         CloseReason::Flush | CloseReason::Now => {}
         // Rate-limited, because a client that guesses passwords retries immediately.

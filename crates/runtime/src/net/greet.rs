@@ -60,7 +60,7 @@ impl AcceptedConnection {
             security,
             is_counted: false,
         };
-        if let Some(tls) = &server.config.clients_tls {
+        if let Some(tls) = &server.config().clients_tls {
             if security != PortSecurity::Secure {
                 server.handshakes.count_plain(peer.ip());
             } else if tls.drops_early && !server.shared.is_serving() {
@@ -93,7 +93,7 @@ impl AcceptedConnection {
 
     /// Detects the transport and completes the handshake. Returns `None` if the connection ended.
     pub async fn end(self, stream: TcpStream) -> Option<FilteredSocket> {
-        let timeout_ms = self.server.config.sessionless_timeout_ms;
+        let timeout_ms = self.server.config().sessionless_timeout_ms;
         self.end_within(stream, timeout_ms).await
     }
 

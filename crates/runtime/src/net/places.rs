@@ -91,7 +91,7 @@ impl Admission {
     /// The time allowed for the TLS handshake, and again for the session's.
     pub(super) fn handshake_timeout_ms(&self, server: &Server) -> u64 {
         match self {
-            Admission::Ordinary(_) => server.config.sessionless_timeout_ms,
+            Admission::Ordinary(_) => server.config().sessionless_timeout_ms,
             Admission::Reserved { .. } => RESERVED_TIMEOUT_MS,
         }
     }

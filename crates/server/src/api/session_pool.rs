@@ -149,7 +149,7 @@ impl SessionPool {
     ) -> Result<Reply, Problem> {
         let mut body = Vec::new();
         request.write(&mut Writer::for_network(&mut body));
-        let max_bytes = self.server.shared.settings.max_frame_bytes;
+        let max_bytes = self.server.shared.settings().max_frame_bytes;
         if body.len() + HEADER_BYTES > usize::try_from(max_bytes).unwrap_or(0) {
             let why = format!("the request exceeds {max_bytes} bytes (jute.maxbuffer)");
             return Err(Problem::new(StatusCode::PAYLOAD_TOO_LARGE, why));

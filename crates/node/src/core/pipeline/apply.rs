@@ -131,7 +131,7 @@ impl Pipeline {
     /// mismatch means that the in-memory tree has diverged from the log.
     fn check_digest(&mut self, tree: &Tree, entry: &LogEntry<'_>) {
         let zxid = entry.header.zxid;
-        if !self.shared.settings.digest {
+        if !self.shared.settings().digest {
             return;
         }
         if DigestLog::is_sampled(zxid) {

@@ -66,7 +66,7 @@ impl Pipeline {
     pub(crate) fn need(&self, session: &Session, op: OpCode, body: &[u8]) -> SessionUpgradeCheck {
         if !session.is_local() || !creates_ephemeral(op, body) {
             SessionUpgradeCheck::Nothing
-        } else if self.shared.settings.local_sessions_upgrading {
+        } else if self.shared.settings().local_sessions_upgrading {
             SessionUpgradeCheck::Upgrade
         } else {
             SessionUpgradeCheck::Refused

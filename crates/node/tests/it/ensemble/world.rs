@@ -343,7 +343,7 @@ impl World {
             scheme: Some(scheme.into()),
             id: Some(name.into()),
         });
-        link.add_identities(certified(&shared.settings, proved.into_iter().collect()));
+        link.add_identities(certified(shared.settings(), proved.into_iter().collect()));
         let link = Arc::new(link);
         shared.links.write().insert(link.id, link.clone());
         self.clients.push(Client {
@@ -750,7 +750,7 @@ impl Running {
 
     fn write(&mut self, token: DiskOpId, op: DiskOp, now: ClockReading) {
         let incoming = matches!(op, DiskOp::InstallSnapshot { .. }).then(|| {
-            let mut incoming = IncomingSnapshot::new(&self.shared.settings);
+            let mut incoming = IncomingSnapshot::new(self.shared.settings());
             incoming.take(&self.incoming).expect("it was sent whole");
             Box::new(incoming)
         });

@@ -120,7 +120,7 @@ impl World {
         let peer = ([127, 0, 0, 1], 40_000).into();
         let link = ConnHandle::new(self.shared.next_conn(), peer, self.now.wall_ms, wake);
         link.add_identities(ids);
-        let limits = self.shared.settings.client_limits.clone();
+        let limits = self.shared.settings().client_limits.clone();
         let link = Arc::new(link.with_account(Arc::new(ClientUsage::new(limits))));
         self.shared.links.write().insert(link.id, link.clone());
         self.peers.push(Peer {

@@ -47,7 +47,7 @@ fn ordinary_pipelines_fit_in_the_window() {
     world.send_all(peers[0], &sets(2000, 100));
     assert_eq!(
         world.writing().len(),
-        world.shared.settings.outstanding_limit + 1
+        world.shared.settings().outstanding_limit + 1
     );
 }
 

@@ -96,7 +96,7 @@ impl Credentials {
             return Some(credentials);
         };
         let text = header.to_str().ok()?.trim().to_owned();
-        let is_slow = server.shared.settings.digest_algorithm.is_slow();
+        let is_slow = server.shared.settings().digest_algorithm.is_slow();
         let server = server.clone();
         let prove = move || {
             credentials.header = header_identities(&server, &credentials, &text)?;
@@ -224,7 +224,7 @@ fn certificate_identities(
         return Vec::new();
     };
     let peer = caller.address;
-    match (server.security).verify_client(&server.config, chain, peer.ip()) {
+    match (server.security).verify_client(server.config(), chain, peer.ip()) {
         Ok(()) => certified(server.shared.settings(), caller.identities.to_vec()),
         Err(reason) => {
             tracing::debug!(%peer, reason, "HTTPS certificate is not a client identity");
@@ -300,7 +300,7 @@ fn header_identities(
 /// only if the operator has configured a proxy, and then only the address that this proxy appended.
 fn address(server: &Server, caller: &Caller, headers: &HeaderMap) -> Option<IpAddr> {
     let own = caller.address.ip().to_canonical();
-    if !server.config.admin.uses_forwarded_for {
+    if !server.config().admin.uses_forwarded_for {
         return Some(own);
     }
     let forwarded = headers.get_all("x-forwarded-for").iter().next_back();

@@ -52,7 +52,7 @@ const NOT_SERVING: &str = "This ZooKeeper instance is not currently serving requ
 
 /// Binds and serves the HTTP port. A failure is not fatal: it is logged, and the result is `None`.
 pub async fn start(server: &Arc<Server>) -> Option<HttpServer> {
-    let config = &server.config.admin;
+    let config = &server.config().admin;
     if !config.enabled {
         return None;
     }
@@ -78,7 +78,7 @@ pub async fn start(server: &Arc<Server>) -> Option<HttpServer> {
 }
 
 async fn serve(server: &Arc<Server>) -> std::io::Result<HttpServer> {
-    let config = &server.config.admin;
+    let config = &server.config().admin;
     let port = u16::try_from(config.port).map_err(|_| std::io::ErrorKind::InvalidInput)?;
     let sockets = BoundPort::new(Some(&config.address), port)
         .await?
@@ -93,7 +93,7 @@ async fn serve(server: &Arc<Server>) -> std::io::Result<HttpServer> {
         speaks,
         idle: Duration::from_millis(u64::try_from(config.idle_timeout_ms).unwrap_or(0).max(1)),
         connections: descriptors::for_http(),
-        names: names(&server.config),
+        names: names(server.config()),
     };
     let http = HttpServer::start()?.with_max_active_requests(memory::for_http());
     http.serve(sockets, router(server.clone()), options)?;
@@ -121,13 +121,13 @@ fn names(config: &Config) -> Vec<String> {
 pub(crate) fn router(server: Arc<Server>) -> Router {
     let metrics = scrape::router(server.clone());
     // With `admin.commandURL=/`, the command list replaces the console.
-    let console = match server.config.admin.command_url.trim_matches('/') {
+    let console = match server.config().admin.command_url.trim_matches('/') {
         "" => Router::new(),
         _ => console::router(),
     };
     let api = api::router(server.clone());
     let admin = Arc::new(AdminState {
-        transfers: SnapshotTransfers::new(&server.config.admin),
+        transfers: SnapshotTransfers::new(&server.config().admin),
         listings: ListingThrottle::default(),
         refused: RejectionLogLimiter::default(),
         server,
@@ -177,7 +177,12 @@ fn probed(probed: probes::ProbeResult) -> Response {
 
 /// Handles all paths under `admin.commandURL`.
 async fn command(State(admin): State<Arc<AdminState>>, request: Request) -> Response {
-    let url = admin.server.config.admin.command_url.trim_end_matches('/');
+    let url = admin
+        .server
+        .config()
+        .admin
+        .command_url
+        .trim_end_matches('/');
     let (request, body) = request.into_parts();
     let path = decoded(request.uri.path());
     let name = match path.strip_prefix(url) {
@@ -188,7 +193,7 @@ async fn command(State(admin): State<Arc<AdminState>>, request: Request) -> Resp
     let Some(caller) = request.extensions.get::<Caller>().cloned() else {
         return StatusCode::INTERNAL_SERVER_ERROR.into_response();
     };
-    if admin.server.config.admin.https == AdminHttps::Also && !caller.has_tls {
+    if admin.server.config().admin.https == AdminHttps::Also && !caller.has_tls {
         let plain = &admin.server.transferred.plain;
         plain.fetch_add(1, Ordering::Relaxed);
     }

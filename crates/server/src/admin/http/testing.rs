@@ -83,7 +83,7 @@ fn protect(server: &Server, list: &[(i32, &'static str, String)]) {
 }
 
 fn digest(server: &Server, text: &str) -> String {
-    digest_of(server.shared.settings.digest_algorithm, text)
+    digest_of(server.shared.settings().digest_algorithm, text)
 }
 
 #[tokio::test]

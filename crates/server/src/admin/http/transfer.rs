@@ -97,10 +97,10 @@ pub(super) async fn snapshot(
     let server = &admin.server;
     let counters = &server.transferred;
     let answer = |status| status_response(command, status);
-    if !server.config.admin.snapshot_enabled {
+    if !server.config().admin.snapshot_enabled {
         return answer(StatusCode::SERVICE_UNAVAILABLE);
     }
-    if !server.config.snapshot.serialize_last_processed_zxid {
+    if !server.config().snapshot.serialize_last_processed_zxid {
         return answer(StatusCode::INTERNAL_SERVER_ERROR);
     }
     if !admin.transfers.snapshots.allows(Instant::now()) {
@@ -195,10 +195,10 @@ pub(super) async fn restore(
 ) -> Response {
     let server = &admin.server;
     let counters = &server.transferred;
-    if !server.config.admin.restore_enabled {
+    if !server.config().admin.restore_enabled {
         return status_response(command, StatusCode::SERVICE_UNAVAILABLE);
     }
-    if !server.config.snapshot.serialize_last_processed_zxid {
+    if !server.config().snapshot.serialize_last_processed_zxid {
         return status_response(command, StatusCode::INTERNAL_SERVER_ERROR);
     }
     if internal::is_member(server) {
@@ -266,7 +266,7 @@ async fn install_upload(
     // A full disk would stop the server.
     let most = space::free(&upload.0)?.bytes / FREE_SPACE_DIVISOR;
     save(body, File::create(&upload.0)?, most).await?;
-    let settings = server.shared.settings.clone();
+    let settings = server.shared.settings().clone();
     let working = admin.transfers.working.clone().lock_owned().await;
     let read = spawn_blocking(move || {
         let _working = working;
@@ -359,7 +359,7 @@ mod tests {
         let server = server(&["srvr"]);
         AdminState {
             listings: Default::default(),
-            transfers: SnapshotTransfers::new(&server.config.admin),
+            transfers: SnapshotTransfers::new(&server.config().admin),
             refused: RejectionLogLimiter::default(),
             server,
         }

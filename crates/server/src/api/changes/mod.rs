@@ -235,7 +235,7 @@ async fn changes(
     let subscription = Subscription {
         prefixes,
         data,
-        bypasses_acls: api.server.shared.settings.skip_acl
+        bypasses_acls: api.server.shared.settings().skip_acl
             || ids.iter().any(|id| id.scheme() == SUPER),
         ids,
     };

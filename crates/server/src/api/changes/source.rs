@@ -177,7 +177,7 @@ impl PageSource {
         }
         let replaced = shared.feed.snapshots();
         // The ring never waits for an object store.
-        let backup = server.config.backup.as_ref();
+        let backup = server.config().backup.as_ref();
         let backup = backup.filter(|_| !matches!(begin, SourceStart::Recent | SourceStart::Now));
         let storage = Storage::of_server(&server.dirs, backup);
         let (changes, base) =
@@ -350,7 +350,7 @@ impl BaseIndex {
         };
         let zxid = walk.zxid;
         let read = |sink: &mut dyn SnapshotSink| read_walk(shared, walk, generation, sink);
-        match AclIndex::load(&shared.settings, zxid, with_tree, read) {
+        match AclIndex::load(shared.settings(), zxid, with_tree, read) {
             Ok((index, _)) => Ok(BaseIndex {
                 index,
                 zxid,
@@ -422,7 +422,7 @@ impl BaseIndex {
         for snapshot in storage.snapshots_upto(after) {
             let snapshot = snapshot.map_err(|error| unreadable(storage, after, error))?;
             let zxid = snapshot.zxid();
-            match AclIndex::load(&server.shared.settings, zxid, with_tree, |sink| {
+            match AclIndex::load(server.shared.settings(), zxid, with_tree, |sink| {
                 snapshot.read(sink)
             }) {
                 Ok((index, exact_from)) if exact_from <= after || !must_be_exact => {

@@ -79,7 +79,7 @@ async fn text_body(api: &ApiState, sent: Body) -> Result<String, Problem> {
 
 /// Reads a request body of at most `jute.maxbuffer` bytes.
 async fn body(api: &ApiState, sent: Body) -> Result<Vec<u8>, Problem> {
-    let max_bytes = api.server.shared.settings.max_frame_bytes;
+    let max_bytes = api.server.shared.settings().max_frame_bytes;
     let sent = to_bytes(sent, usize::try_from(max_bytes).unwrap_or(0)).await;
     sent.map(Vec::from).map_err(|error| {
         let why = format!(

@@ -143,7 +143,7 @@ async fn subtree(
     }
     let mut all = vec![path.to_owned()];
     let max_bytes =
-        usize::try_from(context.api.server.shared.settings.max_frame_bytes).unwrap_or(0);
+        usize::try_from(context.api.server.shared.settings().max_frame_bytes).unwrap_or(0);
     let mut bytes = path.len() + DELETE_OVERHEAD;
     let mut visited = 0;
     while let Some(parent) = all.get(visited).cloned() {

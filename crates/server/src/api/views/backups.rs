@@ -49,7 +49,7 @@ impl BackupListingCache {
 /// Describes the backup's contents and age, and whether this server writes it. Without `may_list`, a cached listing
 /// is used regardless of its age.
 pub(super) fn show(server: &Server, cache: &BackupListingCache, may_list: bool) -> wire::Backups {
-    let Some(config) = &server.config.backup else {
+    let Some(config) = &server.config().backup else {
         return wire::Backups {
             health: "no backup is configured: set backup.location".to_owned(),
             ..wire::Backups::default()
@@ -143,7 +143,7 @@ pub(super) fn preview(
                    another machine";
         Problem::new(StatusCode::INSUFFICIENT_STORAGE, why)
     };
-    let Some(config) = &server.config.backup else {
+    let Some(config) = &server.config().backup else {
         return Err(Problem::new(
             StatusCode::NOT_FOUND,
             "no backup is configured (backup.location)",

@@ -153,11 +153,11 @@ impl PeerClientCache {
 
 async fn query_peers(server: &Server) -> PeerClients {
     let mut found = PeerClients::default();
-    let Some(ensemble) = &server.config.ensemble else {
+    let Some(ensemble) = &server.config().ensemble else {
         return found;
     };
     // The membership has no HTTP ports, so assume that the others are configured like this server.
-    let admin = &server.config.admin;
+    let admin = &server.config().admin;
     let http = HttpCommands {
         port: admin.port.to_string(),
         url: admin.command_url.trim_end_matches('/').to_owned(),

@@ -170,7 +170,7 @@ pub(super) fn page(
     let (key, start) = (checkpoints.key(path, visibility, &scope), scope.start(upto));
     let saved = checkpoints.saved.lock().get(&key).copied();
     let saved = saved.filter(|saved| (upto..start.position).contains(&saved.position));
-    let storage = Storage::of_server(&server.dirs, server.config.backup.as_ref());
+    let storage = Storage::of_server(&server.dirs, server.config().backup.as_ref());
     let mut search = Search {
         storage: &storage,
         path,
