@@ -6,6 +6,7 @@
     clippy::disallowed_fields
 )]
 
+pub(crate) mod budget;
 mod engine;
 pub(crate) mod server;
 

@@ -8,8 +8,6 @@
 //! that blocks on something else, such as an event that its client does not read, must therefore
 //! call [`ConnectionBudget::leave_line`] and queue again later.
 
-mod released;
-
 #[doc(hidden)]
 pub use crate::compat::net_room::*;
 use crate::memory;
@@ -41,7 +39,7 @@ const MIN_STALL_TIMEOUT: Duration = Duration::from_secs(2);
 const MIN_PROGRESS_BYTES: usize = 16 << 10;
 
 /// How often to poll for free budget.
-const POLL_INTERVAL: Duration = Duration::from_millis(20);
+pub(crate) const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// Divides the client memory limit to give the budget for requests. A request is in memory several
 /// times: as received, as a transaction, in the log and in the tree.
@@ -196,19 +194,19 @@ impl MemoryBudget {
 
 /// The part of the budget that one connection holds or waits for.
 pub struct ConnectionBudget<'r> {
-    budget: &'r MemoryBudget,
-    waits: Option<Pin<Box<dyn Future<Output = MemoryPermit<'r>> + Send + 'r>>>,
-    keepalive: released::Keepalive,
-    reply: Option<MutexGuard<'r, ()>>,
+    pub(crate) budget: &'r MemoryBudget,
+    pub(crate) waits: Option<Pin<Box<dyn Future<Output = MemoryPermit<'r>> + Send + 'r>>>,
+    pub(crate) keepalive: crate::compat::budget::Keepalive,
+    pub(crate) reply: Option<MutexGuard<'r, ()>>,
     /// The permits of unanswered large requests, each with the connection's write count up to that
     /// request.
     requests: VecDeque<(u64, SemaphorePermit<'r>)>,
     /// The large request being received.
-    partial_request: Option<PartialRequest<'r>>,
+    pub(crate) partial_request: Option<PartialRequest<'r>>,
 }
 
 /// A partially received large request.
-struct PartialRequest<'r> {
+pub(crate) struct PartialRequest<'r> {
     permit: SemaphorePermit<'r>,
     progress: TransferProgress,
     /// Fires when the client's progress is next checked.
@@ -221,7 +219,7 @@ impl<'r> ConnectionBudget<'r> {
         ConnectionBudget {
             budget,
             waits: None,
-            keepalive: released::Keepalive::new(),
+            keepalive: crate::compat::budget::Keepalive::new(),
             reply: None,
             requests: VecDeque::new(),
             partial_request: None,
@@ -238,7 +236,7 @@ impl<'r> ConnectionBudget<'r> {
 
     /// Waits for the permit that the connection has queued for. `received` bytes of its next request
     /// have arrived. Cancelling this keeps the position in the queue.
-    pub(super) async fn granted(&mut self, received: usize) {
+    pub(crate) async fn granted(&mut self, received: usize) {
         let Some(waits) = &mut self.waits else { return };
         match waits.await {
             MemoryPermit::Reply(turn) => self.reply = Some(turn),

@@ -1,7 +1,7 @@
 //! Keeps the released methods with which a program drives a connection without
 //! [`ConnFlow`](zooid_node::conn::ConnFlow). The server does not use them.
 
-use super::{ConnectionBudget, LARGE_REQUEST_BYTES, MemoryPermit, POLL_INTERVAL};
+use crate::net::room::{ConnectionBudget, LARGE_REQUEST_BYTES, MemoryPermit, POLL_INTERVAL};
 use crate::net::wire::MAX_UNREAD_BYTES;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -9,7 +9,7 @@ use tokio::sync::MutexGuard;
 use tokio::time::{Instant, timeout_at};
 use zooid_node::ConnHandle;
 
-pub(super) struct Keepalive {
+pub(crate) struct Keepalive {
     /// When the wait began or the client was last sent a keepalive.
     since: Instant,
     /// The unread bytes in the socket at the last keepalive.
@@ -17,7 +17,7 @@ pub(super) struct Keepalive {
 }
 
 impl Keepalive {
-    pub(super) fn new() -> Keepalive {
+    pub(crate) fn new() -> Keepalive {
         Keepalive {
             since: Instant::now(),
             unread: 0,
