@@ -3,7 +3,7 @@
 //! - [`conn`]: one client connection: framing, handshake, authentication, reply ordering
 //! - [`core`]: the write pipeline, which prepares and applies transactions and fires watches
 //! - [`member`]: connects the core to the ZAB peer in an ensemble
-//! - `prep`: write validation; `multi`: decoding of multis; `view`: the tree with in-flight
+//! - `prep`: write validation; `multi`: decoding of multis; `outstanding_changes`: the tree with in-flight
 //!   changes; [`closed`]: write fencing of subtrees
 //! - `read`: reads and watch registration; `reply`: reply encoding
 //! - [`keeper`]: ClickHouse Keeper's extensions, with `conn/dialect`, `read/keeper` and
