@@ -4,7 +4,7 @@ use std::fmt::Write as _;
 
 use crate::keys::{KEYS, Key, KeySpec, MANUAL_NAMES};
 use crate::registry::{SettingScope, SupportLevel, ValueType};
-use crate::reloadable::RELOADABLE;
+use crate::reloadable::is_reloadable;
 
 /// The settings that open the page. Their own sections repeat them.
 const COMMON: [Key; 20] = [
@@ -175,7 +175,7 @@ fn write_section(page: &mut String, title: &str, specs: &[&KeySpec]) {
     for spec in specs {
         let cells = [names_cell(spec), default_cell(spec), values_cell(spec)].join(" | ");
         let _ = write!(page, "| {cells} | {}", spec.doc);
-        if RELOADABLE.contains(&spec.key) {
+        if is_reloadable(spec.key) {
             page.push_str(" *Reloadable.*");
         }
         page.push_str(" |\n");

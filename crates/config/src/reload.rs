@@ -12,7 +12,7 @@ use crate::load::{ConfigSources, LoadedConfig, Overrides, gather_with};
 use crate::problem::{ConfigError, Warning, WarningSeverity};
 use crate::read::positive;
 use crate::registry::{SupportLevel, ValueType};
-use crate::reloadable::RELOADABLE;
+use crate::reloadable::is_reloadable;
 use crate::sasl::{self, SaslConfig};
 use crate::settings::{Settings, check_session_timeouts};
 use crate::values::{Values, display_value};
@@ -84,7 +84,7 @@ impl ActiveValues {
             )
         };
         (self.values.all())
-            .filter(|(spec, _)| RELOADABLE.contains(&spec.key) && !is_own(spec.key))
+            .filter(|(spec, _)| is_reloadable(spec.key) && !is_own(spec.key))
             .filter(|(spec, value)| spec.parse(&value.text).ok() != spec.default_value())
             .map(|(spec, value)| (value.name.clone(), display_value(spec, &value.text)))
             .collect()
@@ -116,7 +116,7 @@ impl ActiveValues {
                 continue;
             }
             // A reconfiguration may be in progress, so it cannot be switched off.
-            let needs_restart = !RELOADABLE.contains(&key)
+            let needs_restart = !is_reloadable(key)
                 || key == Key::ReconfigEnabled && running.settings.reconfig && !new.bool(key);
             if !needs_restart {
                 merged.copy_from(&new, key, name);
@@ -155,7 +155,7 @@ pub fn check_reloadable(key: &str) -> Result<(), String> {
         .chars()
         .all(|c| c.is_ascii_alphanumeric() || "._-".contains(c));
     match lookup::find(key).filter(|_| is_plain) {
-        Some(spec) if RELOADABLE.contains(&spec.key) => Ok(()),
+        Some(spec) if is_reloadable(spec.key) => Ok(()),
         Some(_) => Err(format!(
             "{key} cannot change at run time: configure it on each member, and restart them one at a time"
         )),

@@ -12,70 +12,69 @@ use crate::values::Values;
 /// The file in `dataDir` in which a server saves settings if it cannot write its configuration file.
 pub const OVERRIDES_FILE: &str = "zooid.overrides.cfg";
 
-/// Every use of these settings must read the live configuration, or be updated by `runtime/reload`.
-pub(crate) const RELOADABLE: &[Key] = &[
-    Key::LogLevel,
-    Key::SlowRequest,
-    Key::MinSessionTimeout,
-    Key::MaxSessionTimeout,
-    Key::MaxClientCnxns,
-    Key::MaxCnxns,
-    Key::MaxTreeBytes,
-    Key::WaitingBytesSession,
-    Key::WaitingBytesAddress,
-    Key::WaitingBytesAll,
-    Key::WatchesSession,
-    Key::WatchesAddress,
-    Key::WatchesBytes,
-    Key::MaxIdentities,
-    Key::NettyHandshakeLimit,
-    Key::GlobalOutstandingLimit,
-    Key::MultiReadMaxOps,
-    Key::MultiReadMaxResponseBytes,
-    Key::ThrottledOpWaitTime,
-    Key::ConnectionThrottleTokens,
-    Key::ConnectionThrottleFillTime,
-    Key::ConnectionThrottleFillCount,
-    Key::ConnectionThrottleFreezeTime,
-    Key::ConnectionThrottleDropIncrease,
-    Key::ConnectionThrottleDropDecrease,
-    Key::ConnectionThrottleDecreaseRatio,
-    Key::ConnectionThrottleWeightEnabled,
-    Key::ConnectionThrottleGlobalWeight,
-    Key::ConnectionThrottleLocalWeight,
-    Key::ConnectionThrottleRenewWeight,
-    Key::EnforceQuota,
-    Key::FourLetterWhitelist,
-    Key::ApiAccess,
-    Key::ReconfigEnabled,
-    Key::Administrators,
-    Key::AuthProvider,
-    Key::SaslPasswordFile,
-    Key::SuperDigest,
-    Key::SaslSuperUser,
-    Key::AllowSaslFailedClients,
-    Key::EnforceAuthEnabled,
-    Key::EnforceAuthSchemes,
-    Key::SessionRequireClientSaslAuth,
-];
-
-/// Version 0.1.1 cannot reload these keys, and does not start if [`OVERRIDES_FILE`] sets one. Their
-/// lines therefore begin with [`FORMAT_2`], which it reads as a comment.
-const SINCE_FORMAT_2: &[Key] = &[
-    Key::WaitingBytesSession,
-    Key::WaitingBytesAddress,
-    Key::WaitingBytesAll,
-    Key::WatchesSession,
-    Key::WatchesAddress,
-    Key::WatchesBytes,
-    Key::MaxIdentities,
-    Key::NettyHandshakeLimit,
-];
+/// Version 0.1.1 does not start if [`OVERRIDES_FILE`] sets a key that it cannot reload. The lines of
+/// such keys therefore have this prefix, which it reads as a comment.
 const FORMAT_2: &[u8] = b"#format2 ";
+
+/// Returns the prefix of a key's line in [`OVERRIDES_FILE`], or `None` if the key is not reloadable.
+/// Every use of these settings must read the live configuration, or be updated by `runtime/reload`.
+fn override_prefix(key: Key) -> Option<&'static [u8]> {
+    match key {
+        // The keys that 0.1.1 reloads. Add new ones to the next arm.
+        Key::LogLevel
+        | Key::SlowRequest
+        | Key::MinSessionTimeout
+        | Key::MaxSessionTimeout
+        | Key::MaxClientCnxns
+        | Key::MaxCnxns
+        | Key::MaxTreeBytes
+        | Key::GlobalOutstandingLimit
+        | Key::MultiReadMaxOps
+        | Key::MultiReadMaxResponseBytes
+        | Key::ThrottledOpWaitTime
+        | Key::ConnectionThrottleTokens
+        | Key::ConnectionThrottleFillTime
+        | Key::ConnectionThrottleFillCount
+        | Key::ConnectionThrottleFreezeTime
+        | Key::ConnectionThrottleDropIncrease
+        | Key::ConnectionThrottleDropDecrease
+        | Key::ConnectionThrottleDecreaseRatio
+        | Key::ConnectionThrottleWeightEnabled
+        | Key::ConnectionThrottleGlobalWeight
+        | Key::ConnectionThrottleLocalWeight
+        | Key::ConnectionThrottleRenewWeight
+        | Key::EnforceQuota
+        | Key::FourLetterWhitelist
+        | Key::ApiAccess
+        | Key::ReconfigEnabled
+        | Key::Administrators
+        | Key::AuthProvider
+        | Key::SaslPasswordFile
+        | Key::SuperDigest
+        | Key::SaslSuperUser
+        | Key::AllowSaslFailedClients
+        | Key::EnforceAuthEnabled
+        | Key::EnforceAuthSchemes
+        | Key::SessionRequireClientSaslAuth => Some(b""),
+        Key::WaitingBytesSession
+        | Key::WaitingBytesAddress
+        | Key::WaitingBytesAll
+        | Key::WatchesSession
+        | Key::WatchesAddress
+        | Key::WatchesBytes
+        | Key::MaxIdentities
+        | Key::NettyHandshakeLimit => Some(FORMAT_2),
+        _ => None,
+    }
+}
+
+pub(crate) fn is_reloadable(key: Key) -> bool {
+    override_prefix(key).is_some()
+}
 
 /// Like [`with_setting`], for the content of [`OVERRIDES_FILE`].
 pub fn with_override(text: &[u8], key: &str, value: Option<&str>) -> Vec<u8> {
-    if !lookup::find(key).is_some_and(|spec| SINCE_FORMAT_2.contains(&spec.key)) {
+    if lookup::find(key).and_then(|spec| override_prefix(spec.key)) != Some(FORMAT_2) {
         return with_setting(text, key, value);
     }
     let entry = format!("{key}=");
@@ -101,7 +100,7 @@ pub(crate) fn add_overrides(values: &mut Values, path: &Path, text: &[u8]) {
         let path = path.to_owned();
         let origin = ValueOrigin::File { path, line };
         // Ignoring a line could drop an authentication requirement.
-        let Some(spec) = lookup::find(&key).filter(|spec| RELOADABLE.contains(&spec.key)) else {
+        let Some(spec) = lookup::find(&key).filter(|spec| is_reloadable(spec.key)) else {
             let text = format!("{key:?} is not a reloadable setting: correct or remove this line");
             values.problem(Some(&origin), text);
             continue;
