@@ -43,6 +43,7 @@ mod dry_run;
 pub mod ensemble;
 pub mod error;
 pub mod file_modes;
+mod file_stamp;
 pub mod inbox;
 #[cfg(feature = "internal")]
 #[doc(hidden)]

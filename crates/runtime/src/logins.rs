@@ -4,12 +4,11 @@
 pub use crate::compat::logins::*;
 use crate::ensemble;
 use crate::error::StartError;
+pub use crate::file_stamp::{FileStamp, stamp};
 use crate::security::leave_no_core_dumps;
 use parking_lot::{Mutex, RwLock};
 use std::collections::BTreeMap;
 use std::fs;
-use std::os::unix::fs::MetadataExt;
-use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::Semaphore;
@@ -213,16 +212,6 @@ async fn watch(logins: Arc<SaslProvider>) {
             }
         }
     }
-}
-
-/// See [`stamp`].
-pub type FileStamp = (i64, i64, u64, u64);
-
-/// Returns the modification time, size and inode of the path's target, to detect a modified or
-/// replaced file.
-pub fn stamp(path: &Path) -> Option<FileStamp> {
-    let found = fs::metadata(path).ok()?;
-    Some((found.mtime(), found.mtime_nsec(), found.size(), found.ino()))
 }
 
 fn random<const N: usize>() -> [u8; N] {

@@ -4,7 +4,7 @@
 use super::entrance::QuorumSasl;
 use super::sasl::{AcceptorFactory, InitiatorFactory};
 use crate::error::StartError;
-use crate::logins::{FileStamp, stamp};
+use crate::file_stamp::{FileStamp, stamp};
 use parking_lot::Mutex;
 use std::sync::Arc;
 use zooid_config::{AcceptedPeerCredentials, MemberLogin, MembersSasl};
