@@ -3,7 +3,7 @@
 
 #[doc(hidden)]
 pub use crate::compat::hottest::*;
-use parking_lot::Mutex;
+use crate::windows::Windows;
 use std::hash::BuildHasher;
 use std::net::{IpAddr, Ipv6Addr};
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -17,9 +17,6 @@ const MAX_PATH_BYTES: usize = 256;
 
 /// The suffix of a truncated path.
 const CUT: &str = "…";
-
-/// The length of a counting window, ms. A report covers the previous and the current window.
-const WINDOW_MS: i64 = 10_000;
 
 /// The average number of requests per sample on a busy connection.
 const SAMPLE_INTERVAL: u32 = 256;
@@ -115,19 +112,10 @@ pub enum Access {
 pub struct HotspotTracker {
     /// The number of entries to report. 0 disables tracking.
     shown: AtomicUsize,
-    windows: Mutex<SamplingWindows>,
+    windows: Windows<SamplingWindow>,
 }
 
-#[derive(Debug, Default)]
-struct SamplingWindows {
-    since_ms: i64,
-    /// The start of the previous window.
-    before_since_ms: i64,
-    current: SamplingWindow,
-    before: SamplingWindow,
-}
-
-#[derive(Debug, Default)]
+#[derive(Debug, Default, Clone)]
 struct SamplingWindow {
     reads: TopKCounter,
     writes: TopKCounter,
@@ -163,7 +151,7 @@ impl Default for HotspotTracker {
     fn default() -> HotspotTracker {
         HotspotTracker {
             shown: AtomicUsize::new(SHOWN),
-            windows: Mutex::default(),
+            windows: Windows::default(),
         }
     }
 }
@@ -195,11 +183,10 @@ impl HotspotTracker {
             requests: weight.into(),
             bytes: u64::from(weight) * bytes as u64,
         };
-        let mut windows = self.windows.lock();
-        windows.rotate(now_ms);
-        windows.current.clients.add(&octets(client), count);
+        let mut window = self.windows.current(now_ms);
+        window.clients.add(&octets(client), count);
         if let Some(path) = path {
-            windows.current.add_path(access, path, count);
+            window.add_path(access, path, count);
         }
     }
 
@@ -212,19 +199,15 @@ impl HotspotTracker {
             requests: weight.into(),
             bytes: 0,
         };
-        let mut windows = self.windows.lock();
-        windows.rotate(now_ms);
-        windows.current.add_path(access, path, count);
+        self.windows.current(now_ms).add_path(access, path, count);
     }
 
     /// Reports the busiest paths and clients of the last 10 to 20 seconds.
     pub fn view(&self, now_ms: i64) -> HotspotReport {
         let shown = self.shown();
-        let mut windows = self.windows.lock();
-        windows.rotate(now_ms);
-        let seconds = (now_ms - windows.before_since_ms).max(1000) as f64 / 1000.0;
+        let (windows, seconds) = self.windows.recent(now_ms);
         let both = |of: fn(&SamplingWindow) -> &TopKCounter| {
-            let (before, current) = (of(&windows.before), of(&windows.current));
+            let [before, current] = windows.each_ref().map(of);
             let mut all = before.entries.clone();
             for entry in &current.entries {
                 match all.iter_mut().find(|other| other.key == entry.key) {
@@ -241,7 +224,6 @@ impl HotspotTracker {
         };
         let (reads, writes) = (both(|window| &window.reads), both(|window| &window.writes));
         let clients = both(|window| &window.clients);
-        drop(windows);
         let path = |key: Vec<u8>| String::from_utf8_lossy(&key).into_owned();
         HotspotReport {
             reads: top(reads, shown, seconds, path),
@@ -278,23 +260,6 @@ fn top<K>(
     first.collect()
 }
 
-impl SamplingWindows {
-    fn rotate(&mut self, now_ms: i64) {
-        let age_ms = now_ms - self.since_ms;
-        if age_ms < WINDOW_MS {
-            return;
-        }
-        self.before = std::mem::take(&mut self.current);
-        self.before_since_ms = self.since_ms;
-        if age_ms >= 2 * WINDOW_MS {
-            // Both windows are stale.
-            self.before = SamplingWindow::default();
-            self.before_since_ms = now_ms;
-        }
-        self.since_ms = now_ms;
-    }
-}
-
 impl SamplingWindow {
     fn add_path(&mut self, access: Access, path: &str, count: TrafficCount) {
         let paths = match access {
@@ -324,7 +289,7 @@ impl TrafficCount {
     }
 }
 
-#[derive(Debug, Default)]
+#[derive(Debug, Default, Clone)]
 struct TopKCounter {
     entries: Vec<TopKEntry>,
 }
@@ -409,7 +374,7 @@ mod tests {
             (1, 10_000.0)
         );
         assert_eq!((view.clients[0].key, view.writes.len()), (CLIENT, 0));
-        assert!(hottest.windows.lock().current.reads.entries.len() <= MAX_TRACKED);
+        assert!(hottest.windows.current(1000).reads.entries.len() <= MAX_TRACKED);
     }
 
     #[test]

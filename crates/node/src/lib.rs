@@ -85,6 +85,7 @@ mod summary;
 pub mod throttle;
 pub mod time;
 pub mod transfer;
+mod windows;
 
 #[doc(hidden)]
 pub use compat::*;

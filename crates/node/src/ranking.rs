@@ -1,16 +1,16 @@
 //! Ranks clients and subtrees by cost and by growth, in bounded memory.
+//!
+//! The tables are compacted, because the Space-Saving counter of `hottest` can neither subtract
+//! nor add an evicted subtree to its parent.
 
 use crate::cost::Cost;
+use crate::windows::Windows;
 use foldhash::fast::FixedState;
 use hashbrown::HashMap;
-use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 use zooid_proto::path;
 use zooid_proto::txn::Txn;
-
-/// The length of a counting window, ms. A report covers the previous and the current window.
-const WINDOW_MS: i64 = 10_000;
 
 /// The size at which a table is compacted.
 const MAX_ENTRIES: usize = 1024;
@@ -40,11 +40,10 @@ pub struct Rankings {
 
 /// The recent sums of one quantity.
 #[derive(Debug, Default)]
-pub struct Ranking(Mutex<[Window; 2]>);
+pub struct Ranking(Windows<Window, true>);
 
 #[derive(Debug, Default, Clone)]
 struct Window {
-    since_ms: i64,
     clients: HashMap<IpAddr, i64, FixedState>,
     subtrees: HashMap<String, i64, FixedState>,
 }
@@ -97,11 +96,7 @@ impl Ranking {
         amount: i64,
         wall_ms: i64,
     ) {
-        let mut windows = self.0.lock();
-        rotate(&mut windows, wall_ms);
-        let Window {
-            clients, subtrees, ..
-        } = &mut windows[1];
+        let Window { clients, subtrees } = &mut *self.0.current(wall_ms);
         if let Some(client) = client {
             *clients.entry(client).or_default() += amount;
             if clients.len() >= MAX_ENTRIES {
@@ -120,42 +115,19 @@ impl Ranking {
 
     /// The `count` clients with the highest amounts per second over the last 10 to 20 seconds.
     pub fn clients(&self, count: usize, wall_ms: i64) -> Vec<(IpAddr, f64)> {
-        let (windows, seconds) = self.recent(wall_ms);
+        let (windows, seconds) = self.0.recent(wall_ms);
         let sums = sum(windows.into_iter().flat_map(|window| window.clients));
         Vec::from_iter(largest(sums, count).map(|(key, sum)| (key, sum as f64 / seconds)))
     }
 
     /// Like [`Ranking::clients`]. A subtree excludes those below it that have their own entry.
     pub fn subtrees(&self, count: usize, wall_ms: i64) -> Vec<(String, f64)> {
-        let (windows, seconds) = self.recent(wall_ms);
+        let (windows, seconds) = self.0.recent(wall_ms);
         let sums = roll_up(
             windows.into_iter().flat_map(|window| window.subtrees),
             REPORTED_PARTS,
         );
         Vec::from_iter(largest(sums, count).map(|(key, sum)| (key, sum as f64 / seconds)))
-    }
-
-    fn recent(&self, wall_ms: i64) -> ([Window; 2], f64) {
-        let mut windows = self.0.lock();
-        rotate(&mut windows, wall_ms);
-        let ms = (wall_ms - windows[0].since_ms).max(1000);
-        (windows.clone(), ms as f64 / 1000.0)
-    }
-}
-
-fn rotate([previous, current]: &mut [Window; 2], wall_ms: i64) {
-    let age_ms = wall_ms - current.since_ms;
-    if age_ms.abs() < WINDOW_MS {
-        return;
-    }
-    let empty = || Window {
-        since_ms: wall_ms,
-        ..Window::default()
-    };
-    *previous = std::mem::replace(current, empty());
-    // The window is stale, or the clock was set back.
-    if !(0..2 * WINDOW_MS).contains(&age_ms) {
-        *previous = empty();
     }
 }
 
@@ -228,7 +200,7 @@ mod tests {
             [("/app/jobs".to_owned(), 50_000.0)]
         );
         assert_eq!(ranking.clients(10, 10_000), [(address(0), 5000.0)]);
-        let window = ranking.0.lock()[0].clone();
+        let ([window, _], _) = ranking.0.recent(10_000);
         assert!(window.subtrees.len().max(window.clients.len()) < MAX_ENTRIES);
         assert_eq!(ranking.subtrees(10, 20_000), []);
     }
