@@ -14,6 +14,7 @@ use tokio::time::Instant;
 use zooid_config::internal::parse_extensions;
 use zooid_config::{ClientAuth, Config, Extensions, Member, StoreConfig, TlsConfig};
 use zooid_tls::{CertificateDer, CertificateSummary, Context, Settings, StoreFile, TlsError};
+use zooid_zab::internal::LogLimiter;
 
 /// How often the files are checked for changes.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
@@ -202,10 +203,11 @@ impl TlsContexts {
     /// Like [`TlsContexts::watch`], and checks new quorum certificates against the hosts in `own_entry`, which a
     /// reconfiguration can change.
     pub(crate) async fn watch_member(self, own_entry: impl Fn() -> Option<Member>) {
-        let mut told: Option<Instant> = None;
+        let start = Instant::now();
+        let mut limiter = LogLimiter::<{ DAY.as_millis() as i64 }>::default();
         while self.has_keys() {
-            if told.is_none_or(|told| told.elapsed() >= DAY) {
-                told = Some(Instant::now());
+            let now_ms = start.elapsed().as_millis() as i64;
+            if limiter.record(&(), now_ms).is_some() {
                 self.log_certificates();
             }
             tokio::time::sleep(POLL_INTERVAL).await;
@@ -216,7 +218,7 @@ impl TlsContexts {
                 move || tracing::dispatcher::with_default(&log, || contexts.reload(own.as_ref()));
             let reloaded = tokio::task::spawn_blocking(reload).await;
             if reloaded.unwrap_or_default() {
-                told = None;
+                limiter = LogLimiter::default();
             }
         }
     }

@@ -9,6 +9,7 @@ use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 use zooid_store::{DataDirs, FileSystem, StoreError, kept};
+use zooid_zab::internal::LogLimiter;
 
 /// The minimum warning threshold, in free bytes. It grows with the newest snapshot, because the
 /// next one is written alongside it.
@@ -42,8 +43,8 @@ const PROBE_FILE: &str = "zooid.room";
 /// How often free space is checked.
 const POLL_INTERVAL: Duration = Duration::from_secs(10);
 
-/// The number of checks after which the warning is repeated.
-const CHECKS_PER_WARNING: u32 = 360;
+/// How often the warning is repeated.
+const WARNING_INTERVAL_MS: i64 = 3_600_000;
 
 /// The free space of a file system.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -207,23 +208,23 @@ fn allocate(path: &Path) -> io::Result<()> {
 /// Warns while disk space is low. Runs until shutdown.
 pub async fn watch(dirs: DataDirs, files: std::sync::Arc<dyn FileSystem>) {
     let mut ticks = tokio::time::interval(POLL_INTERVAL);
-    let mut quiet = 0;
+    let start = tokio::time::Instant::now();
+    let mut limiter = LogLimiter::<WARNING_INTERVAL_MS>::default();
     loop {
-        ticks.tick().await;
+        let now_ms = (ticks.tick().await - start).as_millis() as i64;
         let (dirs, files) = (dirs.clone(), files.clone());
         let low = tokio::task::spawn_blocking(move || reclaim(&dirs, &*files)).await;
         match low {
-            Ok(Some(low)) if quiet == 0 => {
+            Ok(Some(low)) if limiter.record(&(), now_ms).is_some() => {
                 tracing::warn!(
                     dir = %low.dir.display(),
                     free_bytes = low.free,
                     wanted_bytes = low.required,
                     "disk space is low: the server stops if it cannot write its transaction log"
                 );
-                quiet = CHECKS_PER_WARNING;
             }
-            Ok(Some(_)) => quiet -= 1,
-            _ => quiet = 0,
+            Ok(Some(_)) => {}
+            _ => limiter = LogLimiter::default(),
         }
     }
 }

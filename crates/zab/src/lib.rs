@@ -32,6 +32,7 @@ mod java;
 mod leader;
 mod leader_info;
 mod learner;
+mod log_limiter;
 mod master_rotation;
 #[cfg_attr(not(feature = "mutations"), doc(hidden))]
 pub mod mutations;

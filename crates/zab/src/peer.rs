@@ -26,6 +26,7 @@ use crate::io::{ConnId, Effect, Input, Port, Role, Sid};
 use crate::java::JavaQuirk;
 use crate::leader::{self, Leader};
 use crate::learner::Learner;
+use crate::log_limiter::LogLimiter;
 use crate::options::PeerOptions;
 use crate::quorum::QuorumVerifier;
 use crate::reconfig::{self, ReconfigRequest};
@@ -61,7 +62,7 @@ const ELECTION_BACKOFF_MS: u64 = 25;
 /// This many consecutive failures to join a leader are an error. Fewer occur while an election settles.
 const MIN_REPORTED_FAILURES: u32 = 5;
 /// The minimum interval between two such errors in the log.
-const FAILURE_REPORT_INTERVAL_MS: u64 = 60_000;
+const FAILURE_REPORT_INTERVAL_MS: i64 = 60_000;
 
 /// How long an elected leader waits for a quorum to connect, or one tick if that is longer. Its
 /// voters either connect at once or have found another leader. The timeout doubles with each failed
@@ -102,8 +103,7 @@ pub struct Peer {
     data: DataMonitor,
     /// The number of consecutive roles that ended without serving.
     failures: u32,
-    /// The earliest time at which `failures` is logged again.
-    next_failure_report: u64,
+    failure_log: LogLimiter<FAILURE_REPORT_INTERVAL_MS>,
     /// The earliest time for the next election.
     not_before: u64,
     /// Whether this server stays out of all elections. See [`exclusion`].
@@ -143,7 +143,7 @@ impl Peer {
             monitor: Monitor::default(),
             data: DataMonitor::new(options, now),
             failures: 0,
-            next_failure_report: now,
+            failure_log: LogLimiter::default(),
             not_before: now,
             has_withdrawn: false,
         };
@@ -591,9 +591,8 @@ impl Peer {
         let core = &self.core;
         if let State::Learning(learner) = &self.state
             && self.failures >= MIN_REPORTED_FAILURES
-            && core.now >= self.next_failure_report
+            && self.failure_log.record(&(), core.now as i64).is_some()
         {
-            self.next_failure_report = core.now + FAILURE_REPORT_INTERVAL_MS;
             error!(
                 sid = core.params.sid,
                 leader = learner.leader(),

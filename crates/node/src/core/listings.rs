@@ -2,8 +2,8 @@
 
 use crate::time::ClockReading;
 use parking_lot::RwLock;
-use std::collections::BTreeMap;
 use zooid_tree::{LargeListing, Tree};
+use zooid_zab::internal::LogLimiter;
 
 /// How often the tree is checked, ms.
 const CHECK_INTERVAL_MS: i64 = 1000;
@@ -18,8 +18,7 @@ const MAX_REPORTED: usize = 100;
 #[derive(Debug, Default)]
 pub(super) struct ListingWarnings {
     next_check_ms: i64,
-    /// When each recently reported directory may be reported again.
-    repeat_at_ms: BTreeMap<String, i64>,
+    limiter: LogLimiter<REPEAT_INTERVAL_MS, String, MAX_REPORTED>,
 }
 
 impl ListingWarnings {
@@ -41,14 +40,7 @@ impl ListingWarnings {
     }
 
     fn due(&mut self, large: impl Iterator<Item = LargeListing>, now_ms: i64) -> Vec<LargeListing> {
-        let reported = &mut self.repeat_at_ms;
-        reported.retain(|_, at_ms| *at_ms > now_ms);
-        let new = large.filter(|listing| !reported.contains_key(&listing.path));
-        let due: Vec<_> = new.take(MAX_REPORTED - reported.len()).collect();
-        for listing in &due {
-            reported.insert(listing.path.clone(), now_ms + REPEAT_INTERVAL_MS);
-        }
-        due
+        Vec::from_iter(large.filter(|listing| self.limiter.record(&listing.path, now_ms).is_some()))
     }
 }
 

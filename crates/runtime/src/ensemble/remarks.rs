@@ -9,6 +9,7 @@ use crate::strangers;
 use std::collections::BTreeMap;
 use zooid_proto::words::is_word;
 use zooid_zab::Sid;
+use zooid_zab::internal::LogLimiter;
 
 /// The minimum interval between lines about one member, or about all unknown peers.
 const LOG_INTERVAL_MS: i64 = 5_000;
@@ -28,14 +29,9 @@ pub struct PeerWarning {
 #[derive(Debug, Default)]
 pub struct WarningLimiter {
     /// Keyed by server ID, with `None` for all unknown peers.
-    windows: BTreeMap<Option<Sid>, SuppressionWindow>,
-}
-
-#[derive(Debug)]
-struct SuppressionWindow {
-    ends_ms: i64,
+    limiter: LogLimiter<LOG_INTERVAL_MS, Option<Sid>, { usize::MAX }>,
     /// The last suppressed warning, with the count.
-    suppressed: Option<PeerWarning>,
+    suppressed: BTreeMap<Option<Sid>, PeerWarning>,
 }
 
 impl WarningLimiter {
@@ -48,42 +44,22 @@ impl WarningLimiter {
         what: String,
         now_ms: i64,
     ) -> Option<PeerWarning> {
-        let line = PeerWarning {
-            peer,
-            what,
-            times: 1,
-        };
-        if let Some(window) = self.windows.get_mut(&sid) {
-            let before = window.suppressed.as_ref().map_or(0, |held| held.times);
-            let times = before + 1;
-            window.suppressed = Some(PeerWarning { times, ..line });
+        let times = 1 + self.suppressed.get(&sid).map_or(0, |last| last.times);
+        let line = PeerWarning { peer, what, times };
+        // Only `due` ends a window, so that its summary precedes any later line.
+        if self.limiter.contains(&sid) {
+            self.suppressed.insert(sid, line);
             return None;
         }
-        let ends_ms = now_ms + LOG_INTERVAL_MS;
-        self.windows.insert(
-            sid,
-            SuppressionWindow {
-                ends_ms,
-                suppressed: None,
-            },
-        );
-        Some(line)
+        self.limiter.record(&sid, now_ms).map(|_| line)
     }
 
     /// Returns the suppressed lines whose window has ended.
     pub fn due(&mut self, now_ms: i64) -> Vec<PeerWarning> {
-        let mut due = Vec::new();
-        self.windows.retain(|_, window| {
-            if now_ms < window.ends_ms {
-                return true;
-            }
-            let held = window.suppressed.take();
-            let told = held.is_some();
-            due.extend(held);
-            window.ends_ms = now_ms + LOG_INTERVAL_MS;
-            told
-        });
-        due
+        self.limiter.expire(now_ms - LOG_INTERVAL_MS);
+        let mut due = Vec::from_iter(self.suppressed.keys().copied());
+        due.retain(|sid| self.limiter.record(sid, now_ms).is_some());
+        Vec::from_iter(due.iter().filter_map(|sid| self.suppressed.remove(sid)))
     }
 
     /// Writes a line.

@@ -9,6 +9,7 @@ pub use crate::compat::ensemble_unreached::*;
 use crate::inbox::DialError;
 use std::collections::BTreeMap;
 use std::net::IpAddr;
+use zooid_zab::internal::LogLimiter;
 use zooid_zab::{Port, Sid};
 
 /// How long attempts must fail before they are logged. Members that start together briefly find
@@ -28,15 +29,8 @@ const MAX_REJECTIONS: usize = 64;
 #[derive(Debug, Default)]
 pub struct UnreachablePeers {
     outages: BTreeMap<(Sid, Port), Outage>,
-    /// By address and reason.
-    turned_away: BTreeMap<(Option<IpAddr>, String), Rejection>,
-}
-
-#[derive(Debug)]
-struct Rejection {
-    logged_ms: i64,
-    /// The number of rejections since the last line.
-    more: u64,
+    /// By address and reason, plus one key that the excess shares.
+    turned_away: LogLimiter<LOG_INTERVAL_MS, (Option<IpAddr>, String), { MAX_REJECTIONS + 1 }>,
 }
 
 #[derive(Debug)]
@@ -44,7 +38,7 @@ struct Outage {
     since_ms: i64,
     /// The time of the last attempt. The entry expires once attempts stop.
     last_attempt_ms: i64,
-    logged_ms: Option<i64>,
+    log: LogLimiter<LOG_INTERVAL_MS>,
     attempts: u64,
 }
 
@@ -56,7 +50,7 @@ impl UnreachablePeers {
         let outage = self.outages.entry((sid, port)).or_insert(Outage {
             since_ms: now_ms,
             last_attempt_ms: now_ms,
-            logged_ms: None,
+            log: LogLimiter::default(),
             attempts: 0,
         });
         outage.last_attempt_ms = now_ms;
@@ -66,14 +60,10 @@ impl UnreachablePeers {
     /// Records a failed attempt and returns a log line if one is due.
     pub fn failed(&mut self, sid: Sid, port: Port, why: &DialError, now_ms: i64) -> Option<String> {
         let outage = self.outages.get_mut(&(sid, port))?;
-        let next_ms = match outage.logged_ms {
-            None => outage.since_ms + GRACE_PERIOD_MS,
-            Some(logged_ms) => logged_ms + LOG_INTERVAL_MS,
-        };
-        if now_ms < next_ms {
+        if now_ms < outage.since_ms + GRACE_PERIOD_MS {
             return None;
         }
-        outage.logged_ms = Some(now_ms);
+        outage.log.record(&(), now_ms)?;
         let s = (now_ms - outage.since_ms) / 1000;
         let port = port.name();
         Some(format!(
@@ -85,11 +75,9 @@ impl UnreachablePeers {
     /// Records a successful connection and returns a log line if the failure was logged.
     pub fn record_connected(&mut self, sid: Sid, port: Port, now_ms: i64) -> Option<String> {
         let outage = self.outages.remove(&(sid, port))?;
-        outage.logged_ms?;
         let (port, s) = (port.name(), (now_ms - outage.since_ms) / 1000);
-        Some(format!(
-            "connected to the {port} port of server {sid} after {s} s"
-        ))
+        let was_logged = outage.log.contains(&());
+        was_logged.then(|| format!("connected to the {port} port of server {sid} after {s} s"))
     }
 
     /// Records a rejected peer and returns a log line if one is due. `who` names the member at that
@@ -101,38 +89,26 @@ impl UnreachablePeers {
         why: String,
         now_ms: i64,
     ) -> Option<String> {
-        self.turned_away
-            .retain(|_, away| now_ms < away.logged_ms + 2 * LOG_INTERVAL_MS);
-        let is_full = self.turned_away.len() >= MAX_REJECTIONS;
+        let is_full = self.turned_away.expire(now_ms - 2 * LOG_INTERVAL_MS) >= MAX_REJECTIONS;
         let mut key = (address, why);
-        if is_full && !self.turned_away.contains_key(&key) {
+        if is_full && !self.turned_away.contains(&key) {
             // Share one entry, or reasons that vary would each produce a line.
             key = (None, String::new());
         }
-        let line = |more| format!("rejected a connection from {who}: {}{}", key.1, more);
-        let Some(away) = self.turned_away.get_mut(&key) else {
-            let line = line(String::new());
-            let away = Rejection {
-                logged_ms: now_ms,
-                more: 0,
-            };
-            self.turned_away.insert(key, away);
-            return Some(line);
-        };
-        away.more += 1;
-        if now_ms < away.logged_ms + LOG_INTERVAL_MS {
-            return None;
-        }
-        let more = std::mem::take(&mut away.more);
-        away.logged_ms = now_ms;
-        Some(line(format!(" ({more} more times)")))
+        let is_repeat = self.turned_away.contains(&key);
+        let times = self.turned_away.record(&key, now_ms)?;
+        let line = format!("rejected a connection from {who}: {}", key.1);
+        Some(match is_repeat {
+            true => format!("{line} ({times} more times)"),
+            false => line,
+        })
     }
 
     /// Returns the servers whose election port was logged as unreachable and whose last attempt is
     /// older than a rejection takes. Such a server may have connected to this one instead.
     pub fn without_votes(&self, now_ms: i64) -> Vec<Sid> {
         let told = self.outages.iter().filter(|(_, outage)| {
-            outage.logged_ms.is_some() && now_ms >= outage.last_attempt_ms + REFUSED_WITHIN_MS
+            outage.log.contains(&()) && now_ms >= outage.last_attempt_ms + REFUSED_WITHIN_MS
         });
         let votes = told.filter(|((_, port), _)| *port == Port::Election);
         votes.map(|((sid, _), _)| *sid).collect()

@@ -8,6 +8,7 @@ use crate::time::ClockReading;
 use std::net::SocketAddr;
 use zooid_proto::OpCode;
 use zooid_tree::TxnResult;
+use zooid_zab::internal::LogLimiter;
 
 /// The minimum interval between log lines. Each line counts the slow writes since the previous one.
 const LOG_INTERVAL_MS: i64 = 1000;
@@ -17,9 +18,7 @@ const LOG_INTERVAL_MS: i64 = 1000;
 pub(super) struct SlowWriteLimiter {
     /// The core's latest clock reading, monotonic ms.
     now_ms: i64,
-    /// Warnings are suppressed until this time.
-    suppressed_until_ms: i64,
-    unreported: u64,
+    limiter: LogLimiter<LOG_INTERVAL_MS>,
     /// The pending warning. Logging may block, so it is deferred until the tree is unlocked.
     next: Option<SlowWrite>,
 }
@@ -78,11 +77,9 @@ impl Pipeline {
     #[cold]
     fn log_slow_write(&mut self, request: &PendingReply, applied: Option<&TxnResult<'_>>, ms: i64) {
         let slow = &mut self.slow;
-        slow.unreported += 1;
-        if slow.now_ms < slow.suppressed_until_ms {
+        let Some(times) = slow.limiter.record(&(), slow.now_ms) else {
             return;
-        }
-        slow.suppressed_until_ms = slow.now_ms + LOG_INTERVAL_MS;
+        };
         let queue_ms = request.dequeued_ms - request.received_ms;
         let stage = match self.shared.service() {
             _ if queue_ms > ms / 2 => "waiting for earlier writes",
@@ -102,7 +99,7 @@ impl Pipeline {
             path: done.map(Into::into).or_else(asked),
             ms,
             queue_ms,
-            times: std::mem::take(&mut slow.unreported),
+            times,
             stage,
         });
     }
