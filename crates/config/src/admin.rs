@@ -76,10 +76,8 @@ fn client_trust(v: &mut Values, admin: Option<&TlsConfig>) -> Option<TlsConfig> 
     locations
         .into_iter()
         .find_map(|key| TlsScope::Clients.value(v, key))?;
-    let tls = TlsConfig::read(v, TlsScope::Clients);
     // Verifying certificates takes no key.
-    let needs_key = "needs ssl.keyStore.location";
-    v.problems.retain(|one| !one.text.contains(needs_key));
+    let tls = TlsConfig::read(v, TlsScope::Clients, false);
     Some(TlsConfig { keys: None, ..tls })
 }
 

@@ -52,6 +52,13 @@ pub struct ReloadedConfig {
     pub changes: Vec<SettingChange>,
     /// The warnings about the sources.
     pub warnings: Vec<Warning>,
+    /// The `warnings` that report a value which an override hides.
+    overridden: Vec<Warning>,
+}
+
+/// Whether one of a reload's warnings reports a value that an override hides.
+pub fn is_overridden(reloaded: &ReloadedConfig, warning: &Warning) -> bool {
+    reloaded.overridden.contains(warning)
 }
 
 impl ActiveValues {
@@ -141,6 +148,7 @@ impl ActiveValues {
             stored,
             changes,
             warnings,
+            overridden: new.overridden,
         })
     }
 }
@@ -251,4 +259,23 @@ fn rebuild(v: &mut Values, running: &Config) -> Config {
     check_session_timeouts(v, &config.settings);
     sasl::check(v, &config.sasl, &config.settings);
     config
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_hidden_value_is_distinguished_from_other_warnings_about_its_key() {
+        let text = Some(b"dataDir=/data\nclientPort=2181\nmaxCnxns=1\nmaxCnxns=2".to_vec());
+        let sources = ConfigSources {
+            text: text.clone(),
+            ..ConfigSources::default()
+        };
+        let (loaded, values) = ActiveValues::load(sources).unwrap();
+        let next = values.reload(&loaded.config, text, b"maxCnxns=3").unwrap();
+        let warnings = (next.warnings.iter()).filter(|it| it.key.as_deref() == Some("maxCnxns"));
+        let hidden = Vec::from_iter(warnings.map(|it| is_overridden(&next, it)));
+        assert_eq!(hidden, [false, true]);
+    }
 }

@@ -4,7 +4,7 @@ use std::path::Path;
 
 use crate::keys::Key;
 use crate::lookup;
-use crate::problem::{ValueOrigin, WarningSeverity};
+use crate::problem::{ValueOrigin, Warning, WarningSeverity};
 use crate::properties::Entry;
 use crate::rewrite::{natural_lines, with_setting};
 use crate::values::Values;
@@ -116,12 +116,14 @@ pub(crate) fn add_overrides(values: &mut Values, path: &Path, text: &[u8]) {
                     "has no effect: {OVERRIDES_FILE} in dataDir takes precedence until `zooid reload --unset {key}`"
                 ),
             };
-            values.warn(
-                WarningSeverity::Warning,
-                Some(&weaker.origin),
-                Some(&key),
+            let warning = Warning {
+                level: WarningSeverity::Warning,
+                origin: Some(weaker.origin),
+                key: Some(key.clone()),
                 text,
-            );
+            };
+            values.overridden.push(warning.clone());
+            values.warnings.push(warning);
         }
         values.add_file_entry(key, value, origin);
     }

@@ -14,9 +14,9 @@ use crate::values::{Value, Values};
 
 part! {
     /// The TLS settings for one kind of connection.
-    TlsConfig(v, side: TlsScope) {
+    TlsConfig(v, side: TlsScope, needs_key: bool) {
         /// The key store. Members and servers always have one.
-        keys: Option<StoreConfig> = keys(v, side),
+        keys: Option<StoreConfig> = keys(v, side, needs_key),
         /// The trust store. If `server.trustStore` is set, it is that one, and
         /// [`OutboundStores`] has the one for outgoing connections.
         trust: Option<StoreConfig> = store(v, side, SERVER_TRUST_STORE).or_else(|| store(v, side, TRUST_STORE)),
@@ -309,7 +309,7 @@ impl ClientsTls {
             );
             return None;
         }
-        let tls = TlsConfig::read(v, TlsScope::Clients);
+        let tls = TlsConfig::read(v, TlsScope::Clients, true);
         if let Some(value) = TlsScope::Clients.value(v, Key::SslAuthProvider)
             && value.text != "x509"
         {
@@ -329,7 +329,7 @@ impl MembersTls {
             }
             return None;
         }
-        let tls = TlsConfig::read(v, TlsScope::Members);
+        let tls = TlsConfig::read(v, TlsScope::Members, true);
         Some(MembersTls::read(v, tls))
     }
 }
@@ -347,10 +347,10 @@ fn idle(v: &mut Values, side: TlsScope, without: &str) {
     }
 }
 
-fn keys(v: &mut Values, side: TlsScope) -> Option<StoreConfig> {
+fn keys(v: &mut Values, side: TlsScope, needs_key: bool) -> Option<StoreConfig> {
     refuse(v, side);
     let keys = store(v, side, KEY_STORE);
-    if keys.is_none() {
+    if keys.is_none() && needs_key {
         let text = "the file with the key and the certificate of this server";
         side.needs(v, Key::SslKeyStoreLocation, text);
     }

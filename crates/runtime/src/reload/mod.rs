@@ -261,7 +261,7 @@ fn check(
     let is_expected = |key: &String| files.keys.contains(key);
     let unexpected = (next.warnings.iter()).filter(|it| {
         !(it.key.as_ref().is_some_and(is_expected)
-            && it.text.contains(zooid_config::OVERRIDES_FILE))
+            && zooid_config::internal::is_overridden(next, it))
     });
     warnings.extend(unexpected.map(ToString::to_string));
     if let Some(control) = changed_level(running, &next.live, files) {
