@@ -2,6 +2,7 @@
 
 use std::io::{self, IsTerminal as _};
 
+use zooid_client::ErrorCode;
 use zooid_subtree::OperationError;
 
 use super::render;
@@ -13,6 +14,8 @@ pub(super) type ShellResult<T = ()> = Result<T, ShellError>;
 #[derive(Debug)]
 pub(super) enum ShellError {
     Message(String),
+    /// A quota or a capacity alarm refused the request. The dispatcher adds the raised alarms.
+    QuotaExceeded(String),
     /// The arguments are invalid. The reason may be empty; the dispatcher adds the usage.
     Usage(String),
     UnknownCommand(String),
@@ -28,7 +31,7 @@ pub(super) fn fail<T>(message: impl Into<String>) -> ShellResult<T> {
 
 impl From<zooid_client::Error> for ShellError {
     fn from(error: zooid_client::Error) -> Self {
-        ShellError::Message(render::error(&error))
+        ShellError::caused_by(&error, render::error(&error))
     }
 }
 
@@ -50,6 +53,13 @@ impl From<OperationError> for ShellError {
 }
 
 impl ShellError {
+    pub(super) fn caused_by(error: &zooid_client::Error, message: String) -> ShellError {
+        match error.code() {
+            Some(ErrorCode::QuotaExceeded) => ShellError::QuotaExceeded(message),
+            _ => ShellError::Message(message),
+        }
+    }
+
     /// Prints the message and returns the exit code.
     pub(super) fn report(self) -> u8 {
         let (code, message) = match self {
@@ -57,7 +67,9 @@ impl ShellError {
             ShellError::Output(error) if error.kind() == io::ErrorKind::BrokenPipe => return 0,
             ShellError::Silent => return 1,
             ShellError::Output(error) => (1, format!("cannot write the output: {error}")),
-            ShellError::Message(message) | ShellError::Usage(message) => (1, message),
+            ShellError::Message(message)
+            | ShellError::QuotaExceeded(message)
+            | ShellError::Usage(message) => (1, message),
             ShellError::UnknownCommand(message) => (127, message),
         };
         print_error(&render::escape_if(io::stderr().is_terminal(), &message));

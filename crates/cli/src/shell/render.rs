@@ -12,9 +12,6 @@ use zooid_subtree::Problem;
 use crate::advice;
 use crate::text::shown;
 
-/// The words of zkCli.sh for `QuotaExceeded`, which is also the code of a capacity alarm.
-pub(super) const QUOTA_EXCEEDED: &str = "Quota has exceeded";
-
 /// Escapes control characters other than newline and tab, if the text is for a terminal.
 pub(super) fn escape_if(is_terminal: bool, text: &str) -> String {
     if !is_terminal {
@@ -158,7 +155,7 @@ fn rejection(error: &Error, path: &str) -> String {
         Some(ErrorCode::BadArguments) => format!("Arguments are not valid : {path}"),
         Some(ErrorCode::BadVersion) => format!("version No is not valid : {path}"),
         Some(ErrorCode::NotReadOnly) => format!("Not a read-only call: {path}"),
-        Some(ErrorCode::QuotaExceeded) => format!("{QUOTA_EXCEEDED} : {path}"),
+        Some(ErrorCode::QuotaExceeded) => format!("Quota has exceeded : {path}"),
         Some(ErrorCode::ReconfigInProgress) => "Another reconfiguration is in progress -- \
              concurrent reconfigs not supported (yet)"
             .to_owned(),

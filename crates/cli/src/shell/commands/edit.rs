@@ -64,11 +64,9 @@ pub(super) async fn edit(shell: &mut Shell, args: Args) -> ShellResult {
         Err(error) => error,
     };
     let file = file.keep().map_err(|error| file_failure(error.error))?;
-    fail(format!(
-        "{}. Your text is in {}",
-        describe(path, &error),
-        file.display()
-    ))
+    let reason = describe(path, &error);
+    let message = format!("{reason}. Your text is in {}", file.display());
+    Err(ShellError::caused_by(&error, message))
 }
 
 fn describe(path: &str, error: &zooid_client::Error) -> String {

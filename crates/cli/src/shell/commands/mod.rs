@@ -202,10 +202,10 @@ async fn execute(shell: &mut Shell, words: &[String]) -> ShellResult {
     }
     match (command.run)(shell, args).await {
         Err(ShellError::Usage(reason)) => Err(command.usage_error(&reason)),
+        Err(ShellError::QuotaExceeded(text)) => fail(text + &quota::describe_alarms(shell).await),
         // Commands that write subtrees have printed each node's error, and fail with a count.
         Err(ShellError::Message(text))
-            if text.contains(render::QUOTA_EXCEEDED)
-                || matches!(command.name, "cp" | "mv" | "import" | "setAcl") =>
+            if matches!(command.name, "cp" | "mv" | "import" | "setAcl") =>
         {
             fail(text + &quota::describe_alarms(shell).await)
         }
