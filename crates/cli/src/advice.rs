@@ -1,27 +1,29 @@
 //! Tells the user what to check after a client error, in the same words for every command.
 
 use zooid_client::{Error, ErrorCode, FailedAttempt};
+use zooid_proto::internal::connect_reason as reason;
 
 /// Returns what to check after a failed connection attempt, unless its reason says so already.
 pub(crate) fn for_attempt(attempt: &FailedAttempt) -> Option<&'static str> {
+    // Literals match the text of the operating system, or of any TLS filter.
     let says = |words: &[&str]| words.iter().any(|word| attempt.reason.contains(word));
-    Some(if says(&["asks for a certificate"]) {
+    Some(if says(&[reason::NEEDS_CERTIFICATE]) {
         "Pass a client certificate (--cert FILE)."
     } else if says(&["TLS", "certificate"]) {
         return None;
-    } else if says(&["HTTP port"]) {
+    } else if says(&[reason::HTTP_PORT]) {
         "Use the server's clientPort (2181 by default)."
-    } else if says(&["no leader"]) {
+    } else if says(&[reason::NOT_SERVING, reason::READ_ONLY]) {
         "An ensemble needs a majority of its voters. `zooid status` shows which members are down."
     } else if attempt.refused {
         "Nothing listens there. Check that the server is running (`zooid serve` starts one) and \
          that the port is its clientPort; --server HOST:PORT names another server."
     } else if says(&["lookup", "name or service"]) {
         "The host name does not resolve. Check its spelling, or use an IP address."
-    } else if says(&["closed", "reset"]) {
+    } else if says(&[reason::CLOSED, "reset"]) {
         "The server closed the connection. Check in its log that it is serving, that the port is its \
          clientPort, and that this host is below maxClientCnxns and not blocked by `zooid limit`."
-    } else if says(&["no answer", "timed out"]) {
+    } else if says(&[reason::NO_ANSWER, reason::SASL_TIMEOUT, "timed out"]) {
         "Check the address and any firewalls."
     } else {
         "Check the address and the network."

@@ -12,6 +12,7 @@ use tokio::net::{TcpStream, lookup_host};
 use tokio::task::JoinSet;
 use tokio::time::timeout;
 use zooid_proto::filter::FilterError;
+use zooid_proto::internal::connect_reason::NO_ANSWER;
 
 use crate::stream::is_refusal;
 use crate::transport::{Dialer, Transport};
@@ -142,7 +143,7 @@ pub(crate) async fn within<T>(
     work: impl Future<Output = io::Result<T>>,
 ) -> io::Result<T> {
     let late = || {
-        let text = format!("no answer within {} ms", limit.as_millis());
+        let text = format!("{NO_ANSWER} within {} ms", limit.as_millis());
         io::Error::new(io::ErrorKind::TimedOut, text)
     };
     timeout(limit, work).await.unwrap_or_else(|_| Err(late()))

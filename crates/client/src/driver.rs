@@ -8,6 +8,7 @@ use std::time::Duration;
 use bytes::BytesMut;
 use tokio::sync::{broadcast, mpsc, oneshot, watch};
 use tokio::time::{Instant, sleep_until};
+use zooid_proto::internal::connect_reason;
 use zooid_proto::ops::Request;
 
 use crate::connect::{ConnectFailure, connect_any, describe_io_error, dial, shuffle, within};
@@ -399,7 +400,7 @@ impl Driver {
                 biased;
                 Some(id) = self.forget.recv() => self.forget(id),
                 result = stream.receive(&mut received) => match result {
-                    Ok(0) => self.session.disconnected("the server closed the connection"),
+                    Ok(0) => self.session.disconnected(connect_reason::CLOSED),
                     Ok(_) => {
                         let now_ms = self.now_ms();
                         self.session.receive(&received, now_ms);

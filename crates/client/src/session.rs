@@ -18,6 +18,7 @@ use zooid_proto::client::{
     AuthPacket, ConnectRequest, ConnectResponse, ReplyHeader, RequestHeader, SaslRequest,
     WatcherEvent, xid,
 };
+use zooid_proto::internal::connect_reason::{HTTP_PORT, NO_ANSWER, SASL_TIMEOUT};
 use zooid_proto::ops::Request;
 use zooid_proto::{ErrorCode, Jute, OpCode, Reader, Writer};
 
@@ -406,7 +407,7 @@ impl<T> Session<T> {
             else {
                 return self.lose(match prefix {
                     [0x15, 0x03, ..] => "the server expects TLS on this port".into(),
-                    [b'H', b'T', b'T', b'P'] => "this is an HTTP port".into(),
+                    [b'H', b'T', b'T', b'P'] => HTTP_PORT.into(),
                     _ => format!("invalid frame length: {length} bytes"),
                 });
             };
@@ -454,10 +455,10 @@ impl<T> Session<T> {
     pub fn handle_timeout(&mut self, now_ms: u64) {
         match self.phase {
             Phase::Handshaking { deadline_ms } if now_ms >= deadline_ms => {
-                self.lose("no answer to the handshake".into());
+                self.lose(format!("{NO_ANSWER} to the handshake"));
             }
             Phase::Authenticating { deadline_ms } if now_ms >= deadline_ms => {
-                self.lose("SASL authentication timed out".into());
+                self.lose(SASL_TIMEOUT.into());
             }
             Phase::Established if now_ms >= self.silent_at() => {
                 let silence = now_ms - self.last_received_ms;

@@ -3,6 +3,7 @@
 use std::net::IpAddr;
 
 use rustls::{AlertDescription, CertificateError, Error, PeerIncompatible};
+use zooid_proto::internal::connect_reason::NEEDS_CERTIFICATE;
 
 use crate::certificate::strip_ipv6_decoration;
 use crate::certificate::{CertificateInfo, sanitize_for_log};
@@ -229,12 +230,10 @@ impl LocalEndpoint<'_> {
                 };
                 format!("the peer refuses {ours}: issue it with {usage} in its extended key usage")
             }
-            AlertDescription::CertificateRequired => {
-                "the peer asks for a certificate: configure a key store here".to_owned()
-            }
+            AlertDescription::CertificateRequired => NEEDS_CERTIFICATE.to_owned(),
             // Java sends this alert to a client that presents no certificate.
             AlertDescription::BadCertificate if self.subject.is_none() => {
-                "the peer asks for a certificate: configure a key store here".to_owned()
+                NEEDS_CERTIFICATE.to_owned()
             }
             AlertDescription::BadCertificate | AlertDescription::CertificateUnknown => {
                 let names = match self.names.as_str() {
