@@ -10,7 +10,7 @@ from harness.expect import require
 
 from .area import RELEASED, REPO, Area
 from .rust_build import Build
-from .rust_fact import UNNAMEABLE, Fact
+from .rust_fact import INTERNAL, UNNAMEABLE, Fact
 from .rust_items import discover
 
 UPDATE = "interop/run interface update"
@@ -79,8 +79,11 @@ class Workspace:
         return old.kind == "requires" and any(set(new.detail.split()) <= set(old.detail.split()) for new in current)
 
     def additions(self) -> set[str]:
-        """The unreleased facts. Fails if one of them would freeze a type."""
+        """The unreleased facts. Fails if one of them would expose an internal item or freeze a type."""
         added = self.found - self.released()
+        exposed = {line for line in added if INTERNAL in line}
+        require(not exposed, "these public items expose an item of an `internal` module. Move a new one there too, "
+                f"a method as a function or in an extension trait. Keep released items out of it:\n{format_facts(exposed)}")
         frozen = {line for line in added if Fact.parse(line).prevents_extension}
         require(not frozen, "these types could never be extended. Make a new type private, give it a private field, or mark it "
                 f"and its variants with fields #[non_exhaustive]. Leave a released type as it was:\n{format_facts(frozen)}")
@@ -89,7 +92,7 @@ class Workspace:
     def check_additions(self) -> str:
         added, recorded = self.additions(), read_facts(self.unreleased_file)
         difference = [*(f"+ {line}" for line in sorted(added - recorded)), *(f"- {line}" for line in sorted(recorded - added))]
-        advice = f"public items differ from {self.unreleased_file.name}. Make new items private, or run `{UPDATE}`:"
+        advice = f"public items differ from {self.unreleased_file.name}. Make new items private or internal, or run `{UPDATE}`:"
         require(not difference, "\n".join([advice, *difference]))
         return f"{len(added)} unreleased facts"
 

@@ -9,6 +9,8 @@ from typing import NamedTuple
 
 UNNAMEABLE = "<private>"
 """Starts the name of a type that no program can import."""
+INTERNAL = "<internal>"
+"""Starts the name of an item that belongs to an `internal` module."""
 SEND = " is Send"
 # The record has no path for these names.
 PRELUDE = """
@@ -53,7 +55,7 @@ class Fact(NamedTuple):
 
     def program(self) -> str | None:
         """None if the fact has only one spelling, or no program can state it."""
-        if UNNAMEABLE in "".join(self):
+        if any(marker in "".join(self) for marker in (UNNAMEABLE, INTERNAL)):
             return None
         numbers = itertools.count()
         subject = re.sub(r"'_\b", lambda _: f"'anonymous{next(numbers)}", self.subject)

@@ -9,7 +9,7 @@ from typing import Any, NamedTuple
 from harness.expect import Failure
 
 from .rust_build import Build, Json
-from .rust_fact import PRELUDE, SEND, UNNAMEABLE, Fact
+from .rust_fact import INTERNAL, PRELUDE, SEND, UNNAMEABLE, Fact
 from .rust_syntax import Syntax, angled, declared, tagged
 
 FORMAT_VERSION = 57
@@ -70,6 +70,7 @@ class Exports:
     """Finds the public paths of all items. An item is described under one path, and the others are aliases.
 
     A recorded path takes precedence, so that a move or a rename adds one alias and changes no other fact.
+    A path through a crate's `internal` module is not public.
     """
 
     def __init__(self, documents: dict[str, Json], recorded: set[str]) -> None:
@@ -82,9 +83,13 @@ class Exports:
         }
         self.paths: dict[Definition, list[str]] = {}
         self.aliases: list[tuple[str, Definition]] = []
+        self.internal: set[Definition] = set()
         queue = [((False, False, False, 0), crate, Definition(crate, "module")) for crate in sorted(documents)]
         while queue:
             _, path, definition = heapq.heappop(queue)
+            if path.partition("::")[2] == "internal":
+                self.add_internal(definition)
+                continue
             if definition not in self.items or definition in self.paths and path not in recorded:
                 self.aliases.append((path, definition))
                 continue
@@ -94,6 +99,12 @@ class Exports:
                 is_renamed, is_reexported = name != parts[-1], path.split("::")[0] != parts[0]
                 rank = (f"{path}::{name}" not in recorded, is_reexported, is_renamed, path.count("::"))
                 heapq.heappush(queue, (rank, f"{path}::{name}", child))
+
+    def add_internal(self, definition: Definition) -> None:
+        if definition in self.items and definition not in self.internal:
+            self.internal.add(definition)
+            for _, child in self.children(*self.items[definition]) if definition.kind == "module" else ():
+                self.add_internal(child)
 
     def children(self, document: "Document", module: Json) -> set[tuple[str, Definition]]:
         named, globbed = set(), set()
@@ -114,6 +125,8 @@ class Exports:
     def name(self, definition: Definition) -> str:
         if definition in self.paths:
             return self.paths[definition][0]
+        if definition in self.internal:
+            return INTERNAL + definition.path
         is_own = definition.path.partition("::")[0] in self.documents
         return UNNAMEABLE + definition.path if is_own else f"`{definition.path}`"
 
@@ -123,6 +136,9 @@ class Exports:
             document, item = self.items[definition]
             for path in paths:
                 yield from document.describe(path, item)
+                # Its definition exists only with the feature.
+                if definition.path.split("::")[1:2] == ["internal"]:
+                    yield f"{path} use {INTERNAL}{definition.path}"
         for document in self.documents.values():
             for item in document.index.values():
                 if item["crate_id"] == 0 and (impl := item["inner"].get("impl")):
@@ -228,6 +244,9 @@ class Document:
         if impl["is_negative"] or impl["blanket_impl"]:
             return
         owner, members = self.syntax.type(impl["for"]), list(map(self.item, impl["items"]))
+        # A program cannot use an implementation without the types and the trait in its header.
+        if INTERNAL in owner or impl["trait"] and INTERNAL in self.syntax.path(impl["trait"]):
+            return
         if not impl["trait"]:
             for name, kind, inner in members:
                 value = self.value(kind, inner, impl["generics"])

@@ -173,6 +173,52 @@ def test_release_moves_unreleased_facts(folder):
     assert "tiny::m::new fn()" in workspace.released() and not read_facts(workspace.unreleased_file)
 
 
+INTERNAL_BASE = """
+pub struct Released(u8);
+mod inner {
+    pub struct Moved(u8);
+    «→pub struct Request { pub a: u8 } impl Request { pub fn new() {} } pub enum Globbed { A }»
+    «→pub struct Unnamed(u8); impl Unnamed { pub fn f() {} }»
+}
+«pub use inner::Moved;→»
+#[doc(hidden)] pub mod internal {
+    pub use crate::{Released, inner::Moved};
+    «→pub use crate::inner::Request; pub mod nested { pub use crate::inner::Globbed; pub struct Defined(u8); }»
+    «→pub trait Extension { fn f(&self) {} } impl Extension for Released {} impl<T> Extension for Vec<T> {}»
+    «→impl From<Request> for Released { fn from(_: Request) -> Self { loop {} } }»
+    «→pub fn f(_: Released, _: Request) -> crate::inner::Unnamed { loop {} }»
+}
+"""
+EXPOSING = {
+    "argument": "pub fn f(_: Option<&Request>) {}",
+    "method": "pub struct S(u8); impl S { pub async fn f() -> nested::Globbed { loop {} } }",
+    "field": "pub struct S { pub a: Request, b: u8 }",
+    "variant": "#[non_exhaustive] pub enum E { A(Request) }",
+    "alias": "pub type T = Request;",
+    "bound": "pub fn f<T: Extension>() {}",
+    "supertrait": "pub trait T: Extension {}",
+    "target": "pub struct S(Request); impl std::ops::Deref for S { type Target = Request; fn deref(&self) -> &Request { &self.0 } }",
+    "reexport": "pub use nested::Defined;",
+}
+
+
+def test_internal_items_are_neither_recorded_nor_exposed(folder):
+    cases = {
+        "private_field": "pub struct S(«u8→base::internal::Request»); «→impl base::internal::Extension for S {}»",
+        "also_public": "pub fn f(_: base::internal::Released) {}",
+        "internal": "«→pub use base::internal::*;»",
+    }
+    project = Project(folder, cases, INTERNAL_BASE)
+    workspace = project.build(cases, NEW)
+    assert not workspace.additions()
+    assert {line.split()[0] for line in workspace.broken(workspace.released())} == {"base::Moved"}
+
+    cases |= {name: f"use base::internal::*; {source}" for name, source in EXPOSING.items()}
+    with pytest.raises(Failure, match="expose an item") as failure:
+        project.build(cases, NEW).update()
+    assert set(re.findall(r"tiny::(\w+)", str(failure.value))) == set(EXPOSING)
+
+
 def test_unreadable_input_fails(folder):
     project = Project(folder, {})
     workspace = project.workspace()
