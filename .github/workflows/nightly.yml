@@ -45,15 +45,24 @@ jobs:
       script: cargo xtask sim storage --hours 1000 --seed "$((GITHUB_RUN_NUMBER * 1000000))"
 
   previous-release:
+    strategy:
+      fail-fast: false
+      matrix:
+        include:
+          - release: 0.1.1
+            commit: 965cb20fdac0e06a53d6eae6f115740aa3150422
+            suites: repair availability
+          # Later releases purge in time, so they cannot fill a disk.
+          - release: 0.1.0
+            commit: 457aac33c0597ccfaf340d384c60db2c7d20134d
+            suites: capacity
     uses: ./.github/workflows/test.yml
     with:
-      name: previous-release
-      # The commit is release 0.1.1.
+      name: release-${{ matrix.release }}
+      # Unlike interop/run, .ci/run installs system packages such as nftables, and fails if a test is skipped.
       script: |
-        git fetch --depth 1 origin 965cb20fdac0e06a53d6eae6f115740aa3150422
+        git fetch --depth 1 origin ${{ matrix.commit }}
         git worktree add /tmp/released FETCH_HEAD
         (cd /tmp/released && cargo build --locked --release --package zooid-cli)
-        .ci/run build oracle
-        export ZOOID=$PWD/target/checked/zooid ZOOID_RELEASED=/tmp/released/target/release/zooid
-        interop/run repair -m slow
-        interop/run availability -m slow -k released
+        export ZOOID_RELEASED=/tmp/released/target/release/zooid PYTEST_ADDOPTS="-m slow -k release"
+        .ci/run ${{ matrix.suites }}

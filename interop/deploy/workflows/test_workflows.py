@@ -89,4 +89,11 @@ def test_the_full_run_and_the_simulator_are_scheduled():
     assert script(workflow["jobs"]["full"]) == ".ci/run --full"
     assert script(workflow["jobs"]["simulator"]).startswith("cargo xtask sim --for ")
     assert "sim storage" in (storage := script(workflow["jobs"]["storage-faults"])) and "GITHUB_RUN_NUMBER" in storage
-    assert "ZOOID_RELEASED" in script(workflow["jobs"]["previous-release"])
+
+
+def test_every_suite_that_needs_a_release_is_scheduled():
+    job = load("nightly.yml")["jobs"]["previous-release"]
+    assert "ZOOID_RELEASED=" in script(job) and script(job).endswith(".ci/run ${{ matrix.suites }}\n")
+    needed = {file.parent.name for file in Path(REPO).glob("interop/*/*/*.py") if "ZOOID_RELEASED" in file.read_text()}
+    scheduled = {suite.replace("-", "_") for row in job["strategy"]["matrix"]["include"] for suite in row["suites"].split()}
+    assert scheduled == needed - {"workflows"}
