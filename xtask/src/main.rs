@@ -10,6 +10,7 @@ mod fuzz;
 mod instructions;
 mod job;
 mod lanes;
+mod lines;
 mod parts;
 mod run;
 mod schedule;
@@ -37,8 +38,12 @@ cargo xtask test [PART...] [--list] [--full|--sample] [--against java] [--lanes 
     With CI=true in the environment nothing may be skipped. ZOOID=FILE tests that binary instead
     of building one.
 
-cargo xtask tidy
+cargo xtask tidy [--update]
     checks the project's rules: dependencies between crates, sizes of files, links, wording, foreign hosts
+    --update          first regenerates crates/README.md
+
+cargo xtask lines [REV]
+    counts the code lines of the product, tests and tools, and those added and deleted since REV (default HEAD)
 
 cargo xtask fuzz [TARGET...] [--for TIME] [--replay FILE]
     runs the fuzz targets of fuzz/, all or the named ones, from the checked-in corpus, with a fixed
@@ -128,6 +133,9 @@ fn run(arguments: &[String]) -> Result<bool> {
         }
         ["test", rest @ ..] => test::test(rest),
         ["tidy"] => tidy::print(),
+        ["tidy", "--update"] => tidy::update().and_then(|()| tidy::print()),
+        ["lines"] => lines::print("HEAD"),
+        ["lines", revision] => lines::print(revision),
         ["fuzz", rest @ ..] => fuzz::fuzz(rest),
         ["dist", rest @ ..] => dist::dist(rest),
         ["demo", "kafka"] => demo::kafka(),

@@ -9,23 +9,34 @@ use serde_json::Value;
 
 use crate::repo;
 
+/// A group of crates with a common role.
+pub(super) struct Layer {
+    pub(super) name: &'static str,
+    pub(super) about: &'static str,
+    pub(super) crates: &'static [Crate],
+}
+
 /// One crate of the workspace.
-struct Layer {
+pub(super) struct Crate {
     /// Its name without `zooid-`.
-    name: &'static str,
+    pub(super) name: &'static str,
+    pub(super) about: &'static str,
     /// The crates of the workspace that it may use.
-    uses: &'static [&'static str],
+    pub(super) uses: Names,
     /// Those that only its tests may use.
-    tests_use: &'static [&'static str],
+    tests_use: Names,
     /// It has no clock, thread, socket or random hash state: its `clippy.toml` forbids them.
     pure: bool,
     /// It reads files or the environment.
     reads: bool,
 }
 
-const fn layer(name: &'static str, uses: &'static [&'static str]) -> Layer {
-    Layer {
+type Names = &'static [&'static str];
+
+const fn ordinary(name: &'static str, uses: Names, about: &'static str) -> Crate {
+    Crate {
         name,
+        about,
         uses,
         tests_use: &[],
         pure: false,
@@ -33,216 +44,149 @@ const fn layer(name: &'static str, uses: &'static [&'static str]) -> Layer {
     }
 }
 
-const fn pure(name: &'static str, uses: &'static [&'static str]) -> Layer {
-    Layer {
-        name,
-        uses,
-        tests_use: &[],
+const fn pure(name: &'static str, uses: Names, about: &'static str) -> Crate {
+    Crate {
         pure: true,
         reads: false,
+        ..ordinary(name, uses, about)
     }
 }
 
-/// The allowed dependencies. Every workspace crate must be listed.
-const LAYERS: &[Layer] = &[
-    pure("proto", &[]),
-    // It reads the files that it is given.
-    Layer {
-        reads: true,
-        ..pure("config", &["proto", "sasl"])
-    },
-    pure("sasl", &["proto"]),
-    layer("kerberos", &["sasl"]),
-    // rustls asks the system for the time and for random bytes.
-    layer("tls", &["proto"]),
-    layer("http", &["proto", "tls"]),
-    // Its tests load directories that Java wrote.
-    Layer {
-        tests_use: &["store"],
-        ..pure("tree", &["proto"])
-    },
-    // It treats transactions as opaque bytes and must not depend on the tree.
-    pure("zab", &["proto"]),
-    // It treats a snapshot body as a byte stream and must not depend on the tree.
-    Layer {
-        reads: true,
-        ..pure("store", &["proto"])
-    },
-    layer("backup", &["proto", "model", "store"]),
-    pure("node", &["proto", "config", "sasl", "tree", "zab", "store"]),
-    layer("model", &["proto"]),
-    layer(
-        "history",
-        &[
-            "backup", "client", "config", "model", "node", "proto", "store", "subtree", "tree",
-        ],
-    ),
-    layer("health", &["model", "proto", "zab"]),
-    layer(
-        "probe",
-        &["client", "config", "health", "http", "proto", "tls"],
-    ),
-    Layer {
-        tests_use: &["test"],
-        ..layer("subtree", &["client", "model", "proto", "tree"])
-    },
-    Layer {
-        tests_use: &["test"],
-        ..layer("template", &["client", "proto", "recipes"])
-    },
-    layer(
-        "ops",
-        &[
-            "backup", "client", "config", "health", "history", "http", "model", "node", "pki",
-            "probe", "proto", "runtime", "store", "subtree", "tls", "tree", "zab",
-        ],
-    ),
-    layer("pki", &["config", "proto", "runtime", "store", "tls"]),
-    layer(
-        "inspect",
-        &["history", "model", "proto", "runtime", "store"],
-    ),
-    layer("mount", &["client", "proto", "subtree"]),
-    layer("dns-server", &["client", "dns", "http", "recipes"]),
-    layer(
-        "options",
-        &[
-            "client", "config", "http", "kerberos", "link", "model", "probe", "proto", "sasl",
-            "store", "tls",
-        ],
-    ),
-    Layer {
-        tests_use: &["ports"],
-        ..layer(
-            "runtime",
-            &[
-                "backup",
-                "config",
-                "health",
-                "http",
-                "keeper-codec",
-                "kerberos",
-                "model",
-                "node",
-                "proto",
-                "sasl",
-                "store",
-                "tls",
-                "tree",
-                "zab",
-            ],
-        )
-    },
-    Layer {
-        tests_use: &["client", "ports"],
-        ..layer(
-            "server",
-            &[
-                "backup", "config", "health", "history", "http", "model", "node", "proto",
-                "runtime", "store", "tls", "tree", "zab",
-            ],
-        )
-    },
-    Layer {
-        tests_use: &["ports"],
-        ..layer("client", &["proto", "tls", "sasl", "kerberos"])
-    },
-    Layer {
-        tests_use: &["ports"],
-        ..layer("bench", &["proto", "client"])
-    },
-    // Its tests run on real servers, and on one without sockets.
-    Layer {
-        tests_use: &["config", "server", "node", "ports", "proto", "tree"],
-        ..layer("recipes", &["client"])
-    },
-    pure("dns", &["proto"]),
-    pure("keeper-codec", &[]),
-    Layer {
-        tests_use: &["test"],
-        ..layer(
-            "link",
-            &[
-                "client", "http", "model", "proto", "recipes", "subtree", "tls",
-            ],
-        )
-    },
-    layer("kafka", &["client", "link", "model", "options"]),
-    Layer {
-        tests_use: &["ports"],
-        ..layer(
-            "cli",
-            &[
-                "backup",
-                "bench",
-                "client",
-                "config",
-                "dns",
-                "dns-server",
-                "health",
-                "history",
-                "http",
-                "inspect",
-                "link",
-                "model",
-                "mount",
-                "node",
-                "ops",
-                "options",
-                "pki",
-                "probe",
-                "proto",
-                "recipes",
-                "sasl",
-                "server",
-                "store",
-                "subtree",
-                "template",
-                "tls",
-                "tree",
-            ],
-        )
-    },
-    // The last five are listed only to unify their features with the other test builds.
-    layer(
-        "python",
-        &[
-            "model", "subtree", "client", "recipes", "server", "config", "test", "backup",
-            "health", "history", "node", "zab",
-        ],
-    ),
-    layer("ports", &[]),
-    layer("test", &["ports", "proto", "client", "config", "server"]),
-    // A run must be the same for the same seed. Its examples read their arguments.
-    Layer {
-        reads: true,
-        ..pure(
-            "sim",
-            &["proto", "tls", "tree", "zab", "store", "node", "client"],
-        )
-    },
-    // It counts the instructions of individual server components.
-    layer(
-        "microbench",
-        &["proto", "tls", "tree", "store", "zab", "node"],
-    ),
-    layer("differential", &["proto"]),
-    // It sends malformed input to every parser.
-    layer(
-        "fuzz",
-        &[
-            "config",
-            "dns",
-            "keeper-codec",
-            "node",
-            "proto",
-            "sasl",
-            "store",
-            "tls",
-            "tree",
-        ],
-    ),
-    layer("xtask", &["ports"]),
+impl Crate {
+    const fn reads(self) -> Crate {
+        Crate {
+            reads: true,
+            ..self
+        }
+    }
+
+    const fn tests_use(self, tests_use: Names) -> Crate {
+        Crate { tests_use, ..self }
+    }
+}
+
+/// Every workspace crate with its allowed dependencies, which must precede it. `crates/README.md` is generated from this.
+#[rustfmt::skip]
+pub(super) const LAYERS: &[Layer] = &[
+    Layer { name: "Engine", about: "Implements the protocols without clocks, threads or sockets, so the simulator runs the code that ships.", crates: &[
+        pure("proto", &[],
+            "wire and storage formats, the identity of a history, text decoding, the seeded generator and the `/zooid` paths"),
+        pure("sasl", &["proto"],
+            "both ends of DIGEST-MD5 and SCRAM"),
+        // It reads the files that it is given.
+        pure("config", &["proto", "sasl"],
+            "`zoo.cfg`, system properties and the environment, from one table of keys").reads(),
+        // Its tests load directories that Java wrote.
+        pure("tree", &["proto"],
+            "nodes, sessions, ACLs, quotas, digest, watches, incremental snapshots")
+            .tests_use(&["store"]),
+        // It treats a snapshot body as a byte stream and must not depend on the tree.
+        pure("store", &["proto"],
+            "log and snapshot files behind the trait `FileSystem`: recovery, purge, truncation; `AtomicFile`").reads(),
+        // It treats transactions as opaque bytes and must not depend on the tree.
+        pure("zab", &["proto"],
+            "election, synchronisation, broadcast and reconfiguration"),
+        pure("node", &["proto", "config", "sasl", "tree", "zab", "store"],
+            "one server: connections, sessions, request checks, transactions, reads, disk steps"),
+        pure("dns", &["proto"],
+            "DNS responses from a list of services"),
+        pure("keeper-codec", &[],
+            "translates the compressed, 64-bit xid and tracing streams of ClickHouse's client to ordinary frames"),
+    ] },
+    Layer { name: "Shared libraries", about: "Provide the transports and formats that both servers and tools use.", crates: &[
+        ordinary("model", &["proto"],
+            "durations, sizes, IDs, terminal escaping, the JSON types of the HTTP API, the stored state of a link"),
+        ordinary("kerberos", &["sasl"],
+            "both ends of GSSAPI"),
+        // rustls asks the system for the time and for random bytes.
+        ordinary("tls", &["proto"],
+            "key stores, and a TLS `Filter` per connection"),
+        ordinary("http", &["proto", "tls"],
+            "the HTTP server with its limits, the HTTP client, the Prometheus writer, probe ports"),
+        ordinary("backup", &["proto", "model", "store"],
+            "the archive format, encryption, retention, and the ancestry of positions"),
+        ordinary("health", &["model", "proto", "zab"],
+            "one parser of server reports and one verdict, without I/O"),
+        ordinary("ports", &[],
+            "loopback ports that concurrent tests do not share"),
+    ] },
+    Layer { name: "Runtime and client", about: "Run the two ends of a session on sockets and threads.", crates: &[
+        ordinary("runtime", &["backup", "config", "health", "http", "keeper-codec", "kerberos", "model", "node",
+                "proto", "sasl", "store", "tls", "tree", "zab"],
+            "sockets, threads, startup, four-letter words, metrics, audit log, continuous backup")
+            .tests_use(&["ports"]),
+        ordinary("client", &["proto", "tls", "sasl", "kerberos"],
+            "a client session and its tokio driver")
+            .tests_use(&["ports"]),
+    ] },
+    Layer { name: "Feature libraries", about: "Implement each feature once, for all front ends.", crates: &[
+        // Its tests run on real servers, and on one without sockets.
+        ordinary("recipes", &["client"],
+            "locks, elections, queues and discovery, compatible with Curator and kazoo")
+            .tests_use(&["config", "server", "node", "ports", "proto", "tree"]),
+        ordinary("subtree", &["client", "model", "proto", "tree"],
+            "pipelined walk, batched writes and sequence counters; copy, export and import")
+            .tests_use(&["test"]),
+        ordinary("history", &["backup", "client", "config", "model", "node", "proto", "store", "subtree", "tree"],
+            "one reader of log and backup, the effects of a transaction, the tree at a point in time, diff, undo"),
+        ordinary("probe", &["client", "config", "health", "http", "proto", "tls"],
+            "collects the reports of servers"),
+        ordinary("pki", &["config", "proto", "runtime", "store", "tls"],
+            "certificate issuing and TLS diagnosis"),
+        ordinary("inspect", &["history", "model", "proto", "runtime", "store"],
+            "dumps and repairs of snapshots and logs"),
+        ordinary("ops", &["backup", "client", "config", "health", "history", "http", "model", "node", "pki", "probe",
+                "proto", "runtime", "store", "subtree", "tls", "tree", "zab"],
+            "operator procedures, such as init, membership changes, reload, backup, restore, recover and migrate"),
+        ordinary("link", &["client", "http", "model", "proto", "recipes", "subtree", "tls"],
+            "replication to another ensemble, with supervisor and switchover")
+            .tests_use(&["test"]),
+        ordinary("template", &["client", "proto", "recipes"],
+            "configuration files rendered from nodes")
+            .tests_use(&["test"]),
+        ordinary("mount", &["client", "proto", "subtree"],
+            "a subtree as a FUSE file system: version-checked saves, and cache invalidation by a watch"),
+        ordinary("dns-server", &["client", "dns", "http", "recipes"],
+            "the DNS sockets and the service cache"),
+        ordinary("bench", &["proto", "client"],
+            "the load generator and the minimal server")
+            .tests_use(&["ports"]),
+    ] },
+    Layer { name: "Front ends", about: "Parse input, call the libraries and present the results.", crates: &[
+        ordinary("options", &["client", "config", "http", "kerberos", "link", "model", "probe", "proto", "sasl",
+                "store", "tls"],
+            "the connection flags, variables and contexts of both binaries; the only library that uses clap"),
+        ordinary("server", &["backup", "config", "health", "history", "http", "model", "node", "proto", "runtime",
+                "store", "tls", "tree", "zab"],
+            "the runtime plus the HTTP application: AdminServer, `/v1`, console")
+            .tests_use(&["client", "ports"]),
+        ordinary("cli", &["backup", "bench", "client", "config", "dns", "dns-server", "health", "history", "http",
+                "inspect", "link", "model", "mount", "node", "ops", "options", "pki", "probe", "proto", "recipes",
+                "sasl", "server", "store", "subtree", "template", "tls", "tree"],
+            "the `zooid` binary: arguments, terminal output, the shell, child processes")
+            .tests_use(&["ports"]),
+        ordinary("kafka", &["client", "link", "model", "options"],
+            "the `zooid-kafka` binary: a link through Kafka, with librdkafka"),
+        ordinary("test", &["ports", "proto", "client", "config", "server"],
+            "real servers for Rust tests"),
+        // The last five are listed only to unify their features with the other test builds.
+        ordinary("python", &["model", "subtree", "client", "recipes", "server", "config", "test", "backup", "health",
+                "history", "node", "zab"],
+            "the Python package"),
+    ] },
+    Layer { name: "Development tools", about: "Test, measure and package the other crates.", crates: &[
+        // A run must be the same for the same seed. Its examples read their arguments.
+        pure("sim", &["proto", "tls", "tree", "zab", "store", "node", "client"],
+            "crash and ensemble simulation").reads(),
+        ordinary("microbench", &["proto", "tls", "tree", "store", "zab", "node"],
+            "instruction counts of server components"),
+        ordinary("differential", &["proto"],
+            "compares replies with those of Apache ZooKeeper"),
+        ordinary("fuzz", &["config", "dns", "keeper-codec", "node", "proto", "sasl", "store", "tls", "tree"],
+            "sends malformed input to the parsers"),
+        ordinary("xtask", &["ports"],
+            "the commands of `cargo xtask`"),
+    ] },
 ];
 
 /// The libraries that pure crates may use. None of them makes system calls.
@@ -297,7 +241,7 @@ pub(super) fn directions(metadata: &Value) -> Vec<String> {
     let mut problems = Vec::new();
     for package in members(metadata) {
         let name = short(text(package, "name"));
-        let Some(layer) = find(name) else {
+        let Some(entry) = find(name) else {
             problems.push(format!(
                 "{name}: not in the table of xtask/src/tidy/arrows.rs"
             ));
@@ -310,7 +254,7 @@ pub(super) fn directions(metadata: &Value) -> Vec<String> {
             }
             let other = short(text(dependency, "name"));
             let test = dependency["kind"] == "dev";
-            if !(layer.uses.contains(&other) || test && layer.tests_use.contains(&other)) {
+            if !(entry.uses.contains(&other) || test && entry.tests_use.contains(&other)) {
                 let who = if test { "the tests of " } else { "" };
                 problems.push(format!(
                     "{}: {who}{name} may not use {other} (xtask/src/tidy/arrows.rs)",
@@ -322,12 +266,32 @@ pub(super) fn directions(metadata: &Value) -> Vec<String> {
     problems
 }
 
+/// Each crate follows those that it may use, so no layer depends on a higher one.
+pub(super) fn layer_order(layers: &[Layer]) -> Vec<String> {
+    let (mut earlier, mut problems) = (Vec::new(), Vec::new());
+    for Crate { name, uses, .. } in layers.iter().flat_map(|layer| layer.crates) {
+        for other in uses.iter().filter(|other| !earlier.contains(other)) {
+            problems.push(format!(
+                "xtask/src/tidy/arrows.rs: {name} uses {other}, which must precede it"
+            ));
+        }
+        earlier.push(name);
+    }
+    problems
+}
+
+/// The directory of a crate, relative to the repository.
+pub(super) fn directory(metadata: &Value, name: &str) -> Option<String> {
+    let package = members(metadata).find(|package| short(text(package, "name")) == name)?;
+    Some(manifest(package).replace("/Cargo.toml", ""))
+}
+
 /// Pure crates use only pure libraries, and have the `clippy.toml` that forbids the rest.
 pub(super) fn pure_crates(metadata: &Value) -> Vec<String> {
     let mut problems = Vec::new();
     for package in members(metadata) {
         let name = short(text(package, "name"));
-        if !find(name).is_some_and(|layer| layer.pure) {
+        if !find(name).is_some_and(|entry| entry.pure) {
             continue;
         }
         for dependency in list(package, "dependencies") {
@@ -362,10 +326,9 @@ pub(super) fn pure_crates(metadata: &Value) -> Vec<String> {
 
 /// The directories of crates whose sources must not read files or the environment.
 pub(super) fn blind_sources() -> impl Iterator<Item = String> {
-    LAYERS
-        .iter()
-        .filter(|layer| !layer.reads)
-        .map(|layer| format!("crates/{}/src", layer.name))
+    crates()
+        .filter(|entry| !entry.reads)
+        .map(|entry| format!("crates/{}/src", entry.name))
 }
 
 /// Checks that every package inherits the workspace lints.
@@ -402,8 +365,12 @@ pub(super) fn test_binaries(metadata: &Value) -> Vec<String> {
     problems
 }
 
-fn find(name: &str) -> Option<&'static Layer> {
-    LAYERS.iter().find(|layer| layer.name == name)
+fn crates() -> impl Iterator<Item = &'static Crate> {
+    LAYERS.iter().flat_map(|it| it.crates)
+}
+
+fn find(name: &str) -> Option<&'static Crate> {
+    crates().find(|entry| entry.name == name)
 }
 
 /// Returns the workspace packages, which have no registry source.
@@ -473,6 +440,12 @@ mod tests {
     }
 
     #[test]
+    fn a_crate_follows_its_dependencies() {
+        assert_eq!(layer_order(LAYERS), [""; 0]);
+        assert!(layer_order(&LAYERS[1..])[0].contains("uses proto, which must precede it"));
+    }
+
+    #[test]
     fn tests_may_use_more() {
         let dependency =
             |kind: Value| json!({"name": "zooid-store", "path": "/none", "kind": kind});
@@ -488,9 +461,9 @@ mod tests {
 
     #[test]
     fn the_table_names_only_its_own_crates() {
-        for layer in LAYERS {
-            for other in layer.uses.iter().chain(layer.tests_use) {
-                assert!(find(other).is_some(), "{} uses {other}", layer.name);
+        for entry in crates() {
+            for other in entry.uses.iter().chain(entry.tests_use) {
+                assert!(find(other).is_some(), "{} uses {other}", entry.name);
             }
         }
     }

@@ -144,17 +144,34 @@ fn paths<'a>(own: &Module<'a>, text: &'a str) -> Vec<Module<'a>> {
     let code = lines.flat_map(|line| line.split("//").next());
     let is_name = |c: char| c.is_alphanumeric() || c == '_';
     let (mut found, mut path, mut groups) = (Vec::new(), Module::new(), Vec::<Module>::new());
-    let mut colons = 0;
+    let (mut colons, mut is_import, mut is_rename) = (0, false, false);
+    // The names that `use` has bound. A later path may start with one.
+    let mut imports = BTreeMap::<&str, Module>::new();
     for piece in code.flat_map(|line| line.split_inclusive(move |c| !is_name(c))) {
         let (name, sign) = piece.split_at(piece.trim_end_matches(|c| !is_name(c)).len());
-        if !name.is_empty() {
+        is_import |= name == "use";
+        if is_import && name == "as" {
+            is_rename = true;
+        } else if !name.is_empty() && std::mem::take(&mut is_rename) {
+            imports.insert(name, path.clone());
+        } else if !name.is_empty() {
             if colons < 2 {
                 path = groups.last().unwrap_or(own).clone();
             }
             match name {
                 "crate" => path.clear(),
                 "super" => drop(path.pop()),
+                "self" => {}
+                _ if colons < 2 && groups.is_empty() && imports.contains_key(name) => {
+                    path.clone_from(&imports[name]);
+                }
                 _ => path.push(name),
+            }
+            if is_import
+                && sign != ":"
+                && let Some(last) = path.last()
+            {
+                imports.insert(last, path.clone());
             }
             // A single name is a variable, and an exported macro belongs to the crate root.
             if (colons == 2 || !groups.is_empty()) && sign != "!" {
@@ -164,6 +181,7 @@ fn paths<'a>(own: &Module<'a>, text: &'a str) -> Vec<Module<'a>> {
         }
         match sign {
             "{" if colons == 2 => groups.push(path.clone()),
+            ";" => is_import = false,
             "}" => drop(groups.pop()),
             _ => {}
         }
@@ -247,6 +265,22 @@ mod tests {
         ]);
         assert_eq!(found.len(), 1, "{found:?}");
         assert!(found[0].ends_with("net::greet -> net::wire -> state -> net::greet"));
+    }
+
+    #[test]
+    fn a_path_may_start_with_an_imported_module() {
+        for source in [
+            "use crate::ensemble;\nfn f() { g(ensemble::logins::check) }",
+            "use crate::ensemble::{self, Peer};\nuse ensemble::logins::check;",
+            "use crate::{ensemble as peers, net};\nfn f() { peers::logins::check() }",
+        ] {
+            let found = found(&[
+                ("logins.rs", source),
+                ("ensemble.rs", "pub mod logins;"),
+                ("ensemble/logins.rs", "use crate::logins::stamp;"),
+            ]);
+            assert_eq!(found.len(), 1, "{source}");
+        }
     }
 
     #[test]

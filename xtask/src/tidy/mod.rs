@@ -1,12 +1,16 @@
 //! Checks the repository rules that no compiler checks.
 
 mod arrows;
+mod crate_index;
 mod cycles;
+mod internal;
 mod manual;
 mod shared_build;
 mod text;
 
 use anyhow::Result;
+
+pub(crate) use crate_index::update;
 
 use crate::fuzz;
 use crate::parts::{PARTS, suites_on_disk};
@@ -29,6 +33,9 @@ pub(crate) fn check() -> Result<Report> {
     let files = text::read_all()?;
     let rules = [
         arrows::directions(&metadata),
+        arrows::layer_order(arrows::LAYERS),
+        crate_index::stale(&metadata, &files)?,
+        internal::declarations(&files),
         arrows::pure_crates(&metadata),
         arrows::lints(&metadata),
         arrows::test_binaries(&metadata),
