@@ -2,6 +2,7 @@
 
 import itertools
 import socket
+import ssl
 import struct
 import threading
 from collections.abc import Iterable
@@ -130,8 +131,8 @@ def first_xid(session):
 class Client:
     """One session on one connection."""
 
-    tls = None
-    """An `ssl.SSLContext`, if the servers want TLS."""
+    tls: ssl.SSLContext | None = None
+    """Set if the servers require TLS."""
 
     def __init__(self, port: int, timeout_ms=600_000, session=(0, bytes(16)), timeout_s=30, read_only=False,
                  host="127.0.0.1", handshake_s=None):
@@ -163,7 +164,7 @@ class Client:
             raise Gone("closed in the middle of a frame")
         return frame
 
-    def send(self, op, body=b"", xid=None):
+    def send(self, op: int, body=b"", xid=None):
         if xid is None:
             self._xid += 1
             xid = self._xid
@@ -172,7 +173,7 @@ class Client:
         except OSError as error:
             raise Gone(str(error)) from error
 
-    def receive(self):
+    def receive(self) -> Reply:
         try:
             return Reply(self._frame())
         except OSError as error:
@@ -235,12 +236,12 @@ class Event(tuple):
 class Session(Client):
     """A session whose events are kept in order; `call` gives replies only."""
 
-    def __init__(self, port, *words, **options):
+    def __init__(self, port: int, *words, **options):
         self.events = []
         self.port = port
         super().__init__(port, *words, **options)
 
-    def receive(self):
+    def receive(self) -> Reply:
         while True:
             reply = super().receive()
             if reply.xid != -1:

@@ -1,8 +1,7 @@
 """The benchmark's figures, for histories whose figures are known."""
 
+from quorum.failover.network import count_stale_reads, longest_gap_ms
 from quorum.partitions.test_checkers import GOOD, MS, op
-
-from .targets import count_stale_reads, longest_gap_ms
 
 
 def test_only_replies_to_writes_end_a_gap():

@@ -1,5 +1,6 @@
 """How long a follower takes until it serves: one that was away for a million transactions, and one without data."""
 
+import argparse
 import json
 import os
 import shutil
@@ -13,6 +14,7 @@ from harness.expect import eventually, require
 from harness.server import LOGBACK, ZOOID
 
 from .ensembles import production_ensemble
+from .report import NAMES, section
 
 FLAGS = ("-Xmx2g", "-Dlogback.configurationFile=" + LOGBACK)
 """A million znodes need a larger heap, and the log must name the kinds of sync."""
@@ -109,19 +111,17 @@ def measure(kind, base, count, rounds):
     return found
 
 
-def table(found, names, count):
-    kinds = list(found)
-    text = "{:,}".format(count)
-    lines = [
-        "| follower | " + " | ".join("%s | sync only | sync type" % names[kind] for kind in kinds) + " | ratio |",
-        "|---|" + "---|" * (3 * len(kinds) + 1),
-    ]
-    for case, what in CASES.items():
+def report(options: argparse.Namespace, base: str) -> str:
+    found = [measure(kind, base, options.transactions, options.sync_rounds) for kind in options.kinds]
+    rows = []
+    for case, title in CASES.items():
         cells, medians = [], []
-        for kind in kinds:
-            rounds = found[kind][case]
-            medians.append(statistics.median(one[0] for one in rounds))
-            cells.append("%.2f | %.2f | %s" % (
-                medians[-1], statistics.median(one[1] for one in rounds), "/".join(sorted({one[2] for one in rounds}))))
-        lines.append("| %s | %s | %.2f |" % (what.format(n=text), " | ".join(cells), medians[0] / medians[-1]))
-    return lines
+        for total, sync_only, types in (zip(*by_case[case]) for by_case in found):
+            medians.append(statistics.median(total))
+            cells += [f"{medians[-1]:.2f}", f"{statistics.median(sync_only):.2f}", "/".join(sorted(set(types)))]
+        rows.append([title.format(n=f"{options.transactions:,}"), *cells, f"{medians[0] / medians[-1]:.2f}"])
+    text = f"""Seconds from process start until the follower serves the leader's latest data, median of {options.sync_rounds} runs.
+        `sync only` is measured from the start of its election, which excludes startup and local recovery. The other two members wrote
+        the transactions and were not restarted. initLimit=600, values of 100 bytes, Java with -Xmx2g."""
+    columns = [column for kind in options.kinds for column in (NAMES[kind], "sync only", "sync type")]
+    return section("Follower catch-up time", text, ["follower", *columns, "ratio"], rows)

@@ -11,14 +11,13 @@ from collections.abc import Callable, Sequence
 
 from harness.expect import note, require, same
 from harness.server import ZOOID, Server
-from quorum.failover import failover, sync
+from quorum.failover import loopback, sync
 
 from . import faults
 from .cluster import Cluster, succeed
 
 REPAIRS = ("wiped", "last_entry", "no_snapshots")
 
-one_round: Callable[[Cluster, str], float] = failover.one_round
 watched_start: Callable[[Cluster, Server], tuple[float, float]] = sync.watched_start
 bench: Callable[..., None] = sync.bench
 
@@ -31,7 +30,7 @@ def writes_per_second(cluster: Cluster) -> float:
 
 
 def failover_ms(cluster: Cluster) -> float:
-    return one_round(cluster, "kill-leader")
+    return loopback.one_round(cluster, "kill-leader")
 
 
 def start_seconds(cluster: Cluster, member: Server) -> float:
