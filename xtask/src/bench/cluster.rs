@@ -1,29 +1,23 @@
-//! Runs one or several members of a compared product on loopback.
+//! Controls the members of a compared product, which `interop/tools/bench/launch.py` runs with the suites' harness.
 
-use std::io::{Read, Write};
-use std::net::TcpStream;
+use std::cell::RefCell;
+use std::io::{BufRead, BufReader, Write};
 use std::path::{Path, PathBuf};
-use std::process::Command;
-use std::time::{Duration, Instant};
+use std::process::{Child, Command, Stdio};
+use std::sync::atomic::{AtomicUsize, Ordering};
 
-use anyhow::{Context, Result, bail};
-use zooid_ports::PortReservation;
+use anyhow::{Context, Result};
+use serde_json::{Value, from_value, json};
 
-use super::server::{Kind, Server, Settings};
 use super::tls::Identity;
-use super::{example, fresh, remove, succeed};
-use crate::{repo, target, tools};
-
-/// A cluster is idle if it uses no CPU tick in this time.
-const IDLE_INTERVAL: Duration = Duration::from_millis(30);
-
-/// The longest wait for a cluster's background work.
-const IDLE_TIMEOUT: Duration = Duration::from_secs(3);
+use super::{example, fresh, interop, java_library, prebuilt, remove, succeed};
+use crate::{repo, target, tools, zooid};
 
 /// A compared implementation.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Product {
     Zooid,
+    /// The Zooid binary that `$BENCH_BASELINE` names. Its results are never published.
     Baseline,
     Java,
     Etcd,
@@ -34,11 +28,17 @@ pub(crate) enum Product {
 }
 
 impl Product {
+    /// The available implementations of ZooKeeper.
+    pub(crate) fn zookeepers() -> impl Iterator<Item = Product> {
+        let all = [Product::Zooid, Product::Baseline, Product::Java];
+        all.into_iter().filter(|it| it.is_available(1))
+    }
+
     pub(crate) fn column(self) -> &'static str {
         match self {
-            Product::Zooid => Kind::Zooid.column(),
-            Product::Baseline => Kind::Baseline.column(),
-            Product::Java => Kind::Java.column(),
+            Product::Zooid => "Zooid",
+            Product::Baseline => "baseline",
+            Product::Java => "ZooKeeper",
             Product::Etcd => "etcd",
             Product::Minimal("") | Product::Echo => "minimal server",
             Product::Minimal(flags) => flags,
@@ -47,206 +47,147 @@ impl Product {
 
     pub(crate) fn is_available(self, size: usize) -> bool {
         match self {
-            Product::Baseline => Kind::Baseline.is_available(),
+            Product::Baseline => prebuilt("baseline").is_some(),
             Product::Echo => size == 1,
             _ => true,
         }
     }
+
+    pub(crate) fn zooid_binary(self) -> PathBuf {
+        let baseline = prebuilt("baseline").filter(|_| self == Product::Baseline);
+        baseline.unwrap_or_else(zooid)
+    }
 }
 
-/// Running members. Dropping the cluster kills them and deletes their data, but not their logs.
+/// Serving members. Dropping the cluster kills them.
 pub(crate) struct Cluster {
     pub(crate) product: Product,
     pub(crate) dir: PathBuf,
+    /// The client addresses of all members, separated by commas.
+    pub(crate) addresses: String,
+    /// The time from process start to the first reply.
+    pub(crate) startup_ms: f64,
     /// The certificate to trust, if clients must use TLS.
     pub(crate) certificate: Option<PathBuf>,
-    members: Vec<Server>,
-    addresses: Vec<String>,
-    _ports: Vec<PortReservation>,
+    /// The data directories to delete on drop.
+    temporary: Vec<PathBuf>,
+    launcher: RefCell<Child>,
 }
 
 impl Cluster {
-    /// Starts `size` members with empty data directories, and waits until all of them serve.
+    /// Starts `size` members with empty, temporary data directories.
     pub(crate) fn start(
         product: Product,
         size: usize,
         java: &[&str],
         tls: Option<&Identity>,
     ) -> Result<Cluster> {
-        // Each member uses one port for clients and two for its peers.
-        let reserved: Vec<_> = (0..3 * size).map(|_| PortReservation::take()).collect();
-        let ports: Vec<u16> = reserved.iter().map(|port| port.number).collect();
-        let dir = fresh(&format!("clusters/{}", ports[0]))?;
-        let spawn = |id: usize| {
-            let dir = dir.join(id.to_string());
-            let zookeeper = |kind| spawn_zookeeper(kind, &dir, id, &ports, java, tls);
-            match product {
-                Product::Zooid => zookeeper(Kind::Zooid),
-                Product::Baseline => zookeeper(Kind::Baseline),
-                Product::Java => zookeeper(Kind::Java),
-                Product::Etcd => spawn_etcd(&dir, id, &ports),
-                Product::Minimal(flags) => spawn_minimal(flags, &dir, &ports[..size]),
-                Product::Echo => Server::start_echo(),
-            }
-        };
-        let (mut members, addresses): (Vec<Server>, Vec<String>);
-        if let Product::Minimal(_) = product {
-            // The leader starts its followers.
-            members = vec![spawn(1)?];
-            addresses = ports[..size]
-                .iter()
-                .map(|port| format!("127.0.0.1:{port}"))
-                .collect();
-        } else {
-            members = (1..=size).map(spawn).collect::<Result<_>>()?;
-            addresses = members.iter().map(|it| it.address.clone()).collect();
-        }
-        for member in &mut members {
-            member.wait_until(|member| match product {
-                Product::Etcd => {
-                    http_get(member, "/health").is_ok_and(|it| it.contains("\"true\""))
-                }
-                Product::Minimal(_) | Product::Echo => {
-                    addresses.iter().all(|it| TcpStream::connect(it).is_ok())
-                }
-                _ => member.is_serving(),
-            })?;
-        }
-        Ok(Cluster {
-            product,
-            dir,
-            certificate: tls.map(|it| it.certificate.clone()),
-            members,
-            addresses,
-            _ports: reserved,
-        })
+        static STARTED: AtomicUsize = AtomicUsize::new(0);
+        let number = STARTED.fetch_add(1, Ordering::Relaxed);
+        let dir = fresh(&format!("clusters/{number}"))?;
+        let lines = tls.map(Identity::settings).unwrap_or_default();
+        let lines: Vec<&str> = lines.iter().map(String::as_str).collect();
+        let mut cluster = Cluster::launch(product, size, &dir, &lines, java)?;
+        cluster.certificate = tls.map(|it| it.certificate.clone());
+        cluster.temporary = (1..=size).map(|id| data_dir(&dir, id)).collect();
+        Ok(cluster)
     }
 
-    /// The client addresses of all members, separated by commas.
-    pub(crate) fn addresses(&self) -> String {
-        self.addresses.join(",")
+    /// Starts `size` members on the data in `dir`, with additional `zoo.cfg` lines and JVM options.
+    pub(crate) fn launch(
+        product: Product,
+        size: usize,
+        dir: &Path,
+        lines: &[&str],
+        java: &[&str],
+    ) -> Result<Cluster> {
+        let (name, binary, flags) = match product {
+            Product::Zooid | Product::Baseline => ("zooid", product.zooid_binary(), vec![]),
+            Product::Java => ("java", java_library(), java.to_vec()),
+            Product::Etcd => ("etcd", etcd()?, vec![]),
+            Product::Minimal(it) => ("limit", example("limit"), it.split_whitespace().collect()),
+            Product::Echo => ("echo", example("echo"), vec![]),
+        };
+        let spec = json!({
+            "product": name, "binary": binary, "folder": dir, "size": size, "lines": lines, "flags": flags,
+        });
+        let mut command = interop("bench launch");
+        command.stdin(Stdio::piped()).stdout(Stdio::piped());
+        let mut cluster = Cluster {
+            product,
+            dir: dir.to_owned(),
+            addresses: String::new(),
+            startup_ms: 0.0,
+            certificate: None,
+            temporary: Vec::new(),
+            launcher: command.arg(spec.to_string()).spawn()?.into(),
+        };
+        (cluster.startup_ms, cluster.addresses) = from_value(cluster.exchange("")?)?;
+        Ok(cluster)
     }
 
     /// The client address of a follower, or of the only member.
     pub(crate) fn follower(&self) -> Result<String> {
-        // The minimal server's leader has the last address.
-        if self.members.len() == 1 {
-            return Ok(self.addresses[0].clone());
-        }
-        for member in &self.members {
-            let is_follower = match self.product {
-                Product::Etcd => http_get(member, "/metrics")?.contains("etcd_server_is_leader 0"),
-                _ => member.word("srvr")?.contains("Mode: follower"),
-            };
-            if is_follower {
-                return Ok(member.address.clone());
-            }
-        }
-        bail!("no member of {} is a follower", self.addresses())
+        Ok(from_value(self.exchange("follower\n")?)?)
     }
 
-    /// The process IDs of all members.
-    pub(crate) fn pids(&self) -> Result<Vec<String>> {
-        let mut pids: Vec<String> = self.members.iter().map(|it| it.pid().to_string()).collect();
-        if pids.len() < self.addresses.len() {
-            let children = Command::new("pgrep").args(["-P", &pids[0]]).output()?;
-            pids.extend(
-                String::from_utf8(children.stdout)?
-                    .lines()
-                    .map(String::from),
-            );
-        }
-        Ok(pids)
+    /// The process IDs of all members, separated by commas.
+    pub(crate) fn pids(&self) -> Result<String> {
+        Ok(from_value(self.exchange("pids\n")?)?)
+    }
+
+    /// An `mntr` value of the first member, or 0 if it is absent. Java omits a metric until it has a value.
+    pub(crate) fn metric(&self, name: &str) -> Result<f64> {
+        Ok(from_value(self.exchange(&format!("metric {name}\n"))?)?)
+    }
+
+    /// The first member's resident memory, in bytes.
+    pub(crate) fn resident(&self) -> Result<f64> {
+        Ok(from_value(self.exchange("resident\n")?)?)
     }
 
     /// Waits for snapshots, garbage collection and compilation, which would slow the next product's measurement.
     pub(crate) fn wait_until_idle(&self) -> Result<()> {
-        let ticks = || {
-            self.members
-                .iter()
-                .map(Server::cpu_ticks)
-                .sum::<Result<u64>>()
-        };
-        let deadline = Instant::now() + IDLE_TIMEOUT;
-        loop {
-            let before = ticks()?;
-            std::thread::sleep(IDLE_INTERVAL);
-            if ticks()? == before || Instant::now() > deadline {
-                return Ok(());
-            }
-        }
+        self.exchange("idle\n").map(drop)
+    }
+
+    /// Freezes the members while `action` runs.
+    pub(crate) fn while_paused<T>(&self, action: impl FnOnce() -> Result<T>) -> Result<T> {
+        self.exchange("all pause\n")?;
+        let result = action();
+        self.exchange("all resume\n").and(result)
+    }
+
+    /// Stops the members gracefully.
+    pub(crate) fn stop(self) -> Result<()> {
+        self.exchange("all stop\n").map(drop)
+    }
+
+    fn exchange(&self, request: &str) -> Result<Value> {
+        let failure = || format!("the cluster in {} has failed", self.dir.display());
+        let Child { stdin, stdout, .. } = &mut *self.launcher.borrow_mut();
+        let (stdin, stdout) = stdin.as_mut().zip(stdout.as_mut()).context("no pipes")?;
+        stdin.write_all(request.as_bytes()).with_context(failure)?;
+        // Only one reply is ever pending, so the buffer takes nothing of the next.
+        let reply = BufReader::new(stdout).lines().next();
+        Ok(serde_json::from_str(&reply.with_context(failure)??)?)
     }
 }
 
 impl Drop for Cluster {
     fn drop(&mut self) {
-        self.members.clear();
-        for id in 1..=self.addresses.len() {
+        // `wait` closes the launcher's input, which makes it kill the members.
+        let _ = self.launcher.get_mut().wait();
+        for dir in &self.temporary {
             // The next run deletes what remains.
-            let _ = remove(&self.dir.join(format!("{id}/data")));
+            let _ = remove(dir);
         }
     }
 }
 
-fn spawn_minimal(flags: &str, dir: &Path, ports: &[u16]) -> Result<Server> {
-    let data = dir.join("data");
-    std::fs::create_dir_all(&data)?;
-    let mut command = Command::new(example("limit"));
-    command.args(flags.split_whitespace()).arg(data);
-    command.args(ports.iter().map(u16::to_string));
-    Server::spawn_command(command, dir, ports[0])
-}
-
-fn spawn_zookeeper(
-    kind: Kind,
-    dir: &Path,
-    id: usize,
-    ports: &[u16],
-    java: &[&str],
-    tls: Option<&Identity>,
-) -> Result<Server> {
-    let mut lines = tls.map(Identity::settings).unwrap_or_default();
-    if ports.len() > 3 {
-        std::fs::create_dir_all(dir.join("data"))?;
-        std::fs::write(dir.join("data/myid"), id.to_string())?;
-        lines.extend(["initLimit=10", "syncLimit=5"].map(String::from));
-        for (ports, id) in ports.chunks(3).zip(1..) {
-            lines.push(format!("server.{id}=127.0.0.1:{}:{}", ports[1], ports[2]));
-        }
-    }
-    let lines: Vec<&str> = lines.iter().map(String::as_str).collect();
-    let settings = Settings {
-        lines: &lines,
-        java,
-    };
-    Server::spawn(kind, dir, settings, ports[3 * (id - 1)])
-}
-
-fn spawn_etcd(dir: &Path, id: usize, ports: &[u16]) -> Result<Server> {
-    let url = |port: u16| format!("http://127.0.0.1:{port}");
-    let peer = |(ports, id): (&[u16], usize)| format!("m{id}={}", url(ports[1]));
-    let peers: Vec<String> = ports.chunks(3).zip(1..).map(peer).collect();
-    let own = &ports[3 * (id - 1)..];
-    let mut command = Command::new(etcd()?);
-    command.args(["--name", &format!("m{id}")]);
-    command.arg("--data-dir").arg(dir.join("data"));
-    command.args(["--listen-client-urls", &url(own[0])]);
-    command.args(["--advertise-client-urls", &url(own[0])]);
-    command.args(["--listen-peer-urls", &url(own[1])]);
-    command.args(["--initial-advertise-peer-urls", &url(own[1])]);
-    // Otherwise it logs each request that takes over 100 ms.
-    command.args(["--log-level", "error"]);
-    command.args(["--initial-cluster", &peers.join(",")]);
-    Server::spawn_command(command, dir, own[0])
-}
-
-fn http_get(server: &Server, path: &str) -> Result<String> {
-    let mut stream = TcpStream::connect(&server.address)?;
-    stream.set_read_timeout(Some(Duration::from_secs(5)))?;
-    stream.write_all(format!("GET {path} HTTP/1.0\r\n\r\n").as_bytes())?;
-    let mut response = String::new();
-    stream.read_to_string(&mut response)?;
-    Ok(response)
+/// The data directory of a member of the cluster in `dir`.
+pub(crate) fn data_dir(dir: &Path, id: usize) -> PathBuf {
+    dir.join(format!("{id}/data"))
 }
 
 /// Returns the etcd binary: `$BENCH_ETCD`, or one that is installed on first use. Debian's is newer than conda-forge's.

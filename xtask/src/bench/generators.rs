@@ -7,9 +7,8 @@ use anyhow::{Context, Result};
 
 use super::cluster::{Cluster, Product};
 use super::load::{Measurements, bench_command, measure};
-use super::server::java_class_path;
 use super::workloads::Load;
-use super::{example, succeed};
+use super::{example, java_library, succeed};
 use crate::{repo, target};
 
 /// The unmeasured start of each load, in which connections reach a steady state.
@@ -26,7 +25,7 @@ pub(crate) fn generate(load: Load, cluster: &Cluster, seconds: f64) -> Result<Me
         Load::Bench(words) => {
             let words =
                 format!("{words} --timeout 120000 --warm-up {RAMP_UP_SECONDS} --seconds {seconds}");
-            let mut command = bench_command(&cluster.addresses(), &words);
+            let mut command = bench_command(&cluster.addresses, &words);
             if let Some(certificate) = &cluster.certificate {
                 command.arg("--tls-ca").arg(certificate);
             }
@@ -48,7 +47,7 @@ fn compare(cluster: &Cluster, words: &str, seconds: f64) -> Result<Command> {
     });
     command.arg(match shape {
         [_, "1", _] => cluster.follower()?,
-        _ => cluster.addresses(),
+        _ => cluster.addresses.clone(),
     });
     command.args(shape).arg(seconds.to_string());
     command
@@ -67,8 +66,7 @@ fn count_events(cluster: &Cluster, seconds: f64) -> Result<Measurements> {
     let report = cluster.dir.join("perf.csv");
     let mut perf = Command::new("perf");
     perf.args(["stat", "-x,", "-e", &PERF_EVENTS.join(",")]);
-    perf.args(["-p", &cluster.pids()?.join(","), "-o"])
-        .arg(&report);
+    perf.args(["-p", &cluster.pids()?, "-o"]).arg(&report);
     perf.arg("--").arg(load.get_program()).args(load.get_args());
     let output =
         measure(perf, "perf stat").context("counting needs perf, and root for its tracepoint")?;
@@ -91,6 +89,10 @@ fn events_per_write(report: &str, writes: f64) -> Result<Measurements> {
         .map(Measurements)
 }
 
+fn java_class_path() -> String {
+    format!("{0}:{0}/*", java_library().display())
+}
+
 fn java_client_classes() -> PathBuf {
     target().join("bench/java-client")
 }
@@ -109,7 +111,7 @@ fn java_client(cluster: &Cluster, seconds: f64) -> Command {
     // The optimising compiler would still compete with the servers during the measurement.
     command.args(["-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-Xmn32m"]);
     command.args(["-Dzookeeper.log.level=ERROR", "-cp", &classes]);
-    command.args(["JavaClientLoad", &cluster.addresses(), "32"]);
+    command.args(["JavaClientLoad", &cluster.addresses, "32"]);
     command.args([seconds / 2.0, seconds].map(|it| it.to_string()));
     command
 }

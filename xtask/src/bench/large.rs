@@ -6,9 +6,9 @@ use std::time::Duration;
 
 use anyhow::{Result, bail, ensure};
 
+use super::cluster::{Cluster, Product, data_dir};
 use super::load::bench;
 use super::results::{RATE, Recorder, Row};
-use super::server::{Kind, Server, Settings};
 use super::{Options, fresh, remove, succeed};
 
 pub(crate) const MILLION: usize = 1_000_000;
@@ -56,60 +56,46 @@ pub(crate) fn payload(nodes: usize) -> f64 {
 
 /// Measures the startup time and memory of an empty server, and of one that loads a million nodes.
 pub(crate) fn footprint(options: &Options, recorder: &Recorder) -> Result<()> {
-    let startup = |kind: Kind, server: &Server, tree: &str| {
+    let startup = |product: Product, server: &Cluster, tree: &str| {
         let row = Row::new("footprint", &format!("startup, {tree}"), 1, "ms");
-        recorder.sample(&row, kind.column(), server.start.as_secs_f64() * 1e3)
+        recorder.sample(&row, product.column(), server.startup_ms)
     };
-    let memory = |kind: Kind, server: &Server, tree: &str| {
+    let memory = |product: Product, server: &Cluster, tree: &str| {
         std::thread::sleep(MEMORY_SAMPLE_DELAY);
         let row = Row::new("footprint", &format!("memory, {tree}"), 1, "MB");
-        recorder.sample(&row, kind.column(), server.resident()? as f64 / 1e6)
+        recorder.sample(&row, product.column(), server.resident()? / 1e6)
     };
-    let turns = || (0..options.rounds).flat_map(|_| Kind::compared());
+    let turns = || (0..options.rounds).flat_map(|_| Product::zookeepers());
     if options.wants("idle") {
-        for kind in turns() {
-            let server = Server::start(
-                kind,
-                &fresh("idle")?,
-                Settings {
-                    lines: &[],
-                    java: JAVA_SMALL,
-                },
-            )?;
-            startup(kind, &server, "empty")?;
-            memory(kind, &server, "empty")?;
+        for product in turns() {
+            let server = Cluster::launch(product, 1, &fresh("idle")?, &[], JAVA_SMALL)?;
+            startup(product, &server, "empty")?;
+            memory(product, &server, "empty")?;
         }
     }
     if !options.wants("start") && !options.wants("memory") {
         return Ok(());
     }
     let dir = with_snapshot(MILLION)?;
-    for kind in turns() {
+    for product in turns() {
         let start = |java| {
             // The previous server's dirty pages would slow this one's fsyncs.
             succeed(&mut Command::new("sync"))?;
-            let server = Server::start(
-                kind,
-                &dir,
-                Settings {
-                    lines: NO_SNAPSHOTS,
-                    java,
-                },
-            )?;
+            let server = Cluster::launch(product, 1, &dir, NO_SNAPSHOTS, java)?;
             let nodes = server.metric("zk_znode_count")?;
             ensure!(
                 nodes >= MILLION as f64,
-                "{kind:?} loaded only {nodes} nodes"
+                "{product:?} loaded only {nodes} nodes"
             );
             Ok(server)
         };
         let mut server = start(JAVA_LARGE)?;
-        startup(kind, &server, "a million nodes")?;
-        if kind == Kind::Java {
+        startup(product, &server, "a million nodes")?;
+        if product == Product::Java {
             server.stop()?;
             server = start(JAVA_SMALL)?;
         }
-        memory(kind, &server, "a million nodes")?;
+        memory(product, &server, "a million nodes")?;
         server.stop()?;
     }
     remove(&dir)
@@ -118,24 +104,22 @@ pub(crate) fn footprint(options: &Options, recorder: &Recorder) -> Result<()> {
 /// Creates a directory whose latest snapshot contains all nodes. Java takes a snapshot at each startup.
 fn with_snapshot(nodes: usize) -> Result<std::path::PathBuf> {
     let dir = fresh("snapshot")?;
-    let settings = Settings {
-        lines: NO_SNAPSHOTS,
-        java: JAVA_LARGE,
-    };
-    let server = Server::start(Kind::Zooid, &dir, settings)?;
+    let start = |product| Cluster::launch(product, 1, &dir, NO_SNAPSHOTS, JAVA_LARGE);
+    let server = start(Product::Zooid)?;
     bench(&server, &format!("fill {}", tree(nodes)))?;
     server.stop()?;
-    Server::start(Kind::Java, &dir, settings)?.stop()?;
+    start(Product::Java)?.stop()?;
     Ok(dir)
 }
 
 /// Runs the selected measurements of requests during snapshots.
 pub(crate) fn snapshots(options: &Options, recorder: &Recorder) -> Result<()> {
     if options.wants("snapshot") {
-        Kind::compared().try_for_each(|kind| snapshot(kind, MILLION, options.rounds, recorder))?;
+        Product::zookeepers()
+            .try_for_each(|product| snapshot(product, MILLION, options.rounds, recorder))?;
     }
     if options.wants("snapshot-5m") {
-        snapshot(Kind::Zooid, 5 * MILLION, options.rounds, recorder)?;
+        snapshot(Product::Zooid, 5 * MILLION, options.rounds, recorder)?;
     }
     for millions in &options.large_trees {
         large_tree_writes(*millions, options.seconds.ceil() as usize, recorder)?;
@@ -144,23 +128,20 @@ pub(crate) fn snapshots(options: &Options, recorder: &Recorder) -> Result<()> {
 }
 
 /// Measures latency under a fixed request rate, without snapshots and with back-to-back snapshots.
-fn snapshot(kind: Kind, nodes: usize, rounds: usize, recorder: &Recorder) -> Result<()> {
+fn snapshot(product: Product, nodes: usize, rounds: usize, recorder: &Recorder) -> Result<()> {
     let dir = fresh("snapshots")?;
-    let settings = |lines| Settings {
-        lines,
-        java: JAVA_LARGE,
-    };
+    let start = |lines| Cluster::launch(product, 1, &dir, lines, JAVA_LARGE);
     let load = format!(
         "mixed --writes 10 --rate 5000 --existing {} --warm-up 3 --seconds 8",
         tree(nodes)
     );
     // The tree is populated before the measurement starts.
-    let server = Server::start(kind, &dir, settings(NO_SNAPSHOTS))?;
+    let server = start(NO_SNAPSHOTS)?;
     bench(&server, &format!("fill {}", tree(nodes)))?;
     server.stop()?;
     for _ in 0..rounds {
         for (state, lines) in [("during", SNAPSHOTS), ("without", NO_SNAPSHOTS)] {
-            let server = Server::start(kind, &dir, settings(lines))?;
+            let server = start(lines)?;
             // Both servers also take a snapshot at startup, which must not be measured.
             std::thread::sleep(Duration::from_secs(2));
             let measurements = bench(&server, &load)?;
@@ -170,7 +151,11 @@ fn snapshot(kind: Kind, nodes: usize, rounds: usize, recorder: &Recorder) -> Res
                     nodes / MILLION
                 );
                 let tail = measurements.get(&format!("{requests}_us/p99.9"))?;
-                recorder.sample(&Row::new("snapshots", &label, 1, "µs"), kind.column(), tail)?;
+                recorder.sample(
+                    &Row::new("snapshots", &label, 1, "µs"),
+                    product.column(),
+                    tail,
+                )?;
             }
             server.stop()?;
             thin(&dir)?;
@@ -184,14 +169,14 @@ fn snapshot(kind: Kind, nodes: usize, rounds: usize, recorder: &Recorder) -> Res
 fn large_tree_writes(millions: usize, seconds: usize, recorder: &Recorder) -> Result<()> {
     println!("writes with {millions} M nodes");
     let dir = fresh("large-writes")?;
-    let start = |lines| Server::start(Kind::Zooid, &dir, Settings { lines, java: &[] });
+    let start = |lines| Cluster::launch(Product::Zooid, 1, &dir, lines, &[]);
     // The runs must be long enough to include snapshots, whose duration grows with the tree.
     let short = format!("set --outstanding 1 --seconds {}", 2 * seconds);
     let single = format!(
         "set --outstanding 1 --seconds {}",
         seconds * (2 + millions * 3 / 2)
     );
-    let measure = |server: Server, load: &str, result: &str| -> Result<(f64, f64)> {
+    let measure = |server: Cluster, load: &str, result: &str| -> Result<(f64, f64)> {
         let before = server.metric("zk_cnt_snapshottime")?;
         let value = bench(&server, load)?.get(result)?;
         let snapshots = server.metric("zk_cnt_snapshottime")? - before;
@@ -213,7 +198,7 @@ fn large_tree_writes(millions: usize, seconds: usize, recorder: &Recorder) -> Re
         ("set 32 x 1 without snapshots, p99", "µs", quiet_p99),
     ] {
         let row = Row::new(&format!("{millions} M nodes"), label, 1, unit);
-        recorder.sample(&row, Kind::Zooid.column(), value)?;
+        recorder.sample(&row, Product::Zooid.column(), value)?;
     }
     Ok(())
 }
@@ -222,19 +207,11 @@ fn large_tree_writes(millions: usize, seconds: usize, recorder: &Recorder) -> Re
 ///
 /// The measurement ends with a snapshot, so that it includes their true share of the time. The servers alternate,
 /// because the speed of a virtual machine drifts.
-fn rate_over_snapshot_cycles(large: Server, seconds: usize) -> Result<(f64, f64)> {
+fn rate_over_snapshot_cycles(large: Cluster, seconds: usize) -> Result<(f64, f64)> {
     const MIN_SLICES: u32 = 8;
     const MAX_SLICES: u32 = 300;
-    let dir = fresh("empty-writes")?;
-    let empty = Server::start(
-        Kind::Zooid,
-        &dir,
-        Settings {
-            lines: &[],
-            java: &[],
-        },
-    )?;
-    let rate = |server: &Server, seconds: usize| {
+    let empty = Cluster::start(Product::Zooid, 1, &[], None)?;
+    let rate = |server: &Cluster, seconds: usize| {
         bench(server, &format!("set --warm-up 0.1 --seconds {seconds}"))?.get("rate")
     };
     let (mut large_sum, mut empty_sum, mut snapshots) = (0.0, 0.0, 0.0);
@@ -242,12 +219,8 @@ fn rate_over_snapshot_cycles(large: Server, seconds: usize) -> Result<(f64, f64)
         large_sum += rate(&large, seconds)?;
         let before = std::mem::replace(&mut snapshots, large.metric("zk_cnt_snapshottime")?);
         // Otherwise a snapshot would advance at the expense of the empty server.
-        large.signal("STOP")?;
-        empty_sum += rate(&empty, 1)?;
-        large.signal("CONT")?;
+        empty_sum += large.while_paused(|| rate(&empty, 1))?;
         if slices >= MIN_SLICES && snapshots > before {
-            drop(empty);
-            remove(&dir)?;
             let slices = f64::from(slices);
             return Ok((large_sum / slices, empty_sum / slices));
         }
@@ -257,7 +230,7 @@ fn rate_over_snapshot_cycles(large: Server, seconds: usize) -> Result<(f64, f64)
 
 /// Removes all but the two latest snapshots, to avoid filling the disk.
 fn thin(dir: &Path) -> Result<()> {
-    let version = dir.join("data/version-2");
+    let version = data_dir(dir, 1).join("version-2");
     let mut snapshots = Vec::new();
     for entry in std::fs::read_dir(&version)? {
         let name = entry?.file_name().to_string_lossy().into_owned();

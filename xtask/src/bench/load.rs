@@ -6,7 +6,7 @@ use std::process::{Child, Command, Stdio};
 use anyhow::{Context, Result, bail};
 use serde_json::Value;
 
-use super::server::Server;
+use super::cluster::Cluster;
 use super::succeed;
 use crate::zooid;
 
@@ -25,8 +25,8 @@ impl Measurements {
 }
 
 /// Runs `zooid bench` against a server with the given arguments. Fails if any reply is an error.
-pub(crate) fn bench(server: &Server, words: &str) -> Result<Measurements> {
-    measure(bench_command(&server.address, words), words)
+pub(crate) fn bench(server: &Cluster, words: &str) -> Result<Measurements> {
+    measure(bench_command(&server.addresses, words), words)
 }
 
 /// Runs a load generator that prints the JSON of `zooid bench`. `words` names the run in errors.
@@ -50,8 +50,8 @@ pub(crate) struct Held {
 }
 
 impl Held {
-    pub(crate) fn start(server: &Server, words: &str) -> Result<Held> {
-        let mut child = bench_command(&server.address, words)
+    pub(crate) fn start(server: &Cluster, words: &str) -> Result<Held> {
+        let mut child = bench_command(&server.addresses, words)
             .arg("--hold")
             .stdin(Stdio::piped())
             .stdout(Stdio::piped())

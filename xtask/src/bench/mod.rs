@@ -15,7 +15,6 @@ mod page;
 mod plot;
 mod results;
 mod scale;
-mod server;
 mod tls;
 mod workloads;
 
@@ -105,6 +104,19 @@ fn prepare(examples: &[&str]) -> Result<()> {
             .arg(JAVA_RELEASE)
             .env("INTEROP_OUT", interop_out()),
     )
+}
+
+/// The command `interop/run` with these arguments.
+fn interop(words: &str) -> Command {
+    let mut command = Command::new(repo().join("interop/run"));
+    command.args(words.split(' '));
+    command.env("INTEROP_OUT", interop_out());
+    command.env("REFERENCE", JAVA_RELEASE);
+    command
+}
+
+fn java_library() -> PathBuf {
+    interop_out().join("oracle").join(JAVA_RELEASE).join("lib")
 }
 
 fn interop_out() -> PathBuf {

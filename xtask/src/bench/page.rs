@@ -2,10 +2,10 @@
 
 use anyhow::{Context, Result, ensure};
 
+use super::cluster::Product;
 use super::distinct;
 use super::plot::{self, BarGroup};
 use super::results::{RATE, Results, Row, Sample, Spread, rounded};
-use super::server::Kind;
 use crate::repo;
 
 const PAGE: &str = "docs/reference/benchmarks.md";
@@ -109,7 +109,7 @@ impl<'a> Table<'a> {
 
     fn published(results: &'a Results, name: &str) -> Self {
         let mut table = Table::all(results, name);
-        table.0.retain(|it| it.column != Kind::Baseline.column());
+        table.0.retain(|it| it.column != Product::Baseline.column());
         table
     }
 
@@ -144,8 +144,8 @@ impl<'a> Table<'a> {
 
     /// How many times better Zooid's median is than ZooKeeper's.
     fn ratio(&self, row: &Row) -> Option<f64> {
-        let median = |kind: Kind| Some(self.spread(row, kind.column())?.median);
-        let ratio = median(Kind::Zooid)? / median(Kind::Java)?;
+        let median = |product: Product| Some(self.spread(row, product.column())?.median);
+        let ratio = median(Product::Zooid)? / median(Product::Java)?;
         Some(if row.unit == RATE {
             ratio
         } else {

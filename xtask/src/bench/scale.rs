@@ -7,12 +7,12 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail};
 
+use super::cluster::{Cluster, Product};
 use super::environment::{date, machine};
 use super::large::{JAVA_SMALL, MILLION, NO_SNAPSHOTS, payload, tree};
 use super::load::{Held, bench};
 use super::plot::{Curve, short, svg};
 use super::results::figure;
-use super::server::{Kind, Server, Settings};
 use super::{fresh, prepare, remove};
 use crate::target;
 
@@ -171,9 +171,8 @@ fn tens(first: usize, last: usize) -> impl Iterator<Item = usize> {
     std::iter::successors(Some(first), |size| Some(size * 10)).take_while(move |size| *size <= last)
 }
 
-fn server(kind: Kind, dir: &Path, lines: &[&str]) -> Result<Server> {
-    let java = JAVA_SMALL;
-    Server::start(kind, dir, Settings { lines, java })
+fn server(product: Product, dir: &Path, lines: &[&str]) -> Result<Cluster> {
+    Cluster::launch(product, 1, dir, lines, JAVA_SMALL)
 }
 
 fn megabytes(bytes: f64) -> f64 {
@@ -190,22 +189,26 @@ fn nodes(options: &Options) -> Result<Vec<Plot>> {
     start.note =
         "Startup time runs from process start to the first reply, with a snapshot of all nodes."
             .into();
-    for kind in [Kind::Zooid, Kind::Java] {
+    for product in [Product::Zooid, Product::Java] {
         // With ten million nodes, Java needs a larger heap and more time.
-        let largest = match kind {
-            Kind::Java => options.largest.min(MILLION),
+        let largest = match product {
+            Product::Java => options.largest.min(MILLION),
             _ => options.largest,
         };
-        let name = if kind == Kind::Java { "Java" } else { "Zooid" };
+        let name = if product == Product::Java {
+            "Java"
+        } else {
+            "Zooid"
+        };
         for size in tens(1_000, largest) {
             println!("{name}: {size} nodes");
             let dir = fresh("scale")?;
-            let running = server(kind, &dir, NO_SNAPSHOTS)?;
-            let empty = running.resident()? as f64;
+            let running = server(product, &dir, NO_SNAPSHOTS)?;
+            let empty = running.resident()?;
             bench(&running, &format!("fill {}", tree(size)))?;
-            let full = running.resident()? as f64;
+            let full = running.resident()?;
             memory.add(name, size, megabytes(full - empty));
-            if kind == Kind::Zooid {
+            if product == Product::Zooid {
                 memory.add("names and data", size, megabytes(payload(size)));
             }
             let words = format!(
@@ -216,7 +219,7 @@ fn nodes(options: &Options) -> Result<Vec<Plot>> {
             reads.add(name, size, p50);
             running.stop()?;
 
-            let running = server(kind, &dir, SNAPSHOT_SOON)?;
+            let running = server(product, &dir, SNAPSHOT_SOON)?;
             let before = running.metric("zk_cnt_snapshottime")?;
             let spent = running.metric("zk_sum_snapshottime")?;
             let words = format!(
@@ -229,12 +232,8 @@ fn nodes(options: &Options) -> Result<Vec<Plot>> {
             start.add(&format!("{name}: snapshot"), size, took);
             running.stop()?;
 
-            let running = server(kind, &dir, NO_SNAPSHOTS)?;
-            start.add(
-                &format!("{name}: start"),
-                size,
-                running.start.as_secs_f64() * 1e3,
-            );
+            let running = server(product, &dir, NO_SNAPSHOTS)?;
+            start.add(&format!("{name}: start"), size, running.startup_ms);
             running.stop()?;
             remove(&dir)?;
         }
@@ -243,7 +242,7 @@ fn nodes(options: &Options) -> Result<Vec<Plot>> {
 }
 
 /// Waits for a new snapshot and returns the number of snapshots.
-fn next_snapshot(running: &Server, before: f64) -> Result<f64> {
+fn next_snapshot(running: &Cluster, before: f64) -> Result<f64> {
     let begin = Instant::now();
     loop {
         let count = running.metric("zk_cnt_snapshottime")?;
@@ -278,14 +277,14 @@ fn sessions(options: &Options) -> Result<Vec<Plot>> {
     for size in tens(1_000, options.largest.min(MILLION / 10)) {
         println!("{size} sessions");
         let dir = fresh("scale")?;
-        let running = server(Kind::Zooid, &dir, NO_SNAPSHOTS)?;
-        let empty = running.resident()? as f64;
+        let running = server(Product::Zooid, &dir, NO_SNAPSHOTS)?;
+        let empty = running.resident()?;
         let abandon = size.saturating_sub(room);
         let words = format!(
             "storm --sessions {size} --abandon {abandon} -c 256 --timeout 600000 --root /b --keep"
         );
         let held = Held::start(&running, &words)?;
-        let full = running.resident()? as f64;
+        let full = running.resident()?;
         let there = running.metric("zk_global_sessions")?;
         if there < size as f64 {
             bail!("the server has {there} sessions, expected {size}");
@@ -323,21 +322,17 @@ fn watches(options: &Options) -> Result<Vec<Plot>> {
     for size in tens(1_000, 10 * options.largest.min(MILLION)) {
         println!("{size} watches");
         let dir = fresh("scale")?;
-        let running = server(Kind::Zooid, &dir, NO_SNAPSHOTS)?;
+        let running = server(Product::Zooid, &dir, NO_SNAPSHOTS)?;
         let shape = tree(size / WATCHERS);
         bench(&running, &format!("fill {shape}"))?;
-        let before = running.resident()? as f64;
+        let before = running.resident()?;
         let words = format!("watches --existing -c {WATCHERS} --timeout 600000 {shape}");
         let held = Held::start(&running, &words)?;
         let there = running.metric("zk_watch_count")?;
         if there != size as f64 {
             bail!("the server has {there} watches, expected {size}");
         }
-        memory.add(
-            "Zooid",
-            size,
-            megabytes(running.resident()? as f64 - before),
-        );
+        memory.add("Zooid", size, megabytes(running.resident()? - before));
         rate.add("Zooid", size, held.measurements.get("rate")?);
         drop(held);
         running.stop()?;
@@ -350,12 +345,16 @@ fn children(options: &Options) -> Result<Vec<Plot>> {
     let name = "Children of one node";
     let mut plot = Plot::new("children.svg", name, "children", "us, p50");
     plot.note = "One request in flight.".into();
-    for kind in [Kind::Zooid, Kind::Java] {
-        let name = if kind == Kind::Java { "Java" } else { "Zooid" };
+    for product in [Product::Zooid, Product::Java] {
+        let name = if product == Product::Java {
+            "Java"
+        } else {
+            "Zooid"
+        };
         for size in tens(100, options.largest.min(MILLION / 10)) {
             println!("{name}: {size} children");
             let dir = fresh("scale")?;
-            let running = server(kind, &dir, NO_SNAPSHOTS)?;
+            let running = server(product, &dir, NO_SNAPSHOTS)?;
             let shape = format!("--root /b --keys {size}");
             bench(&running, &format!("fill {shape}"))?;
             for (operation, curve) in [("children", "getChildren"), ("create", "create")] {
@@ -374,10 +373,14 @@ fn children(options: &Options) -> Result<Vec<Plot>> {
 fn values(_: &Options) -> Result<Vec<Plot>> {
     let mut plot = Plot::new("values.svg", "Value size", "bytes", "MB/s");
     plot.note = "4 connections with 4 requests in flight each.".into();
-    for kind in [Kind::Zooid, Kind::Java] {
-        let name = if kind == Kind::Java { "Java" } else { "Zooid" };
+    for product in [Product::Zooid, Product::Java] {
+        let name = if product == Product::Java {
+            "Java"
+        } else {
+            "Zooid"
+        };
         let dir = fresh("scale")?;
-        let running = server(kind, &dir, NO_SNAPSHOTS)?;
+        let running = server(product, &dir, NO_SNAPSHOTS)?;
         for size in tens(100, MILLION) {
             println!("{name}: values of {size} bytes");
             for operation in ["get", "set"] {

@@ -184,7 +184,7 @@ pub(super) const LAYERS: &[Layer] = &[
             "compares replies with those of Apache ZooKeeper"),
         ordinary("fuzz", &["config", "dns", "keeper-codec", "node", "proto", "sasl", "store", "tls", "tree"],
             "sends malformed input to the parsers"),
-        ordinary("xtask", &["ports"],
+        ordinary("xtask", &[],
             "the commands of `cargo xtask`"),
     ] },
 ];
