@@ -16,11 +16,11 @@ def is_listening(port):
         return probe.connect_ex(("127.0.0.1", port)) == 0
 
 
-# Containers often forbid io_uring, and some file systems refuse direct I/O, so only the benchmark uses them.
-@pytest.mark.parametrize("design, replicas", [("--inline", 1), ("--inline", 3), ("--hand-back", 3), ("--finish", 3)])
+# Some file systems refuse direct I/O, so only the benchmark uses it.
+@pytest.mark.parametrize("design, replicas", [("", 1), ("", 3), ("--hand-back", 3), ("--finish", 3)])
 def test_a_reply_follows_the_logs_of_a_majority(folder, design, replicas):
     ports = free_ports(replicas)
-    with subprocess.Popen([f"{INTEROP_OUT}/bench/limit", "--buffered", design, folder, *map(str, ports)]) as server:
+    with subprocess.Popen([f"{INTEROP_OUT}/bench/limit", "--buffered", *design.split(), folder, *map(str, ports)]) as server:
         try:
             eventually(lambda: all(map(is_listening, ports)), "all replicas listen")
             for port in ports:

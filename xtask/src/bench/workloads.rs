@@ -96,9 +96,7 @@ pub(crate) const TLS: &[Group] = &[
 #[rustfmt::skip]
 pub(crate) const DESIGNS: &[Group] = &[
     Group { table: "designs", sizes: &[1, 3], products: &[
-        Minimal("--inline"), Minimal("--hand-back"), Minimal("--finish"), Minimal("--uring"),
-        Minimal("--buffered --inline"), Minimal("--buffered --hand-back"),
-        Minimal("--buffered --finish"), Minimal("--buffered --uring"),
+        Minimal("--hand-back"), Minimal("--finish"), Minimal("--buffered --hand-back"), Minimal("--buffered --finish"),
     ], workloads: &[
         Workload("designs", "set 1 x 1", Requests("set 1 1"), &[P50]),
         Workload("designs", "set 1 x 1", Counted, &[SYSTEM_CALLS, SWITCHES]),

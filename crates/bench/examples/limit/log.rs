@@ -11,9 +11,9 @@ const FILE_BYTES: usize = 32 << 20;
 const BLOCK_BYTES: usize = 4096;
 
 pub(crate) struct Log {
-    pub(crate) file: File,
+    file: File,
     /// Whether the file has `O_DIRECT | O_DSYNC`, and so needs no `fdatasync`.
-    pub(crate) is_direct: bool,
+    is_direct: bool,
     /// Holds an aligned copy of the last, partial block, followed by the batch.
     buffer: Vec<u8>,
     /// The file offset of that block, and the bytes in use from there on.
@@ -43,8 +43,8 @@ impl Log {
         })
     }
 
-    /// Returns the blocks that append `batch`, and their offset.
-    pub(crate) fn stage(&mut self, batch: &[u8]) -> (&File, &[u8], u64) {
+    /// Returns once `batch` is durable.
+    pub(crate) fn append(&mut self, batch: &[u8]) -> io::Result<()> {
         let skipped = self.buffer.as_ptr().align_offset(BLOCK_BYTES);
         let (buffer, partial) = (&mut self.buffer[skipped..], self.len % BLOCK_BYTES);
         buffer.copy_within(self.len - partial..self.len, 0);
@@ -55,13 +55,7 @@ impl Log {
             self.offset = 0;
         }
         let blocks = &buffer[..self.len.next_multiple_of(BLOCK_BYTES)];
-        (&self.file, blocks, self.offset as u64)
-    }
-
-    /// Returns once `batch` is durable.
-    pub(crate) fn append(&mut self, batch: &[u8]) -> io::Result<()> {
-        let (file, blocks, offset) = self.stage(batch);
-        file.write_all_at(blocks, offset)?;
+        self.file.write_all_at(blocks, self.offset as u64)?;
         if !self.is_direct {
             self.file.sync_data()?;
         }

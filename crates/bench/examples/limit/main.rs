@@ -2,7 +2,7 @@
 //! sessions or checksums, so it shows what a machine allows, and what each design of the write path
 //! costs.
 //!
-//! `limit [--buffered] [--inline | --hand-back | --finish | --uring] DIR PORT...` runs one process per
+//! `limit [--buffered] [--hand-back | --finish] DIR PORT...` runs one process per
 //! loopback port. The last one leads. Only `zooid bench set` and `create` get meaningful replies.
 
 #[cfg(target_os = "linux")]
@@ -11,8 +11,6 @@ mod log;
 mod replica;
 #[cfg(target_os = "linux")]
 mod server;
-#[cfg(target_os = "linux")]
-mod uring;
 
 fn main() -> anyhow::Result<()> {
     #[cfg(target_os = "linux")]

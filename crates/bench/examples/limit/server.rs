@@ -2,7 +2,6 @@
 
 use crate::log::Log;
 use crate::replica::Replica;
-use crate::uring::Ring;
 use anyhow::{Context, bail};
 use rustix::event::{EventfdFlags, epoll, eventfd};
 use rustix::process::{Signal, set_parent_process_death_signal};
@@ -14,8 +13,7 @@ use std::path::Path;
 use std::process::Command;
 use std::sync::{Arc, Mutex, mpsc};
 
-const USAGE: &str =
-    "usage: limit [--buffered] [--inline | --hand-back | --finish | --uring] DIR PORT...";
+const USAGE: &str = "usage: limit [--buffered] [--hand-back | --finish] DIR PORT...";
 
 /// The event tokens that are not connection numbers.
 const LISTENER: usize = usize::MAX;
@@ -24,14 +22,12 @@ const SYNCED: usize = usize::MAX - 1;
 /// Which thread syncs, and which one continues afterwards.
 #[derive(Clone, Copy, PartialEq)]
 enum Design {
-    /// The only thread blocks in the sync, so a stalled disk stalls everything.
+    /// The default, and the benchmark's reference: the only thread blocks in the sync, so there is no hand-off.
     Inline,
     /// A log thread syncs, and wakes the event loop.
     HandBack,
     /// A log thread syncs, and sends the replies or the acknowledgement.
     Finish,
-    /// The only thread submits the sync to io_uring.
-    Uring,
 }
 
 pub(crate) fn main() -> anyhow::Result<()> {
@@ -40,10 +36,8 @@ pub(crate) fn main() -> anyhow::Result<()> {
     while let Some(flag) = args.next_if(|arg| arg.starts_with('-')) {
         match flag.as_str() {
             "--buffered" => is_direct = false,
-            "--inline" => design = Design::Inline,
             "--hand-back" => design = Design::HandBack,
             "--finish" => design = Design::Finish,
-            "--uring" => design = Design::Uring,
             "--follower" => follower = Some(args.next().context(USAGE)?.parse()?),
             _ => bail!(USAGE),
         }
@@ -102,7 +96,6 @@ fn run(server: Server, listener: &TcpListener, mut log: Log, design: Design) -> 
             Ok(())
         }),
         Design::HandBack | Design::Finish => with_log_thread(server.clone(), &epoll, log, design)?,
-        Design::Uring => with_ring(&epoll, log).context("cannot use io_uring")?,
     };
     let (mut events, mut buffer) = (Vec::with_capacity(256), vec![0; 1 << 20]);
     loop {
@@ -157,25 +150,6 @@ fn with_log_thread(
         }
         server.flush();
         Ok(())
-    }))
-}
-
-fn with_ring(epoll: &OwnedFd, log: Log) -> io::Result<EndTurn> {
-    let ring = Ring::new(log)?;
-    watch(epoll, ring.descriptor(), SYNCED)?;
-    Ok(Box::new(move |server| {
-        loop {
-            if let Some((batch, count)) = server.replica.begin_sync() {
-                ring.append(&batch, count)?;
-            }
-            server
-                .take_output()
-                .try_for_each(|(to, bytes)| ring.send(to, bytes))?;
-            match ring.submit()? {
-                Some(count) => server.replica.end_sync(count),
-                None => return Ok(()),
-            }
-        }
     }))
 }
 
@@ -243,15 +217,12 @@ impl Server {
         connection.input.drain(..consumed);
     }
 
-    fn take_output(&mut self) -> impl Iterator<Item = (&TcpStream, Vec<u8>)> {
-        let output = std::mem::take(&mut self.replica.output).into_iter();
-        output.filter_map(|(to, bytes)| Some((&self.connections.get(&to)?.socket, bytes)))
-    }
-
     fn flush(&mut self) {
-        for (mut to, bytes) in self.take_output() {
-            // The next read finds a closed connection.
-            let _ = to.write_all(&bytes);
+        for (to, bytes) in std::mem::take(&mut self.replica.output) {
+            if let Some(connection) = self.connections.get_mut(&to) {
+                // The next read finds a closed connection.
+                let _ = connection.socket.write_all(&bytes);
+            }
         }
     }
 }
