@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use anyhow::{Context as _, bail};
 use zooid_backup::RESTORED;
 use zooid_backup::lineage::LINEAGE;
-use zooid_config::{Config, Membership, Role, properties, stored_membership_path};
+use zooid_config::{Config, Role, stored_membership_path};
 use zooid_runtime::claim;
 use zooid_store::error::IoContext as _;
 use zooid_store::truncate::finish_emptying;
@@ -83,8 +83,9 @@ impl Reset<'_> {
     pub fn run(&self) -> anyhow::Result<Option<DataDirs>> {
         let (dirs, data_dir) = (&self.dirs, self.dirs.data_dir());
         let _locks = claim::claim(dirs, &OsFileSystem, true)?;
-        // A reset must also work on files that cannot be read.
-        let has_other_voters = self.has_other_voters().unwrap_or(false);
+        // A reset must also work on files that cannot be read, so it assumes the worst of them.
+        let may_found_another =
+            self.has_other_voters().unwrap_or(true) && self.file_lists_one_voter().unwrap_or(true);
         // From here on, a server completes the reset instead of starting on a part of the files.
         self.request()?;
         finish_emptying(&OsFileSystem, dirs)?;
@@ -101,7 +102,7 @@ impl Reset<'_> {
         // The file of a member that founded its ensemble alone still lists only that member. Without
         // the stored membership, it would found another one.
         let file = self.config.file.as_deref();
-        if !(has_other_voters && self.file_lists_one_voter()?) {
+        if !may_found_another {
             fork::retire_membership_files(data_dir, "reset", file)?;
         }
         for dirs in copy.iter().chain([dirs]) {
@@ -118,13 +119,10 @@ impl Reset<'_> {
     }
 
     fn file_lists_one_voter(&self) -> anyhow::Result<bool> {
-        let text = self.config.file.as_ref().map(fs::read).transpose()?;
-        let entries = properties::parse(&text.unwrap_or_default()).unwrap_or_default();
-        let mut listed = Membership::default();
-        for entry in entries.iter().filter(|it| it.key.starts_with("server.")) {
-            // An invalid line prevents the start anyway.
-            let _ = listed.add(entry.key.trim(), entry.value.trim(), true);
-        }
+        let Some(file) = &self.config.file else {
+            return Ok(false);
+        };
+        let listed = members::from_config_file(file)?.membership;
         let members = listed.members.values();
         Ok(members.filter(|it| it.role == Role::Participant).count() == 1)
     }
@@ -143,6 +141,12 @@ impl Reset<'_> {
                     .is_some_and(|voters| voters.len() > 1));
             }
         };
+        if membership.members.is_empty() {
+            bail!(
+                "the membership that is stored in {} is empty: restore it, or add --force",
+                config.data_dir.display()
+            );
+        }
         let mut voters = membership
             .members
             .values()
@@ -151,5 +155,41 @@ impl Reset<'_> {
             Some(own) => voters.any(|voter| voter.id != own),
             None => voters.count() > 1,
         })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use zooid_config::{ConfigSources, examine};
+
+    #[test]
+    fn a_membership_is_retired_only_if_the_member_cannot_found_another_ensemble() {
+        let one = "server.1=127.0.0.1:1:2\n";
+        let two = "server.1=127.0.0.1:1:2\nserver.2=127.0.0.1:3:4\n";
+        let damaged = "server.1=127.0.0.1:1:2\nserver.2=127.0";
+        for (listed, stored, is_kept) in [
+            (one, two, true),
+            (one, damaged, true),
+            (one, "\0\0\0\0", true),
+            (one, "", true),
+            ("server.1=?", two, true),
+            (one, one, false),
+            (two, damaged, false),
+        ] {
+            let [dir, data] = [(); 2].map(|()| tempfile::tempdir().unwrap());
+            let (file, data) = (dir.path().join("zoo.cfg"), data.path());
+            let text = format!("dataDir={}\nreconfigEnabled=true\n{listed}", data.display());
+            fs::write(&file, text).unwrap();
+            fs::write(data.join("myid"), "1").unwrap();
+            let list = data.join("zoo.cfg.dynamic.7");
+            fs::write(&list, stored).unwrap();
+            let sources = ConfigSources {
+                file: Some(file),
+                ..ConfigSources::default()
+            };
+            Reset::new(&examine(sources).config.unwrap()).run().unwrap();
+            assert_eq!(list.exists(), is_kept, "{listed:?} {stored:?}");
+        }
     }
 }
