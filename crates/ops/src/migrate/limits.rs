@@ -34,13 +34,36 @@ pub(super) fn compare(ensemble: &EnsembleSample, sources: Option<&ConfigSources>
     let watches = watches.fold(0, u64::saturating_add);
     let [all, own] = [watches, busiest].map(|count| count.saturating_mul(WATCH_BYTES));
     let watch_bytes = required_watch_bytes(all, own, all);
+    // Java reports -1 until its first reply.
     let reply = largest("max_client_response_size").unwrap_or(0);
     let connections = java().map(|it| it.connections).max().unwrap_or(0);
 
     let config = sources.cloned().and_then(|mut sources| {
         sources.is_afar = true;
-        examine(sources).config
+        let examined = examine(sources);
+        examined.config.filter(|_| examined.problems.is_empty())
     });
+    let unknown = |why: &str, advice| {
+        let text =
+            format!("the clients' load was not fully compared with Zooid's limits, because {why}");
+        Finding::new(Level::Note, "limits", text, advice)
+    };
+    let mut findings = Vec::new();
+    if config.is_none() {
+        findings.push(unknown(
+            "the configuration is missing or invalid",
+            "pass a valid zoo.cfg with --config",
+        ));
+    }
+    for name in ["watch_count", "max_client_response_size"] {
+        if java().any(|it| it.metric(name).is_none()) {
+            let why = format!("a Java member does not report {name}");
+            findings.push(unknown(
+                &why,
+                "allow mntr on every member, or check docs/reference/limits.md",
+            ));
+        }
+    }
     let config = config.unwrap_or_else(Config::default_standalone);
     let limits = &config.settings.client_limits;
     let tls = config.clients_tls.as_ref();
@@ -74,7 +97,7 @@ pub(super) fn compare(ensemble: &EnsembleSample, sources: Option<&ConfigSources>
             format!("set {setting} to at least {required} (docs/reference/limits.md)"),
         ))
     });
-    let mut findings: Vec<_> = risks.collect();
+    findings.extend(risks);
     if findings.is_empty() {
         let text = format!(
             "the configured limits allow {load}; Java does not report queued output or identities"
@@ -100,10 +123,25 @@ mod tests {
 
     fn findings(sample: &EnsembleSample, text: &str, level: Level) -> Vec<String> {
         let sources = ConfigSources {
-            text: Some(format!("dataDir=/data\n{text}").into_bytes()),
+            text: Some(format!("dataDir=/data\nclientPort=2181\n{text}").into_bytes()),
             ..ConfigSources::default()
         };
         at(&compare(sample, Some(&sources)), level)
+    }
+
+    #[test]
+    fn an_unknown_load_or_limit_is_not_ok() {
+        let mut sample = ensemble();
+        for (name, value) in [("watch_count", "1"), ("max_client_response_size", "-1")] {
+            for id in 1..=4 {
+                assert_eq!(findings(&sample, "", Level::Ok), [""; 0], "{id} {name}");
+                assert!(!findings(&sample, "", Level::Note).is_empty());
+                set_metric(&mut sample, id, name, value);
+            }
+        }
+        assert_eq!(findings(&sample, "", Level::Ok).len(), 1);
+        assert_eq!(findings(&sample, "tickTime=few", Level::Ok), [""; 0]);
+        assert_eq!(at(&compare(&sample, None), Level::Ok), [""; 0]);
     }
 
     #[test]
@@ -115,7 +153,8 @@ mod tests {
         set_metric(&mut sample, 2, "max_client_response_size", "3000000");
         assert_eq!(findings(&sample, "", Level::Risk), [""; 0]);
         assert!(
-            findings(&sample, "", Level::Note)[0]
+            findings(&sample, "", Level::Note)
+                .concat()
                 .contains("500000 watches need up to about 178 MiB")
         );
         for (setting, low, enough) in [
