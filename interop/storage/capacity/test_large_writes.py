@@ -13,7 +13,7 @@ from harness import network
 from harness.ensemble import Ensemble
 from harness.expect import eventually
 from harness.plugin import full
-from harness.server import AGAINST_JAVA, ZOOID, Server
+from harness.server import AGAINST_JAVA, INTEROP_OUT, ZOOID, Server
 
 from .volumes import MIB, Volume
 
@@ -123,14 +123,15 @@ def test_a_repair_without_room_says_what_it_needs(folder):
 
 @pytest.mark.slow
 def test_a_stalled_data_dir_delays_no_write(folder):
-    """Needs bindfs."""
+    usr = f"{INTEROP_OUT}/capacity/root/usr"
+    libraries = {"LD_LIBRARY_PATH": f"{usr}/lib/{os.uname().machine}-linux-gnu"}
     server = Server(folder, settings={"dataLogDir": os.path.join(folder, "log")})
     server.environment["TOKIO_WORKER_THREADS"] = "2"
     export = os.path.join(folder, "export")
     for path in (export, server.data):
         os.makedirs(path)
     with contextlib.ExitStack() as stack:
-        daemon = stack.enter_context(subprocess.Popen(["bindfs", "-f", export, server.data]))
+        daemon = stack.enter_context(subprocess.Popen([f"{usr}/bin/bindfs", "-f", export, server.data], env=libraries))
         stack.callback(network.command, "umount", "--lazy", server.data)
         eventually(lambda: os.path.ismount(server.data), "bindfs mounts")
         client = stack.enter_context(server).client(timeout_s=2)
