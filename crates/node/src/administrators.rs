@@ -38,6 +38,18 @@ pub fn encode(name: &str, duration_ms: Option<u64>) -> String {
     }
 }
 
+/// Whether `path` can hold a credential or a revocation: its name has the length of a [`hash`].
+pub(crate) fn is_credential_path(path: &str) -> bool {
+    matches!(path.rsplit_once('/'), Some((ADMINISTRATORS, name)) if name.len() == 2 * Sha256::output_size())
+}
+
+/// Whether a node is a revocation, or may have been one until another leader let a client change its data. Such a
+/// leader also lets ACLs change, so they prove nothing.
+pub(crate) fn is_revocation(node: &NodeRef<'_>) -> bool {
+    is_credential_path(&node.path())
+        && (node.data() == Some(REVOKED.as_bytes()) || node.stat().mzxid != node.stat().czxid)
+}
+
 /// The public part of an administrator's credential.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]

@@ -436,7 +436,7 @@ impl Conn {
             Some(_) => self.continue_burst(&mut batch),
             None => ended,
         };
-        let ended = ended.or_else(|| self.check_access(now));
+        let ended = ended.or_else(|| self.check_access(&batch));
         let next = loop {
             if let Some(next) = ended {
                 break next;
@@ -528,6 +528,9 @@ impl Conn {
 
     fn empty_mailbox(&mut self, batch: &mut ReceiveContext<'_>) -> Option<DriverAction> {
         let (mut mailbox, shared_events) = self.link.collect()?;
+        if let Some(close) = self.check_access(batch) {
+            return Some(close);
+        }
         if !shared_events.is_empty() {
             self.begin_burst(&mut mailbox, shared_events);
         }

@@ -16,6 +16,7 @@ use crate::multi::{self, MultiDecodeFailure};
 use crate::outstanding_changes::{OutstandingChanges, PendingNodeState};
 use crate::refusal::Refusal;
 use crate::time::ClockReading;
+use guarded::Removal;
 use std::borrow::Cow;
 use zooid_proto::client::{
     CreateRequest, CreateTtlRequest, MultiOp, MultiRequest, ReconfigRequest, create_mode,
@@ -321,7 +322,8 @@ impl<'w> PrepContext<'w> {
             Request::Create2(r) => self.create(OpCode::Create2, r.into()),
             Request::CreateContainer(r) => self.create(OpCode::CreateContainer, r.into()),
             Request::CreateTtl(r) => self.create(OpCode::CreateTtl, r.into()),
-            Request::Delete(r) => self.delete(r.path, r.version, r.version == -1),
+            Request::Delete(r) if r.version == -1 => self.delete(r.path, -1, Removal::Single),
+            Request::Delete(r) => self.delete(r.path, r.version, Removal::Other),
             Request::DeleteContainer(r) => self.delete_container(r.path),
             Request::SetData(r) => self.set_data(r.path, r.data, r.version),
             Request::SetAcl(r) => self.set_acl(r.path, r.acl, r.version),
@@ -568,12 +570,11 @@ impl<'w> PrepContext<'w> {
         Ok((path, slash))
     }
 
-    /// `is_command`: see [`PrepContext::check_removable`].
     fn delete<'b>(
         &mut self,
         path: Str<'b>,
         version: i32,
-        is_command: bool,
+        removal: Removal,
     ) -> Result<Txn<'b>, ErrorCode> {
         self.session()?;
         let (path, slash) = Self::deletable(path)?;
@@ -582,7 +583,7 @@ impl<'w> PrepContext<'w> {
         self.allowed(&parent, perms::DELETE)?;
         self.may_change(&path)?;
         let node = self.existing(&path)?;
-        self.check_removable(&path, &node, is_command)?;
+        self.check_removable(&path, &node, removal)?;
         next_version(node.stat.map_or(0, |stat| stat.version), version)?;
         if node.children > 0 {
             return Err(ErrorCode::NotEmpty);
@@ -775,7 +776,7 @@ impl<'w> PrepContext<'w> {
         let before = self.view.digest();
         let mut txns = Vec::with_capacity(ops.len());
         let mut failed = false;
-        let replaces_rule = guarded::replaces_rule(&ops);
+        let replaced = guarded::replaced_paths(&ops);
         for op in ops {
             if failed {
                 txns.push(Txn::Error {
@@ -784,7 +785,9 @@ impl<'w> PrepContext<'w> {
                 continue;
             }
             let made = match op {
-                MultiOp::Delete(r) if replaces_rule => self.delete(r.path, r.version, true),
+                MultiOp::Delete(r) if r.path.as_deref().is_some_and(|it| replaced.contains(it)) => {
+                    self.delete(r.path, r.version, Removal::Replacement)
+                }
                 op => self.part(op),
             };
             match made {
@@ -820,7 +823,7 @@ impl<'w> PrepContext<'w> {
                 self.create(op, CreateParams::from(r).without_ttl())
             }
             MultiOp::CreateTtl(r) => self.create(OpCode::CreateTtl, r.into()),
-            MultiOp::Delete(r) => self.delete(r.path, r.version, false),
+            MultiOp::Delete(r) => self.delete(r.path, r.version, Removal::Other),
             MultiOp::SetData(r) => self.set_data(r.path, r.data, r.version),
             MultiOp::Check(r) => self.check(r.path, r.version),
             MultiOp::GetData(_) | MultiOp::GetChildren(_) => Err(ErrorCode::MarshallingError),

@@ -215,17 +215,28 @@ impl ServerState {
     ) -> Option<Credential> {
         let hash = administrators::hash(secret);
         let is_local = is_local && !self.administrators.is_exposed(&hash);
-        self.find_credential(&hash, is_local, now)
+        self.find_credential(&hash, is_local, None, now)
     }
 
     /// Whether an authenticated credential is still valid.
     pub fn accepts(&self, credential: &Credential, now: ClockReading) -> bool {
-        self.find_credential(&credential.hash, true, now).is_some()
+        self.find_credential(&credential.hash, true, None, now)
+            .is_some()
     }
 
-    fn find_credential(&self, hash: &str, is_local: bool, now: ClockReading) -> Option<Credential> {
+    /// A caller that holds the tree's lock must pass `locked`, because the lock is not reentrant.
+    pub(crate) fn find_credential(
+        &self,
+        hash: &str,
+        is_local: bool,
+        locked: Option<&Tree>,
+        now: ClockReading,
+    ) -> Option<Credential> {
         let local = self.administrators.find_local(hash).filter(|_| is_local);
-        let found = local.or_else(|| self.administrators.find(&self.tree.read(), hash));
+        let found = local.or_else(|| match locked {
+            Some(tree) => self.administrators.find(tree, hash),
+            None => self.administrators.find(&self.tree.read(), hash),
+        });
         found.filter(|credential| credential.is_active(now.wall_ms))
     }
 

@@ -32,20 +32,26 @@ pub(crate) async fn create_parent(client: &Client, parent: &str) -> Result<(), E
     Ok(())
 }
 
-/// Deletes a subtree whose root has another ACL, and creates the root anew. Revocations stay in force throughout.
+/// Deletes a subtree whose root has another ACL, and creates the root again. Revocations stay in effect throughout.
 async fn replace_parent(client: &Client, parent: &str) -> Result<(), Error> {
     let (mut revocations, mut others) = (Vec::new(), Vec::new());
     let mut walker = Walker::new(client, parent).with_data();
     while let Some(visit) = walker.next().await? {
         let node = visit.readable()?;
-        let is_revocation = node.data.as_deref() == Some(REVOKED.as_bytes())
+        // The leader lets these nodes be replaced, but not deleted.
+        let is_revocation = (node.data.as_deref() == Some(REVOKED.as_bytes())
+            || node.stat.mzxid != node.stat.czxid)
             && path::parent(&node.path) == Some(ADMINISTRATORS)
             && node.path.len() == ADMINISTRATORS.len() + 1 + HASH_BYTES;
-        if is_revocation && revocations.len() < MAX_REVOCATIONS {
+        if is_revocation {
             revocations.push(node.path);
         } else if node.path != parent {
             others.push(node.path);
         }
+    }
+    if revocations.len() > MAX_REVOCATIONS {
+        // Credentials are valid below any parent.
+        return Ok(());
     }
     for path in others.iter().rev() {
         client.delete(path, None).await?;

@@ -1,10 +1,16 @@
-//! Authenticates an administrator in the handshake, before any limit applies.
+//! Authenticates an administrator in the handshake, and checks the access of an open connection.
 
+use super::sampled::first_path;
 use super::{CloseReason, Conn, DriverAction, ReceiveContext};
+use crate::auth::{SUPER, is_administrator};
+use crate::limits::Rule;
 use crate::reply;
-use crate::time::ClockReading;
+use std::sync::Arc;
+use zooid_proto::OpCode;
 use zooid_proto::admin::{AdminSecret, REJECTED_TIMEOUT};
 use zooid_proto::client::{ConnectRequest, ConnectResponse};
+use zooid_proto::records::Id;
+use zooid_proto::reserved::ADMINISTRATORS;
 
 impl Conn {
     /// Marks a connection from the server's own host, which may present the local administrator's token.
@@ -42,16 +48,65 @@ impl Conn {
         Err(invalid_credential())
     }
 
-    /// Closes the connection if it has lost access, before it gets a further reply or event. The tree must not be
-    /// locked.
+    /// Closes the connection if it has lost access.
+    ///
+    /// The core runs concurrently, so call this after obtaining the input, the tree's lock or the mailbox. The check
+    /// then sees every revocation that precedes their content.
     #[inline]
-    pub(super) fn check_access(&mut self, now: ClockReading) -> Option<DriverAction> {
+    pub(super) fn check_access(&mut self, batch: &ReceiveContext<'_>) -> Option<DriverAction> {
         let reason = match &self.credential {
-            Some(credential) => (!self.shared.accepts(credential, now)).then(invalid_credential),
-            None => self.has_become_blocked(now).then_some(CloseReason::Now),
+            Some(credential) => {
+                let tree = batch.tree.as_deref();
+                let found = batch
+                    .shared
+                    .find_credential(&credential.hash, true, tree, batch.now);
+                found.is_none().then(invalid_credential)
+            }
+            None => self
+                .has_become_blocked(batch.now)
+                .then_some(CloseReason::Now),
         };
         reason.map(DriverAction::Close)
     }
+
+    /// Returns the identities with which the leader authorizes a request. A stray delete lacks the super user's, so
+    /// every leader refuses it. Only this member knows that the handshake had no secret: a Java member discards one.
+    #[inline]
+    pub(super) fn identities_for(
+        &self,
+        op: OpCode,
+        body: &[u8],
+        batch: &mut ReceiveContext<'_>,
+    ) -> Arc<[Id<'static>]> {
+        if op == OpCode::Delete
+            && self.credential.is_none()
+            && is_administrator(&self.ids)
+            && is_stray_delete(body, batch)
+        {
+            let others = self.ids.iter().filter(|id| id.scheme() != SUPER);
+            return others.cloned().collect();
+        }
+        self.ids.clone()
+    }
+}
+
+/// Whether a super user deletes a credential outside `zooid admin`. With that login, the commands of every release
+/// first store a temporary credential named [`SUPER`], and delete it last.
+#[cold]
+fn is_stray_delete(body: &[u8], batch: &mut ReceiveContext<'_>) -> bool {
+    let path = first_path(OpCode::Delete, body).unwrap_or_default();
+    let Some((ADMINISTRATORS, hash)) = path.rsplit_once('/') else {
+        return false;
+    };
+    // The lock is not reentrant.
+    batch.tree = None;
+    let tree = batch.shared.tree.read();
+    let all = batch.shared.administrators.list(&tree);
+    let mut temporary = all.iter().filter(|it| it.is_stored && it.name == SUPER);
+    // The commands clear a parent with another ACL before they store anything.
+    tree.get(ADMINISTRATORS)
+        .is_some_and(|parent| tree.acl(parent.acl()) == Rule::acl())
+        && !temporary.any(|it| it.is_active(batch.now.wall_ms) || it.hash == hash)
 }
 
 fn invalid_credential() -> CloseReason {

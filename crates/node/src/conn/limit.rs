@@ -96,7 +96,11 @@ impl Conn {
     #[inline]
     pub(super) fn has_become_blocked(&mut self, now: ClockReading) -> bool {
         let session = match &self.state {
-            State::Open(session) if self.limits.has_sent_request => session.id,
+            State::Open(session) | State::Leaving(Some(session))
+                if self.limits.has_sent_request =>
+            {
+                session.id
+            }
             _ => return false,
         };
         self.refresh_rules(now);

@@ -161,7 +161,7 @@ impl Conn {
             op,
             xid,
             body: body.to_vec(),
-            ids: self.ids.clone(),
+            ids: self.identities_for(op, body, batch),
             received_ms,
             is_measured,
         });
@@ -203,7 +203,7 @@ impl Conn {
         // before it unlocks the tree, so check the mailbox again after taking the lock.
         if batch.tree.is_none() {
             batch.tree = Some(batch.shared.tree.read());
-            if let Some(next) = self.collect(batch) {
+            if let Some(next) = self.check_access(batch).or_else(|| self.collect(batch)) {
                 return FrameResult::End(next);
             }
         }

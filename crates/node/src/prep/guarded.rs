@@ -1,12 +1,13 @@
 //! Refuses the writes to credentials, revocations and limit rules that `zooid admin` and `zooid limit` do not send.
 //!
 //! Those commands use ordinary requests, so that they work with the leader of every release: a create with
-//! [`Rule::acl`], a single delete of any version, and the multi of [`replaces_rule`].
+//! [`Rule::acl`], a single delete of any version, and the multis of [`replaced_paths`].
 
 use super::PrepContext;
-use crate::administrators::REVOKED;
+use crate::administrators::{REVOKED, is_credential_path, is_revocation};
 use crate::limits::Rule;
 use crate::outstanding_changes::{OutstandingChanges, PendingNodeState};
+use std::collections::BTreeSet;
 use zooid_proto::client::MultiOp;
 use zooid_proto::reserved::{LIMITS, is_guarded};
 use zooid_proto::{ErrorCode, path};
@@ -19,30 +20,44 @@ pub(super) fn check_unguarded(path: &str) -> Result<(), ErrorCode> {
     }
 }
 
-/// Whether a multi deletes one limit rule and creates it again.
-pub(super) fn replaces_rule(ops: &[MultiOp<'_>]) -> bool {
-    let [
-        MultiOp::Delete(old),
-        MultiOp::Create(new) | MultiOp::Create2(new),
-    ] = ops
-    else {
-        return false;
-    };
-    old.path == new.path && old.path.as_deref().and_then(path::parent) == Some(LIMITS)
+/// The kind of request that deletes a node.
+#[derive(Clone, Copy)]
+pub(super) enum Removal {
+    /// A single delete of any version, as the commands send it.
+    Single,
+    /// A multi that creates the node again. See [`replaced_paths`].
+    Replacement,
+    Other,
+}
+
+/// Returns the guarded nodes that a multi may delete because it ends by creating them: one limit rule, or revocations.
+pub(super) fn replaced_paths(ops: &[MultiOp<'_>]) -> BTreeSet<String> {
+    let paths = ops.iter().rev().map_while(|op| {
+        let (MultiOp::Create(new) | MultiOp::Create2(new)) = op else {
+            return None;
+        };
+        let path = new.path.as_deref()?;
+        let is_rule = ops.len() == 2 && path::parent(path) == Some(LIMITS);
+        let revokes = new.data.as_deref() == Some(REVOKED.as_bytes()) && is_credential_path(path);
+        (is_rule || revokes).then(|| path.to_owned())
+    });
+    paths.collect()
 }
 
 impl PrepContext<'_> {
-    /// Checks the deletion of a node. `is_command` says that the request has the form that the commands send.
     #[inline]
     pub(super) fn check_removable(
         &self,
         path: &str,
         node: &PendingNodeState,
-        is_command: bool,
+        removal: Removal,
     ) -> Result<(), ErrorCode> {
         let is_refused = is_guarded(path)
-            && self.is_genuine(path)
-            && (!is_command || self.is_revocation(path, node));
+            && match removal {
+                Removal::Single => self.is_revocation(path, node),
+                Removal::Replacement => false,
+                Removal::Other => self.is_revocation(path, node) || self.is_genuine(path),
+            };
         match is_refused {
             true => Err(ErrorCode::NoAuth),
             false => Ok(()),
@@ -62,11 +77,12 @@ impl PrepContext<'_> {
     fn is_revocation(&self, path: &str, node: &PendingNodeState) -> bool {
         let czxid = node.stat.map(|stat| stat.czxid);
         match self.tree.get(path) {
-            Some(stored) if Some(stored.persisted().czxid) == czxid => {
-                stored.data() == Some(REVOKED.as_bytes())
-            }
+            Some(stored) if Some(stored.persisted().czxid) == czxid => is_revocation(&stored),
             // Of a node that is still in flight, only the length is known.
-            _ => OutstandingChanges::data_len(self.tree, path, node) == REVOKED.len(),
+            _ => {
+                is_credential_path(path)
+                    && OutstandingChanges::data_len(self.tree, path, node) == REVOKED.len()
+            }
         }
     }
 }

@@ -4,6 +4,7 @@
 //! server validates when it applies it. That entry is valid only inside a multi, so an operation
 //! that stands alone becomes a multi too.
 
+use super::guarded::Removal;
 use super::{PrepContext, has_path, validated};
 use crate::keeper::multi::{Form, decode};
 use crate::outstanding_changes::PendingNodeState;
@@ -108,7 +109,7 @@ impl<'w> PrepContext<'w> {
             }
             WriteOp::TryRemove(r) => {
                 let path = self.checked_path(r.path)?;
-                match self.delete(Some(path.clone()), r.version, false) {
+                match self.delete(Some(path.clone()), r.version, Removal::Other) {
                     Err(NoNode | BadVersion | NotEmpty) => Ok(no_effect(path)),
                     deleted => deleted,
                 }
@@ -168,7 +169,7 @@ impl<'w> PrepContext<'w> {
             let node = self.existing(path)?;
             self.allowed(&node, perms::DELETE)?;
             self.may_change(path)?;
-            self.check_removable(path, &node, false)?;
+            self.check_removable(path, &node, Removal::Other)?;
             let total = paths.len() + node.live_children() as usize;
             if total > request.limit as usize {
                 return Err(ErrorCode::NotEmpty);

@@ -1,6 +1,7 @@
 //! Carries a server's credentials, revocations and limit rules into a restored tree.
 
 use super::IncomingSnapshot;
+use crate::administrators::{REVOKED, is_revocation};
 use crate::limits::Rule;
 use zooid_proto::reserved::{ADMINISTRATORS, LIMITS};
 use zooid_proto::txn::{CreateTxn, DeleteTxn, Txn, TxnHeader};
@@ -31,14 +32,21 @@ impl GuardedNodes {
         let is_genuine = |node: &NodeRef<'_>| {
             tree.acl(node.acl()) == Rule::acl() && node.stat().mzxid == node.stat().czxid
         };
-        let parents = [ADMINISTRATORS, LIMITS].map(|path| tree.get(path).filter(is_genuine));
+        let parents = [ADMINISTRATORS, LIMITS].map(|path| tree.get(path));
         let mut nodes = Vec::new();
         for parent in parents.into_iter().flatten() {
-            let children = parent.child_nodes(0).map(|(_, child)| child);
-            let all = std::iter::once(parent).chain(children.filter(is_genuine));
+            let children = || parent.child_nodes(0).map(|(_, child)| child);
+            if !is_genuine(&parent) && !children().any(|it| is_revocation(&it)) {
+                continue;
+            }
+            let kept = children().filter(|it| is_genuine(it) || is_revocation(it));
+            let all = std::iter::once(parent).chain(kept);
             nodes.extend(all.map(|node| GuardedNode {
                 path: node.path(),
-                data: node.data().unwrap_or_default().to_vec(),
+                data: match is_revocation(&node) {
+                    true => REVOKED.into(),
+                    false => node.data().unwrap_or_default().to_vec(),
+                },
                 ctime: node.stat().ctime,
             }));
         }

@@ -17,6 +17,7 @@ mod oversized;
 mod queued_reads;
 mod random;
 mod resume;
+mod revocation;
 mod rights;
 mod sessions;
 mod slow;

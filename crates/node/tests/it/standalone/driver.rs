@@ -208,6 +208,25 @@ impl World {
         output.len()
     }
 
+    /// Runs the newest connection once, and returns what it sends and does next. The transactions in flight are applied
+    /// in the middle of that call, when it reads the latency clock for `request`.
+    pub(crate) fn apply_during(mut self, request: &Request<'_>) -> (Vec<u8>, DriverAction) {
+        let mut conn = self.peers.pop().expect("a connection").conn;
+        let (shared, now) = (self.shared.clone(), self.now);
+        let world = parking_lot::Mutex::new(Some(self));
+        shared.stats.stages.set_clock(Box::new(move || {
+            let world = world.lock().take();
+            if let Some(mut world) = world {
+                world.apply();
+            }
+            1
+        }));
+        let (mut input, mut output) = (Vec::new(), Vec::new());
+        frame(&mut input, 100, request);
+        let result = conn.receive(&input, now, &mut output, &mut Vec::new());
+        (output, result.next)
+    }
+
     /// The connection of a client breaks.
     pub(crate) fn hang_up(&mut self, peer: PeerId) {
         self.peers[peer].conn.closed();

@@ -15,12 +15,12 @@ use zooid_proto::reserved::{ADMINISTRATORS, LIMITS};
 use zooid_proto::txn::{CreateTxn, SetDataTxn, Txn, TxnHeader};
 use zooid_tree::Tree;
 
-const LOCAL: &str = "/zookeeper/limits/ip:127.0.0.1";
-const BLOCK: &str = "format=1 block";
+pub(super) const LOCAL: &str = "/zookeeper/limits/ip:127.0.0.1";
+pub(super) const BLOCK: &str = "format=1 block";
 
-fn rule(path: &'static str, data: &'static str) -> Request<'static> {
+pub(super) fn rule(path: &str, data: &'static str) -> Request<'static> {
     Request::Create(CreateRequest {
-        path: Some(path.into()),
+        path: Some(path.to_owned().into()),
         data: Some(data.as_bytes().into()),
         acl: Some(Rule::acl().into()),
         flags: 0,
@@ -36,7 +36,7 @@ fn login(credentials: &'static str) -> Request<'static> {
 }
 
 /// A server and an administrator's session.
-fn world(settings: Settings) -> (World, PeerId) {
+pub(super) fn world(settings: Settings) -> (World, PeerId) {
     let mut world = World::new(settings);
     let admin = world.accept_as(administrator_ids(world.shared.settings()));
     world.bytes(admin, &handshake(60_000, 0, [0; 16]));
@@ -92,9 +92,10 @@ fn only_an_administrator_changes_rules_even_with_skip_acl() {
 #[test]
 fn an_administrator_deletes_guarded_nodes_only_as_the_commands_do() {
     let (mut world, admin) = world(World::settings());
-    let (credential, revocation) = ("/zookeeper/administrators/a", "/zookeeper/administrators/b");
-    let removal = |path: &'static str, version| DeleteRequest {
-        path: Some(path.into()),
+    let paths = ["a", "b", "c"].map(|digit| format!("{ADMINISTRATORS}/{}", digit.repeat(64)));
+    let [credential, revocation, temporary] = paths.each_ref().map(String::as_str);
+    let removal = |path: &str, version| DeleteRequest {
+        path: Some(path.to_owned().into()),
         version,
     };
     let multi = |path, replacement: Option<Request<'static>>| {
@@ -112,6 +113,16 @@ fn an_administrator_deletes_guarded_nodes_only_as_the_commands_do() {
         rule(LOCAL, BLOCK),
     ];
     assert_eq!(ask(&mut world, admin, &stored), [Ok; 3]);
+    // Without a valid temporary credential, no command is running.
+    for (request, code) in [
+        (delete(credential), NoAuth),
+        (rule(temporary, "format=1 name=super for_ms=0"), Ok),
+        (delete(credential), NoAuth),
+        (delete(temporary), Ok),
+        (rule(temporary, "format=1 name=super for_ms=3600000"), Ok),
+    ] {
+        assert_eq!(ask(&mut world, admin, &[request]), [code]);
+    }
     let in_flight = [rule(revocation, REVOKED), delete(revocation)];
     assert_eq!(ask(&mut world, admin, &in_flight), [Ok, NoAuth]);
     for (request, code) in [
