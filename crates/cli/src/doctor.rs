@@ -8,11 +8,14 @@ use anyhow::Context as _;
 use clap::Args;
 use flate2::{Compression, write::GzEncoder};
 use zooid_config::{ConfigSources, examine, properties};
+use zooid_health::internal::EnsembleView;
 use zooid_health::{
-    CheckOutcome, Diagnosis, DiagnosisInputs, EnsembleSample, Finding, Level, Status,
-    redact_config, redact_metrics,
+    CheckOutcome, Diagnosis, DiagnosisInputs, Finding, Level, Status, Survey, redact_config,
+    redact_metrics,
 };
-use zooid_ops::{open_subtrees, readable_secrets};
+use zooid_ops::internal::open_subtrees;
+use zooid_ops::readable_secrets;
+use zooid_probe::internal::check_exposure;
 use zooid_server::security::TlsContexts;
 use zooid_store::AtomicFile;
 
@@ -67,8 +70,8 @@ fn doctor(args: &DoctorArgs) -> anyhow::Result<u8> {
     further.extend(readable.into_iter().flatten().map(|it| ("exposure", it)));
     let (survey, plaintext, open) = block_on(async {
         let survey = prober.survey().await;
-        let plaintext = prober.check_exposure(survey.sample()).await;
-        let open = open_subtrees::check(survey.sample(), admin, prober.security()).await;
+        let plaintext = check_exposure(&prober, &survey).await;
+        let open = open_subtrees(&survey, admin, prober.security()).await;
         (survey, plaintext, open)
     })?;
     let verdict = survey.evaluate();
@@ -86,11 +89,8 @@ fn doctor(args: &DoctorArgs) -> anyhow::Result<u8> {
         // A bundle omits the paths of open subtrees.
         let diagnosis = survey.diagnose_with(&verdict, &inputs, &further);
         let status = Status::of(&survey, &verdict);
-        write_bundle(
-            path,
-            &bundle_files(survey.sample(), &status, &diagnosis, config)?,
-        )
-        .with_context(|| format!("cannot write {}", path.display()))?;
+        write_bundle(path, &bundle_files(&survey, &status, &diagnosis, config)?)
+            .with_context(|| format!("cannot write {}", path.display()))?;
         print_error(&format!(
             "Wrote {}. It contains host names; review it before you share it.",
             path.display()
@@ -178,7 +178,7 @@ fn text(diagnosis: &Diagnosis) -> String {
 }
 
 fn bundle_files(
-    sample: &EnsembleSample,
+    survey: &Survey,
     status: &Status<'_>,
     diagnosis: &Diagnosis,
     config: Option<&Path>,
@@ -197,7 +197,7 @@ fn bundle_files(
             serde_json::to_string_pretty(status)?,
         ),
     ];
-    for (number, (member, report)) in (1..).zip(sample.serving()) {
+    for (number, (member, report)) in (1..).zip(survey.serving()) {
         let metrics = format!("# {}\n{}", member.name(), redact_metrics(report));
         files.push((format!("metrics-{number}.txt"), metrics));
     }

@@ -6,8 +6,9 @@ use std::collections::BTreeMap;
 use serde::Serialize;
 use zooid_proto::address;
 
-use crate::ensemble::{EnsembleSample, MemberSample};
+use crate::ensemble::{EnsembleView, MemberSample};
 use crate::report::ServerReport;
+use crate::survey::Survey;
 
 const MAX_RANKED: usize = 100;
 
@@ -117,57 +118,54 @@ pub struct SessionWatchCount {
 /// The earlier and the later report of a member.
 type ReportPair<'a> = (&'a ServerReport, &'a ServerReport);
 
-impl Activity {
-    /// Compares two samples that were taken `seconds` apart.
-    pub fn between(before: &EnsembleSample, after: &EnsembleSample, seconds: f64) -> Activity {
-        let earlier = |member: &MemberSample| {
-            let same = before
-                .members
-                .iter()
-                .find(|one| one.address == member.address);
-            same?.report.as_ref().ok()
-        };
-        let pairs =
-            (after.serving()).filter_map(|(member, report)| Some((earlier(member)?, report)));
-        let pairs: Vec<ReportPair<'_>> = pairs.collect();
-        let members = after.members.iter();
-        let refused = after.serving().filter(|(_, one)| one.metrics.is_refused());
-        let paths = rank(after, "hot_path_requests_per_second", ["path", "kind"]);
-        let watchers = rank(after, "session_watches", ["session", "client"]);
-        Activity {
-            seconds,
-            members: members
-                .map(|one| MemberActivity::new(after, one, earlier(one), seconds))
-                .collect(),
-            refused: refused
-                .map(|(member, _)| match member.id {
-                    Some(id) => format!("server.{id}"),
-                    None => member.address.clone(),
-                })
-                .collect(),
-            stages: stages(&pairs, seconds),
-            paths: paths
-                .map(|([path, kind], requests_per_second)| PathRate {
-                    path,
-                    kind,
-                    requests_per_second,
-                })
-                .collect(),
-            clients: clients(after, &pairs, seconds),
-            watchers: watchers
-                .map(|([session, client], watches)| SessionWatchCount {
-                    session,
-                    client,
-                    watches,
-                })
-                .collect(),
-        }
+/// Compares two samples that were taken `seconds` apart.
+pub(crate) fn between(before: &Survey, after: &Survey, seconds: f64) -> Activity {
+    let earlier = |member: &MemberSample| {
+        let same = before
+            .members
+            .iter()
+            .find(|one| one.address == member.address);
+        same?.report.as_ref().ok()
+    };
+    let pairs = (after.serving()).filter_map(|(member, report)| Some((earlier(member)?, report)));
+    let pairs: Vec<ReportPair<'_>> = pairs.collect();
+    let members = after.members.iter();
+    let refused = after.serving().filter(|(_, one)| one.metrics.is_refused());
+    let paths = rank(after, "hot_path_requests_per_second", ["path", "kind"]);
+    let watchers = rank(after, "session_watches", ["session", "client"]);
+    Activity {
+        seconds,
+        members: members
+            .map(|one| MemberActivity::new(after, one, earlier(one), seconds))
+            .collect(),
+        refused: refused
+            .map(|(member, _)| match member.id {
+                Some(id) => format!("server.{id}"),
+                None => member.address.clone(),
+            })
+            .collect(),
+        stages: stages(&pairs, seconds),
+        paths: paths
+            .map(|([path, kind], requests_per_second)| PathRate {
+                path,
+                kind,
+                requests_per_second,
+            })
+            .collect(),
+        clients: clients(after, &pairs, seconds),
+        watchers: watchers
+            .map(|([session, client], watches)| SessionWatchCount {
+                session,
+                client,
+                watches,
+            })
+            .collect(),
     }
 }
 
 impl MemberActivity {
     fn new(
-        sample: &EnsembleSample,
+        survey: &Survey,
         member: &MemberSample,
         before: Option<&ServerReport>,
         seconds: f64,
@@ -183,7 +181,7 @@ impl MemberActivity {
             role: report.map(|report| report.mode.clone()),
             error: member.report.as_ref().err().map(ToString::to_string),
             is_unknown: member.is_unknown(),
-            lag: report.and_then(|report| sample.lag_of(report)),
+            lag: report.and_then(|report| survey.lag_of(report)),
             requests_per_second: rate("packets_received"),
             bytes_in_per_second: rate("bytes_received_count"),
             bytes_out_per_second: rate("response_bytes"),
@@ -256,12 +254,12 @@ fn p99_ms(pairs: &[ReportPair<'_>], stage: &str) -> Option<f64> {
 
 /// Sums a gauge over all members by the given labels, and returns the largest values.
 fn rank<const N: usize>(
-    sample: &EnsembleSample,
+    survey: &Survey,
     metric: &str,
     labels: [&str; N],
 ) -> impl Iterator<Item = ([String; N], f64)> + use<N> {
     let mut sums = BTreeMap::new();
-    for metrics in sample.serving().filter_map(|(_, one)| one.metrics.get()) {
+    for metrics in survey.serving().filter_map(|(_, one)| one.metrics.get()) {
         for (name, mut values) in metrics.series(metric) {
             let key = labels.map(|label| values.remove(label).unwrap_or_default());
             *sums.entry(key).or_default() += metrics.float(name).unwrap_or(0.0);
@@ -278,12 +276,12 @@ fn largest<K>(sums: BTreeMap<K, f64>) -> impl Iterator<Item = (K, f64)> {
 }
 
 /// Returns the busiest clients: from Zooid's metrics, or else from the counters in Apache ZooKeeper's `cons`.
-fn clients(sample: &EnsembleSample, pairs: &[ReportPair<'_>], seconds: f64) -> Vec<ClientRate> {
+fn clients(survey: &Survey, pairs: &[ReportPair<'_>], seconds: f64) -> Vec<ClientRate> {
     let rate = |([client], requests_per_second): ([String; 1], f64)| ClientRate {
         client,
         requests_per_second,
     };
-    let zooid = rank(sample, "hot_client_requests_per_second", ["client"]);
+    let zooid = rank(survey, "hot_client_requests_per_second", ["client"]);
     let zooid: Vec<ClientRate> = zooid.map(rate).collect();
     if !zooid.is_empty() || seconds <= 0.0 {
         return zooid;
@@ -311,6 +309,7 @@ fn clients(sample: &EnsembleSample, pairs: &[ReportPair<'_>], seconds: f64) -> V
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::EnsembleSample;
     use crate::testing::{change, ensemble, set_metric, stop};
 
     fn activity(before: EnsembleSample, now: EnsembleSample) -> Activity {

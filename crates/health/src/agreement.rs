@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use zooid_proto::members::{Membership, Role};
 
-use crate::ensemble::{MemberSample, member_name};
+use crate::ensemble::{EnsembleView, MemberSample, member_name};
 use crate::finding::{Finding, Level};
 use crate::survey::Survey;
 
@@ -42,7 +42,7 @@ impl Survey {
     /// Returns the running servers that are not members, each as `removed`, or as `unlisted` if no member has seen
     /// its removal.
     pub fn outsiders(&self) -> BTreeMap<i64, &'static str> {
-        let Some(membership) = &self.sample().membership else {
+        let Some(membership) = &self.membership else {
             return BTreeMap::new();
         };
         let mut current =
@@ -61,10 +61,7 @@ impl Survey {
 
     /// Whether the reports fit together. If not, the ensemble may have changed while they were collected.
     pub fn is_settled(&self) -> bool {
-        let mut followers = self
-            .sample()
-            .serving()
-            .filter(|(_, one)| one.mode == "follower");
+        let mut followers = self.serving().filter(|(_, one)| one.mode == "follower");
         memberships(self).is_none()
             && followers.all(|(one, _)| one.id.and_then(|id| self.is_in_sync(id)) != Some(false))
     }
@@ -74,7 +71,7 @@ pub(crate) fn outsiders(survey: &Survey) -> impl Iterator<Item = Finding> {
     survey.outsiders().into_iter().map(|(id, state)| {
         let name = survey
             .member(id)
-            .map_or(member_name(Some(id), None), MemberSample::name);
+            .map_or(member_name(Some(id), None), |one| one.name());
         let (text, advice) = match state {
             "removed" => (
                 "was removed from the membership, but is still running",
@@ -121,10 +118,10 @@ pub(crate) fn settings(survey: &Survey, level: Level) -> Vec<Finding> {
     let reported = survey.reports().flat_map(|(_, one)| one.settings.keys());
     let keys = BTreeSet::from_iter(reported.map(String::as_str).chain(SHARED_SETTINGS));
     let findings = keys.into_iter().filter_map(|key| {
-        let values = survey.sample().members.iter().filter_map(|member| {
-            let own = survey.report_of(member).map(|report| &report.settings);
+        let values = survey.members.iter().filter_map(|member| {
+            let own = member.own.as_ref().map(|report| &report.settings);
             let settings = own.or_else(|| member.report.as_ref().ok()?.conf.get())?;
-            Some((member, settings.get(key)?.clone()))
+            Some((&member.sample, settings.get(key)?.clone()))
         });
         let text = format!("differs between members: {}", differences(values)?);
         Some(Finding::new(

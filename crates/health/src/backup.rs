@@ -4,9 +4,10 @@ use std::fmt;
 
 use serde::Serialize;
 
-use crate::ensemble::EnsembleSample;
+use crate::ensemble::EnsembleView;
 use crate::finding::{Finding, Level};
 use crate::metrics::format_age;
+use crate::survey::Survey;
 
 /// The alert `ZooKeeperBackupIsOld` has the same threshold.
 const MAX_AGE_SECONDS: i64 = 300;
@@ -20,21 +21,21 @@ pub struct BackupHealth {
     pub writer: Option<String>,
 }
 
-impl BackupHealth {
-    /// Returns the most recent state that any member reports, or `None` if no member reports a backup.
-    pub fn of(sample: &EnsembleSample) -> Option<BackupHealth> {
-        let ages = sample
-            .serving()
-            .filter_map(|(_, report)| report.metric("backup_restorable_age_seconds"));
-        let writer = sample
-            .serving()
-            .find(|(_, report)| report.metric("backup_writes") == Some(1));
-        Some(BackupHealth {
-            restorable_age_seconds: ages.min()?,
-            writer: writer.map(|(member, _)| member.name()),
-        })
-    }
+/// Returns the most recent state that any member reports, or `None` if no member reports a backup.
+pub fn backup_health(survey: &Survey) -> Option<BackupHealth> {
+    let ages = survey
+        .serving()
+        .filter_map(|(_, report)| report.metric("backup_restorable_age_seconds"));
+    let writer = survey
+        .serving()
+        .find(|(_, report)| report.metric("backup_writes") == Some(1));
+    Some(BackupHealth {
+        restorable_age_seconds: ages.min()?,
+        writer: writer.map(|(member, _)| member.name()),
+    })
+}
 
+impl BackupHealth {
     /// Returns a warning if the backup is too old.
     pub(crate) fn finding(&self) -> Option<Finding> {
         let text = format!(

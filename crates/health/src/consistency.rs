@@ -2,9 +2,10 @@
 
 use zooid_proto::zxid::counter;
 
-use crate::ensemble::{EnsembleSample, MemberSample};
+use crate::ensemble::{EnsembleView, MemberSample};
 use crate::finding::{Finding, Level};
 use crate::report::ServerReport;
+use crate::survey::Survey;
 use crate::whitelist;
 
 /// A server records a digest for every so many transactions.
@@ -13,8 +14,8 @@ const DIGEST_INTERVAL: u32 = 128;
 /// Runs the strict checks for a rolling operation: any blocker means that no member may stop.
 ///
 /// If `min_zxid` is given, every member must have applied it.
-pub fn check_consistency(sample: &EnsembleSample, min_zxid: Option<i64>) -> Vec<Finding> {
-    let failed = sample.members.iter().filter_map(|member| {
+pub fn rolling_checks(survey: &Survey, min_zxid: Option<i64>) -> Vec<Finding> {
+    let failed = survey.members.iter().filter_map(|member| {
         let failure = member.report.as_ref().err()?;
         let advice = match member.is_unknown() {
             true => "",
@@ -28,20 +29,21 @@ pub fn check_consistency(sample: &EnsembleSample, min_zxid: Option<i64>) -> Vec<
         ))
     });
     let mut findings: Vec<Finding> = failed.collect();
-    findings.extend(shared_addresses(sample));
+    findings.extend(shared_addresses(survey));
     // The leader may be a member whose address is unknown.
-    if !sample.is_standalone() && sample.unknown.is_empty() {
-        findings.extend(roles(sample));
+    if !survey.is_standalone() && survey.unknown.is_empty() {
+        findings.extend(roles(survey));
     }
-    findings.extend(min_zxid.map(|zxid| caught_up(sample, zxid)));
-    if sample.has_digests {
-        findings.extend(digests(sample));
+    findings.extend(min_zxid.map(|zxid| caught_up(survey, zxid)));
+    if survey.has_digests {
+        let (differences, coverage) = digests(survey);
+        findings.extend(differences.into_iter().chain(coverage));
     }
     findings
 }
 
-pub(crate) fn shared_addresses(sample: &EnsembleSample) -> impl Iterator<Item = Finding> {
-    sample.shared.iter().map(|(addresses, ids)| {
+pub(crate) fn shared_addresses(survey: &Survey) -> impl Iterator<Item = Finding> {
+    survey.shared.iter().map(|(addresses, ids)| {
         let ids: Vec<String> = ids.iter().map(|id| format!("server.{id}")).collect();
         Finding::new(
             Level::Blocker,
@@ -56,9 +58,9 @@ pub(crate) fn shared_addresses(sample: &EnsembleSample) -> impl Iterator<Item = 
 }
 
 /// Checks that one member leads, and that the others have their configured roles and are synchronised.
-pub(crate) fn roles(sample: &EnsembleSample) -> Vec<Finding> {
-    let Some((leader, report)) = sample.leader() else {
-        let text = match sample.serving().any(|(_, one)| one.is_leader()) {
+pub(crate) fn roles(survey: &Survey) -> Vec<Finding> {
+    let Some((leader, report)) = survey.leader() else {
+        let text = match survey.serving().any(|(_, one)| one.is_leader()) {
             false => "there is no leader",
             true => {
                 "more than one member reports that it is the leader: the election is still in progress"
@@ -67,8 +69,8 @@ pub(crate) fn roles(sample: &EnsembleSample) -> Vec<Finding> {
         return vec![Finding::new(Level::Blocker, "leader", text, "wait")];
     };
     let mut findings = Vec::new();
-    for (member, one) in sample.serving().filter(|(_, one)| !one.is_leader()) {
-        let expected = match sample.is_observer(member) {
+    for (member, one) in survey.serving().filter(|(_, one)| !one.is_leader()) {
+        let expected = match survey.is_observer(member) {
             true => "observer",
             false => "follower",
         };
@@ -82,9 +84,9 @@ pub(crate) fn roles(sample: &EnsembleSample) -> Vec<Finding> {
             ));
         }
     }
-    let observers = sample.members.iter().filter(|one| sample.is_observer(one));
+    let observers = survey.members.iter().filter(|one| survey.is_observer(one));
     let observers = observers.count() as i64;
-    let followers = sample.members.len() as i64 - 1 - observers;
+    let followers = survey.members.len() as i64 - 1 - observers;
     let Some(synced_followers) = report.metric("synced_followers") else {
         findings.push(Finding::new(
             Level::Note,
@@ -95,9 +97,9 @@ pub(crate) fn roles(sample: &EnsembleSample) -> Vec<Finding> {
         return findings;
     };
     // With observerMasterPort, observers connect to followers, so the total needs every member's metrics.
-    let counts = (sample.serving()).filter_map(|(_, one)| one.metric("synced_observers"));
+    let counts = (survey.serving()).filter_map(|(_, one)| one.metric("synced_observers"));
     let synced_observers: i64 = counts.sum();
-    let is_partial = sample.serving().any(|(_, one)| !one.has_metrics());
+    let is_partial = survey.serving().any(|(_, one)| !one.has_metrics());
     let text = format!(
         "{synced_followers} of {followers} followers and {synced_observers} of {observers} observers are synchronised"
     );
@@ -107,8 +109,8 @@ pub(crate) fn roles(sample: &EnsembleSample) -> Vec<Finding> {
     findings
 }
 
-fn caught_up(sample: &EnsembleSample, zxid: i64) -> Finding {
-    let lagging: Vec<String> = sample
+fn caught_up(survey: &Survey, zxid: i64) -> Finding {
+    let lagging: Vec<String> = survey
         .serving()
         .filter(|(_, one)| one.zxid < zxid)
         .map(|(member, one)| format!("{} is at 0x{:x}", member.name(), one.zxid))
@@ -158,8 +160,10 @@ fn mismatches(member: &MemberSample, report: &ServerReport) -> Option<Finding> {
 }
 
 /// Checks the mismatch counters, and compares the digests of every pair of members.
-pub(crate) fn digests(sample: &EnsembleSample) -> Vec<Finding> {
-    let serving: Vec<(&MemberSample, &ServerReport)> = sample.serving().collect();
+///
+/// If none differs, it also returns how much that proves.
+pub(crate) fn digests(survey: &Survey) -> (Vec<Finding>, Option<Finding>) {
+    let serving: Vec<(&MemberSample, &ServerReport)> = survey.serving().collect();
     let counters = serving
         .iter()
         .filter_map(|(member, one)| mismatches(member, one));
@@ -196,16 +200,15 @@ pub(crate) fn digests(sample: &EnsembleSample) -> Vec<Finding> {
             ));
         }
     }
-    if serving.len() > 1 && findings.iter().all(|one| one.level < Level::Blocker) {
-        findings.push(digest_coverage(sample, last_equal));
-    }
-    findings
+    let is_equal = serving.len() > 1 && findings.iter().all(|one| one.level < Level::Blocker);
+    let coverage = is_equal.then(|| digest_coverage(survey, last_equal));
+    (findings, coverage)
 }
 
 /// Describes how much the absence of differences proves.
-fn digest_coverage(sample: &EnsembleSample, last_equal: Option<i64>) -> Finding {
+fn digest_coverage(survey: &Survey, last_equal: Option<i64>) -> Finding {
     // The leader has applied every transaction of its epoch, so it must have recorded a digest by now.
-    let is_disabled = sample.leader().is_some_and(|(_, one)| {
+    let is_disabled = survey.leader().is_some_and(|(_, one)| {
         counter(one.zxid) >= DIGEST_INTERVAL && one.digests.get().is_some_and(|all| all.is_empty())
     });
     if is_disabled {
@@ -216,13 +219,13 @@ fn digest_coverage(sample: &EnsembleSample, last_equal: Option<i64>) -> Finding 
             "remove digest.enabled=false, if it is set",
         );
     }
-    let unchecked: Vec<String> = sample
+    let unchecked: Vec<String> = survey
         .serving()
         .filter(|(_, one)| one.mismatches.is_none() && one.digests.get().is_none())
         .map(|(member, _)| member.name())
         .collect();
     let text = match last_equal {
-        _ if unchecked.len() + 1 >= sample.serving().count() => "cannot be compared".to_owned(),
+        _ if unchecked.len() + 1 >= survey.serving().count() => "cannot be compared".to_owned(),
         Some(zxid) => format!("equal, last at zxid 0x{zxid:x}"),
         None => "no transaction made a member's data differ from the leader's".to_owned(),
     };
@@ -239,6 +242,7 @@ fn digest_coverage(sample: &EnsembleSample, last_equal: Option<i64>) -> Finding 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::check_consistency;
     use crate::finding::worst;
     use crate::testing::{at, change, ensemble, one_blocker, set_metric, stop};
     use crate::{DigestMismatchBaseline, FourLetterReply, Metrics};

@@ -4,8 +4,8 @@ use serde::Serialize;
 use zooid_proto::address;
 use zooid_proto::zxid::counter;
 
-use crate::backup::BackupHealth;
-use crate::ensemble::EnsembleSample;
+use crate::backup::backup_health;
+use crate::ensemble::EnsembleView;
 use crate::finding::{Finding, Level, merge, worst};
 use crate::quorum::Presence;
 use crate::report::ServerReport;
@@ -111,36 +111,26 @@ pub struct Diagnosis {
     pub checks: Vec<Check>,
 }
 
-/// Runs all checks. `verdict` must be the evaluation of `sample`.
-pub fn diagnose(sample: &EnsembleSample, verdict: &Verdict, setup: &DiagnosisInputs) -> Diagnosis {
-    Survey::new(sample.clone()).diagnose(verdict, setup)
-}
-
 impl Survey {
-    /// Runs all checks. `verdict` must be the evaluation of this survey.
-    pub fn diagnose(&self, verdict: &Verdict, setup: &DiagnosisInputs) -> Diagnosis {
-        self.diagnose_with(verdict, setup, &[])
-    }
-
-    /// Like [`diagnose`](Survey::diagnose), with further findings, each with the name of its check.
+    /// Runs all checks, and adds the `further` findings to the checks that they name. `verdict` must be the evaluation
+    /// of this survey.
     pub fn diagnose_with(
         &self,
         verdict: &Verdict,
         setup: &DiagnosisInputs,
         further: &[(&str, Finding)],
     ) -> Diagnosis {
-        let sample = self.sample();
         let mut checks = vec![
             configuration(self, setup),
             certificates(self),
-            exposure(sample, setup),
-            memory(sample),
-            disk_space(sample),
-            disk_sync(sample),
-            volumes(sample),
-            descriptors(sample),
-            backup(sample),
-            counters(sample),
+            exposure(self, setup),
+            memory(self),
+            disk_space(self),
+            disk_sync(self),
+            volumes(self),
+            descriptors(self),
+            backup(self),
+            counters(self),
             data(self),
         ];
         // The first check takes whatever the verdict found that has no topic of its own.
@@ -193,13 +183,13 @@ impl Survey {
 /// Builds a check from a value that each member may report. `describe` gets the reported values, at least one.
 fn per_member<T>(
     name: &'static str,
-    sample: &EnsembleSample,
+    survey: &Survey,
     read: impl Fn(&ServerReport) -> Option<T>,
     describe: impl FnOnce(Vec<T>) -> String,
     check: resources::Check,
 ) -> Check {
-    let values: Vec<T> = sample.serving().filter_map(|(_, one)| read(one)).collect();
-    let (reporting, members) = (values.len(), sample.members.len() + sample.unknown.len());
+    let values: Vec<T> = survey.serving().filter_map(|(_, one)| read(one)).collect();
+    let (reporting, members) = (values.len(), survey.members.len() + survey.unknown.len());
     let examined = match reporting {
         0 => Err("no member reports it"),
         _ if reporting == members => Ok(describe(values)),
@@ -208,7 +198,7 @@ fn per_member<T>(
             describe(values)
         )),
     };
-    Check::new(name, examined, resources::run(sample, check).collect())
+    Check::new(name, examined, resources::run(survey, check).collect())
 }
 
 fn lowest(values: Vec<i64>) -> i64 {
@@ -216,18 +206,17 @@ fn lowest(values: Vec<i64>) -> i64 {
 }
 
 fn configuration(survey: &Survey, setup: &DiagnosisInputs) -> Check {
-    let sample = survey.sample();
     let mut findings = setup.config_file.clone().unwrap_or_default();
-    let compared = sample.members.iter().filter(|one| {
-        survey.report_of(one).is_some()
+    let compared = survey.members.iter().filter(|one| {
+        one.own.is_some()
             || one
                 .report
                 .as_ref()
                 .is_ok_and(|one| one.conf.get().is_some())
     });
     findings.extend(agreement::settings(survey, Level::Risk));
-    findings.extend(members_without_fast_failover(sample));
-    findings.extend(members_with_small_buffer(sample));
+    findings.extend(members_without_fast_failover(survey));
+    findings.extend(members_with_small_buffer(survey));
     let examined = match (&setup.config_file, compared.count()) {
         (Some(_), _) => Ok("validated the configuration file".to_owned()),
         (None, count @ 2..) => Ok(format!("compared the settings of {count} members")),
@@ -237,9 +226,9 @@ fn configuration(survey: &Survey, setup: &DiagnosisInputs) -> Check {
 }
 
 /// Reports the members that have disabled `fastFailover`, unless all have.
-fn members_without_fast_failover(sample: &EnsembleSample) -> Vec<Finding> {
+fn members_without_fast_failover(survey: &Survey) -> Vec<Finding> {
     let members_with = |value| {
-        let serving = sample.serving();
+        let serving = survey.serving();
         serving.filter(move |(_, one)| one.metric("fast_failover_enabled") == Some(value))
     };
     if members_with(1).next().is_none() {
@@ -254,9 +243,9 @@ fn members_without_fast_failover(sample: &EnsembleSample) -> Vec<Finding> {
 }
 
 /// Reports the members whose `jute.maxbuffer` is below that of another. Apache ZooKeeper does not report it.
-fn members_with_small_buffer(sample: &EnsembleSample) -> Vec<Finding> {
+fn members_with_small_buffer(survey: &Survey) -> Vec<Finding> {
     let limits = || {
-        sample
+        survey
             .serving()
             .filter_map(|(member, one)| Some((member, one.metric("max_buffer_bytes")?)))
     };
@@ -282,7 +271,7 @@ fn certificates(survey: &Survey) -> Check {
     let describe = |days| format!("{} days until the first expiry", lowest(days));
     let mut check = per_member(
         "certificates",
-        survey.sample(),
+        survey,
         days,
         describe,
         resources::certificates,
@@ -293,7 +282,7 @@ fn certificates(survey: &Survey) -> Check {
     check
 }
 
-fn exposure(sample: &EnsembleSample, setup: &DiagnosisInputs) -> Check {
+fn exposure(survey: &Survey, setup: &DiagnosisInputs) -> Check {
     let findings = setup.plaintext.iter().filter_map(|(address, access)| {
         let host = address::split(address).map_or("", |(host, _)| host);
         let is_loopback = host == "localhost" || address::ip(host).is_some_and(|ip| ip.is_loopback());
@@ -311,7 +300,7 @@ fn exposure(sample: &EnsembleSample, setup: &DiagnosisInputs) -> Check {
         Some(Finding::new(level, address, text, advice))
     });
     let findings: Vec<Finding> = findings.collect();
-    let examined = if sample.serving().next().is_none() {
+    let examined = if survey.serving().next().is_none() {
         Err("no member is serving")
     } else if setup.plaintext.is_empty() {
         Ok("connected over TLS; no plaintext client port is known".to_owned())
@@ -323,28 +312,28 @@ fn exposure(sample: &EnsembleSample, setup: &DiagnosisInputs) -> Check {
     Check::new("exposure", examined, findings)
 }
 
-fn memory(sample: &EnsembleSample) -> Check {
+fn memory(survey: &Survey) -> Check {
     let describe = |usage: Vec<(i64, i64)>| {
         let (percent, _) = usage.into_iter().max().unwrap_or_default();
         format!("the tree uses at most {percent}% of maxTreeBytes")
     };
     per_member(
         "memory",
-        sample,
+        survey,
         resources::tree_usage,
         describe,
         resources::memory,
     )
 }
 
-fn disk_space(sample: &EnsembleSample) -> Check {
+fn disk_space(survey: &Survey) -> Check {
     let free = |report: &ServerReport| {
         resources::per_directory(report, "disk_free_bytes")
             .map(|(_, free)| free)
             .min()
     };
     let describe = |free| format!("at least {:.1} GB free", lowest(free) as f64 / 1e9);
-    per_member("disk space", sample, free, describe, resources::disk_space)
+    per_member("disk space", survey, free, describe, resources::disk_space)
 }
 
 fn mean_sync_ms(report: &ServerReport) -> Option<f64> {
@@ -352,7 +341,7 @@ fn mean_sync_ms(report: &ServerReport) -> Option<f64> {
     Some(report.metric("sum_fsynctime")? as f64 / count as f64)
 }
 
-fn disk_sync(sample: &EnsembleSample) -> Check {
+fn disk_sync(survey: &Survey) -> Check {
     fn slow(report: &ServerReport) -> Vec<Problem> {
         let is_significant = report.metric("cnt_fsynctime") >= Some(MIN_SYNC_SAMPLES);
         let mean = mean_sync_ms(report).filter(|mean| is_significant && *mean > MAX_MEAN_SYNC_MS);
@@ -367,10 +356,10 @@ fn disk_sync(sample: &EnsembleSample) -> Check {
         let slowest = means.into_iter().fold(0.0, f64::max);
         format!("mean log sync of at most {slowest:.1} ms")
     };
-    per_member("disk sync", sample, mean_sync_ms, describe, slow)
+    per_member("disk sync", survey, mean_sync_ms, describe, slow)
 }
 
-fn volumes(sample: &EnsembleSample) -> Check {
+fn volumes(survey: &Survey) -> Check {
     fn volatile(report: &ServerReport) -> Vec<Problem> {
         let directories = resources::per_directory(report, "disk_volatile");
         let volatile = directories.filter(|(_, is_volatile)| *is_volatile != 0);
@@ -384,10 +373,10 @@ fn volumes(sample: &EnsembleSample) -> Check {
     }
     let read = |report: &ServerReport| resources::per_directory(report, "disk_volatile").next();
     let describe = |_| "checked the file systems of dataDir and dataLogDir".to_owned();
-    per_member("volumes", sample, read, describe, volatile)
+    per_member("volumes", survey, read, describe, volatile)
 }
 
-fn descriptors(sample: &EnsembleSample) -> Check {
+fn descriptors(survey: &Survey) -> Check {
     let spare = |report: &ServerReport| {
         if let Some(limit) = report.metric("client_connections_limit") {
             return Some(limit.saturating_sub_unsigned(report.connections).max(0));
@@ -398,22 +387,22 @@ fn descriptors(sample: &EnsembleSample) -> Check {
     let describe = |spare| format!("room for {} more client connections", lowest(spare));
     per_member(
         "descriptors",
-        sample,
+        survey,
         spare,
         describe,
         resources::descriptors,
     )
 }
 
-fn backup(sample: &EnsembleSample) -> Check {
-    if let Some(backup) = BackupHealth::of(sample) {
+fn backup(survey: &Survey) -> Check {
+    if let Some(backup) = backup_health(survey) {
         return Check::new(
             "backup",
             Ok(backup.to_string()),
             Vec::from_iter(backup.finding()),
         );
     }
-    if !sample
+    if !survey
         .serving()
         .any(|(_, one)| one.kind.is_zooid() && one.has_metrics())
     {
@@ -430,9 +419,9 @@ fn backup(sample: &EnsembleSample) -> Check {
     Check::new("backup", Ok("No backups configured".to_owned()), vec![note])
 }
 
-fn counters(sample: &EnsembleSample) -> Check {
-    let mut findings: Vec<Finding> = resources::run(sample, resources::sequences).collect();
-    let leader = sample.leader();
+fn counters(survey: &Survey) -> Check {
+    let mut findings: Vec<Finding> = resources::run(survey, resources::sequences).collect();
+    let leader = survey.leader();
     if let Some((leader, _)) = leader.filter(|(_, one)| counter(one.zxid) >= HIGH_ZXID_COUNTER) {
         findings.push(Finding::new(
             Level::Note,
@@ -441,7 +430,7 @@ fn counters(sample: &EnsembleSample) -> Check {
             "restart the leader at a convenient time",
         ));
     }
-    let examined = match sample.serving().any(|(_, one)| one.kind.is_zooid()) {
+    let examined = match survey.serving().any(|(_, one)| one.kind.is_zooid()) {
         true => Ok("checked sequence numbers and the zxid counter".to_owned()),
         false => Err("no member reports its sequence numbers"),
     };
@@ -449,10 +438,10 @@ fn counters(sample: &EnsembleSample) -> Check {
 }
 
 fn data(survey: &Survey) -> Check {
-    let (sample, integrity) = (survey.sample(), survey.integrity());
+    let integrity = survey.integrity();
     let known = &integrity.members;
     let intact = known.iter().filter(|one| !one.state.is_fault()).count();
-    let members = known.len().max(sample.members.len() + sample.unknown.len());
+    let members = known.len().max(survey.members.len() + survey.unknown.len());
     let examined = match known.is_empty() {
         true => Err("no member reports it"),
         false => Ok(format!("{intact} of {members} members report intact data")),
@@ -460,13 +449,14 @@ fn data(survey: &Survey) -> Check {
     Check::new(
         "data",
         examined,
-        integrity::findings(&integrity, sample.has_quorum()),
+        integrity::findings(&integrity, survey.has_quorum()),
     )
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::EnsembleSample;
     use crate::testing::{change, ensemble, set_metric, stop};
     use crate::{FourLetterReply, Metrics, evaluate, parse_conf};
 

@@ -4,9 +4,10 @@ use std::fmt;
 
 use serde::Serialize;
 
-use crate::ensemble::EnsembleSample;
+use crate::ensemble::EnsembleView;
 use crate::metrics::format_age;
 use crate::report::ServerReport;
+use crate::survey::Survey;
 
 /// An established leader.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -40,18 +41,16 @@ pub struct LastElection {
     pub age_seconds: i64,
 }
 
-impl LastElection {
-    /// Returns `None` if the leader does not report its elections. A follower's last election is no
-    /// substitute, because it may only have rejoined.
-    pub fn of(sample: &EnsembleSample) -> Option<LastElection> {
-        let metrics = &sample.leader()?.1.health_metrics;
-        let (series, mut labels) = metrics.series("last_election_duration_seconds").next()?;
-        Some(LastElection {
-            cause: labels.remove("cause")?,
-            duration_ms: (metrics.float(series)? * 1000.0).round() as i64,
-            age_seconds: metrics.number("last_election_age_seconds")?,
-        })
-    }
+/// Returns `None` if the leader does not report its elections. A follower's last election is no
+/// substitute, because it may only have rejoined.
+pub fn last_election(survey: &Survey) -> Option<LastElection> {
+    let metrics = &survey.leader()?.1.health_metrics;
+    let (series, mut labels) = metrics.series("last_election_duration_seconds").next()?;
+    Some(LastElection {
+        cause: labels.remove("cause")?,
+        duration_ms: (metrics.float(series)? * 1000.0).round() as i64,
+        age_seconds: metrics.number("last_election_age_seconds")?,
+    })
 }
 
 impl fmt::Display for LastElection {

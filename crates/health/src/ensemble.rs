@@ -1,4 +1,4 @@
-//! The reports of all members at one point in time.
+//! Answers questions about the roles, quorums and sizes of an ensemble from its members' reports.
 
 use std::collections::BTreeSet;
 
@@ -21,23 +21,6 @@ pub const SIZES: [(&str, &str); 6] = [
 
 /// Ports that are further apart than this were not numbered consecutively.
 const MAX_PORT_OFFSET: i32 = 8;
-
-/// A sample of an ensemble or of a standalone server.
-#[derive(Debug, Clone, Default, PartialEq)]
-pub struct EnsembleSample {
-    /// The members whose client address is known, ordered by server ID and then by address.
-    pub members: Vec<MemberSample>,
-    /// The IDs of the members whose client address is unknown.
-    pub unknown: Vec<i64>,
-    /// Addresses that do not map to one member each, with the server IDs that responded there.
-    pub shared: Vec<(Vec<String>, Vec<i64>)>,
-    /// The membership, or `None` for a standalone server or if no member provided it.
-    pub membership: Option<Membership>,
-    /// The members that the sampling server knows from its own Zab state to be in the quorum.
-    pub in_quorum: BTreeSet<i64>,
-    /// Whether the sample is deep enough to compare digests.
-    pub has_digests: bool,
-}
 
 /// The result of querying one member.
 #[derive(Debug, Clone, PartialEq)]
@@ -126,36 +109,44 @@ pub(crate) fn member_name(id: Option<i64>, address: Option<&str>) -> String {
     }
 }
 
-impl EnsembleSample {
+/// Read access to the members of a [`Survey`](crate::Survey).
+pub trait EnsembleView {
+    /// Returns the members whose client address is known, ordered by server ID and then by address.
+    fn members(&self) -> impl Iterator<Item = &MemberSample>;
+
+    /// Returns the IDs of the members whose client address is unknown.
+    fn unknown(&self) -> &[i64];
+
+    /// Returns the addresses that do not map to one member each, with the server IDs that responded there.
+    fn shared(&self) -> &[(Vec<String>, Vec<i64>)];
+
+    /// Returns the membership, or `None` for a standalone server or if no member provided it.
+    fn membership(&self) -> Option<&Membership>;
+
     /// Returns the members that have a report.
-    pub fn serving(&self) -> impl Iterator<Item = (&MemberSample, &ServerReport)> {
-        let members = self.members.iter();
+    fn serving(&self) -> impl Iterator<Item = (&MemberSample, &ServerReport)> {
+        let members = self.members();
         members.filter_map(|member| Some((member, member.report.as_ref().ok()?)))
     }
 
     /// Returns the leader, if exactly one member reports that role.
-    pub fn leader(&self) -> Option<(&MemberSample, &ServerReport)> {
+    fn leader(&self) -> Option<(&MemberSample, &ServerReport)> {
         let mut leaders = self.serving().filter(|(_, report)| report.is_leader());
         leaders.next().filter(|_| leaders.next().is_none())
     }
 
-    /// Whether the ensemble processes requests. A server leads, follows or observes only while a quorum exists.
-    pub(crate) fn has_quorum(&self) -> bool {
-        !self.in_quorum.is_empty() || self.serving().any(|(_, report)| !report.is_read_only())
-    }
-
     /// Whether the sample is of a single standalone server.
-    pub fn is_standalone(&self) -> bool {
-        self.members.len() == 1 && self.serving().any(|(_, one)| one.mode == "standalone")
+    fn is_standalone(&self) -> bool {
+        self.members().count() == 1 && self.serving().any(|(_, one)| one.mode == "standalone")
     }
 
     /// Returns a member's entry in the membership.
-    pub fn config_of(&self, member: &MemberSample) -> Option<&Member> {
-        self.membership.as_ref()?.members.get(&member.id?)
+    fn config_of(&self, member: &MemberSample) -> Option<&Member> {
+        self.membership()?.members.get(&member.id?)
     }
 
     /// Whether a member has no vote.
-    pub fn is_observer(&self, member: &MemberSample) -> bool {
+    fn is_observer(&self, member: &MemberSample) -> bool {
         match self.config_of(member) {
             Some(config) => config.role == Role::Observer,
             None => (member.report.as_ref()).is_ok_and(|report| report.mode == "observer"),
@@ -163,10 +154,10 @@ impl EnsembleSample {
     }
 
     /// Whether the voters form a quorum without `stopped`, provided that all the others are up.
-    pub fn has_quorum_without(&self, stopped: &[&MemberSample]) -> bool {
+    fn has_quorum_without(&self, stopped: &[&MemberSample]) -> bool {
         let (membership, ids) = self.voting_view();
         let mut remaining: BTreeSet<i64> = membership.members.keys().copied().collect();
-        for (member, id) in self.members.iter().zip(ids) {
+        for (member, id) in self.members().zip(ids) {
             let same = |one: &&MemberSample| one.address == member.address;
             if let Some(id) = id.filter(|_| stopped.iter().any(same)) {
                 remaining.remove(&id);
@@ -178,12 +169,12 @@ impl EnsembleSample {
     /// Returns the membership to compute quorums in, and the ID that each of `members` has there.
     ///
     /// If the membership is unknown, the observed members stand in for it with equal weights.
-    pub(crate) fn voting_view(&self) -> (Membership, Vec<Option<i64>>) {
-        if let Some(membership) = &self.membership {
-            let ids = self.members.iter().map(|member| member.id);
+    fn voting_view(&self) -> (Membership, Vec<Option<i64>>) {
+        if let Some(membership) = self.membership() {
+            let ids = self.members().map(|member| member.id);
             return (membership.clone(), ids.collect());
         }
-        let members = (1..).zip(&self.members).map(|(id, member)| {
+        let members = (1..).zip(self.members()).map(|(id, member)| {
             let config = Member {
                 id,
                 addresses: Vec::new(),
@@ -205,7 +196,7 @@ impl EnsembleSample {
     }
 
     /// Returns the replication lag of a member. Without a report from the leader, the highest zxid stands in.
-    pub fn lag_of(&self, report: &ServerReport) -> Option<i64> {
+    fn lag_of(&self, report: &ServerReport) -> Option<i64> {
         let newest = || self.serving().map(|(_, one)| one.zxid).max();
         let leader = self.leader().map(|(_, leader)| leader.zxid);
         lag(report, leader.or_else(newest)?)
@@ -214,7 +205,7 @@ impl EnsembleSample {
     /// Returns one of the [`SIZES`] for the whole ensemble.
     ///
     /// Watches and local sessions belong to one member, so their total needs a value from every serving member.
-    pub fn size(&self, name: &str) -> Option<i64> {
+    fn size(&self, name: &str) -> Option<i64> {
         let values = self.serving().map(|(_, report)| report.metric(name));
         match name {
             "watch_count" | "local_sessions" => values.reduce(|a, b| Some(a? + b?))?,
@@ -223,7 +214,7 @@ impl EnsembleSample {
     }
 
     /// Describes the known sizes in one line.
-    pub fn describe_size(&self) -> String {
+    fn describe_size(&self) -> String {
         let known = SIZES
             .iter()
             .filter_map(|(title, name)| Some(format!("{} {title}", self.size(name)?)));

@@ -1,13 +1,14 @@
-//! Reads the state of each member's data from its own and its peers' metrics, and explains it.
+//! Combines what each member and its peers report about its data, and explains the result.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use zooid_model::api::integrity::{Integrity, MemberData, MemberDataState, PreservedData};
-use zooid_model::id::{HexId, parse_hex};
+use zooid_model::api::integrity::{Integrity, MemberData, MemberDataState};
+use zooid_model::id::HexId;
 
 use crate::ensemble::{MemberSample, member_name};
 use crate::finding::{Finding, Level};
 use crate::metrics::Metrics;
+use crate::observation::parse_data;
 use crate::split_brain;
 use crate::survey::Survey;
 
@@ -17,11 +18,10 @@ const ROUTINE_TRUNCATION: &str = "uncommitted";
 impl Survey {
     /// Returns the state of the members' data.
     pub fn integrity(&self) -> Integrity {
-        let sample = self.sample();
         let mut reported = self.faults_seen_by_peers();
         let mut integrity = Integrity::default();
-        for member in &sample.members {
-            let mut data = self.metrics_of(member).and_then(parse);
+        for member in self.members.iter() {
+            let mut data = member.data.clone();
             // A peer's view can be outdated, so it yields to a member that serves or knows of a fault.
             let is_decided = |data: &MemberData| member.report.is_ok() || data.state.is_fault();
             if let Some(state) = member.id.and_then(|id| reported.remove(&id))
@@ -40,7 +40,7 @@ impl Survey {
             integrity.members.push(data);
         }
         // A recovering member that is cut off from a serving quorum delays nobody else.
-        if !sample.has_quorum() {
+        if !self.has_quorum() {
             let awaited = integrity.members.iter().flat_map(|one| &one.waiting_for);
             integrity.waiting_for = Vec::from_iter(BTreeSet::from_iter(awaited.copied()));
         }
@@ -63,34 +63,27 @@ impl Survey {
 
     /// Returns the faults that members report of each other, by server ID.
     fn faults_seen_by_peers(&self) -> BTreeMap<i64, MemberDataState> {
-        let sample = self.sample();
         // To a member with another history, the rest of the ensemble looks foreign.
-        let witnesses = (sample.members.iter())
-            .filter(|one| one.report.is_ok() || !sample.has_quorum())
-            .filter_map(|one| self.metrics_of(one))
-            .filter(|metrics| own_state(metrics) != Some(MemberDataState::Foreign));
-        let series = witnesses.flat_map(|metrics| metrics.series("peer_data_state"));
-        let states = series.filter_map(|(_, labels)| {
-            let id = labels.get("member")?.parse().ok()?;
-            Some((id, parse_state(labels.get("state")?)))
-        });
+        let witnesses = (self.members.iter())
+            .filter(|one| one.report.is_ok() || !self.has_quorum())
+            .filter(|one| one.data_state() != Some(MemberDataState::Foreign));
+        let states = witnesses.flat_map(|one| one.peer_states.clone());
         let is_member =
-            |id: &i64| (sample.membership.as_ref()).is_none_or(|all| all.members.contains_key(id));
+            |id: &i64| (self.membership.as_ref()).is_none_or(|all| all.members.contains_key(id));
         states
             .filter(|(id, state)| state.is_fault() && is_member(id))
             .collect()
     }
 }
 
-/// Returns the data state in a response to `srvr zooid`. Apache ZooKeeper and older releases report none.
-pub fn srvr_data_state(response: &str) -> Option<MemberDataState> {
-    own_state(&Metrics::parse(response))
-}
-
 /// Explains why its data keeps a member from serving, given its response to `srvr zooid`.
 pub fn srvr_data_fault(response: &str) -> Option<String> {
-    let data = parse(&Metrics::parse(response))?;
-    let fault = describe_fault(&data)?;
+    explain_data_fault(&parse_data(&Metrics::parse(response))?)
+}
+
+/// Explains why its data keeps a member from serving, if it does.
+pub fn explain_data_fault(data: &MemberData) -> Option<String> {
+    let fault = describe_fault(data)?;
     let waiting = match data.waiting_for.as_slice() {
         [] => String::new(),
         ids => format!("; it waits for {}", server_names(ids)),
@@ -182,7 +175,7 @@ pub(crate) fn waiting(survey: &Survey, integrity: &Integrity) -> Option<Finding>
         data.state != MemberDataState::Foreign && data.cause.as_deref() != Some("diverged")
     });
     let positions = candidates.filter_map(|data| {
-        let zxid = survey.zxid_at(data.address.as_ref()?)?.max(0);
+        let zxid = survey.at(data.address.as_ref()?)?.zxid?.max(0);
         Some(format!("; server.{} is at zxid 0x{zxid:x}", data.id?))
     });
     let advice = format!(
@@ -250,40 +243,6 @@ fn times(count: u64) -> String {
         1 => "once".to_owned(),
         _ => format!("{count} times"),
     }
-}
-
-/// Returns what a member reports about its own data, or `None` for Apache ZooKeeper and older releases.
-fn parse(metrics: &Metrics) -> Option<MemberData> {
-    let count = |name: &str| metrics.number(name).map_or(0, i64::unsigned_abs);
-    let mut data = MemberData::default();
-    data.state = own_state(metrics)?;
-    data.cause = metrics.active_labels("data_recovery", "cause").next();
-    let awaited = metrics.active_labels("waiting_for_member", "member");
-    data.waiting_for = awaited.filter_map(|id| id.parse().ok()).collect();
-    let mut lost = metrics.active_labels("writes_possibly_lost", "after_zxid");
-    data.lost_after = lost.find_map(|zxid| parse_hex(&zxid)).map(HexId);
-    data.repairs = count("data_repairs_total");
-    data.scrub_repairs = count("scrub_repairs_total");
-    data.needs_scrub_repair = count("scrub_repair_pending") > 0;
-    for (series, mut labels) in metrics.series("preserved_data_bytes") {
-        let mut copy = PreservedData::default();
-        copy.name = labels.remove("copy").unwrap_or_default();
-        copy.reason = labels.remove("reason").unwrap_or_default();
-        copy.bytes = count(series);
-        data.preserved.push(copy);
-    }
-    Some(data)
-}
-
-fn own_state(metrics: &Metrics) -> Option<MemberDataState> {
-    let name = metrics.active_labels("data_state", "state").next()?;
-    Some(parse_state(&name))
-}
-
-fn parse_state(name: &str) -> MemberDataState {
-    let mut states = MemberDataState::ALL.iter().copied();
-    let known = states.find(|state| state.name() == name);
-    known.unwrap_or(MemberDataState::Unknown)
 }
 
 #[cfg(test)]

@@ -1,1 +1,24 @@
 //! Items for Zooid's own crates. They are not offered to other programs, and any release may change them.
+
+use crate::Survey;
+use crate::activity::Activity;
+use crate::ranking::Rankings;
+
+pub use crate::backup::backup_health;
+pub use crate::consistency::rolling_checks;
+pub use crate::elections::last_election;
+pub use crate::ensemble::EnsembleView;
+pub use crate::integrity::explain_data_fault;
+pub use crate::observation::Observation;
+pub use crate::survey::{SurveyBuilder, observations_mut};
+pub use crate::whitelist::refused_words;
+
+/// Compares two surveys that were taken `seconds` apart.
+pub fn activity_between(before: &Survey, after: &Survey, seconds: f64) -> Activity {
+    crate::activity::between(before, after, seconds)
+}
+
+/// Reads the rankings from the members' metrics.
+pub fn rankings(survey: &Survey) -> Rankings {
+    crate::ranking::rankings(survey)
+}

@@ -4,10 +4,12 @@
 //! `top`, `doctor`, `/stopz` and `GET /v1/members` differ only in how they collect the reports.
 
 #![cfg_attr(not(feature = "internal"), allow(dead_code, unreachable_pub))]
+#![cfg_attr(test, allow(clippy::disallowed_types, clippy::disallowed_methods))]
 
 pub mod activity;
 mod agreement;
 mod backup;
+mod compat;
 mod consistency;
 mod diagnosis;
 mod elections;
@@ -19,6 +21,7 @@ mod integrity;
 pub mod internal;
 mod limits;
 mod metrics;
+mod observation;
 mod quorum;
 pub mod ranking;
 mod redact;
@@ -38,14 +41,12 @@ mod whitelist;
 
 pub use agreement::current_memberships;
 pub use backup::BackupHealth;
-pub use consistency::check_consistency;
-pub use diagnosis::{AnonymousAccess, Check, CheckOutcome, Diagnosis, DiagnosisInputs, diagnose};
+pub use compat::*;
+pub use diagnosis::{AnonymousAccess, Check, CheckOutcome, Diagnosis, DiagnosisInputs};
 pub use elections::{LastElection, Leadership};
-pub use ensemble::{
-    EnsembleSample, MemberSample, MemberSummary, SIZES, colocated_client_port, lag,
-};
+pub use ensemble::{MemberSample, MemberSummary, SIZES, colocated_client_port, lag};
 pub use finding::{Finding, Level, merge as merge_findings, worst};
-pub use integrity::{srvr_data_fault, srvr_data_state};
+pub use integrity::srvr_data_fault;
 pub use metrics::Metrics;
 pub use quorum::Presence;
 pub use redact::{redact_config, redact_metrics};
@@ -58,5 +59,5 @@ pub use roster::RosterEntry;
 pub use self_report::{FullReport, ReportRequest, SelfReport};
 pub use status::Status;
 pub use survey::Survey;
-pub use verdict::{HealthState, MemberVerdict, Verdict, evaluate};
-pub use whitelist::{WHITELIST, whitelist_findings};
+pub use verdict::{HealthState, MemberVerdict, Verdict};
+pub use whitelist::WHITELIST;

@@ -1,13 +1,14 @@
 //! Reports the rules of `zooid limit`, and limits that have no effect.
 
-use crate::ensemble::EnsembleSample;
+use crate::ensemble::EnsembleView;
 use crate::finding::{Finding, Level};
+use crate::survey::Survey;
 
 const RULES: &str = "client_limit_rules";
 
-pub(crate) fn findings(sample: &EnsembleSample) -> Vec<Finding> {
+pub(crate) fn findings(survey: &Survey) -> Vec<Finding> {
     let mut findings = Vec::new();
-    let counts = sample.serving().filter_map(|(_, one)| one.metric(RULES));
+    let counts = survey.serving().filter_map(|(_, one)| one.metric(RULES));
     let rules = counts.max().unwrap_or(0);
     if rules > 0 {
         let text = format!("rules that throttle or block clients: {rules}");
@@ -18,7 +19,7 @@ pub(crate) fn findings(sample: &EnsembleSample) -> Vec<Finding> {
             "zooid limit list --server HOST:PORT shows them",
         ));
     }
-    for (member, report) in sample.serving() {
+    for (member, report) in survey.serving() {
         if rules > 0 && report.metric(RULES).is_none() {
             let (text, advice) = ("ignores the rules of zooid limit", "upgrade this member");
             findings.push(Finding::new(Level::Note, member.name(), text, advice));

@@ -6,14 +6,14 @@ use zooid_model::api::integrity::{Integrity, MemberDataState};
 pub use zooid_model::api::members::Presence;
 use zooid_proto::members::{Membership, Role};
 
-use crate::ensemble::EnsembleSample;
+use crate::ensemble::EnsembleView;
 use crate::report::ProbeFailure;
 use crate::survey::Survey;
 
 /// The presence of every member.
 pub(crate) struct QuorumStatus {
     membership: Membership,
-    /// The ID in `membership` of each of `EnsembleSample::members`.
+    /// The ID in `membership` of each of `Survey::members`.
     pub(crate) ids: Vec<Option<i64>>,
     presence: BTreeMap<i64, Presence>,
     /// The members whose data is incomplete or may be wrong, even if they are up.
@@ -28,19 +28,18 @@ pub(crate) struct QuorumStatus {
 
 impl QuorumStatus {
     pub(crate) fn of(survey: &Survey, integrity: &Integrity) -> QuorumStatus {
-        let sample = survey.sample();
-        let (membership, ids) = sample.voting_view();
+        let (membership, ids) = survey.voting_view();
         let all = membership.members.keys();
         let mut presence: BTreeMap<_, _> = all.map(|id| (*id, Presence::Unknown)).collect();
         let mut doubtful = BTreeSet::new();
-        for id in &sample.unknown {
+        for id in &survey.unknown {
             let fault = integrity.fault_of(Some(*id), None);
             doubtful.extend(fault.map(|_| *id));
             if fault == Some(MemberDataState::Foreign) {
                 presence.insert(*id, Presence::Down);
             }
         }
-        for (member, id) in sample.members.iter().zip(&ids) {
+        for (member, id) in survey.members.iter().zip(&ids) {
             if integrity
                 .fault_of(member.id, Some(&member.address))
                 .is_some()
@@ -58,34 +57,34 @@ impl QuorumStatus {
             };
             presence.extend(id.map(|id| (id, observed)));
         }
-        presence.extend(sample.in_quorum.iter().map(|id| (*id, Presence::Up)));
+        presence.extend(survey.in_quorum.iter().map(|id| (*id, Presence::Up)));
         let mut reported_voters =
-            (sample.serving()).filter_map(|(_, one)| one.metric("quorum_size"));
-        let has_all_voters = sample.membership.is_some()
-            || sample.is_standalone()
+            (survey.serving()).filter_map(|(_, one)| one.metric("quorum_size"));
+        let has_all_voters = survey.membership.is_some()
+            || survey.is_standalone()
             || reported_voters.any(|voters| voters == membership.participants() as i64);
         let mut quorum = QuorumStatus {
             membership,
             ids,
             presence,
             doubtful,
-            is_available: sample.has_quorum(),
+            is_available: survey.has_quorum(),
             is_split: !integrity.groups.is_empty(),
             has_all_voters,
         };
         for id in quorum.voters(Presence::Unknown) {
             if let Some(is_up) = survey
                 .is_in_sync(id)
-                .filter(|_| sample.membership.is_some())
+                .filter(|_| survey.membership.is_some())
             {
                 quorum.set_presence(id, is_up);
             }
         }
-        quorum.infer_unknown_voters(sample);
-        quorum.infer_idle_leader(sample);
+        quorum.infer_unknown_voters(survey);
+        quorum.infer_idle_leader(survey);
         // A member's own word overrides what was inferred about it.
-        for (member, id) in sample.members.iter().zip(quorum.ids.clone()) {
-            if let (Err(_), Some(own), Some(id)) = (&member.report, survey.report_of(member), id) {
+        for (member, id) in survey.members.iter().zip(quorum.ids.clone()) {
+            if let (Err(_), Some(own), Some(id)) = (&member.report, &member.own, id) {
                 quorum.set_presence(id, own.state == "leader");
             }
         }
@@ -98,8 +97,8 @@ impl QuorumStatus {
     }
 
     /// Resolves unknown voters from the leader's count of synchronised followers.
-    fn infer_unknown_voters(&mut self, sample: &EnsembleSample) {
-        let leader = sample.leader();
+    fn infer_unknown_voters(&mut self, survey: &Survey) {
+        let leader = survey.leader();
         let Some(followers) = leader.and_then(|(_, one)| one.metric("synced_followers")) else {
             return;
         };
@@ -108,9 +107,9 @@ impl QuorumStatus {
         // certainly up only if the leader counts every voter.
         let inferred = if followers + 1 >= self.voter_count() as i64 {
             // A refused connection then means a wrong or blocked client port: the leader notices an exit at once.
-            let members = sample.members.iter().zip(&self.ids);
+            let members = survey.members.iter().zip(&self.ids);
             let refused = members.filter(|(one, _)| {
-                matches!(one.report, Err(ProbeFailure::Refused(_))) && !sample.is_observer(one)
+                matches!(one.report, Err(ProbeFailure::Refused(_))) && !survey.is_observer(one)
             });
             unknown.extend(
                 refused
@@ -128,19 +127,19 @@ impl QuorumStatus {
     }
 
     /// Recognises a leader with `leaderServes=no`: the only voter that is not serving while the others follow.
-    fn infer_idle_leader(&mut self, sample: &EnsembleSample) {
-        let has_follower = sample.serving().any(|(_, one)| one.mode == "follower");
-        let has_leader = sample.serving().any(|(_, one)| one.is_leader());
+    fn infer_idle_leader(&mut self, survey: &Survey) {
+        let has_follower = survey.serving().any(|(_, one)| one.mode == "follower");
+        let has_leader = survey.serving().any(|(_, one)| one.is_leader());
         if !has_follower || has_leader || self.voters(Presence::Up).len() + 1 != self.voter_count()
         {
             return;
         }
         // If the sampling server already knows a leader that is not serving, another idle voter is really down.
-        let idle = sample.members.iter().zip(&self.ids).filter(|(member, _)| {
-            member.report == Err(ProbeFailure::NotServing) && !sample.is_observer(member)
+        let idle = survey.members.iter().zip(&self.ids).filter(|(member, _)| {
+            member.report == Err(ProbeFailure::NotServing) && !survey.is_observer(member)
         });
         if let [(_, Some(id))] = idle.collect::<Vec<_>>()[..]
-            && sample.in_quorum.is_empty()
+            && survey.in_quorum.is_empty()
             && !self.doubtful.contains(id)
         {
             self.presence.insert(*id, Presence::Up);

@@ -6,8 +6,8 @@ use std::ops::Add;
 use serde::Serialize;
 use zooid_model::api::members::{Traffic, TrafficRate};
 
-use crate::activity::Activity;
-use crate::ensemble::EnsembleSample;
+use crate::activity;
+use crate::ensemble::EnsembleView;
 use crate::survey::Survey;
 
 /// The number of entries of each kind in [`Traffic`].
@@ -38,39 +38,36 @@ pub struct Load {
     pub delayed_connections: Option<f64>,
 }
 
-impl Rankings {
-    /// Reads the rankings from the members' metrics. Apache ZooKeeper has none.
-    pub fn of(sample: &EnsembleSample) -> Rankings {
-        let clients = |metric| combine(sample, metric, "client", f64::add);
-        let mut client_loads = loads(
-            &clients("hot_client_cost_per_second"),
-            &clients("hot_client_growth_bytes_per_second"),
-        );
-        let delayed = clients("hot_client_delayed_connections");
-        for load in &mut client_loads {
-            load.delayed_connections = Some(delayed.get(&load.name).copied().unwrap_or(0.0));
-        }
-        let subtree_loads = loads(
-            &combine(sample, "hot_subtree_cost_per_second", "path", f64::add),
-            // Every member applies every write.
-            &combine(
-                sample,
-                "hot_subtree_growth_bytes_per_second",
-                "path",
-                f64::max,
-            ),
-        );
-        Rankings {
-            client_loads,
-            subtree_loads,
-        }
+/// Reads the rankings from the members' metrics. Apache ZooKeeper has none.
+pub(crate) fn rankings(survey: &Survey) -> Rankings {
+    let clients = |metric| combine(survey, metric, "client", f64::add);
+    let mut client_loads = loads(
+        &clients("hot_client_cost_per_second"),
+        &clients("hot_client_growth_bytes_per_second"),
+    );
+    let delayed = clients("hot_client_delayed_connections");
+    for load in &mut client_loads {
+        load.delayed_connections = Some(delayed.get(&load.name).copied().unwrap_or(0.0));
+    }
+    let subtree_loads = loads(
+        &combine(survey, "hot_subtree_cost_per_second", "path", f64::add),
+        // Every member applies every write.
+        &combine(
+            survey,
+            "hot_subtree_growth_bytes_per_second",
+            "path",
+            f64::max,
+        ),
+    );
+    Rankings {
+        client_loads,
+        subtree_loads,
     }
 }
 
 impl Survey {
     /// Returns the lists of `zooid top` under their names in `/metrics`.
     pub fn traffic(&self) -> Traffic {
-        let sample = self.sample();
         let mut lists = BTreeMap::<String, Vec<TrafficRate>>::new();
         let mut add = |subject: &str, unit: &str, labels: &[(&str, &str)], value: f64| {
             let mut rate = TrafficRate::default();
@@ -82,7 +79,7 @@ impl Survey {
             rate.per_second = value.ceil() as u64;
             lists.entry(rate.metric.clone()).or_default().push(rate);
         };
-        let (activity, rankings) = (Activity::between(sample, sample, 0.0), Rankings::of(sample));
+        let (activity, rankings) = (activity::between(self, self, 0.0), rankings(self));
         for one in activity.paths {
             add(
                 "path",
@@ -120,7 +117,7 @@ impl Survey {
             list.sort_by_key(|rate| std::cmp::Reverse(rate.per_second));
             traffic.rates.extend(list.into_iter().take(MAX_RATES));
         }
-        let missing = sample.serving().filter(|(member, report)| {
+        let missing = self.serving().filter(|(member, report)| {
             !report.kind.is_zooid()
                 || report.metrics.get().is_none()
                 || self.report_of(member).is_some_and(|own| own.hides_traffic)
@@ -132,14 +129,9 @@ impl Survey {
 
 type Values = BTreeMap<String, f64>;
 
-fn combine(
-    sample: &EnsembleSample,
-    metric: &str,
-    label: &str,
-    merge: fn(f64, f64) -> f64,
-) -> Values {
+fn combine(survey: &Survey, metric: &str, label: &str, merge: fn(f64, f64) -> f64) -> Values {
     let mut values = Values::new();
-    for metrics in sample.serving().filter_map(|(_, one)| one.metrics.get()) {
+    for metrics in survey.serving().filter_map(|(_, one)| one.metrics.get()) {
         for (name, mut labels) in metrics.series(metric) {
             let value = values
                 .entry(labels.remove(label).unwrap_or_default())

@@ -1,8 +1,9 @@
 //! Checks the resources of one server against fixed thresholds.
 
-use crate::ensemble::EnsembleSample;
+use crate::ensemble::EnsembleView;
 use crate::finding::{Finding, Level};
 use crate::report::ServerReport;
+use crate::survey::Survey;
 
 /// A backlog of this size indicates a slow disk, a slow follower or too few CPUs.
 const MAX_OUTSTANDING_REQUESTS: i64 = 1000;
@@ -30,8 +31,8 @@ pub(crate) const CHECKS: [Check; 7] = [
 ];
 
 /// Runs `check` on every serving member and returns the problems as warnings.
-pub(crate) fn run(sample: &EnsembleSample, check: Check) -> impl Iterator<Item = Finding> {
-    sample.serving().flat_map(move |(member, report)| {
+pub(crate) fn run(survey: &Survey, check: Check) -> impl Iterator<Item = Finding> {
+    survey.serving().flat_map(move |(member, report)| {
         let problems = check(report).into_iter();
         problems.map(|(text, advice)| Finding::new(Level::Risk, member.name(), text, advice))
     })

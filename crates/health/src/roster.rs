@@ -3,7 +3,7 @@
 use zooid_model::api::members::ServerView;
 
 use crate::agreement::{join, voters};
-use crate::ensemble::MemberSample;
+use crate::ensemble::{EnsembleView, MemberSample};
 use crate::quorum::{Presence, QuorumStatus};
 use crate::report::ProbeFailure;
 use crate::successors;
@@ -28,10 +28,10 @@ impl Survey {
     /// Lists the members and the [outsiders](Survey::outsiders) by server ID. `verdict` must be the evaluation of this
     /// survey.
     pub fn roster(&self, verdict: &Verdict) -> Vec<RosterEntry<'_>> {
-        let (sample, integrity, outsiders) = (self.sample(), self.integrity(), self.outsiders());
-        let unlocated = sample.unknown.iter();
+        let (integrity, outsiders) = (self.integrity(), self.outsiders());
+        let unlocated = self.unknown.iter();
         let unlocated = unlocated.chain(outsiders.keys().filter(|id| self.member(**id).is_none()));
-        let servers = sample.members.iter().map(|one| (one.id, Some(one)));
+        let servers = self.members().map(|one| (one.id, Some(one)));
         let servers = servers.chain(unlocated.map(|id| (Some(*id), None)));
         let outsider = MemberVerdict {
             presence: Presence::Up,
@@ -104,7 +104,7 @@ impl Survey {
         let roster = self.roster(&self.evaluate());
         let entry = roster.iter().find(|one| one.id == Some(id));
         let verdict = entry.ok_or("this member's state is unknown")?.verdict;
-        if self.sample().membership.is_some() && !successors::has_vote(self, id) {
+        if self.membership.is_some() && !successors::has_vote(self, id) {
             return Ok("this member has no vote".to_owned());
         }
         let quorum = QuorumStatus::of(self, &self.integrity());

@@ -9,7 +9,7 @@ use zooid_proto::members::{MemberAddress, Membership};
 
 use crate::agreement::voters;
 use crate::elections::Leadership;
-use crate::ensemble::MemberSample;
+use crate::ensemble::{EnsembleView, MemberSample};
 use crate::finding::{Finding, Level};
 use crate::report::ServerReport;
 use crate::survey::Survey;
@@ -23,7 +23,7 @@ struct View<'a> {
 
 /// Returns the servers of each ensemble, the largest group first, or nothing if there is only one.
 pub(crate) fn groups(survey: &Survey) -> Vec<Vec<&MemberSample>> {
-    let serving = survey.sample().serving();
+    let serving = survey.serving();
     let writable = serving.filter(|(_, report)| !report.is_read_only());
     let views = writable.map(|(member, report)| View {
         member,

@@ -6,9 +6,9 @@ use serde::Serialize;
 use zooid_model::api::integrity::Integrity;
 use zooid_model::api::members::ServerView;
 
-use crate::backup::BackupHealth;
-use crate::elections::LastElection;
-use crate::ensemble::{EnsembleSample, MemberSummary, SIZES};
+use crate::backup::{BackupHealth, backup_health};
+use crate::elections::{LastElection, last_election};
+use crate::ensemble::{EnsembleView, MemberSummary, SIZES};
 use crate::finding::Finding;
 use crate::quorum::Presence;
 use crate::survey::Survey;
@@ -51,22 +51,16 @@ struct ServingStatus {
 }
 
 impl<'a> Status<'a> {
-    /// Combines a sample with the verdict on it.
-    pub fn new(sample: &EnsembleSample, verdict: &'a Verdict) -> Status<'a> {
-        Status::of(&Survey::new(sample.clone()), verdict)
-    }
-
     /// Combines a survey with the verdict on it.
     pub fn of(survey: &Survey, verdict: &'a Verdict) -> Status<'a> {
-        let sample = survey.sample();
-        let members = sample.members.iter().zip(&verdict.members);
+        let members = survey.members.iter().zip(&verdict.members);
         let members = members.map(|(member, verdict)| MemberStatus {
             summary: member.summary().with_trouble(survey.trouble(member)),
             presence: verdict.presence,
             may_stop: verdict.may_stop,
             may_stop_why: verdict.reason,
             serving: member.report.as_ref().ok().map(|report| ServingStatus {
-                lag: sample.lag_of(report),
+                lag: survey.lag_of(report),
                 data_bytes: report.disk.map(|disk| disk.data_bytes),
                 log_bytes: report.disk.map(|disk| disk.log_bytes),
                 disk_bytes: report.disk.map(|disk| disk.total()),
@@ -80,9 +74,9 @@ impl<'a> Status<'a> {
             members: members.collect(),
             servers: survey.server_views(verdict),
             integrity: survey.integrity(),
-            backup: BackupHealth::of(sample),
-            last_election: LastElection::of(sample),
-            sizes: SIZES.map(|(_, name)| (name, sample.size(name))).into(),
+            backup: backup_health(survey),
+            last_election: last_election(survey),
+            sizes: SIZES.map(|(_, name)| (name, survey.size(name))).into(),
             warnings: verdict.warnings().collect(),
             notes: verdict.notes().collect(),
         }

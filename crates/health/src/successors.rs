@@ -18,13 +18,13 @@ pub(crate) fn obstacle(
     quorum: &QuorumStatus,
     stopped: i64,
 ) -> Option<&'static str> {
-    let membership = survey.sample().membership.as_ref()?;
+    let membership = survey.membership.as_ref()?;
     let mut remaining = confirmed(survey, quorum, stopped);
     if !zooid_zab::is_quorum(membership, &remaining) {
         return Some(UNCONFIRMED);
     }
     let members = Vec::from_iter(remaining.iter().filter_map(|id| survey.member(*id)));
-    let reports = members.iter().filter_map(|one| survey.report_of(one));
+    let reports = members.iter().filter_map(|one| one.own.as_ref());
     for id in reports.flat_map(|report| report.distrusted.keys()) {
         remaining.remove(id);
     }
@@ -33,7 +33,7 @@ pub(crate) fn obstacle(
     }
     members
         .into_iter()
-        .find_map(|member| match survey.membership_of(member) {
+        .find_map(|member| match &member.membership {
             Some(own) => {
                 let is_stranded =
                     voters(own).contains(&member.id?) && !zooid_zab::is_quorum(own, &remaining);
@@ -50,9 +50,7 @@ pub(crate) fn obstacle(
 /// Whether `id` is a voter in the membership of a serving member.
 pub(crate) fn has_vote(survey: &Survey, id: i64) -> bool {
     let serving = survey.views().filter(|(one, _)| one.report.is_ok());
-    let mut views = serving
-        .map(|(_, view)| view)
-        .chain(&survey.sample().membership);
+    let mut views = serving.map(|(_, view)| view).chain(&survey.membership);
     views.any(|view| voters(view).contains(&id))
 }
 
@@ -74,12 +72,11 @@ pub(crate) fn confirmed(survey: &Survey, quorum: &QuorumStatus, stopped: i64) ->
         Some(Err(ProbeFailure::Refused(_) | ProbeFailure::Unreachable(_))) => false,
         _ => has_reconfig && survey.is_in_sync(id) == Some(true),
     };
-    let sample = survey.sample();
-    let ids = sample
+    let ids = survey
         .members
         .iter()
         .filter_map(|one| one.id)
-        .chain(sample.unknown.iter().copied());
+        .chain(survey.unknown.iter().copied());
     ids.filter(|id| *id != stopped && has_vote(survey, *id) && is_confirmed(*id))
         .filter(|id| quorum.presence(*id) == Presence::Up && !quorum.is_doubtful(*id))
         .collect()

@@ -1,114 +1,110 @@
-//! Extends a sample with the responses of members that do not serve, and with each member's view of the membership.
+//! Holds the reports of all members at one point in time.
 
-use std::collections::BTreeMap;
+use std::collections::BTreeSet;
 
 use zooid_proto::members::Membership;
 
-use crate::ensemble::{EnsembleSample, MemberSample};
-use crate::metrics::Metrics;
-use crate::report::{NOT_SERVING, ProbeFailure, srvr_server_id, srvr_zxid};
+use crate::compat::sample::Observations;
+use crate::ensemble::{EnsembleView, MemberSample};
+use crate::observation::Observation;
+use crate::report::ProbeFailure;
 use crate::self_report::SelfReport;
 
-/// Everything that was collected from an ensemble. New inputs go here, because [`EnsembleSample`] cannot gain a field.
+/// Everything that was collected from an ensemble or a standalone server.
 #[derive(Debug, Clone)]
 pub struct Survey {
-    sample: EnsembleSample,
-    /// The metrics of the members that run without serving, by client address.
-    idle: BTreeMap<String, Metrics>,
-    /// The last zxid of each of those members.
-    idle_zxids: BTreeMap<String, i64>,
-    /// The membership that each member reports, by client address.
-    memberships: BTreeMap<String, Membership>,
-    /// What each Zooid server reports about itself, by client address.
-    reports: BTreeMap<String, SelfReport>,
+    pub(crate) members: Observations,
+    pub(crate) unknown: Vec<i64>,
+    pub(crate) shared: Vec<(Vec<String>, Vec<i64>)>,
+    pub(crate) membership: Option<Membership>,
+    pub(crate) in_quorum: BTreeSet<i64>,
+    pub(crate) has_digests: bool,
+}
+
+/// What a collector knows besides the members' reports.
+#[derive(Debug, Default)]
+pub struct SurveyBuilder {
+    /// Addresses that do not map to one member each, with the server IDs that responded there.
+    pub shared: Vec<(Vec<String>, Vec<i64>)>,
+    /// The membership, or `None` for a standalone server or if no member provided it.
+    pub membership: Option<Membership>,
+    /// The members that the sampling server knows from its own Zab state to be in the quorum.
+    pub in_quorum: BTreeSet<i64>,
+    /// Whether the sample is deep enough to compare digests.
+    pub has_digests: bool,
+}
+
+impl SurveyBuilder {
+    /// Completes the survey with the members whose client address is known.
+    pub fn build(self, observed: Vec<Observation>) -> Survey {
+        let mut members = Observations::default();
+        members.extend(observed);
+        members.sort_by_key(|one| (one.id.unwrap_or(i64::MAX), one.address.clone()));
+        let listed = self.membership.iter().flat_map(|all| all.members.keys());
+        let unknown = listed.filter(|id| members.iter().all(|one| one.id != Some(**id)));
+        let mut survey = Survey {
+            unknown: unknown.copied().collect(),
+            members,
+            shared: self.shared,
+            membership: self.membership,
+            in_quorum: self.in_quorum,
+            has_digests: self.has_digests,
+        };
+        survey.identify_idle_members();
+        survey
+    }
+}
+
+/// Returns the members, so that a caller can add the results of further queries.
+pub fn observations_mut(survey: &mut Survey) -> &mut [Observation] {
+    &mut survey.members
+}
+
+impl EnsembleView for Survey {
+    fn members(&self) -> impl Iterator<Item = &MemberSample> {
+        self.members.iter().map(|one| &one.sample)
+    }
+
+    fn unknown(&self) -> &[i64] {
+        &self.unknown
+    }
+
+    fn shared(&self) -> &[(Vec<String>, Vec<i64>)] {
+        &self.shared
+    }
+
+    fn membership(&self) -> Option<&Membership> {
+        self.membership.as_ref()
+    }
 }
 
 impl Survey {
-    /// Starts a survey that has only the reports of serving members.
-    pub fn new(sample: EnsembleSample) -> Survey {
-        Survey {
-            sample,
-            idle: BTreeMap::new(),
-            idle_zxids: BTreeMap::new(),
-            memberships: BTreeMap::new(),
-            reports: BTreeMap::new(),
+    /// A member that does not serve opens no session, so only its response may reveal its server ID.
+    pub(crate) fn identify_idle_members(&mut self) {
+        while let Some(at) = self.members.iter().position(|one| {
+            let is_new = one.reported_id.is_some_and(|id| self.member(id).is_none());
+            one.id.is_none() && one.report.is_err() && is_new
+        }) {
+            let id = self.members[at].reported_id;
+            self.members[at].sample.id = id;
+            self.members.sort_by_key(|one| one.id.unwrap_or(i64::MAX));
+            self.unknown.retain(|other| Some(*other) != id);
         }
     }
 
-    /// Returns the members' reports.
-    pub fn sample(&self) -> &EnsembleSample {
-        &self.sample
-    }
-
-    /// Returns the members, so that a caller can add the baselines of earlier samples.
-    pub fn members_mut(&mut self) -> &mut [MemberSample] {
-        &mut self.sample.members
-    }
-
-    /// Adds a member's response to `srvr zooid`, whether it serves or not.
-    pub fn add_response(&mut self, address: &str, response: &str) {
-        if response.starts_with(NOT_SERVING) {
-            self.add_idle_response(address, response);
-        }
-        if let Some(report) = SelfReport::parse(response) {
-            if let Some(membership) = report.membership() {
-                self.add_membership(address, membership);
-            }
-            self.reports.insert(address.to_owned(), report);
-        }
-    }
-
-    /// Adds the response to `srvr zooid` of a member that does not serve.
-    pub fn add_idle_response(&mut self, address: &str, response: &str) {
-        let metrics = Metrics::parse(response);
-        self.idle.insert(address.to_owned(), metrics);
-        if let Some(zxid) = srvr_zxid(response) {
-            self.idle_zxids.insert(address.to_owned(), zxid);
-        }
-        let members = &mut self.sample.members;
-        // Such a member opens no session, so its server ID may still be unknown.
-        if let Some(id) = srvr_server_id(response)
-            && members.iter().all(|one| one.id != Some(id))
-            && let Some(member) = members.iter_mut().find(|one| one.address == address)
-            && member.id.is_none()
-        {
-            member.id = Some(id);
-            members.sort_by_key(|one| one.id.unwrap_or(i64::MAX));
-            self.sample.unknown.retain(|other| *other != id);
-        }
-    }
-
-    /// Adds the membership that one member reports.
-    pub fn add_membership(&mut self, address: &str, membership: Membership) {
-        self.memberships.insert(address.to_owned(), membership);
-    }
-
-    /// Returns the metrics in a member's response to `srvr zooid`, whether it serves or not.
-    pub(crate) fn metrics_of<'a>(&'a self, member: &'a MemberSample) -> Option<&'a Metrics> {
-        match &member.report {
-            Ok(report) => Some(&report.health_metrics),
-            Err(_) => self.idle.get(&member.address),
-        }
-    }
-
-    /// Returns the last zxid of the member at `address`, whether it serves or not.
-    pub(crate) fn zxid_at(&self, address: &str) -> Option<i64> {
-        let serving = self
-            .sample
-            .serving()
-            .find(|(one, _)| one.address == address);
-        let zxid = serving.map(|(_, report)| report.zxid);
-        zxid.or(self.idle_zxids.get(address).copied())
+    /// Whether the ensemble processes requests. A server leads, follows or observes only while a quorum exists.
+    pub(crate) fn has_quorum(&self) -> bool {
+        !self.in_quorum.is_empty() || self.serving().any(|(_, report)| !report.is_read_only())
     }
 
     /// Returns what a member reports about itself.
     pub fn report_of(&self, member: &MemberSample) -> Option<&SelfReport> {
-        self.reports.get(&member.address)
+        self.at(&member.address)?.own.as_ref()
     }
 
     /// Returns the members that report themselves.
     pub fn reports(&self) -> impl Iterator<Item = (&MemberSample, &SelfReport)> {
-        (self.sample.members.iter()).filter_map(|one| Some((one, self.report_of(one)?)))
+        (self.members.iter()).filter_map(|one| Some((&one.sample, one.own.as_ref()?)))
     }
 
     /// Explains why a member does not serve clients, in its own words if possible.
@@ -130,7 +126,8 @@ impl Survey {
 
     /// Returns the leader's own report, if exactly one server reports that role.
     pub(crate) fn leader_report(&self) -> Option<&SelfReport> {
-        let mut leaders = self.reports.values().filter(|one| one.state == "leader");
+        let reports = self.reports().map(|(_, own)| own);
+        let mut leaders = reports.filter(|one| one.state == "leader");
         leaders.next().filter(|_| leaders.next().is_none())
     }
 
@@ -140,16 +137,20 @@ impl Survey {
         Some(leader.id == Some(id) || leader.learners.contains(&id))
     }
 
-    pub(crate) fn member(&self, id: i64) -> Option<&MemberSample> {
-        self.sample.members.iter().find(|one| one.id == Some(id))
+    pub(crate) fn at(&self, address: &str) -> Option<&Observation> {
+        self.members.iter().find(|one| one.address == address)
+    }
+
+    pub(crate) fn member(&self, id: i64) -> Option<&Observation> {
+        self.members.iter().find(|one| one.id == Some(id))
     }
 
     /// Returns the members whose own membership is known.
     pub(crate) fn views(&self) -> impl Iterator<Item = (&MemberSample, &Membership)> {
-        (self.sample.members.iter()).filter_map(|one| Some((one, self.membership_of(one)?)))
+        (self.members.iter()).filter_map(|one| Some((&one.sample, one.membership.as_ref()?)))
     }
 
     pub(crate) fn membership_of(&self, member: &MemberSample) -> Option<&Membership> {
-        self.memberships.get(&member.address)
+        self.at(&member.address)?.membership.as_ref()
     }
 }

@@ -1,8 +1,11 @@
 //! Sample ensembles for tests.
 
+#![allow(clippy::disallowed_types)]
+
 use zooid_proto::members::Membership;
 
-use crate::ensemble::{EnsembleSample, MemberSample};
+use crate::EnsembleSample;
+use crate::ensemble::MemberSample;
 use crate::finding::{Finding, Level};
 use crate::metrics::Metrics;
 use crate::report::{

@@ -6,10 +6,11 @@ use std::fmt;
 use serde::Serialize;
 use zooid_model::api::integrity::Integrity;
 
-use crate::backup::BackupHealth;
+use crate::backup::backup_health;
 use crate::consistency;
-use crate::ensemble::{EnsembleSample, MemberSample};
+use crate::ensemble::{EnsembleView, MemberSample};
 use crate::finding::{Finding, Level, merge};
+use crate::observation::Observation;
 use crate::quorum::{Presence, QuorumStatus};
 use crate::report::{ProbeFailure, ServerImplementation};
 use crate::survey::Survey;
@@ -69,7 +70,7 @@ pub struct Verdict {
     pub quorum: String,
     /// The state and the quorum in one line.
     pub summary: String,
-    /// One entry for each of [`EnsembleSample::members`], followed by one for each of [`EnsembleSample::unknown`].
+    /// One entry for each member with a known client address, followed by one for each of the others.
     pub members: Vec<MemberVerdict>,
     /// Warnings and notes, the most severe first.
     pub findings: Vec<Finding>,
@@ -87,28 +88,22 @@ impl Verdict {
     }
 }
 
-/// Evaluates the health of an ensemble from the reports of its serving members. [`Survey::evaluate`] also considers
-/// the others.
-pub fn evaluate(sample: &EnsembleSample) -> Verdict {
-    Survey::new(sample.clone()).evaluate()
-}
-
 impl Survey {
     /// Evaluates the health of the ensemble.
     pub fn evaluate(&self) -> Verdict {
-        let (sample, integrity) = (self.sample(), self.integrity());
+        let integrity = self.integrity();
         let quorum = QuorumStatus::of(self, &integrity);
-        let located = sample.members.iter().zip(&quorum.ids);
+        let located = self.members.iter().zip(&quorum.ids);
         let located = located.map(|(member, id)| evaluate_member(self, &quorum, *id, Some(member)));
         let unlocated =
-            (sample.unknown.iter()).map(|id| evaluate_member(self, &quorum, Some(*id), None));
+            (self.unknown.iter()).map(|id| evaluate_member(self, &quorum, Some(*id), None));
         let members: Vec<MemberVerdict> = located.chain(unlocated).collect();
         let survives_one_loss = quorum.is_available && members.iter().all(|one| one.may_stop);
 
         let mut findings = Vec::from_iter(integrity::waiting(self, &integrity));
         findings.extend(integrity::missing_space(self));
         findings.extend(integrity::findings(&integrity, quorum.is_available));
-        findings.extend(absent_members(sample, &integrity, &quorum, &members));
+        findings.extend(absent_members(self, &integrity, &quorum, &members));
         match quorum.is_split {
             true => findings.insert(0, split_brain::finding(&split_brain::groups(self))),
             false => {
@@ -120,11 +115,11 @@ impl Survey {
         }
         findings.extend(agreement::certificates(self));
         for check in resources::CHECKS {
-            findings.extend(resources::run(sample, check));
+            findings.extend(resources::run(self, check));
         }
-        findings.extend(BackupHealth::of(sample).and_then(|backup| backup.finding()));
-        findings.extend(whitelist::missing_metrics(sample));
-        findings.extend(crate::limits::findings(sample));
+        findings.extend(backup_health(self).and_then(|backup| backup.finding()));
+        findings.extend(whitelist::missing_metrics(self));
+        findings.extend(crate::limits::findings(self));
         let findings = merge(findings);
 
         let state = match findings.iter().any(|one| one.level.is_warning()) {
@@ -132,11 +127,11 @@ impl Survey {
             true => HealthState::Degraded,
             false => HealthState::Healthy,
         };
-        let description = describe_quorum(sample, &integrity, &quorum, &members);
+        let description = describe_quorum(self, &integrity, &quorum, &members);
         Verdict {
             state,
             survives_one_loss,
-            summary: match is_unobserved(sample) {
+            summary: match is_unobserved(self) {
                 true => format!("Unknown: {description}"),
                 false => format!("{state}: {description}"),
             },
@@ -151,9 +146,8 @@ fn evaluate_member(
     survey: &Survey,
     quorum: &QuorumStatus,
     id: Option<i64>,
-    member: Option<&MemberSample>,
+    member: Option<&Observation>,
 ) -> MemberVerdict {
-    let sample = survey.sample();
     let report = member.and_then(|member| member.report.as_ref().ok());
     let presence = match (id, member) {
         (Some(id), _) => quorum.presence(id),
@@ -162,12 +156,12 @@ fn evaluate_member(
         _ => Presence::Unknown,
     };
     let is_observer = id.is_some_and(|id| quorum.is_observer(id))
-        || member.is_some_and(|member| sample.is_observer(member));
+        || member.is_some_and(|member| survey.is_observer(member));
     let (may_stop, reason) = if !quorum.is_available {
         (false, "no member is known to be serving")
     } else if quorum.is_split {
         (false, "the servers belong to different ensembles")
-    } else if sample.is_standalone() {
+    } else if survey.is_standalone() {
         (false, "it is the only server")
     } else if is_observer && !id.is_some_and(|id| successors::has_vote(survey, id)) {
         (true, "an observer has no vote")
@@ -192,7 +186,7 @@ fn evaluate_member(
     } else if let Some(obstacle) = id.and_then(|id| successors::obstacle(survey, quorum, id)) {
         (false, obstacle)
     } else if member
-        .and_then(|one| survey.report_of(one))
+        .and_then(|one| one.own.as_ref())
         .is_some_and(|own| own.has_rejected_certificate)
     {
         (
@@ -215,7 +209,7 @@ fn evaluate_member(
 }
 
 fn describe_quorum(
-    sample: &EnsembleSample,
+    survey: &Survey,
     integrity: &Integrity,
     quorum: &QuorumStatus,
     members: &[MemberVerdict],
@@ -232,18 +226,18 @@ fn describe_quorum(
     if !quorum.is_available {
         let has_fault =
             |one: &MemberSample| integrity.fault_of(one.id, Some(&one.address)).is_some();
-        return if !quorum.has_all_voters && matches!(&sample.members[..], [only] if has_fault(only)) {
+        return if !quorum.has_all_voters && matches!(&survey.members[..], [only] if has_fault(only)) {
             "this member does not serve, and the others were not queried."
-        } else if sample.members.iter().any(is_running) {
+        } else if survey.members.iter().any(Observation::is_running) {
             "servers are running but have no quorum."
-        } else if is_unobserved(sample) {
+        } else if is_unobserved(survey) {
             "no server could be queried."
         } else {
             "no server responds."
         }
         .to_owned();
     }
-    if sample.is_standalone() {
+    if survey.is_standalone() {
         return "standalone server.".to_owned();
     }
     if !quorum.has_all_voters {
@@ -272,25 +266,22 @@ fn describe_quorum(
     format!("{up} of {voters} voters up{observers}. {tolerance}")
 }
 
-fn is_running(member: &MemberSample) -> bool {
-    matches!(member.report, Ok(_) | Err(ProbeFailure::NotServing))
-}
-
 /// Whether no server responded, although some may be healthy.
-fn is_unobserved(sample: &EnsembleSample) -> bool {
-    !sample.members.iter().any(is_running) && sample.members.iter().any(MemberSample::is_unknown)
+fn is_unobserved(survey: &Survey) -> bool {
+    !survey.members.iter().any(Observation::is_running)
+        && survey.members().any(MemberSample::is_unknown)
 }
 
 /// Returns a finding for each member without a report, unless the state of its data explains that.
 fn absent_members(
-    sample: &EnsembleSample,
+    survey: &Survey,
     integrity: &Integrity,
     quorum: &QuorumStatus,
     members: &[MemberVerdict],
 ) -> Vec<Finding> {
     let mut findings = Vec::new();
-    let (located, unlocated) = members.split_at(sample.members.len());
-    for (member, verdict) in sample.members.iter().zip(located) {
+    let (located, unlocated) = members.split_at(survey.members.len());
+    for (member, verdict) in survey.members.iter().zip(located) {
         if let Err(failure) = &member.report
             && integrity
                 .fault_of(member.id, Some(&member.address))
@@ -304,14 +295,14 @@ fn absent_members(
             ));
         }
     }
-    for (id, verdict) in sample.unknown.iter().zip(unlocated) {
+    for (id, verdict) in survey.unknown.iter().zip(unlocated) {
         if integrity.fault_of(Some(*id), None).is_some() {
             continue;
         }
         let failure = ProbeFailure::Unknown("its client address is unknown".to_owned());
         let mut finding = failed_member(format!("server.{id}"), &failure, verdict.presence, quorum);
         if verdict.presence != Presence::Down {
-            let listed = sample
+            let listed = survey
                 .membership
                 .as_ref()
                 .and_then(|all| all.members.get(id));
@@ -331,15 +322,14 @@ false => "name its client port in its server.N line, or pass its host:port to th
 
 /// Returns the findings about the quorum, roles and replication of a single ensemble.
 fn replication(survey: &Survey, quorum: &QuorumStatus, members: &[MemberVerdict]) -> Vec<Finding> {
-    let sample = survey.sample();
-    let mut findings = Vec::from_iter(consistency::shared_addresses(sample));
-    if quorum.is_available && !sample.is_standalone() {
+    let mut findings = Vec::from_iter(consistency::shared_addresses(survey));
+    if quorum.is_available && !survey.is_standalone() {
         findings.extend(quorum_size(quorum));
         // A member without a report may be the leader, and its absence already explains missing followers.
-        if sample.serving().count() == members.len() && quorum.has_all_voters {
+        if survey.serving().count() == members.len() && quorum.has_all_voters {
             // The leader counts only the followers in its own membership.
-            let mut listed = sample.clone();
-            if let Some(own) = sample
+            let mut listed = survey.clone();
+            if let Some(own) = survey
                 .leader()
                 .and_then(|(one, _)| survey.membership_of(one))
             {
@@ -351,8 +341,8 @@ fn replication(survey: &Survey, quorum: &QuorumStatus, members: &[MemberVerdict]
             findings.extend(roles.filter(|one| one.level.is_warning()));
         }
     }
-    for (member, report) in sample.serving() {
-        if let Some(lag) = sample.lag_of(report).filter(|lag| *lag >= MAX_LAG) {
+    for (member, report) in survey.serving() {
+        if let Some(lag) = survey.lag_of(report).filter(|lag| *lag >= MAX_LAG) {
             findings.push(Finding::new(
                 Level::Risk,
                 member.name(),
@@ -360,7 +350,7 @@ fn replication(survey: &Survey, quorum: &QuorumStatus, members: &[MemberVerdict]
                 "check its disk and network with zooid top",
             ));
         }
-        if report.is_read_only() && sample.serving().count() < members.len() || !quorum.is_available
+        if report.is_read_only() && survey.serving().count() < members.len() || !quorum.is_available
         {
             findings.push(Finding::new(
                 Level::Blocker,
@@ -370,12 +360,13 @@ fn replication(survey: &Survey, quorum: &QuorumStatus, members: &[MemberVerdict]
             ));
         }
     }
-    if sample.has_digests {
+    if survey.has_digests {
+        let (differences, coverage) = consistency::digests(survey);
+        findings.extend(differences);
         // The note about missing metrics covers digests that cannot be compared.
-        let is_relevant = |one: &Finding| one.level.is_warning() || one.about != "digests";
-        findings.extend(consistency::digests(sample).into_iter().filter(is_relevant));
+        findings.extend(coverage.filter(|one| one.level.is_warning()));
     }
-    findings.extend(mixed_versions(sample));
+    findings.extend(mixed_versions(survey));
     findings
 }
 
@@ -452,8 +443,8 @@ fn quorum_size(quorum: &QuorumStatus) -> Option<Finding> {
     Some(Finding::new(Level::Risk, "quorum", text, advice))
 }
 
-fn mixed_versions(sample: &EnsembleSample) -> Option<Finding> {
-    let known = sample
+fn mixed_versions(survey: &Survey) -> Option<Finding> {
+    let known = survey
         .serving()
         .filter(|(_, one)| one.kind != ServerImplementation::Unknown);
     let versions: BTreeSet<String> = known.map(|(_, one)| one.to_string()).collect();
@@ -467,6 +458,7 @@ fn mixed_versions(sample: &EnsembleSample) -> Option<Finding> {
 mod tests {
     use super::*;
     use crate::testing::{at, change, ensemble, set_metric, stop};
+    use crate::{EnsembleSample, evaluate};
     use crate::{FourLetterReply, Metrics};
 
     fn may_stop(verdict: &Verdict) -> Vec<bool> {

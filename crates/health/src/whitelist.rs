@@ -1,7 +1,8 @@
 //! Reports the checks that the four-letter word whitelist prevented.
 
-use crate::ensemble::EnsembleSample;
+use crate::ensemble::EnsembleView;
 use crate::finding::{Finding, Level};
+use crate::survey::Survey;
 
 /// The `zoo.cfg` line that enables every check.
 pub const WHITELIST: &str = "4lw.commands.whitelist=srvr,mntr,conf,cons,hash";
@@ -11,8 +12,8 @@ pub(crate) fn advice() -> String {
 }
 
 /// Returns a note for each member that refused any of the words.
-pub fn whitelist_findings(sample: &EnsembleSample) -> Vec<Finding> {
-    let findings = sample.serving().filter_map(|(member, report)| {
+pub fn refused_words(survey: &Survey) -> Vec<Finding> {
+    let findings = survey.serving().filter_map(|(member, report)| {
         let words = [
             (report.metrics.is_refused(), "mntr", "metrics"),
             (report.conf.is_refused(), "conf", "settings"),
@@ -33,8 +34,8 @@ pub fn whitelist_findings(sample: &EnsembleSample) -> Vec<Finding> {
 }
 
 /// Returns a note for each member that provided none of the metrics that the verdict needs.
-pub(crate) fn missing_metrics(sample: &EnsembleSample) -> impl Iterator<Item = Finding> {
-    let serving = sample.serving();
+pub(crate) fn missing_metrics(survey: &Survey) -> impl Iterator<Item = Finding> {
+    let serving = survey.serving();
     let refused = serving.filter(|(_, one)| one.metrics.is_refused() && !one.has_metrics());
     refused.map(|(member, _)| {
         let text = "mntr is not allowed, so metrics were not checked";

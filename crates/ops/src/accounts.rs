@@ -5,9 +5,10 @@ use std::time::{Duration, Instant};
 
 use anyhow::ensure;
 use tokio::time::sleep;
+use zooid_health::internal::EnsembleView;
 use zooid_node::administrators::LOCAL;
 use zooid_node::auth::SUPER;
-use zooid_probe::hosts;
+use zooid_probe::{ProbeDepth, hosts};
 use zooid_proto::admin::{AdminSecret, is_valid_name};
 use zooid_runtime::control::credentials::ListCredentials;
 pub use zooid_runtime::control::credentials::ListedCredential;
@@ -110,11 +111,11 @@ pub async fn revoke(admin: &Administrator, name: &str) -> anyhow::Result<Vec<Str
 /// An address is invalid.
 pub async fn connect_string(admin: &Administrator) -> anyhow::Result<(String, bool)> {
     let mut prober = admin.prober().await?;
-    let sample = prober.discover().await;
+    let survey = prober.collect(ProbeDepth::All).await;
     let local = admin.local_member().map(|member| member.address);
     let uses_tls = prober.security().tls.is_some();
-    let addresses = sample.members.iter().map(|one| {
-        let listed = sample
+    let addresses = survey.members().map(|one| {
+        let listed = survey
             .config_of(one)
             .filter(|_| Some(&one.address) == local.as_ref());
         let port = hosts::port_of(&one.address).parse().ok();

@@ -12,10 +12,11 @@ use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 use zooid_client::{Client, Options, Security, Tls};
 use zooid_config::Config;
+use zooid_health::internal::EnsembleView;
 use zooid_node::administrators::{LOCAL, hash};
 use zooid_node::auth::SUPER;
 pub use zooid_probe::control::CallError;
-use zooid_probe::{Prober, control};
+use zooid_probe::{ProbeDepth, Prober, control};
 use zooid_proto::admin::AdminSecret;
 use zooid_runtime::admin_token::{AdminToken, TOKEN_FILE};
 use zooid_runtime::control::Operation;
@@ -198,18 +199,17 @@ impl Administrator {
     /// # Errors
     /// An address is invalid, or leads to several members.
     pub async fn members(&self) -> anyhow::Result<Vec<Member>> {
-        let sample = self.prober().await?.discover().await;
-        if let Some((addresses, _)) = sample.shared.iter().find(|(_, ids)| ids.len() > 1) {
+        let survey = self.prober().await?.collect(ProbeDepth::All).await;
+        if let Some((addresses, _)) = survey.shared().iter().find(|(_, ids)| ids.len() > 1) {
             bail!(
                 "{} leads to several members: list each member in --server",
                 addresses.join(", ")
             );
         }
-        let located = sample
-            .members
-            .iter()
+        let located = survey
+            .members()
             .map(|one| Member::new(one.id, &one.address));
-        let unlocated = sample.unknown.iter().map(|id| Member::new(Some(*id), ""));
+        let unlocated = survey.unknown().iter().map(|id| Member::new(Some(*id), ""));
         let mut members = Vec::from_iter(located.chain(unlocated));
         members.dedup_by(|a, b| a.id.is_some() && a.id == b.id);
         Ok(members)
@@ -377,11 +377,12 @@ impl Administrator {
         credentials::store(session, name, secret, duration).await?;
         let security = self.security.clone().with_administrator(secret.clone());
         let mut waits = JoinSet::new();
-        for member in self.prober_with(security.clone())?.discover().await.members {
+        let mut prober = self.prober_with(security.clone())?;
+        for member in prober.collect(ProbeDepth::All).await.members() {
             if member.report.is_ok() {
                 waits.spawn(timeout(
                     REPLICATION_TIMEOUT,
-                    await_acceptance(member.address, security.clone()),
+                    await_acceptance(member.address.clone(), security.clone()),
                 ));
             }
         }

@@ -1,1 +1,24 @@
 //! Items for Zooid's own crates. They are not offered to other programs, and any release may change them.
+
+use zooid_client::Security;
+use zooid_health::{Finding, Survey};
+
+use crate::administrator::Administrator;
+
+/// The steps of a migration that work on a [`Survey`].
+pub mod migrate {
+    pub use crate::migrate::assess::{assess, obstacles};
+    pub use crate::migrate::comparison::{check_max_buffer, compare_settings};
+    pub use crate::migrate::health::{check_health, require_serving_member};
+    pub use crate::migrate::inspection::Inspection;
+    pub use crate::migrate::plan::steps;
+}
+
+/// Has one serving member scan its tree for world-writable subtrees.
+pub async fn open_subtrees(
+    survey: &Survey,
+    local: Option<Administrator>,
+    security: &Security,
+) -> Option<Finding> {
+    crate::open_subtrees::scan(survey, local, security).await
+}

@@ -6,11 +6,12 @@ use anyhow::{Context as _, anyhow, bail};
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 use zooid_client::Client;
+use zooid_health::internal::EnsembleView;
 use zooid_health::transfer::{POLL_INTERVAL, Transfer, TransferFailure};
-use zooid_health::{EnsembleSample, Leadership};
+use zooid_health::{Leadership, Survey};
 use zooid_model::api::elections::LeaderTransfer;
-use zooid_probe::Prober;
-use zooid_probe::hosts::find_member;
+use zooid_probe::internal::member_named;
+use zooid_probe::{ProbeDepth, Prober};
 use zooid_proto::leadership::TransferAnswer;
 
 /// A session that cannot be closed in this time is left to expire.
@@ -29,12 +30,12 @@ pub async fn transfer(
     member: Option<&str>,
     limit: Duration,
 ) -> anyhow::Result<LeaderTransfer> {
-    let sample = prober.discover().await;
-    let serving = serving_members(prober, &sample);
+    let survey = prober.collect(ProbeDepth::All).await;
+    let serving = serving_members(prober, &survey);
     let Some(&(contact, from)) = serving.first() else {
-        return Err(explain_no_contact(&sample));
+        return Err(explain_no_contact(&survey));
     };
-    let target = member.map(|name| server_id(&sample, name)).transpose()?;
+    let target = member.map(|name| server_id(&survey, name)).transpose()?;
     let deadline = Instant::now() + limit;
     let client = timeout(limit, connect(prober, contact)).await;
     let client =
@@ -114,16 +115,16 @@ async fn request(
 
 /// Returns the members that report their leader. Those that the caller named come first, because a
 /// discovered address may lead elsewhere from this host.
-fn serving_members<'p>(prober: &'p Prober, sample: &EnsembleSample) -> Vec<(&'p str, Leadership)> {
+fn serving_members<'p>(prober: &'p Prober, survey: &Survey) -> Vec<(&'p str, Leadership)> {
     let addresses = prober.addresses().iter();
     let serving = addresses.filter_map(|address| {
-        let (_, report) = sample.serving().find(|(one, _)| one.address == *address)?;
+        let (_, report) = survey.serving().find(|(one, _)| one.address == *address)?;
         Some((address.as_str(), Leadership::of(report)?))
     });
     serving.collect()
 }
 
-fn explain_no_contact(sample: &EnsembleSample) -> anyhow::Error {
+fn explain_no_contact(survey: &Survey) -> anyhow::Error {
     let rejected = |answer| {
         TransferFailure::Rejected {
             answer,
@@ -131,13 +132,13 @@ fn explain_no_contact(sample: &EnsembleSample) -> anyhow::Error {
         }
         .into()
     };
-    if sample.serving().any(|(_, one)| one.mode == "standalone") {
+    if survey.serving().any(|(_, one)| one.mode == "standalone") {
         return rejected(TransferAnswer::Standalone);
     }
-    if sample.leader().is_some() {
+    if survey.leader().is_some() {
         return rejected(TransferAnswer::Unsupported);
     }
-    let reasons = sample.members.iter().map(|one| match &one.report {
+    let reasons = survey.members().map(|one| match &one.report {
         Ok(report) if report.is_read_only() => format!("{} is read-only", one.name()),
         Ok(report) => format!(
             "{} runs {report}, which cannot transfer leadership",
@@ -150,12 +151,12 @@ fn explain_no_contact(sample: &EnsembleSample) -> anyhow::Error {
 }
 
 /// A number is passed on unchecked: only the leader knows the membership for certain.
-fn server_id(sample: &EnsembleSample, name: &str) -> anyhow::Result<i64> {
+fn server_id(survey: &Survey, name: &str) -> anyhow::Result<i64> {
     if let Ok(id) = name.trim().trim_start_matches("server.").parse() {
         return Ok(id);
     }
-    let at = find_member(sample, name).map_err(anyhow::Error::msg)?;
-    match sample.members[at].id {
+    let (_, member) = member_named(survey, name).map_err(anyhow::Error::msg)?;
+    match member.id {
         Some(id) => Ok(id),
         None => bail!("the server ID of {name} is unknown: name the member by its server ID"),
     }

@@ -8,9 +8,9 @@ use anyhow::bail;
 use tokio::net::{TcpStream, lookup_host};
 use tokio::task::JoinSet;
 use tokio::time::timeout;
-use zooid_health::{ProbeFailure, parse_srvr, srvr_data_state, srvr_zxid};
 use zooid_model::api::integrity::MemberDataState;
 use zooid_probe::hosts::{self, ConfigHosts};
+use zooid_probe::internal::observe;
 use zooid_proto::members::Membership;
 
 /// A member that accepts connections on its election port.
@@ -51,16 +51,16 @@ pub(crate) async fn find_running(
                     return None;
                 }
                 let report = match client_address {
-                    Some(address) => query_status(&address, limit).await,
+                    Some(address) => Some(observe(&address, None, limit).await),
                     None => None,
                 };
-                let status = report.as_deref().and_then(parse_status);
+                let status = report.as_ref().filter(|one| one.is_running());
                 let member = RunningMember {
                     address: format!("{host}:{port}"),
-                    is_serving: status.map(|(is_serving, _)| is_serving),
-                    zxid: status.and_then(|(_, zxid)| zxid),
+                    is_serving: status.map(|one| one.report.is_ok()),
+                    zxid: status.and_then(|one| one.zxid),
                 };
-                Some((id, member, report.as_deref().and_then(srvr_data_state)))
+                Some((id, member, status.and_then(|one| one.data_state())))
             });
         }
     }
@@ -80,38 +80,4 @@ async fn accepts_connections(host: &str, port: u16, limit: Duration) -> bool {
         }
     }
     false
-}
-
-async fn query_status(address: &str, limit: Duration) -> Option<String> {
-    // Java may reset the connection on the longer request and lose its answer.
-    for request in ["srvr zooid\n", "srvr"] {
-        let answer = zooid_probe::four_letter_word(address, request, None, limit).await;
-        if let Some(status) = answer.ok().filter(|text| parse_status(text).is_some()) {
-            return Some(status);
-        }
-    }
-    None
-}
-
-/// Returns whether the server is serving, and its last zxid.
-fn parse_status(text: &str) -> Option<(bool, Option<i64>)> {
-    match parse_srvr(text) {
-        Ok(report) => Some((true, Some(report.zxid))),
-        Err(ProbeFailure::NotServing) => Some((false, srvr_zxid(text))),
-        Err(_) => None,
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_member_without_a_quorum_may_report_its_last_zxid() {
-        let idle = "This ZooKeeper instance is not currently serving requests\n";
-        assert_eq!(parse_status(idle), Some((false, None)));
-        let with_zxid = parse_status(&format!("{idle}Zxid: 0x300000012\n"));
-        assert_eq!(with_zxid, Some((false, Some(0x3_0000_0012))));
-        assert_eq!(parse_status("HTTP/1.1 400 Bad Request\n"), None);
-    }
 }

@@ -1,15 +1,19 @@
 //! Checks an ensemble for world-writable subtrees, for `zooid doctor`.
 
+mod compat;
+
 use zooid_client::Security;
-use zooid_health::{EnsembleSample, Finding, Level};
+use zooid_health::internal::EnsembleView;
+use zooid_health::{Finding, Level, Survey};
 use zooid_runtime::control::open_subtrees::OpenSubtrees;
 
 use crate::administrator::{Administrator, CallError, Member};
+pub use compat::check;
 
 /// Has one serving member scan its tree. That needs the `local` administrator, or a secret in `security`.
 /// It writes no node, so a local administrator asks only its own member.
-pub async fn check(
-    sample: &EnsembleSample,
+pub(crate) async fn scan(
+    survey: &Survey,
     local: Option<Administrator>,
     security: &Security,
 ) -> Option<Finding> {
@@ -19,7 +23,7 @@ pub async fn check(
             .map(|_| Administrator::remote("", security.clone(), Vec::new()))
     };
     let admin = local.or_else(remote)?;
-    let members = sample
+    let members = survey
         .serving()
         .filter_map(|(one, _)| match admin.local_member() {
             Some(own) => (own.id.is_none() || own.id == one.id).then_some(own),

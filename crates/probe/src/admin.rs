@@ -5,9 +5,8 @@ use std::time::Duration;
 
 use serde_json::Value;
 use tokio::sync::OnceCell;
-use zooid_health::{
-    DiskUsage, Metrics, SelfReport, ServerImplementation, ServerReport, Version, parse_srvr,
-};
+use zooid_health::internal::Observation;
+use zooid_health::{DiskUsage, Metrics, SelfReport, ServerImplementation, ServerReport, Version};
 use zooid_http::client::Request;
 use zooid_proto::defaults::HTTP_PORT;
 
@@ -74,11 +73,11 @@ impl AdminPort {
         AdminPort::new(address.or(self.address.clone()), owner, self.timeout)
     }
 
-    /// Returns the equivalent of `srvr`, and from Zooid the text of `srvr zooid`.
-    pub(crate) async fn report(&self) -> Option<(ServerReport, String)> {
+    /// Returns the equivalent of `srvr`, and from Zooid that of `srvr zooid`.
+    pub(crate) async fn report(&self, client_address: &str) -> Option<Observation> {
         let json = self.command("server_stats?zooid").await?;
         if let Some(text) = json["zooid"].as_str() {
-            return Some((parse_srvr(text).ok()?, text.to_owned()));
+            return Some(Observation::parse(client_address, text)).filter(|one| one.report.is_ok());
         }
         let stats = json.get("server_stats")?;
         let version = Version::parse(json.get("version")?.as_str()?);
@@ -89,7 +88,7 @@ impl AdminPort {
             connections: stats.get("num_alive_client_connections")?.as_u64()?,
             ..ServerReport::new(ServerImplementation::Unknown, version, mode, zxid)
         };
-        Some((report, String::new()))
+        Some(Observation::new(client_address, Ok(report)))
     }
 
     /// Returns the equivalent of `mntr`, or of `mntr zooid`.

@@ -5,7 +5,7 @@ use std::time::Duration;
 use zooid_client::{Client, Error, FailedAttempt, Options, Security, Tls};
 use zooid_health::{ProbeFailure, ServerReport, parse_srvr};
 
-use crate::transport::{USE_TLS, four_letter_word, speaks_tls};
+use crate::transport::{USE_TLS, four_letter_word, observe, speaks_tls};
 
 /// How long an explanation may delay an error message, for each server.
 const DIAGNOSIS_TIMEOUT: Duration = Duration::from_secs(2);
@@ -90,11 +90,10 @@ pub async fn capacity_alarms(servers: &str, tls: Option<&Tls>) -> Vec<&'static s
         report.metric(&format!("capacity_alarm{{resource=\"{resource}\"}}")) > Some(0)
     };
     for address in zooid_client::servers(servers).unwrap_or_default() {
-        let text = four_letter_word(&address, "srvr zooid\n", tls, DIAGNOSIS_TIMEOUT).await;
-        if let Ok(Ok(report)) = text.map(|text| parse_srvr(&text)) {
+        if let Ok(report) = &observe(&address, tls, DIAGNOSIS_TIMEOUT).await.report {
             let resources = ["disk", "memory"].into_iter();
             return resources
-                .filter(|resource| is_raised(&report, *resource))
+                .filter(|resource| is_raised(report, *resource))
                 .collect();
         }
     }

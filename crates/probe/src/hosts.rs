@@ -4,8 +4,9 @@ use std::collections::BTreeSet;
 use std::path::Path;
 
 use zooid_config::{ClientAddress, Member, Membership, properties};
-use zooid_health::{EnsembleSample, MemberSample};
 use zooid_proto::address::{is_wildcard, join, without_brackets};
+
+pub use crate::compat::find_member;
 
 /// Parses `host:port,host:port` and ignores a chroot suffix, as in Kafka's `zookeeper.connect`.
 ///
@@ -144,30 +145,6 @@ pub(crate) fn address_of(
 /// Returns a member's TLS client address from its `server.N` line, or else from `port`.
 pub fn secure_address(member: &Member, port: u16) -> Option<String> {
     address_of(member, member.secure_client(), Some(port))
-}
-
-/// Returns the index in `sample.members` of the member with this server ID, client address or host.
-///
-/// # Errors
-/// No member or more than one has that name.
-pub fn find_member(sample: &EnsembleSample, name: &str) -> Result<usize, String> {
-    let name = name.trim().trim_start_matches("server.");
-    let is_named = |one: &MemberSample| {
-        one.id.is_some_and(|id| id.to_string() == name)
-            || one.address == name
-            || host_of(&one.address) == name
-    };
-    let mut matching = (0..sample.members.len()).filter(|at| is_named(&sample.members[*at]));
-    let problem = match (matching.next(), matching.next()) {
-        (Some(at), None) => return Ok(at),
-        (None, _) => "is not among the discovered members",
-        _ => "matches several members",
-    };
-    let names: Vec<String> = sample.members.iter().map(MemberSample::name).collect();
-    Err(format!(
-        "{name} {problem}: name one of {}",
-        names.join(", ")
-    ))
 }
 
 #[cfg(test)]

@@ -1,1 +1,4 @@
 //! Items for Zooid's own crates. They are not offered to other programs, and any release may change them.
+
+pub use crate::prober::{check_exposure, member_named, resample};
+pub use crate::transport::observe;

@@ -1,20 +1,18 @@
 //! Collects the report of one member.
 
-use std::io::{self, ErrorKind};
+use std::io;
 use std::time::Duration;
 
-use zooid_client::{Security, is_refusal};
+use zooid_client::Security;
+use zooid_health::internal::Observation;
 use zooid_health::{
     Clients, DiskUsage, FourLetterReply, FullReport, Metrics, ProbeFailure, ReportRequest,
-    SelfReport, ServerImplementation, ServerReport, parse_conf, parse_digests, parse_srvr,
+    ServerImplementation, ServerReport, parse_conf, parse_digests,
 };
 
 use crate::admin::AdminPort;
 use crate::control;
-use crate::transport::{USE_TLS, four_letter_word, speaks_tls};
-
-/// Zooid adds its own fields to the response. Apache ZooKeeper ignores the argument.
-const SRVR: &str = "srvr zooid\n";
+use crate::transport::{USE_TLS, four_letter_word, observe, speaks_tls};
 
 /// Which four-letter words are sent.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -38,37 +36,20 @@ pub(crate) struct MemberProbe {
     pub(crate) is_best_effort: bool,
 }
 
-/// The result of querying one address.
-pub(crate) struct Response {
-    pub(crate) address: String,
-    pub(crate) report: Result<ServerReport, ProbeFailure>,
-    /// The response to `srvr zooid`, or empty if there was none.
-    pub(crate) text: String,
-}
-
 impl MemberProbe {
-    pub(crate) async fn query(&self, depth: ProbeDepth) -> Response {
-        let (mut report, mut text) = match self.srvr_text().await {
-            Ok(text) => (parse_srvr(&text), text),
-            Err(failure) => (Err(failure), String::new()),
-        };
+    pub(crate) async fn query(&self, depth: ProbeDepth) -> Observation {
+        let mut member = self.srvr().await;
         let mut full = None;
-        let own = SelfReport::parse(&text);
-        if own.is_some() {
+        let reported = member.own.as_ref().map(|own| self.admin.reported(own));
+        if member.own.is_some() {
             full = self.full_report(&ReportRequest::default()).await;
-        } else if self.is_best_effort
-            && !matches!(
-                report,
-                Ok(_) | Err(ProbeFailure::NotServing | ProbeFailure::Unknown(_))
-            )
-            && let Some(fallback) = self.admin.report().await
-        {
-            (report, text) = (Ok(fallback.0), fallback.1);
+        } else if self.is_best_effort && !member.is_running() && !member.is_unknown() {
+            member = self.admin.report(&self.address).await.unwrap_or(member);
         }
         if let Some(full) = &full {
-            (report, text) = (parse_srvr(&full.srvr), full.srvr.clone());
+            member = Observation::parse(&self.address, &full.srvr);
         }
-        match (&mut report, full) {
+        match (&mut member.sample.report, full) {
             (Ok(report), Some(full)) => {
                 let conf = parse_conf(&full.conf);
                 report.set_metrics(FourLetterReply::Received(Metrics::parse(&full.mntr)));
@@ -80,18 +61,12 @@ impl MemberProbe {
                     .await;
             }
             (Ok(report), None) => {
-                let reported = own.map(|own| self.admin.reported(&own));
                 self.add_words(report, reported.as_ref().unwrap_or(&self.admin), depth)
                     .await;
             }
             (Err(_), _) => {}
         }
-        let address = self.address.clone();
-        Response {
-            address,
-            report,
-            text,
-        }
+        member
     }
 
     /// Asks as an administrator, if the caller is one.
@@ -137,36 +112,19 @@ impl MemberProbe {
         }
     }
 
-    pub(crate) async fn srvr(&self) -> Result<ServerReport, ProbeFailure> {
-        parse_srvr(&self.srvr_text().await?)
-    }
-
-    /// Returns the unparsed response to `srvr zooid`.
-    pub(crate) async fn srvr_text(&self) -> Result<String, ProbeFailure> {
-        let mut text = self.send(SRVR).await.map_err(connection_failure)?;
-        if text.is_empty() {
-            // A server that closes before it has read the argument can lose its response to the reset.
-            text = self.send("srvr").await.map_err(connection_failure)?;
-        }
-        match parse_srvr(&text) {
-            Err(ProbeFailure::Unexpected(_))
-                if self.security.tls.is_none() && speaks_tls(&self.address).await =>
-            {
-                Err(ProbeFailure::Unknown(USE_TLS.to_owned()))
-            }
-            Err(_) if text.is_empty() => {
-                let why =
-                    "closes the connection without an answer; it may have reached maxClientCnxns";
-                Err(ProbeFailure::Unexpected(why.to_owned()))
+    pub(crate) async fn srvr(&self) -> Observation {
+        let (address, tls) = (&self.address, self.security.tls.as_ref());
+        let member = observe(address, tls, self.timeout).await;
+        match &member.report {
+            Err(ProbeFailure::Unexpected(_)) if tls.is_none() && speaks_tls(address).await => {
+                Observation::new(address, Err(ProbeFailure::Unknown(USE_TLS.to_owned())))
             }
             Ok(report) if report.kind == ServerImplementation::Java && !self.is_best_effort => {
                 // Zooid responds like Java if a proxy splits the request right after the word.
-                let second = self.send(SRVR).await.ok();
-                Ok(second
-                    .filter(|text| parse_srvr(text).is_ok())
-                    .unwrap_or(text))
+                let second = Some(observe(address, tls, self.timeout).await);
+                second.filter(|one| one.report.is_ok()).unwrap_or(member)
             }
-            _ => Ok(text),
+            _ => member,
         }
     }
 
@@ -190,14 +148,6 @@ impl MemberProbe {
             self.timeout,
         )
         .await
-    }
-}
-
-fn connection_failure(error: io::Error) -> ProbeFailure {
-    match error.kind() {
-        ErrorKind::ConnectionRefused => ProbeFailure::Refused(error.to_string()),
-        _ if is_refusal(&error) => ProbeFailure::Unknown(format!("TLS failed: {error}")),
-        _ => ProbeFailure::Unreachable(error.to_string()),
     }
 }
 
@@ -227,11 +177,14 @@ mod tests {
         tokio::spawn(async move {
             for extra in ["", "Zooid version: 0.1.0\n"] {
                 let (mut stream, _) = listener.accept().await.unwrap();
-                stream.read_exact(&mut [0; SRVR.len()]).await.unwrap();
+                stream
+                    .read_exact(&mut [0; "srvr zooid\n".len()])
+                    .await
+                    .unwrap();
                 let text = format!("Zookeeper version: 3.9.5\nZxid: 0x1\nMode: follower\n{extra}");
                 stream.write_all(text.as_bytes()).await.unwrap();
             }
         });
-        assert!(probe.srvr().await.unwrap().kind.is_zooid());
+        assert!(probe.srvr().await.sample.report.unwrap().kind.is_zooid());
     }
 }

@@ -7,10 +7,10 @@ use std::time::Duration;
 use tokio::task::JoinSet;
 use tokio::time;
 use zooid_client::{Client, Options, Security};
+use zooid_health::internal::{EnsembleView, Observation, SurveyBuilder, observations_mut};
 use zooid_health::{
-    AnonymousAccess, DigestMismatchBaseline, EnsembleSample, MemberSample, ProbeFailure,
-    ReportRequest, SelfReport, ServerReport, Survey, colocated_client_port, conf_membership,
-    current_memberships, parse_srvr,
+    AnonymousAccess, DigestMismatchBaseline, MemberSample, ProbeFailure, ReportRequest, SelfReport,
+    ServerReport, Survey, colocated_client_port, conf_membership, current_memberships,
 };
 use zooid_proto::address::join;
 use zooid_proto::members::{Member, Membership};
@@ -18,7 +18,7 @@ use zooid_proto::members::{Member, Membership};
 use crate::admin::{AdminPort, ExpectedMember};
 use crate::exposure::anonymous_access;
 use crate::hosts;
-use crate::member::{MemberProbe, ProbeDepth, Response};
+use crate::member::{MemberProbe, ProbeDepth};
 use crate::transport::DEFAULT_TIMEOUT;
 
 const SESSION_TIMEOUT: Duration = Duration::from_secs(20);
@@ -145,19 +145,8 @@ impl Prober {
         &self.security
     }
 
-    /// Discovers and samples all members. It opens sessions only if a member reveals its membership in no other way.
-    pub async fn discover(&mut self) -> EnsembleSample {
-        self.collect(ProbeDepth::All).await.sample().clone()
-    }
-
-    /// Like [`discover`](Prober::discover), but if a member has counted digest mismatches, it writes transactions
-    /// and samples again to find out whether the member's data still differs.
-    pub async fn inspect(&mut self) -> EnsembleSample {
-        self.survey_once().await.sample().clone()
-    }
-
-    /// Like [`inspect`](Prober::inspect), but also collects the state of the members that do not serve, and each
-    /// member's view of the membership.
+    /// Discovers and samples all members for a verdict. If a member has counted digest mismatches, it writes
+    /// transactions and samples again to find out whether the member's data still differs.
     pub async fn survey(&mut self) -> Survey {
         let mut survey = self.survey_once().await;
         // Members that were sampled before and after a reconfiguration resemble two ensembles.
@@ -192,20 +181,15 @@ impl Prober {
         self.assemble(responses, depth)
     }
 
-    async fn survey_once(&mut self) -> Survey {
+    pub(crate) async fn survey_once(&mut self) -> Survey {
         let depth = ProbeDepth::All;
         self.views.clear();
         let survey = self.collect(depth).await;
-        if survey
-            .sample()
-            .serving()
-            .all(|(_, one)| one.mismatches <= Some(0))
-        {
+        if survey.serving().all(|(_, one)| one.mismatches <= Some(0)) {
             return survey;
         }
         self.identify().await;
-        let skip = &mut Unreachable::new();
-        self.assemble(self.query(&self.addresses, depth, skip).await, depth)
+        resample(self, depth).await
     }
 
     /// Has each member check the others' certificate chains, which only an administrator sees.
@@ -216,26 +200,19 @@ impl Prober {
             .filter_map(|(_, own)| Some((own.id?, own.chain.clone())))
             .collect();
         let mut tasks = JoinSet::new();
-        for (member, own) in with_chain() {
-            let (probe, request, mut own) =
-                (self.probe(&member.address), request.clone(), own.clone());
+        for (member, _) in with_chain() {
+            let (probe, request) = (self.probe(&member.address), request.clone());
             tasks.spawn(async move {
                 let reply = probe.full_report(&request).await?;
-                own.distrusted = SelfReport::parse(&reply.srvr)?.distrusted;
-                Some((probe.address, own))
+                Some((probe.address, SelfReport::parse(&reply.srvr)?.distrusted))
             });
         }
-        for (address, own) in tasks.join_all().await.into_iter().flatten() {
-            survey.add_response(&address, &own.line());
+        let mut replies = BTreeMap::from_iter(tasks.join_all().await.into_iter().flatten());
+        for member in observations_mut(survey) {
+            if let (Some(ids), Some(own)) = (replies.remove(&member.address), &mut member.own) {
+                own.distrusted = ids;
+            }
         }
-    }
-
-    /// Samples the members whose addresses are known.
-    pub async fn sample(&self, depth: ProbeDepth) -> EnsembleSample {
-        let responses = self
-            .query(&self.addresses, depth, &mut Unreachable::new())
-            .await;
-        self.assemble(responses, depth).sample().clone()
     }
 
     /// Returns the known client addresses: first those that the caller gave, then discovered ones.
@@ -249,7 +226,7 @@ impl Prober {
         address: &str,
     ) -> impl Future<Output = Result<ServerReport, ProbeFailure>> + use<> {
         let probe = self.probe(address);
-        async move { probe.srvr().await }
+        async move { probe.srvr().await.sample.report }
     }
 
     /// Asks a member's AdminServer for the text of its configuration file, if reported, and its system properties.
@@ -291,35 +268,6 @@ impl Prober {
         refused
     }
 
-    /// Connects without TLS or credentials to each known plaintext port of the serving members.
-    pub async fn check_exposure(&self, sample: &EnsembleSample) -> Vec<(String, AnonymousAccess)> {
-        let mut tasks = JoinSet::new();
-        for (member, report) in sample.serving() {
-            let reported = report
-                .conf
-                .get()
-                .and_then(|conf| conf.get("clientPort")?.parse().ok());
-            let listed = sample
-                .config_of(member)
-                .and_then(|one| Some(one.plaintext_client()?.port));
-            let port = reported
-                .or(listed)
-                .or(self.file_client_port)
-                .filter(|port| *port > 0);
-            let address = match (&self.security.tls, port) {
-                (None, _) => member.address.clone(),
-                (Some(_), Some(port)) => join(hosts::host_of(&member.address), port),
-                (Some(_), None) => continue,
-            };
-            let timeout = self.timeout * 2;
-            tasks
-                .spawn(async move { (address.clone(), anonymous_access(&address, timeout).await) });
-        }
-        let mut results = tasks.join_all().await;
-        results.sort_by(|a, b| a.0.cmp(&b.0));
-        results
-    }
-
     fn probe(&self, address: &str) -> MemberProbe {
         let owner = ExpectedMember {
             client_port: hosts::port_of(address).parse().ok(),
@@ -343,15 +291,11 @@ impl Prober {
         addresses: &[String],
         depth: ProbeDepth,
         skip: &mut Unreachable,
-    ) -> Vec<Response> {
+    ) -> Vec<Observation> {
         let (mut tasks, mut responses) = (JoinSet::new(), Vec::new());
         for address in addresses {
             if let Some(failure) = skip.get(address) {
-                responses.push(Response {
-                    address: address.clone(),
-                    report: Err(failure.clone()),
-                    text: String::new(),
-                });
+                responses.push(Observation::new(address, Err(failure.clone())));
                 continue;
             }
             let probe = self.probe(address);
@@ -372,22 +316,17 @@ impl Prober {
         responses
     }
 
-    fn assemble(&self, responses: Vec<Response>, depth: ProbeDepth) -> Survey {
-        let mut texts = Vec::new();
-        let members = responses.into_iter().map(|response| {
-            let (address, mut report) = (response.address, response.report);
-            texts.push((address.clone(), response.text));
-            if let Ok(report) = &mut report {
-                report.before = self.baselines.get(&address).copied();
+    fn assemble(&self, mut members: Vec<Observation>, depth: ProbeDepth) -> Survey {
+        for member in &mut members {
+            let address = &member.sample.address;
+            if let Ok(report) = &mut member.sample.report {
+                report.before = self.baselines.get(address).copied();
             }
-            let id = self.ids.get(&address).copied();
-            MemberSample {
-                address,
-                id,
-                report,
+            member.sample.id = self.ids.get(address).copied();
+            if member.membership.is_none() {
+                member.membership = self.views.get(address).map(|(_, view)| view.clone());
             }
-        });
-        let mut members: Vec<MemberSample> = members.collect();
+        }
         if self.is_best_effort
             && self.is_reconfigurable()
             && self.listed().all(|one| self.is_located(one.id))
@@ -401,27 +340,13 @@ impl Prober {
                     )
             });
         }
-        members.sort_by_key(|member| (member.id.unwrap_or(i64::MAX), member.address.clone()));
-        let is_located = |id: &i64| members.iter().any(|member| member.id == Some(*id));
-        let listed = self
-            .membership
-            .iter()
-            .flat_map(|all| all.members.keys().copied());
-        let mut survey = Survey::new(EnsembleSample {
-            unknown: listed.filter(|id| !is_located(id)).collect(),
-            members,
+        let builder = SurveyBuilder {
             shared: self.ambiguous_addresses(),
             membership: self.membership.clone(),
             has_digests: depth >= ProbeDepth::Digests,
-            ..EnsembleSample::default()
-        });
-        for (address, (_, membership)) in &self.views {
-            survey.add_membership(address, membership.clone());
-        }
-        for (address, text) in texts {
-            survey.add_response(&address, &text);
-        }
-        survey
+            ..SurveyBuilder::default()
+        };
+        builder.build(members)
     }
 
     fn current_views(&self) -> Vec<&Membership> {
@@ -445,21 +370,17 @@ impl Prober {
     }
 
     /// Takes server IDs and memberships from the responses. Returns false if a session could reveal more.
-    fn learn(&mut self, responses: &[Response]) -> bool {
+    fn learn(&mut self, responses: &[Observation]) -> bool {
         let (mut is_complete, mut is_hidden) = (true, false);
-        for Response {
-            address,
-            report,
-            text,
-        } in responses
-        {
+        for member in responses {
+            let (address, report) = (&member.address, &member.report);
             let conf = report
                 .as_ref()
                 .ok()
                 .and_then(|one| conf_membership(one.conf.get()?));
-            if let Some(own) = SelfReport::parse(text)
+            if let Some(own) = &member.own
                 && !(own.hides_addresses() && conf.is_some())
-                && let Some((id, membership)) = own.id.zip(own.membership())
+                && let Some((id, membership)) = own.id.zip(member.membership.clone())
             {
                 self.confirm(address, id);
                 self.update_membership(address, own.has_leader(), membership);
@@ -590,10 +511,7 @@ impl Prober {
             if let Some(probe) = guess.map(|address| self.probe(&address)) {
                 let id = member.id;
                 tasks.spawn(async move {
-                    let text = probe.srvr_text().await.ok()?;
-                    let own = SelfReport::parse(&text).and_then(|own| own.id);
-                    let reported = own.or_else(|| parse_srvr(&text).ok()?.server_id);
-                    (reported == Some(id)).then_some((probe.address, id))
+                    (probe.srvr().await.reported_id == Some(id)).then_some((probe.address, id))
                 });
             }
         }
@@ -632,7 +550,7 @@ impl Prober {
         let reports = self.query(&self.addresses, ProbeDepth::Quick, skip).await;
         let survey = self.assemble(reports, ProbeDepth::Quick);
         let mut serving = Vec::new();
-        for (member, report) in survey.sample().serving() {
+        for (member, report) in survey.serving() {
             serving.push(member.address.clone());
             if let Some(baseline) = report.baseline() {
                 self.baselines
@@ -677,6 +595,67 @@ impl Prober {
         refused.sort();
         refused
     }
+}
+
+/// Samples the members whose addresses are known, without discovering others.
+pub async fn resample(prober: &Prober, depth: ProbeDepth) -> Survey {
+    let skip = &mut Unreachable::new();
+    prober.assemble(prober.query(&prober.addresses, depth, skip).await, depth)
+}
+
+/// Connects without TLS or credentials to each known plaintext port of the serving members.
+pub async fn check_exposure(prober: &Prober, survey: &Survey) -> Vec<(String, AnonymousAccess)> {
+    let mut tasks = JoinSet::new();
+    for (member, report) in survey.serving() {
+        let reported = report
+            .conf
+            .get()
+            .and_then(|conf| conf.get("clientPort")?.parse().ok());
+        let listed = survey
+            .config_of(member)
+            .and_then(|one| Some(one.plaintext_client()?.port));
+        let port = reported
+            .or(listed)
+            .or(prober.file_client_port)
+            .filter(|port| *port > 0);
+        let address = match (&prober.security.tls, port) {
+            (None, _) => member.address.clone(),
+            (Some(_), Some(port)) => join(hosts::host_of(&member.address), port),
+            (Some(_), None) => continue,
+        };
+        let timeout = prober.timeout * 2;
+        tasks.spawn(async move { (address.clone(), anonymous_access(&address, timeout).await) });
+    }
+    let mut results = tasks.join_all().await;
+    results.sort_by(|a, b| a.0.cmp(&b.0));
+    results
+}
+
+/// Returns the member with this server ID, client address or host, and its index.
+///
+/// # Errors
+/// No member or more than one has that name.
+pub fn member_named<'s>(
+    survey: &'s Survey,
+    name: &str,
+) -> Result<(usize, &'s MemberSample), String> {
+    let name = name.trim().trim_start_matches("server.");
+    let is_named = |one: &MemberSample| {
+        one.id.is_some_and(|id| id.to_string() == name)
+            || one.address == name
+            || hosts::host_of(&one.address) == name
+    };
+    let mut matching = survey.members().enumerate().filter(|(_, it)| is_named(it));
+    let problem = match (matching.next(), matching.next()) {
+        (Some(found), None) => return Ok(found),
+        (None, _) => "is not among the discovered members",
+        _ => "matches several members",
+    };
+    let names: Vec<String> = survey.members().map(MemberSample::name).collect();
+    Err(format!(
+        "{name} {problem}: name one of {}",
+        names.join(", ")
+    ))
 }
 
 fn common_port(addresses: &[String]) -> Option<u16> {

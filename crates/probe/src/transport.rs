@@ -8,6 +8,7 @@ use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 use tokio::time;
 use zooid_client::{Stream, Tls};
+use zooid_health::internal::Observation;
 use zooid_proto::address::endpoint;
 use zooid_tls::{ClientAuth, Context, Settings};
 
@@ -60,6 +61,13 @@ pub async fn four_letter_word(
         Err(_) => {}
     }
     Ok(String::from_utf8_lossy(&response).into_owned())
+}
+
+/// Collects the report of the member at a client address.
+pub async fn observe(address: &str, tls: Option<&Tls>, timeout: Duration) -> Observation {
+    let send = |word| four_letter_word(address, word, tls, timeout);
+    let result = Observation::collect(address, send).await;
+    result.unwrap_or_else(|error| Observation::failed(address, &error))
 }
 
 /// Whether a port answers a TLS handshake. Most TLS ports close a plaintext connection without a response.

@@ -13,8 +13,12 @@ use clap::{Args, Subcommand, ValueEnum};
 use zooid_config::ConfigSources;
 use zooid_health::{Finding, Level, worst};
 use zooid_model::units::seconds;
+use zooid_ops::internal::migrate::{
+    Inspection, assess, check_health, check_max_buffer, compare_settings, obstacles,
+    require_serving_member, steps,
+};
 use zooid_ops::migrate::{
-    self, AclScanOptions, CommandTemplates, Inspection, MigrationOptions, MigrationStopReason,
+    self, AclScanOptions, CommandTemplates, MigrationOptions, MigrationStopReason,
     SettingsComparison, Target,
 };
 use zooid_options::{Connection, ConnectionArgs, SettingOrigin};
@@ -239,7 +243,7 @@ async fn inspect(
     let mut settings = SettingsComparison::default();
     if common.target() == Target::Zooid {
         let (ensemble, accepted) = (&inspection.ensemble, &survey.accept_setting);
-        settings = SettingsComparison::of(prober, ensemble, sources.as_ref(), accepted).await;
+        settings = compare_settings(prober, ensemble, sources.as_ref(), accepted).await;
         let limits = AclScanOptions {
             max_nodes: survey.max_nodes,
             reads_per_second: survey.rate,
@@ -268,28 +272,25 @@ fn plan(
     common: &CommonArgs,
 ) -> anyhow::Result<MigrateExitCode> {
     let to = common.target();
-    let found = combine(migrate::assess(inspection, to), &settings.findings);
+    let (ensemble, acls) = (&inspection.ensemble, inspection.acls.as_ref());
+    let found = combine(assess(inspection, to), &settings.findings);
     output::print(&match common.json {
-        true => print::json(inspection, Some(settings), &found, to)?,
-        false => print::report(&inspection.ensemble, settings, &found, to),
+        true => print::json(ensemble, acls, Some(settings), &found, to)?,
+        false => print::report(ensemble, settings, &found, to),
     })?;
     Ok(exit_for(&found))
 }
 
 async fn check(prober: &mut Prober, common: &CommonArgs) -> anyhow::Result<MigrateExitCode> {
-    let (ensemble, mut found) = migrate::check_health(prober).await;
-    migrate::require_serving_member(&ensemble)?;
+    let (ensemble, mut found) = check_health(prober).await;
+    require_serving_member(&ensemble)?;
     if common.target() == Target::Zooid {
-        found.extend(migrate::check_max_buffer(prober, &ensemble).await);
+        found.extend(check_max_buffer(prober, &ensemble).await);
     }
     found.sort_by_key(|finding| std::cmp::Reverse(finding.level));
     let exit = exit_for(&found);
-    let inspection = Inspection {
-        ensemble,
-        ..Inspection::default()
-    };
     output::print(&match (common.json, exit) {
-        (true, _) => print::json(&inspection, None, &found, common.target())?,
+        (true, _) => print::json(&ensemble, None, None, &found, common.target())?,
         (false, MigrateExitCode::Success) => format!("{}healthy\n", findings(&found)),
         (false, _) => format!("{}NOT HEALTHY\n", findings(&found)),
     })?;
@@ -317,12 +318,12 @@ async fn follow(
     if args.dry_run
         && let Some(commands) = &commands
     {
-        for step in migrate::steps(&inspection.ensemble, to, &args.first) {
+        for step in steps(&inspection.ensemble, to, &args.first) {
             printer.dry_run(step.member, commands);
         }
         return MigrateExitCode::Success;
     }
-    let mut obstacles = combine(migrate::obstacles(inspection, to), &settings.findings);
+    let mut obstacles = combine(obstacles(inspection, to), &settings.findings);
     obstacles.retain(|finding| finding.level.is_warning());
     if !obstacles.is_empty() {
         print_error((findings(&obstacles) + &print::additions(settings)).trim_end());

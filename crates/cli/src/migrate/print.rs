@@ -5,17 +5,19 @@ use std::fmt::Write as _;
 use std::path::Path;
 
 use serde::Serialize;
+use zooid_health::internal::EnsembleView;
 use zooid_health::{
-    EnsembleSample, Finding, Level, MemberSample, MemberSummary, SIZES, ServerReport, worst,
+    Finding, Level, MemberSample, MemberSummary, SIZES, ServerReport, Survey, worst,
 };
-use zooid_ops::migrate::{AclScanReport, Inspection, SettingsComparison, Target, steps};
+use zooid_ops::internal::migrate::steps;
+use zooid_ops::migrate::{AclScanReport, SettingsComparison, Target};
 use zooid_probe::hosts::host_of;
 use zooid_store::DataDirs;
 
 use crate::ensemble::print::findings;
 
 pub(super) fn report(
-    ensemble: &EnsembleSample,
+    ensemble: &Survey,
     settings: &SettingsComparison,
     found: &[Finding],
     to: Target,
@@ -84,10 +86,9 @@ fn counted(number: usize, noun: &str) -> String {
     format!("{number} {noun}{}", if number == 1 { "" } else { "s" })
 }
 
-fn members(ensemble: &EnsembleSample) -> String {
+fn members(ensemble: &Survey) -> String {
     let rows: Vec<[String; 5]> = ensemble
-        .members
-        .iter()
+        .members()
         .map(|member| match &member.report {
             Ok(server) => [
                 member.name(),
@@ -147,12 +148,12 @@ struct StepJson<'a> {
 }
 
 pub(super) fn json(
-    inspection: &Inspection,
+    ensemble: &Survey,
+    acls: Option<&AclScanReport>,
     settings: Option<&SettingsComparison>,
     findings: &[Finding],
     to: Target,
 ) -> serde_json::Result<String> {
-    let ensemble = &inspection.ensemble;
     let steps = steps(ensemble, to, &[]).into_iter().map(|step| StepJson {
         id: step.member.id,
         address: &step.member.address,
@@ -162,12 +163,12 @@ pub(super) fn json(
     let plan = PlanJson {
         to: to.name().to_lowercase(),
         safe: worst(findings) < Level::Blocker,
-        members: ensemble.members.iter().map(MemberSample::summary).collect(),
+        members: ensemble.members().map(MemberSample::summary).collect(),
         sizes: SIZES
             .iter()
             .map(|(_, name)| (*name, ensemble.size(name)))
             .collect(),
-        acls: inspection.acls.as_ref(),
+        acls,
         settings,
         findings,
         steps: steps.collect(),

@@ -7,7 +7,7 @@ use std::process::ExitCode;
 use clap::Args;
 use serde::Serialize;
 use zooid_health::{HealthState, Status, Survey, Verdict};
-use zooid_probe::hosts::find_member;
+use zooid_probe::internal::member_named;
 
 use crate::ensemble::args::{EnsembleArgs, finish, state_code};
 use crate::executor::block_on;
@@ -64,17 +64,13 @@ fn status(args: &StatusArgs) -> anyhow::Result<u8> {
 }
 
 fn may_stop(survey: &Survey, verdict: &Verdict, name: &str, json: bool) -> anyhow::Result<u8> {
-    let sample = survey.sample();
-    let (id, address, name, decision) = match find_member(sample, name) {
-        Ok(at) => {
-            let member = &sample.members[at];
-            (
-                member.id,
-                member.address.as_str(),
-                member.name(),
-                verdict.members[at],
-            )
-        }
+    let (id, address, name, decision) = match member_named(survey, name) {
+        Ok((at, member)) => (
+            member.id,
+            member.address.as_str(),
+            member.name(),
+            verdict.members[at],
+        ),
         // A removed server is known only by its ID.
         Err(why) => {
             let id = name

@@ -1,17 +1,16 @@
 //! Formats a verdict as one screen.
 
-use zooid_health::{
-    BackupHealth, EnsembleSample, HealthState, LastElection, Presence, RosterEntry, Survey, Verdict,
-};
+use zooid_health::internal::{EnsembleView, backup_health, last_election};
+use zooid_health::{HealthState, Presence, RosterEntry, Survey, Verdict};
 use zooid_model::api::integrity::Integrity;
 
 use crate::ensemble::print::{SCREEN_WIDTH, marked_findings, wrap};
 use crate::text::{self, ColumnAlignment, table};
 
 pub(super) fn text(survey: &Survey, verdict: &Verdict) -> String {
-    let (sample, integrity) = (survey.sample(), survey.integrity());
+    let integrity = survey.integrity();
     let roster = survey.roster(verdict);
-    let rows = roster.iter().map(|entry| row(sample, &integrity, entry));
+    let rows = roster.iter().map(|entry| row(survey, &integrity, entry));
     let head = [
         ColumnAlignment::Number("id"),
         ColumnAlignment::Text("address"),
@@ -26,8 +25,8 @@ pub(super) fn text(survey: &Survey, verdict: &Verdict) -> String {
     let mut out = format!("{}\n\n{}\n", verdict.summary, lines.join("\n"));
     if verdict.state != HealthState::Unavailable && integrity.groups.is_empty() {
         out.push('\n');
-        wrap(&mut out, "", &sample.describe_size(), SCREEN_WIDTH);
-        if let Some(election) = LastElection::of(sample) {
+        wrap(&mut out, "", &survey.describe_size(), SCREEN_WIDTH);
+        if let Some(election) = last_election(survey) {
             wrap(
                 &mut out,
                 "",
@@ -35,7 +34,7 @@ pub(super) fn text(survey: &Survey, verdict: &Verdict) -> String {
                 SCREEN_WIDTH,
             );
         }
-        if let Some(backup) = BackupHealth::of(sample) {
+        if let Some(backup) = backup_health(survey) {
             wrap(&mut out, "", &backup.to_string(), SCREEN_WIDTH);
         }
     }
@@ -46,7 +45,7 @@ pub(super) fn text(survey: &Survey, verdict: &Verdict) -> String {
     out
 }
 
-fn row(sample: &EnsembleSample, integrity: &Integrity, entry: &RosterEntry<'_>) -> [String; 8] {
+fn row(survey: &Survey, integrity: &Integrity, entry: &RosterEntry<'_>) -> [String; 8] {
     let (id, member, verdict) = (entry.id, entry.member, entry.verdict);
     let role = text::shown(&entry.role);
     let or_unknown = |value: Option<String>| value.unwrap_or_else(|| "?".to_owned());
@@ -61,7 +60,7 @@ fn row(sample: &EnsembleSample, integrity: &Integrity, entry: &RosterEntry<'_>) 
         return [&id, &address, &role, "-", "-", "-", "-", stop].map(str::to_owned);
     };
     let sessions = report.clients.get().map(|clients| clients.sessions);
-    let lag = sample
+    let lag = survey
         .lag_of(report)
         .filter(|_| integrity.groups.is_empty());
     [
@@ -78,6 +77,8 @@ fn row(sample: &EnsembleSample, integrity: &Integrity, entry: &RosterEntry<'_>) 
 
 #[cfg(test)]
 mod tests {
+    #![allow(clippy::disallowed_types, clippy::disallowed_methods)]
+
     use zooid_health::testing::{ensemble, set_metric, stop};
 
     use super::*;

@@ -10,6 +10,7 @@ use clap::Args;
 use serde::Serialize;
 use tokio::time::{Instant, sleep_until};
 use zooid_health::activity::Activity;
+use zooid_health::internal::{EnsembleView, activity_between, rankings};
 use zooid_health::ranking::Rankings;
 use zooid_health::{HealthState, Survey};
 use zooid_ops::administrator::Administrator;
@@ -97,7 +98,7 @@ async fn top(
     let mut survey = discover(&mut prober, admin).await;
     let mut sampled_at = Instant::now();
     let mut screen = Screen::open(!args.json && !args.once)?;
-    let idle = Activity::between(survey.sample(), survey.sample(), 0.0);
+    let idle = activity_between(&survey, &survey, 0.0);
     screen.draw(|columns, lines| print::text(&survey, &idle, columns, lines))?;
     let mut deadline = Instant::now();
     for count in 1.. {
@@ -110,13 +111,9 @@ async fn top(
             0 => discover(&mut prober, admin).await,
             _ => prober.collect(ProbeDepth::Live).await,
         };
-        let mut activity = Activity::between(
-            survey.sample(),
-            next.sample(),
-            sampled_at.elapsed().as_secs_f64(),
-        );
+        let mut activity = activity_between(&survey, &next, sampled_at.elapsed().as_secs_f64());
         (survey, sampled_at) = (next, Instant::now());
-        for (row, member) in activity.members.iter_mut().zip(&survey.sample().members) {
+        for (row, member) in activity.members.iter_mut().zip(survey.members()) {
             row.error = survey.trouble(member);
         }
         if args.json {
@@ -128,7 +125,7 @@ async fn top(
                 &(serde_json::to_string(&JsonLine {
                     time,
                     activity,
-                    rankings: &Rankings::of(survey.sample()),
+                    rankings: &rankings(&survey),
                 })? + "\n"),
             )?;
         } else if screen.is_live() {
@@ -146,7 +143,7 @@ async fn top(
             break;
         }
     }
-    let is_serving = survey.sample().serving().next().is_some();
+    let is_serving = survey.serving().next().is_some();
     Ok(if is_serving {
         0
     } else {

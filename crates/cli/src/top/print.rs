@@ -1,6 +1,7 @@
 //! Formats the activity of one interval as the lines of a screen.
 
 use zooid_health::activity::{Activity, MemberActivity};
+use zooid_health::internal::{EnsembleView, rankings};
 use zooid_health::ranking::{Load, Rankings};
 use zooid_health::{HealthState, Presence, RosterEntry, Survey, WHITELIST};
 
@@ -41,9 +42,9 @@ pub(super) fn text(
         let rates = activity.members.iter().filter_map(rate);
         rates.fold(0.0, |total, rate| total + rate)
     };
-    let (sample, verdict) = (survey.sample(), survey.evaluate());
+    let verdict = survey.evaluate();
     let (roster, outsiders) = (survey.roster(&verdict), survey.outsiders());
-    let rankings = &Rankings::of(sample);
+    let rankings = &rankings(survey);
     let listed = || {
         roster
             .iter()
@@ -54,7 +55,7 @@ pub(super) fn text(
         listed()
             .filter(|one| one.verdict.presence == Presence::Up)
             .count(),
-        match sample.membership.is_some() || sample.is_standalone() {
+        match survey.membership().is_some() || survey.is_standalone() {
             true => listed().count().to_string(),
             false => "?".to_owned(),
         },
@@ -239,6 +240,8 @@ fn stages(activity: &Activity, columns: usize) -> Vec<String> {
 
 #[cfg(test)]
 mod tests {
+    #![allow(clippy::disallowed_types, clippy::disallowed_methods)]
+
     use zooid_health::testing::{ensemble, set_metric, stop};
 
     use super::*;

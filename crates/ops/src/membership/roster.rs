@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use anyhow::{Context as _, ensure};
 use serde::Serialize;
 use zooid_config::{Member, Membership, Role};
+use zooid_health::internal::EnsembleView;
 use zooid_health::{Presence, ProbeFailure};
 use zooid_runtime::control::membership::{GetMembership, MembershipState};
 
@@ -42,22 +43,21 @@ impl Roster {
     /// The server is standalone, or no member reports the membership.
     pub async fn read(admin: &Administrator) -> anyhow::Result<Roster> {
         let survey = admin.prober().await?.survey().await;
-        let (sample, integrity, verdict) = (survey.sample(), survey.integrity(), survey.evaluate());
+        let (integrity, verdict) = (survey.integrity(), survey.evaluate());
         ensure!(
-            !sample.is_standalone(),
+            !survey.is_standalone(),
             "this server is standalone, so it has no members. To make it a one-member ensemble that keeps its data, \
              write 1 to myid in its dataDir, add these lines to its zoo.cfg, and restart it:\n  \
              server.1=HOST:2888:3888\n  initLimit=10\n  syncLimit=5\n  standaloneEnabled=false\n  reconfigEnabled=true"
         );
         let (mut facts, mut states) = (Facts::default(), BTreeMap::new());
-        let located = sample
-            .members
-            .iter()
+        let located = survey
+            .members()
             .map(|it| (it.id, Some(it.address.as_str())));
-        let all = located.chain(sample.unknown.iter().map(|&id| (Some(id), None)));
+        let all = located.chain(survey.unknown().iter().map(|&id| (Some(id), None)));
         facts.running = survey.reports().filter_map(|(one, _)| one.id).collect();
         let is_silent = |id| {
-            sample.members.iter().any(|one| {
+            survey.members().any(|one| {
                 one.id == id
                     && matches!(
                         one.report,
@@ -80,7 +80,7 @@ impl Roster {
             };
             states.extend(id.map(|id| (id, state)));
         }
-        facts.leader = sample.leader().and_then(|(member, _)| member.id);
+        facts.leader = survey.leader().and_then(|(member, _)| member.id);
 
         let (mut contacts, mut failures) = (BTreeMap::new(), Vec::new());
         for (member, reply) in admin.call_all(&GetMembership::default()).await? {
@@ -92,7 +92,7 @@ impl Roster {
         let reported = contacts
             .values()
             .filter_map(|(_, it)| Membership::parse(&it.membership, true).ok());
-        facts.membership = (reported.chain(sample.membership.clone()))
+        facts.membership = (reported.chain(survey.membership().cloned()))
             .max_by_key(|it| it.version)
             .with_context(|| format!("no member reports the membership. {}", verdict.summary))?;
         let members = &facts.membership.members;

@@ -2,10 +2,8 @@
 
 use std::collections::BTreeSet;
 
-use zooid_health::{
-    EnsembleSample, Finding, Level, MemberSample, ServerImplementation, ServerReport,
-    check_consistency, whitelist_findings,
-};
+use zooid_health::internal::{EnsembleView, refused_words, rolling_checks};
+use zooid_health::{Finding, Level, MemberSample, ServerImplementation, ServerReport, Survey};
 use zooid_node::auth::{SUPER, Scheme};
 use zooid_node::capacity::memory_for_tree;
 use zooid_proto::reserved::CLOSED;
@@ -21,7 +19,7 @@ use super::{Target, releases};
 /// Health blockers are left out: they pass on their own or with the next step, and
 /// [`follow`](super::follow()) waits for them.
 pub fn obstacles(inspection: &Inspection, to: Target) -> Vec<Finding> {
-    let transient = check_consistency(&inspection.ensemble, None);
+    let transient = rolling_checks(&inspection.ensemble, None);
     let mut findings = assess(inspection, to);
     findings.retain(|finding| match finding.level {
         Level::Blocker => !transient.contains(finding),
@@ -33,7 +31,7 @@ pub fn obstacles(inspection: &Inspection, to: Target) -> Vec<Finding> {
 /// Returns all findings for a migration, most severe first.
 pub fn assess(inspection: &Inspection, to: Target) -> Vec<Finding> {
     let ensemble = &inspection.ensemble;
-    let mut findings = check_consistency(ensemble, None);
+    let mut findings = rolling_checks(ensemble, None);
     quorum(ensemble, &mut findings);
     for (member, server) in ensemble.serving() {
         match &server.kind {
@@ -67,13 +65,13 @@ pub fn assess(inspection: &Inspection, to: Target) -> Vec<Finding> {
         ));
     }
     clients(ensemble, &mut findings);
-    findings.extend(whitelist_findings(ensemble));
+    findings.extend(refused_words(ensemble));
     findings.sort_by_key(|finding| std::cmp::Reverse(finding.level));
     findings
 }
 
-fn quorum(ensemble: &EnsembleSample, findings: &mut Vec<Finding>) {
-    findings.extend(ensemble.unknown.iter().map(|id| unknown_address(*id)));
+fn quorum(ensemble: &Survey, findings: &mut Vec<Finding>) {
+    findings.extend(ensemble.unknown().iter().map(|id| unknown_address(*id)));
     if ensemble.is_standalone() {
         return findings.push(Finding::new(
             Level::Risk,
@@ -82,7 +80,7 @@ fn quorum(ensemble: &EnsembleSample, findings: &mut Vec<Finding>) {
             "do it when they can wait. Sessions survive if the server is back within their timeouts",
         ));
     }
-    if ensemble.membership.is_none() {
+    if ensemble.membership().is_none() {
         findings.push(Finding::new(
             Level::Risk,
             "members",
@@ -91,8 +89,7 @@ fn quorum(ensemble: &EnsembleSample, findings: &mut Vec<Finding>) {
         ));
     }
     let critical: Vec<String> = ensemble
-        .members
-        .iter()
+        .members()
         .filter(|member| !ensemble.is_observer(member) && !ensemble.has_quorum_without(&[member]))
         .map(MemberSample::name)
         .collect();
@@ -157,7 +154,7 @@ fn settings(inspection: &Inspection, findings: &mut Vec<Finding>) {
 const NOTABLE_TREE_BYTES: u64 = 32 << 20;
 
 /// Java does not report its host's memory, so only members that run Zooid can be checked.
-fn memory(ensemble: &EnsembleSample, findings: &mut Vec<Finding>) {
+fn memory(ensemble: &Survey, findings: &mut Vec<Finding>) {
     let metric = |server: &ServerReport, name| u64::try_from(server.metric(name)?).ok();
     let servers = || ensemble.serving().map(|(_, server)| server);
     let reported = servers().filter_map(|server| metric(server, "tree_memory_bytes"));
@@ -274,7 +271,7 @@ fn schemes(inspection: &Inspection, findings: &mut Vec<Finding>) {
 /// A session with a shorter timeout may expire while its server restarts.
 const SHORT_SESSION_MS: u64 = 4000;
 
-fn clients(ensemble: &EnsembleSample, findings: &mut Vec<Finding>) {
+fn clients(ensemble: &Survey, findings: &mut Vec<Finding>) {
     let replies = ensemble.serving().filter_map(|(_, one)| one.clients.get());
     let (mut sessions, mut shortest, mut operations) = (0, None::<u64>, BTreeSet::new());
     for clients in replies {
@@ -302,7 +299,10 @@ fn clients(ensemble: &EnsembleSample, findings: &mut Vec<Finding>) {
 
 #[cfg(test)]
 mod tests {
+    #![allow(clippy::disallowed_types, clippy::disallowed_methods)]
+
     use super::*;
+    use crate::migrate::compat::{Inspection, assess};
     use crate::migrate::{AclScanReport, SettingIssue};
     use zooid_health::testing::{at, change, one_blocker, set_metric, stop};
     use zooid_health::{Clients, FourLetterReply, Version, worst};

@@ -4,7 +4,8 @@ use std::collections::BTreeSet;
 
 use serde::Serialize;
 use zooid_config::{ConfigSources, SettingDifference, SettingImpact, examine};
-use zooid_health::{EnsembleSample, Finding, Level, Version, merge_findings};
+use zooid_health::internal::EnsembleView;
+use zooid_health::{Finding, Level, Survey, Version, merge_findings};
 use zooid_probe::Prober;
 use zooid_proto::members::Member;
 
@@ -39,54 +40,56 @@ pub struct ConfigAddition {
     pub lines: Vec<String>,
 }
 
-impl SettingsComparison {
-    /// Compares each serving Java member with `sources`. A difference in one of the `accepted` keys is only a note.
-    pub async fn of(
-        prober: &Prober,
-        ensemble: &EnsembleSample,
-        sources: Option<&ConfigSources>,
-        accepted: &[String],
-    ) -> SettingsComparison {
-        let mut result = SettingsComparison::default();
-        let mut required_max_buffer = 0;
-        for (member, report, server) in java_server::read_all(prober, ensemble).await {
-            let coverage = coverage(member.name(), &server);
-            if coverage.level.is_warning() {
-                result.unread.push(member.address.clone());
-            }
-            result.findings.push(coverage);
-            let Ok(JavaServer { settings, .. }) = server else {
-                continue;
-            };
-            required_max_buffer = settings.required_max_buffer().max(required_max_buffer);
-            let Version(major, minor, patch) = report.version;
-            let id = member.id.filter(|_| !ensemble.is_standalone());
-            let mut lines = Vec::new();
-            for difference in settings.differences((major, minor, patch), id, sources) {
-                let (level, advice) = if accepted.contains(&difference.key) {
-                    (Level::Note, String::new())
-                } else {
-                    lines.extend(difference.line.clone());
-                    rate(&difference, sources.is_some())
-                };
-                result
-                    .findings
-                    .push(Finding::new(level, member.name(), difference.text, advice));
-            }
-            result.add_lines(&member.address, lines);
+/// Compares each serving Java member with `sources`. A difference in one of the `accepted` keys is only a note.
+pub async fn compare_settings(
+    prober: &Prober,
+    ensemble: &Survey,
+    sources: Option<&ConfigSources>,
+    accepted: &[String],
+) -> SettingsComparison {
+    let mut result = SettingsComparison::default();
+    let mut required_max_buffer = 0;
+    for (member, report, server) in java_server::read_all(prober, ensemble).await {
+        let coverage = coverage(member.name(), &server);
+        if coverage.level.is_warning() {
+            result.unread.push(member.address.clone());
         }
-        result
-            .findings
-            .extend(small_buffers(ensemble, required_max_buffer));
-        result.findings.extend(limits::compare(ensemble, sources));
-        let unaccepted = sources.filter(|_| !accepted.iter().any(|key| key == MEMBERSHIP_KEY));
-        result
-            .findings
-            .extend(unaccepted.and_then(|sources| changed_membership(ensemble, sources)));
-        result.findings = merge_findings(result.findings);
-        result
+        result.findings.push(coverage);
+        let Ok(JavaServer { settings, .. }) = server else {
+            continue;
+        };
+        required_max_buffer = settings.required_max_buffer().max(required_max_buffer);
+        let Version(major, minor, patch) = report.version;
+        let id = member.id.filter(|_| !ensemble.is_standalone());
+        let mut lines = Vec::new();
+        for difference in settings.differences((major, minor, patch), id, sources) {
+            let (level, advice) = if accepted.contains(&difference.key) {
+                (Level::Note, String::new())
+            } else {
+                lines.extend(difference.line.clone());
+                rate(&difference, sources.is_some())
+            };
+            result
+                .findings
+                .push(Finding::new(level, member.name(), difference.text, advice));
+        }
+        result.add_lines(&member.address, lines);
     }
+    result
+        .findings
+        .extend(small_buffers(ensemble, required_max_buffer));
+    result
+        .findings
+        .extend(limits::compare(ensemble.sample(), sources));
+    let unaccepted = sources.filter(|_| !accepted.iter().any(|key| key == MEMBERSHIP_KEY));
+    result
+        .findings
+        .extend(unaccepted.and_then(|sources| changed_membership(ensemble, sources)));
+    result.findings = merge_findings(result.findings);
+    result
+}
 
+impl SettingsComparison {
     /// Members that need the same lines in a file share one entry.
     fn add_lines(&mut self, member: &str, mut lines: Vec<(&'static str, String)>) {
         lines.sort_by_key(|(file, _)| *file);
@@ -109,8 +112,8 @@ impl SettingsComparison {
 }
 
 /// Returns a blocker if Zooid would start with other members than the running ensemble has.
-fn changed_membership(ensemble: &EnsembleSample, sources: &ConfigSources) -> Option<Finding> {
-    let running = &ensemble.membership.as_ref()?.members;
+fn changed_membership(ensemble: &Survey, sources: &ConfigSources) -> Option<Finding> {
+    let running = &ensemble.membership()?.members;
     let mut sources = sources.clone();
     sources.is_afar = true;
     // An invalid configuration is a blocker of its own.
@@ -203,7 +206,7 @@ fn rate(difference: &SettingDifference, has_config: bool) -> (Level, String) {
 }
 
 /// Returns a blocker for each Zooid member that cannot replicate the largest write that a Java member accepts.
-pub async fn check_max_buffer(prober: &Prober, ensemble: &EnsembleSample) -> Vec<Finding> {
+pub async fn check_max_buffer(prober: &Prober, ensemble: &Survey) -> Vec<Finding> {
     if !ensemble.serving().any(|(_, one)| one.kind.is_zooid()) {
         return Vec::new();
     }
@@ -213,7 +216,7 @@ pub async fn check_max_buffer(prober: &Prober, ensemble: &EnsembleSample) -> Vec
     small_buffers(ensemble, required.max().unwrap_or(0))
 }
 
-fn small_buffers(ensemble: &EnsembleSample, required: i64) -> Vec<Finding> {
+fn small_buffers(ensemble: &Survey, required: i64) -> Vec<Finding> {
     let small = ensemble.serving().filter_map(|(member, report)| {
         let limit = report.metric("max_buffer_bytes").filter(|limit| *limit < required)?;
         Some(Finding::new(

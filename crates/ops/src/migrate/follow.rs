@@ -4,10 +4,9 @@
 use std::time::Duration;
 
 use tokio::time::{Instant, sleep};
-use zooid_health::{
-    EnsembleSample, Finding, Level, MemberSample, ProbeFailure, ServerReport, check_consistency,
-    worst,
-};
+use zooid_health::internal::{EnsembleView, rolling_checks};
+use zooid_health::{Finding, Level, MemberSample, ProbeFailure, ServerReport, Survey, worst};
+use zooid_probe::internal::resample;
 use zooid_probe::{ProbeDepth, Prober, hosts};
 
 use super::Target;
@@ -163,14 +162,14 @@ struct Migration<'a> {
 }
 
 impl Migration<'_> {
-    async fn wait_until_healthy(&mut self) -> Result<EnsembleSample, MigrationStopReason> {
+    async fn wait_until_healthy(&mut self) -> Result<Survey, MigrationStopReason> {
         let started = Instant::now();
         let mut next_check = started;
         let mut reported = Vec::new();
         let mut restarts = RestartTimer::default();
         loop {
-            let mut ensemble = self.prober.sample(ProbeDepth::Quick).await;
-            let mut findings = check_consistency(&ensemble, None);
+            let mut ensemble = resample(self.prober, ProbeDepth::Quick).await;
+            let mut findings = rolling_checks(&ensemble, None);
             if worst(&findings) < Level::Blocker && Instant::now() >= next_check {
                 next_check = Instant::now() + RECHECK_INTERVAL;
                 (ensemble, findings) = check_health(self.prober).await;
@@ -215,7 +214,7 @@ impl Migration<'_> {
         let member = step.member;
         let Some(commands) = &self.options.commands else {
             // The operator's instructions name the member's directories, which need a full sample.
-            let ensemble = self.prober.sample(ProbeDepth::All).await;
+            let ensemble = resample(self.prober, ProbeDepth::All).await;
             let details = report_of(&ensemble, member);
             (self.on_event)(MigrationEvent::Step {
                 step,
@@ -234,7 +233,7 @@ impl Migration<'_> {
             self.run(commands, member, ServiceAction::Stop, stop)
                 .await?;
             let started = Instant::now();
-            while !has_stopped(&self.prober.sample(ProbeDepth::Quick).await, member) {
+            while !has_stopped(&resample(self.prober, ProbeDepth::Quick).await, member) {
                 self.pause(started, || {
                     format!("{} still answers after its stop command", member.name())
                 })
@@ -256,14 +255,14 @@ impl Migration<'_> {
         let started = Instant::now();
         let mut reported = Vec::new();
         loop {
-            let ensemble = self.prober.sample(ProbeDepth::Quick).await;
+            let ensemble = resample(self.prober, ProbeDepth::Quick).await;
             if report_of(&ensemble, member)
                 .is_some_and(|report| to.is(&report.kind) && report.mode != "read-only")
             {
                 return Ok(());
             }
             // If the operator replaced a different member, the order must be recomputed.
-            let all_serve = ensemble.members.iter().all(|other| other.report.is_ok());
+            let all_serve = ensemble.members().all(|other| other.report.is_ok());
             if all_serve
                 && ensemble.leader().is_some()
                 && steps(&ensemble, *to, first).len() < remaining
@@ -271,7 +270,7 @@ impl Migration<'_> {
                 return Ok(());
             }
             // "Not serving" does not count as down: no member serves during an election.
-            let down: Vec<String> = (ensemble.members.iter())
+            let down: Vec<String> = (ensemble.members())
                 .filter(|other| {
                     matches!(
                         other.report,
@@ -357,22 +356,19 @@ impl RestartTimer {
     }
 }
 
-fn report_of<'e>(ensemble: &'e EnsembleSample, member: &MemberSample) -> Option<&'e ServerReport> {
+fn report_of<'e>(ensemble: &'e Survey, member: &MemberSample) -> Option<&'e ServerReport> {
     let mut serving = ensemble.serving();
     serving.find_map(|(other, report)| (other.address == member.address).then_some(report))
 }
 
-fn has_stopped(ensemble: &EnsembleSample, member: &MemberSample) -> bool {
-    let mut members = ensemble.members.iter();
+fn has_stopped(ensemble: &Survey, member: &MemberSample) -> bool {
+    let mut members = ensemble.members();
     members.any(|other| other.address == member.address && other.report.is_err())
 }
 
 /// Returns the only member that is not serving, provided that the others have a leader.
-fn only_down_member(ensemble: &EnsembleSample) -> Option<&MemberSample> {
-    let mut absent = ensemble
-        .members
-        .iter()
-        .filter(|member| member.report.is_err());
+fn only_down_member(ensemble: &Survey) -> Option<&MemberSample> {
+    let mut absent = ensemble.members().filter(|member| member.report.is_err());
     let only = absent.next().filter(|_| absent.next().is_none())?;
     ensemble.leader().map(|_| only)
 }

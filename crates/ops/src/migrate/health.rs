@@ -4,9 +4,9 @@ use std::time::Duration;
 
 use anyhow::bail;
 use tokio::time::{Instant, sleep};
-use zooid_health::{
-    EnsembleSample, Finding, Level, MemberSample, ProbeFailure, ServerReport, check_consistency,
-};
+use zooid_health::internal::{EnsembleView, rolling_checks};
+use zooid_health::{Finding, Level, MemberSample, ProbeFailure, ServerReport, Survey};
+use zooid_probe::internal::resample;
 use zooid_probe::{ProbeDepth, Prober};
 use zooid_proto::zxid::counter;
 
@@ -16,11 +16,11 @@ pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(500);
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Opens a session on each member, waits until all have reached the leader's zxid, and compares them.
-pub async fn check_health(prober: &mut Prober) -> (EnsembleSample, Vec<Finding>) {
+pub async fn check_health(prober: &mut Prober) -> (Survey, Vec<Finding>) {
     // This also discovers members, so it precedes the samples.
     let rejections = prober.identify().await;
     let min_zxid = {
-        let ensemble = prober.sample(ProbeDepth::Quick).await;
+        let ensemble = resample(prober, ProbeDepth::Quick).await;
         // An epoch starts without a transaction. Followers enter it only with the first one.
         let reachable_zxid =
             |(_, report): (_, &ServerReport)| Some(report.zxid).filter(|zxid| counter(*zxid) > 0);
@@ -29,8 +29,8 @@ pub async fn check_health(prober: &mut Prober) -> (EnsembleSample, Vec<Finding>)
     };
     let deadline = Instant::now() + CATCH_UP_TIMEOUT;
     loop {
-        let ensemble = prober.sample(ProbeDepth::Digests).await;
-        let mut findings = check_consistency(&ensemble, min_zxid);
+        let ensemble = resample(prober, ProbeDepth::Digests).await;
+        let mut findings = rolling_checks(&ensemble, min_zxid);
         for (address, reason) in &rejections {
             if let Some((member, _)) = ensemble
                 .serving()
@@ -45,11 +45,9 @@ pub async fn check_health(prober: &mut Prober) -> (EnsembleSample, Vec<Finding>)
                 ));
             }
         }
-        findings.extend(ensemble.unknown.iter().map(|id| unknown_address(*id)));
+        findings.extend(ensemble.unknown().iter().map(|id| unknown_address(*id)));
         // Replication lag is the only blocker that waiting resolves.
-        let is_lagging = findings
-            .iter()
-            .any(|finding| finding.level == Level::Blocker && finding.about == "zxid");
+        let is_lagging = ensemble.serving().any(|(_, one)| Some(one.zxid) < min_zxid);
         if !is_lagging || Instant::now() > deadline {
             return (ensemble, findings);
         }
@@ -68,15 +66,15 @@ pub(super) fn unknown_address(id: i64) -> Finding {
 }
 
 /// Fails if no member is serving, because nothing is known about the ensemble then.
-pub fn require_serving_member(ensemble: &EnsembleSample) -> anyhow::Result<()> {
+pub fn require_serving_member(ensemble: &Survey) -> anyhow::Result<()> {
     if ensemble.serving().next().is_some() {
         return Ok(());
     }
-    let failures = ensemble.members.iter().filter_map(|member| {
+    let failures = ensemble.members().filter_map(|member| {
         let failure = member.report.as_ref().err()?;
         Some(format!("\n  {}: {failure}", member.name()))
     });
-    let advice = match ensemble.members.iter().any(refuses_connections) {
+    let advice = match ensemble.members().any(refuses_connections) {
         true => {
             "\nIf a step was interrupted, start the member that is down and run the same command again."
         }

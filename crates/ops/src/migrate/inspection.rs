@@ -1,6 +1,8 @@
 //! Collects the facts that a migration depends on.
 
-use zooid_health::EnsembleSample;
+use zooid_health::Survey;
+use zooid_health::internal::EnsembleView;
+use zooid_probe::internal::resample;
 use zooid_probe::{ProbeDepth, Prober};
 
 use super::acls::{AclScanOptions, AclScanReport, survey};
@@ -8,10 +10,10 @@ use super::health::require_serving_member;
 use super::settings::SettingIssue;
 
 /// The state of an ensemble, its data and its configuration.
-#[derive(Debug, Clone, Default)]
+#[derive(Debug, Clone)]
 pub struct Inspection {
     /// What the members report.
-    pub ensemble: EnsembleSample,
+    pub ensemble: Survey,
     /// The ACLs in use, if they were surveyed.
     pub acls: Option<AclScanReport>,
     /// Whether `/zooid/closed` exists, or why that is unknown. `None` if it was not checked.
@@ -27,11 +29,13 @@ impl Inspection {
     /// No member is serving.
     pub async fn of(prober: &mut Prober) -> anyhow::Result<Inspection> {
         prober.identify().await;
-        let ensemble = prober.sample(ProbeDepth::All).await;
+        let ensemble = resample(prober, ProbeDepth::All).await;
         require_serving_member(&ensemble)?;
         Ok(Inspection {
             ensemble,
-            ..Inspection::default()
+            acls: None,
+            has_closed_node: None,
+            settings: None,
         })
     }
 

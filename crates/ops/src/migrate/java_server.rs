@@ -8,7 +8,8 @@ use std::time::Duration;
 
 use tokio::task::{JoinSet, spawn_blocking};
 use zooid_config::JavaSettings;
-use zooid_health::{EnsembleSample, MemberSample, ServerImplementation, ServerReport};
+use zooid_health::internal::EnsembleView;
+use zooid_health::{MemberSample, ServerImplementation, ServerReport, Survey};
 use zooid_probe::Prober;
 use zooid_runtime::platform::{self, ListeningProcess};
 
@@ -35,7 +36,7 @@ pub(super) struct JavaServer {
 /// Returns each serving Java member with its settings, or with the reason that its process cannot be read.
 pub(super) async fn read_all<'e>(
     prober: &Prober,
-    ensemble: &'e EnsembleSample,
+    ensemble: &'e Survey,
 ) -> Vec<(
     &'e MemberSample,
     &'e ServerReport,

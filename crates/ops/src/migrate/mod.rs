@@ -4,28 +4,27 @@
 //! [`follow()`] carries out the steps. [`SettingsComparison`] adds the findings about the running Java servers' settings.
 
 mod acls;
-mod assess;
-mod comparison;
+pub(crate) mod assess;
+pub(crate) mod comparison;
+mod compat;
 mod follow;
-mod health;
-mod inspection;
+pub(crate) mod health;
+pub(crate) mod inspection;
 mod java_server;
 mod limits;
-mod plan;
+pub(crate) mod plan;
 mod releases;
 mod settings;
 
 use zooid_health::ServerImplementation;
 
 pub use acls::{AclScanOptions, AclScanReport};
-pub use assess::{assess, obstacles};
-pub use comparison::{ConfigAddition, SettingsComparison, check_max_buffer};
+pub use comparison::{ConfigAddition, SettingsComparison};
+pub use compat::*;
 pub use follow::{
     CommandTemplates, MigrationEvent, MigrationOptions, MigrationStopReason, ServiceAction, follow,
 };
-pub use health::{check_health, require_serving_member};
-pub use inspection::Inspection;
-pub use plan::{Step, steps};
+pub use plan::Step;
 pub use settings::{SettingIssue, Severity, check_settings};
 
 /// The implementation to migrate to.

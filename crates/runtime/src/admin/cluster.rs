@@ -1,15 +1,17 @@
 //! Collects the reports of this server and of the other members, for `zooid-health` to evaluate.
 
+mod compat;
+
 use std::collections::BTreeSet;
 use std::io::{self, ErrorKind};
 use std::time::Duration;
 
 use tokio::task::JoinSet;
 use tokio::time::timeout;
+use zooid_health::internal::{Observation, SurveyBuilder, explain_data_fault, observations_mut};
 use zooid_health::{
-    EnsembleSample, FourLetterReply, MemberSample, Metrics, ProbeFailure, SelfReport,
-    ServerImplementation, ServerReport, Survey, colocated_client_port, current_memberships,
-    parse_srvr, srvr_data_fault,
+    FourLetterReply, Metrics, ProbeFailure, SelfReport, ServerImplementation, Survey,
+    colocated_client_port, current_memberships,
 };
 use zooid_http::client::Request;
 use zooid_proto::address;
@@ -19,6 +21,7 @@ use zooid_zab::Role;
 use crate::admin::others::{CandidateAddress, candidate_addresses};
 use crate::admin::{data_metrics, health_metrics, member, mntr, self_report};
 use crate::state::{MemberState, Server};
+pub use compat::{observe_peers, sample};
 
 /// The limit for all queries to one member.
 const QUERY_TIMEOUT: Duration = Duration::from_secs(2);
@@ -29,18 +32,10 @@ const MAX_MEMBERS: usize = 100;
 /// Far more than a report with the busiest paths and clients.
 const MAX_TRAFFIC_BYTES: usize = 1 << 20;
 
-/// A member's report, and its unparsed response, which is empty if there was none.
-type Observation = (MemberSample, String);
-
-/// Returns the part of [`survey`] that the serving members report.
-pub async fn sample(server: &Server) -> EnsembleSample {
-    survey(server, |_| true).await.sample().clone()
-}
-
 /// Surveys this server, and the other members that `is_queried` selects.
 pub async fn survey(server: &Server, is_queried: impl Fn(&Member) -> bool) -> Survey {
     let Some(seen) = server.member_state() else {
-        return assemble(EnsembleSample::default(), vec![observe_self(server, None)]);
+        return SurveyBuilder::default().build(vec![observe_self(server, None)]);
     };
     let (own, own_id) = (membership(server), seen.status.sid);
     let mut queried = own.clone();
@@ -49,12 +44,9 @@ pub async fn survey(server: &Server, is_queried: impl Fn(&Member) -> bool) -> Su
         .retain(|id, one| *id == own_id || is_queried(one));
     let mut observed = query_peers(server, &queried, own_id).await;
     // During a change of the membership, the others may count on members that this server does not list.
-    let reports = observed
+    let views = observed
         .iter()
-        .filter_map(|(_, text)| SelfReport::parse(text));
-    let views =
-        Vec::from_iter(reports.filter_map(|one| Some((one.has_leader(), one.membership()?))));
-    let views = views.iter().map(|(has_leader, view)| (*has_leader, view));
+        .filter_map(|one| Some((one.own.as_ref()?.has_leader(), one.membership.as_ref()?)));
     let has_leader = server.shared.is_running() && !server.shared.is_read_only();
     let current = current_memberships([(has_leader, &own)].into_iter().chain(views));
     let further = current.iter().flat_map(|view| view.members.clone());
@@ -62,9 +54,6 @@ pub async fn survey(server: &Server, is_queried: impl Fn(&Member) -> bool) -> Su
     queried
         .members
         .extend(further.filter(|(id, one)| !own.members.contains_key(id) && is_queried(one)));
-    observed.extend(query_peers(server, &queried, own_id).await);
-    observed.push(observe_self(server, own.members.get(&own_id)));
-    observed.sort_by_key(|(member, _)| member.id);
     // Only this server's own copy is sure to have the addresses.
     let mut membership = current[0].clone();
     for (id, member) in membership
@@ -79,27 +68,17 @@ pub async fn survey(server: &Server, is_queried: impl Fn(&Member) -> bool) -> Su
                 .flat_map(|own| own.addresses.clone()),
         );
     }
-    let is_located = |id: &i64| observed.iter().any(|(member, _)| member.id == Some(*id));
-    let listed = membership.members.keys().copied();
+    observed.extend(query_peers(server, &queried, own_id).await);
+    observed.push(observe_self(server, own.members.get(&own_id)));
     // The queries took time, in which the quorum may have been lost.
     let seen = server.member_state().unwrap_or(seen);
-    let sample = EnsembleSample {
-        unknown: listed.filter(|id| !is_located(id)).collect(),
+    let builder = SurveyBuilder {
         membership: Some(membership),
         in_quorum: in_quorum(&seen),
         has_digests: true,
-        ..EnsembleSample::default()
+        ..SurveyBuilder::default()
     };
-    assemble(sample, observed)
-}
-
-fn assemble(mut sample: EnsembleSample, observed: Vec<Observation>) -> Survey {
-    sample.members = observed.iter().map(|(member, _)| member.clone()).collect();
-    let mut survey = Survey::new(sample);
-    for (member, response) in observed {
-        survey.add_response(&member.address, &response);
-    }
-    survey
+    builder.build(observed)
 }
 
 /// Adds each member's busiest paths and clients, as far as its HTTP port shows them to anyone.
@@ -133,7 +112,7 @@ pub async fn add_traffic(server: &Server, survey: &mut Survey) {
             (SelfReport::parse(text)?.id == id).then(|| (id, Metrics::parse(text)))
         }));
     }
-    let own = (own_id, Metrics::parse(&mntr::traffic_lines(server)));
+    let own = (own_id, health_metrics::by_name(&mntr::traffic(server)));
     for (id, metrics) in tasks
         .join_all()
         .await
@@ -142,8 +121,8 @@ pub async fn add_traffic(server: &Server, survey: &mut Survey) {
         .flatten()
         .chain([own])
     {
-        let member = survey.members_mut().iter_mut().find(|one| one.id == id);
-        if let Some(Ok(report)) = member.map(|one| &mut one.report) {
+        let member = observations_mut(survey).iter_mut().find(|one| one.id == id);
+        if let Some(Ok(report)) = member.map(|one| &mut one.sample.report) {
             report.set_metrics(FourLetterReply::Received(metrics));
         }
     }
@@ -156,10 +135,9 @@ pub fn membership(server: &Server) -> Membership {
 
 /// Explains why its data keeps this member from serving, if it does.
 pub fn data_fault(server: &Server) -> Option<String> {
-    match data_metrics::state_of(server.data_status().as_ref()).is_fault() {
-        true => srvr_data_fault(&health_metrics::idle_lines(server)),
-        false => None,
-    }
+    explain_data_fault(&data_metrics::replication_state(
+        server.data_status().as_ref(),
+    ))
 }
 
 /// Returns the members that this server knows to be in the quorum without asking them.
@@ -186,33 +164,11 @@ fn observe_self(server: &Server, config: Option<&Member>) -> Observation {
             .map(CandidateAddress::to_string)
     });
     let bound = (*server.client_address.read()).or(server.tls_address());
-    // A leader with `leaderServes=no` runs without serving.
-    let response = self_report::srvr(
-        server,
-        server.shared.is_serving() || server.shared.is_running(),
-    );
-    let member = MemberSample {
-        address: (listed.or(bound.map(|address| address.to_string()))).unwrap_or_default(),
-        id: server
-            .config()
-            .ensemble
-            .as_ref()
-            .map(|ensemble| ensemble.sid),
-        report: parse_srvr(&response),
-    };
-    (member, response)
+    let address = listed.or(bound.map(|address| address.to_string()));
+    self_report::observe(server, address.unwrap_or_default())
 }
 
 /// Queries the other members concurrently, and omits those whose client address is unknown.
-pub async fn observe_peers(
-    server: &Server,
-    membership: &Membership,
-    own_id: i64,
-) -> Vec<MemberSample> {
-    let observed = query_peers(server, membership, own_id).await;
-    observed.into_iter().map(|(member, _)| member).collect()
-}
-
 async fn query_peers(server: &Server, membership: &Membership, own_id: i64) -> Vec<Observation> {
     let own = membership.members.get(&own_id);
     let peers = membership.members.values().filter(|one| one.id != own_id);
@@ -242,77 +198,44 @@ async fn observe_peer(
     configured: Vec<CandidateAddress>,
     guesses: Vec<CandidateAddress>,
 ) -> Option<Observation> {
-    let observation = |place: &CandidateAddress, report| MemberSample {
-        address: place.to_string(),
-        id: Some(id),
-        report,
-    };
     let attempts = async {
         let mut first_failure = None;
         for place in &configured {
-            let (report, response) = match query(place).await {
+            let member = match query(place).await {
                 // The address is this server's or another member's, so the assumed port was wrong.
                 Err(error) if error.kind() == ErrorKind::AddrInUse => continue,
-                Ok(reply) if reported_id(&reply).is_some_and(|other| other != id) => {
-                    continue;
-                }
-                Ok(reply) => reply,
-                Err(error) => (Err(failure(&error)), String::new()),
+                Ok(member) if member.reported_id.is_some_and(|other| other != id) => continue,
+                Ok(member) if member.is_running() => return Some(member),
+                Ok(member) => member,
+                Err(error) => Observation::failed(&place.to_string(), &error),
             };
-            if matches!(report, Ok(_) | Err(ProbeFailure::NotServing)) {
-                return Some((observation(place, report), response));
-            }
-            first_failure.get_or_insert((observation(place, report), String::new()));
+            first_failure.get_or_insert(member);
         }
         for place in &guesses {
-            if let Ok(reply) = query(place).await
-                && reported_id(&reply) == Some(id)
+            if let Ok(member) = query(place).await
+                && member.reported_id == Some(id)
             {
-                return Some((observation(place, reply.0), reply.1));
+                return Some(member);
             }
         }
         first_failure
     };
-    timeout(QUERY_TIMEOUT, attempts).await.unwrap_or_else(|_| {
-        let failure = ProbeFailure::Unreachable("no answer in time".to_owned());
-        Some((
-            observation(configured.first()?, Err(failure)),
-            String::new(),
-        ))
-    })
+    let mut member = timeout(QUERY_TIMEOUT, attempts).await.unwrap_or_else(|_| {
+        let failure = Err(ProbeFailure::Unreachable("no answer in time".to_owned()));
+        Some(Observation::new(&configured.first()?.to_string(), failure))
+    })?;
+    member.sample.id = Some(id);
+    Some(member)
 }
 
-/// A response to `srvr zooid`, parsed and as text.
-type Reply = (Result<ServerReport, ProbeFailure>, String);
-
-fn reported_id((report, text): &Reply) -> Option<i64> {
-    match report {
-        Ok(report) => report.server_id,
-        Err(_) => SelfReport::parse(text)?.id,
-    }
-}
-
-async fn query(place: &CandidateAddress) -> io::Result<Reply> {
-    let mut text = place.send_command("srvr zooid\n").await?;
-    if text.is_empty() {
-        // A server that closes before it has read the argument can lose its response to the reset.
-        text = place.send_command("srvr").await?;
-    }
-    let mut report = parse_srvr(&text);
-    if let Ok(report) = &mut report
+async fn query(place: &CandidateAddress) -> io::Result<Observation> {
+    let send = |word| place.send_command(word);
+    let mut member = Observation::collect(&place.to_string(), send).await?;
+    if let Ok(report) = &mut member.sample.report
         && report.kind == ServerImplementation::Java
     {
-        let response = place.send_command("mntr").await.ok();
+        let response = send("mntr").await.ok();
         report.set_metrics(FourLetterReply::parse(response.as_deref(), Metrics::parse));
     }
-    Ok((report, text))
-}
-
-fn failure(error: &io::Error) -> ProbeFailure {
-    match error.kind() {
-        ErrorKind::ConnectionRefused => ProbeFailure::Refused(error.to_string()),
-        // The member may well serve clients that have a suitable certificate.
-        ErrorKind::InvalidData => ProbeFailure::Unknown(format!("TLS failed: {error}")),
-        _ => ProbeFailure::Unreachable(error.to_string()),
-    }
+    Ok(member)
 }

@@ -7,6 +7,7 @@ use crate::admin::value::Fields;
 use crate::admin::{own, text};
 use crate::platform::is_volatile;
 use crate::state::Server;
+use zooid_health::Metrics;
 use zooid_http::prometheus::write_labels;
 
 const JAVA_METRICS: [&str; 8] = [
@@ -110,6 +111,14 @@ pub(super) fn idle_lines(server: &Server) -> String {
     let at = MetricsSnapshot::now(server, server.clock.now());
     add_own(&at, &DATA_METRICS, &mut metrics);
     lines + &text::lines(&metrics, "zk_", "\t")
+}
+
+/// Converts metrics to the form that the health checks read.
+pub(super) fn by_name(metrics: &Fields) -> Metrics {
+    let pairs = metrics
+        .iter()
+        .map(|(name, value)| (name.to_owned(), value.to_string()));
+    Metrics(pairs.collect())
 }
 
 fn add_own(at: &MetricsSnapshot<'_>, names: &[&str], out: &mut Fields) {

@@ -106,7 +106,8 @@ pub(in crate::admin) fn server(ask: &CommandContext<'_>) -> Fields {
     if has_zooid_argument(ask) {
         out.add(
             "zooid",
-            self_report::srvr(ask.server, true) + &mntr::traffic_lines(ask.server),
+            self_report::srvr(ask.server, true)
+                + &super::text::lines(&mntr::traffic(ask.server), "zk_", "\t"),
         );
     }
     out

@@ -3,7 +3,6 @@
 use crate::admin::ask::CommandContext;
 use crate::admin::metrics::{MetricsSnapshot, add_all};
 use crate::admin::prometheus;
-use crate::admin::text;
 use crate::admin::value::Fields;
 use crate::state::Server;
 use zooid_config::MetricsProvider;
@@ -27,13 +26,13 @@ pub fn dump(ask: &CommandContext<'_>, out: &mut Fields) {
     }
 }
 
-/// Returns the lines of `mntr zooid` that name the busiest clients, subtrees and paths.
-pub(super) fn traffic_lines(server: &Server) -> String {
+/// Returns the metrics of `mntr zooid` that name the busiest clients, subtrees and paths.
+pub(super) fn traffic(server: &Server) -> Fields {
     let mut all = Fields::default();
     prometheus::zooid_lines(&MetricsSnapshot::now(server, server.clock.now()), &mut all);
-    let lines = text::lines(&all, "zk_", "\t");
-    lines
-        .split_inclusive('\n')
-        .filter(|line| line.starts_with("zk_hot_"))
-        .collect()
+    let mut busiest = Fields::default();
+    for (name, value) in all.iter().filter(|(name, _)| name.starts_with("hot_")) {
+        busiest.add(name.to_owned(), value.clone());
+    }
+    busiest
 }

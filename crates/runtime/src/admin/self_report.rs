@@ -1,17 +1,59 @@
-//! Builds this server's report on itself: the public one in `srvr zooid`, and an administrator's.
+//! Builds this server's report on itself: for its own surveys, for `srvr zooid`, and for an administrator.
 
 use std::collections::BTreeMap;
+use std::sync::atomic::Ordering::Relaxed;
 
 use zooid_config::AdminHttps;
-use zooid_health::{FullReport, ReportRequest, SelfReport};
+use zooid_health::internal::Observation;
+use zooid_health::{
+    FullReport, MemberSample, ProbeFailure, ReportRequest, SelfReport, ServerImplementation,
+    ServerReport, Version,
+};
 use zooid_proto::path::CONFIG;
 use zooid_zab::Role;
 
 use crate::admin::ask::CommandContext;
 use crate::admin::metrics::MetricsSnapshot;
-use crate::admin::{health_metrics, member, prometheus, responses, text};
+use crate::admin::{data_metrics, health_metrics, member, prometheus, responses, sequences, text};
 use crate::state::Server;
 use crate::visibility::ReadPermissions;
+
+/// Returns what another member would collect from this one.
+pub(super) fn observe(server: &Server, address: String) -> Observation {
+    let (shared, own) = (&server.shared, describe(server, false));
+    let at = MetricsSnapshot::now(server, server.clock.now());
+    let (id, zxid) = (own.id, shared.tree.read().last_processed_zxid());
+    // A leader with `leaderServes=no` runs without serving.
+    let report = (shared.is_serving() || shared.is_running()).then(|| {
+        let kind = ServerImplementation::Zooid(crate::VERSION.to_owned());
+        let version = Version::parse(crate::COMPATIBLE_VERSION);
+        // Separate statements, so that no two locks are held at once.
+        let mut report = ServerReport::new(kind, version, member::mode(server), zxid);
+        report.nodes = shared.tree.read().node_count() as u64;
+        report.connections = shared.links.read().len() as u64;
+        report.outstanding = Some(shared.outstanding.load(Relaxed) as i64);
+        report.mismatches = Some(shared.digest_mismatches.load(Relaxed) as i64);
+        (report.server_id, report.role_since_ms) = (id, Some(member::since_ms(server)));
+        let sequences = sequences::numbers_left(server).into_iter();
+        let lowest = sequences.min_by_key(|(_, left)| *left);
+        report.sequence = lowest.map(|(path, left)| (path, left.into()));
+        report.health_metrics = health_metrics::by_name(&health_metrics::collect(&at));
+        report
+    });
+    Observation {
+        sample: MemberSample {
+            address,
+            id,
+            report: report.ok_or(ProbeFailure::NotServing),
+        },
+        reported_id: id,
+        zxid: Some(zxid),
+        data: Some(data_metrics::describe(&at)),
+        peer_states: data_metrics::peers(&at),
+        membership: own.membership(),
+        own: Some(own),
+    }
+}
 
 /// Returns the response to `srvr zooid`. With `is_serving`, it has the role and the counters.
 pub(super) fn srvr(server: &Server, is_serving: bool) -> String {
@@ -130,4 +172,23 @@ fn settings(server: &Server, is_administrator: bool) -> BTreeMap<String, String>
     all.into_iter()
         .map(|(key, value)| (key.to_owned(), value))
         .collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_server_observes_itself_as_others_do() {
+        let server = crate::testing::server(&[]);
+        let own = observe(&server, "zk1:2181".to_owned());
+        let parsed = Observation::parse("zk1:2181", &srvr(&server, true));
+        let [own, parsed] = [own, parsed].map(|mut one| {
+            // Concurrent tests change the free space and the open descriptors.
+            let metrics = &mut one.sample.report.as_mut().unwrap().health_metrics.0;
+            metrics.retain(|name, _| !name.starts_with("open_") && !name.starts_with("disk_free"));
+            one
+        });
+        assert_eq!(own, parsed);
+    }
 }

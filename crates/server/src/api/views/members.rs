@@ -4,6 +4,7 @@ use crate::state::Server;
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 use tokio::sync::Mutex;
+use zooid_health::internal::{EnsembleView, observations_mut};
 use zooid_health::{
     DigestMismatchBaseline, HealthState, MemberSample, MemberVerdict, ServerReport, Survey, Verdict,
 };
@@ -40,7 +41,8 @@ impl MembersView {
         }
         let now_ms = server.clock.now().wall_ms;
         let mut survey = cluster::survey(server, |_| true).await;
-        for member in survey.members_mut() {
+        for member in observations_mut(&mut survey) {
+            let member = &mut member.sample;
             if let Ok(report) = &mut member.report
                 && let Some(current) = report.baseline()
             {
@@ -67,9 +69,8 @@ impl MembersView {
 }
 
 fn describe(server: &Server, survey: &Survey, verdict: &Verdict, now_ms: i64) -> wire::Members {
-    let sample = survey.sample();
-    let located = sample.members.iter().map(|one| (one.id, Some(one)));
-    let unlocated = sample.unknown.iter().map(|id| (Some(*id), None));
+    let located = survey.members().map(|one| (one.id, Some(one)));
+    let unlocated = survey.unknown().iter().map(|id| (Some(*id), None));
     let mut members: Vec<wire::Member> = (located.chain(unlocated).zip(&verdict.members))
         .map(|((id, observation), verdict)| member(survey, id, observation, verdict, now_ms))
         .collect();
@@ -80,7 +81,7 @@ fn describe(server: &Server, survey: &Survey, verdict: &Verdict, now_ms: i64) ->
         advice: finding.advice.clone(),
     };
     let status = server.member_state().map(|seen| seen.status);
-    let reported_leader = sample.leader().and_then(|(leader, _)| leader.id);
+    let reported_leader = survey.leader().and_then(|(leader, _)| leader.id);
     wire::Members {
         time_ms: now_ms,
         own: status.as_ref().map(|status| status.sid),
@@ -107,10 +108,9 @@ fn member(
     verdict: &MemberVerdict,
     now_ms: i64,
 ) -> wire::Member {
-    let sample = survey.sample();
-    let config = id.and_then(|id| sample.membership.as_ref()?.members.get(&id));
+    let config = id.and_then(|id| survey.membership()?.members.get(&id));
     let report = observation.and_then(|one| one.report.as_ref().ok());
-    let lag = |report| u32::try_from(sample.lag_of(report)?).ok();
+    let lag = |report| u32::try_from(survey.lag_of(report)?).ok();
     wire::Member {
         id,
         address: observation
