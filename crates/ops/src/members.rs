@@ -8,10 +8,15 @@ use anyhow::bail;
 use tokio::net::{TcpStream, lookup_host};
 use tokio::task::JoinSet;
 use tokio::time::timeout;
+use zooid_client::Tls;
+use zooid_config::{ConfigSources, examine};
+use zooid_health::internal::Observation;
 use zooid_model::api::integrity::MemberDataState;
 use zooid_probe::hosts::{self, ConfigHosts};
 use zooid_probe::internal::observe;
-use zooid_proto::members::Membership;
+use zooid_proto::members::Member;
+use zooid_runtime::security;
+use zooid_tls::Context;
 
 /// A member that accepts connections on its election port.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -33,28 +38,35 @@ pub(crate) fn from_config_file(file: &Path) -> anyhow::Result<ConfigHosts> {
     Ok(config)
 }
 
-/// Probes all members concurrently. `client_port` applies to members without their own.
+/// Returns TLS settings with the stores of the client port in a configuration file, or `None` if they are unusable.
+pub(crate) fn client_tls(file: &Path) -> Option<Tls> {
+    let sources = ConfigSources {
+        file: Some(file.to_owned()),
+        ..ConfigSources::default()
+    };
+    let port = examine(sources).config?.clients_tls?;
+    Some(Context::load(security::settings(&port.tls)).ok()?.into())
+}
+
+/// Probes all members concurrently.
 ///
 /// Also returns the server IDs of those that report being recovering.
 pub(crate) async fn find_running(
-    membership: &Membership,
-    client_port: Option<u16>,
+    config: &ConfigHosts,
+    tls: Option<Tls>,
     limit: Duration,
 ) -> (BTreeMap<i64, RunningMember>, BTreeSet<i64>) {
     let mut probes = JoinSet::new();
-    for member in membership.members.values() {
+    for member in config.membership.members.values() {
         for election in &member.addresses {
             let (id, host, port) = (member.id, election.host.clone(), election.election_port);
-            let client_address = hosts::client_address(member, client_port);
+            let report = query(member, config, tls.clone(), limit);
             probes.spawn(async move {
                 if !accepts_connections(&host, port, limit).await {
                     return None;
                 }
-                let report = match client_address {
-                    Some(address) => Some(observe(&address, None, limit).await),
-                    None => None,
-                };
-                let status = report.as_ref().filter(|one| one.is_running());
+                let report = report.await;
+                let status = report.as_ref();
                 let member = RunningMember {
                     address: format!("{host}:{port}"),
                     is_serving: status.map(|one| one.report.is_ok()),
@@ -70,6 +82,29 @@ pub(crate) async fn find_running(
         recovering.extend((state == Some(MemberDataState::Recovering)).then_some(id));
     }
     (running, recovering)
+}
+
+/// Queries a member's plaintext port, and then its TLS port. Those in `config` apply if its line names none.
+fn query(
+    member: &Member,
+    config: &ConfigHosts,
+    tls: Option<Tls>,
+    limit: Duration,
+) -> impl Future<Output = Option<Observation>> + use<> {
+    let plaintext = hosts::client_address(member, config.client_port);
+    let listed = member.secure_client().map(|client| client.port);
+    let port = listed.or(config.secure_port).filter(|_| tls.is_some());
+    let secure = port.and_then(|port| hosts::secure_address(member, port));
+    async move {
+        for (address, tls) in [(plaintext, None), (secure, tls)] {
+            let Some(address) = address else { continue };
+            let member = observe(&address, tls.as_ref(), limit).await;
+            if member.is_running() {
+                return Some(member);
+            }
+        }
+        None
+    }
 }
 
 async fn accepts_connections(host: &str, port: u16, limit: Duration) -> bool {

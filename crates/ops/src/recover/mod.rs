@@ -11,6 +11,7 @@ use std::time::Duration;
 use anyhow::{Context as _, bail};
 use serde::{Deserialize, Serialize};
 use zooid_model::id::HexId;
+use zooid_probe::hosts::ConfigHosts;
 use zooid_proto::members::Membership;
 use zooid_proto::path::CONFIG;
 use zooid_runtime::claim;
@@ -79,24 +80,21 @@ pub async fn assess(options: &RecoverOptions) -> anyhow::Result<Assessment> {
             data.push(MemberData::read(dirs)?);
         }
     }
-    let (membership, client_port) = old_membership(options.config.as_deref(), &data)?;
-    let (running, recovering) =
-        members::find_running(&membership, client_port, options.timeout).await;
-    Assessment::new(membership, data, running, recovering, options)
+    let old = old_membership(options.config.as_deref(), &data)?;
+    let tls = options.config.as_deref().and_then(members::client_tls);
+    let (running, recovering) = members::find_running(&old, tls, options.timeout).await;
+    Assessment::new(old.membership, data, running, recovering, options)
 }
 
-/// Returns the membership from the configuration or else from the latest data, and the client port
+/// Returns the membership from the configuration or else from the latest data, and the client ports
 /// that the members share.
-fn old_membership(
-    config: Option<&Path>,
-    data: &[MemberData],
-) -> anyhow::Result<(Membership, Option<u16>)> {
-    let config = config
+fn old_membership(config: Option<&Path>, data: &[MemberData]) -> anyhow::Result<ConfigHosts> {
+    let mut config = config
         .map(members::from_config_file)
         .transpose()?
         .unwrap_or_default();
     if !config.membership.members.is_empty() {
-        return Ok((config.membership, config.client_port));
+        return Ok(config);
     }
     let latest = data.iter().max_by_key(|member| member.vote());
     let Some(latest) = latest.filter(|member| !member.membership.is_empty()) else {
@@ -105,9 +103,9 @@ fn old_membership(
              so just start it; otherwise specify its zoo.cfg with -c"
         );
     };
-    let membership = Membership::parse(&latest.membership, true)
+    config.membership = Membership::parse(&latest.membership, true)
         .with_context(|| format!("{CONFIG} in the data"))?;
-    Ok((membership, config.client_port))
+    Ok(config)
 }
 
 /// Turns the latest data into the start of a new ensemble.

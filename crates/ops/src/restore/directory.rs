@@ -208,8 +208,7 @@ async fn stopped_membership(options: &DirectoryOptions) -> anyhow::Result<String
     let Some(config) = config.filter(|config| !config.membership.members.is_empty()) else {
         return Ok(String::new());
     };
-    let (running, _) =
-        members::find_running(&config.membership, config.client_port, PROBE_TIMEOUT).await;
+    let (running, _) = members::find_running(&config, None, PROBE_TIMEOUT).await;
     if let Some((id, member)) = running.first_key_value() {
         bail!(
             "server.{id} runs ({}), and the restored data would replace that of a live ensemble. A member that has lost \

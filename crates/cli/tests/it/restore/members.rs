@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 
 use zooid_ports::free_ports;
 
-use crate::restore::servers::{Server, zooid};
+use crate::restore::servers::{Server, run, zooid};
 
 /// Members on free ports, with their directories.
 pub(crate) struct Ensemble {
@@ -62,6 +62,25 @@ impl Ensemble {
         for (member, [quorum, election, client]) in (1..).zip(&self.ports) {
             let line = format!("server.{member}=127.0.0.1:{quorum}:{election};{client}");
             (1..=self.ports.len()).for_each(|id| self.add_settings(id, &line));
+        }
+    }
+
+    /// Makes every client port require TLS and a client certificate, and lists the ports in the membership.
+    pub(crate) fn require_tls(&self) {
+        let init = ["tls", "init", "--member", "127.0.0.1"];
+        let (code, said) = run(zooid().args(init).current_dir(&self.dir));
+        assert_eq!(code, Some(0), "{said}");
+        let dir = self.dir.display();
+        let mut lines = format!(
+            "ssl.keyStore.location={dir}/tls/127.0.0.1.pem\nssl.trustStore.location={dir}/tls/ca.pem\n"
+        );
+        for (member, [quorum, election, client]) in (1..).zip(&self.ports) {
+            lines += &format!("server.{member}=127.0.0.1:{quorum}:{election};;{client}\n");
+        }
+        for id in 1..=self.ports.len() {
+            let text = fs::read_to_string(self.config(id)).expect("readable");
+            let text = text.replace("clientPort=", "secureClientPort=");
+            fs::write(self.config(id), text + &lines).expect("room");
         }
     }
 

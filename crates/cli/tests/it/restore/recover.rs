@@ -235,3 +235,23 @@ async fn a_recovery_ends_the_wait_for_an_absent_member() {
     let client = two.client().await;
     assert!(has(&client, "/known").await && !has(&client, "/unknown").await);
 }
+
+#[tokio::test]
+async fn the_zxid_of_a_member_with_only_tls_is_read() {
+    let dir = tempfile::tempdir().expect("a temporary directory");
+    let ensemble = Ensemble::new(dir.path(), 3);
+    let [one, two, three] = all_with_known(&ensemble).await;
+    drop(one);
+    put(&two.client().await, "/unknown").await;
+    drop((two, three));
+    ensemble.require_tls();
+    let (_two, started) = (ensemble.start(2), Instant::now());
+    loop {
+        let (_, said) = recover(&ensemble, 1, &[]);
+        if said.contains("it has newer data, up to 0x") {
+            break;
+        }
+        assert!(started.elapsed() < WAIT_TIMEOUT, "{said}");
+        tokio::time::sleep(Duration::from_millis(200)).await;
+    }
+}
