@@ -6,7 +6,7 @@ use crate::ensemble::{EnsembleView, MemberSample};
 use crate::finding::{Finding, Level};
 use crate::report::ServerReport;
 use crate::survey::Survey;
-use crate::whitelist;
+use crate::{integrity, whitelist};
 
 /// A server records a digest for every so many transactions.
 const DIGEST_INTERVAL: u32 = 128;
@@ -15,8 +15,11 @@ const DIGEST_INTERVAL: u32 = 128;
 ///
 /// If `min_zxid` is given, every member must have applied it.
 pub fn rolling_checks(survey: &Survey, min_zxid: Option<i64>) -> Vec<Finding> {
+    let data = survey.integrity();
+    let mut findings = integrity::verdict(survey, &data);
+    findings.retain(|one| one.level == Level::Blocker);
     let failed = survey.members.iter().filter_map(|member| {
-        let failure = member.report.as_ref().err()?;
+        let failure = integrity::unexplained_failure(&data, member)?;
         let advice = match member.is_unknown() {
             true => "",
             false => "restart it before you stop another member",
@@ -28,7 +31,7 @@ pub fn rolling_checks(survey: &Survey, min_zxid: Option<i64>) -> Vec<Finding> {
             advice,
         ))
     });
-    let mut findings: Vec<Finding> = failed.collect();
+    findings.extend(failed);
     findings.extend(shared_addresses(survey));
     // The leader may be a member whose address is unknown.
     if !survey.is_standalone() && survey.unknown.is_empty() {

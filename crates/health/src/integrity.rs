@@ -9,6 +9,7 @@ use crate::ensemble::{MemberSample, member_name};
 use crate::finding::{Finding, Level};
 use crate::metrics::Metrics;
 use crate::observation::parse_data;
+use crate::report::ProbeFailure;
 use crate::split_brain;
 use crate::survey::Survey;
 
@@ -93,8 +94,25 @@ pub fn explain_data_fault(data: &MemberData) -> Option<String> {
     ))
 }
 
+/// Returns the verdict on the ensemble's data, which `status` and rolling operations share.
+pub(crate) fn verdict(survey: &Survey, integrity: &Integrity) -> Vec<Finding> {
+    let mut all = Vec::from_iter(waiting(survey, integrity));
+    all.extend(missing_space(survey));
+    all.extend(findings(integrity, survey.has_quorum()));
+    all
+}
+
+/// Returns why a member has no report, unless the state of its data explains that. A restart would not help then.
+pub fn unexplained_failure<'m>(
+    integrity: &Integrity,
+    member: &'m MemberSample,
+) -> Option<&'m ProbeFailure> {
+    let fault = integrity.fault_of(member.id, Some(&member.address));
+    member.report.as_ref().err().filter(|_| fault.is_none())
+}
+
 /// Returns a finding for each disk that has no room to synchronise or repair a member's data.
-pub(crate) fn missing_space(survey: &Survey) -> impl Iterator<Item = Finding> {
+fn missing_space(survey: &Survey) -> impl Iterator<Item = Finding> {
     survey.reports().flat_map(|(member, report)| {
         report.missing_bytes.iter().map(|(setting, bytes)| {
             let (level, purpose) = match member.report {
@@ -165,7 +183,7 @@ pub(crate) fn findings(integrity: &Integrity, has_quorum: bool) -> Vec<Finding> 
 }
 
 /// Names the voters that the ensemble waits for, if any.
-pub(crate) fn waiting(survey: &Survey, integrity: &Integrity) -> Option<Finding> {
+fn waiting(survey: &Survey, integrity: &Integrity) -> Option<Finding> {
     let awaited = &integrity.waiting_for;
     let names = server_names(awaited);
     let ids = Vec::from_iter(awaited.iter().map(i64::to_string)).join(",");
@@ -306,6 +324,19 @@ mod tests {
             (data.outcome, &data.findings),
             (CheckOutcome::Warning, &verdict.findings)
         );
+    }
+
+    #[test]
+    fn a_rolling_operation_gets_the_same_verdict_on_data() {
+        let mut disputed = ensemble();
+        report(&mut disputed, 1, "disputed", &[]);
+        let idle = |state| with_idle(ensemble(), state, &[]);
+        for survey in [idle("foreign"), idle("recovering"), Survey::new(disputed)] {
+            let mut found = crate::consistency::rolling_checks(&survey, None);
+            one_blocker(&found, &["server.1"]);
+            found.retain(|one| one.level.is_warning());
+            assert_eq!(found, survey.evaluate().findings);
+        }
     }
 
     #[test]

@@ -8,7 +8,7 @@ pub use crate::backup::backup_health;
 pub use crate::consistency::rolling_checks;
 pub use crate::elections::last_election;
 pub use crate::ensemble::EnsembleView;
-pub use crate::integrity::explain_data_fault;
+pub use crate::integrity::{explain_data_fault, unexplained_failure};
 pub use crate::observation::Observation;
 pub use crate::survey::{SurveyBuilder, observations_mut};
 pub use crate::whitelist::refused_words;

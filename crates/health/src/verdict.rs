@@ -100,9 +100,7 @@ impl Survey {
         let members: Vec<MemberVerdict> = located.chain(unlocated).collect();
         let survives_one_loss = quorum.is_available && members.iter().all(|one| one.may_stop);
 
-        let mut findings = Vec::from_iter(integrity::waiting(self, &integrity));
-        findings.extend(integrity::missing_space(self));
-        findings.extend(integrity::findings(&integrity, quorum.is_available));
+        let mut findings = integrity::verdict(self, &integrity);
         findings.extend(absent_members(self, &integrity, &quorum, &members));
         match quorum.is_split {
             true => findings.insert(0, split_brain::finding(&split_brain::groups(self))),
@@ -282,11 +280,7 @@ fn absent_members(
     let mut findings = Vec::new();
     let (located, unlocated) = members.split_at(survey.members.len());
     for (member, verdict) in survey.members.iter().zip(located) {
-        if let Err(failure) = &member.report
-            && integrity
-                .fault_of(member.id, Some(&member.address))
-                .is_none()
-        {
+        if let Some(failure) = integrity::unexplained_failure(integrity, member) {
             findings.push(failed_member(
                 member.name(),
                 failure,

@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use tokio::time::{Instant, sleep};
-use zooid_health::internal::{EnsembleView, rolling_checks};
+use zooid_health::internal::{EnsembleView, rolling_checks, unexplained_failure};
 use zooid_health::{Finding, Level, MemberSample, ProbeFailure, ServerReport, Survey, worst};
 use zooid_probe::internal::resample;
 use zooid_probe::{ProbeDepth, Prober, hosts};
@@ -81,7 +81,7 @@ pub enum MigrationEvent<'a> {
     Waiting {
         /// What the migration is waiting for.
         blockers: &'a [Finding],
-        /// The only member that is not serving, if the others have a leader.
+        /// The only member that is not serving, if the others have a leader and its data has no known fault.
         sole_absentee: Option<&'a MemberSample>,
     },
     /// The next member is to be replaced.
@@ -370,6 +370,8 @@ fn has_stopped(ensemble: &Survey, member: &MemberSample) -> bool {
 fn only_down_member(ensemble: &Survey) -> Option<&MemberSample> {
     let mut absent = ensemble.members().filter(|member| member.report.is_err());
     let only = absent.next().filter(|_| absent.next().is_none())?;
+    // Replacing a member with faulty data does not repair it, and Java could overwrite that data.
+    unexplained_failure(&ensemble.integrity(), only)?;
     ensemble.leader().map(|_| only)
 }
 

@@ -255,3 +255,25 @@ async fn the_zxid_of_a_member_with_only_tls_is_read() {
         tokio::time::sleep(Duration::from_millis(200)).await;
     }
 }
+
+#[tokio::test]
+async fn migrate_does_not_advise_restarting_a_foreign_member() {
+    let dir = tempfile::tempdir().expect("a temporary directory");
+    let [ensemble, other] = ["a", "b"].map(|name| Ensemble::new(&dir.path().join(name), 3));
+    ensemble.list_client_ports();
+    let [one, _two, three] = all_with_known(&ensemble).await;
+    drop((three, all_with_known(&other).await));
+    fs::remove_dir_all(ensemble.data(3)).expect("it was there");
+    fs::rename(other.data(3), ensemble.data(3)).expect("it was there");
+    let three = ensemble.start(3);
+    await_report(&three, "zk_data_state{state=\"foreign\"}\t1").await;
+    for (words, exit) in [("check", 1), ("plan", 1), ("follow --patience 1", 3)] {
+        let words = format!("migrate {words} --to java --admin-port 0 {}", one.address());
+        let (code, said) = run(zooid().args(words.split(' ')));
+        assert_eq!(code, Some(exit), "{said}");
+        assert_says(&said, &["is foreign"]);
+        for advice in ["restart it", "If you are replacing it"] {
+            assert!(!said.contains(advice), "{said}");
+        }
+    }
+}
