@@ -456,8 +456,8 @@ fn data(survey: &Survey) -> Check {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::EnsembleSample;
     use crate::testing::{change, ensemble, set_metric, stop};
+    use crate::{EnsembleSample, diagnose};
     use crate::{FourLetterReply, Metrics, evaluate, parse_conf};
 
     fn names(diagnosis: &Diagnosis, outcome: CheckOutcome) -> Vec<&'static str> {

@@ -451,8 +451,8 @@ fn mixed_versions(survey: &Survey) -> Option<Finding> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::evaluate;
     use crate::testing::{at, change, ensemble, set_metric, stop};
-    use crate::{EnsembleSample, evaluate};
     use crate::{FourLetterReply, Metrics};
 
     fn may_stop(verdict: &Verdict) -> Vec<bool> {

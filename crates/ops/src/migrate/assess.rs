@@ -302,7 +302,7 @@ mod tests {
     #![allow(clippy::disallowed_types, clippy::disallowed_methods)]
 
     use super::*;
-    use crate::migrate::compat::{Inspection, assess};
+    use crate::migrate::compat::{Inspection, assess, obstacles};
     use crate::migrate::{AclScanReport, SettingIssue};
     use zooid_health::testing::{at, change, one_blocker, set_metric, stop};
     use zooid_health::{Clients, FourLetterReply, Version, worst};
@@ -351,7 +351,7 @@ mod tests {
                 server.kind = ServerImplementation::Zooid("1".to_owned())
             });
         }
-        assert_eq!(closed_node(&inspection), None);
+        assert_eq!(closed_node(&inspection.convert()), None);
     }
 
     #[test]

@@ -49,7 +49,7 @@ impl Inspection {
         (self.acls, self.has_closed_node) = (new.acls, new.has_closed_node);
     }
 
-    fn convert(&self) -> inspection::Inspection {
+    pub(super) fn convert(&self) -> inspection::Inspection {
         inspection::Inspection {
             ensemble: Survey::new(self.ensemble.clone()),
             acls: self.acls.clone(),
