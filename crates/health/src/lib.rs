@@ -41,7 +41,10 @@ mod whitelist;
 
 pub use agreement::current_memberships;
 pub use backup::BackupHealth;
-pub use compat::*;
+#[allow(clippy::disallowed_types)]
+pub use compat::{
+    EnsembleSample, check_consistency, diagnose, evaluate, srvr_data_state, whitelist_findings,
+};
 pub use diagnosis::{AnonymousAccess, Check, CheckOutcome, Diagnosis, DiagnosisInputs};
 pub use elections::{LastElection, Leadership};
 pub use ensemble::{MemberSample, MemberSummary, SIZES, colocated_client_port, lag};

@@ -20,7 +20,10 @@ use zooid_health::ServerImplementation;
 
 pub use acls::{AclScanOptions, AclScanReport};
 pub use comparison::{ConfigAddition, SettingsComparison};
-pub use compat::*;
+#[allow(clippy::disallowed_types)]
+pub use compat::{
+    Inspection, assess, check_health, check_max_buffer, obstacles, require_serving_member, steps,
+};
 pub use follow::{
     CommandTemplates, MigrationEvent, MigrationOptions, MigrationStopReason, ServiceAction, follow,
 };
