@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use zooid_client::{Client, Error, FailedAttempt, Options, Security, Tls};
 use zooid_health::{ProbeFailure, ServerReport, parse_srvr};
+use zooid_proto::internal::connect_reason;
 
 use crate::transport::{USE_TLS, four_letter_word, observe, speaks_tls};
 
@@ -73,12 +74,8 @@ pub async fn diagnose_port(address: &str, tls: Option<&Tls>) -> Option<&'static 
         four_letter_word(address, "srvr", tls, DIAGNOSIS_TIMEOUT),
     );
     match text.map(|text| parse_srvr(&text)) {
-        Ok(Err(ProbeFailure::NotServing)) => {
-            Some("the server is not serving: it has no leader, is starting, or has leaderServes=no")
-        }
-        Ok(Ok(report)) => {
-            (report.mode == "read-only").then_some("the server is read-only: it has no leader")
-        }
+        Ok(Err(ProbeFailure::NotServing)) => Some(connect_reason::NOT_SERVING),
+        Ok(Ok(report)) => (report.mode == "read-only").then_some(connect_reason::READ_ONLY),
         _ => needs_tls.then_some(USE_TLS),
     }
 }
