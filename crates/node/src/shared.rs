@@ -33,6 +33,7 @@ use zooid_proto::admin::AdminSecret;
 use zooid_proto::records::Id;
 use zooid_store::StoreError;
 use zooid_tree::{Tree, Watches};
+use zooid_zab::internal::LogLimiter;
 
 /// The number of watched paths that a closed connection releases under one lock. Every transaction
 /// needs that lock.
@@ -112,10 +113,9 @@ pub struct ServerState {
     /// Held for reading while a snapshot gets its final name. Replacing the tree waits for it, so
     /// no snapshot of an old tree appears afterwards.
     finishing: RwLock<()>,
-    /// Rate-limits slow-read warnings.
-    pub(crate) slow_reads: SlowReadLimiter,
-    /// When a rejected request was last logged, monotonic ms.
-    rejection_logged_ms: AtomicI64,
+    /// Allows one slow-read warning per second.
+    pub(crate) slow_reads: Mutex<LogLimiter<1000>>,
+    rejection_log: Mutex<LogLimiter<1000>>,
     service: AtomicServingState,
     next_conn: AtomicU64,
 }
@@ -172,8 +172,8 @@ impl ServerState {
             ensemble: EnsembleStats::default(),
             generation: AtomicU64::new(0),
             finishing: RwLock::default(),
-            slow_reads: SlowReadLimiter::default(),
-            rejection_logged_ms: AtomicI64::new(i64::MIN),
+            slow_reads: Mutex::default(),
+            rejection_log: Mutex::default(),
             service: AtomicServingState::new(ServingState::STANDALONE),
             next_conn: AtomicU64::new(1),
         }
@@ -182,11 +182,7 @@ impl ServerState {
     /// Whether a rejected request may be logged. This allows one line per second for the whole
     /// server.
     pub(crate) fn may_log_rejection(&self, now: ClockReading) -> bool {
-        let logged_ms = self.rejection_logged_ms.load(Ordering::Relaxed);
-        now.mono_ms.saturating_sub(logged_ms) >= 1000
-            && (self.rejection_logged_ms)
-                .compare_exchange(logged_ms, now.mono_ms, Ordering::Relaxed, Ordering::Relaxed)
-                .is_ok()
+        self.rejection_log.lock().record(&(), now.mono_ms).is_some()
     }
 
     /// Makes every read on an ensemble member wait for a `sync` that began after the read arrived.
@@ -444,11 +440,4 @@ impl DigestLog {
     pub fn entries(&self) -> impl Iterator<Item = (i64, i64)> + '_ {
         self.entries.iter().copied()
     }
-}
-
-/// Rate-limits slow-read warnings across all connections.
-#[derive(Debug, Default)]
-pub(crate) struct SlowReadLimiter {
-    pub(crate) suppressed_until_ms: AtomicI64,
-    pub(crate) unreported: AtomicU64,
 }

@@ -10,9 +10,6 @@ use std::sync::atomic::Ordering;
 use zooid_proto::client::RequestHeader;
 use zooid_proto::{Jute, OpCode, Reader};
 
-/// The minimum interval between log lines. Each line counts the slow reads since the previous one.
-const LOG_INTERVAL_MS: i64 = 1000;
-
 /// Reads that were answered together.
 #[derive(Debug, Default)]
 pub(super) struct ReadBatch {
@@ -92,23 +89,9 @@ impl SlowRead {
     /// Logs a rate-limited warning.
     #[cold]
     pub(crate) fn log(&self, shared: &ServerState, link: &ConnHandle, now_ms: i64) {
-        let slow = &shared.slow_reads;
-        let unreported = slow.unreported.fetch_add(1, Ordering::Relaxed) + 1;
-        let quiet_until_ms = slow.suppressed_until_ms.load(Ordering::Relaxed);
-        // Connections on several threads race here. The one that advances the deadline logs.
-        let is_due = now_ms >= quiet_until_ms
-            && (slow.suppressed_until_ms)
-                .compare_exchange(
-                    quiet_until_ms,
-                    now_ms + LOG_INTERVAL_MS,
-                    Ordering::Relaxed,
-                    Ordering::Relaxed,
-                )
-                .is_ok();
-        if !is_due {
+        let Some(times) = shared.slow_reads.lock().record(&(), now_ms) else {
             return;
-        }
-        slow.unreported.fetch_sub(unreported, Ordering::Relaxed);
+        };
         let session = link.counters.session.load(Ordering::Relaxed);
         tracing::warn!(
             peer = %link.peer,
@@ -117,7 +100,7 @@ impl SlowRead {
             path = self.path.as_deref(),
             ms = self.ms,
             reply_bytes = self.reply_bytes,
-            times = unreported,
+            times,
             "slow read, most time spent {} (request.warningthresholdms)",
             match self.cause {
                 SlowReadCause::Memory => "waiting for memory held by other clients (see client_memory_bytes)",
