@@ -117,7 +117,7 @@ pub async fn connect_string(admin: &Administrator) -> anyhow::Result<(String, bo
     let addresses = survey.members().map(|one| {
         let listed = survey
             .config_of(one)
-            .filter(|_| Some(&one.address) == local.as_ref());
+            .filter(|_| Some(&one.address) == local.as_ref() || admin.secure_port().is_some());
         let port = hosts::port_of(&one.address).parse().ok();
         let public = listed.and_then(|member| match uses_tls {
             true => hosts::secure_address(member, admin.secure_port().or(port)?),

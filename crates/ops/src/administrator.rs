@@ -78,8 +78,8 @@ pub struct Administrator {
     security: Security,
     auth: Vec<(String, Vec<u8>)>,
     local_config: Option<Config>,
-    /// The TLS port of the other members, if the local one is reached on its plaintext port.
-    secure_port: Option<u16>,
+    /// Set if the local member is reached on its plaintext port, and the others over TLS.
+    other_hosts: Option<member_tls::OtherHosts>,
     session: OnceCell<Client>,
     /// The time and the result of the last attempt to store a temporary credential.
     delegation: Mutex<Option<(Instant, Result<AdminSecret, String>)>>,
@@ -100,14 +100,14 @@ impl Administrator {
             )
         })?;
         let own_host = token.address.ip().to_string();
-        let (secure_port, tls) = match token.uses_tls {
+        let (other_hosts, tls) = match token.uses_tls {
             true => (None, Some(member_tls::for_all(&config, own_host, tls)?)),
             false => member_tls::for_other_hosts(&config, own_host, tls).unzip(),
         };
         let security = Security { tls, login: None }.with_administrator(token.secret);
         Ok(Administrator {
             local_config: Some(config),
-            secure_port,
+            other_hosts,
             ..Administrator::remote(&token.address.to_string(), security, Vec::new())
         })
     }
@@ -123,7 +123,7 @@ impl Administrator {
             security,
             auth,
             local_config: None,
-            secure_port: None,
+            other_hosts: None,
             session: OnceCell::new(),
             delegation: Mutex::new(None),
         }
@@ -161,7 +161,7 @@ impl Administrator {
     /// # Errors
     /// An address is invalid.
     pub async fn prober(&self) -> anyhow::Result<Prober> {
-        let own = self.prober_with(self.security.clone())?;
+        let own = self.prober_with(&self.servers, self.security.clone())?;
         if self.local_config.is_some()
             && own
                 .srvr(&self.servers)
@@ -170,11 +170,9 @@ impl Administrator {
         {
             return Ok(own);
         }
-        self.prober_with(
-            self.ensemble_security()
-                .await
-                .unwrap_or_else(|_| self.without_token()),
-        )
+        let security = self.ensemble_security().await;
+        let security = security.unwrap_or_else(|_| self.without_token());
+        self.ensemble_prober(security).await
     }
 
     /// Returns a prober that has only a remote caller's own login.
@@ -182,13 +180,20 @@ impl Administrator {
     /// # Errors
     /// An address is invalid.
     pub fn login_prober(&self) -> anyhow::Result<Prober> {
-        self.prober_with(self.without_token())
+        self.prober_with(&self.servers, self.without_token())
     }
 
-    fn prober_with(&self, security: Security) -> anyhow::Result<Prober> {
-        let prober =
-            Prober::new(Some(&self.servers), None, 0, security).map_err(anyhow::Error::msg)?;
-        let prober = (self.secure_port.into_iter()).fold(prober, Prober::with_secure_port);
+    async fn ensemble_prober(&self, security: Security) -> anyhow::Result<Prober> {
+        let mut servers = vec![self.servers.clone()];
+        if let (Some(others), Some(config)) = (&self.other_hosts, &self.local_config) {
+            servers.extend_from_slice(others.plaintext_members(config).await);
+        }
+        self.prober_with(&servers.join(","), security)
+    }
+
+    fn prober_with(&self, servers: &str, security: Security) -> anyhow::Result<Prober> {
+        let prober = Prober::new(Some(servers), None, 0, security).map_err(anyhow::Error::msg)?;
+        let prober = (self.secure_port().into_iter()).fold(prober, Prober::with_secure_port);
         Ok(prober
             .with_auth(self.auth.clone())
             .best_effort(PROBE_TIMEOUT))
@@ -308,7 +313,7 @@ impl Administrator {
     }
 
     pub(crate) fn secure_port(&self) -> Option<u16> {
-        self.secure_port
+        Some(self.other_hosts.as_ref()?.secure_port)
     }
 
     pub(crate) fn session_id(&self) -> Option<i64> {
@@ -377,7 +382,7 @@ impl Administrator {
         credentials::store(session, name, secret, duration).await?;
         let security = self.security.clone().with_administrator(secret.clone());
         let mut waits = JoinSet::new();
-        let mut prober = self.prober_with(security.clone())?;
+        let mut prober = self.ensemble_prober(security.clone()).await?;
         for member in prober.collect(ProbeDepth::All).await.members() {
             if member.report.is_ok() {
                 waits.spawn(timeout(

@@ -1,0 +1,55 @@
+"""`--config` while a TLS port is added to one member after another."""
+
+import socket
+
+import pytest
+
+from harness import network
+from harness.ensemble import Ensemble
+from harness.expect import require, same
+from harness.plugin import zooid_only
+
+from .test_limits import says, succeeds
+
+pytestmark = pytest.mark.namespaces
+
+TLS_PORT = 2281
+
+
+@zooid_only
+def test_only_a_running_member_without_a_tls_port_is_reached_in_plaintext(folder):
+    network.command("ip", "link", "set", "lo", "up")
+    hosts = [network.address(sid) for sid in (1, 2, 3)]
+    succeeds("tls", "init", "--dir", f"{folder}/tls", "--member", *hosts, "--client", "ann")
+
+    def setup(member):
+        member.host = member.peer_host = hosts[member.sid - 1]
+        member.port = 2181
+        network.command("ip", "address", "add", f"{member.host}/32", "dev", "lo")
+        if member.sid != 2:
+            member.settings |= {
+                "secureClientPort": TLS_PORT,
+                "secureClientPortAddress": member.host,
+                "ssl.keyStore.location": f"{folder}/tls/{member.host}.pem",
+                "ssl.trustStore.location": f"{folder}/tls/ca.pem",
+                "ssl.clientAuth": "none",
+            }
+
+    with Ensemble("zzz", folder, setup=setup) as ensemble:
+        local, plain, _ = ensemble.members
+        command = ["admin", "list", "--config", local.config]
+        skipped = f"skipped server.2 ({plain.host}:{TLS_PORT})"
+        output = succeeds(*command)
+        require("skipped" not in output, output)
+        advice = succeeds("admin", "create", "alice", "-o", f"{folder}/alice", "--config", local.config)
+        same(advice.count(f":{TLS_PORT}"), 3, advice)
+
+        says(succeeds(*command, "--tls-ca", f"{folder}/tls/ca.pem"), skipped)
+        with socket.create_server((plain.host, TLS_PORT)):
+            says(succeeds(*command), skipped)
+        local.configure([one.line() + (f";2181;{TLS_PORT}" if one is plain else "") for one in ensemble.members])
+        says(succeeds(*command), skipped)
+        local.configure(ensemble.members)
+        plain.kill()
+        with socket.create_server(plain.address):
+            says(succeeds(*command), skipped)
