@@ -254,7 +254,9 @@ pub(super) fn directions(metadata: &Value) -> Vec<String> {
             }
             let other = short(text(dependency, "name"));
             let test = dependency["kind"] == "dev";
-            if !(entry.uses.contains(&other) || test && entry.tests_use.contains(&other)) {
+            // A crate depends on itself to enable a feature for its tests.
+            let is_for_tests = other == name || entry.tests_use.contains(&other);
+            if !(entry.uses.contains(&other) || test && is_for_tests) {
                 let who = if test { "the tests of " } else { "" };
                 problems.push(format!(
                     "{}: {who}{name} may not use {other} (xtask/src/tidy/arrows.rs)",
