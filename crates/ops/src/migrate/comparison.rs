@@ -78,9 +78,7 @@ pub async fn compare_settings(
     result
         .findings
         .extend(small_buffers(ensemble, required_max_buffer));
-    result
-        .findings
-        .extend(limits::compare(ensemble.sample(), sources));
+    result.findings.extend(limits::compare(ensemble, sources));
     let unaccepted = sources.filter(|_| !accepted.iter().any(|key| key == MEMBERSHIP_KEY));
     result
         .findings

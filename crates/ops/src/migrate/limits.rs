@@ -1,7 +1,8 @@
 //! Compares the load on the running Java members with the limits that only Zooid has.
 
 use zooid_config::{Config, ConfigSources, examine};
-use zooid_health::{EnsembleSample, Finding, Level, ServerImplementation, ServerReport};
+use zooid_health::internal::EnsembleView;
+use zooid_health::{Finding, Level, ServerImplementation, ServerReport, Survey};
 use zooid_node::account::required_watch_bytes;
 
 /// The memory of a watch on a path of 112 bytes. Java does not report the paths' lengths.
@@ -14,7 +15,7 @@ const NOTABLE_WATCH_BYTES: u64 = 16 << 20;
 ///
 /// Java reports only totals, so this assumes the worst case: one connection has all watches of its
 /// member, and all clients move to one member during the migration.
-pub(super) fn compare(ensemble: &EnsembleSample, sources: Option<&ConfigSources>) -> Vec<Finding> {
+pub(super) fn compare(ensemble: &Survey, sources: Option<&ConfigSources>) -> Vec<Finding> {
     let servers = || ensemble.serving().map(|(_, server)| server);
     let java = || servers().filter(|it| it.kind == ServerImplementation::Java);
     if java().next().is_none() {
@@ -118,7 +119,9 @@ pub(super) fn compare(ensemble: &EnsembleSample, sources: Option<&ConfigSources>
 
 #[cfg(test)]
 mod tests {
+    #![allow(clippy::disallowed_types, clippy::disallowed_methods)]
     use super::*;
+    use zooid_health::EnsembleSample;
     use zooid_health::testing::{at, ensemble, set_metric};
 
     fn findings(sample: &EnsembleSample, text: &str, level: Level) -> Vec<String> {
@@ -126,7 +129,10 @@ mod tests {
             text: Some(format!("dataDir=/data\nclientPort=2181\n{text}").into_bytes()),
             ..ConfigSources::default()
         };
-        at(&compare(sample, Some(&sources)), level)
+        at(
+            &compare(&Survey::new(sample.clone()), Some(&sources)),
+            level,
+        )
     }
 
     #[test]
@@ -141,7 +147,10 @@ mod tests {
         }
         assert_eq!(findings(&sample, "", Level::Ok).len(), 1);
         assert_eq!(findings(&sample, "tickTime=few", Level::Ok), [""; 0]);
-        assert_eq!(at(&compare(&sample, None), Level::Ok), [""; 0]);
+        assert_eq!(
+            at(&compare(&Survey::new(sample.clone()), None), Level::Ok),
+            [""; 0]
+        );
     }
 
     #[test]
