@@ -14,8 +14,8 @@ use serde::{Deserialize, Serialize};
 use zooid_model::id::{HexId, parse_hex, parse_id};
 use zooid_proto::timeline::Timeline;
 use zooid_proto::zxid::{counter, epoch, make};
+use zooid_store::internal::has_gap;
 use zooid_store::layout::{LOG, SNAPSHOT, zxid_of};
-use zooid_store::tail;
 use zooid_store::{AtomicFile, DataDirs, OsFileSystem, record};
 
 use crate::error::BackupError;
@@ -211,7 +211,7 @@ impl Lineage {
 
     /// Returns whether transactions are known to lie between `previous` and `zxid`, which starts an epoch in the local log.
     pub(crate) fn has_gap(&self, previous: i64, zxid: i64) -> Result<bool, BackupError> {
-        Ok(tail::has_gap(&OsFileSystem, &self.dirs, previous, zxid)?)
+        Ok(has_gap(&OsFileSystem, &self.dirs, previous, zxid)?)
     }
 
     /// Classifies a zxid of this ensemble without I/O. `head` is the last committed zxid.

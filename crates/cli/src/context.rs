@@ -6,6 +6,7 @@ use anyhow::Context as _;
 use clap::{Args, Subcommand};
 use serde::Serialize;
 use zooid_options::context::{Context, ContextFile};
+use zooid_options::internal::plaintext_recipients;
 
 use crate::output::{print, print_error, print_json};
 
@@ -70,7 +71,7 @@ pub(crate) fn run(args: ContextArgs) -> anyhow::Result<ExitCode> {
     let path = zooid_options::context_file_path()?;
     match args.action {
         ContextCommand::Add { context, force } => {
-            let (name, recipients) = (context.name.clone(), context.plaintext_recipients());
+            let (name, recipients) = (context.name.clone(), plaintext_recipients(&context));
             ContextFile::update(&path, |file| file.add(*context, force))?;
             print(&format!(
                 "Added context {name}. To make it the current one: zooid context use {name}\n"

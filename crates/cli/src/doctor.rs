@@ -13,8 +13,7 @@ use zooid_health::{
     CheckOutcome, Diagnosis, DiagnosisInputs, Finding, Level, Status, Survey, redact_config,
     redact_metrics,
 };
-use zooid_ops::internal::open_subtrees;
-use zooid_ops::readable_secrets;
+use zooid_ops::internal::{check_readable_secrets, open_subtrees};
 use zooid_probe::internal::check_exposure;
 use zooid_server::security::TlsContexts;
 use zooid_store::AtomicFile;
@@ -66,7 +65,7 @@ fn doctor(args: &DoctorArgs) -> anyhow::Result<u8> {
     let config = args.ensemble.config.as_deref();
     let config_file = config.map(validate);
     let mut further = Vec::from_iter(certificate_files(&args.ensemble));
-    let readable = (args.ensemble.local_config()).map(|config| readable_secrets::check(&config));
+    let readable = (args.ensemble.local_config()).map(|config| check_readable_secrets(&config));
     further.extend(readable.into_iter().flatten().map(|it| ("exposure", it)));
     let (survey, plaintext, open) = block_on(async {
         let survey = prober.survey().await;

@@ -8,6 +8,7 @@ use std::time::Duration;
 use anyhow::ensure;
 use clap::{Args, Subcommand};
 use jiff::SignedDuration;
+use zooid_ops::internal::vacated;
 use zooid_ops::membership::{Change, MAX_INVITATION_TTL, PreparedChange, Roster};
 use zooid_options::context::ContextFile;
 
@@ -194,7 +195,7 @@ fn outdated_contexts(change: &PreparedChange) -> Vec<String> {
     let file = zooid_options::context_file_path().and_then(|it| ContextFile::load_or_default(&it));
     let file = file.unwrap_or_default();
     let warnings = file.contexts().iter().filter_map(|context| {
-        let (name, vacated) = (&context.name, change.vacated(&context.server).join(", "));
+        let (name, vacated) = (&context.name, vacated(change, &context.server).join(", "));
         (!vacated.is_empty()).then(|| {
             format!(
                 "zooid: warning: the context {name} still lists {vacated}, where another program could receive its \

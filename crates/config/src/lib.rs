@@ -79,7 +79,7 @@ pub use registry::{
 };
 pub use released_keys::{KeySpec, find};
 pub use reload::{ActiveValues, ReloadedConfig, SettingChange, check_reloadable};
-pub use reloadable::{OVERRIDES_FILE, with_override};
+pub use reloadable::OVERRIDES_FILE;
 pub use rewrite::{with_dynamic_file, with_dynamic_file_for, with_setting};
 pub use sasl::{SaslConfig, SaslCredentials, SaslCredentialsError};
 pub use security_keys::is_unknown_security_key;

@@ -2,18 +2,16 @@
 //! events, and watches. Each is limited per connection and per client address, so that one client
 //! cannot starve the others.
 
-mod active;
-mod demand;
+pub(crate) mod active;
+pub(crate) mod demand;
 pub(crate) mod watches;
 
 use crate::ServerState;
 #[doc(hidden)]
 pub use crate::compat::account::*;
-pub use active::ActiveLimits;
-pub use demand::{Demand, demands};
+pub(crate) use active::ActiveLimits;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
-pub use watches::required_watch_bytes;
 use zooid_config::ClientLimits;
 use zooid_tree::WatchUsage;
 
@@ -41,7 +39,7 @@ impl ClientUsage {
     }
 
     /// Creates an account with no usage, whose limits follow those of the server.
-    pub fn of_server(shared: &ServerState) -> ClientUsage {
+    pub(crate) fn of_server(shared: &ServerState) -> ClientUsage {
         ClientUsage::with_limits(shared.client_limits.clone())
     }
 

@@ -4,10 +4,10 @@
 
 use crate::auth::{ADMINISTRATOR_PREFIX, SUPER};
 use crate::limits::Rule;
+use crate::local_token::LocalToken;
 use parking_lot::RwLock;
 use sha2::{Digest, Sha256};
 use std::collections::BTreeMap;
-use std::panic::RefUnwindSafe;
 use std::sync::{Arc, OnceLock};
 use zooid_proto::admin::{AdminSecret, is_valid_name};
 use zooid_proto::records::Id;
@@ -106,18 +106,6 @@ impl Credential {
     }
 }
 
-/// The secret of [`LOCAL`], and the file that holds it.
-pub trait LocalToken: Send + Sync + RefUnwindSafe {
-    /// Returns the secret.
-    fn secret(&self) -> &AdminSecret;
-
-    /// Whether only the server's user can have read the file.
-    ///
-    /// # Errors
-    /// The file cannot be examined.
-    fn is_private(&self) -> std::io::Result<bool>;
-}
-
 /// The credentials that a server has in addition to those in its tree.
 #[derive(Default)]
 pub struct Administrators {
@@ -135,12 +123,12 @@ impl Administrators {
     }
 
     /// Replaces the token of [`LOCAL`].
-    pub fn set_local_token(&self, token: Option<Arc<dyn LocalToken>>) {
+    pub(crate) fn set_local_token(&self, token: Option<Arc<dyn LocalToken>>) {
         *self.local_token.get_or_init(RwLock::default).write() = token;
     }
 
     /// Returns the token of [`LOCAL`], if one is published.
-    pub fn local_token(&self) -> Option<Arc<dyn LocalToken>> {
+    pub(crate) fn local_token(&self) -> Option<Arc<dyn LocalToken>> {
         self.local_token.get()?.read().clone()
     }
 

@@ -8,6 +8,7 @@
 mod preserve;
 mod reclaim;
 mod repair;
+pub(crate) mod space;
 
 use crate::append::LogAppend;
 #[doc(hidden)]
@@ -19,6 +20,7 @@ use crate::shared::ServerState;
 use crate::snapshot::SnapshotTask;
 use crate::storage::{Inventory, RecorderMode};
 use crate::transfer::IncomingSnapshot;
+use space::{LargeWrite, SpaceProvider};
 use std::collections::VecDeque;
 use std::path::Path;
 use std::sync::Arc;
@@ -47,28 +49,6 @@ pub struct SnapshotFormat {
     pub compression: Compression,
     /// Whether the section with the last zxid is written (`serializeLastProcessedZxid.enabled`).
     pub last_zxid_section: bool,
-}
-
-/// A write that may need much space. It leaves no file if it fails, so it can be repeated.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-#[non_exhaustive]
-pub enum LargeWrite {
-    /// A snapshot of the tree that replaces all files.
-    Replacement,
-    /// A snapshot of the tree that replaces damaged files. The log waits for it.
-    Repair,
-    /// A copy of about this many bytes, before a truncation or replacement. No file may be purged.
-    Copy(u64),
-}
-
-/// Provides the space for a [`LargeWrite`].
-pub trait SpaceProvider: Send + Sync {
-    /// Makes room, and calls `write` until it succeeds or is given up.
-    fn run(
-        &self,
-        kind: LargeWrite,
-        write: &mut dyn FnMut() -> Result<(), StoreError>,
-    ) -> Result<(), StoreError>;
 }
 
 /// The persistent storage of one server.
@@ -176,7 +156,7 @@ impl Disk {
     }
 
     /// Sets what makes room for large writes. Without it, each is tried once.
-    pub fn set_space_provider(&mut self, space: Arc<dyn SpaceProvider>) {
+    pub(crate) fn set_space_provider(&mut self, space: Arc<dyn SpaceProvider>) {
         self.space = Some(space);
     }
 

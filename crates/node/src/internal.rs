@@ -1,18 +1,26 @@
 //! Items for Zooid's own crates. They are not offered to other programs, and any release may change them.
 
+pub use crate::account::active::ActiveLimits;
+pub use crate::account::demand::{Demand, demands};
+pub use crate::account::watches::required_watch_bytes;
 pub use crate::compat::driver::released_disk_job;
 pub use crate::conn::submission::Submission;
+pub use crate::disk::space::{LargeWrite, SpaceProvider};
+pub use crate::local_token::LocalToken;
 
+use crate::account::ClientUsage;
+use crate::administrators::Administrators;
 use crate::admission::{Admission, RequestSize};
 use crate::conn::{ConnFlow, RequestKind, WriteRequest};
 use crate::cost::Cost;
-use crate::disk::DiskJob;
+use crate::disk::{Disk, DiskJob};
 use crate::member::Member;
 use crate::sessions::Session;
+use crate::transfer::IncomingSnapshot;
 use crate::{ClockReading, Conn, ConnHandle, ReceiveResult, ServerCore, ServerState};
 use std::any::Any;
 use std::sync::{Arc, OnceLock};
-use zooid_zab::{DiskOp, DiskOpId};
+use zooid_zab::{ConnId, DiskOp, DiskOpId};
 
 /// The connection's end of the request path.
 pub trait RequestSource {
@@ -106,4 +114,50 @@ pub fn disk_job(token: DiskOpId, op: DiskOp) -> DiskJob {
 #[inline]
 pub fn runtime_slot(shared: &ServerState) -> &OnceLock<Box<dyn Any + Send + Sync>> {
     &shared.runtime
+}
+
+pub fn client_limits(shared: &ServerState) -> &ActiveLimits {
+    &shared.client_limits
+}
+
+pub fn local_token(all: &Administrators) -> Option<Arc<dyn LocalToken>> {
+    all.local_token()
+}
+
+pub fn set_local_token(all: &Administrators, token: Option<Arc<dyn LocalToken>>) {
+    all.set_local_token(token)
+}
+
+pub fn client_usage(shared: &ServerState) -> ClientUsage {
+    ClientUsage::of_server(shared)
+}
+
+pub fn keep_guarded_nodes(core: &ServerCore, state: &mut crate::transfer::IncomingSnapshot<'_>) {
+    core.keep_guarded_nodes(state)
+}
+
+pub fn set_space_provider(disk: &mut Disk, space: Arc<dyn SpaceProvider>) {
+    disk.set_space_provider(space)
+}
+
+pub fn discard_snapshot(member: &mut Member) {
+    member.discard_snapshot()
+}
+
+pub fn record_disk_progress(member: &mut Member, now: ClockReading) {
+    member.record_disk_progress(now)
+}
+
+pub fn record_output(
+    member: &mut Member,
+    conn: ConnId,
+    sent: u64,
+    unsent: Option<u64>,
+    now: ClockReading,
+) {
+    member.record_output(conn, sent, unsent, now)
+}
+
+pub fn discarded_bytes(snapshot: &IncomingSnapshot<'_>) -> Option<(u64, u64)> {
+    snapshot.discarded_bytes()
 }

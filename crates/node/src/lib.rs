@@ -58,6 +58,7 @@ pub mod limits;
 mod lineage;
 pub mod link;
 pub mod live_config;
+mod local_token;
 pub mod log;
 pub mod member;
 mod multi;

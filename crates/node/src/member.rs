@@ -22,6 +22,7 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use zooid_proto::OpCode;
+use zooid_zab::internal::{abandon_install, record_disk_progress, record_output};
 use zooid_zab::{
     ConnId, DiskOp, DiskOpId, Effect, Input, Peer, PeerOutput, Proposal, RecoveredPeerState, Role,
     Sid, TransferError,
@@ -258,25 +259,24 @@ impl Member {
     }
 
     /// See [`Peer::record_output`].
-    pub fn record_output(
+    pub(crate) fn record_output(
         &mut self,
         conn: ConnId,
         sent: u64,
         unsent: Option<u64>,
         now: ClockReading,
     ) {
-        self.peer
-            .record_output(conn, sent, unsent, now.mono_ms as u64);
+        record_output(&mut self.peer, conn, sent, unsent, now.mono_ms as u64);
     }
 
     /// See [`Peer::record_disk_progress`].
-    pub fn record_disk_progress(&mut self, now: ClockReading) {
-        self.peer.record_disk_progress(now.mono_ms as u64);
+    pub(crate) fn record_disk_progress(&mut self, now: ClockReading) {
+        record_disk_progress(&mut self.peer, now.mono_ms as u64);
     }
 
     /// Reports that the snapshot in transfer is not being stored. The driver must complete its
     /// [`DiskOp::InstallSnapshot`] without executing it: see [`Peer::abandon_install`].
-    pub fn discard_snapshot(&mut self) {
+    pub(crate) fn discard_snapshot(&mut self) {
         self.is_snapshot_discarded = true;
     }
 
@@ -557,7 +557,7 @@ impl Member {
             self.measure.logged(shared, role, token, proposal, now);
         }
         if matches!(op, DiskOp::InstallSnapshot { .. }) && self.is_snapshot_discarded {
-            self.peer.abandon_install(token);
+            abandon_install(&mut self.peer, token);
             return DiskJob {
                 token,
                 op,

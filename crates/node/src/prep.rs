@@ -21,12 +21,12 @@ use std::borrow::Cow;
 use zooid_proto::client::{
     CreateRequest, CreateTtlRequest, MultiOp, MultiRequest, ReconfigRequest, create_mode,
 };
+use zooid_proto::internal::is_guarded;
 use zooid_proto::jute::{Buf, List, Str};
 use zooid_proto::leadership::TransferRequest;
 use zooid_proto::ops::{CzxidGuardedWrite, Request};
 use zooid_proto::path::{self, CONFIG, QUOTA};
 use zooid_proto::records::{Acl, Id, StatPersisted, perms};
-use zooid_proto::reserved::is_guarded;
 use zooid_proto::txn::{
     CheckVersionTxn, CreateContainerTxn, CreateTtlTxn, CreateTxn, DeleteTxn, LogEntry, SetAclTxn,
     SetDataTxn, Txn, TxnDigest, TxnHeader,

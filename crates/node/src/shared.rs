@@ -66,7 +66,7 @@ pub struct ServerState {
     /// The remaining budget for unsent replies and events, in bytes.
     pub waiting_room: Arc<AtomicI64>,
     /// The limits on each client's buffers, watches and identities.
-    pub client_limits: Arc<ActiveLimits>,
+    pub(crate) client_limits: Arc<ActiveLimits>,
     /// Transactions after which the tree's digest differed from the log's.
     pub digest_mismatches: AtomicU64,
     /// Digests for the `hash` command.

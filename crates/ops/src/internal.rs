@@ -1,5 +1,7 @@
 //! Items for Zooid's own crates. They are not offered to other programs, and any release may change them.
 
+pub use crate::readable_secrets::check as check_readable_secrets;
+
 use zooid_client::Security;
 use zooid_health::{Finding, Survey};
 
@@ -21,4 +23,8 @@ pub async fn open_subtrees(
     security: &Security,
 ) -> Option<Finding> {
     crate::open_subtrees::scan(survey, local, security).await
+}
+
+pub fn vacated(change: &crate::membership::PreparedChange, servers: &str) -> Vec<String> {
+    change.vacated(servers)
 }

@@ -30,7 +30,7 @@ pub mod membership;
 pub mod migrate;
 pub mod open_subtrees;
 pub mod progress;
-pub mod readable_secrets;
+mod readable_secrets;
 pub mod rebalance;
 pub mod recover;
 pub mod reload;

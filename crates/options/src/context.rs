@@ -9,6 +9,7 @@ use clap::Args;
 use serde::{Deserialize, Serialize};
 use zooid_proto::address;
 use zooid_proto::admin::AdminSecret;
+use zooid_proto::internal::is_loopback;
 use zooid_store::AtomicFile;
 
 use crate::profile::{
@@ -148,13 +149,13 @@ impl Context {
     }
 
     /// Returns the client addresses on other hosts that would receive a secret or password without TLS.
-    pub fn plaintext_recipients(&self) -> Vec<String> {
+    pub(crate) fn plaintext_recipients(&self) -> Vec<String> {
         let uses_tls = self.profile(Path::new("")).is_ok_and(|it| it.uses_tls());
         if uses_tls || self.admin_file.is_none() && self.auth_file.is_none() {
             return Vec::new();
         }
         let mut servers = zooid_client::servers(&self.server).unwrap_or_default();
-        servers.retain(|it| address::split(it).is_none_or(|(host, _)| !address::is_loopback(host)));
+        servers.retain(|it| address::split(it).is_none_or(|(host, _)| !is_loopback(host)));
         servers
     }
 

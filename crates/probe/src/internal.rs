@@ -2,3 +2,9 @@
 
 pub use crate::prober::{check_exposure, member_named, resample};
 pub use crate::transport::observe;
+
+use crate::Prober;
+
+pub fn with_secure_port(prober: Prober, port: u16) -> Prober {
+    prober.with_secure_port(port)
+}

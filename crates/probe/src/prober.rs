@@ -130,7 +130,7 @@ impl Prober {
     }
 
     /// Sets the TLS port of the members whose `server.N` line names none.
-    pub fn with_secure_port(mut self, port: u16) -> Prober {
+    pub(crate) fn with_secure_port(mut self, port: u16) -> Prober {
         self.secure_port = Some(port);
         self
     }

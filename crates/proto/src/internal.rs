@@ -1,3 +1,16 @@
 //! Items for Zooid's own crates. They are not offered to other programs, and any release may change them.
 
 pub mod connect_reason;
+
+pub fn is_loopback(host: &str) -> bool {
+    crate::address::is_loopback(host)
+}
+
+#[inline]
+pub fn is_guarded(path: &str) -> bool {
+    crate::reserved::is_guarded(path)
+}
+
+pub fn predecessor(timeline: &crate::timeline::Timeline, zxid: i64, txn: &[u8]) -> Option<i64> {
+    timeline.predecessor(zxid, txn)
+}

@@ -21,7 +21,7 @@ pub const SYSTEM_SUBTREES: [&str; 2] = [ROOT, "/zookeeper"];
 /// Whether `path` is in the subtree of the credentials or of the limit rules. Only `zooid admin` and `zooid limit`
 /// change those.
 #[inline]
-pub fn is_guarded(path: &str) -> bool {
+pub(crate) fn is_guarded(path: &str) -> bool {
     let rest = (path.strip_prefix(LIMITS)).or_else(|| path.strip_prefix(ADMINISTRATORS));
     rest.is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
 }

@@ -133,7 +133,7 @@ impl Timeline {
     }
 
     /// The zxid that is recorded to precede `txn`, the first transaction of an epoch.
-    pub fn predecessor(&self, zxid: i64, txn: &[u8]) -> Option<i64> {
+    pub(crate) fn predecessor(&self, zxid: i64, txn: &[u8]) -> Option<i64> {
         let start = self.start_at(zxid)?;
         (start.fingerprint == fingerprint(txn)).then_some(start.previous)
     }

@@ -42,12 +42,15 @@ use unreached::UnreachablePeers;
 use watchdog::Watchdog;
 use zooid_config::{Config, EnsembleConfig, Membership};
 use zooid_node::disk::DiskJob;
-use zooid_node::internal::{RequestSink, Submission};
+use zooid_node::internal::{
+    RequestSink, Submission, discard_snapshot, discarded_bytes, record_disk_progress, record_output,
+};
 use zooid_node::member::{Member, MemberOutput};
 use zooid_node::recover::CommittedLogTail;
 use zooid_node::transfer::{IncomingSnapshot, OutgoingSnapshot};
 use zooid_node::{ClockReading, ServerState, Settings};
 use zooid_store::epochs::Epochs;
+use zooid_zab::internal::is_sync_awaiting_disk;
 use zooid_zab::{
     ConnId, DataState, DiskOp, DiskOpId, Effect, Input, LearnerStatus, LogSyncPolicy, PeerSettings,
     Port, RecoveredPeerState, Role, Sid, SyncReport,
@@ -363,7 +366,7 @@ impl EnsembleEngine {
         };
         // Completions are cumulative, so no operation may overtake an append.
         self.flush_appends();
-        let discarded = incoming.as_ref().and_then(|it| it.discarded_bytes());
+        let discarded = incoming.as_ref().and_then(discarded_bytes);
         let Some((spool_bytes, content_bytes)) = discarded else {
             return self.disk.submit_job(job, incoming);
         };
@@ -392,9 +395,9 @@ impl EnsembleEngine {
         match incoming.take(bytes) {
             Ok(()) => {}
             // The transfer continues, because only its end shows how much space it needs.
-            Err(error) if incoming.discarded_bytes().is_some() => {
+            Err(error) if discarded_bytes(incoming).is_some() => {
                 tracing::warn!(error, "cannot spool the leader's snapshot");
-                self.member.discard_snapshot();
+                discard_snapshot(&mut self.member);
             }
             Err(what) => {
                 let what = format!("cannot read the leader's snapshot: {what}");
@@ -614,10 +617,10 @@ impl EnsembleEngine {
         self.next_progress_ms = now.mono_ms + tick_ms / PROGRESS_SAMPLES_PER_TICK;
         for (&conn, link) in &self.links {
             let (sent, unsent) = link.output();
-            self.member.record_output(conn, sent, unsent, now);
+            record_output(&mut self.member, conn, sent, unsent, now);
         }
-        if self.member.peer().is_sync_awaiting_disk() && self.disk.has_progressed() {
-            self.member.record_disk_progress(now);
+        if is_sync_awaiting_disk(self.member.peer()) && self.disk.has_progressed() {
+            record_disk_progress(&mut self.member, now);
             self.execute_effects()?;
             self.flush_appends();
             self.links.values_mut().for_each(PeerConnHandle::flush);

@@ -1,8 +1,14 @@
 //! Items for Zooid's own crates. They are not offered to other programs, and any release may change them.
 
+pub use crate::file_modes::{is_in_private_directory, readable_secrets};
+pub use crate::used_invitation::record as record_used_invitation;
+
+use crate::admin_token::AdminToken;
 use crate::inbox::{CoreMessage, RestoreRequest};
 use crate::reload::Reloader;
 use crate::state::Server;
+use std::io;
+use std::path::Path;
 use zooid_config::ActiveValues;
 use zooid_node::internal::Submission;
 
@@ -27,4 +33,8 @@ pub fn is_member(server: &Server) -> bool {
 /// Allows reloading a server whose configuration was loaded together with `values`.
 pub fn enable_reload(server: &Server, values: ActiveValues) {
     *server.runtime().reloader.lock() = Some(Reloader::new(values));
+}
+
+pub fn read_current_token(data_dir: &Path) -> io::Result<AdminToken> {
+    AdminToken::read_current(data_dir)
 }

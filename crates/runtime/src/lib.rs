@@ -42,7 +42,7 @@ pub mod disk;
 mod dry_run;
 pub mod ensemble;
 pub mod error;
-pub mod file_modes;
+mod file_modes;
 mod file_stamp;
 pub mod inbox;
 #[cfg(feature = "internal")]
@@ -75,7 +75,7 @@ pub mod systemd;
 mod task;
 #[doc(hidden)]
 pub mod testing;
-pub mod used_invitation;
+mod used_invitation;
 pub mod visibility;
 mod wake;
 

@@ -7,6 +7,7 @@
 use crate::files::FileSystem;
 use crate::layout::ZxidFile;
 use crate::snapshot::{SnapshotNode, SnapshotSink, passes_precheck, read_file};
+use zooid_proto::internal::predecessor;
 use zooid_proto::provenance::Provenance;
 use zooid_proto::records::Acl;
 use zooid_proto::zxid::{counter, epoch};
@@ -43,7 +44,7 @@ impl EpochBoundary<'_> {
             if timeline.has_gap(previous, next, txn) {
                 return false;
             }
-            if timeline.predecessor(next, txn) == Some(previous) {
+            if predecessor(timeline, next, txn) == Some(previous) {
                 return true;
             }
         }

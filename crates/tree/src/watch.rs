@@ -356,14 +356,14 @@ impl Watches {
     }
 
     /// Returns the memory that a connection's watches would use if it shared no paths.
-    pub fn bytes_of(&self, conn: ConnId) -> usize {
+    pub(crate) fn bytes_of(&self, conn: ConnId) -> usize {
         let slot = self.slots.get(&conn);
         slot.map_or(0, |&slot| self.conns[slot].bytes)
     }
 
     /// Returns each connection that has watches, with the number of its paths, its
     /// [`Watches::bytes_of`], and the usage of its group.
-    pub fn holders(&self) -> impl Iterator<Item = (ConnId, usize, usize, &WatchUsage)> {
+    pub(crate) fn holders(&self) -> impl Iterator<Item = (ConnId, usize, usize, &WatchUsage)> {
         let conns = (0..self.conns.end()).map(|slot| &self.conns[slot]);
         (conns.filter(|conn| !conn.paths.is_empty()))
             .map(|conn| (conn.id, conn.paths.len(), conn.bytes, &*conn.group_usage))

@@ -1,3 +1,21 @@
 //! Items for Zooid's own crates. They are not offered to other programs, and any release may change them.
 
+use crate::{ConnId, DiskOpId, Peer};
+
 pub use crate::log_limiter::LogLimiter;
+
+pub fn abandon_install(peer: &mut Peer, token: DiskOpId) {
+    peer.abandon_install(token)
+}
+
+pub fn is_sync_awaiting_disk(peer: &Peer) -> bool {
+    peer.is_sync_awaiting_disk()
+}
+
+pub fn record_disk_progress(peer: &mut Peer, now: u64) {
+    peer.record_disk_progress(now)
+}
+
+pub fn record_output(peer: &mut Peer, conn: ConnId, sent: u64, unsent: Option<u64>, now: u64) {
+    peer.record_output(conn, sent, unsent, now)
+}

@@ -7,6 +7,7 @@ use std::collections::HashSet;
 use std::time::Duration;
 
 use zooid_client::{Client, CreateMode, Data, Error, ErrorCode, Op, OpResult, Stat};
+use zooid_proto::internal::is_guarded;
 use zooid_proto::path::CONFIG;
 use zooid_proto::reserved;
 use zooid_subtree::path::{ancestors, is_within};
@@ -109,9 +110,7 @@ impl UndoPlan {
             );
         }
         anyhow::ensure!(
-            !changes
-                .iter()
-                .any(|change| reserved::is_guarded(&change.path)),
+            !changes.iter().any(|change| is_guarded(&change.path)),
             "cannot revert {zxid:#x}: it changed an administrator's credential or a limit rule. Use zooid admin or zooid limit instead"
         );
         changes.reverse();

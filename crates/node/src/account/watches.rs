@@ -8,6 +8,7 @@ use super::{ClientUsage, ExceededLimit};
 use crate::ServerState;
 use crate::link::{CloseMode, ConnId};
 use std::cmp::Reverse;
+use zooid_tree::internal::{bytes_of, holders};
 use zooid_tree::{Tree, Watches};
 
 /// The allowance that remains when watch memory is full: this many paths per connection, none
@@ -64,7 +65,7 @@ impl ClientUsage {
                 true => required_on_reconnect,
                 false => required_watch_bytes,
             };
-            let (all, own) = (watches.bytes() as u64, watches.bytes_of(conn) as u64);
+            let (all, own) = (watches.bytes() as u64, bytes_of(watches, conn) as u64);
             let required = required(all, own, self.watches.bytes() as u64);
             check(
                 "watches.bytes",
@@ -92,7 +93,7 @@ pub(crate) fn evict_watchers(shared: &ServerState, tree_bytes: u64) {
     let is_evictable = |paths, bytes| {
         paths > GUARANTEED_WATCHES || bytes > 2 * GUARANTEED_WATCHES * MAX_GUARANTEED_PATH_BYTES
     };
-    let holders = watches.holders().filter(|it| is_evictable(it.1, it.2));
+    let holders = holders(&watches).filter(|it| is_evictable(it.1, it.2));
     let mut holders = Vec::from_iter(holders.map(|(conn, _, bytes, _)| (Reverse(bytes), conn)));
     drop(watches);
     holders.sort_unstable();
@@ -120,11 +121,12 @@ pub(crate) fn evict_watchers(shared: &ServerState, tree_bytes: u64) {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::account::demands;
+    use crate::account::demand::demands;
     use crate::link::{ConnHandle, ConnWaker};
     use crate::time::ClockReading;
     use std::sync::Arc;
     use zooid_config::Config;
+    use zooid_config::internal::parse_extensions;
     use zooid_tree::{Mode, TreeOptions, WatchType};
 
     const MEMORY: u64 = 16 << 20;
@@ -148,7 +150,9 @@ mod tests {
             now,
         );
         let scaled = config.settings.client_limits.clone().within(MEMORY / 4);
-        shared.client_limits.configure(&config, &scaled, MEMORY);
+        shared
+            .client_limits
+            .configure((&config, &parse_extensions(&config)), &scaled, MEMORY);
         shared
     }
 
@@ -165,7 +169,7 @@ mod tests {
                 break;
             }
         }
-        (watches.bytes_of(conn) as u64 * 100 + MEMORY / 2) / MEMORY
+        (bytes_of(&watches, conn) as u64 * 100 + MEMORY / 2) / MEMORY
     }
 
     #[test]
@@ -208,7 +212,9 @@ mod tests {
     fn by_default_queued_output_is_limited_only_under_memory_pressure() {
         let (shared, config) = (server(), Config::default_standalone());
         let limits = &config.settings.client_limits;
-        shared.client_limits.configure(&config, limits, MEMORY);
+        shared
+            .client_limits
+            .configure((&config, &parse_extensions(&config)), limits, MEMORY);
         let exceeds = |account: &ClientUsage, all: i64| {
             let reached = account.exceeded_limit(20 << 20, 1, all, (1 << 30) - all, false);
             reached.map(|it| it.key)

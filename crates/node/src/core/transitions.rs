@@ -59,7 +59,7 @@ impl ServerCore {
     }
 
     /// Carries the current credentials, revocations and limit rules into the state that a restore installs.
-    pub fn keep_guarded_nodes(&self, state: &mut crate::transfer::IncomingSnapshot<'_>) {
+    pub(crate) fn keep_guarded_nodes(&self, state: &mut crate::transfer::IncomingSnapshot<'_>) {
         state.keep_guarded_nodes(&self.pipeline.shared.tree.read());
     }
 

@@ -8,6 +8,7 @@ use crate::link::ConnWaker;
 use crate::shared::ServerState;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use zooid_store::internal::with_provenance;
 use zooid_store::tail::{LogPosition, LogRangeItem, LogRangeReader};
 use zooid_store::{DataDirs, FileSystem, StoreError};
 
@@ -129,8 +130,8 @@ impl CommitFeedReader {
                 FeedPoll::InLog { upto } => {
                     let files = &*self.files;
                     let provenance = self.shared.provenance.latest().unwrap_or_default();
-                    let mut tail = LogRangeReader::open(files, &self.dirs, self.position, upto)?
-                        .with_provenance(provenance);
+                    let tail = LogRangeReader::open(files, &self.dirs, self.position, upto)?;
+                    let mut tail = with_provenance(tail, provenance);
                     if let Some(place) = &self.log_position {
                         tail.skip_to(files, place)?;
                     }

@@ -9,7 +9,8 @@ use crate::limits::Rule;
 use crate::outstanding_changes::{OutstandingChanges, PendingNodeState};
 use std::collections::BTreeSet;
 use zooid_proto::client::MultiOp;
-use zooid_proto::reserved::{LIMITS, is_guarded};
+use zooid_proto::internal::is_guarded;
+use zooid_proto::reserved::LIMITS;
 use zooid_proto::{ErrorCode, path};
 
 #[inline]

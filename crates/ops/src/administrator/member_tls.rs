@@ -13,6 +13,7 @@ use zooid_config::Config;
 use zooid_probe::hosts::{ConfigHosts, client_address, host_of, secure_address};
 use zooid_proto::address;
 use zooid_proto::filter::{Filter, FilterError};
+use zooid_proto::internal::is_loopback;
 use zooid_runtime::security;
 use zooid_tls::{ClientAuth, Context};
 
@@ -103,7 +104,7 @@ pub(super) fn for_other_hosts(
     let members = config.membership.as_ref()?.members.values();
     let others = members.filter(|member| Some(member.id) != config.my_id);
     let hosts = Vec::from_iter(others.filter_map(|it| Some(&it.addresses.first()?.host)));
-    if hosts.iter().all(|host| address::is_loopback(host)) || hosts.contains(&&own_host) {
+    if hosts.iter().all(|host| is_loopback(host)) || hosts.contains(&&own_host) {
         return None;
     }
     let plaintext = Arc::new(OnceCell::new_with(given.is_some().then(Vec::new)));

@@ -15,7 +15,8 @@ use zooid_proto::address;
 use zooid_runtime::admission::{ADMISSION_FILE, Admission};
 use zooid_runtime::config_files::ConfigFiles;
 use zooid_runtime::control::export_settings::{SCRIPTS, SettingsTemplate};
-use zooid_runtime::{claim, open::directories, used_invitation};
+use zooid_runtime::internal::record_used_invitation;
+use zooid_runtime::{claim, open::directories};
 use zooid_store::{AtomicFile, OsFileSystem};
 
 use super::invitation::{Invitation, JoinToken};
@@ -130,7 +131,7 @@ pub fn install(token: &JoinToken, file: &Path, data_dir: Option<&Path>) -> anyho
         share_with_server(path, &config.data_dir)?;
     }
     if invitation.admission.is_none() {
-        let holders = used_invitation::record(&config.data_dir, token.id(), token.contacts.clone())
+        let holders = record_used_invitation(&config.data_dir, token.id(), token.contacts.clone())
             .with_context(|| format!("cannot write to {}", config.data_dir.display()))?;
         share_with_server(&holders, &config.data_dir)?;
     }

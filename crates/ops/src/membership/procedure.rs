@@ -82,7 +82,7 @@ impl PreparedChange {
     }
 
     /// Returns the addresses in a connect string at which a member listens that this change removes or moves.
-    pub fn vacated(&self, servers: &str) -> Vec<String> {
+    pub(crate) fn vacated(&self, servers: &str) -> Vec<String> {
         let before = &self.roster.facts.membership.members;
         let mut servers = zooid_client::servers(servers).unwrap_or_default();
         let leaving = before.values().filter(|old| {

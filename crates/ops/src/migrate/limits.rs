@@ -3,7 +3,7 @@
 use zooid_config::{Config, ConfigSources, examine};
 use zooid_health::internal::EnsembleView;
 use zooid_health::{Finding, Level, ServerImplementation, ServerReport, Survey};
-use zooid_node::account::required_watch_bytes;
+use zooid_node::internal::required_watch_bytes;
 
 /// The memory of a watch on a path of 112 bytes. Java does not report the paths' lengths.
 const WATCH_BYTES: u64 = 200;

@@ -16,8 +16,8 @@ use crate::net::greet::max_handshakes;
 use crate::space;
 use std::borrow::Cow;
 use std::collections::HashMap;
-use zooid_node::account::{self, Demand};
 use zooid_node::hottest::{Access, Hotspot, HotspotReport};
+use zooid_node::internal::{self, Demand};
 use zooid_node::limits::has_unenforced_quota;
 use zooid_node::operations::Traffic;
 use zooid_node::stages::Stage;
@@ -222,7 +222,7 @@ fn limit_rules(at: &MetricsSnapshot<'_>) -> Vec<Sample> {
 }
 
 fn demands(at: &MetricsSnapshot<'_>, value: fn(&Demand) -> u64) -> Vec<Sample> {
-    let mut all = account::demands(&at.server.shared, at.now.mono_ms);
+    let mut all = internal::demands(&at.server.shared, at.now.mono_ms);
     all.extend(max_handshakes(at.server).map(|limit| {
         let required = at.server.handshakes.required_limit();
         Demand::new(

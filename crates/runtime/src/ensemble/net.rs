@@ -27,6 +27,7 @@ use tokio::sync::{Mutex, Semaphore};
 use zooid_node::ServerState;
 use zooid_proto::provenance::Provenance;
 use zooid_proto::quorum::LeaderPacket;
+use zooid_store::internal::with_provenance;
 use zooid_store::tail::{LogRangeItem, LogRangeReader};
 use zooid_store::{DataDirs, FileSystem, StoreError};
 use zooid_zab::{ConnId, Port, Sid};
@@ -422,7 +423,8 @@ fn read_log(
     upto: i64,
     mut send: impl FnMut(Vec<u8>) -> bool,
 ) -> Result<(), StoreError> {
-    let mut log = LogRangeReader::open(files, dirs, after, upto)?.with_provenance(provenance);
+    let log = LogRangeReader::open(files, dirs, after, upto)?;
+    let mut log = with_provenance(log, provenance);
     let mut part = Vec::new();
     let mut last = after;
     while let Some(LogRangeItem::Transaction { zxid, payload }) = log.next_found(files)? {

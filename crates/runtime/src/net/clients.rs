@@ -43,6 +43,7 @@ use zooid_node::internal::RequestSource;
 use zooid_node::{CloseReason, Conn, ConnHandle, ConnWaker, DriverAction};
 use zooid_proto::admin::CONTROL_WORD;
 use zooid_proto::filter::FilterError;
+use zooid_tree::internal::bytes_of;
 
 /// How long a closing connection waits for the client to accept more of the remaining output.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(10);
@@ -271,7 +272,7 @@ async fn serve(
         notify: &notify,
     };
     let ended = drive(&mut flow, &mut wire, &around).await;
-    let watch_bytes = shared.watches.lock().bytes_of(flow.conn().link().id);
+    let watch_bytes = bytes_of(&shared.watches.lock(), flow.conn().link().id);
     while flow.conn().close_slice() {
         tokio::task::yield_now().await;
     }

@@ -14,6 +14,7 @@ use std::time::Instant;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use zooid_config::ClientLimits;
 use zooid_node::account::ClientUsage;
+use zooid_node::internal::client_usage;
 
 /// Counts and limits the connections on all client ports.
 pub struct ConnectionLimiter {
@@ -196,7 +197,7 @@ impl ConnectionLimiter {
 
     fn new_account(&self, server: &Server) -> Arc<ClientUsage> {
         let fixed = self.limits.clone().map(ClientUsage::new);
-        Arc::new(fixed.unwrap_or_else(|| ClientUsage::of_server(&server.shared)))
+        Arc::new(fixed.unwrap_or_else(|| client_usage(&server.shared)))
     }
 
     fn refuse(

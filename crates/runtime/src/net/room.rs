@@ -22,6 +22,7 @@ use tokio::time::{Instant, Sleep, sleep_until};
 use zooid_config::internal::parse_extensions;
 use zooid_config::{ClientLimits, Config, Extensions};
 use zooid_node::conn::ConnFlow;
+use zooid_node::internal::client_limits;
 use zooid_node::{Conn, ServerState};
 
 /// A request is large if it is still incomplete after this many bytes.
@@ -116,7 +117,7 @@ impl MemoryBudget {
     pub(crate) fn configure(&self, config: &Config, extensions: &Extensions) {
         let scaled = limits(config);
         let tree_memory = memory::for_tree_and_watches(extensions);
-        (self.shared.client_limits).configure((config, extensions), &scaled, tree_memory);
+        client_limits(&self.shared).configure((config, extensions), &scaled, tree_memory);
         let bytes = i64::try_from(scaled.all_bytes).unwrap_or(i64::MAX);
         let mut permits = self.permits.lock();
         let before = self.bytes.swap(bytes, Ordering::Relaxed);

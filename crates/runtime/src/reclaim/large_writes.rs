@@ -15,7 +15,7 @@ use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::thread;
 use std::time::{Duration, Instant};
 use tokio::sync::mpsc::UnboundedSender;
-use zooid_node::disk::{LargeWrite, SpaceProvider};
+use zooid_node::internal::{LargeWrite, SpaceProvider};
 use zooid_store::purge::{Retention, verify};
 use zooid_store::{DataDirs, FileSystem, StoreError};
 

@@ -223,7 +223,7 @@ impl FileEdit {
 
     fn edited(&self, key: &str, value: Option<&str>) -> Vec<u8> {
         match self.path.ends_with(OVERRIDES_FILE) {
-            true => zooid_config::with_override(&self.new, key, value),
+            true => zooid_config::internal::with_override(&self.new, key, value),
             false => with_setting(&self.new, key, value),
         }
     }

@@ -17,7 +17,7 @@ use tokio::sync::{Notify, oneshot, watch};
 use tokio::time::{Instant, sleep_until, timeout};
 use zooid_http::axum::http::StatusCode;
 use zooid_node::account::ClientUsage;
-use zooid_node::internal::RequestSource;
+use zooid_node::internal::{RequestSource, client_usage};
 use zooid_node::{CloseReason, Conn, ConnHandle, ConnWaker, DriverAction};
 use zooid_proto::client::{
     ConnectRequest, ConnectResponse, RemoveWatchesRequest, ReplyHeader, RequestHeader,
@@ -218,7 +218,7 @@ impl SessionPool {
         let same_address = open.iter().find(|(other, _)| other.ip == owner.ip);
         let account = match same_address {
             Some((_, session)) => session.account.clone(),
-            None => Arc::new(ClientUsage::of_server(&self.server.shared)),
+            None => Arc::new(client_usage(&self.server.shared)),
         };
         let (queue, taken) = channel(QUEUE_CAPACITY);
         let session = Arc::new(Session {

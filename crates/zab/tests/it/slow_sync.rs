@@ -1,5 +1,8 @@
 //! Checks that a synchronisation times out only without progress. `initLimit` is 20 s, `syncLimit` 10 s.
 
+use zooid_zab::internal::{
+    abandon_install, is_sync_awaiting_disk, record_disk_progress, record_output,
+};
 use zooid_zab::{ConnId, Input, Role};
 
 use crate::following::empty_state;
@@ -13,7 +16,7 @@ const NEWLEADER: i64 = 0x2_0000_0000;
 fn trickle(harness: &mut Harness, conn: ConnId, bytes: std::ops::Range<u64>, end: Option<u64>) {
     for sent in bytes {
         let unsent = end.map(|end| end.saturating_sub(sent));
-        harness.peer.record_output(conn, sent, unsent, harness.now);
+        record_output(&mut harness.peer, conn, sent, unsent, harness.now);
         harness.pass(1000);
     }
 }
@@ -98,9 +101,9 @@ fn learner_reports_progress_only_to_zooid() {
         harness.pass(5000);
         harness.give(conn, &newleader(NEWLEADER));
         assert_eq!(harness.take(conn), "", "the disk may hang");
-        assert!(harness.peer.is_sync_awaiting_disk());
+        assert!(is_sync_awaiting_disk(&harness.peer));
         for expected in [&report, ""] {
-            harness.peer.record_disk_progress(harness.now);
+            record_disk_progress(&mut harness.peer, harness.now);
             harness.effects();
             assert_eq!(harness.take(conn), expected);
         }
@@ -116,7 +119,7 @@ fn abandoned_installation_keeps_the_history() {
     let stream = [snap, &empty_state(), SIGNATURE, &newleader(NEWLEADER)];
     harness.give(conn, &stream.concat());
     harness.take(conn);
-    harness.peer.abandon_install(harness.held[0]);
+    abandon_install(&mut harness.peer, harness.held[0]);
     harness.release();
     assert_eq!(harness.take(conn), "");
     let status = harness.peer.status();

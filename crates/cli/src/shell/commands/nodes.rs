@@ -9,8 +9,8 @@ use rustix::fs::{FileType, fstat};
 use zooid_client::{Client, CreateMode, Error, ErrorCode, Stat, WatchKind};
 use zooid_model::units::millis;
 use zooid_proto::path::parent;
-use zooid_subtree::delete::delete_node;
 use zooid_subtree::display::json_line;
+use zooid_subtree::internal::delete_node;
 use zooid_subtree::path::child;
 use zooid_subtree::{Walker, acl, create_with_parents, set_acl_recursive};
 

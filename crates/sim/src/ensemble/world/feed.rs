@@ -10,6 +10,7 @@ use std::sync::Arc;
 
 use zooid_node::ConnWaker;
 use zooid_node::feed::{CommitFeedReader, Event};
+use zooid_proto::internal::predecessor;
 use zooid_proto::zxid::counter;
 use zooid_store::FileSystem;
 use zooid_store::tail::{LogRangeItem, LogRangeReader};
@@ -186,7 +187,7 @@ impl Simulation {
     fn is_gap_undetectable(&mut self, s: usize, txn: &Proposal) -> bool {
         let provenance = self.process(s).shared.provenance.latest();
         let timeline = provenance.unwrap_or_default().timeline;
-        let previous = timeline.predecessor(txn.zxid, &txn.bytes);
+        let previous = predecessor(&timeline, txn.zxid, &txn.bytes);
         counter(txn.zxid) == 1 && previous.is_none_or(|zxid| counter(zxid) == 0)
     }
 }

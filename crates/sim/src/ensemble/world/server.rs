@@ -12,6 +12,7 @@ use zooid_node::transfer::{IncomingSnapshot, OutgoingSnapshot};
 use zooid_node::{ClockReading, ServerState, Settings};
 use zooid_proto::quorum::LeaderPacket;
 use zooid_proto::zxid::counter;
+use zooid_store::internal::with_provenance;
 use zooid_store::layout::DirLocks;
 use zooid_store::tail::{LogRangeItem, LogRangeReader};
 use zooid_tree::{Tree, TreeOptions};
@@ -732,9 +733,9 @@ impl Simulation {
             .latest()
             .unwrap_or_default();
         let disk = &self.servers[s].disk.volume;
-        let mut log = LogRangeReader::open(&disk.files, &disk.dirs, after, upto)
-            .map_err(|error| error.to_string())?
-            .with_provenance(provenance);
+        let log = LogRangeReader::open(&disk.files, &disk.dirs, after, upto)
+            .map_err(|error| error.to_string())?;
+        let mut log = with_provenance(log, provenance);
         let (mut bytes, mut last) = (Vec::new(), after);
         while let Some(LogRangeItem::Transaction { zxid, payload }) =
             (log.next_found(&disk.files)).map_err(|error| error.to_string())?
