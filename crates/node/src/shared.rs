@@ -348,7 +348,7 @@ impl ServerState {
     pub fn is_serving(&self) -> bool {
         let serves = match self.service() {
             ServingMode::Alone | ServingMode::Learner | ServingMode::ReadOnly => true,
-            ServingMode::Leader => self.settings.leader_serves,
+            ServingMode::Leader => self.settings().leader_serves,
             ServingMode::Nothing => false,
         };
         serves && !self.service.is_stopping()

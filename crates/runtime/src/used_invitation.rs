@@ -53,7 +53,7 @@ fn parse(json: &[u8]) -> Option<Unreported> {
 
 /// Reports until every holder has been reached, or the invitation must have expired.
 pub(crate) async fn report(server: Weak<Server>) -> Option<()> {
-    let file = server.upgrade()?.config.data_dir.join(FILE);
+    let file = server.upgrade()?.config().data_dir.join(FILE);
     let Unreported {
         id, mut holders, ..
     } = parse(&fs::read(&file).ok()?)?;

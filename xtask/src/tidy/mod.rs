@@ -5,6 +5,7 @@ mod crate_index;
 mod cycles;
 mod internal;
 mod manual;
+mod replaced;
 mod shared_build;
 mod text;
 
@@ -43,6 +44,7 @@ pub(crate) fn check() -> Result<Report> {
         text::blind(&files, arrows::blind_sources()),
         cycles::import_cycles(&files),
         cycles::command_imports(&files),
+        replaced::lints(&files),
         text::long_files(&files),
         text::foreign_hosts(&files),
         text::machine_paths(&files),

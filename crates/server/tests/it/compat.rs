@@ -205,7 +205,7 @@ fn disk(server: &Server) -> Disk {
         size_limit: None,
         force_sync: false,
     };
-    let writer = LogWriter::new(files.clone(), &dirs.log_dir(), options, Some(0));
+    let writer = LogWriter::new(files.clone(), dirs.log_dir(), options, Some(0));
     let log = Log::new(writer, SnapshotPolicy::new(100_000, None, 1));
     let format = zooid_runtime::open::snapshot_format(&server.config);
     Disk::new(files, dirs, server.shared.clone(), log, format)

@@ -223,7 +223,7 @@ impl World {
         }));
         let (mut input, mut output) = (Vec::new(), Vec::new());
         frame(&mut input, 100, request);
-        let result = conn.receive(&input, now, &mut output, &mut Vec::new());
+        let result = conn.handle_input(&input, now, &mut output, &mut Vec::new());
         (output, result.next)
     }
 

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tokio::time::{Duration, Instant, sleep_until};
+use zooid_node::internal::{RequestSink, RequestSource};
 use zooid_node::{
     ClockReading, Conn, ConnHandle, ConnWaker, DriverAction, ServerCore, ServerState, Settings,
 };
@@ -99,7 +100,7 @@ impl Server {
         };
         loop {
             let mut submits = Vec::new();
-            let progress = conn.receive(input, self.now(), &mut answer.bytes, &mut submits);
+            let progress = conn.handle_input(input, self.now(), &mut answer.bytes, &mut submits);
             input.drain(..progress.consumed);
             progress.woken.iter().for_each(|link| link.wake());
             let has_asked = !submits.is_empty();
@@ -107,7 +108,7 @@ impl Server {
                 answer.wrote = true;
                 let mut core = self.core.lock();
                 for submit in submits {
-                    core.submit(submit, self.now());
+                    core.accept(submit, self.now());
                 }
                 if is_slow {
                     return answer;

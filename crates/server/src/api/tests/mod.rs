@@ -9,8 +9,8 @@ mod requests;
 mod support;
 mod visibility;
 
+use crate::StartError;
 use crate::net::wire::FilteredSocket;
-use crate::{StartError, serve};
 use bytes::BytesMut;
 use serde_json::Value;
 use std::io;
