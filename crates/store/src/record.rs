@@ -62,17 +62,18 @@ pub struct StoredRecords {
     pub is_unreadable: bool,
     /// Whether `dataLogDir` was last used with another `dataDir`.
     pub is_mismatched: bool,
-    /// Whether every intact record is a copy of a live one. The copied log may end before its claims.
+    /// Whether the directories can be a copy of a running server's. The log may then end before the record's claims.
     pub is_live_copy: bool,
 }
 
 /// Reads the records. One copy suffices, because operators move logs with or without it.
 pub fn read(files: &dyn FileSystem, dirs: &DataDirs) -> Result<StoredRecords, StoreError> {
     let mut stored = StoredRecords::default();
-    let mut has_original = false;
-    for dir in dirs.version_dirs(files) {
-        let copy = read_copy(files, &dir)?;
-        has_original |= matches!(&copy, RecordCopy::Intact(it) if !it.is_copied_to(files, &dir));
+    let (version_dirs, mut has_original, mut found) = (dirs.version_dirs(files), false, 0);
+    for dir in &version_dirs {
+        let copy = read_copy(files, dir)?;
+        found += usize::from(!matches!(copy, RecordCopy::Absent));
+        has_original |= matches!(&copy, RecordCopy::Intact(it) if !it.is_copied_to(files, dir));
         match (copy, &stored.newest) {
             (RecordCopy::Absent, _) => {}
             (RecordCopy::Damaged, _) => stored.is_unreadable = true,
@@ -84,7 +85,12 @@ pub fn read(files: &dyn FileSystem, dirs: &DataDirs) -> Result<StoredRecords, St
         }
     }
     stored.is_unreadable &= stored.newest.is_none();
-    stored.is_live_copy = stored.newest.is_some() && !has_original;
+    if let Some(record) = stored.newest.as_ref().filter(|_| !has_original) {
+        // A copy can precede the first log, but not the first snapshot or either directory's record.
+        let has_all_records = found >= record.originals.len().max(version_dirs.len());
+        stored.is_live_copy =
+            !dirs.logs(files)?.is_empty() || has_all_records && !dirs.snapshots(files)?.is_empty();
+    }
     Ok(stored)
 }
 
@@ -409,6 +415,9 @@ mod tests {
         ];
         for dir in pairs.iter().flat_map(|(from, to)| [from, to]) {
             files.create_dirs(dir).unwrap();
+        }
+        for dirs in [&original, &copy] {
+            files.create(&dirs.snap_dir().join("snapshot.0")).unwrap();
         }
         // Creation times are coarse, so the commits below repeat until they differ from these.
         for (_, to) in &pairs {

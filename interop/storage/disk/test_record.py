@@ -98,6 +98,49 @@ def test_a_live_copy_starts_but_the_original_must_be_complete(folder):
     contains(zooid(1, "serve", "--config", Path(folder, "zoo.cfg")), "had synced up to")
 
 
+def contents(place):
+    return {path.relative_to(place): path.read_bytes() for path in place.rglob("*") if path.is_file()}
+
+
+def test_a_copy_is_refused_unless_a_live_copy_can_have_its_bytes(folder):
+    server, log = filled(folder)
+    client, live, name = server.client(), Path(folder, "live"), log.relative_to(folder)
+    early = log.read_bytes()
+    client.create("/late")
+    last = last_zxid(server)
+    records = list(Path(folder).glob("*/version-2/zooid-record"))
+    eventually(lambda: all(struct.pack(">q", last) in it.read_bytes() for it in records), "the records have the last write")
+
+    def copy(place):
+        for directory in ("data", "logs"):
+            shutil.copytree(Path(folder, directory, "version-2"), place / directory / "version-2")
+        return place
+
+    # A live copy in name order reads the log before the last write, and the records after it.
+    server.pause()
+    (copy(live) / name).write_bytes(early)
+    server.kill()
+    # The crashed server then loses that write, and its directories are copied.
+    log.write_bytes(log.read_bytes()[: len(early.rstrip(b"\0"))].ljust(len(early), b"\0"))
+    contains(zooid(1, "verify", "-c", Path(folder, "zoo.cfg")), "had synced up to")
+    require(contents(copy(Path(folder, "crashed"))) == contents(live), "the copies differ")
+    wait_for_log(start(str(live)), "copy of a running server")
+
+    faults = {
+        "no log directory": lambda place: [it.unlink() for it in place.glob("logs/version-2/*")],
+        "only records": lambda place: [it.unlink() for it in place.glob("*/version-2/*.*")],
+        "short older log": lambda place: (place / f"logs/version-2/log.{last + 1:x}").touch(),
+        "damaged later snapshot": lambda place: (place / f"data/version-2/snapshot.{last:x}").touch(),
+    }
+    config = Path(folder, "zoo.cfg").read_text()
+    for number, (what, fault) in enumerate(faults.items()):
+        place = copy(Path(folder, f"fault{number}"))
+        fault(place)
+        (place / "zoo.cfg").write_text(config.replace(str(folder), str(place)))
+        require(f"had synced up to {last:#x}" in zooid(1, "verify", "-c", place / "zoo.cfg"), what)
+        contains(zooid(1, "serve", "--config", place / "zoo.cfg"), "had synced up to")
+
+
 def test_removed_directories_are_rewritten_before_a_stop(folder):
     server, _ = filled(folder)
     for name in ("data", "logs"):

@@ -96,7 +96,13 @@ pub fn assess(
     // at any unwritten region. A member with peers needs no exception, because it repairs itself.
     let (mut options, mut original_synced) = (options.clone(), None);
     if stored.is_live_copy && options.redundancy != Redundancy::Replicated {
-        original_synced = Some(std::mem::take(&mut record.synced));
+        // Copy tools list a directory before they read it. A listed snapshot is complete, and so is
+        // the predecessor of a listed log.
+        let listed = (logs.iter().map(|log| log.zxid - 1))
+            .chain(snapshots.iter().map(|file| file.zxid))
+            .filter(|&listed| zxid::counter(listed) > 0);
+        original_synced = Some(record.synced);
+        record.synced = record.synced.min(listed.max().unwrap_or(0));
         options.recover.max_unsynced = u64::MAX;
     }
     let options = &options;
@@ -120,7 +126,7 @@ pub fn assess(
     if last_zxid < record.synced && RepairSafeguard::SyncedPositionChecked.applies() {
         search.damage.get_or_insert(Damage::Incomplete {
             last_zxid,
-            synced: record.synced,
+            synced: original_synced.unwrap_or(record.synced),
             log_dir: dirs.log_dir(),
         });
     }
