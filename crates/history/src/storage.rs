@@ -7,6 +7,7 @@ use std::sync::{Arc, OnceLock};
 use anyhow::bail;
 use zooid_backup::{BackupError, BackupObject, History as Backup, PointInTime, payload_time};
 use zooid_config::BackupConfig;
+use zooid_node::internal::with_verified_boundaries;
 use zooid_proto::zxid::counter;
 use zooid_store::layout::ZxidFile;
 use zooid_store::log_reader::LogReader;
@@ -71,7 +72,7 @@ impl Storage {
     /// Creates a storage without reading anything.
     pub(crate) fn new(dirs: Option<DataDirs>, backup: Option<BackupLocation>) -> Storage {
         Storage {
-            dirs,
+            dirs: dirs.map(with_verified_boundaries),
             location: backup,
             backup: Arc::default(),
         }
@@ -226,7 +227,12 @@ impl Storage {
 
 fn stored_snapshots(backup: &Backup) -> impl Iterator<Item = Snapshot> {
     let stored = backup.snapshots().iter();
-    stored.map(|stored| Snapshot(SnapshotOrigin::Backup(backup.clone(), stored.clone())))
+    stored.map(|stored| {
+        Snapshot(SnapshotOrigin::Backup(
+            backup.clone().into(),
+            stored.clone(),
+        ))
+    })
 }
 
 /// Returns whether the log has the last transaction of the snapshot at `newer`.
@@ -279,7 +285,7 @@ pub struct Snapshot(SnapshotOrigin);
 #[derive(Debug, Clone)]
 enum SnapshotOrigin {
     Local(ZxidFile),
-    Backup(Backup, BackupObject),
+    Backup(Box<Backup>, BackupObject),
 }
 
 impl Snapshot {

@@ -7,6 +7,7 @@
 
 #![allow(missing_docs)]
 
+pub(crate) mod boundary;
 mod reader;
 
 use crate::append::LogAppend;

@@ -6,6 +6,7 @@ pub use crate::account::watches::required_watch_bytes;
 pub use crate::compat::driver::released_disk_job;
 pub use crate::conn::submission::Submission;
 pub use crate::disk::space::{LargeWrite, SpaceProvider};
+pub use crate::feed::boundary::with_verified_boundaries;
 pub use crate::local_token::LocalToken;
 
 use crate::account::ClientUsage;

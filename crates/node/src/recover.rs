@@ -3,7 +3,7 @@
 use crate::Settings;
 #[doc(hidden)]
 pub use crate::compat::recover::*;
-use crate::continuity::Continuity;
+use crate::continuity::{Continuity, operations, skips_version};
 use crate::shared::DigestLog;
 use std::collections::VecDeque;
 use std::mem;
@@ -380,7 +380,17 @@ impl RecoveryTarget for Recovery<'_> {
         let previous = self.tree().map_or(0, Tree::last_processed_zxid);
         self.continuity.advance(previous, at.zxid, payload)?;
         self.tail.record(at.zxid, payload);
+        // A rejected write has no digest, so the first other transaction verifies an epoch's start.
+        let verifies =
+            self.continuity.fallback.is_some() && !matches!(entry.txn, Txn::Error { .. });
+        let skips = verifies && self.tree().is_some_and(|it| skips_version(it, &entry.txn));
+        let matched = self.digests.unresolved.is_none();
         self.apply(at, &entry);
+        if let Some(fallback) = self.continuity.fallback.take_if(|_| verifies)
+            && (skips || matched && self.digests.unresolved.is_some())
+        {
+            self.continuity.timeline = fallback;
+        }
         let size = self
             .tree()
             .map(|tree| (tree.len(), tree.approximate_data_size()));
@@ -531,7 +541,7 @@ impl DigestChecker {
 }
 
 /// Whether a transaction creates a child below a parent whose child counter is exhausted.
-fn wraps_counter(txn: &Txn<'_>) -> bool {
+pub(crate) fn wraps_counter(txn: &Txn<'_>) -> bool {
     // -1 means "increment the current value".
     match txn {
         Txn::Create(txn) | Txn::Create2(txn) => txn.parent_cversion < -1,
@@ -546,12 +556,8 @@ fn wraps_counter(txn: &Txn<'_>) -> bool {
 /// created node. `PrepRequestProcessor` derives the owner from the request's flags, and `DataTree`
 /// from the transaction type. Java accepts requests where they disagree: create with container
 /// flags, and createContainer with ordinary flags.
-fn explained(off_by: i64, entry: &LogEntry<'_>, tree: &Tree) -> bool {
-    let parts = match &entry.txn {
-        Txn::Multi(parts) => &parts[..],
-        one => std::slice::from_ref(one),
-    };
-    parts.iter().any(|part| {
+pub(crate) fn explained(off_by: i64, entry: &LogEntry<'_>, tree: &Tree) -> bool {
+    operations(&entry.txn).iter().any(|part| {
         let path = match part {
             Txn::Create(txn) | Txn::Create2(txn) => &txn.path,
             Txn::CreateContainer(txn) => &txn.path,

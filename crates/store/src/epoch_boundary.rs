@@ -2,15 +2,42 @@
 //!
 //! Zxids are consecutive only within an epoch, so the log alone does not show how an epoch ended.
 //! The timeline does, but it lacks the oldest epochs and those that began under Java or an earlier
-//! release. For these the files decide: whatever replaces a part of the log leaves a snapshot.
+//! release. For these the files decide: whatever replaces a part of the log leaves a snapshot, and a
+//! deleted log leaves traces in the later transactions and snapshots.
 
+use crate::error::StoreError;
 use crate::files::FileSystem;
-use crate::layout::ZxidFile;
-use crate::snapshot::{SnapshotNode, SnapshotSink, passes_precheck, read_file};
+use crate::layout::{BoundaryCheck, DataDirs, ZxidFile};
+use crate::snapshot::{SnapshotMeta, SnapshotNode, SnapshotSink, passes_precheck, read_file};
+use std::io::ErrorKind::NotFound;
+use std::sync::PoisonError;
 use zooid_proto::internal::predecessor;
+use zooid_proto::path::CONFIG;
 use zooid_proto::provenance::Provenance;
 use zooid_proto::records::Acl;
 use zooid_proto::zxid::{counter, epoch};
+
+/// Bounds the cache. The oldest boundary is dropped first.
+const MAX_VERDICTS: usize = 4096;
+
+/// Sets the check that the log readers of `dirs` use. It needs the tree, which this crate does not have.
+pub fn with_boundary_check(mut dirs: DataDirs, check: Option<BoundaryCheck>) -> DataDirs {
+    dirs.boundaries.check = check;
+    dirs
+}
+
+/// Reads a snapshot, unless it is unfinished, corrupt or purged, so that another must stand in for it.
+pub fn read_if_intact(
+    files: &dyn FileSystem,
+    snapshot: &ZxidFile,
+    sink: &mut dyn SnapshotSink,
+) -> Result<Option<SnapshotMeta>, StoreError> {
+    match read_file(files, &snapshot.path, sink) {
+        Err(StoreError::CorruptSnapshot { .. }) => Ok(None),
+        Err(StoreError::Io { source, .. }) if source.kind() == NotFound => Ok(None),
+        read => read.map(Some),
+    }
+}
 
 /// The point at which a log passes from `previous` to `next`, the first zxid of a later epoch.
 #[derive(Clone, Copy)]
@@ -28,9 +55,10 @@ impl EpochBoundary<'_> {
     pub(crate) fn is_contiguous(
         &self,
         files: &dyn FileSystem,
+        dirs: &DataDirs,
         provenance: &Provenance,
         snapshots: &[ZxidFile],
-    ) -> bool {
+    ) -> Result<bool, StoreError> {
         let (timeline, previous, next) = (&provenance.timeline, self.previous, self.next);
         let forks = timeline.forks().filter(|fork| fork.1 <= epoch(next));
         // The timeline is published after a delay. Until then, `committed` ends the earlier epoch.
@@ -38,14 +66,14 @@ impl EpochBoundary<'_> {
             .chain(forks.map(|(last_zxid, _)| last_zxid))
             .chain([provenance.committed.zxid]);
         if known.any(|zxid| self.skips(zxid)) {
-            return false;
+            return Ok(false);
         }
         if let Some(txn) = self.txn {
             if timeline.has_gap(previous, next, txn) {
-                return false;
+                return Ok(false);
             }
             if predecessor(timeline, next, txn) == Some(previous) {
-                return true;
+                return Ok(true);
             }
         }
         // The remaining ones are named after the initial zxid of an epoch, which is no transaction.
@@ -56,7 +84,43 @@ impl EpochBoundary<'_> {
                     .forks()
                     .any(|it| it == (previous, epoch(file.zxid)))
             });
-        self.is_anchored && !between.any(|file| self.may_skip_part_of(files, file))
+        Ok(self.is_anchored
+            && !between.any(|file| self.may_skip_part_of(files, file))
+            && self.verify(files, dirs, snapshots)?)
+    }
+
+    /// Whether the later transactions and the next snapshot continue the state after `previous`.
+    fn verify(
+        &self,
+        files: &dyn FileSystem,
+        dirs: &DataDirs,
+        snapshots: &[ZxidFile],
+    ) -> Result<bool, StoreError> {
+        let Some(skips_changes) = dirs.boundaries.check else {
+            return Ok(true);
+        };
+        let verdicts = || (dirs.boundaries.verdicts.lock()).unwrap_or_else(PoisonError::into_inner);
+        let key = (self.txn).map(|txn| (self.previous, self.next, simd_adler32::adler32(&txn)));
+        if let Some(known) = key.and_then(|key| verdicts().get(&key).copied()) {
+            return Ok(known);
+        }
+        // The check reads the log too, and must not call itself.
+        let unchecked = with_boundary_check(dirs.clone(), None);
+        let mut is_gap = skips_changes(files, &unchecked, self.previous, self.next)?;
+        // Digests may be disabled, and never cover the nodes below `/zookeeper`.
+        for file in snapshots.iter().rev().filter(|file| file.zxid >= self.next) {
+            let mut search = SkippedChangeSearch::new(*self, Some(CONFIG));
+            if is_gap || read_if_intact(files, file, &mut search)?.is_some() {
+                is_gap |= search.is_found;
+                break;
+            }
+        }
+        let mut verdicts = verdicts();
+        if verdicts.len() >= MAX_VERDICTS {
+            verdicts.pop_first();
+        }
+        verdicts.extend(key.map(|key| (key, !is_gap)));
+        Ok(!is_gap)
     }
 
     fn skips(&self, zxid: i64) -> bool {
@@ -69,15 +133,33 @@ impl EpochBoundary<'_> {
         if matches!(passes_precheck(files, snapshot), Ok(false)) {
             return false;
         }
-        match read_file(files, &snapshot.path, &mut SkippedChangeSearch(*self)) {
-            Ok(meta) => meta.digest.is_some_and(|digest| self.skips(digest.zxid)),
+        let mut search = SkippedChangeSearch::new(*self, None);
+        match read_file(files, &snapshot.path, &mut search) {
+            Ok(meta) => {
+                search.is_found || meta.digest.is_some_and(|digest| self.skips(digest.zxid))
+            }
             Err(_) => true,
         }
     }
 }
 
-/// Rejects a snapshot at the first node that a skipped transaction has changed.
-struct SkippedChangeSearch<'a>(EpochBoundary<'a>);
+/// Searches a snapshot for a node that a skipped transaction has changed.
+struct SkippedChangeSearch<'a> {
+    boundary: EpochBoundary<'a>,
+    /// A node whose zxids may come from a configuration file instead of this history.
+    ignored: Option<&'a str>,
+    is_found: bool,
+}
+
+impl<'a> SkippedChangeSearch<'a> {
+    fn new(boundary: EpochBoundary<'a>, ignored: Option<&'a str>) -> Self {
+        SkippedChangeSearch {
+            boundary,
+            ignored,
+            is_found: false,
+        }
+    }
+}
 
 impl SnapshotSink for SkippedChangeSearch<'_> {
     fn session(&mut self, _id: i64, _timeout_ms: i32) -> Result<(), String> {
@@ -89,9 +171,9 @@ impl SnapshotSink for SkippedChangeSearch<'_> {
     }
 
     fn node(&mut self, node: &SnapshotNode<'_>) -> Result<(), String> {
-        match self.0.skips(node.stat.mzxid) || self.0.skips(node.stat.pzxid) {
-            true => Err("the log lacks the last change of this node".to_owned()),
-            false => Ok(()),
-        }
+        let zxids = [node.stat.czxid, node.stat.mzxid, node.stat.pzxid];
+        self.is_found |= zxids.into_iter().any(|zxid| self.boundary.skips(zxid))
+            && self.ignored != Some(&node.path);
+        Ok(())
     }
 }

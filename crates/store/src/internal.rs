@@ -1,5 +1,7 @@
 //! Items for Zooid's own crates. They are not offered to other programs, and any release may change them.
 
+pub use crate::epoch_boundary::{read_if_intact, with_boundary_check};
+
 use crate::tail::LogRangeReader;
 use crate::{DataDirs, FileSystem, StoreError};
 use zooid_proto::provenance::Provenance;

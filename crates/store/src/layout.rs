@@ -6,8 +6,10 @@ use crate::epochs;
 use crate::error::{IoContext, StoreError};
 use crate::files::{DirectoryEntry, FileSystem, Lock, LockError, UNFINISHED};
 use crate::log_index::{LogIndex, LogMark};
+use std::collections::BTreeMap;
 use std::io::ErrorKind::{NotFound, PermissionDenied};
 use std::path::{Path, PathBuf};
+use std::sync::{Arc, Mutex};
 
 /// File name prefix of logs, without the dot.
 pub const LOG: &str = "log";
@@ -26,7 +28,31 @@ pub struct DataDirs {
     data: PathBuf,
     log: PathBuf,
     pub(crate) index: LogIndex,
+    pub(crate) boundaries: BoundaryVerifier,
 }
+
+/// Returns whether the transactions themselves show that others are missing between two zxids.
+pub(crate) type BoundaryCheck =
+    fn(&dyn FileSystem, &DataDirs, i64, i64) -> Result<bool, StoreError>;
+
+/// Whether a boundary is contiguous, by its zxids and the checksum of the later transaction.
+type BoundaryVerdicts = BTreeMap<(i64, i64, u32), bool>;
+
+/// The check for the epoch boundaries that the timeline omits. Clones share its results.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct BoundaryVerifier {
+    pub(crate) check: Option<BoundaryCheck>,
+    pub(crate) verdicts: Arc<Mutex<BoundaryVerdicts>>,
+}
+
+/// It does not distinguish the directories that hold it.
+impl PartialEq for BoundaryVerifier {
+    fn eq(&self, _: &BoundaryVerifier) -> bool {
+        true
+    }
+}
+
+impl Eq for BoundaryVerifier {}
 
 /// Exclusive locks on the directories, released on drop.
 #[derive(Debug)]
@@ -56,6 +82,7 @@ impl DataDirs {
             data,
             log,
             index: LogIndex::default(),
+            boundaries: BoundaryVerifier::default(),
         }
     }
 

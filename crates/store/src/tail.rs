@@ -199,7 +199,7 @@ impl LogRangeReader {
             Some(provenance) => provenance,
             None => &read_provenance(files, &self.dirs)?.unwrap_or_default(),
         };
-        Ok(boundary.is_contiguous(files, provenance, &self.snapshots))
+        boundary.is_contiguous(files, &self.dirs, provenance, &self.snapshots)
     }
 
     fn gap(&mut self, upto: i64) -> LogRangeItem<'static> {

@@ -4,6 +4,7 @@ use crate::append::LogAppend;
 use crate::feed::Event;
 use crate::feed::FeedPoll;
 use crate::feed::ReaderRegistration;
+use crate::feed::boundary::with_verified_boundaries;
 use crate::link::ConnWaker;
 use crate::shared::ServerState;
 use std::sync::Arc;
@@ -77,7 +78,7 @@ impl CommitFeedReader {
         CommitFeedReader {
             shared: shared.clone(),
             files,
-            dirs,
+            dirs: with_verified_boundaries(dirs),
             id,
             position,
             log_closed: position,

@@ -109,6 +109,7 @@ pub fn assess(
     let continuity = Continuity {
         timeline: record.provenance.timeline.clone(),
         committed: record.provenance.committed.zxid.min(record.synced),
+        fallback: None,
     };
     let mut search = PrefixSearch {
         files,

@@ -9,13 +9,18 @@ use zooid_backup::{
     payload_time, restored_from,
 };
 use zooid_model::id::HexId;
+use zooid_node::internal::with_verified_boundaries;
 use zooid_probe::{DEFAULT_TIMEOUT, four_letter_word};
 use zooid_proto::zxid::counter;
+use zooid_store::internal::has_gap;
 use zooid_store::layout::ZxidFile;
 use zooid_store::log::MAX_PAYLOAD;
+use zooid_store::log_reader::LogEntry;
 use zooid_store::scan::LogScan;
 use zooid_store::snapshot::{DiscardingSink, passes_precheck, read_file};
-use zooid_store::{DataDirs, FileSystem as _, OsFileSystem, StoreError, epochs, record};
+use zooid_store::{
+    CorruptLog, CorruptionKind, DataDirs, FileSystem as _, OsFileSystem, StoreError, epochs, record,
+};
 
 use super::{CreatedBackup, Server, TOOL_WRITER, now_ms};
 
@@ -70,7 +75,7 @@ pub(super) async fn back_up(
         previous.map_or_else(|| Timeline::begin(started_ms), |line| line.timeline.clone());
     let mut upload = Upload {
         archive,
-        dirs,
+        dirs: with_verified_boundaries(dirs),
         committed,
         previous,
         created: CreatedBackup::new(timeline),
@@ -185,8 +190,8 @@ impl Upload<'_> {
             let logs = self.dirs.logs(&OsFileSystem)?;
             let mut scan = LogScan::new(&OsFileSystem, logs, before + 1, Some(before), MAX_PAYLOAD);
             let result = loop {
-                let entry = match scan.next_entry() {
-                    Ok(Some(found)) => found.entry,
+                let (file, entry) = match scan.next_entry() {
+                    Ok(Some(found)) => (found.file, found.entry),
                     Ok(None) => break Ok(()),
                     Err(error) => break Err(error),
                 };
@@ -199,6 +204,13 @@ impl Upload<'_> {
                     .is_some_and(|committed| entry.zxid > committed)
                 {
                     break Ok(());
+                }
+                // The scan finds gaps only within an epoch.
+                let previous = segment.last();
+                match has_gap(&OsFileSystem, &self.dirs, previous, entry.zxid) {
+                    Ok(false) => {}
+                    Ok(true) => break Err(gap_error(previous, file, &entry)),
+                    Err(error) => break Err(error),
                 }
                 segment.push(entry.payload)?;
                 if segment.is_full() {
@@ -271,6 +283,20 @@ impl Upload<'_> {
     }
 }
 
+fn gap_error(previous: i64, file: &Path, next: &LogEntry<'_>) -> StoreError {
+    StoreError::from(CorruptLog {
+        file: file.to_owned(),
+        offset: next.offset,
+        zxid: Some(next.zxid),
+        after: Some(previous),
+        what: CorruptionKind::Hole {
+            previous,
+            torn: None,
+            before: None,
+        },
+    })
+}
+
 /// Returns the time of the first transaction after a zxid.
 fn time_after(dirs: &DataDirs, zxid: i64) -> Option<i64> {
     let logs = dirs.logs(&OsFileSystem).ok()?;
@@ -282,4 +308,37 @@ fn time_after(dirs: &DataDirs, zxid: i64) -> Option<i64> {
 fn modified_ms(file: &ZxidFile) -> anyhow::Result<i64> {
     let meta = OsFileSystem.stat(&file.path)?;
     Ok(meta.map_or(0, |meta| meta.modified_s * 1000))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use zooid_backup::{EncryptionKeys, PointInTime};
+    use zooid_history::Sources;
+
+    #[tokio::test]
+    async fn a_backup_and_the_history_report_a_deleted_epoch_of_java() {
+        let fixture = Path::new(env!("CARGO_MANIFEST_DIR"))
+            .join("../../testdata/java-3.9.5/ensemble/s3/data/version-2");
+        let all = ["snapshot.0", "log.200000001", "log.100000001"];
+        for (names, is_gap) in [(&all[..], false), (&all[..2], true)] {
+            let root = tempfile::tempdir().unwrap();
+            let (data, location) = (root.path().join("version-2"), root.path().join("backup"));
+            std::fs::create_dir(&data).unwrap();
+            for name in names {
+                std::fs::copy(fixture.join(name), data.join(name)).unwrap();
+            }
+            let archive = Archive::open(location.to_str().unwrap(), EncryptionKeys::default());
+            let created = back_up(&archive.unwrap(), &data, None, None).await.unwrap();
+            let sources = Sources {
+                data_dir: Some(data),
+                ..Sources::default()
+            };
+            let history = sources.tree_at(&PointInTime::Latest).err();
+            for error in [created.error, history.map(|it| it.to_string())] {
+                let is_missing = error.as_ref().map(|it| it.contains("are missing"));
+                assert_eq!(is_missing, is_gap.then_some(true), "{error:?}");
+            }
+        }
+    }
 }

@@ -1,0 +1,227 @@
+//! Deletes the last log of an epoch from directories that have no record.
+
+use super::*;
+use crate::Settings;
+use crate::disk::write_snapshot;
+use crate::shared::ServerState;
+use crate::startup::{Redundancy, StartupOptions, assess};
+use crate::time::ClockReading;
+use std::path::Path;
+use std::sync::Arc;
+use zooid_proto::txn::{CreateTxn, SetAclTxn, SetDataTxn, TxnDigest};
+use zooid_proto::zxid::{epoch, make};
+use zooid_store::OsFileSystem;
+use zooid_store::log::{LogBatch, LogOptions, LogWriter};
+use zooid_store::mem::MemFileSystem;
+
+fn dirs() -> DataDirs {
+    DataDirs::new("/data", None)
+}
+
+fn options() -> StartupOptions {
+    StartupOptions::new(Redundancy::Replicated, 1)
+}
+
+/// The transaction for a step such as `set/a`.
+fn txn<'s>(tree: &Tree, step: &'s str) -> Txn<'s> {
+    let (verb, path) = step.split_at(step.find('/').unwrap_or(step.len()));
+    let stat = |path| tree.get(path).unwrap().persisted();
+    let acl = Some(vec![Acl::new(31, "world", "anyone")]);
+    match verb {
+        "create" | "ephemeral" => Txn::Create(CreateTxn {
+            path: path.into(),
+            data: None,
+            acl,
+            ephemeral: verb == "ephemeral",
+            parent_cversion: stat(path::parent(path).unwrap()).cversion + 1,
+        }),
+        "set" => Txn::SetData(SetDataTxn {
+            path: path.into(),
+            data: None,
+            version: stat(path).version + 1,
+        }),
+        "acl" => Txn::SetAcl(SetAclTxn {
+            path: path.into(),
+            acl,
+            version: stat(path).aversion + 1,
+        }),
+        "delete" => Txn::Delete(DeleteTxn { path: path.into() }),
+        "connect" => Txn::CreateSession { timeout_ms: 4000 },
+        "close" => Txn::CloseSession {
+            paths: (!path.is_empty()).then(|| vec![Some(path.into())]),
+        },
+        "error" => Txn::Error { err: -101 },
+        _ => panic!("unknown step {step}"),
+    }
+}
+
+/// Writes a log file for each transaction of `script`. `|` begins an epoch. The file of a step that
+/// starts with `-` is deleted.
+fn directory(script: &str) -> MemFileSystem {
+    let (memory, dirs) = (MemFileSystem::default(), dirs());
+    let files: Arc<dyn FileSystem> = Arc::new(memory.clone());
+    files.create_dirs(&dirs.log_dir()).unwrap();
+    let tree = Tree::new(TreeOptions::default());
+    let shared = ServerState::new(Settings::default(), tree, ClockReading::default());
+    let (mut zxid, mut has_digests) = (make(1, 0), true);
+    for step in script.split(' ') {
+        match step {
+            "|" => zxid = make(epoch(zxid) + 1, 0),
+            "nodigest" => has_digests = false,
+            "snapshot" => drop(write_snapshot(&files, &dirs, &shared, options().format).unwrap()),
+            _ => {
+                zxid += 1;
+                let mut tree = shared.tree.write();
+                let txn = txn(&tree, step.trim_start_matches('-'));
+                let header = TxnHeader {
+                    client_id: 1,
+                    zxid,
+                    kind: txn.kind(),
+                    ..TxnHeader::default()
+                };
+                tree.apply(&header, &txn, &mut ());
+                let digest = (has_digests && !step.ends_with("error")).then(|| TxnDigest {
+                    version: DIGEST_VERSION,
+                    tree_digest: tree.digest(),
+                });
+                let (entry, mut batch) = (
+                    LogEntry {
+                        header,
+                        txn,
+                        digest,
+                    },
+                    LogBatch::default(),
+                );
+                batch.push_with(|out| entry.encode(out)).unwrap();
+                let options = LogOptions {
+                    pre_alloc: 0,
+                    ..LogOptions::default()
+                };
+                let mut log = LogWriter::new(files.clone(), dirs.log_dir(), options, None);
+                log.write(&batch).unwrap();
+                log.sync().unwrap();
+                if step.starts_with('-') {
+                    files.remove(log.current_file().unwrap()).unwrap();
+                }
+            }
+        }
+    }
+    memory
+}
+
+/// Reads from the oldest file to the newest.
+fn reports_gap(files: &MemFileSystem, dirs: &DataDirs) -> bool {
+    let logs = dirs.logs(files).unwrap();
+    let oldest = dirs.snapshots(files).unwrap().pop();
+    let after = oldest.map_or(i64::MAX, |it| it.zxid).min(logs[0].zxid);
+    let mut log = LogRangeReader::open(files, dirs, after, logs.last().unwrap().zxid).unwrap();
+    while let Some(item) = log.next_found(files).unwrap() {
+        if matches!(item, LogRangeItem::Gap { .. }) {
+            return true;
+        }
+    }
+    false
+}
+
+#[test]
+fn a_deleted_log_is_a_gap_and_an_intact_one_is_not() {
+    for script in [
+        "snapshot create/a -create/b | connect",
+        "snapshot -create/a | connect",
+        "snapshot create/a | -set/a | connect",
+        "snapshot create/a error -acl/a | error | error connect",
+        "snapshot create/a create/b create/a/x snapshot delete/a/x -set/b | create/a/y",
+        "snapshot create/a snapshot -set/a | create/b",
+        "snapshot connect ephemeral/e create/a -set/a | close/e",
+        "create/a -set/a | connect",
+        // The digests match, but a version is skipped.
+        "snapshot create/a -set/a | set/a",
+        "snapshot create/a -acl/a | acl/a",
+        "snapshot create/a -create/b -delete/b | create/c",
+        "nodigest snapshot create/a -set/a | set/a",
+        // Only the next snapshot has a trace.
+        "nodigest snapshot create/a -create/b | set/b create/c snapshot",
+        "snapshot create/zookeeper/a -set/zookeeper/a | connect snapshot",
+        "create/a -set/a | create/b snapshot",
+        "snapshot connect ephemeral/e create/a -set/a | close snapshot",
+        "snapshot connect create/a ephemeral/e close -set/a | create/b snapshot",
+    ] {
+        for (script, is_gap) in [(script, true), (&script.replace('-', ""), false)] {
+            let (files, verified) = (directory(script), with_verified_boundaries(dirs()));
+            assert!(!reports_gap(&files, &dirs()), "needs no check: {script}");
+            assert_eq!(reports_gap(&files, &verified), is_gap, "{script}");
+
+            // A member's start must not record the gap as the end of an epoch.
+            let found = assess(
+                &files,
+                &dirs(),
+                &Settings::default(),
+                &options(),
+                &mut |_| {},
+            );
+            zooid_store::record::rewrite(&files, &dirs(), &found.unwrap().provenance, 0).unwrap();
+            let verified = with_verified_boundaries(dirs());
+            assert_eq!(reports_gap(&files, &verified), is_gap, "started: {script}");
+        }
+    }
+}
+
+#[test]
+fn a_loss_without_a_trace_leaves_the_bytes_of_an_intact_directory() {
+    for (before, lost, after) in [
+        ("snapshot create/a", "-error", "connect"),
+        ("snapshot create/a", "-connect -close", "set/a"),
+        ("snapshot create/a", "-set/a", "delete/a"),
+        ("nodigest snapshot create/a", "-set/a", "connect delete/a"),
+    ] {
+        let intact = directory(&format!("{before} | {after} snapshot"));
+        let damaged = directory(&format!("{before} {lost} | {after} snapshot"));
+        assert_eq!(intact.contents(), damaged.contents(), "{lost}");
+        assert!(!reports_gap(&intact, &with_verified_boundaries(dirs())));
+    }
+}
+
+#[test]
+fn clones_of_the_directories_share_a_verdict() {
+    let files = directory("snapshot create/a -set/a | connect");
+    let shared = dirs();
+    assert!(reports_gap(
+        &files,
+        &with_verified_boundaries(shared.clone())
+    ));
+    let cached = with_boundary_check(shared, Some(|_, _, _, _| panic!("checked twice")));
+    assert!(reports_gap(&files, &cached));
+}
+
+/// An election can follow any transaction.
+#[test]
+fn no_two_neighbours_in_a_released_log_look_like_a_gap() {
+    for fixture in [
+        "java-3.9.5/standalone-all",
+        "java-3.9.5/rolled-logs",
+        "java-3.9.5/bad-newest-snapshots",
+        "java-3.9.5/fuzzy-snapshot",
+        "java-3.9.5/legacy-no-digest",
+        "java-3.9.5/ensemble/s2",
+        "java-3.9.5/ensemble/s3",
+        "zooid-0.1.1/standalone",
+        "zooid-0.1.1/member-1",
+    ] {
+        let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../testdata");
+        let (files, dirs) = (
+            &OsFileSystem,
+            DataDirs::new(root.join(fixture).join("data"), None),
+        );
+        let mut log = LogRangeReader::open(files, &dirs, 0, i64::MAX).unwrap();
+        let (mut previous, mut checked) = (0, 0);
+        while let Some(item) = log.next_found(files).unwrap() {
+            if let LogRangeItem::Transaction { zxid, .. } = item {
+                let skips = skips_changes(files, &dirs, previous, zxid).unwrap();
+                assert!(!skips, "{fixture} at {zxid:#x}");
+                checked += 1;
+            }
+            previous = log.position();
+        }
+        assert!(checked > 5, "{fixture}");
+    }
+}
