@@ -3,6 +3,7 @@
 //! Each entry gives the identifier, the `zoo.cfg` name, the accepted sources, the type, the
 //! default, the unit and bounds, the support in Zooid, and the description. The unit ends with
 //! `default: …` if the default is computed, and with `unset: …` if Zooid's default is not that column's.
+//! `Only in Zooid` in a description marks a key that a migration may add.
 //!
 //! A new entry goes at the end of its section and starts with `+`, which keeps it out of the released,
 //! exhaustive [`Key`](crate::Key). Its value goes in [`Extensions`](crate::Extensions).
