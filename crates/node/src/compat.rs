@@ -10,7 +10,6 @@ pub(crate) mod driver;
 pub(crate) mod request;
 
 pub use request::CoreRequest;
-pub(crate) use request::DetachedShares;
 
 pub use crate::{
     AuthRequest as Proof, AuthResult as Judged, ClockReading as Now, CloseMode as Close,

@@ -2,6 +2,7 @@
 //! which needs no clock.
 
 use parking_lot::Mutex;
+use std::collections::VecDeque;
 use std::ops::{Add, AddAssign, SubAssign};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -144,7 +145,8 @@ pub struct CostMeter {
     rate_limits: Mutex<Vec<Arc<RateLimit>>>,
     /// Spares the connection the lock of `rate_limits`.
     has_new_rate_limits: AtomicBool,
-    pub(crate) detached_shares: crate::compat::DetachedShares,
+    /// Only `compat` uses this: the xid and the window share of each released `CoreRequest`, in order.
+    pub(crate) detached_shares: Mutex<VecDeque<(i32, Cost)>>,
 }
 
 impl CostMeter {

@@ -12,6 +12,7 @@ use std::sync::atomic::{AtomicBool, AtomicI32, AtomicI64, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 use zooid_proto::records::Id;
 
+pub use crate::account::active::MAX_IDENTITIES;
 use crate::account::{ClientUsage, ExceededLimit};
 #[doc(hidden)]
 pub use crate::compat::link::*;
@@ -165,10 +166,6 @@ pub const MAX_WAITING_BYTES: usize = 16 << 20;
 /// stalled clients cannot exhaust memory. Above it, a connection is closed when new output takes
 /// its mailbox beyond [`GUARANTEED_UNSENT_BYTES`].
 pub const MAX_WAITING_BYTES_IN_ALL: i64 = 1 << 30;
-
-/// The default of `maxIdentities`. Each identity is compared with each ACL entry, and only
-/// a client that keeps adding passwords reaches the limit.
-pub const MAX_IDENTITIES: usize = 256;
 
 /// The maximum total size of a connection's identities in bytes, by default. A digest user name can
 /// have any length.

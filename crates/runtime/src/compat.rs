@@ -6,8 +6,9 @@
     clippy::disallowed_fields
 )]
 
-pub(crate) mod budget;
+mod budget;
 mod engine;
+pub(crate) mod fields;
 pub(crate) mod server;
 
 pub(crate) mod admin_ask {
@@ -126,7 +127,7 @@ pub(crate) mod ensemble_unreached {
 }
 
 pub(crate) mod inbox {
-    pub use super::engine::CoreInput;
+    pub use super::fields::CoreInput;
     pub use crate::inbox::{
         DialError as Failure, ListenAddress as Place, RejectedConnection as TurnedAway,
         RestoreRequest as Restored,
@@ -224,7 +225,7 @@ pub(crate) mod space {
 }
 
 pub(crate) mod state {
-    pub use super::engine::CoreInput;
+    pub use super::fields::CoreInput;
     pub use crate::state::{
         MemberState as Seen, ObserverConnection as Observer, PacketCounts as Counts,
         SnapshotTransferMetrics as Transferred,

@@ -51,7 +51,7 @@ impl Server {
     #[inline]
     pub(crate) fn runtime(&self) -> &RuntimeState {
         // The slot is empty only if a program has assembled the server itself.
-        let state = runtime_slot(&self.shared).get_or_init(|| crate::compat::server::adopt(self));
+        let state = runtime_slot(&self.shared).get_or_init(|| self.adopt());
         state
             .downcast_ref()
             .expect("only this crate fills the slot")

@@ -48,7 +48,7 @@ pub struct Server {
     /// The address of the client port, if any.
     pub client_address: RwLock<Option<SocketAddr>>,
     /// The core's inbox.
-    pub core: crate::compat::server::ReleasedSender,
+    pub core: crate::compat::fields::ReleasedSender,
     /// The log thread's metrics.
     pub disk: Arc<DiskStats>,
     /// The snapshot writer.

@@ -3,7 +3,9 @@
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering::Relaxed};
 use zooid_config::{ClientLimits, Config, Extensions};
 
-use crate::link::MAX_IDENTITIES;
+/// The default of `maxIdentities`. Each identity is compared with each ACL entry, and only
+/// a client that keeps adding passwords reaches the limit.
+pub const MAX_IDENTITIES: usize = 256;
 
 /// By default, stalled clients keep their output until this part of `waitingBytes.all` is in use.
 const QUEUED_BYTES_DIVISOR: u64 = 4;

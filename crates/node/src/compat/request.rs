@@ -10,8 +10,6 @@ use crate::cost::Cost;
 use crate::member::Member;
 use crate::sessions::Session;
 use crate::{ClockReading, Conn, ConnHandle, ReceiveResult, ServerCore, ServerState};
-use parking_lot::Mutex;
-use std::collections::VecDeque;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use zooid_proto::OpCode;
@@ -44,9 +42,6 @@ pub enum CoreRequest {
         received_ms: i64,
     },
 }
-
-/// The xid and the share of the write window of each [`CoreRequest`] of a connection, in order.
-pub(crate) type DetachedShares = Mutex<VecDeque<(i32, Cost)>>;
 
 /// Ends a permit without releasing its capacity, and returns its share of the write window.
 fn detach(mut permit: Permit) -> Cost {

@@ -1,6 +1,7 @@
 //! Keeps the released methods with which a program drives a connection without
 //! [`ConnFlow`](zooid_node::conn::ConnFlow). The server does not use them.
 
+use super::fields::Keepalive;
 use crate::net::room::{ConnectionBudget, LARGE_REQUEST_BYTES, MemoryPermit, POLL_INTERVAL};
 use crate::net::wire::MAX_UNREAD_BYTES;
 use std::sync::atomic::Ordering;
@@ -8,22 +9,6 @@ use std::time::Duration;
 use tokio::sync::MutexGuard;
 use tokio::time::{Instant, timeout_at};
 use zooid_node::ConnHandle;
-
-pub(crate) struct Keepalive {
-    /// When the wait began or the client was last sent a keepalive.
-    since: Instant,
-    /// The unread bytes in the socket at the last keepalive.
-    unread: usize,
-}
-
-impl Keepalive {
-    pub(crate) fn new() -> Keepalive {
-        Keepalive {
-            since: Instant::now(),
-            unread: 0,
-        }
-    }
-}
 
 impl<'r> ConnectionBudget<'r> {
     /// Whether the connection is queued, which suspends its requests.

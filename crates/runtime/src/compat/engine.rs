@@ -1,5 +1,6 @@
 //! Adapts the released inbox and [`Engine`] to those of the event loop.
 
+use super::fields::CoreInput;
 use crate::clock::Clock;
 use crate::core::{StandaloneEngine, StateMachine, drive};
 use crate::disk::{DiskThread, DiskThreadContext};
@@ -10,27 +11,7 @@ use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
 use zooid_node::internal::{Submission, released_disk_job};
 use zooid_node::transfer::IncomingSnapshot;
 use zooid_node::{ClockReading, CoreRequest};
-use zooid_store::StoreError;
 use zooid_zab::{DiskOp, DiskOpId};
-
-/// One message to the core of any server.
-pub enum CoreInput {
-    /// Requests of one connection, in order.
-    Submit(Vec<CoreRequest>),
-    /// Disk operations up to this one are done.
-    Persisted {
-        /// The last operation that is done.
-        token: DiskOpId,
-        /// Set if there was nothing to rebuild an earlier state from, so all data was removed.
-        emptied: bool,
-    },
-    /// An operator's request to replace the server's state.
-    Restore(RestoreRequest),
-    /// The log cannot be written: nothing may be acknowledged any more.
-    DiskFailed(StoreError),
-    /// A request to shut down.
-    Stop,
-}
 
 /// The state machine that the event loop drives.
 pub trait Engine: Send {

@@ -1,6 +1,7 @@
 //! Connects the released fields of [`Server`] to its [`RuntimeState`], in both directions.
 
-use super::engine::{CoreInput, ReleasedInbox, forward};
+use super::engine::{ReleasedInbox, forward};
+use super::fields::ReleasedSender;
 use crate::ensemble::EnsembleEngine;
 use crate::ensemble::roles::RoleHistory;
 use crate::ensemble::status::MemberStatus;
@@ -17,8 +18,6 @@ use tokio::sync::mpsc::{UnboundedSender, channel, unbounded_channel};
 use zooid_config::{ActiveValues, Config};
 use zooid_node::ServerState;
 use zooid_node::internal::Submission;
-
-pub(crate) type ReleasedSender = UnboundedSender<CoreInput>;
 
 /// The members whose state a program has taken, and may put in a [`Server`] of its own.
 static MEMBERS: Mutex<Vec<Weak<MemberStatus>>> = Mutex::new(Vec::new());
@@ -37,39 +36,39 @@ pub(crate) fn sender(
     sender
 }
 
-/// Derives the private state of a server that a program has assembled.
-#[cold]
-pub(crate) fn adopt(server: &Server) -> Box<RuntimeState> {
-    let member = server.ensemble.clone().map(|state| {
-        let members = MEMBERS.lock();
-        let mut members = members.iter().filter_map(Weak::upgrade);
-        let known = members.find(|member| Arc::ptr_eq(&member.state, &state));
-        known.unwrap_or_else(|| {
-            Arc::new(MemberStatus {
-                state,
-                data: Mutex::default(),
-                membership: Mutex::default(),
-                hosts: Arc::default(),
-                leadership: channel(1).0,
-            })
-        })
-    });
-    let (core, extensions) = (server.core.clone(), server.config().extensions());
-    let core = ReleasedInbox(core, server.clock);
-    RuntimeState::new(core, member, extensions, server.secure_address)
-}
-
 /// Allows reloading the server that will run with `config`, which was loaded together with `values`.
 pub fn enable(config: &Config, values: ActiveValues) {
     (RELOADERS.lock()).insert(config.data_dir.clone(), Reloader::new(values));
 }
 
-/// Returns the reloader that a program has enabled for this server.
-pub(crate) fn enabled_reloader(server: &Server) -> Option<MappedMutexGuard<'_, Reloader>> {
-    MutexGuard::try_map(RELOADERS.lock(), |all| all.get_mut(&server.config.data_dir)).ok()
-}
-
 impl Server {
+    /// Derives the private state of a server that a program has assembled.
+    #[cold]
+    pub(crate) fn adopt(&self) -> Box<RuntimeState> {
+        let member = self.ensemble.clone().map(|state| {
+            let members = MEMBERS.lock();
+            let mut members = members.iter().filter_map(Weak::upgrade);
+            let known = members.find(|member| Arc::ptr_eq(&member.state, &state));
+            known.unwrap_or_else(|| {
+                Arc::new(MemberStatus {
+                    state,
+                    data: Mutex::default(),
+                    membership: Mutex::default(),
+                    hosts: Arc::default(),
+                    leadership: channel(1).0,
+                })
+            })
+        });
+        let (core, extensions) = (self.core.clone(), self.config().extensions());
+        let core = ReleasedInbox(core, self.clock);
+        RuntimeState::new(core, member, extensions, self.secure_address)
+    }
+
+    /// Returns the reloader that a program has enabled for this server.
+    pub(crate) fn enabled_reloader(&self) -> Option<MappedMutexGuard<'_, Reloader>> {
+        MutexGuard::try_map(RELOADERS.lock(), |all| all.get_mut(&self.config.data_dir)).ok()
+    }
+
     /// Returns the current configuration.
     pub fn config(&self) -> &Config {
         self.shared.live_config.get().unwrap_or(&self.config)

@@ -197,7 +197,7 @@ impl MemoryBudget {
 pub struct ConnectionBudget<'r> {
     pub(crate) budget: &'r MemoryBudget,
     pub(crate) waits: Option<Pin<Box<dyn Future<Output = MemoryPermit<'r>> + Send + 'r>>>,
-    pub(crate) keepalive: crate::compat::budget::Keepalive,
+    pub(crate) keepalive: crate::compat::fields::Keepalive,
     pub(crate) reply: Option<MutexGuard<'r, ()>>,
     /// The permits of unanswered large requests, each with the connection's write count up to that
     /// request.
@@ -220,7 +220,7 @@ impl<'r> ConnectionBudget<'r> {
         ConnectionBudget {
             budget,
             waits: None,
-            keepalive: crate::compat::budget::Keepalive::new(),
+            keepalive: crate::compat::fields::Keepalive::new(),
             reply: None,
             requests: VecDeque::new(),
             partial_request: None,

@@ -32,7 +32,7 @@ pub(crate) fn with_reloader<T>(
     step: impl FnOnce(&mut Reloader) -> Result<T, String>,
 ) -> Result<T, String> {
     let own = MutexGuard::try_map(server.runtime().reloader.lock(), Option::as_mut).ok();
-    let mut reloader = (own.or_else(|| crate::compat::server::enabled_reloader(server)))
+    let mut reloader = (own.or_else(|| server.enabled_reloader()))
         .ok_or("this server is embedded in a program that does not support reloading")?;
     let _rewriting = config_files::REWRITING.lock();
     step(&mut reloader)
