@@ -1,8 +1,8 @@
 //! Shows that a refactoring has changed no behaviour.
 //!
 //! `simulator compare --with PROGRAM [--runs N]` runs the seeds 1 to N of `ensemble`, and a tenth as
-//! many of `defaults`, here and in another build of the simulator. Their event logs, statistics and
-//! trace hashes must be identical.
+//! many of `defaults` and of `storage`, here and in another build of the simulator. Their event logs,
+//! statistics and trace hashes must be identical. It prints the trace hash of each seed.
 
 #![allow(
     clippy::disallowed_types,
@@ -30,21 +30,24 @@ pub(crate) fn main(args: impl Iterator<Item = String>) -> ExitCode {
     }
     let own = std::env::current_exe().expect("the simulator has a path");
     let mut seeds: Vec<_> = (1..=runs).map(|seed| ("ensemble", seed)).collect();
-    seeds.extend((1..=runs.div_ceil(10)).map(|seed| ("defaults", seed)));
+    for command in ["defaults", "storage"] {
+        seeds.extend((1..=runs.div_ceil(10)).map(|seed| (command, seed)));
+    }
     let results = on_all_processors(&seeds, |&(command, seed)| {
         let theirs = report(Path::new(other), command, seed)?;
         let ours = report(&own, command, seed)?;
         // Each report ends with its trace, so neither is a prefix of the other.
         match ours.lines().zip(theirs.lines()).find(|(a, b)| a != b) {
             Some((ours, theirs)) => Err(format!("{ours:?} instead of {theirs:?}")),
-            None => Ok(()),
+            None => Ok(ours.lines().next_back().unwrap_or_default().to_owned()),
         }
     });
     let mut failed = 0;
     for ((command, seed), result) in seeds.iter().zip(results) {
-        if let Err(why) = result {
-            println!("FAIL {command} --run {seed}: {why}");
-            failed += 1;
+        failed += usize::from(result.is_err());
+        match result {
+            Ok(trace) => println!("{command} --run {seed}: {trace}"),
+            Err(why) => println!("FAIL {command} --run {seed}: {why}"),
         }
     }
     println!("{} passed, {failed} failed", seeds.len() - failed);
