@@ -11,12 +11,17 @@
 //!
 //! [`ensemble`] simulates whole ensembles.
 
+#![cfg_attr(not(feature = "internal"), allow(dead_code, unreachable_pub))]
+
 pub mod check;
 mod compat;
 pub mod dice;
 pub mod disk;
 pub mod ensemble;
 pub mod history;
+#[cfg(feature = "internal")]
+#[doc(hidden)]
+pub mod internal;
 pub mod run;
 pub mod server;
 pub mod workload;

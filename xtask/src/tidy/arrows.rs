@@ -87,7 +87,8 @@ pub(super) const LAYERS: &[Layer] = &[
         pure("zab", &["proto"],
             "election, synchronisation, broadcast and reconfiguration"),
         pure("node", &["proto", "config", "sasl", "tree", "zab", "store"],
-            "one server: connections, sessions, request checks, transactions, reads, disk steps"),
+            "one server: connections, sessions, request checks, transactions, reads, disk steps")
+            .tests_use(&["sim"]),
         pure("dns", &["proto"],
             "DNS responses from a list of services"),
         pure("keeper-codec", &[],

@@ -1,5 +1,4 @@
-//! Tests of an ensemble on one thread, with ordered in-memory streams, disks that
-//! complete immediately, and a manual clock.
+//! Tests of an ensemble that run as scripts on the simulator.
 
 mod capacity;
 mod disturbances;
@@ -18,4 +17,29 @@ mod read_only;
 mod resume;
 mod rights;
 mod sweep;
-mod world;
+
+use zooid_node::Settings;
+use zooid_proto::client::CreateRequest;
+use zooid_proto::ops::Request;
+use zooid_sim::internal::{
+    ClientId, Hello, Kind, MemberIndex, NEW, Reply, ScriptedEnsemble as World,
+};
+
+/// The settings of most tests.
+fn settings() -> Settings {
+    Settings {
+        tick_time_ms: 1000,
+        min_session_timeout_ms: 2000,
+        local_sessions: true,
+        local_sessions_upgrading: true,
+        read_only_mode: true,
+        ..Settings::default()
+    }
+}
+
+fn create(path: &str, flags: i32) -> Request<'static> {
+    Request::Create(CreateRequest {
+        data: None,
+        ..crate::support::keeper::node(path, flags)
+    })
+}

@@ -14,6 +14,8 @@ mod repair;
 mod replies;
 mod requests;
 mod resends;
+pub(crate) mod script;
+pub(crate) mod script_clients;
 mod scrub;
 mod server;
 mod stats;
@@ -41,6 +43,7 @@ use incidents::Incidents;
 use net::Net;
 use repair::Succession;
 use resends::SentWrites;
+use script::Script;
 use server::{Server, led_epoch};
 use zooid_proto::members::Membership;
 use zooid_proto::random::GOLDEN_GAMMA;
@@ -155,6 +158,8 @@ pub struct Simulation {
     servers: Vec<Server>,
     net: Net,
     clients: Vec<Client>,
+    /// Set if a test directs the run.
+    script: Option<Script>,
     pub(super) histories: Histories,
     pub(super) order: OrderChecker,
     pub(super) epochs: EpochChecker,
@@ -262,6 +267,7 @@ impl Simulation {
             clients: (0..plan.clients as u64)
                 .map(|c| Client::new(&plan, &profile, c))
                 .collect(),
+            script: None,
             histories: Histories::default(),
             order: OrderChecker::default(),
             epochs: EpochChecker::default(),
@@ -331,6 +337,11 @@ impl Simulation {
         let Some((at, event)) = self.queue.pop() else {
             return false;
         };
+        self.process_event(at, event);
+        !self.is_finished && self.failure.is_none()
+    }
+
+    fn process_event(&mut self, at: u64, event: Event) {
         self.now_us = at;
         self.trace =
             (self.trace.rotate_left(23) ^ at ^ self.event_sum(event)).wrapping_mul(GOLDEN_GAMMA);
@@ -342,7 +353,6 @@ impl Simulation {
         if self.calm && self.healthy_us.is_none() && self.is_healthy() {
             self.healthy_us = Some(now);
         }
-        !self.is_finished && self.failure.is_none()
     }
 
     fn dispatch(&mut self, event: Event) {
@@ -480,12 +490,19 @@ impl Simulation {
     pub(super) fn clock_ms(&self, s: usize) -> u64 {
         let now = self.now_us as i64;
         let clock = now + now * self.plan.clocks[s] / 1_000_000;
-        1000 * s as u64 + clock as u64 / 1000
+        self.clock_offset_ms(s) + clock as u64 / 1000
+    }
+
+    fn clock_offset_ms(&self, s: usize) -> u64 {
+        match self.script {
+            Some(_) => 1_000_000,
+            None => 1000 * s as u64,
+        }
     }
 
     /// When the clock of a server will show `ms`.
     pub(super) fn at_clock(&self, s: usize, ms: u64) -> u64 {
-        let clock_us = ms.saturating_sub(1000 * s as u64) * 1000;
+        let clock_us = ms.saturating_sub(self.clock_offset_ms(s)) * 1000;
         let rate = (1_000_000 + self.plan.clocks[s]) as u64;
         clock_us * 1_000_000 / rate + 2
     }

@@ -1,7 +1,7 @@
 //! An ensemble without room refuses growth, and keeps serving everything else.
 
 use crate::ensemble::failover::{codes, exists, global_sessions, sync};
-use crate::ensemble::world::{ClientId, Hello, Kind, MemberIndex, NEW, World, create, settings};
+use crate::ensemble::{ClientId, Hello, Kind, MemberIndex, NEW, World, create, settings};
 use crate::support::keeper::{self, path};
 use zooid_node::capacity::{Level, Resource};
 use zooid_proto::ErrorCode::{self, NoNode, NodeExists, Ok, QuotaExceeded};
@@ -17,16 +17,12 @@ use zooid_proto::records::Acl;
 
 const LEADER: MemberIndex = 2;
 const LIMIT: u64 = 1 << 20;
-const FAST: Kind = Kind::Reporting {
-    fast_failover: true,
-};
-const PLAIN: Kind = Kind::Reporting {
-    fast_failover: false,
-};
+const FAST: Kind = Kind::Fast;
+const PLAIN: Kind = Kind::Plain;
 const VOTERS: [&str; 3] = ["participant"; 3];
 
 fn new_world(kinds: [Kind; 3]) -> World {
-    World::build(&global_sessions(), &VOTERS, &kinds, 0)
+    World::build(&global_sessions(), &VOTERS, &kinds, false)
 }
 
 fn limit_memory(world: &mut World, members: &[MemberIndex], limit: u64) {
@@ -221,7 +217,7 @@ fn the_disk_alarm_refuses_in_order_without_logging() {
         (PLAIN, global_sessions()),
     ] {
         for at in [0, LEADER, 3] {
-            let world = &mut World::build(&settings, &roles, &[kind; 4], 0);
+            let world = &mut World::build(&settings, &roles, &[kind; 4], false);
             let (client, _) = world.client(at, NEW);
             world.ask(client, &[create("/a", PERSISTENT), create("/e", EPHEMERAL)]);
             set_disks(world, &[0, 1], Level::Full);
@@ -262,7 +258,7 @@ fn a_refused_multi_has_one_result_per_operation_on_every_member() {
         {
             let voter = if learner == FAST { FAST } else { PLAIN };
             let kinds = [learner, voter, voter, learner];
-            let world = &mut World::build(&global_sessions(), &roles, &kinds, 0);
+            let world = &mut World::build(&global_sessions(), &roles, &kinds, false);
             let (client, _) = world.client(at, NEW);
             world.ask(client, &[create("/a", PERSISTENT)]);
             match resource {
@@ -304,7 +300,7 @@ fn only_an_administrator_can_store_a_rule_during_an_alarm() {
 
 #[test]
 fn members_without_reports_obey_an_alarm_but_raise_none() {
-    for old in [Kind::WithoutExtensions, Kind::Fast] {
+    for old in [Kind::WithoutExtensions, Kind::WithoutReports] {
         for (kinds, code) in [([old, FAST, FAST], QuotaExceeded), ([FAST, FAST, old], Ok)] {
             let world = &mut new_world(kinds);
             assert_eq!(world.leader(), Some(LEADER));

@@ -1,7 +1,7 @@
 //! Fast failover costs no client its connection in a disturbance that it would otherwise survive.
 
 use crate::ensemble::failover::{codes, exists, global_sessions, sync};
-use crate::ensemble::world::{Hello, NEW, World, create, settings};
+use crate::ensemble::{Hello, NEW, World, create, settings};
 use std::sync::atomic::Ordering;
 use zooid_node::Settings;
 use zooid_proto::ErrorCode::{NoNode, Ok};
@@ -56,7 +56,7 @@ fn a_request_that_breaks_the_link_costs_only_its_own_connection() {
     let [sender, other] = [0, 0].map(|at| world.client(at, LONG).0);
     let oversized = Request::SetData(SetDataRequest {
         path: Some("/".into()),
-        data: Some(vec![0; 3 << 20].into()),
+        data: Some(vec![0; 1500 << 10].into()),
         version: -1,
     });
     world.stop_after(0);

@@ -1,7 +1,7 @@
 //! Only a client's activity extends its session, however unsteady the ensemble is.
 
 use crate::ensemble::failover::{codes, exists, global_sessions};
-use crate::ensemble::world::{ClientId, Hello, MemberIndex, NEW, World, create, settings};
+use crate::ensemble::{ClientId, Hello, MemberIndex, NEW, World, create, settings};
 use zooid_proto::ErrorCode::Ok;
 use zooid_proto::client::create_mode::EPHEMERAL;
 
@@ -88,10 +88,10 @@ fn elections_do_not_restart_the_timeout_of_a_dead_client() {
     for at in 0..3 {
         let mut world = World::new(&global_sessions());
         take_lock(&mut world, at);
-        let since_ms = world.now.mono_ms;
+        let since_ms = world.now_ms();
         let ms = lifetime_ms(&mut world, 2_000, is_locked, replace_leader);
         assert!(ms <= 9_000, "{ms} ms");
-        assert!(world.now.mono_ms - since_ms >= 6_000);
+        assert!(world.now_ms() - since_ms >= 6_000);
     }
 }
 

@@ -1,6 +1,6 @@
 //! Connections, watches and requests in flight survive an election.
 
-use crate::ensemble::world::{ClientId, Hello, MemberIndex, NEW, World, create, settings};
+use crate::ensemble::{ClientId, Hello, MemberIndex, NEW, World, create, settings};
 use std::sync::atomic::Ordering;
 use zooid_node::Settings;
 use zooid_proto::ErrorCode;

@@ -1,7 +1,7 @@
 //! The change feed in an ensemble: every member delivers the same committed transactions across
 //! leader changes, and never a truncated one.
 
-use crate::ensemble::world::{ClientId, MemberIndex, NEW, World, create, settings};
+use crate::ensemble::{ClientId, MemberIndex, NEW, World, create, settings};
 use std::collections::BTreeMap;
 use zooid_node::feed::{CommitFeedReader, Event};
 use zooid_proto::ErrorCode;

@@ -1,6 +1,6 @@
 //! Keeper's write extensions through learners, and leadership transfer.
 
-use crate::ensemble::world::{ClientId, MemberIndex, NEW, World, settings};
+use crate::ensemble::{ClientId, MemberIndex, NEW, World, settings};
 use crate::support::keeper::{
     create, delete, multi, node, path, remove_recursive, results, single,
 };
@@ -98,9 +98,9 @@ fn a_leader_that_yields_follows_its_successor_and_can_lead_again() {
         world.call(client, &single(&create(&format!("/{round}"), 0)));
         assert!(!world.operate((before + 1) % 3, |it, now| it.yield_leadership(now)));
         assert!(world.operate(before, |it, now| it.yield_leadership(now)));
-        let start_ms = world.now.mono_ms;
+        let start_ms = world.now_ms();
         world.until_all_serve();
-        assert!(world.now.mono_ms - start_ms < 1000);
+        assert!(world.now_ms() - start_ms < 1000);
         let after = world.leader().unwrap();
         assert!(after != before && (after == first) == (round % 2 == 1));
         assert!((0..3).all(|at| {

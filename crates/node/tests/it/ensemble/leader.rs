@@ -1,6 +1,6 @@
 //! A leader that does not serve clients (`leaderServes`), and write fencing across a leader change.
 
-use crate::ensemble::world::{NEW, Reply, World, create, settings};
+use crate::ensemble::{NEW, Reply, World, create, settings};
 use zooid_node::Settings;
 use zooid_proto::ErrorCode;
 use zooid_proto::client::CreateRequest;
@@ -53,7 +53,7 @@ fn clients_move_when_their_server_begins_to_lead() {
     assert!(world.is_closed(client));
     assert!(world.connect(leader, NEW).is_none());
     let follower = others[1 - at];
-    let back = crate::ensemble::world::Hello { session, ..NEW };
+    let back = crate::ensemble::Hello { session, ..NEW };
     let (client, _) = world.client(follower, back);
     assert_eq!(
         world.ask(client, &[create("/c", PERSISTENT)])[0].1,

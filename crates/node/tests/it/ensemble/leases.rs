@@ -2,7 +2,7 @@
 //! its session is alive.
 
 use crate::ensemble::failover::{codes, exists, global_sessions, sync};
-use crate::ensemble::world::{Hello, NEW, World, create};
+use crate::ensemble::{Hello, NEW, World, create};
 use std::sync::atomic::Ordering;
 use zooid_node::Settings;
 use zooid_proto::ErrorCode::{NoNode, Ok};
@@ -38,10 +38,10 @@ fn a_lock_holder_is_disconnected_before_its_lock_is_free() {
             [Ok]
         );
         world.silence(at);
-        let cut_ms = world.now.mono_ms;
+        let cut_ms = world.now_ms();
         while !world.is_closed(holder) {
             let replies = world.ask(holder, &[exists("/lock", false)]);
-            let elapsed_ms = world.now.mono_ms - cut_ms;
+            let elapsed_ms = world.now_ms() - cut_ms;
             assert_eq!(
                 replies.len(),
                 usize::from(elapsed_ms < 500),

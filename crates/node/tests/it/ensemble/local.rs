@@ -1,6 +1,6 @@
 //! Local sessions and their upgrade to global sessions.
 
-use crate::ensemble::world::{Hello, NEW, World, create, settings};
+use crate::ensemble::{Hello, NEW, World, create, settings};
 use std::sync::atomic::Ordering;
 use zooid_node::Settings;
 use zooid_proto::ErrorCode;
@@ -187,7 +187,7 @@ fn a_learner_has_no_overdue_timer() {
     let follower = (world.leader().unwrap() + 1) % 3;
     // After the container check interval has passed, a learner must have nothing due but ticks.
     world.pass(100_000);
-    let before = world.now.mono_ms;
-    let next = world.next_tick_ms(follower);
+    let before = world.now_ms();
+    let next = world.operate(follower, |member, now| member.next_tick_ms(now));
     assert!(next > before, "at {before} it wants to be called at {next}");
 }

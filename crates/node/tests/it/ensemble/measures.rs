@@ -1,6 +1,6 @@
 //! The metrics that ensemble members record.
 
-use crate::ensemble::world::{NEW, World, create, settings};
+use crate::ensemble::{NEW, World, create, settings};
 use crate::support::with_log;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -63,7 +63,7 @@ fn leaders_and_learners_count_proposals_and_commits() {
     }
     let moved = world.client((leader + 1) % 3, NEW);
     world.ask(moved.0, &[create("/e", 1)]);
-    let back = crate::ensemble::world::Hello {
+    let back = crate::ensemble::Hello {
         session: moved.1,
         ..NEW
     };
@@ -115,7 +115,7 @@ fn a_slow_write_is_logged_after_the_tree_is_unlocked() {
     };
     with_log(log, || {
         world.begin(client, &[create("/a", PERSISTENT)]);
-        world.now.mono_ms += 11;
+        world.pause_all(11);
         world.pass(0);
     });
     let [free, locked] = lines.each_ref().map(|count| count.load(Ordering::Relaxed));
@@ -138,7 +138,7 @@ fn a_read_takes_as_long_as_it_waits_for_a_write_before_it() {
         client,
         &[create("/a", PERSISTENT), exists(Some("/a".into()))],
     );
-    world.now.mono_ms += 20;
+    world.pause_all(20);
     us.store(20_000, Ordering::Relaxed);
     world.pass(0);
     let after = stages.end_to_end(Access::Read).view();

@@ -1,13 +1,12 @@
 //! Sessions keep their order and their connections behind an observer master.
 
 use crate::ensemble::failover::{codes, exists, global_sessions, pipeline_survives_in, sync};
-use crate::ensemble::world::{Hello, Kind, MemberIndex, NEW, World, create, settings};
+use crate::ensemble::{Hello, Kind, MemberIndex, NEW, World, create, settings};
 use zooid_node::Settings;
 use zooid_proto::ErrorCode::{NoNode, NodeExists, Ok};
 use zooid_proto::client::create_mode::{EPHEMERAL, PERSISTENT, PERSISTENT_SEQUENTIAL};
 
 const VOTER: &str = "participant";
-const MASTER_PORT: u16 = 2191;
 
 /// What the leader and the other members support.
 const KINDS: [(Kind, Kind); 4] = [
@@ -21,7 +20,7 @@ const KINDS: [(Kind, Kind); 4] = [
 fn one_master((leader, other): (Kind, Kind)) -> World {
     let roles = [VOTER, VOTER, "observer", "observer"];
     let kinds = [other, leader, other, other];
-    let mut world = World::build(&global_sessions(), &roles, &kinds, MASTER_PORT);
+    let mut world = World::build(&global_sessions(), &roles, &kinds, true);
     assert_eq!(world.leader(), Some(1));
     let (holder, _) = world.client(1, NEW);
     assert_eq!(
@@ -34,12 +33,7 @@ fn one_master((leader, other): (Kind, Kind)) -> World {
 /// Three voters, followed by observers.
 fn two_masters(settings: &Settings, observers: usize) -> World {
     let roles = [vec![VOTER; 3], vec!["observer"; observers]].concat();
-    World::build(
-        settings,
-        &roles,
-        &vec![Kind::Fast; roles.len()],
-        MASTER_PORT,
-    )
+    World::build(settings, &roles, &vec![Kind::Fast; roles.len()], true)
 }
 
 fn master_of(world: &mut World, observer: MemberIndex) -> MemberIndex {

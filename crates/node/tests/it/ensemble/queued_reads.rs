@@ -1,6 +1,6 @@
 //! Reads between pipelined writes on a leader, a follower and an observer.
 
-use crate::ensemble::world::{ClientId, NEW, World, create, settings};
+use crate::ensemble::{ClientId, NEW, World, create, settings};
 use crate::support::pipeline_model::{self, PARENT, SessionHistory, random_pipeline};
 use std::sync::atomic::Ordering;
 use zooid_node::Settings;

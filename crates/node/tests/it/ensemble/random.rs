@@ -2,7 +2,7 @@
 //! writes must survive, ephemeral nodes must end with their sessions, and counters must balance.
 
 use crate::ensemble::feed::{self, FeedReader};
-use crate::ensemble::world::{ClientId, Hello, World, create, settings};
+use crate::ensemble::{ClientId, Hello, World, create, settings};
 use std::sync::atomic::Ordering;
 use zooid_node::Settings;
 use zooid_proto::ErrorCode;

@@ -1,6 +1,6 @@
 //! Read-only mode on a member without a leader.
 
-use crate::ensemble::world::{Hello, NEW, World, create, settings};
+use crate::ensemble::{Hello, NEW, World, create, settings};
 use zooid_node::Settings;
 use zooid_proto::ErrorCode;
 use zooid_proto::client::create_mode::{EPHEMERAL, PERSISTENT};

@@ -1,7 +1,7 @@
 //! A resumed session reads its own earlier writes, whichever members it wrote through and reconnects to.
 //! These members have no fast failover, and so use the barrier; `failover` tests the logged move.
 
-use crate::ensemble::world::{Hello, NEW, World, create, settings};
+use crate::ensemble::{Hello, NEW, World, create, settings};
 use crate::support::writes::every_kind_of_write;
 use zooid_node::Settings;
 use zooid_proto::client::create_mode::PERSISTENT;
@@ -125,9 +125,7 @@ fn the_barrier_cannot_be_mistaken_for_a_transaction_of_its_session() {
         [false; 3],
     );
     let (_, session) = world.client(2, NEW);
-    world.recording = Some(Vec::new());
-    world.client(0, Hello { session, ..NEW });
-    let sent = world.recording.take().unwrap();
+    let sent = world.record(|world| world.client(0, Hello { session, ..NEW }));
     // A forwarded request starts with its session, cxid and opcode.
     let is_sync = |bytes: &&[u8]| {
         bytes[..8] == session.to_be_bytes() && bytes[12..] == OpCode::Sync.code().to_be_bytes()

@@ -1,6 +1,6 @@
 //! A client's identities are honoured by every member, whichever one it connects to.
 
-use crate::ensemble::world::{Hello, NEW, World, settings};
+use crate::ensemble::{Hello, NEW, World, settings};
 use zooid_node::Settings;
 use zooid_proto::ErrorCode::{self, NoAuth, Ok};
 use zooid_proto::client::{CreateRequest, GetDataRequest, SetDataRequest, create_mode};

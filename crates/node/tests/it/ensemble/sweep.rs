@@ -1,7 +1,7 @@
 //! The sweep of container and TTL nodes respects writes in flight, and continues across elections.
 
 use crate::ensemble::failover::{codes, global_sessions};
-use crate::ensemble::world::{ClientId, Hello, NEW, World, create};
+use crate::ensemble::{ClientId, Hello, NEW, World, create};
 use zooid_node::Settings;
 use zooid_proto::ErrorCode::Ok;
 use zooid_proto::client::create_mode::{CONTAINER, PERSISTENT, PERSISTENT_WITH_TTL};

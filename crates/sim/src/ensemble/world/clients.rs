@@ -368,7 +368,7 @@ impl Simulation {
         // Like the libraries, it tries the servers in turn.
         let s = (self.clients[c].server + 1) % self.servers.len();
         self.clients[c].server = s;
-        let Some(socket) = self.accept_client(s, c) else {
+        let Some(socket) = self.accept_client(s, c, Vec::new()) else {
             return;
         };
         let client = &mut self.clients[c];

@@ -7,6 +7,7 @@ use zooid_node::conn::{ConnFlow, FlowAction};
 use zooid_node::cost::{Cost, RateLimit};
 use zooid_node::internal::{RequestSink, RequestSource};
 use zooid_node::{Conn, ConnHandle, ConnWaker};
+use zooid_proto::records::Id;
 
 use super::{Event, Simulation};
 use crate::dice::hash;
@@ -97,7 +98,12 @@ const THREADS: u64 = 0x7EAD;
 
 impl Simulation {
     /// Accepts a connection from client `c`. The kernel does so even for a paused server.
-    pub(super) fn accept_client(&mut self, s: usize, c: usize) -> Option<SocketId> {
+    pub(super) fn accept_client(
+        &mut self,
+        s: usize,
+        c: usize,
+        identities: Vec<Id<'static>>,
+    ) -> Option<SocketId> {
         let (now, id) = (self.now(s), self.counter());
         let process = self.servers[s].process.as_mut();
         let process = process.filter(|process| !process.stopping)?;
@@ -106,6 +112,7 @@ impl Simulation {
         let waker = Box::new(WakeFlag(is_woken.clone()));
         let address = ([127, 0, 0, 1 + u8::from(c.is_multiple_of(4))], c as u16).into();
         let link = ConnHandle::new(shared.next_conn(), address, now.wall_ms, waker);
+        link.add_identities(identities);
         let link = Arc::new(link);
         shared.links.write().insert(link.id, link.clone());
         process.sockets.push(ServerSocket {

@@ -37,7 +37,7 @@ pub(super) struct FeedChecker {
 }
 
 /// The simulator polls its readers.
-struct NoopWaker;
+pub(super) struct NoopWaker;
 
 impl ConnWaker for NoopWaker {
     fn wake(&self) {}

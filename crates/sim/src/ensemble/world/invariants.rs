@@ -196,6 +196,10 @@ impl Simulation {
             format!("commit {zxid:x}: session {session:x} xid {xid} type {kind}")
         });
         self.stats.delivered += 1;
+        // The model of the clients needs the request IDs in the data of the random workload.
+        if self.script.is_some() {
+            return Ok(());
+        }
         let result = self.committed.commit(&entry)?;
         self.expiry.commit(&entry);
         if matches!(entry.txn, Txn::CreateSession { .. }) {

@@ -104,6 +104,15 @@ impl Net {
         Some(self.links.values().rfind(is_upstream)?.servers[1])
     }
 
+    /// Drops what is in transit between the senders and recipients that `is_lost` selects.
+    pub(super) fn drop_in_flight(&mut self, is_lost: impl Fn(usize, usize) -> bool) {
+        for Link { servers, pipes, .. } in self.links.values_mut() {
+            for side in (0..2).filter(|side| is_lost(servers[1 - side], servers[*side])) {
+                pipes[side].segments.clear();
+            }
+        }
+    }
+
     /// The connections between two servers, or all connections of `one` if `other` is `None`.
     pub(super) fn between(&self, one: usize, other: Option<usize>) -> Vec<LinkId> {
         let between = |link: &Link| {
@@ -250,6 +259,9 @@ impl Simulation {
 
     /// Sends a member's output, encrypting it if TLS is enabled.
     pub(super) fn send(&mut self, id: LinkId, side: usize, bytes: Vec<u8>) {
+        if let Some(recording) = self.script.as_mut().and_then(|it| it.recording.as_mut()) {
+            recording.extend_from_slice(&bytes);
+        }
         if self.plan.tls.is_none() {
             return self.transmit(id, side, bytes);
         }
@@ -386,7 +398,10 @@ impl Simulation {
         let pipe = &mut link.pipes[side];
         let mut bytes = Vec::new();
         let mut ended = false;
-        while pipe.segments.front().is_some_and(|(at, _)| *at <= now) {
+        // A script can interrupt the ensemble between any two segments.
+        while pipe.segments.front().is_some_and(|(at, _)| *at <= now)
+            && (bytes.is_empty() || self.script.is_none())
+        {
             match pipe.segments.pop_front() {
                 Some((_, Segment::Bytes(more))) if bytes.is_empty() => bytes = more,
                 Some((_, Segment::Bytes(more))) => bytes.extend(more),

@@ -54,6 +54,10 @@ impl Simulation {
         term: ServerTerm,
         closes: bool,
     ) {
+        if let Some(script) = &mut self.script {
+            script.clients[c].is_closed = closes;
+            return script.clients[c].received.extend(frames);
+        }
         let delay_us = self.client_delay_us(c);
         let due_us = self.now_us + delay_us;
         self.connection(c).in_transit.push_back(Delivery {

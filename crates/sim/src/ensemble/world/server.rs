@@ -232,11 +232,18 @@ impl Simulation {
     }
 
     pub(super) fn settings(&self, s: usize) -> Settings {
+        let server_id = s as u8 + 1;
+        if let Some(script) = &self.script {
+            return Settings {
+                server_id,
+                ..script.settings.clone()
+            };
+        }
         Settings {
             tick_time_ms: self.plan.tick_ms as i32,
             min_session_timeout_ms: 1,
             max_session_timeout_ms: i32::MAX,
-            server_id: s as u8 + 1,
+            server_id,
             reconfig: self.plan.reconfig,
             super_digest: User::Super.digest(),
             extended_types: true,
@@ -330,7 +337,10 @@ impl Simulation {
         self.configurations.starts(s);
         let fast_failover = self.profile.has_fast_failover(&self.plan, s);
         let mut options = PeerOptions::default();
-        options.announces_extensions = !self.plan.kind(s).is_java();
+        options.announces_extensions = match &self.script {
+            Some(script) => script.announces_extensions[s],
+            None => !self.plan.kind(s).is_java(),
+        };
         options.fast_failover = fast_failover;
         options.is_unused_restore = restore_epoch.is_some();
         shared.storage.configure(&mut options);
