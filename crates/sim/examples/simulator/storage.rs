@@ -84,8 +84,18 @@ pub(crate) fn main(mut args: impl Iterator<Item = String>) -> ExitCode {
         println!("{count} runs failed {invariant}");
     }
     let failed: usize = failures.values().sum();
-    println!("{} passed, {failed} failed", runs.len() - failed);
+    let passed = runs.len() - failed;
+    #[cfg(feature = "internal")]
+    let failed = failed + usize::from(is_protected && only.is_empty() && exceeds_limits(&endings));
+    println!("{passed} passed, {failed} failed");
     ExitCode::from(u8::from(failed > 0 || endings.episodes() == 0))
+}
+
+#[cfg(feature = "internal")]
+fn exceeds_limits(endings: &StorageStats) -> bool {
+    let counts = zooid_sim::internal::count_exemptions(endings);
+    counts.iter().for_each(|count| println!("{count}"));
+    counts.iter().any(|count| count.exceeds_limit())
 }
 
 fn replay(run: &StorageRun, tail: usize) -> ExitCode {

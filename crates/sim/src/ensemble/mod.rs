@@ -16,6 +16,7 @@ pub mod disk;
 mod divergence;
 mod durable_state;
 mod episode;
+pub(crate) mod exemptions;
 pub mod failover;
 pub mod history;
 pub mod parity;

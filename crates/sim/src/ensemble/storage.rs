@@ -31,7 +31,11 @@ pub struct StorageScenario(StorageFault, Situation);
 
 /// How often each kind of fault had each ending. It displays as a table.
 #[derive(Debug, Clone, Default)]
-pub struct StorageStats(BTreeMap<(StorageFault, Ending), u64>);
+pub struct StorageStats {
+    pub(super) endings: BTreeMap<(StorageFault, Ending), u64>,
+    pub(super) undetectable_faults: u64,
+    pub(super) unreported_losses: u64,
+}
 
 impl StorageRun {
     /// Random episodes, most of which coincide with crashes and network faults.
@@ -91,7 +95,12 @@ impl StorageRun {
     /// Runs to the end. `story` requests the event log.
     pub fn run(&self, story: bool) -> (Outcome, StorageStats) {
         let (outcome, incidents) = run_recorded(&self.plan, &self.profile, story);
-        (outcome, StorageStats(incidents.endings))
+        let stats = StorageStats {
+            endings: incidents.endings,
+            undetectable_faults: incidents.undetectable_faults,
+            unreported_losses: incidents.unreported_losses,
+        };
+        (outcome, stats)
     }
 }
 
@@ -151,14 +160,16 @@ impl fmt::Display for StorageScenario {
 impl StorageStats {
     /// Adds another run.
     pub fn add(&mut self, other: &StorageStats) {
-        for (key, count) in &other.0 {
-            *self.0.entry(*key).or_default() += count;
+        self.undetectable_faults += other.undetectable_faults;
+        self.unreported_losses += other.unreported_losses;
+        for (key, count) in &other.endings {
+            *self.endings.entry(*key).or_default() += count;
         }
     }
 
     /// The number of episodes that ended.
     pub fn episodes(&self) -> u64 {
-        self.0.values().sum()
+        self.endings.values().sum()
     }
 }
 
@@ -171,7 +182,7 @@ impl fmt::Display for StorageStats {
         )?;
         for fault in StorageFault::ALL {
             let counts = [Unaffected, Repaired, Waited, Reset, Lost]
-                .map(|ending| self.0.get(&(fault, ending)).copied().unwrap_or(0));
+                .map(|ending| self.endings.get(&(fault, ending)).copied().unwrap_or(0));
             let injected: u64 = counts.iter().sum();
             if injected > 0 {
                 write!(f, "\n{:<18} {injected:>10}", format!("{fault:?}"))?;

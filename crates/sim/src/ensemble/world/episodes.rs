@@ -41,6 +41,7 @@ pub(super) struct ActiveEpisode {
     java_upgrades: Vec<(usize, u64)>,
     pub(super) dismisses_clients: bool,
     pub(super) ending: Ending,
+    pub(super) is_loss_reported: bool,
 }
 
 const POLL_INTERVAL_US: u64 = 100_000;
@@ -158,6 +159,7 @@ impl Simulation {
             java_upgrades: Vec::new(),
             dismisses_clients: false,
             ending: Ending::Unaffected,
+            is_loss_reported: false,
         });
         self.after(0, Event::Episode);
     }
@@ -515,15 +517,20 @@ impl Simulation {
             }
         }
         let ActiveEpisode {
-            episode, ending, ..
+            episode,
+            ending,
+            is_loss_reported,
+            ..
         } = self.episode.take().expect("an episode is in progress");
         let mut statuses = (0..self.servers.len()).filter_map(|s| self.data_status(s));
-        // A restart clears the report.
         if (ending, episode.situation) == (Ending::Lost, Situation::AllVoters)
-            && episode.is_undisturbed
             && !statuses.any(|status| status.lost_after.is_some())
         {
-            return self.fail("R1: no member reports that writes were lost".into());
+            if episode.is_undisturbed {
+                return self.fail("R1: no member reports that writes were lost".into());
+            }
+            // The evidence is only in memory, so a restart can erase it before the member serves.
+            self.incidents.unreported_losses += u64::from(!is_loss_reported);
         }
         self.log_event(|| format!("episode ends: {ending:?}"));
         *self

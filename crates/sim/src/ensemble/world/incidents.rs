@@ -16,6 +16,10 @@ pub(crate) struct Incidents {
     pub(crate) locks: Vec<(i64, Option<u64>)>,
     /// The number of storage episodes with each ending.
     pub(crate) endings: BTreeMap<(StorageFault, Ending), u64>,
+    /// The faults after which R1 accepted any history.
+    pub(crate) undetectable_faults: u64,
+    /// The episodes in which all voters lost writes, and no member ever reported that.
+    pub(crate) unreported_losses: u64,
 }
 
 /// The loss of an established connection that its client did not choose.

@@ -20,7 +20,6 @@ use zooid_zab::{DataState, DataStatus, Proposal};
 
 use super::Simulation;
 use super::condition::Damage;
-use super::server::Process;
 use super::serving;
 use crate::ensemble::check::disk::check_recovered_state;
 use crate::ensemble::check::epochs::EpochChecker;
@@ -85,19 +84,20 @@ impl Simulation {
     }
 
     /// R3 and R6: compares what a member reports with what happened to it.
-    pub(super) fn sample_data_status(&mut self, s: usize) {
-        // Most inputs of a serving member are heartbeats, and a check of each would be too slow.
-        let is_steady =
-            |process: &Process| serving(process.role) && process.data_state == DataState::Intact;
-        if self.servers[s].process.as_ref().is_some_and(is_steady) && !self.next.is_multiple_of(16)
-        {
-            return;
-        }
+    pub(super) fn check_data_status(&mut self, s: usize) {
         let Some(status) = self.data_status(s) else {
             return;
         };
         let state = status.state;
-        if std::mem::replace(&mut self.process(s).data_state, state) != state {
+        if let Some(active) = &mut self.episode {
+            // A member that is still to be damaged may show the report of an earlier episode.
+            active.is_loss_reported |= status.lost_after.is_some() && active.ending == Ending::Lost;
+        }
+        // A serving member's record may lag by some steps, as another thread writes it.
+        let may_lag = !self.next.is_multiple_of(16);
+        let process = self.process(s);
+        let lags = may_lag && serving(process.role) && process.data_state == DataState::Intact;
+        if !lags && std::mem::replace(&mut process.data_state, state) != state {
             self.log_event(|| format!("data {}: {status:x?}", s + 1));
             self.schedule_record(s);
         }
@@ -214,6 +214,7 @@ impl Simulation {
                 self.crash(other, false);
                 self.starts_in(other, SECOND_US);
             }
+            self.incidents.undetectable_faults += 1;
             self.begin_succession(Succession::Undetectable);
         }
     }

@@ -535,7 +535,7 @@ impl Simulation {
                 return;
             }
         }
-        self.sample_data_status(s);
+        self.check_data_status(s);
         let Some(process) = self.servers[s].process.as_ref() else {
             return;
         };
