@@ -77,27 +77,37 @@ impl EpochBoundary<'_> {
             }
         }
         // The remaining ones are named after the initial zxid of an epoch, which is no transaction.
-        let mut between = (snapshots.iter())
+        let between = (snapshots.iter())
             .filter(|file| previous < file.zxid && file.zxid < next)
             .filter(|file| {
                 !timeline
                     .forks()
                     .any(|it| it == (previous, epoch(file.zxid)))
             });
-        Ok(self.is_anchored
-            && !between.any(|file| self.may_skip_part_of(files, file))
-            && self.verify(files, dirs, snapshots)?)
+        if !self.is_anchored {
+            return Ok(false);
+        }
+        let mut needs_proof = false;
+        for file in between {
+            match self.skips_part_of(files, file) {
+                Ok(false) => {}
+                // It may have replaced a part of the log, which only the digests can now rule out.
+                Err(StoreError::CorruptSnapshot { .. }) => needs_proof = true,
+                Ok(true) | Err(_) => return Ok(false),
+            }
+        }
+        Ok(!self.has_gap(files, dirs, snapshots)?.unwrap_or(needs_proof))
     }
 
-    /// Whether the later transactions and the next snapshot continue the state after `previous`.
-    fn verify(
+    /// Whether the later transactions and the next snapshot show a gap, or `None` if they cannot decide.
+    fn has_gap(
         &self,
         files: &dyn FileSystem,
         dirs: &DataDirs,
         snapshots: &[ZxidFile],
-    ) -> Result<bool, StoreError> {
+    ) -> Result<Option<bool>, StoreError> {
         let Some(skips_changes) = dirs.boundaries.check else {
-            return Ok(true);
+            return Ok(None);
         };
         let verdicts = || (dirs.boundaries.verdicts.lock()).unwrap_or_else(PoisonError::into_inner);
         let key = (self.txn).map(|txn| (self.previous, self.next, simd_adler32::adler32(&txn)));
@@ -110,8 +120,8 @@ impl EpochBoundary<'_> {
         // Digests may be disabled, and never cover the nodes below `/zookeeper`.
         for file in snapshots.iter().rev().filter(|file| file.zxid >= self.next) {
             let mut search = SkippedChangeSearch::new(*self, Some(CONFIG));
-            if is_gap || read_if_intact(files, file, &mut search)?.is_some() {
-                is_gap |= search.is_found;
+            if is_gap == Some(true) || read_if_intact(files, file, &mut search)?.is_some() {
+                is_gap = search.is_found.then_some(true).or(is_gap);
                 break;
             }
         }
@@ -119,27 +129,27 @@ impl EpochBoundary<'_> {
         if verdicts.len() >= MAX_VERDICTS {
             verdicts.pop_first();
         }
-        verdicts.extend(key.map(|key| (key, !is_gap)));
-        Ok(!is_gap)
+        verdicts.extend(key.map(|key| (key, is_gap)));
+        Ok(is_gap)
     }
 
     fn skips(&self, zxid: i64) -> bool {
         self.previous < zxid && zxid < self.next && counter(zxid) != 0
     }
 
-    /// Whether a snapshot reflects a skipped transaction, or can no longer be read.
-    fn may_skip_part_of(&self, files: &dyn FileSystem, snapshot: &ZxidFile) -> bool {
+    /// Whether a snapshot reflects a skipped transaction.
+    fn skips_part_of(
+        &self,
+        files: &dyn FileSystem,
+        snapshot: &ZxidFile,
+    ) -> Result<bool, StoreError> {
         // An unfinished snapshot has replaced nothing.
         if matches!(passes_precheck(files, snapshot), Ok(false)) {
-            return false;
+            return Ok(false);
         }
         let mut search = SkippedChangeSearch::new(*self, None);
-        match read_file(files, &snapshot.path, &mut search) {
-            Ok(meta) => {
-                search.is_found || meta.digest.is_some_and(|digest| self.skips(digest.zxid))
-            }
-            Err(_) => true,
-        }
+        let meta = read_file(files, &snapshot.path, &mut search)?;
+        Ok(search.is_found || meta.digest.is_some_and(|digest| self.skips(digest.zxid)))
     }
 }
 

@@ -31,12 +31,12 @@ pub struct DataDirs {
     pub(crate) boundaries: BoundaryVerifier,
 }
 
-/// Returns whether the transactions themselves show that others are missing between two zxids.
+/// Returns whether changes are missing between two zxids, if the transactions themselves show that.
 pub(crate) type BoundaryCheck =
-    fn(&dyn FileSystem, &DataDirs, i64, i64) -> Result<bool, StoreError>;
+    fn(&dyn FileSystem, &DataDirs, i64, i64) -> Result<Option<bool>, StoreError>;
 
-/// Whether a boundary is contiguous, by its zxids and the checksum of the later transaction.
-type BoundaryVerdicts = BTreeMap<(i64, i64, u32), bool>;
+/// Whether a boundary is a gap, by its zxids and the checksum of the later transaction.
+type BoundaryVerdicts = BTreeMap<(i64, i64, u32), Option<bool>>;
 
 /// The check for the epoch boundaries that the timeline omits. Clones share its results.
 #[derive(Debug, Clone, Default)]

@@ -22,26 +22,26 @@ pub fn with_verified_boundaries(dirs: DataDirs) -> DataDirs {
     with_boundary_check(dirs, Some(skips_changes))
 }
 
-/// Whether the log from `next` on is known to build on another tree than the one after `previous`.
+/// Whether the log from `next` on builds on another tree than the one after `previous`, if that is known.
 fn skips_changes(
     files: &dyn FileSystem,
     dirs: &DataDirs,
     previous: i64,
     next: i64,
-) -> Result<bool, StoreError> {
+) -> Result<Option<bool>, StoreError> {
     let last = first_success(files, dirs, previous - 1, previous)?;
     let first = first_success(files, dirs, next - 1, i64::MAX)?;
     let (last, Ok(first)) = (LogEntry::decode(&last).ok(), LogEntry::decode(&first)) else {
-        return Ok(false);
+        return Ok(None);
     };
     // Without its list of nodes, the effect of the transaction is unknown.
     if matches!(first.txn, Txn::CloseSession { paths: None }) {
-        return Ok(false);
+        return Ok(None);
     }
     // Most epochs begin with a session's transaction, which needs no replay.
     let changes_nodes = paths(&first.txn).next().is_some();
     if !changes_nodes && last.as_ref().map(digest) == Some(digest(&first)) {
-        return Ok(false);
+        return Ok(digest(&first).map(|_| false));
     }
     let entries = || last.iter().chain([&first]);
     let tracked = (entries().flat_map(|entry| paths(&entry.txn)))
@@ -59,20 +59,23 @@ fn skips_changes(
         }
     }
     if changes_nodes && !state.is_exact {
-        return Ok(false);
+        return Ok(None);
     }
     if skips_version(&state.tree, &first.txn) {
-        return Ok(true);
+        return Ok(Some(true));
     }
     let before = state.other_digest;
     state.apply(&first, &tracked);
-    let off_by = (before.zip(state.other_digest)).map_or(0, |(old, new)| new.wrapping_sub(old));
+    let Some((old, new)) = before.zip(state.other_digest) else {
+        return Ok(None);
+    };
+    let off_by = new.wrapping_sub(old);
     let is_java_error = |entry: &LogEntry<'_>| {
         wraps_counter(&entry.txn)
             || explained(off_by, entry, &state.tree)
             || explained(off_by.wrapping_neg(), entry, &state.tree)
     };
-    Ok(off_by != 0 && !entries().any(is_java_error))
+    Ok(Some(off_by != 0 && !entries().any(is_java_error)))
 }
 
 /// Returns the first transaction in `(after, upto]` that is not a rejected write, which has no digest.

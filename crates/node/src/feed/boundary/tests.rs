@@ -67,6 +67,15 @@ fn directory(script: &str) -> MemFileSystem {
     for step in script.split(' ') {
         match step {
             "|" => zxid = make(epoch(zxid) + 1, 0),
+            "corrupt" => {
+                shared.tree.write().set_last_processed_zxid(zxid);
+                write_snapshot(&files, &dirs, &shared, options().format).unwrap();
+                let path = &dirs.snapshots(&memory).unwrap()[0].path;
+                let mut bytes = memory.contents()[path].clone();
+                // The database ID, which only the checksum covers.
+                bytes[12] ^= 1;
+                memory.put(path, bytes);
+            }
             "nodigest" => has_digests = false,
             "snapshot" => drop(write_snapshot(&files, &dirs, &shared, options().format).unwrap()),
             _ => {
@@ -182,6 +191,20 @@ fn a_loss_without_a_trace_leaves_the_bytes_of_an_intact_directory() {
 }
 
 #[test]
+fn a_corrupt_snapshot_between_epochs_is_a_gap_unless_the_digests_match() {
+    for (script, is_gap) in [
+        ("snapshot create/a | corrupt connect", false),
+        ("snapshot create/a | corrupt set/a", false),
+        ("snapshot create/a -set/a | corrupt connect", true),
+        ("nodigest snapshot create/a | corrupt connect", true),
+    ] {
+        let (files, verified) = (directory(script), with_verified_boundaries(dirs()));
+        assert!(reports_gap(&files, &dirs()), "needs no check: {script}");
+        assert_eq!(reports_gap(&files, &verified), is_gap, "{script}");
+    }
+}
+
+#[test]
 fn clones_of_the_directories_share_a_verdict() {
     let files = directory("snapshot create/a -set/a | connect");
     let shared = dirs();
@@ -217,7 +240,7 @@ fn no_two_neighbours_in_a_released_log_look_like_a_gap() {
         while let Some(item) = log.next_found(files).unwrap() {
             if let LogRangeItem::Transaction { zxid, .. } = item {
                 let skips = skips_changes(files, &dirs, previous, zxid).unwrap();
-                assert!(!skips, "{fixture} at {zxid:#x}");
+                assert_ne!(skips, Some(true), "{fixture} at {zxid:#x}");
                 checked += 1;
             }
             previous = log.position();
