@@ -56,7 +56,11 @@ impl PrepContext<'_> {
         let is_refused = is_guarded(path)
             && match removal {
                 Removal::Single => self.is_revocation(path, node),
-                Removal::Replacement => false,
+                Removal::Replacement => {
+                    is_credential_path(path)
+                        && self.is_genuine(path)
+                        && !self.is_revocation(path, node)
+                }
                 Removal::Other => self.is_revocation(path, node) || self.is_genuine(path),
             };
         match is_refused {

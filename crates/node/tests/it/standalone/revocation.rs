@@ -154,3 +154,11 @@ fn a_damaged_revocation_can_only_be_replaced_by_a_revocation() {
         }
     }
 }
+
+#[test]
+fn a_multi_cannot_replace_a_credential() {
+    let (mut world, admin) = world(World::settings());
+    let replace = multi(&[&delete(&path()), &rule(&path(), REVOKED)]);
+    let requests = [rule(ADMINISTRATORS, ""), rule(&path(), GRANT), replace];
+    assert_eq!(ask(&mut world, admin, &requests), [Ok, Ok, NoAuth]);
+}
