@@ -1,22 +1,31 @@
 //! Checks that all members serve, agree on one leader, are in sync and hold the same data.
 
+use zooid_model::api::integrity::Integrity;
 use zooid_proto::zxid::counter;
 
 use crate::ensemble::{EnsembleView, MemberSample};
 use crate::finding::{Finding, Level};
+use crate::quorum::QuorumStatus;
 use crate::report::ServerReport;
 use crate::survey::Survey;
-use crate::{integrity, whitelist};
+use crate::{agreement, integrity, split_brain, whitelist};
 
 /// A server records a digest for every so many transactions.
 const DIGEST_INTERVAL: u32 = 128;
+
+/// Returns the faults that a restart makes worse. The verdict and a rolling operation both begin with them.
+pub(crate) fn faults(survey: &Survey, data: &Integrity, quorum: &QuorumStatus) -> Vec<Finding> {
+    let split = (quorum.is_split).then(|| split_brain::finding(&split_brain::groups(survey)));
+    let findings = split.into_iter().chain(integrity::verdict(survey, data));
+    findings.chain(agreement::certificates(survey)).collect()
+}
 
 /// Runs the strict checks for a rolling operation: any blocker means that no member may stop.
 ///
 /// If `min_zxid` is given, every member must have applied it.
 pub fn rolling_checks(survey: &Survey, min_zxid: Option<i64>) -> Vec<Finding> {
     let data = survey.integrity();
-    let mut findings = integrity::verdict(survey, &data);
+    let mut findings = faults(survey, &data, &QuorumStatus::of(survey, &data));
     findings.retain(|one| one.level == Level::Blocker);
     let failed = survey.members.iter().filter_map(|member| {
         let failure = integrity::unexplained_failure(&data, member)?;
@@ -257,6 +266,16 @@ mod tests {
         let found = check_consistency(&ensemble(), MIN_ZXID);
         assert_eq!(worst(&found), Level::Ok, "{found:?}");
         assert!(at(&found, Level::Ok).iter().any(|one| one.contains("0x80")));
+    }
+
+    #[test]
+    fn a_rolling_operation_waits_for_the_faults_that_status_reports() {
+        let mut survey = Survey::new(ensemble());
+        let report = survey.members[0].own.get_or_insert_default();
+        report.has_rejected_certificate = true;
+        for findings in [survey.evaluate().findings, rolling_checks(&survey, None)] {
+            one_blocker(&findings, &["server.1", "TLS files"]);
+        }
     }
 
     #[test]

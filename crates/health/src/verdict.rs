@@ -14,7 +14,7 @@ use crate::observation::Observation;
 use crate::quorum::{Presence, QuorumStatus};
 use crate::report::{ProbeFailure, ServerImplementation};
 use crate::survey::Survey;
-use crate::{agreement, integrity, resources, split_brain, successors, whitelist};
+use crate::{agreement, integrity, resources, successors, whitelist};
 
 /// Members are sampled at slightly different times, so a smaller lag is not significant.
 const MAX_LAG: i64 = 1000;
@@ -100,18 +100,14 @@ impl Survey {
         let members: Vec<MemberVerdict> = located.chain(unlocated).collect();
         let survives_one_loss = quorum.is_available && members.iter().all(|one| one.may_stop);
 
-        let mut findings = integrity::verdict(self, &integrity);
+        let mut findings = consistency::faults(self, &integrity, &quorum);
         findings.extend(absent_members(self, &integrity, &quorum, &members));
-        match quorum.is_split {
-            true => findings.insert(0, split_brain::finding(&split_brain::groups(self))),
-            false => {
-                findings.extend(agreement::memberships(self));
-                findings.extend(replication(self, &quorum, &members));
-                findings.extend(agreement::outsiders(self));
-                findings.extend(agreement::settings(self, Level::Note));
-            }
+        if !quorum.is_split {
+            findings.extend(agreement::memberships(self));
+            findings.extend(replication(self, &quorum, &members));
+            findings.extend(agreement::outsiders(self));
+            findings.extend(agreement::settings(self, Level::Note));
         }
-        findings.extend(agreement::certificates(self));
         for check in resources::CHECKS {
             findings.extend(resources::run(self, check));
         }
