@@ -441,7 +441,9 @@ impl Conn {
             if let Some(next) = ended {
                 break next;
             }
-            self.refresh_rules(now);
+            if self.may_have_rules() {
+                self.refresh_rules(now);
+            }
             if let Some(next) = self.collect(&mut batch) {
                 break next;
             }

@@ -54,6 +54,14 @@ impl Conn {
     /// then sees every revocation that precedes their content.
     #[inline]
     pub(super) fn check_access(&mut self, batch: &ReceiveContext<'_>) -> Option<DriverAction> {
+        match self.credential.is_some() || self.may_have_rules() {
+            true => self.close_if_denied(batch),
+            false => None,
+        }
+    }
+
+    #[cold]
+    fn close_if_denied(&mut self, batch: &ReceiveContext<'_>) -> Option<DriverAction> {
         let reason = match &self.credential {
             Some(credential) => {
                 let tree = batch.tree.as_deref();

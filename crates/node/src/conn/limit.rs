@@ -55,8 +55,14 @@ impl Conn {
         self.find_block(&rules, now).is_none()
     }
 
-    /// Keeps the connection's rules current. Call it before each frame.
+    /// Whether a rule applies to the connection, or may have begun to.
     #[inline]
+    pub(super) fn may_have_rules(&self) -> bool {
+        self.limits.selected_at != (self.shared.limits.version(), self.ids.len())
+            || !self.limits.rules.is_empty()
+    }
+
+    /// Keeps the connection's rules current. Call it before each frame.
     pub(super) fn refresh_rules(&mut self, now: ClockReading) {
         let current = (self.shared.limits.version(), self.ids.len());
         let has_expired = |one: &Arc<RuleState>| !one.rule.is_active(now.wall_ms);
