@@ -81,10 +81,18 @@ pub(super) async fn back_up(
         created: CreatedBackup::new(timeline),
     };
     let snapshot = upload.store_snapshot(&snapshots).await?;
-    let start = upload.log_start(snapshot)?;
-    if let Err(error) = upload.store_log(start).await {
+    let mut start = upload.log_start(snapshot)?;
+    while let Err(error) = upload.store_log(start).await {
         // The transactions before a local read error are stored, so report how far the backup got.
-        upload.created.error = Some(error.downcast::<StoreError>()?.to_string());
+        let error = error.downcast::<StoreError>()?;
+        upload.created.error = Some(describe(&error));
+        // A gap or damage is permanent, and would otherwise end every later backup at the same place.
+        if !matches!(error, StoreError::CorruptLog(_)) || snapshot <= upload.created.zxid.0 {
+            break;
+        }
+        let note = format!("the backup continues from the snapshot at zxid {snapshot:#x}");
+        upload.created.notes.push(note);
+        start = upload.start_at(snapshot)?;
     }
     upload.finish(started_ms).await
 }
@@ -174,8 +182,13 @@ impl Upload<'_> {
             (self.created.zxid, self.created.time_ms) = (HexId(newest.zxid), newest.time_ms);
             return Ok(newest.zxid);
         }
+        self.start_at(snapshot)
+    }
+
+    /// Like [`Upload::log_start`], for a log that does not continue a stored one.
+    fn start_at(&mut self, snapshot: i64) -> Result<i64, StoreError> {
         self.created.zxid = HexId(snapshot);
-        // A new timeline includes the snapshot's last transaction, which identifies it later.
+        // It includes the snapshot's last transaction, which identifies the timeline later.
         let is_logged =
             counter(snapshot) > 0 && TxnFingerprint::find(&self.dirs, snapshot)?.is_some();
         Ok(snapshot - i64::from(is_logged))
@@ -283,6 +296,16 @@ impl Upload<'_> {
     }
 }
 
+/// The log after a gap is intact, so it is not called damaged.
+fn describe(error: &StoreError) -> String {
+    match error {
+        StoreError::CorruptLog(log) if matches!(log.what, CorruptionKind::Hole { .. }) => {
+            format!("before {}, {}", log.file.display(), log.what)
+        }
+        _ => error.to_string(),
+    }
+}
+
 fn gap_error(previous: i64, file: &Path, next: &LogEntry<'_>) -> StoreError {
     StoreError::from(CorruptLog {
         file: file.to_owned(),
@@ -340,5 +363,32 @@ mod tests {
                 assert_eq!(is_missing, is_gap.then_some(true), "{error:?}");
             }
         }
+    }
+
+    #[tokio::test]
+    async fn a_backup_reports_a_gap_once_and_continues_from_the_next_snapshot() {
+        let fixture = Path::new(env!("CARGO_MANIFEST_DIR"))
+            .join("../../testdata/java-3.9.5/rolled-logs/data");
+        let source = DataDirs::new(fixture, None);
+        let (logs, snapshots) = (
+            source.logs(&OsFileSystem).unwrap(),
+            source.snapshots(&OsFileSystem).unwrap(),
+        );
+        let root = tempfile::tempdir().unwrap();
+        let (data, location) = (root.path().join("version-2"), root.path().join("backup"));
+        std::fs::create_dir(&data).unwrap();
+        let archive = Archive::open(location.to_str().unwrap(), EncryptionKeys::default()).unwrap();
+        let add_and_back_up = async |files: &[&[ZxidFile]]| {
+            for ZxidFile { path, .. } in files.concat() {
+                std::fs::copy(&path, data.join(path.file_name().unwrap())).unwrap();
+            }
+            back_up(&archive, &data, None, None).await.unwrap()
+        };
+        let first = add_and_back_up(&[&logs[..1], &snapshots[snapshots.len() - 1..]]).await;
+        let second = add_and_back_up(&[&logs[2..], &snapshots[..1]]).await;
+        let third = add_and_back_up(&[]).await;
+        assert_eq!((first.error, third.error), (None, None));
+        assert!(second.error.unwrap().contains("are missing"));
+        assert!(second.zxid.0 >= logs.last().unwrap().zxid && third.zxid == second.zxid);
     }
 }
