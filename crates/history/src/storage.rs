@@ -235,8 +235,12 @@ fn stored_snapshots(backup: &Backup) -> impl Iterator<Item = Snapshot> {
     })
 }
 
-/// Returns whether the log has the last transaction of the snapshot at `newer`.
+/// Returns whether the log continues the snapshot at `older`, and has the last transaction of that at `newer`.
 fn is_logged(dirs: &DataDirs, older: i64, newer: i64) -> Result<bool, StoreError> {
+    let mut head = LogRangeReader::open(&OsFileSystem, dirs, older, newer)?;
+    if let Some(LogRangeItem::Gap { .. }) = head.next_found(&OsFileSystem)? {
+        return Ok(false);
+    }
     // The initial zxid of an epoch does not name that transaction, so the log must lead up to it.
     let after = if counter(newer) == 0 {
         older

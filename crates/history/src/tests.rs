@@ -414,3 +414,31 @@ fn transactions(
     anyhow::ensure!(start.is_none(), "the history starts at {start:x?}");
     Ok(())
 }
+
+#[test]
+fn the_oldest_snapshot_is_one_that_the_log_continues() {
+    let files = &zooid_store::OsFileSystem;
+    let fixture = concat!(
+        env!("CARGO_MANIFEST_DIR"),
+        "/../../testdata/java-3.9.5/rolled-logs/data"
+    );
+    let root = tempfile::tempdir().unwrap();
+    let (source, copy) = (
+        DataDirs::new(fixture, None),
+        DataDirs::new(root.path(), None),
+    );
+    let (logs, snapshots) = (
+        source.logs(files).unwrap(),
+        source.snapshots(files).unwrap(),
+    );
+    std::fs::create_dir(copy.snap_dir()).unwrap();
+    for file in logs[1..]
+        .iter()
+        .chain([&snapshots[0], snapshots.last().unwrap()])
+    {
+        let name = file.path.file_name().unwrap();
+        std::fs::copy(&file.path, copy.snap_dir().join(name)).unwrap();
+    }
+    let oldest = Storage::of_server(&copy, None).oldest_local_snapshot();
+    assert_eq!(oldest.unwrap(), Some(snapshots[0].zxid));
+}
