@@ -627,7 +627,7 @@ impl fmt::Display for Warning {
                     write!(f, " behind zxid {zxid:#x}")?;
                 }
                 match torn.entry_behind {
-                    None => f.write_str("; it was never acknowledged and is left out"),
+                    None => f.write_str("; it is left out, and was not acknowledged when the log ended there"),
                     Some(zxid) => write!(
                         f,
                         "; intact entries from zxid {zxid:#x} follow and are left out: unless the machine crashed, \
