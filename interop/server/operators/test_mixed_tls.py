@@ -16,26 +16,38 @@ pytestmark = pytest.mark.namespaces
 TLS_PORT = 2281
 
 
-@zooid_only
-def test_only_a_running_member_without_a_tls_port_is_reached_in_plaintext(folder):
+def three_hosts(folder, without_tls=None, names=None):
     network.command("ip", "link", "set", "lo", "up")
     hosts = [network.address(sid) for sid in (1, 2, 3)]
-    succeeds("tls", "init", "--dir", f"{folder}/tls", "--member", *hosts, "--client", "ann")
+    names = names or hosts
+    succeeds("tls", "init", "--dir", f"{folder}/tls", "--member", *names, "--client", "ann")
 
     def setup(member):
         member.host = member.peer_host = hosts[member.sid - 1]
         member.port = 2181
-        network.command("ip", "address", "add", f"{member.host}/32", "dev", "lo")
-        if member.sid != 2:
+        network.command("ip", "address", "replace", f"{member.host}/32", "dev", "lo")
+        if member.sid != without_tls:
             member.settings |= {
                 "secureClientPort": TLS_PORT,
                 "secureClientPortAddress": member.host,
-                "ssl.keyStore.location": f"{folder}/tls/{member.host}.pem",
+                "ssl.keyStore.location": f"{folder}/tls/{names[member.sid - 1]}.pem",
                 "ssl.trustStore.location": f"{folder}/tls/ca.pem",
                 "ssl.clientAuth": "none",
             }
 
-    with Ensemble("zzz", folder, setup=setup) as ensemble:
+    return Ensemble("zzz", folder, setup=setup)
+
+
+@zooid_only
+def test_members_are_reached_if_their_certificates_omit_the_listed_hosts(folder):
+    with three_hosts(folder, names=["zk1", "zk2", "zk3"]) as ensemble:
+        output = succeeds("admin", "list", "--config", ensemble.members[0].config)
+        require("skipped" not in output, output)
+
+
+@zooid_only
+def test_only_a_running_member_without_a_tls_port_is_reached_in_plaintext(folder):
+    with three_hosts(folder, without_tls=2) as ensemble:
         local, plain, _ = ensemble.members
         command = ["admin", "list", "--config", local.config]
         skipped = f"skipped server.2 ({plain.host}:{TLS_PORT})"

@@ -121,6 +121,13 @@ pub(super) fn for_other_hosts(
         // The port's stores serve a client only if they accept their own certificate.
         let context = Context::load(security::settings(&clients.tls)).ok()?;
         context.verify_chain(&context.client_chain(), None).ok()?;
+        // If it does not name this member's listed host, those of the others would fail verification too.
+        let own = config.membership.as_ref()?.members.get(&config.my_id?);
+        let listed = own.and_then(|own| secure_address(own, others.secure_port));
+        let host = listed.as_deref().map(host_of);
+        if host.is_some_and(|it| !address::is_wildcard(it) && !is_loopback(it)) {
+            context.verify_chain(&context.server_chain(), host).ok()?;
+        }
         Some(context.into())
     })?;
     let tls = Tls::new(move |host| match host == own_host || lacks_tls(host) {
