@@ -587,7 +587,7 @@ impl Prober {
         }
         for (address, id_bits) in opened {
             let listed = self.listed().map(|member| member.id);
-            let matching: Vec<i64> = listed.filter(|id| id & 0xff == id_bits).collect();
+            let matching: Vec<i64> = listed.filter(|id| Some(id & 0xff) == id_bits).collect();
             if let [id] = matching[..] {
                 self.confirm(&address, id);
             }
@@ -687,18 +687,20 @@ async fn open_session(
     security: &Security,
     auth: &[(String, Vec<u8>)],
     timeout: Duration,
-) -> Result<(i64, Option<Membership>), String> {
+) -> Result<(Option<i64>, Option<Membership>), String> {
     let session = async {
         let client = connect(address, security, auth).await;
         let client = client.map_err(|error| error.to_string())?;
         let id_bits = (client.credentials().id >> 56) & 0xff;
         let config = client.get_config().await;
         let _ = time::timeout(timeout / 4, client.close()).await;
+        // A standalone server has no membership, and numbers its sessions as server 1 would.
+        let is_standalone = matches!(&config, Ok((_, stat)) if stat.data_length == 0);
         let membership = config.ok().and_then(|(data, _)| {
             let membership = Membership::parse(&String::from_utf8_lossy(data.as_deref()?), true);
             membership.ok().filter(|all| !all.members.is_empty())
         });
-        Ok((id_bits, membership))
+        Ok(((!is_standalone).then_some(id_bits), membership))
     };
     let timed_out = |_| Err("a session could not be opened in time".to_owned());
     time::timeout(timeout, session)

@@ -283,7 +283,7 @@ impl Facts {
         ensure!(
             is_quorum(&self.membership, &self.live),
             "the ensemble has no quorum without {}, and an absent member may have the only copy of a write: \
-             start the absent members, or accept that loss with `zooid recover`",
+             if `zooid status` confirms this, start the absent members, or accept that loss with `zooid recover`",
             names(&absent)
         );
         let voters = voters(after);

@@ -66,8 +66,11 @@ impl Roster {
             })
         };
         for ((id, address), member) in all.zip(&verdict.members) {
+            // In a split brain, the largest group comes first.
+            let mut separate = integrity.groups.iter().skip(1).flatten();
+            let is_separate = separate.any(|it| Some(it.as_str()) == address);
             let state = match member.presence {
-                _ if integrity.fault_of(id, address).is_some() => "degraded",
+                _ if is_separate || integrity.fault_of(id, address).is_some() => "degraded",
                 // The leader may not have noticed yet that it has stalled or exited.
                 Presence::Up if is_silent(id) => "down",
                 Presence::Up => {

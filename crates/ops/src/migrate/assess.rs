@@ -93,14 +93,14 @@ fn quorum(ensemble: &Survey, findings: &mut Vec<Finding>) {
         .filter(|member| !ensemble.is_observer(member) && !ensemble.has_quorum_without(&[member]))
         .map(MemberSample::name)
         .collect();
-    if critical.is_empty() {
+    if critical.is_empty() && ensemble.evaluate().survives_one_loss {
         findings.push(Finding::new(
             Level::Ok,
             "quorum",
             "any single member can be stopped without losing it",
             "",
         ));
-    } else {
+    } else if !critical.is_empty() {
         findings.push(Finding::new(
             Level::Risk,
             "quorum",
@@ -329,9 +329,14 @@ mod tests {
     #[test]
     fn a_member_that_is_down_is_a_blocker() {
         let mut inspection = healthy();
+        let may_stop =
+            |it: &Inspection| at(&findings(it), Level::Ok).concat().contains("any single");
+        assert!(may_stop(&inspection));
         stop(&mut inspection.ensemble, 1);
         one_blocker(&findings(&inspection), &["server.1"]);
         one_blocker(&assess(&inspection, Target::Java), &["server.1"]);
+        set_metric(&mut inspection.ensemble, 3, "synced_followers", "1");
+        assert!(!may_stop(&inspection));
         let mut inspection = healthy();
         inspection.ensemble.unknown = vec![5];
         one_blocker(&findings(&inspection), &["server.5", "not known"]);
