@@ -627,7 +627,7 @@ impl fmt::Display for Warning {
                     write!(f, " behind zxid {zxid:#x}")?;
                 }
                 match torn.entry_behind {
-                    None => f.write_str("; it is left out, and was not acknowledged when the log ended there"),
+                    None => f.write_str("; it is left out. It was not acknowledged, unless this is a copy of a live log"),
                     Some(zxid) => write!(
                         f,
                         "; intact entries from zxid {zxid:#x} follow and are left out: unless the machine crashed, \
