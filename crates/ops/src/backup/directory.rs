@@ -1,6 +1,7 @@
 //! Backs up a data directory while its server may be writing to it.
 
 use std::path::Path;
+use std::time::UNIX_EPOCH;
 
 use anyhow::{Context as _, bail};
 use zooid_backup::lineage::{Lineage, TxnFingerprint};
@@ -327,10 +328,12 @@ fn time_after(dirs: &DataDirs, zxid: i64) -> Option<i64> {
     payload_time(scan.next_entry().ok()??.entry.payload)
 }
 
-/// Returns a file's modification time as Unix time in milliseconds.
+/// Whole seconds would date a snapshot before its last transactions.
 fn modified_ms(file: &ZxidFile) -> anyhow::Result<i64> {
-    let meta = OsFileSystem.stat(&file.path)?;
-    Ok(meta.map_or(0, |meta| meta.modified_s * 1000))
+    let modified = file.path.metadata().and_then(|meta| meta.modified());
+    let modified = modified.with_context(|| file.path.display().to_string())?;
+    let since_epoch = modified.duration_since(UNIX_EPOCH).unwrap_or_default();
+    Ok(since_epoch.as_millis().try_into()?)
 }
 
 #[cfg(test)]
@@ -390,5 +393,17 @@ mod tests {
         assert_eq!((first.error, third.error), (None, None));
         assert!(second.error.unwrap().contains("are missing"));
         assert!(second.zxid.0 >= logs.last().unwrap().zxid && third.zxid == second.zxid);
+    }
+
+    #[test]
+    fn a_snapshot_is_dated_to_the_millisecond() {
+        let root = tempfile::tempdir().unwrap();
+        let dirs = DataDirs::new(root.path(), None);
+        std::fs::create_dir(dirs.snap_dir()).unwrap();
+        let file = std::fs::File::create(dirs.snap_dir().join("snapshot.5")).unwrap();
+        file.set_modified(UNIX_EPOCH + std::time::Duration::from_millis(42_900))
+            .unwrap();
+        let snapshots = dirs.snapshots(&OsFileSystem).unwrap();
+        assert_eq!(modified_ms(&snapshots[0]).unwrap(), 42_900);
     }
 }
