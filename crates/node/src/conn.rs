@@ -203,7 +203,7 @@ pub struct Conn {
     sampler: Sampler,
     pacing: Pacing,
     ranked: sampled::RankedTotals,
-    /// Bytes of watch events in the output of the current `receive` call.
+    /// Bytes of watch events in the output of the current `handle_input` call.
     event_bytes: usize,
     burst: Option<Box<burst::Burst>>,
     ids: Arc<[Id<'static>]>,
@@ -214,7 +214,7 @@ pub struct Conn {
     exchange: SaslExchangeState,
     /// Credentials that the driver has yet to take for verification.
     auth_request: Option<Box<AuthRequest>>,
-    /// A verification result that the next `receive` call answers.
+    /// A verification result that the next `handle_input` call answers.
     auth_result: Option<Box<AuthResult>>,
     /// Set under memory pressure: large replies are deferred.
     defer_large_replies: bool,
@@ -244,7 +244,7 @@ enum State {
     Leaving(Option<Arc<Session>>),
 }
 
-/// State shared by the frames of one call of [`Conn::receive`].
+/// State shared by the frames of one call of [`Conn::handle_input`].
 struct ReceiveContext<'t> {
     now: ClockReading,
     shared: &'t ServerState,

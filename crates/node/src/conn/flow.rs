@@ -1,6 +1,6 @@
 //! Decides what the driver of a client connection waits for: backpressure and timeouts.
 //!
-//! The driver repeats three steps: it calls [`ConnFlow::receive`], sends the output, and executes
+//! The driver repeats three steps: it calls [`ConnFlow::handle_input`], sends the output, and executes
 //! [`ConnFlow::next_action`]. It owns the socket, the timer and the queues for memory.
 
 use super::{AuthRequest, CloseReason, Conn, DriverAction, ReceiveResult, Submission};
@@ -15,7 +15,7 @@ pub struct ConnFlow {
     conn: Conn,
     /// Set while the connection waits for memory, which suspends its requests.
     queued: Option<Queued>,
-    /// Whether the next call of `receive` may produce a large reply.
+    /// Whether the next call of `handle_input` may produce a large reply.
     has_reply_turn: bool,
     /// Whether memory is reserved for the large request that is arriving.
     has_request_memory: bool,
@@ -32,7 +32,7 @@ struct Queued {
     since_ms: i64,
     /// The unread bytes in the socket at that check.
     unread: usize,
-    /// The length of the input at the last call of `receive`.
+    /// The length of the input at the last call of `handle_input`.
     received: usize,
     /// When the client was last seen to send, monotonic ms.
     active_ms: i64,
@@ -89,7 +89,7 @@ impl ConnFlow {
         &mut self.conn
     }
 
-    /// Like [`Conn::receive`], within the memory that the connection may use. `out` must be empty, and
+    /// Like [`Conn::handle_input`], within the memory that the connection may use. `out` must be empty, and
     /// all of it must be sent.
     #[inline]
     pub(crate) fn handle_input(
