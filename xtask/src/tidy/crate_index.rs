@@ -49,12 +49,8 @@ The lowest layer comes first. Outside its tests, a crate depends only on crates 
         {
             let dir = arrows::directory(metadata, name)
                 .with_context(|| format!("xtask/src/tidy/arrows.rs: there is no crate {name}"))?;
-            let link = format!("../{dir}").replace("../crates/", "");
-            writeln!(
-                page,
-                "| [`{name}`]({link}) | {about} | {} |",
-                uses.join(", ")
-            )?;
+            let path = format!("../{dir}").replace("../crates/", "");
+            writeln!(page, "| `{path}` | {about} | {} |", uses.join(", "))?;
         }
     }
     Ok(page)
