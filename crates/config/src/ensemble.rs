@@ -10,6 +10,10 @@ use crate::problem::{Problem, ValueOrigin, WarningSeverity};
 use crate::properties::{Entry, latin1};
 use crate::quorum_sasl::MembersSasl;
 use crate::read::{at_least, at_least_one, if_set, part, path, port, positive};
+use crate::stored_membership::{
+    MembershipChoice, choose_membership, list_as_observer, membership_file, read_stored_versions,
+    stored_membership_path,
+};
 use crate::tls::MembersTls;
 use crate::values::{Value, Values};
 use crate::{ClientAddress, Member, Membership, Role};
@@ -105,12 +109,8 @@ impl MembershipConfig {
             client_port_address: v.text(Key::ClientPortAddress).map(without_brackets),
             ..MembershipConfig::default()
         };
-        place.find_stored_membership(v, file, data_dir);
         // The remaining checks need a valid membership.
-        if let Ok(membership) = membership(v, place.dynamic_config_file.as_deref(), place.is_stored)
-        {
-            place.membership = membership;
-            place.warn_if_members_differ(v);
+        if place.read(v, file, data_dir).is_ok() {
             place.next_membership = next_membership(v, file, &place, data_dir);
             place.apply_member_client_address(v);
             place.apply_member_secure_address(v);
@@ -119,64 +119,50 @@ impl MembershipConfig {
         place
     }
 
-    /// Selects the newest membership file in the data directory. The server stores it there if the
-    /// configuration file is not writable.
-    fn find_stored_membership(&mut self, v: &mut Values, file: Option<&Path>, data_dir: &Path) {
-        if !v.bool(Key::ReconfigEnabled) {
-            return;
-        }
+    /// Reads the membership that applies. The server and every tool use this function.
+    fn read(&mut self, v: &mut Values, file: Option<&Path>, data_dir: &Path) -> Result<(), ()> {
+        let (configured, choice) = choose(v, file, data_dir, v.bool(Key::ReconfigEnabled));
+        let MembershipChoice::Stored(version) = choice else {
+            self.membership = membership(v, self.dynamic_config_file.as_deref(), false)?;
+            return Ok(());
+        };
         let base = stored_membership_path(file, data_dir);
-        if file.is_some_and(|file| os::is_same(file, &base)) {
-            return;
+        let path = membership_file(&base, Some(version));
+        let mut stored = membership(v, Some(&path), true)?.unwrap_or_default();
+        if stored.members.is_empty() {
+            let text = "the stored membership is empty: copy this file from another member";
+            v.problem(None, format!("{}: {text}", path.display()));
+            return Err(());
         }
-        let prefix = format!("{}.dynamic.", file_name(&base));
-        let names = os::names(data_dir).into_iter();
-        let kept = names.filter_map(|name| {
-            let version = i64::from_str_radix(name.strip_prefix(&prefix)?, 16).ok()?;
-            Some((version, data_dir.join(name)))
-        });
-        let own = self.dynamic_config_file.as_deref().map(version_of);
-        let own = own.or_else(|| (!v.family(Key::Server).is_empty()).then_some(0));
-        let own = own.filter(|_| v.joins.is_none());
-        let Some((version, path)) = kept.max() else {
-            return;
-        };
-        if own.is_none_or(|own| own < version) {
-            self.dynamic_config_file = Some(path);
-            self.is_stored = true;
-        }
-    }
-
-    /// Warns if the stored membership overrides different `server.N` lines, because edits to those
-    /// lines have no effect.
-    fn warn_if_members_differ(&self, v: &mut Values) {
-        let (Some(kept), Some(path)) = (&self.membership, &self.dynamic_config_file) else {
-            return;
-        };
-        let lines = v.family(Key::Server);
-        if !self.is_stored || lines.is_empty() {
-            return;
-        }
-        let multi = v.bool(Key::MultiAddressEnabled);
-        let mut own = Membership::default();
-        // These lines are unused, so parse errors are ignored.
-        let _ = lines
-            .iter()
-            .try_for_each(|line| own.add(&line.name, &line.text, multi));
-        let is_same = own.members.len() == kept.members.len()
-            && own.members.values().all(|member| {
-                kept.members
-                    .get(&member.id)
-                    .is_some_and(|kept| kept.role == member.role && kept.has_addresses_of(member))
+        let is_same = configured.members.len() == stored.members.len()
+            && configured.members.values().all(|member| {
+                (stored.members.get(&member.id))
+                    .is_some_and(|it| it.role == member.role && it.has_addresses_of(member))
             });
-        if !is_same {
+        if !is_same && v.joins.is_none() {
             let text = format!(
-                "the membership comes from {}, which a reconfiguration wrote, and not from the configuration \
-                 file: remove that file to use the server.N lines here",
-                path.display()
+                "the configuration does not list the members that this server last had, so it uses {}. Copy those \
+                 lines to the configuration, or remove {}.dynamic.* on every member to use the configured ones",
+                path.display(),
+                base.display()
             );
             v.warn(WarningSeverity::Warning, None, None, text);
         }
+        if stored.participants() == 1 && version > 0 {
+            // It is what remains of an ensemble, and can grow again.
+            v.add_option(
+                Key::StandaloneEnabled,
+                "false".to_owned(),
+                "the stored membership",
+            );
+        }
+        let listed = self.my_id.and_then(|id| configured.members.get(&id));
+        if let Some(own) = v.joins.as_ref().or(listed) {
+            list_as_observer(&mut stored, own);
+        }
+        (self.membership, self.dynamic_config_file) = (Some(stored), Some(path));
+        self.is_stored = true;
+        Ok(())
     }
 
     /// Applies the client address from this server's member entry, which must not contradict the
@@ -219,6 +205,59 @@ impl MembershipConfig {
         v.add_option(port, secure.port.to_string(), "server.N");
         v.add_option(host, secure.host, "server.N");
     }
+}
+
+/// Returns the configured membership, which is empty if it is invalid, and whether it applies.
+pub(crate) fn choose(
+    v: &Values,
+    file: Option<&Path>,
+    data_dir: &Path,
+    is_reconfig_enabled: bool,
+) -> (Membership, MembershipChoice) {
+    let mut configured = Membership::default();
+    // A server that discovers its peers has only the stored membership.
+    if v.joins.is_none() {
+        let quiet = &mut v.clone();
+        quiet.add_option(Key::MultiAddressEnabled, "true".to_owned(), "");
+        let dynamic = path(quiet, Key::DynamicConfigFile);
+        let read = membership(quiet, dynamic.as_deref(), false);
+        configured = read.ok().flatten().unwrap_or_default();
+        configured.version = dynamic.as_deref().map_or(0, version_of);
+    }
+    let base = stored_membership_path(file, data_dir);
+    // Beside the configuration file, these may be the leftovers of a reconfiguration under Java.
+    let is_beside = file.is_some_and(|file| os::is_same(file, &base)) && v.joins.is_none();
+    let stored = read_stored_versions(&base);
+    let choice = choose_membership(&configured, &stored, is_reconfig_enabled && !is_beside);
+    (configured, choice)
+}
+
+/// Why a tool cannot read the membership of a configuration.
+#[derive(Debug)]
+pub enum MembershipError {
+    /// The file that holds it is unreadable. The configuration may be a copy from another host.
+    Unreadable(String),
+    /// A line is invalid.
+    Invalid(String),
+}
+
+/// Reads the last membership that the server with this configuration has had, and checks nothing else.
+pub(crate) fn read_for_tool(v: &mut Values, file: &Path) -> Result<Membership, MembershipError> {
+    v.add_option(Key::MultiAddressEnabled, "true".to_owned(), "");
+    let data_dir = path(v, Key::DataDir).unwrap_or_default();
+    let mut place = MembershipConfig {
+        dynamic_config_file: path(v, Key::DynamicConfigFile),
+        ..MembershipConfig::default()
+    };
+    v.problems.clear();
+    if place.read(v, Some(file), &data_dir).is_ok() {
+        return Ok(place.membership.unwrap_or_default());
+    }
+    let why = v.problems[0].to_string();
+    Err(match place.dynamic_config_file {
+        Some(path) if os::read(&path).is_err() => MembershipError::Unreadable(why),
+        _ => MembershipError::Invalid(why),
+    })
 }
 
 /// Reports a static client address that contradicts the `listed` one.
@@ -364,16 +403,6 @@ fn version_of(path: &Path) -> i64 {
     i64::from_str_radix(ending, 16).unwrap_or(0)
 }
 
-/// Returns the base path of the membership files in the data directory.
-pub fn stored_membership_path(file: Option<&Path>, data_dir: &Path) -> PathBuf {
-    data_dir.join(file.and_then(Path::file_name).unwrap_or("zoo.cfg".as_ref()))
-}
-
-fn file_name(path: &Path) -> String {
-    let name = path.file_name().unwrap_or_default();
-    name.to_string_lossy().into_owned()
-}
-
 /// Reads the last proposed membership. As in Java, it applies only if the active membership comes
 /// from a dynamic configuration file.
 fn next_membership(
@@ -383,14 +412,16 @@ fn next_membership(
     data_dir: &Path,
 ) -> Option<Membership> {
     place.dynamic_config_file.as_ref()?;
-    let path = match place.is_stored {
-        true => stored_membership_path(file, data_dir),
-        false => file?.to_owned(),
-    };
-    let mut path = path.into_os_string();
-    path.push(".dynamic.next");
-    let path = PathBuf::from(path);
-    let read = os::read_if_file(&path)?
+    // Java writes only the one beside the configuration file.
+    let stored = stored_membership_path(file, data_dir);
+    let bases = [Some(&*stored), file.filter(|_| !place.is_stored)];
+    let proposals = bases.into_iter().flatten();
+    let proposals = proposals.filter_map(|base| proposal(v, &membership_file(base, None)));
+    proposals.max_by_key(|next| next.version)
+}
+
+fn proposal(v: &mut Values, path: &Path) -> Option<Membership> {
+    let read = os::read_if_file(path)?
         .map_err(|error| error.to_string())
         .and_then(|bytes| {
             let text = latin1(&bytes);

@@ -1,7 +1,28 @@
 //! Items for Zooid's own crates. They are not offered to other programs, and any release may change them.
 
+use std::path::Path;
+
+pub use crate::ensemble::MembershipError;
 pub use crate::reload::is_overridden;
 pub use crate::reloadable::with_override;
+pub use crate::stored_membership::{
+    MembershipChoice, StoredVersions, choose_membership, list_as_observer, membership_file,
+    read_stored_versions,
+};
+use crate::{Config, Membership, ensemble, load};
+
+/// Returns the membership of the server whose configuration `file` has this text.
+pub fn read_membership(file: &Path, text: &str) -> Result<Membership, MembershipError> {
+    ensemble::read_for_tool(&mut load::values_of(file, text.as_bytes()), file)
+}
+
+/// Returns the membership in the text of a configuration, and whether it applies.
+pub fn configured_membership(config: &Config) -> (Membership, MembershipChoice) {
+    let file = config.file.as_deref();
+    let mut values = load::values_of(file.unwrap_or("".as_ref()), config.initial_text.as_bytes());
+    values.joins.clone_from(&config.joins);
+    ensemble::choose(&values, file, &config.data_dir, config.settings.reconfig)
+}
 
 /// Parses the extensions of a configuration that was just loaded. A running server keeps the result.
 pub fn parse_extensions(config: &crate::Config) -> crate::Extensions {

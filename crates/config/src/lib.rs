@@ -44,6 +44,7 @@ mod sasl;
 mod secrets;
 mod security_keys;
 mod settings;
+mod stored_membership;
 mod tls;
 mod values;
 
@@ -55,7 +56,7 @@ pub use compare::{JavaSettings, SettingDifference, SettingImpact};
 #[doc(hidden)]
 pub use compat::*;
 pub use config::{Config, FourLetterWords, LogConfig, PurgeConfig, SnapshotConfig};
-pub use ensemble::{EnsembleConfig, stored_membership_path};
+pub use ensemble::EnsembleConfig;
 pub use exposure::exposure;
 pub use extensions::Extensions;
 pub use flags::{SCRIPT_VARIABLES, SystemProperty};
@@ -84,6 +85,7 @@ pub use rewrite::{with_dynamic_file, with_dynamic_file_for, with_setting};
 pub use sasl::{SaslConfig, SaslCredentials, SaslCredentialsError};
 pub use security_keys::is_unknown_security_key;
 pub use settings::{ClientLimits, DigestAlgorithm, Settings, ThrottleSettings};
+pub use stored_membership::stored_membership_path;
 pub use tls::{ClientAuth, ClientsTls, MembersTls, OutboundStores, StoreConfig, TlsConfig};
 pub use zooid_proto::Compression;
 pub use zooid_proto::members::{ClientAddress, Member, MemberAddress, Membership, Role};

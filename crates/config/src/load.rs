@@ -213,6 +213,14 @@ impl Overrides<'_> {
     }
 }
 
+/// Returns the values of a configuration file and its overrides, without checking them.
+pub(crate) fn values_of(file: &Path, text: &[u8]) -> Values {
+    let mut values = Values::default();
+    values.add_file(file, text);
+    Overrides::Stored.add_to(&mut values);
+    values
+}
+
 pub(crate) fn gather(sources: ConfigSources) -> (Values, Option<Config>) {
     // A tool that is given only a data directory lacks the settings on which the overrides depend.
     match sources.file.is_some() || sources.text.is_some() || sources.variables.is_some() {

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::path::Path;
 
+use zooid_config::internal::{MembershipError, read_membership};
 use zooid_config::{ClientAddress, Member, Membership, properties};
 use zooid_proto::address::{is_wildcard, join, without_brackets};
 
@@ -49,47 +50,32 @@ pub struct ConfigHosts {
     pub secure_port: Option<u16>,
     /// The TLS client addresses.
     pub secure_hosts: Vec<String>,
-    /// The `server.N` entries.
+    /// The membership.
     pub membership: Membership,
     /// Why `dynamicConfigFile` could not be read. The static file may be a copy from another host.
     pub missing: Option<String>,
 }
 
-/// Reads the members from a configuration file and, if it is present, from its dynamic file.
+/// Reads the membership that a server with this configuration file would start with.
 ///
 /// # Errors
 /// The file is unreadable or invalid.
 pub fn from_file(file: &Path) -> Result<ConfigHosts, String> {
-    let read = |path: &Path| {
-        let bytes = std::fs::read(path).map_err(|error| format!("{}: {error}", path.display()))?;
-        properties::parse_text(&zooid_proto::text::decode_lossy(&bytes))
-            .map_err(|malformed| format!("{}: {}", path.display(), malformed[0]))
+    let bytes = std::fs::read(file).map_err(|error| format!("{}: {error}", file.display()))?;
+    let text = zooid_proto::text::decode_lossy(&bytes);
+    let entries = properties::parse_text(&text)
+        .map_err(|malformed| format!("{}: {}", file.display(), malformed[0]))?;
+    let (membership, missing) = match read_membership(file, &text) {
+        Ok(membership) => (membership, None),
+        Err(MembershipError::Unreadable(why)) => (Membership::default(), Some(why)),
+        Err(MembershipError::Invalid(why)) => return Err(why),
     };
-    let mut entries = read(file)?;
-    let dynamic = entries
-        .iter()
-        .find(|entry| entry.key == "dynamicConfigFile")
-        .map(|entry| entry.value.trim().to_owned());
-    let mut missing = None;
-    match dynamic.map(|dynamic| read(Path::new(&dynamic))) {
-        Some(Ok(more)) => entries.extend(more),
-        Some(Err(why)) => missing = Some(why),
-        None => {}
-    }
     let value = |key| {
         let entry = entries.iter().rev().find(|entry| entry.key == key);
         entry.map(|entry| entry.value.trim())
     };
     let port = |key| value(key)?.parse().ok();
     let (client_port, secure_port) = (port("clientPort"), port("secureClientPort"));
-    let mut membership = Membership::default();
-    for entry in &entries {
-        if entry.key.starts_with("server.") {
-            membership
-                .add(&entry.key, entry.value.trim(), true)
-                .map_err(|why| format!("{}: {}: {why}", file.display(), entry.key))?;
-        }
-    }
     let (mut hosts, mut secure_hosts) = (Vec::new(), Vec::new());
     for member in membership.members.values() {
         hosts.extend(client_address(member, client_port));

@@ -1,0 +1,131 @@
+//! Decides between the configured membership and those that the data directory stores.
+//!
+//! The directory has every committed membership as `zoo.cfg.dynamic.VERSION`, and the lines that the
+//! server first had as version 0. It can therefore tell a file that is out of date from an edit.
+
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+
+use crate::os;
+use crate::properties::latin1;
+use crate::{Member, Membership, Role};
+
+/// The stored memberships by version. An unreadable or invalid one is `None`.
+pub type StoredVersions = BTreeMap<i64, Option<Membership>>;
+
+/// Which membership a server starts with.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum MembershipChoice {
+    /// The configured one, which is at least as new as the stored ones.
+    Configured,
+    /// The stored one with this version, because the configuration is out of date.
+    Stored(i64),
+    /// The configured one, which an operator has edited. The stored ones no longer apply.
+    Edited,
+}
+
+/// Chooses the membership. `configured` has no members if the configuration lists none, or is invalid.
+///
+/// `prefers_stored` decides where nothing can be compared: without configured members, and in a
+/// directory of version 0.1.1, which has no version 0.
+pub fn choose_membership(
+    configured: &Membership,
+    stored: &StoredVersions,
+    prefers_stored: bool,
+) -> MembershipChoice {
+    let Some((&version, newest)) = stored.last_key_value() else {
+        return MembershipChoice::Configured;
+    };
+    let lines = configured.dynamic_file(false);
+    // An unreadable version may be the configured one.
+    let is_same =
+        |it: &Option<Membership>| it.as_ref().is_none_or(|it| it.dynamic_file(false) == lines);
+    let has_same_quorum =
+        |it: &Option<Membership>| it.as_ref().is_some_and(|it| same_quorum(it, configured));
+    let is_stale = if configured.version > version {
+        return MembershipChoice::Configured;
+    } else if configured.members.is_empty() {
+        match prefers_stored {
+            true => true,
+            false => return MembershipChoice::Configured,
+        }
+    } else if configured.version == version && is_same(newest) {
+        return MembershipChoice::Configured;
+    } else if !stored.contains_key(&0) {
+        prefers_stored && configured.version < version
+    } else {
+        // Changing a client port in an outdated file must not bring back its voters.
+        stored.values().any(is_same)
+            || stored.values().any(has_same_quorum) && !has_same_quorum(newest)
+    };
+    match is_stale {
+        true => MembershipChoice::Stored(version),
+        false => MembershipChoice::Edited,
+    }
+}
+
+fn same_quorum(one: &Membership, other: &Membership) -> bool {
+    let voters = |all: &Membership| {
+        let voters = all
+            .members
+            .values()
+            .filter(|it| it.role == Role::Participant);
+        let without_client = |it: &Member| Member {
+            client: None,
+            ..it.clone()
+        };
+        let members = voters.map(|it| (it.id, without_client(it))).collect();
+        let voters = Membership {
+            members,
+            ..all.clone()
+        };
+        voters.dynamic_file(false)
+    };
+    voters(one) == voters(other)
+}
+
+/// Lets a server start that `membership` omits, so that it can be added again. As an observer it cannot
+/// affect an election, and the lower version lets the ensemble's membership supersede this one.
+pub fn list_as_observer(membership: &mut Membership, own: &Member) {
+    if !membership.members.contains_key(&own.id) {
+        let observer = Member {
+            role: Role::Observer,
+            ..own.clone()
+        };
+        membership.members.insert(own.id, observer);
+        membership.version = (membership.version - 1).max(0);
+    }
+}
+
+/// Returns the base path of the membership files in the data directory.
+pub fn stored_membership_path(file: Option<&Path>, data_dir: &Path) -> PathBuf {
+    data_dir.join(file.and_then(Path::file_name).unwrap_or("zoo.cfg".as_ref()))
+}
+
+/// Returns the file beside `base` that has this version, or else the proposed membership.
+pub fn membership_file(base: &Path, version: Option<i64>) -> PathBuf {
+    let mut path = base.as_os_str().to_owned();
+    match version {
+        Some(version) => path.push(format!(".dynamic.{version:x}")),
+        None => path.push(".dynamic.next"),
+    }
+    path.into()
+}
+
+/// Reads the memberships beside `base`.
+pub fn read_stored_versions(base: &Path) -> StoredVersions {
+    let name = base.file_name().unwrap_or_default().to_string_lossy();
+    let prefix = format!("{name}.dynamic.");
+    let names = os::names(base.parent().unwrap_or(base)).into_iter();
+    let versions = names.filter_map(|it| i64::from_str_radix(it.strip_prefix(&prefix)?, 16).ok());
+    let read = |version| {
+        let bytes = os::read(&membership_file(base, Some(version))).ok()?;
+        let membership = Membership::parse(&latin1(&bytes), true).ok()?;
+        // Version 0 is empty if the first lines are unknown.
+        (version == 0 || !membership.members.is_empty()).then_some(Membership {
+            version,
+            ..membership
+        })
+    };
+    versions.map(|version| (version, read(version))).collect()
+}
