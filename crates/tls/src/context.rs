@@ -242,6 +242,10 @@ impl Context {
     /// Like [`Context::accept`], but with `check_client_name` the peer's certificate must match one
     /// of these host names or addresses.
     pub fn accept_from(&self, names: &[String]) -> Box<dyn Filter> {
+        self.accept_peer(names, false)
+    }
+
+    pub(crate) fn accept_peer(&self, names: &[String], admits_servers: bool) -> Box<dyn Filter> {
         let material = self.material();
         if material.keys.is_empty() {
             return refuse(
@@ -250,8 +254,10 @@ impl Context {
         }
         let settings = &self.inner.settings;
         let names = settings.check_client_name.then(|| names.to_vec());
-        let judge =
-            Arc::new(self.peer_verifier(material.trust.clone(), settings.client_auth, names));
+        let judge = Arc::new(PeerVerifier {
+            admits_servers,
+            ..self.peer_verifier(material.trust.clone(), settings.client_auth, names)
+        });
         let builder = ServerConfig::builder_with_provider(self.inner.choice.provider.clone());
         let builder = builder.with_protocol_versions(&self.inner.choice.versions);
         let connection = builder.and_then(|builder| {
@@ -414,6 +420,7 @@ impl Context {
             ),
             client_auth,
             names,
+            admits_servers: false,
             common_names: self.inner.settings.common_names,
             refusal: OnceLock::new(),
             refused: OnceLock::new(),

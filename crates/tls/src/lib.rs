@@ -14,6 +14,9 @@ mod failure_message;
 mod files;
 mod filter;
 mod https;
+#[cfg(feature = "internal")]
+#[doc(hidden)]
+pub mod internal;
 mod java_rules;
 mod key_material;
 mod keys;

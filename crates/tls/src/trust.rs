@@ -78,6 +78,8 @@ pub(crate) struct PeerVerifier {
     pub(crate) client_auth: ClientAuth,
     /// The certificate must match one of these names. `None` disables the check.
     pub(crate) names: Option<Vec<String>>,
+    /// Whether a certificate for another host is accepted too, if a server could use it.
+    pub(crate) admits_servers: bool,
     /// Whether to match the common name if there are no alternative names.
     pub(crate) common_names: bool,
     /// The reason for a rejection, in more detail than a rustls error can carry.
@@ -99,7 +101,14 @@ impl PeerVerifier {
         let leaf = CertificateInfo::of(certificate).ok_or(CertificateError::BadEncoding.into());
         let done = leaf.and_then(|leaf| {
             let constraints = trust.validator.verify(&leaf, &chain, role, now)?;
-            self.check_name(&leaf, &constraints)
+            let is_server = || {
+                !leaf.names().is_empty()
+                    && (trust.validator.verify(&leaf, &chain, Role::Server, now)).is_ok()
+            };
+            match self.check_name(&leaf, &constraints) {
+                Err(_) if self.admits_servers && is_server() => Ok(()),
+                checked => checked,
+            }
         });
         done.inspect_err(|error| {
             let all: Vec<_> = chain.iter().map(|&one| one.clone().into_owned()).collect();
