@@ -6,6 +6,7 @@
     clippy::disallowed_fields
 )]
 
+use crate::mutations::RepairSafeguard;
 pub use crate::{
     DiskOpId as Token, LeaderMeasurement as Sample, LearnerRequest as Forwarded,
     LogSyncPolicy as FromLog, PeerSettings as Params, RecoveredPeerState as Boot,
@@ -36,4 +37,14 @@ impl Peer {
             }
         }
     }
+}
+
+/// Rules that were merged into others.
+#[allow(non_upper_case_globals, missing_docs)]
+impl RepairSafeguard {
+    pub const DetourWaits: Self = Self::WaitForVoters;
+    pub const IdleEpochCompared: Self = Self::DetourCompared;
+    pub const FoundingSuperseded: Self = Self::EmptyEnsembleYields;
+    pub const FoundingForgotten: Self = Self::EmptyEnsembleYields;
+    pub const EmptySnapshotIgnored: Self = Self::EmptyEnsembleYields;
 }

@@ -16,6 +16,7 @@ use zooid_proto::vote::{ElectionAddress, FrameDecoder, InitialMessage, MAX_HELLO
 
 use crate::boot::PeerSettings;
 use crate::io::{ConnId, Effect, Port, Sid};
+use crate::mutations::RepairSafeguard;
 use crate::outbox::Outbox;
 use crate::quorum::QuorumVerifier;
 
@@ -24,6 +25,12 @@ const REDIAL_BACKOFF_MS: (u64, u64) = (20, 500);
 
 /// The maximum delay before a redial while this server is not looking.
 const IDLE_REDIAL_INTERVAL_MS: u64 = 2000;
+
+/// The longest that a member waits between two attempts to reach a voter, including the jitter.
+pub(crate) const MAX_REDIAL_DELAY_MS: u64 = IDLE_REDIAL_INTERVAL_MS * 5 / 4;
+
+/// A connection is live for this long after it has carried data, which heartbeats do every 100 ms.
+const LIVE_LINK_TIMEOUT_MS: u64 = 2000;
 
 /// The first connect timeout. It doubles as failures repeat, up to the configured one. Starting low
 /// avoids waiting out an attempt whose packets were lost in a partition that has since healed.
@@ -92,6 +99,8 @@ enum ElectionConnState {
 struct RemotePeer {
     /// The established connection and its start time.
     link: Option<(ConnId, u64)>,
+    /// When data last arrived on it.
+    heard_at: u64,
     /// The current connection attempt and its start time.
     dialing: Option<(ConnId, u64)>,
     /// The newest frame that was sent while no connection was up.
@@ -474,6 +483,14 @@ impl ConnectionManager {
             let why = "too many servers that are not members are connected";
             return self.reject(conn, None, why, out);
         }
+        if self.is_stranger(&hello, now) {
+            let why = format!(
+                "it announces the address {}, but server {sid} is connected from another one: two servers share \
+                 that server ID (myid)",
+                hello.addresses[0]
+            );
+            return self.reject(conn, Some(sid), &why, out);
+        }
         let remote = self.remotes.entry(sid).or_default();
         remote.announced = hello.addresses.iter().map(|a| a.to_string()).collect();
         self.conns.remove(&conn);
@@ -500,6 +517,25 @@ impl ConnectionManager {
         remote.dial_at = now;
         self.events.push_back(ElectionConnEvent::Awaited(sid));
         self.dial(sid, now, out);
+    }
+
+    /// Whether a caller has the ID of a member whose connection is live, and another address. A member
+    /// that has moved is admitted once its former connection is silent.
+    fn is_stranger(&self, hello: &InitialMessage, now: u64) -> bool {
+        let (Some(remote), Some(listed)) =
+            (self.remotes.get(&hello.sid), self.addresses.get(&hello.sid))
+        else {
+            return false;
+        };
+        let is_known = |address: &ElectionAddress| {
+            let text = address.to_string();
+            address.is_wildcard() || listed.contains(&text) || remote.announced.contains(&text)
+        };
+        remote.link.is_some()
+            && now < remote.heard_at + LIVE_LINK_TIMEOUT_MS
+            && !hello.addresses.is_empty()
+            && !hello.addresses.iter().any(is_known)
+            && RepairSafeguard::StrangerRefused.applies()
     }
 
     /// Makes `conn` the connection to `sid`, replacing any other.
@@ -553,6 +589,7 @@ impl ConnectionManager {
             return;
         };
         let sid = *sid;
+        self.remotes.entry(sid).or_default().heard_at = now;
         let broken = loop {
             match frames.next_frame() {
                 Ok(None) => break None,

@@ -18,6 +18,7 @@ use crate::java::ImplementationModel;
 use crate::master_rotation::MasterRotation;
 use crate::mutations::{PeerSafeguard, without};
 use crate::outbox::Outbox;
+use crate::own_hosts::OwnHosts;
 use crate::quorum::{QuorumTracker, QuorumVerifier};
 use crate::reconfig;
 use crate::repair::RepairState;
@@ -67,6 +68,9 @@ pub(crate) struct PeerContext {
     pub(crate) next_role: Option<NextRole>,
     /// Why the role ended, for the log.
     pub(crate) leave_reason: String,
+    pub(crate) own_hosts: OwnHosts,
+    /// The error with which [`NextRole::Stop`] ends, if it was not requested.
+    pub(crate) exit_error: Option<String>,
     /// Set when a leader's transactions did not fit the local history. The next ACKEPOCH then
     /// requests a snapshot.
     pub(crate) want_snapshot: bool,
@@ -133,6 +137,8 @@ impl PeerContext {
             proposed_config,
             next_role: None,
             leave_reason: "the server is starting".to_owned(),
+            own_hosts: OwnHosts::default(),
+            exit_error: None,
             want_snapshot: false,
             holds_clients: false,
             oracle_grant: false,
@@ -327,9 +333,31 @@ impl PeerContext {
         }
     }
 
+    /// Stops the server, and returns `true`, if `config` gives its ID to another host. It stores
+    /// nothing, so that its next start does not take that address for its own.
+    pub(crate) fn exits_if_displaced(&mut self, config: &QuorumVerifier) -> bool {
+        let sid = self.params.sid;
+        let Some(line) = config.member(sid).filter(|it| !self.own_hosts.accept(it)) else {
+            return false;
+        };
+        self.exit_error = Some(format!(
+            "membership version {:x} has server.{sid}={line}, which is not an address of this host. If this \
+             server was replaced or moved, do not start it again. If the address leads here, as through NAT, \
+             put that line in this server's configuration",
+            config.version()
+        ));
+        self.leave(NextRole::Stop, "another host has this server's ID");
+        true
+    }
+
     /// Records a newer proposed configuration. From now on, decisions also need its quorum.
     pub(crate) fn record_config(&mut self, config: QuorumVerifier) {
         if self.params.reconfig && config.version() > self.last_seen().version() {
+            // A member that is being moved counts until the commit. A former member never does.
+            if self.committed.member(self.params.sid).is_none() && self.exits_if_displaced(&config)
+            {
+                return;
+            }
             self.store.next_config(config.text(), &mut self.out);
             self.proposed_config = Some(Arc::new(config));
             self.reconfigure_elections();
@@ -380,6 +408,9 @@ impl PeerContext {
         let was_observer = self.is_observer();
         let before = self.committed.clone();
         if config.version() > before.version() {
+            if self.exits_if_displaced(config) {
+                return Some(NextRole::Stop);
+            }
             info!(
                 sid = self.params.sid,
                 version = format_args!("0x{:x}", config.version()),

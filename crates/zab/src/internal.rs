@@ -1,8 +1,22 @@
 //! Items for Zooid's own crates. They are not offered to other programs, and any release may change them.
 
-use crate::{ConnId, DiskOpId, Peer};
+use crate::{ConnId, DiskOpId, Peer, PeerOptions};
 
 pub use crate::log_limiter::LogLimiter;
+pub use crate::own_hosts::{IsLocalFn, OwnHosts};
+pub use crate::repair::{DataReport, Eligibility, VotingEvidence, reconcile};
+
+pub fn set_host_check(options: &mut PeerOptions, is_local: IsLocalFn) {
+    options.is_local = Some(is_local);
+}
+
+pub fn set_first_write(peer: &mut Peer, zxid: Option<i64>) {
+    peer.set_first_write(zxid)
+}
+
+pub fn is_stranded(peer: &Peer) -> bool {
+    peer.is_stranded()
+}
 
 pub fn abandon_install(peer: &mut Peer, token: DiskOpId) {
     peer.abandon_install(token)

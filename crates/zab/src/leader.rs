@@ -73,6 +73,8 @@ pub(crate) struct Leader {
     /// The servers that have reported their `acceptedEpoch` during discovery, including this one.
     connecting: BTreeSet<Sid>,
     epoch_acks: QuorumTracker,
+    /// The servers that have sent ACKEPOCH. Each can promise an epoch only once.
+    answered: BTreeSet<Sid>,
     newleader_acks: QuorumTracker,
     /// `currentEpoch` and the last zxid at the start of the role. Each ACKEPOCH is compared with
     /// them.
@@ -125,6 +127,7 @@ impl Leader {
             // Discovery counts votes under the committed configuration only. The NEWLEADER tracker
             // is replaced when synchronisation starts, to include a proposed one.
             epoch_acks: voters_only.clone(),
+            answered: BTreeSet::new(),
             newleader_acks: voters_only,
             state_summary: (core.store.current_epoch(), position),
             accepted_epoch_write: None,
@@ -240,8 +243,8 @@ impl Leader {
         self.deadline = core.now + core.ticks(core.params.init_limit);
         self.inherit_deadlines(core);
         // The first leader with reconfiguration enabled assigns a version to the static
-        // configuration (ZOOKEEPER-1783).
-        if core.last_seen().version() == 0 {
+        // configuration (ZOOKEEPER-1783), and to one that has outlived its history.
+        if epoch(core.last_seen().version()) == 0 {
             let config = core.committed.with_version(make(e, 0));
             core.record_config(config);
         }
@@ -633,6 +636,7 @@ impl Leader {
         // Expire learners first, so that the quorum checks below do not count them.
         self.close_timed_out(core);
         self.recheck_quorums(core);
+        self.require_possible_quorum(core);
         if self.phase != Phase::Broadcast {
             // A learner that is ready waits for the slower ones only while it receives packets.
             if !core.model.has(JavaQuirk::SilentDuringSync) {
@@ -678,12 +682,13 @@ impl Leader {
         }
     }
 
-    /// Whether the responsive learners form a quorum in both configurations.
+    /// Whether the responsive followers form a quorum in both configurations. Java also counts an
+    /// observer that a proposal makes a voter, although it acknowledges nothing.
     fn has_synced_quorums(&self, core: &PeerContext) -> bool {
         let mut tracker = core.tracker();
         tracker.add(core.params.sid);
         for handler in self.handlers.values() {
-            if self.handlers.is_responsive(handler) {
+            if self.handlers.is_responsive(handler) && !handler.observer {
                 tracker.add(handler.sid);
             }
         }
@@ -776,6 +781,7 @@ impl LearnerMaster for Leader {
             self.synchronize(conn, position, core);
             return;
         }
+        self.answered.insert(sid);
         // An ACKEPOCH without an epoch is not a promise. The learner accepted this epoch earlier,
         // possibly from another leader, so it does not count.
         if let Some(current) = current {
@@ -789,7 +795,7 @@ impl LearnerMaster for Leader {
                     self.state_summary.0, self.state_summary.1
                 );
                 self.reject(conn, why, core);
-                return;
+                return self.require_possible_quorum(core);
             }
             // A learner that may have lost data, or that requests a snapshot, proves nothing about
             // the history.
@@ -798,6 +804,7 @@ impl LearnerMaster for Leader {
             }
         }
         self.try_start_sync(core);
+        self.require_possible_quorum(core);
     }
 
     fn on_ack(&mut self, conn: ConnId, zxid: i64, core: &mut PeerContext) {

@@ -39,6 +39,7 @@ pub mod mutations;
 mod notice;
 mod options;
 mod outbox;
+mod own_hosts;
 mod peer;
 mod quorum;
 mod reconfig;

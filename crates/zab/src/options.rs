@@ -2,6 +2,8 @@
 
 use zooid_proto::provenance::{Position, Provenance};
 
+use crate::own_hosts::IsLocalFn;
+
 /// Selects Zooid's extensions for [`Peer::with_options`](crate::Peer::with_options). The default has
 /// none.
 #[derive(Debug, Clone, Default)]
@@ -29,4 +31,6 @@ pub struct PeerOptions {
     pub max_acknowledged: Option<Position>,
     /// Whether the log is acknowledged without a sync (`forceSync=no`).
     pub skips_sync: bool,
+    /// Lets the server recognise that a membership gives its ID to another host.
+    pub(crate) is_local: Option<IsLocalFn>,
 }

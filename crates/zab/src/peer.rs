@@ -28,6 +28,7 @@ use crate::leader::{self, Leader};
 use crate::learner::Learner;
 use crate::log_limiter::LogLimiter;
 use crate::options::PeerOptions;
+use crate::own_hosts::OwnHosts;
 use crate::quorum::QuorumVerifier;
 use crate::reconfig::{self, ReconfigRequest};
 use crate::repair::reconcile;
@@ -148,6 +149,7 @@ impl Peer {
             has_withdrawn: false,
         };
         let core = &mut peer.core;
+        core.own_hosts = OwnHosts::new(core.committed.member(core.params.sid), options.is_local);
         core.restored_zxid = options.is_unused_restore.then(|| core.store.end());
         if let Some(provenance) = provenance {
             core.store.provenance = provenance;
@@ -644,7 +646,8 @@ impl Peer {
                 for conn in std::mem::take(&mut self.parked).into_keys() {
                     core.out.close(conn);
                 }
-                core.out.push(Effect::Stopped);
+                let effect = core.exit_error.take().map(Effect::Fatal);
+                core.out.push(effect.unwrap_or(Effect::Stopped));
                 self.state = State::Stopped;
             }
             NextRole::Fail => self.state = State::Stopped,
@@ -653,10 +656,9 @@ impl Peer {
 
     fn start_election(&mut self) {
         let core = &mut self.core;
-        let abstains = core.store.position() == -1 || core.repair.eligibility.abstains();
         let position = core.data_position();
         let candidacy = Candidacy {
-            zxid: if abstains { -1 } else { position.zxid },
+            zxid: if core.abstains() { -1 } else { position.zxid },
             current_epoch: position.epoch,
             observer: core.is_observer(),
         };
@@ -681,6 +683,9 @@ impl Peer {
                     return;
                 }
                 match QuorumVerifier::parse(&text) {
+                    Ok(config) if !self.core.params.reconfig => {
+                        self.core.exits_if_displaced(&config);
+                    }
                     Ok(config) => {
                         // The election restarts whether or not the leader or the role changes.
                         let _ = self.core.activate(&Arc::new(config), None);

@@ -11,9 +11,10 @@ mod status;
 
 pub use digests::DigestTrace;
 pub(crate) use digests::DigestVerdict;
-pub(crate) use eligibility::Eligibility;
-pub(crate) use report::{DataReport, is_report};
+pub use eligibility::{Eligibility, VotingEvidence};
+pub use report::DataReport;
+pub(crate) use report::{UNKNOWN_WRITE, is_report};
 pub(crate) use reports::MemberReports;
-pub(crate) use startup::reconcile;
+pub use startup::reconcile;
 pub(crate) use state::RepairState;
 pub use status::{DataState, DataStatus};

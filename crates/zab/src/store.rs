@@ -6,12 +6,15 @@
 use std::collections::VecDeque;
 
 use zooid_proto::provenance::Provenance;
+use zooid_proto::txn::kind;
 
 use crate::boot::RecoveredPeerState;
 use crate::history::History;
 use crate::io::{DiskOp, DiskOpId, Proposal};
 use crate::mutations::{PeerSafeguard, without};
 use crate::outbox::Outbox;
+use crate::reconfig::header;
+use crate::repair::UNKNOWN_WRITE;
 
 /// The approximate memory of a pending append without its transaction.
 const PENDING_APPEND_OVERHEAD_BYTES: u64 = 128;
@@ -75,6 +78,10 @@ pub(crate) struct Store {
     logged: i64,
     /// Set if the server may have lost data. Its position then proves nothing.
     data_lost: bool,
+    /// An early transaction that has changed a node, according to the driver's tree.
+    tree_write: Option<i64>,
+    /// The first such transaction that was appended since the tree was loaded.
+    appended_write: Option<i64>,
     /// Set on an observer without a log whose state and epoch exist only in memory.
     ahead_of_disk: bool,
     pending: VecDeque<(DiskOpId, StateUpdate)>,
@@ -101,6 +108,8 @@ impl Store {
             applied: boot.last_zxid,
             logged: boot.last_zxid,
             data_lost: boot.may_have_lost_data,
+            tree_write: (boot.last_zxid > 0).then_some(UNKNOWN_WRITE),
+            appended_write: None,
             ahead_of_disk: false,
             pending: VecDeque::new(),
             appended_bytes: 0,
@@ -132,6 +141,27 @@ impl Store {
     /// The last zxid in the history, whether durable or not.
     pub(crate) fn end(&self) -> i64 {
         self.history.end()
+    }
+
+    /// See [`DataReport::first_write`](crate::repair::DataReport::first_write).
+    pub(crate) fn first_write(&self) -> Option<i64> {
+        self.tree_write.into_iter().chain(self.appended_write).min()
+    }
+
+    pub(crate) fn set_tree_write(&mut self, zxid: Option<i64>) {
+        self.tree_write = zxid;
+    }
+
+    /// Until the driver has examined the new tree, it may have any write, but none after `zxid`.
+    fn forget_writes_after(&mut self, zxid: i64) {
+        self.appended_write.take_if(|write| *write > zxid);
+        if zxid < 0 || self.tree_write > Some(zxid) {
+            self.tree_write = Some(UNKNOWN_WRITE);
+        }
+    }
+
+    pub(crate) fn has_lost_data(&self) -> bool {
+        self.data_lost
     }
 
     /// Records that the server has an established leader's history, which restores anything lost.
@@ -254,6 +284,9 @@ impl Store {
     fn extend_history(&mut self, proposal: Proposal) {
         let timeline = &mut self.provenance.timeline;
         timeline.observe(self.history.end(), proposal.zxid, &proposal.bytes);
+        if self.appended_write.is_none() && changes_nodes(&proposal) {
+            self.appended_write = Some(proposal.zxid);
+        }
         self.history.push(proposal);
     }
 
@@ -283,6 +316,7 @@ impl Store {
 
     /// Requests truncation to `zxid`. The history changes only when the operation completes.
     pub(crate) fn truncate(&mut self, zxid: i64, out: &mut Outbox) -> PendingWrite<i64> {
+        self.forget_writes_after(zxid);
         self.write(
             DiskOp::Truncate { zxid },
             StateUpdate::Truncated(zxid),
@@ -294,6 +328,7 @@ impl Store {
     /// Requests installation of the received snapshot. The history changes only when the operation
     /// completes.
     pub(crate) fn install(&mut self, zxid: i64, out: &mut Outbox) -> PendingWrite<i64> {
+        self.forget_writes_after(-1);
         self.write(
             DiskOp::InstallSnapshot { zxid },
             StateUpdate::Installed(zxid),
@@ -407,4 +442,12 @@ impl Store {
             StateUpdate::Config | StateUpdate::Cancelled => {}
         }
     }
+}
+
+/// Whether a transaction may change a node of a tree that has no ephemeral ones.
+#[cold]
+fn changes_nodes(proposal: &Proposal) -> bool {
+    use kind::{CLOSE_SESSION, CREATE_SESSION, ERROR, RECONFIG};
+    header(proposal)
+        .is_none_or(|it| !matches!(it.kind, CREATE_SESSION | CLOSE_SESSION | ERROR | RECONFIG))
 }

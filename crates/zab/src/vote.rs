@@ -57,8 +57,8 @@ pub(crate) enum ElectionEvent {
         /// The winning vote.
         vote: Vote,
     },
-    /// A notification carried a newer committed configuration while this server was looking and
-    /// reconfiguration is enabled. The peer activates it and calls
+    /// A notification carried a newer committed configuration while this server was looking. If
+    /// reconfiguration is enabled, the peer activates it and calls
     /// [`Elections::reconfigure`](crate::election::Elections::reconfigure). If the membership
     /// differs, the election is suspended and no further event follows before that call.
     NewerConfig(String),
@@ -202,6 +202,11 @@ impl FastLeaderElection {
         };
     }
 
+    /// Records whether another server needs this one's vote, and returns whether that has changed.
+    pub(crate) fn set_proposed_voter(&mut self, is_proposed: bool) -> bool {
+        std::mem::replace(&mut self.cx.is_proposed_voter, is_proposed) != is_proposed
+    }
+
     pub(crate) fn enable_reconfig(&mut self) {
         self.cx.settings.reconfig = true;
     }
@@ -244,7 +249,7 @@ impl FastLeaderElection {
             return;
         }
         self.buffer_early(from, n, first);
-        if self.is_looking() {
+        if self.is_looking() && (self.cx.settings.reconfig || self.cx.electorate.contains(from)) {
             self.check_config(n, step);
         }
         let (own_vote, own_state) = match &self.state {
@@ -479,7 +484,7 @@ impl FastLeaderElection {
     /// Reports a newer configuration in a notification. If its membership differs, votes counted
     /// under the old one are meaningless, so the election is suspended.
     fn check_config(&mut self, n: &Notification<'_>, step: &mut ElectionOutput) {
-        let Some(text) = n.config.as_deref().filter(|_| self.cx.settings.reconfig) else {
+        let Some(text) = n.config.as_deref() else {
             return;
         };
         let Some(config) = self.cx.electorate.parse_if_newer(text) else {
@@ -487,7 +492,7 @@ impl FastLeaderElection {
         };
         step.events
             .push(ElectionEvent::NewerConfig(text.to_owned()));
-        if !config.is_same(self.cx.electorate.committed()) {
+        if self.cx.settings.reconfig && !config.is_same(self.cx.electorate.committed()) {
             self.suspend();
         }
     }

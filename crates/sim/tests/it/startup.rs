@@ -519,7 +519,6 @@ fn removal_of_each_rule_is_caught() {
     #[rustfmt::skip]
     let tests: &[(RepairSafeguard, fn())] = &[
         (CoveredLogScrubbed, a_log_that_startup_reads_without_replaying_is_scrubbed),
-        (EmptySnapshotIgnored, the_snapshot_of_an_empty_ensemble_is_no_history),
         (RewoundTailPreserved, a_transaction_that_only_a_snapshot_has_is_preserved),
         (DetourRecorded, a_detour_is_recorded_in_an_epoch_that_the_member_has_not_served),
     ];

@@ -7,7 +7,7 @@ use super::{NextRole, PeerContext};
 use crate::handlers::MAX_EPOCH;
 use crate::io::Sid;
 use crate::mutations::RepairSafeguard;
-use crate::repair::{DataReport, DigestTrace};
+use crate::repair::{DataReport, DigestTrace, Eligibility};
 
 impl PeerContext {
     pub(crate) fn recovery(&self) -> Option<RecoveryCause> {
@@ -32,20 +32,30 @@ impl PeerContext {
         }
     }
 
+    /// Whether this member enters an election without a position. Uninitialised data proves nothing,
+    /// but the other voters' reports can.
+    pub(crate) fn abstains(&self) -> bool {
+        match &self.repair.eligibility {
+            Eligibility::Unrestricted => self.store.position() == -1,
+            other => other.abstains(),
+        }
+    }
+
     /// Whether no DIFF can repair the tree. After serving an empty ensemble, it may be at that
     /// epoch's initial zxid, which is above the transactions that it lacks.
     pub(crate) fn needs_new_tree(&self) -> bool {
         match self.recovery() {
             Some(RecoveryCause::Empty) if self.store.current_epoch() > 0 => true,
+            Some(_) if self.store.has_lost_data() => !self.abstains(),
             cause => cause == Some(RecoveryCause::Diverged) || self.repair.is_tree_ahead,
         }
     }
 
-    /// Ends the role, and returns `true`, if the empty tree may already be beyond the transaction
-    /// `zxid`. The next attempt requests a snapshot.
-    #[cold]
-    pub(crate) fn refuses_first_transaction(&mut self, zxid: i64) -> bool {
-        let is_ahead = self.store.provenance.has_served_empty(epoch(zxid) + 1)
+    /// Ends the role, and returns `true`, if the tree may already be beyond the transaction `zxid`,
+    /// which a standalone server has then written. The next attempt requests a snapshot.
+    #[inline]
+    pub(crate) fn refuses_earlier_transaction(&mut self, zxid: i64) -> bool {
+        let is_ahead = epoch(zxid) < self.store.provenance.committed.epoch
             && RepairSafeguard::EmptyTreeReplaced.applies();
         if is_ahead {
             self.repair.is_tree_ahead = true;
@@ -98,6 +108,10 @@ impl PeerContext {
             tolerates_loss: self.repair.tolerates_loss,
             digests: self.repair.digests.clone(),
             headroom: self.headroom,
+            electorate: (self.elections.voters().iter().copied())
+                .filter(|&sid| self.committed.may_lead(sid) || self.last_seen().may_lead(sid))
+                .collect(),
+            first_write: self.store.first_write(),
         }
     }
 
@@ -167,11 +181,8 @@ impl PeerContext {
 
     /// Updates the provenance after a TRUNC or SNAP has changed the data.
     pub(crate) fn on_data_replaced(&mut self, leader: Sid) {
-        // The leader has continued neither a separate restore nor the proposals of an empty ensemble.
-        let was_superseded = self.recovery() == Some(RecoveryCause::Diverged)
-            && self.store.provenance.has_served_empty(1)
-            && RepairSafeguard::FoundingForgotten.applies();
-        if self.is_unused_restore() || was_superseded {
+        // The leader has continued neither a separate restore nor a history that was given up.
+        if self.is_unused_restore() || self.recovery() == Some(RecoveryCause::Diverged) {
             self.store.provenance.timeline = Default::default();
             self.store.provenance.committed = Position::default();
         }

@@ -51,6 +51,22 @@ impl Elections {
         }
     }
 
+    /// Lets the non-voter `own` vote while a voter needs it for a membership that only that voter has
+    /// logged. No leader could be elected otherwise. Returns whether that has changed.
+    pub(crate) fn update_proposed_voter(&mut self, own: Sid) -> bool {
+        let voters = self.voters();
+        let is_proposed = !voters.contains(&own)
+            && self.reports.reporting().any(|(sid, report)| {
+                voters.contains(&sid) && report.electorate.contains(&own) && !report.is_serving
+            });
+        self.fle.set_proposed_voter(is_proposed)
+    }
+
+    /// Whether another server counts this one's vote.
+    pub(crate) fn is_voter(&self) -> bool {
+        self.fle.is_voter()
+    }
+
     pub(super) fn on_link_replaced(&mut self, sid: Sid) {
         let links = &self.links;
         (self.reports).on_disconnected(|other| other == sid || !links.is_up(other));

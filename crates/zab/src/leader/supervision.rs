@@ -2,10 +2,11 @@
 
 use zooid_proto::quorum::LeaderPacket;
 
-use super::Leader;
-use crate::core::PeerContext;
+use super::{Leader, Phase};
+use crate::core::{NextRole, PeerContext};
 use crate::handler::Stage;
 use crate::io::Sid;
+use crate::java::JavaQuirk;
 
 impl Leader {
     /// Whether this server and the followers that it can count on form a quorum. Only `syncLimit`
@@ -24,6 +25,23 @@ impl Leader {
                 || detector.lacks_heartbeats(sid)
                 || may_follow && !detector.is_suspected(sid)
         })
+    }
+
+    /// Starts a new election if too few voters can still accept the epoch. Java waits for `initLimit`.
+    pub(super) fn require_possible_quorum(&self, core: &mut PeerContext) {
+        if self.phase != Phase::AwaitingAckEpoch || core.model.has(JavaQuirk::WaitsForInitLimit) {
+            return;
+        }
+        let may_promise = |sid: &Sid| {
+            let is_connected =
+                (self.handlers.values()).any(|it| it.is_identified() && it.sid == *sid);
+            self.epoch_acks.contains(*sid)
+                || !self.answered.contains(sid) && (is_connected || !core.elections.is_down(*sid))
+        };
+        let possible = Vec::from_iter(core.committed.voters().iter().copied().filter(may_promise));
+        if !(core.committed).decides(&possible, core.params.oracle.then_some(core.params.sid)) {
+            core.leave(NextRole::Look, "too few voters can accept this epoch");
+        }
     }
 
     /// Pings the learners whose heartbeats are late. The quorum connection then carries evidence in

@@ -43,7 +43,7 @@ impl Learner {
                 format!("the leader sent transaction 0x{zxid:x} out of order, after 0x{end:x}");
             return core.leave(NextRole::Look, why);
         }
-        if end == 0 && core.refuses_first_transaction(zxid) {
+        if core.refuses_earlier_transaction(zxid) {
             return;
         }
         // The configuration is written before the proposal, so the ACK covers both.

@@ -264,6 +264,9 @@ impl Learner {
             Some(Ok(config)) => {
                 // This write precedes that of the epoch, so the ACK also covers the configuration.
                 core.adopt_leader_config(config.clone());
+                if core.next_role.is_some() {
+                    return;
+                }
                 Some(Arc::new(config))
             }
             Some(Err(error)) => {

@@ -8,9 +8,9 @@ pub enum RepairSafeguard {
     EmptyMemberRecovers,
     /// Empty members wait for the other voters before they found an ensemble.
     FoundingWaits,
-    /// An ensemble without a transaction gives way to a voter with data.
+    /// A history that has never changed a node gives way to one that has.
     EmptyEnsembleYields,
-    /// A recovering member abstains while a voter that may have its lost data is absent.
+    /// An unproven voter abstains while a listed voter is absent.
     WaitForVoters,
     /// A recovering member supports only the most complete history.
     MostCompleteWins,
@@ -26,8 +26,6 @@ pub enum RepairSafeguard {
     CommitsCompared,
     /// Histories conflict if a standalone server has continued one of them.
     DetourCompared,
-    /// A member that has served alone abstains until all voters have compared their histories.
-    DetourWaits,
     /// A learner refuses to discard a transaction that it knows to be committed.
     CommittedKept,
     /// A member whose digest differs from a quorum's recovers.
@@ -54,20 +52,12 @@ pub enum RepairSafeguard {
     FilesRewritten,
     /// The record becomes durable while the server runs (`node::scrub`).
     RecordSynced,
-    /// A standalone server's writes also conflict with a later epoch that has no transaction.
-    IdleEpochCompared,
-    /// The uncommitted proposals of an empty ensemble give way to the history of a quorum.
-    FoundingSuperseded,
-    /// The timeline of such proposals is discarded with them.
-    FoundingForgotten,
-    /// A member that has served empty takes a snapshot instead of earlier transactions.
+    /// A member takes a snapshot instead of transactions that precede an epoch in which it has served.
     EmptyTreeReplaced,
     /// An unused restore reports the epochs before its fork.
     RestoreOriginReported,
     /// Scrubbing includes a log that startup reads without replaying it (`node::storage`).
     CoveredLogScrubbed,
-    /// The snapshot of an ensemble without a transaction is no history (`node::startup`).
-    EmptySnapshotIgnored,
     /// A detour is recorded even if the member has not served in its last epoch (`node::startup`).
     DetourRecorded,
     /// A voter with data follows no leader that it knows only from the votes of others.
@@ -78,6 +68,12 @@ pub enum RepairSafeguard {
     RewoundTailPreserved,
     /// A learner at zxid 0 gets a snapshot, unless its master is empty too.
     ZeroGetsSnapshot,
+    /// No voter supports a candidate that lacks a commit which a voter has recorded.
+    CommitAwaited,
+    /// A server accepts no membership that gives its ID to another host.
+    OwnHostChecked,
+    /// A caller with another address does not replace a member's live connection.
+    StrangerRefused,
 }
 
 #[cfg(feature = "mutations")]

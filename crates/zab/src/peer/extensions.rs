@@ -7,6 +7,9 @@ use crate::java::JavaQuirk;
 use crate::options::PeerOptions;
 use crate::transfer_error::TransferError;
 
+/// The listed voters get this long to connect after a start.
+const STRANDED_DELAY_MS: u64 = 1000;
+
 impl Peer {
     /// Turns on what `options` selects, and leaves the rest as it is.
     pub(super) fn enable(&mut self, options: &PeerOptions) {
@@ -62,6 +65,17 @@ impl Peer {
     /// They are valid until the peer next sends on an election connection.
     pub fn busy_heartbeats(&self) -> Vec<(ConnId, Vec<u8>)> {
         self.core.elections.busy_heartbeats().collect()
+    }
+
+    /// Whether the membership may have changed so much without this server that it lists nobody to
+    /// learn that from: the server has no leader, and is alone or connected to no quorum.
+    pub(crate) fn is_stranded(&self) -> bool {
+        let (own, elections) = (self.core.params.sid, &self.core.elections);
+        self.core.params.reconfig
+            && matches!(self.state, State::Looking)
+            && (elections.voters().iter().eq([&own])
+                || self.core.now >= self.looking_since + STRANDED_DELAY_MS
+                    && !elections.is_quorum(|sid| sid == own || elections.is_connected(sid)))
     }
 
     /// Whether this server has no leader and no prospect of one.

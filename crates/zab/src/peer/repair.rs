@@ -2,18 +2,21 @@
 
 mod status;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 use tracing::{error, info, warn};
 use zooid_proto::provenance::{Position, Provenance, RecoveryCause};
 
 use super::{Peer, State};
+use crate::connection_manager::MAX_REDIAL_DELAY_MS;
 use crate::core::NextRole;
 use crate::io::Sid;
 use crate::mutations::RepairSafeguard;
 use crate::notice::Notice;
 use crate::options::PeerOptions;
-use crate::repair::{DataReport, DataStatus, DigestTrace, DigestVerdict, Eligibility};
+use crate::repair::{
+    DataReport, DataStatus, DigestTrace, DigestVerdict, Eligibility, VotingEvidence,
+};
 
 /// The minimum time between two reviews that no event has requested.
 const REVIEW_INTERVAL_MS: u64 = 250;
@@ -46,6 +49,8 @@ pub(super) struct DataMonitor {
     /// The connected servers whose history conflicts with this one.
     conflicting: BTreeSet<Sid>,
     status: DataStatus,
+    /// The last zxid of a leader that this member has helped to elect although writes may be lost.
+    lost_after: Option<i64>,
     /// The absent voters that were last logged.
     logged_wait: Vec<Sid>,
 }
@@ -74,6 +79,13 @@ impl Peer {
                 self.run_transitions();
             }
         }
+    }
+
+    /// Passes on an early transaction that has changed a node of the tree. Call it after the peer is
+    /// created, and before the input that completes a truncation or installation.
+    pub(crate) fn set_first_write(&mut self, zxid: Option<i64>) {
+        self.core.store.set_tree_write(zxid);
+        self.core.elections.reports.needs_review = true;
     }
 
     /// Applies all rules to the current evidence. Each is idempotent.
@@ -162,15 +174,24 @@ impl Peer {
                 "writes after this zxid may have been lost: a quorum of members had lost data, so the \
                  ensemble continues with the most complete copy"
             );
-            data.status.lost_after = Some(zxid);
+            data.lost_after = Some(zxid);
         }
         (data.has_served, data.max_acknowledged) = (true, None);
         data.is_service_recorded = true;
         core.repair.has_refused_leader = false;
         provenance.standalone_after = None;
         let voters = core.committed.voters();
-        provenance.voters = Some(voters.clone());
-        provenance.witnessed.retain(|sid, _| voters.contains(sid));
+        let mut recorded = voters.clone();
+        if voters.iter().eq([&sid]) {
+            // A sole voter has the only copy until it has a learner, which an edit can make a voter.
+            recorded.extend(provenance.voters.iter().flatten());
+            if let State::Leading(leader) = &self.state {
+                let learners = leader.learners().filter(|(_, it)| it.is_identified());
+                recorded.extend(learners.map(|(_, it)| it.sid));
+            }
+        }
+        provenance.voters = Some(recorded);
+        (provenance.witnessed).retain(|&other, _| other != sid && voters.contains(&other));
 
         let reports = &core.elections.reports;
         for (sid, report) in reports.reporting() {
@@ -231,52 +252,36 @@ impl Peer {
             );
             return Some(RecoveryCause::Diverged);
         }
-        if own.is_recovering() {
-            return None;
-        }
-        if self.is_founding_superseded(own) && RepairSafeguard::FoundingSuperseded.applies() {
-            warn!(
-                sid,
-                "the empty ensemble has given way to a history without this member's proposals"
-            );
+        if self.is_unused_and_outvoted(own) {
             return Some(RecoveryCause::Diverged);
         }
-        self.related_voters().find_map(|(_, other)| {
-            let has_history = other.position > Position::default() || other.is_recovering();
-            if core.is_blank() {
-                (has_history && RepairSafeguard::EmptyMemberRecovers.applies())
-                    .then_some(RecoveryCause::Empty)
-            } else if own.is_empty() && own.has_entered_epoch_without(other.provenance.committed) {
-                (RepairSafeguard::EmptyEnsembleYields.applies()).then_some(RecoveryCause::Empty)
-            } else {
-                let is_outdated = own.is_outdated_for(sid, other)
-                    && !self.data.has_served
-                    && RepairSafeguard::WitnessedPosition.applies();
-                is_outdated.then_some(RecoveryCause::Outdated)
-            }
-        })
+        let connected = core.elections.reports.connected();
+        let voters = connected.filter(|&(sid, _)| core.committed.may_lead(sid));
+        voters
+            .filter_map(|(_, other)| own.required_recovery(sid, other))
+            // A witness can be ahead of a member that has served since its start.
+            .find(|&cause| cause != RecoveryCause::Outdated || !self.data.has_served)
     }
 
-    /// Whether this member has only proposals of an empty ensemble, and a quorum has given way to
-    /// another history without them.
-    fn is_founding_superseded(&self, own: &DataReport) -> bool {
-        if own.is_serving || !own.provenance.has_served_empty(own.position.epoch) {
+    /// Whether this history has committed no write, and never will: a quorum has left it for another.
+    fn is_unused_and_outvoted(&self, own: &DataReport) -> bool {
+        if own.is_serving || own.is_recovering() || own.has_committed_write() || own.has_fork() {
             return false;
         }
         let (elections, reports) = (&self.core.elections, &self.core.elections.reports);
-        let lacks_proposals = |sid| {
-            let is_empty = |it: &DataReport| {
-                it.is_empty() && it.provenance.recovery == Some(RecoveryCause::Empty)
+        let has_left = |sid| {
+            let has_given_way = |it: &DataReport| match it.provenance.recovery {
+                Some(RecoveryCause::Diverged) => it.first_write.is_none(),
+                Some(RecoveryCause::Empty) => it.is_empty() && it.accepted_epoch > 0,
+                _ => false,
             };
-            reports.is_conflicting(sid) || reports.last_of(sid).is_some_and(is_empty)
+            reports.is_conflicting(sid) || reports.last_of(sid).is_some_and(has_given_way)
         };
-        let mut others = reports
-            .reporting()
-            .filter(|&(sid, _)| reports.is_conflicting(sid));
-        others.any(|(_, other)| match other.is_serving {
-            true => other.position.epoch > own.position.epoch,
-            false => other.provenance.committed.zxid > 0 && elections.is_quorum(lacks_proposals),
-        })
+        let mut others = reports.reporting();
+        others.any(|(sid, it)| {
+            reports.is_conflicting(sid) && (it.is_serving || it.has_committed_write())
+        }) && elections.is_quorum(has_left)
+            && RepairSafeguard::EmptyEnsembleYields.applies()
     }
 
     fn begin_recovery(&mut self, cause: RecoveryCause) {
@@ -292,28 +297,30 @@ impl Peer {
     }
 
     fn update_eligibility(&mut self, own: &DataReport) {
-        let (core, sid) = (&self.core, self.core.params.sid);
+        let sid = self.core.params.sid;
+        let has_new_role =
+            self.core.params.reconfig && self.core.elections.update_proposed_voter(sid);
+        let core = &self.core;
         let (config, reports) = (&core.committed, &core.elections.reports);
-        let eligibility = if core.is_observer() {
+        let eligibility = if core.is_observer() && !core.elections.is_voter() {
             Eligibility::Unrestricted
-        } else if own.is_recovering() {
-            // A blank report predates its sender's knowledge of this recovery. Only the next one tells
-            // whether that member is wiped too, or has received the history since.
-            let is_pending = |sid| reports.last_of(sid).is_some_and(DataReport::is_blank);
-            let present = reports
-                .present()
-                .filter(|&(sid, _)| config.may_lead(sid) && !is_pending(sid));
-            let present: BTreeMap<Sid, &DataReport> = present.chain([(sid, own)]).collect();
-            // An interrupted synchronisation may have acknowledged more.
-            let logged = Position::new(core.store.current_epoch(), core.store.end());
-            let max_acknowledged = self.data.max_acknowledged.map(|max| max.max(logged));
-            Eligibility::of_recovering(sid, max_acknowledged, &present, config)
         } else if core.is_blank() && !self.data.may_found {
             self.founding_eligibility()
-        } else if own.provenance.standalone_after.is_some() {
-            self.eligibility_after_detour()
         } else {
-            Eligibility::Unrestricted
+            // A blank report predates its sender's knowledge of this history. Only the next one tells
+            // whether that member is wiped too, or has received the history since.
+            let is_pending = |sid| reports.last_of(sid).is_some_and(DataReport::is_blank);
+            let present = reports.present().filter(|&(sid, _)| !is_pending(sid));
+            // An interrupted synchronisation may have acknowledged more.
+            let logged = Position::new(core.store.current_epoch(), core.store.end());
+            let evidence = VotingEvidence {
+                sid,
+                reports: present.chain([(sid, own)]).collect(),
+                max_acknowledged: self.data.max_acknowledged.map(|max| max.max(logged)),
+                is_versioned: config.version() > 0,
+                is_uninitialised: core.store.has_lost_data(),
+            };
+            evidence.eligibility(|sids| config.decides(sids, None))
         };
         self.data.may_found |= !eligibility.abstains();
 
@@ -321,7 +328,8 @@ impl Peer {
         let conflicting: BTreeSet<Sid> =
             connected.filter(|&it| reports.is_conflicting(it)).collect();
         let changed = conflicting.symmetric_difference(&self.data.conflicting);
-        let has_changed = changed.copied().any(|sid| config.is_voter(sid))
+        let has_changed = has_new_role
+            || changed.copied().any(|sid| config.is_voter(sid))
             || eligibility.abstains() != core.repair.eligibility.abstains();
         (self.core.repair.eligibility, self.data.conflicting) = (eligibility, conflicting);
         if has_changed && matches!(self.state, State::Looking) {
@@ -333,30 +341,21 @@ impl Peer {
     /// binds its ports before it loads that data, so one that accepts connections gets `initLimit`.
     fn founding_eligibility(&self) -> Eligibility {
         let core = &self.core;
+        let waited_ms = core.now - self.data.started_at;
+        let voters = core.committed.voters();
+        let absent = voters.iter().copied().filter(|&sid| {
+            sid != core.params.sid && !core.elections.reports.connected().any(|it| it.0 == sid)
+        });
         let is_awaited = |&sid: &Sid| {
             let is_down = core.elections.is_down(sid);
-            let ticks = if is_down { 1 } else { core.params.init_limit };
-            sid != core.params.sid
-                && core.now < self.data.started_at + core.ticks(ticks)
-                && !core.elections.reports.connected().any(|it| it.0 == sid)
+            waited_ms < core.ticks(if is_down { 1 } else { core.params.init_limit })
         };
-        let voters = core.committed.voters().iter().copied();
-        let awaited: Vec<Sid> = voters.filter(is_awaited).collect();
-        match !awaited.is_empty() && RepairSafeguard::FoundingWaits.applies() {
-            true => Eligibility::Waiting(awaited),
-            false => Eligibility::Unrestricted,
-        }
-    }
-
-    /// Any voter may have other transactions at the zxids that this member has assigned as a
-    /// standalone server. Once this member has led, nothing would tell them apart.
-    fn eligibility_after_detour(&self) -> Eligibility {
-        let is_awaited = |&sid: &Sid| {
-            sid != self.core.params.sid && !self.related_voters().any(|it| it.0 == sid)
-        };
-        let voters = self.core.committed.voters().iter().copied();
-        let awaited: Vec<Sid> = voters.filter(is_awaited).collect();
-        match !awaited.is_empty() && RepairSafeguard::DetourWaits.applies() {
+        let awaited: Vec<Sid> = absent.clone().filter(is_awaited).collect();
+        // Voters that a reconfiguration has added are in no list here, but they keep dialling this server.
+        let awaits_others = core.params.reconfig
+            && waited_ms < MAX_REDIAL_DELAY_MS + REVIEW_INTERVAL_MS
+            && (voters.len() == 1 || absent.count() > 0);
+        match (awaits_others || !awaited.is_empty()) && RepairSafeguard::FoundingWaits.applies() {
             true => Eligibility::Waiting(awaited),
             false => Eligibility::Unrestricted,
         }
@@ -368,12 +367,11 @@ impl Peer {
             State::Learning(learner) if self.data.conflicting.contains(&learner.leader()) => {
                 self.restart_election("the leader has another history");
             }
-            State::Leading(_) if own.is_serving && own.is_empty() => {
+            State::Leading(_) if own.is_serving && own.first_write.is_none() => {
                 let has_data = |(_, it): (Sid, &DataReport)| {
-                    !it.is_empty() && !it.is_recovering() && it.provenance.committed.zxid > 0
+                    !it.is_recovering() && own.missing_write(it).is_some()
                 };
                 if self.related_voters().any(has_data)
-                    && RepairSafeguard::EmptyEnsembleYields.applies()
                     && !std::mem::replace(&mut self.data.has_yielded_to_data, true)
                 {
                     warn!("stepping down: a voter has data, and this ensemble has none");
@@ -419,6 +417,7 @@ impl Peer {
                 origin,
                 it.digests.has_mismatch(),
                 it.headroom,
+                it.electorate.clone(),
             )
         };
         // A member with a mismatch keeps serving until the others have reported that zxid.

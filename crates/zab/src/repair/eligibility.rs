@@ -1,91 +1,164 @@
-//! Decides whether a recovering member may help to elect a leader.
+//! Decides whether a voter may help to elect a leader.
 //!
-//! An ordinary vote says that the candidate has everything that the voter has acknowledged. A
-//! recovering member cannot know that from its own data, so it must learn it from the others.
+//! An ordinary vote says that the candidate has everything that the voter has acknowledged. An
+//! *unproven* voter cannot know that from its own data, so it must learn it from the others.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use zooid_proto::provenance::{Position, RecoveryCause};
+use zooid_proto::zxid::make;
 
 use super::report::DataReport;
 use crate::io::Sid;
 use crate::mutations::RepairSafeguard;
-use crate::quorum::QuorumVerifier;
 
+/// Which leaders a voter may support.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub(crate) enum Eligibility {
+pub enum Eligibility {
+    /// Any that Zab accepts.
     #[default]
     Unrestricted,
-    /// The member supports only a leader with at least this position.
+    /// Only one with the most complete copy.
     AtLeast {
+        /// The position of that copy.
         position: Position,
         /// Whether a quorum has lost data, so that even this position may lack acknowledged writes.
         risks_loss: bool,
     },
-    /// The member abstains. These voters are absent.
+    /// None, while these voters are absent.
     Waiting(Vec<Sid>),
+    /// None, until an operator restores or gives up a commit that no voter has.
+    KnownLoss {
+        /// The last zxid of the most complete copy.
+        available: i64,
+        /// The recorded commit.
+        committed: i64,
+    },
 }
 
 impl Eligibility {
-    /// Decides for the recovering member `sid`. `present` has the reports that the voters have sent
-    /// since it lost its data, and its own.
-    pub(crate) fn of_recovering(
-        sid: Sid,
-        max_acknowledged: Option<Position>,
-        present: &BTreeMap<Sid, &DataReport>,
-        config: &QuorumVerifier,
-    ) -> Eligibility {
-        let best = (present.values()).max_by_key(|it| (it.position, !it.is_recovering()));
-        let best = best.expect("the member itself is present");
-        let former = former_voters(best, config);
-        // A member learns from the others that it is outdated, so its first report does not say so.
-        let is_intact = |&&sid: &&Sid| {
-            present.get(&sid).is_some_and(|it| {
-                // The reports of serving members lag, and cannot be compared.
-                let mut witnesses = present.values().filter(|other| !other.is_serving);
-                let is_outdated =
-                    !it.is_serving && witnesses.any(|other| it.is_outdated_for(sid, other));
-                !it.is_recovering() && !is_outdated
-            })
+    /// Whether the voter supports no leader.
+    pub fn abstains(&self) -> bool {
+        matches!(
+            self,
+            Eligibility::Waiting(_) | Eligibility::KnownLoss { .. }
+        )
+    }
+}
+
+/// What a voter knows before an election.
+#[derive(Debug)]
+pub struct VotingEvidence<'a> {
+    /// Its server ID.
+    pub sid: Sid,
+    /// Its own report, and those of the connected servers.
+    pub reports: BTreeMap<Sid, &'a DataReport>,
+    /// The position beyond which it is known to have acknowledged nothing.
+    pub max_acknowledged: Option<Position>,
+    /// Whether its membership has a version.
+    pub is_versioned: bool,
+    /// Whether it may not found an ensemble (`db.autocreate=false`), and has no data.
+    pub is_uninitialised: bool,
+}
+
+impl VotingEvidence<'_> {
+    /// Applies the rules. `is_quorum` is that of the voter's membership.
+    pub fn eligibility(&self, is_quorum: impl Fn(&BTreeSet<Sid>) -> bool) -> Eligibility {
+        let listed = self.listed_voters();
+        let present = || (self.reports.iter()).filter(|(sid, _)| listed.contains(sid));
+        let own = self.reports[&self.sid];
+        let related = || {
+            present()
+                .map(|it| *it.1)
+                .filter(|it| !it.conflicts_with(own))
         };
+        let committed = related().map(DataReport::recorded_commit).max();
+        let committed = committed.filter(|_| RepairSafeguard::CommitAwaited.applies());
+        // A later epoch began with every commit, and a new fork is an operator's decision to give them up.
+        let lacks_commit = |it: &DataReport| {
+            let is_chosen = it.has_fork() && it.provenance.is_unreplicated() && !it.is_recovering();
+            let reached = it.position.zxid.max(make(it.position.epoch, 0));
+            !is_chosen && committed.is_some_and(|zxid| reached < zxid)
+        };
+        // Among intact members, the election itself finds the commits.
+        let is_contradicted = !own.is_serving
+            && related().any(DataReport::is_recovering)
+            && related().all(|it| it.is_recovering() || lacks_commit(it));
+        if !own.is_recovering() && own.provenance.standalone_after.is_none() && !is_contradicted {
+            return Eligibility::Unrestricted;
+        }
+
+        let best = present().max_by_key(|(_, it)| (it.position, !it.is_recovering()));
+        let (&best_sid, best) = best.expect("the voter itself is present");
         // A diverged member's log may be the most complete one, but it cannot lead.
         let has_answered = |sid: &Sid| {
-            present.get(sid).is_some_and(|it| {
+            self.reports.get(sid).is_some_and(|it| {
                 it.provenance.recovery != Some(RecoveryCause::Diverged)
                     || !best.is_recovering() && !best.is_empty()
             })
         };
-        let voters = former.iter().copied().filter(|&sid| config.may_lead(sid));
-        let absent: Vec<Sid> = voters.clone().filter(|sid| !has_answered(sid)).collect();
-
-        let has_lost_nothing = max_acknowledged.is_some_and(|max| best.position >= max)
-            || !former.contains(&sid) && 2 * former.iter().filter(is_intact).count() > former.len();
-        let may_vote =
-            has_lost_nothing || absent.is_empty() || !RepairSafeguard::WaitForVoters.applies();
-        // Only an operator chooses between two histories.
-        let has_conflict = present.values().any(|it| it.conflicts_with(best));
-        if has_conflict || !may_vote {
+        let absent = Vec::from_iter(listed.iter().copied().filter(|sid| !has_answered(sid)));
+        let has_lost_nothing = (self.max_acknowledged).is_some_and(|max| best.position >= max)
+            || self.is_only_copy(best_sid, best);
+        let may_miss_a_copy = !absent.is_empty()
+            && (!has_lost_nothing || lacks_commit(best))
+            && RepairSafeguard::WaitForVoters.applies();
+        // Only an operator chooses between two histories, or founds one.
+        let has_conflict = present().any(|(_, it)| it.conflicts_with(best));
+        if may_miss_a_copy || has_conflict {
             return Eligibility::Waiting(absent);
         }
-        let incomplete: BTreeSet<Sid> = voters.filter(|sid| !is_intact(&sid)).collect();
+        if let Some(committed) = committed.filter(|_| lacks_commit(best)) {
+            return Eligibility::KnownLoss {
+                available: best.position.zxid,
+                committed,
+            };
+        }
+        if self.is_uninitialised && best.is_empty() {
+            return Eligibility::Waiting(absent);
+        }
+        // A voter that was added after the best copy last served looks wiped, but has lost nothing.
+        let former = (best.provenance.voters.as_ref()).filter(|_| !best.is_recovering());
+        let incomplete = former.unwrap_or(&listed).iter().copied();
+        let incomplete = incomplete.filter(|sid| listed.contains(sid) && !self.is_intact(*sid));
         Eligibility::AtLeast {
             position: best.position,
-            risks_loss: !has_lost_nothing && config.decides(&incomplete, None),
+            risks_loss: !has_lost_nothing && is_quorum(&incomplete.collect()),
         }
     }
 
-    pub(crate) fn abstains(&self) -> bool {
-        matches!(self, Eligibility::Waiting(_))
+    /// The voters that this one lists, and those that they list in turn. Any of them may have formed a
+    /// quorum with it, because a member acknowledges under its leader's membership.
+    fn listed_voters(&self) -> BTreeSet<Sid> {
+        let own = self.reports[&self.sid];
+        let (mut listed, mut unread) = (BTreeSet::from([self.sid]), vec![self.sid]);
+        while let Some(sid) = unread.pop() {
+            let report = self.reports.get(&sid).filter(|it| !it.conflicts_with(own));
+            let voters = report.into_iter().flat_map(|it| &it.electorate);
+            unread.extend(voters.filter(|&&voter| listed.insert(voter)));
+        }
+        listed
     }
-}
 
-/// The servers that may have acknowledged transactions beyond `best`.
-fn former_voters(best: &DataReport, config: &QuorumVerifier) -> BTreeSet<Sid> {
-    match &best.provenance.voters {
-        _ if best.is_recovering() => config.voters().clone(),
-        Some(voters) => voters.clone(),
-        // Only a standalone server writes in epoch 0.
-        None if best.position.epoch == 0 && !best.is_empty() => BTreeSet::new(),
-        None => config.voters().clone(),
+    /// Whether no other server can have continued the data of `sid`.
+    fn is_only_copy(&self, sid: Sid, report: &DataReport) -> bool {
+        !report.is_recovering()
+            && match &report.provenance.voters {
+                // A reconfiguration copies the data before the record says so.
+                Some(voters) => voters.iter().all(|&it| it == sid && !self.is_versioned),
+                // Only a standalone server writes in epoch 0.
+                None => report.position.epoch == 0 && !report.is_empty(),
+            }
+    }
+
+    /// A member learns from the others that it is outdated, so its first report does not say so.
+    fn is_intact(&self, sid: Sid) -> bool {
+        self.reports.get(&sid).is_some_and(|it| {
+            // The reports of serving members lag, and cannot be compared.
+            let mut witnesses = self.reports.values().filter(|other| !other.is_serving);
+            let is_outdated =
+                !it.is_serving && witnesses.any(|other| it.is_outdated_for(sid, other));
+            !it.is_recovering() && !is_outdated
+        })
     }
 }

@@ -1,7 +1,9 @@
 //! What a member tells the others about its data, and when two such reports conflict.
 
-use zooid_proto::provenance::{Position, Provenance};
-use zooid_proto::zxid::{counter, make};
+use std::collections::BTreeSet;
+
+use zooid_proto::provenance::{Position, Provenance, RecoveryCause};
+use zooid_proto::zxid::counter;
 use zooid_proto::{JuteError, Reader, Writer};
 
 use super::digests::DigestTrace;
@@ -12,19 +14,29 @@ use crate::mutations::RepairSafeguard;
 /// Starts a report, either as a frame of its own or at the end of a notification.
 const MAGIC: [u8; 4] = *b"ZDR1";
 
+/// The state of one member's data.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub(crate) struct DataReport {
-    pub(crate) provenance: Provenance,
-    /// What the sender would vote with.
-    pub(crate) position: Position,
-    pub(crate) accepted_epoch: i64,
-    /// Whether the sender is an established leader, or up to date with one.
-    pub(crate) is_serving: bool,
-    /// Whether the sender's settings allow committed transactions to be lost.
+pub struct DataReport {
+    /// What the sender has recorded.
+    pub provenance: Provenance,
+    /// What it would vote with.
+    pub position: Position,
+    /// Its `acceptedEpoch`.
+    pub accepted_epoch: i64,
+    /// Whether it is an established leader, or up to date with one.
+    pub is_serving: bool,
+    /// Whether its settings allow committed transactions to be lost.
     pub(crate) tolerates_loss: bool,
     pub(crate) digests: DigestTrace,
     pub(crate) headroom: HeadroomReport,
+    /// The voters of its committed and its proposed membership.
+    pub electorate: BTreeSet<Sid>,
+    /// An early transaction that has changed a node. A history without one is *unused*.
+    pub first_write: Option<i64>,
 }
+
+/// The `first_write` of a history that may have changed a node at any point.
+pub(crate) const UNKNOWN_WRITE: i64 = i64::MAX;
 
 impl DataReport {
     pub(crate) fn is_empty(&self) -> bool {
@@ -40,6 +52,69 @@ impl DataReport {
         self.is_empty() && self.accepted_epoch == 0 && !self.is_recovering()
     }
 
+    /// The highest zxid that the member knows to be committed, whether or not it still has it.
+    pub(crate) fn recorded_commit(&self) -> i64 {
+        let known = &self.provenance;
+        // A diverged member has given its history up.
+        if self.tolerates_loss || known.recovery == Some(RecoveryCause::Diverged) {
+            return 0;
+        }
+        let witnessed = known.witnessed.values().map(|it| it.zxid);
+        witnessed.fold(known.committed.zxid, i64::max)
+    }
+
+    /// The recovery that the report of another voter requires of this member, `sid`, if any.
+    pub fn required_recovery(&self, sid: Sid, other: &DataReport) -> Option<RecoveryCause> {
+        if self.is_recovering() {
+            None
+        } else if self.is_blank() {
+            let has_history = other.position > Position::default() || other.is_recovering();
+            (has_history && RepairSafeguard::EmptyMemberRecovers.applies())
+                .then_some(RecoveryCause::Empty)
+        } else if self.gives_way_to(other) {
+            Some(match self.is_empty() {
+                true => RecoveryCause::Empty,
+                false => RecoveryCause::Diverged,
+            })
+        } else {
+            let is_outdated = self.is_outdated_for(sid, other) && !self.conflicts_with(other);
+            (is_outdated && RepairSafeguard::WitnessedPosition.applies())
+                .then_some(RecoveryCause::Outdated)
+        }
+    }
+
+    /// A transaction that `other` has committed, and that this history is too unused to contain.
+    pub(crate) fn missing_write(&self, other: &DataReport) -> Option<i64> {
+        let committed = other.provenance.committed.zxid;
+        match self.first_write {
+            _ if !RepairSafeguard::EmptyEnsembleYields.applies() => None,
+            _ if self.is_empty() => (counter(committed) != 0).then_some(committed),
+            Some(_) => None,
+            None => other.first_write.filter(|&zxid| zxid <= committed),
+        }
+    }
+
+    /// Whether this history is unused, and stands in the way of another one. Only sessions are lost
+    /// with it. A fork is an operator's choice, even without a node.
+    pub(crate) fn gives_way_to(&self, other: &DataReport) -> bool {
+        let is_past = |zxid| {
+            self.position.zxid >= zxid
+                || self.has_entered_epoch_without(other.provenance.committed)
+                || self.conflicts_with(other)
+        };
+        (self.is_empty() || !self.has_fork()) && self.missing_write(other).is_some_and(is_past)
+    }
+
+    pub(crate) fn has_fork(&self) -> bool {
+        self.provenance.timeline.forks().next().is_some()
+    }
+
+    /// Whether a change of a node may be committed, as far as this member knows.
+    pub(crate) fn has_committed_write(&self) -> bool {
+        let committed = self.provenance.committed.zxid;
+        (self.first_write).is_some_and(|zxid| zxid <= committed || zxid == UNKNOWN_WRITE)
+    }
+
     /// Whether `witness` has seen this report's member, `sid`, at a later position that it should have kept.
     pub(crate) fn is_outdated_for(&self, sid: Sid, witness: &DataReport) -> bool {
         let witnessed = witness.provenance.witnessed.get(&sid);
@@ -48,7 +123,7 @@ impl DataReport {
 
     /// Whether the reports prove that neither history continues the other. They need not be from the
     /// same moment.
-    pub(crate) fn conflicts_with(&self, other: &DataReport) -> bool {
+    pub fn conflicts_with(&self, other: &DataReport) -> bool {
         if self.is_empty() || other.is_empty() {
             return false;
         }
@@ -63,7 +138,7 @@ impl DataReport {
     }
 
     /// Whether a quorum serves a restore or recovery that has abandoned the commits of `other`.
-    pub(crate) fn supersedes(&self, other: &DataReport) -> bool {
+    pub fn supersedes(&self, other: &DataReport) -> bool {
         let timeline = &self.provenance.timeline;
         self.is_serving
             && timeline.is_superseded(other.provenance.committed.zxid)
@@ -82,7 +157,7 @@ impl DataReport {
     }
 
     /// Every epoch begins with all transactions that earlier epochs have committed.
-    pub(crate) fn has_entered_epoch_without(&self, committed: Position) -> bool {
+    fn has_entered_epoch_without(&self, committed: Position) -> bool {
         counter(committed.zxid) != 0
             && self.position.epoch > committed.epoch
             && self.position.zxid < committed.zxid
@@ -91,13 +166,13 @@ impl DataReport {
     /// Whether this member as a standalone server has assigned zxids that a leader has passed.
     fn has_detour_from(&self, other: &DataReport) -> bool {
         let start = self.provenance.standalone_after;
-        // A later epoch has begun without these writes, even if it has no transaction yet. A serving
-        // member may pass that zxid before its next report.
-        let reached = match RepairSafeguard::IdleEpochCompared.applies() {
-            true => other.position.zxid.max(make(other.position.epoch, 0)),
-            false => other.position.zxid,
+        // An epoch that this member had entered too is no conflict, because it has no transaction. A
+        // serving member may pass the start before its next report.
+        let has_passed = |zxid| {
+            zxid < other.position.zxid
+                || self.position.epoch < other.position.epoch
+                || other.is_serving
         };
-        let has_passed = |zxid| zxid < reached || other.is_serving;
         start.is_some_and(|zxid| zxid < self.position.zxid && has_passed(zxid))
             && other.provenance.standalone_after != start
             && !other.provenance.is_unreplicated()
@@ -114,6 +189,9 @@ impl DataReport {
         to.bool(self.tolerates_loss);
         self.digests.encode(to);
         self.headroom.encode(to);
+        to.count(Some(self.electorate.len()));
+        self.electorate.iter().for_each(|&sid| to.i64(sid));
+        to.i64(self.first_write.unwrap_or(0));
         let length = frame.len() as u32 - 4;
         frame[..4].copy_from_slice(&length.to_be_bytes());
     }
@@ -122,7 +200,7 @@ impl DataReport {
     pub(crate) fn decode(bytes: &[u8]) -> Result<DataReport, JuteError> {
         let from = &mut Reader::new(bytes);
         from.take(MAGIC.len())?;
-        Ok(DataReport {
+        let mut report = DataReport {
             provenance: Provenance::decode(from)?,
             position: Position::decode(from)?,
             accepted_epoch: from.i64()?,
@@ -130,7 +208,18 @@ impl DataReport {
             tolerates_loss: from.bool()?,
             digests: DigestTrace::decode(from)?,
             headroom: HeadroomReport::decode(from)?,
-        })
+            electorate: BTreeSet::new(),
+            first_write: Some(UNKNOWN_WRITE),
+        };
+        if from.remaining() > 0 {
+            let voters = (0..from.count()?.unwrap_or(0)).map(|_| from.i64());
+            report.electorate = voters.collect::<Result<_, _>>()?;
+            report.first_write = Some(from.i64()?).filter(|&zxid| zxid > 0);
+        } else if report.provenance.is_unreplicated() && !report.is_empty() {
+            // Version 0.1.1 ends its report here. No other member shares such a history yet.
+            report.first_write = Some(report.provenance.committed.zxid.max(1));
+        }
+        Ok(report)
     }
 }
 

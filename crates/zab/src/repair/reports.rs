@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use zooid_proto::provenance::Position;
 use zooid_proto::vote::{Notification, PeerState};
 
-use super::report::DataReport;
+use super::report::{DataReport, UNKNOWN_WRITE};
 use crate::io::Sid;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -68,6 +68,7 @@ impl MemberReports {
         let report = DataReport {
             position,
             accepted_epoch: position.epoch,
+            first_write: Some(UNKNOWN_WRITE),
             ..DataReport::default()
         };
         self.insert(sid, report, source);

@@ -11,7 +11,7 @@ use crate::boot::RecoveredPeerState;
 use crate::mutations::RepairSafeguard;
 
 /// Returns the provenance of the data in `boot`, and lowers its epoch if that data is incomplete.
-pub(crate) fn reconcile(stored: &Provenance, boot: &mut RecoveredPeerState) -> Provenance {
+pub fn reconcile(stored: &Provenance, boot: &mut RecoveredPeerState) -> Provenance {
     let mut provenance = stored.clone();
     let last = boot.last_zxid.max(0);
     // Without `db.autocreate`, the last zxid is -1, and the member abstains unconditionally.
@@ -33,7 +33,11 @@ pub(crate) fn reconcile(stored: &Provenance, boot: &mut RecoveredPeerState) -> P
     }
     observe_log(&mut provenance.timeline, boot);
 
-    let committed = &mut provenance.committed;
+    // A member is its own witness for commits that it has lost, until it has them again.
+    let (sid, committed) = (boot.params.sid, &mut provenance.committed);
+    if let Some(lost) = provenance.witnessed.remove(&sid) {
+        *committed = lost.max(*committed);
+    }
     let has_commits = last >= committed.zxid;
     if provenance.recovery.is_some() && RepairSafeguard::DamagedEpochLowered.applies() {
         // The data has the initial history only of the epochs that it can show.
@@ -43,8 +47,9 @@ pub(crate) fn reconcile(stored: &Provenance, boot: &mut RecoveredPeerState) -> P
     }
     if !has_commits {
         // The end of an older log may be a transaction that was never committed.
-        *committed = Position::default();
+        let lost = std::mem::take(committed);
         if provenance.recovery.is_some() {
+            provenance.witnessed.insert(sid, lost);
             // An epoch that began right here is lost too, and may be lost on all members.
             provenance.timeline.truncate(last - 1);
         }

@@ -15,7 +15,7 @@ pub(crate) struct RepairState {
     pub(crate) digests: DigestTrace,
     /// The last commit of the current or previous role. It may not be durable here yet.
     pub(crate) commit: Option<Position>,
-    /// Set when a leader's first transaction precedes an epoch that this member has served empty.
+    /// Set when a leader's first transaction precedes an epoch in which this member has served.
     pub(crate) is_tree_ahead: bool,
     /// Set when a leader has lacked a transaction that this member knows to be committed.
     pub(crate) has_refused_leader: bool,
@@ -31,7 +31,7 @@ impl RepairState {
     pub(crate) fn support(&mut self, leader: Position) -> bool {
         match self.eligibility {
             Eligibility::Unrestricted => true,
-            Eligibility::Waiting(_) => false,
+            Eligibility::Waiting(_) | Eligibility::KnownLoss { .. } => false,
             Eligibility::AtLeast {
                 position,
                 risks_loss,

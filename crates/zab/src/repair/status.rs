@@ -33,7 +33,8 @@ pub struct DataStatus {
     pub waiting_for: Vec<Sid>,
     /// The connected members that report on their data. One is foreign if it conflicts with this one.
     pub members: BTreeMap<Sid, DataState>,
-    /// Set until a restart if it has helped to elect a leader that may lack writes after this zxid.
+    /// Set until a restart if it has helped to elect a leader that may lack writes after this zxid. Also
+    /// set while it abstains because no voter has the commits after this zxid.
     pub lost_after: Option<i64>,
     /// The number of recoveries that it has completed.
     pub repairs: u64,

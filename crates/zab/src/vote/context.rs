@@ -51,6 +51,8 @@ pub(super) struct Context {
     /// Servers whose connection broke or was refused.
     pub(super) down: BTreeSet<Sid>,
     pub(super) reachability: Reachability,
+    /// Set while a voter has a proposed membership in which this server votes.
+    pub(super) is_proposed_voter: bool,
     /// Set when this server, as leader, starts to shut down or yields leadership.
     pub(super) handing_over: bool,
     /// Servers that asked for this server's vote, and when they last did.
@@ -84,13 +86,14 @@ impl Context {
             },
             down: BTreeSet::new(),
             reachability: Reachability::default(),
+            is_proposed_voter: false,
             handing_over: false,
             vote_requesters: BTreeMap::new(),
         }
     }
 
     pub(super) fn is_voter(&self) -> bool {
-        self.electorate.contains(self.sid)
+        self.electorate.contains(self.sid) || self.is_proposed_voter
     }
 
     /// Whether this server entered the latest election without vouching for its data.

@@ -72,6 +72,7 @@ impl LookingState {
         cx.next_round();
         let is_candidate = cx.electorate.committed().is_voter(cx.sid) && !cx.handing_over;
         let (zxid, epoch) = match candidacy.observer {
+            true if candidacy.zxid == -1 && cx.is_voter() => (-1, i64::MIN),
             true => (i64::MIN, i64::MIN),
             false => (candidacy.zxid, candidacy.current_epoch),
         };

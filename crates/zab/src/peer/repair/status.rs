@@ -48,6 +48,10 @@ impl Peer {
                 Eligibility::Waiting(sids) if state != DataState::Foreign => sids.clone(),
                 _ => Vec::new(),
             },
+            lost_after: match core.repair.eligibility {
+                Eligibility::KnownLoss { available, .. } if !self.is_serving() => Some(available),
+                _ => self.data.lost_after,
+            },
             ..self.data.status
         };
         self.log_changes(&status);
@@ -56,8 +60,14 @@ impl Peer {
 
     /// Whether another history is being served, or leaves this one without a quorum.
     fn is_foreign(&self) -> bool {
-        let (core, conflicting) = (&self.core, &self.data.conflicting);
-        let mut reports = core.elections.reports.reporting();
+        let core = &self.core;
+        let known = &core.elections.reports;
+        let conflicts = |sid| {
+            let pair = known.last_of(sid).zip(known.own());
+            self.data.conflicting.contains(&sid)
+                && !pair.is_some_and(|(other, own)| other.gives_way_to(own))
+        };
+        let mut reports = known.reporting();
         // No leader steps down for such an epoch, which a separate restore or a corrupt file leaves.
         let is_far_behind = |it: &DataReport| {
             !it.is_empty() && it.accepted_epoch < core.store.accepted_epoch() - MAX_EPOCHS_AHEAD
@@ -66,9 +76,9 @@ impl Peer {
             && (self.has_withdrawn
                 || core.repair.has_refused_leader
                 || reports.any(|(sid, report)| {
-                    report.is_serving && (conflicting.contains(&sid) || is_far_behind(report))
+                    report.is_serving && (conflicts(sid) || is_far_behind(report))
                 })
-                || !core.elections.is_quorum(|sid| !conflicting.contains(&sid)))
+                || !core.elections.is_quorum(|sid| !conflicts(sid)))
     }
 
     fn log_changes(&mut self, new: &DataStatus) {
@@ -105,6 +115,20 @@ impl Peer {
                      next step"
                 );
             }
+        }
+        if let Eligibility::KnownLoss {
+            available,
+            committed,
+        } = core.repair.eligibility
+            && new.lost_after != old.lost_after
+        {
+            error!(
+                sid,
+                available = format_args!("0x{available:x}"),
+                committed = format_args!("0x{committed:x}"),
+                "no voter has all committed writes, so the ensemble does not serve: put the missing files back \
+                 and restart that member, or run `zooid status` for the command that accepts the loss"
+            );
         }
         // The other members need a moment to connect after a start.
         let is_overdue = matches!(new.state, DataState::Recovering(_))
