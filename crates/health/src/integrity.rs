@@ -97,6 +97,7 @@ pub fn explain_data_fault(data: &MemberData) -> Option<String> {
 /// Returns the verdict on the ensemble's data, which `status` and rolling operations share.
 pub(crate) fn verdict(survey: &Survey, integrity: &Integrity) -> Vec<Finding> {
     let mut all = Vec::from_iter(waiting(survey, integrity));
+    all.extend(known_loss(survey, integrity));
     all.extend(missing_space(survey));
     all.extend(findings(integrity, survey.has_quorum()));
     all
@@ -141,7 +142,7 @@ pub(crate) fn findings(integrity: &Integrity, has_quorum: bool) -> Vec<Finding> 
         if let Some(text) = describe_fault(data) {
             add(Level::Blocker, text, remedy(data.state, has_quorum));
         }
-        if let Some(HexId(zxid)) = data.lost_after {
+        if let Some(HexId(zxid)) = data.lost_after.filter(|_| !awaits_files(data, has_quorum)) {
             add(
                 Level::Risk,
                 format!(
@@ -188,6 +189,36 @@ fn waiting(survey: &Survey, integrity: &Integrity) -> Option<Finding> {
     let names = server_names(awaited);
     let ids = Vec::from_iter(awaited.iter().map(i64::to_string)).join(",");
     let text = format!("waiting for {names}, which may have the only copy of acknowledged writes");
+    let advice = format!(
+        "start {names}. If that data is gone for good, accept the loss: stop all remaining members, and run \
+         `zooid recover -c zoo.cfg --lost {ids}`, which shows its plan first, on the one with the latest data{}",
+        positions(survey, integrity)
+    );
+    (!awaited.is_empty()).then(|| Finding::new(Level::Blocker, "quorum", text, advice))
+}
+
+/// Whether a member abstains because no voter has a write that is known to be committed.
+fn awaits_files(data: &MemberData, has_quorum: bool) -> bool {
+    !has_quorum && data.state == MemberDataState::Recovering && data.lost_after.is_some()
+}
+
+/// Reports that the ensemble waits for an operator, although all voters are present.
+fn known_loss(survey: &Survey, integrity: &Integrity) -> Option<Finding> {
+    let mut members = integrity.members.iter();
+    let data = members.find(|data| awaits_files(data, survey.has_quorum()))?;
+    let HexId(zxid) = data.lost_after?;
+    let text = format!("no voter has the committed writes after zxid 0x{zxid:x}, so none serves");
+    let advice = format!(
+        "put a member's missing snapshots, logs or volume back, and restart it; or restore a backup. To accept the \
+         loss, stop only the member with the latest data, run `zooid recover -c zoo.cfg` there, and start it{}",
+        positions(survey, integrity)
+    );
+    let is_only_cause = integrity.waiting_for.is_empty();
+    is_only_cause.then(|| Finding::new(Level::Blocker, "quorum", text, advice))
+}
+
+/// Lists the members' last zxids, as the end of a sentence.
+fn positions(survey: &Survey, integrity: &Integrity) -> String {
     // A high zxid is worth nothing if the data is wrong.
     let candidates = integrity.members.iter().filter(|data| {
         data.state != MemberDataState::Foreign && data.cause.as_deref() != Some("diverged")
@@ -196,12 +227,7 @@ fn waiting(survey: &Survey, integrity: &Integrity) -> Option<Finding> {
         let zxid = survey.at(data.address.as_ref()?)?.zxid?.max(0);
         Some(format!("; server.{} is at zxid 0x{zxid:x}", data.id?))
     });
-    let advice = format!(
-        "start {names}. If that data is gone for good, accept the loss: stop all remaining members, and run \
-         `zooid recover -c zoo.cfg --lost {ids}`, which shows its plan first, on the one with the latest data{}",
-        positions.collect::<String>()
-    );
-    (!awaited.is_empty()).then(|| Finding::new(Level::Blocker, "quorum", text, advice))
+    positions.collect()
 }
 
 pub(crate) fn server_names(ids: &[i64]) -> String {

@@ -49,6 +49,7 @@ pub mod cost;
 pub mod disk;
 pub mod ensemble_stats;
 pub mod feed;
+mod first_write;
 pub mod hottest;
 #[cfg(feature = "internal")]
 #[doc(hidden)]

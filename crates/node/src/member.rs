@@ -13,6 +13,7 @@ mod repair;
 use crate::conn::{Request, SessionRequest, Submission, SubmissionKind};
 use crate::core::{LeaderOutput, LeaderRequest, LogAppend, ServerCore};
 use crate::disk::DiskJob;
+use crate::first_write::first_write;
 use crate::link::ConnHandle;
 use crate::shared::ServerState;
 use crate::time::ClockReading;
@@ -22,6 +23,7 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use zooid_proto::OpCode;
+use zooid_zab::internal::set_first_write;
 use zooid_zab::internal::{abandon_install, record_disk_progress, record_output};
 use zooid_zab::{
     ConnId, DiskOp, DiskOpId, Effect, Input, Peer, PeerOutput, Proposal, RecoveredPeerState, Role,
@@ -105,6 +107,7 @@ impl Member {
     ) -> Member {
         // The first synchronisation may precede the first tick.
         let nodes = shared.tree.read().len() as u64;
+        set_first_write(&mut peer, first_write(&shared.tree.read()));
         peer.handle(Input::StateSize { nodes }, now.mono_ms as u64);
         let mut core = ServerCore::new(shared.clone(), now);
         // A new core serves as a standalone server. A member must not serve before it has a leader.
@@ -198,6 +201,7 @@ impl Member {
                 self.discard_history();
             }
             self.rebuilding = None;
+            set_first_write(&mut self.peer, first_write(&self.shared.tree.read()));
             // The new tree may hold an outdated configuration. The held transactions are queued
             // before the peer sees this input, so later commits cannot overtake them.
             self.write_config(now);

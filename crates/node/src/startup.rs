@@ -6,6 +6,7 @@
 mod assessment;
 mod options;
 mod prefix;
+mod returned_files;
 
 pub use assessment::{Assessment, assess};
 pub use options::{Damage, ProgressFn, Redundancy, StartupError, StartupOptions};
@@ -20,8 +21,8 @@ use std::sync::atomic::Ordering;
 use zooid_config::Settings;
 use zooid_proto::provenance::{Provenance, RecoveryCause};
 use zooid_proto::random::mix;
-use zooid_proto::zxid;
 use zooid_store::epochs::{self, Epochs};
+use zooid_store::internal::next_pair_id;
 use zooid_store::layout::ZxidFile;
 use zooid_store::recover::{RecoveryBase, RecoveryResult, remove_initialize_marker};
 use zooid_store::truncate::finish_emptying;
@@ -62,15 +63,23 @@ pub fn open(
     // files for a complete state.
     finish_emptying(&**files, dirs)?;
     let mut found = assess(&**files, dirs, settings, options, progress)?.admit(options)?;
-    let damage = found.damage.take();
+    if returned_files::take_back(&**files, dirs, &found)? {
+        drop(found);
+        found = assess(&**files, dirs, settings, options, progress)?.admit(options)?;
+    }
+    let (damage, was_recovering) = (found.damage.take(), found.provenance.recovery.is_some());
     if let Some(damage) = &damage {
         record_damage(&**files, dirs, options, &mut found, damage)?;
     }
-    while found.remove_damage(&**files, dirs)?.is_some() {
+    while let Some(copy) = found.remove_damage(&**files, dirs)? {
+        if !matches!(damage, Some(Damage::MismatchedLogs(_))) {
+            returned_files::mark(&**files, &copy, &found)?;
+        }
         // Free the tree before the next one is loaded.
         drop(found);
         found = assess(&**files, dirs, settings, options, progress)?;
     }
+    found.was_recovering = was_recovering;
     found.recovered.repair_directory(&**files, dirs)?;
     for left in dirs.remove_unfinished(&**files)? {
         tracing::info!(file = %left.display(), "removed an incomplete file left by the previous process");
@@ -130,18 +139,17 @@ fn complete(
         tree,
         mut provenance,
         mut record,
-        epochs,
+        mut epochs,
+        was_recovering,
         ..
     } = found;
     let (last_zxid, dir) = (recovered.last_zxid, dirs.snap_dir());
     let is_member = options.redundancy != Redundancy::Standalone;
-    // The snapshot of an ensemble without a transaction is named after its epoch's initial zxid.
-    // As a position, that would outrank the data of a server that joins later.
-    let is_unused = is_member
-        && zxid::counter(last_zxid) == 0
-        && provenance.has_served_empty(zxid::epoch(last_zxid))
-        && !has_nodes(&tree.tree)
-        && RepairSafeguard::EmptySnapshotIgnored.applies();
+    // Nodes that were restored as `snapshot.0` have no zxid that would outvote the empty members.
+    let is_seeded = is_member && last_zxid == 0 && epochs.accepted == 0 && has_nodes(&tree.tree);
+    if is_seeded {
+        (epochs.current, epochs.accepted) = (1, 1);
+    }
     let is_new = recovered.base == RecoveryBase::New;
     let shared = Arc::new(ServerState::new(settings.clone(), tree.tree, now));
     shared.backlog.record_recovery(&recovered);
@@ -187,9 +195,12 @@ fn complete(
             }
             provenance.serve_alone(last_zxid.max(0));
         }
-        // If the log volume is merely unmounted, its logs must not match when it returns.
-        if record.pair_id == 0 || dirs.logs(&**files)?.is_empty() {
+        // If the log volume is merely unmounted, its logs must not match once they are outdated.
+        let has_logs = !dirs.logs(&**files)?.is_empty();
+        if record.pair_id == 0 || !has_logs && provenance.recovery.is_none() {
             record.pair_id = (mix(options.seed) | 1).cast_signed();
+        } else if !has_logs && !was_recovering {
+            record.pair_id = next_pair_id(record.pair_id);
         }
         let mode = RecorderMode {
             is_standalone: !is_member,
@@ -209,7 +220,7 @@ fn complete(
     }
     Ok(OpenedData {
         shared,
-        last_zxid: if is_unused { 0 } else { last_zxid },
+        last_zxid,
         tail: tree.tail,
         epochs,
         has_lost_data,

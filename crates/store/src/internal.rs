@@ -22,3 +22,22 @@ pub fn with_provenance(reader: LogRangeReader, provenance: Provenance) -> LogRan
 pub fn discarded_bytes(spool: &crate::spool::Spool) -> Option<(u64, u64)> {
     spool.discarded_bytes()
 }
+
+pub fn preserved_dirs(
+    files: &dyn FileSystem,
+    dirs: &DataDirs,
+) -> Result<Vec<DataDirs>, StoreError> {
+    crate::kept::preserved_dirs(files, dirs)
+}
+
+pub fn copy_back(
+    files: &dyn FileSystem,
+    from: &DataDirs,
+    to: &DataDirs,
+) -> Result<usize, StoreError> {
+    crate::kept::copy_back(files, from, to)
+}
+
+pub fn next_pair_id(pair_id: i64) -> i64 {
+    crate::record::next_pair_id(pair_id)
+}

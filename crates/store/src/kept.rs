@@ -154,6 +154,39 @@ pub fn evict_one(files: &dyn FileSystem, dirs: &DataDirs) -> Result<Option<PathB
     Ok(Some(path.clone()))
 }
 
+/// Returns the complete preserved directories, oldest first.
+pub(crate) fn preserved_dirs(
+    files: &dyn FileSystem,
+    dirs: &DataDirs,
+) -> Result<Vec<DataDirs>, StoreError> {
+    let complete = find(files, dirs)?.into_iter().filter(|dir| dir.is_complete);
+    Ok(complete.map(|dir| numbered(dirs, dir.number)).collect())
+}
+
+/// Copies the logs and snapshots of `from` that `to` does not have, and returns their number. A link
+/// would let a later truncation change the preserved file.
+pub(crate) fn copy_back(
+    files: &dyn FileSystem,
+    from: &DataDirs,
+    to: &DataDirs,
+) -> Result<usize, StoreError> {
+    let mut count = 0;
+    let logs = (from.logs(files)?, to.log_dir());
+    for (found, dir) in [logs, (from.snapshots(files)?, to.snap_dir())] {
+        for file in found {
+            let name = dir.join(file.path.file_name().unwrap_or_default());
+            if files.stat(&name).on("look at", &name)?.is_none() {
+                let draft = crate::files::unfinished(&name);
+                copy(files, &file.path, &draft)?;
+                files.rename(&draft, &name).on("rename", &draft)?;
+                count += 1;
+            }
+        }
+        files.sync_dir(&dir).on("sync directory", &dir)?;
+    }
+    Ok(count)
+}
+
 fn numbered(dirs: &DataDirs, number: u64) -> DataDirs {
     let name = format!("{PRESERVED_DIR_PREFIX}{number}");
     DataDirs::new(

@@ -202,8 +202,12 @@ impl Record {
         !self.originals.is_empty() && files.identity(&dir.join(FILE_NAME)).is_some_and(is_other)
     }
 
-    fn pairs_with(&self, other: &Record) -> bool {
-        self.pair_id == other.pair_id || self.pair_id == 0 || other.pair_id == 0
+    /// Whether this record in `dataLogDir` belongs to `data`. A log volume that was missing may return
+    /// until the member has recovered without it.
+    fn pairs_with(&self, data: &Record) -> bool {
+        [data.pair_id, 0].contains(&self.pair_id)
+            || data.pair_id == 0
+            || data.provenance.recovery.is_some() && data.pair_id == next_pair_id(self.pair_id)
     }
 
     fn next_frame(&mut self) -> Vec<u8> {
@@ -265,6 +269,11 @@ impl Record {
         }
         Ok(Some(record))
     }
+}
+
+/// The `pair_id` of a damaged member that starts without its logs.
+pub(crate) fn next_pair_id(pair_id: i64) -> i64 {
+    pair_id.wrapping_add(2)
 }
 
 enum RecordCopy {

@@ -21,7 +21,7 @@ impl Disk {
         zxid: i64,
         last_zxid: i64,
     ) -> Result<(), StoreError> {
-        let is_routine = !plan.removes_committed() && !self.loses_committed(zxid);
+        let is_routine = !plan.removes_committed() && !self.loses_committed(zxid, true);
         if is_routine && self.save_tail(zxid, last_zxid)? {
             return Ok(());
         }
@@ -43,7 +43,7 @@ impl Disk {
             .min(applied);
         let contains_committed = contains_tree || lineage::descends_from(theirs, &ours, committed);
         drop(ours);
-        if !contains_committed || has_nodes && self.loses_committed(their_zxid) {
+        if !contains_committed || self.loses_committed(their_zxid, has_nodes) {
             return self.preserve_files(None);
         }
         let last_zxid = self.last_logged();
@@ -75,11 +75,11 @@ impl Disk {
     }
 
     /// Whether continuing from the leader's `zxid` discards transactions that clients have seen.
-    fn loses_committed(&self, zxid: i64) -> bool {
+    fn loses_committed(&self, zxid: i64, has_nodes: bool) -> bool {
         let provenance = self.shared.provenance.latest().unwrap_or_default();
         let is_cut = zxid < self.committed || provenance.timeline.has_abandoned(self.committed);
-        provenance.recovery == Some(RecoveryCause::Diverged)
-            || is_cut && zxid::counter(self.committed) > 0
+        provenance.recovery == Some(RecoveryCause::Diverged) && self.last_logged() > 0
+            || has_nodes && is_cut && zxid::counter(self.committed) > 0
     }
 
     /// Returns `false` if the entries cannot be saved as one file.

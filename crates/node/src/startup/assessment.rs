@@ -37,6 +37,8 @@ pub struct Assessment {
     pub(super) epochs: Epochs,
     /// For a copy that ends early, the zxid up to which the original had synced.
     pub(super) original_synced: Option<i64>,
+    /// Whether an earlier start has found the member damaged.
+    pub(super) was_recovering: bool,
     removal: Option<Removal>,
 }
 
@@ -159,6 +161,7 @@ pub fn assess(
         damage,
         recovered: prefix.recovered,
         tree: prefix.tree,
+        was_recovering: provenance.recovery.is_some(),
         provenance,
         record,
         epochs,
