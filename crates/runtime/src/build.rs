@@ -39,6 +39,7 @@ use zooid_node::recover::CommittedLogTail;
 use zooid_node::{ServerCore, ServerState};
 use zooid_store::layout::DirLocks;
 use zooid_store::log::{LogOptions, LogWriter};
+use zooid_zab::internal::set_host_check;
 use zooid_zab::{DiskOp, Peer, PeerOptions};
 
 /// A server that logs fewer batches than this writes no zeros ahead of its log.
@@ -291,7 +292,10 @@ impl CoreDependencies<'_> {
         if let Some(path) = member.oracle_path.clone() {
             tokio::spawn(ensemble::oracle::watch(path, own.inbox));
         }
-        let config_files = config_files(config, &**files);
+        let mut config_files = config_files(config, &**files);
+        if let Some(config_files) = &mut config_files {
+            config_files.adopt(&**files, config)?;
+        }
         if config.settings.reconfig
             && config.dynamic_config_file.is_none()
             && let Some(config_files) = &config_files
@@ -316,6 +320,7 @@ impl CoreDependencies<'_> {
         options.fast_failover = extensions.fast_failover;
         options.failure_timeout_ms = Some(extensions.failure_timeout_ms);
         options.is_unused_restore = restore_epoch.is_some();
+        set_host_check(&mut options, ensemble::members::is_local);
         self.shared.storage.configure(&mut options);
         // Adds the forks of earlier releases. `unused_restore_epoch` has logged a failure.
         if let Some(provenance) = &mut options.provenance

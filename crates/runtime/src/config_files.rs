@@ -1,10 +1,12 @@
-//! Persists membership changes in a member's static and dynamic configuration files.
+//! Persists membership changes in the data directory and, for Java, beside the configuration file.
 
 use std::io;
 use std::path::{Path, PathBuf};
-use zooid_config::{Membership, stored_membership_path, with_dynamic_file_for};
+use zooid_config::internal::{
+    MembershipChoice, configured_membership, membership_file, read_stored_versions,
+};
+use zooid_config::{Config, Membership, stored_membership_path, with_dynamic_file_for};
 use zooid_store::error::IoContext;
-use zooid_store::files::DirectoryEntry;
 use zooid_store::{FileSystem, StoreError};
 
 /// The maximum number of bytes read from a configuration file.
@@ -17,9 +19,12 @@ pub(crate) static REWRITING: parking_lot::Mutex<()> = parking_lot::Mutex::new(()
 pub struct ConfigFiles {
     path: PathBuf,
     sid: i64,
-    /// Set if the configuration file is read-only or missing. The dynamic files are then in the
-    /// data directory, and the newest one applies.
-    uses_data_dir: bool,
+    /// Whether the configuration file at `path` can be rewritten. If not, `path` equals `stored`.
+    is_writable: bool,
+    /// The base path of the files in the data directory.
+    stored: Option<PathBuf>,
+    /// The lines to store as version 0 before any other version.
+    origin: Option<String>,
 }
 
 /// Reads the members from the configuration file `file`, or from the backup made before they moved
@@ -27,15 +32,20 @@ pub struct ConfigFiles {
 /// by a wildcard address.
 pub fn configured_members(file: &Path, files: &dyn FileSystem) -> Option<Membership> {
     let backup = ConfigFiles::new(file.to_owned(), 0).path_with_suffix(".bak");
-    [file, &backup].into_iter().find_map(|path| {
-        let bytes = read_all(files, path).ok()?;
-        let text = String::from_utf8_lossy(&bytes);
-        let lines: Vec<&str> = (text.lines())
-            .filter(|line| line.trim_start().starts_with("server."))
-            .collect();
-        let members = Membership::parse(&lines.join("\n"), true).ok()?;
-        (!members.members.is_empty()).then_some(members)
-    })
+    [file, &backup]
+        .into_iter()
+        .find_map(|path| members_in(path, files))
+}
+
+fn members_in(path: &Path, files: &dyn FileSystem) -> Option<Membership> {
+    let bytes = read_all(files, path).ok()?;
+    let mut members = Membership::default();
+    for entry in zooid_config::properties::parse(&bytes).ok()? {
+        if (["server.", "group", "weight"].iter()).any(|it| entry.key.starts_with(it)) {
+            members.add(&entry.key, &entry.value, true).ok()?;
+        }
+    }
+    (!members.members.is_empty()).then_some(members)
 }
 
 impl ConfigFiles {
@@ -44,35 +54,87 @@ impl ConfigFiles {
         ConfigFiles {
             path,
             sid,
-            uses_data_dir: false,
+            is_writable: true,
+            stored: None,
+            origin: None,
         }
     }
 
-    /// Chooses where to store the membership: next to `file`, or in the data directory if `file` is
-    /// read-only or missing.
+    /// Stores the membership in the data directory, and also next to `file` if that is writable.
     pub fn find(
         file: Option<&Path>,
         data_dir: &Path,
         sid: i64,
         files: &dyn FileSystem,
     ) -> ConfigFiles {
-        if let Some(file) = file {
-            let own = ConfigFiles::new(file.to_owned(), sid);
-            let can_write = files.may_write(own.dir()).is_ok() && files.open_write(file).is_ok();
-            if can_write {
-                return own;
-            }
-        }
+        let stored = stored_membership_path(file, data_dir);
+        let writable = file
+            .filter(|file| files.may_write(parent(file)).is_ok() && files.open_write(file).is_ok());
         ConfigFiles {
-            path: stored_membership_path(file, data_dir),
+            path: writable.map_or_else(|| stored.clone(), Path::to_owned),
             sid,
-            uses_data_dir: true,
+            is_writable: writable.is_some(),
+            stored: Some(stored),
+            origin: None,
         }
+    }
+
+    /// Brings the data directory in line with the membership that the server has started with.
+    pub(crate) fn adopt(
+        &mut self,
+        files: &dyn FileSystem,
+        config: &Config,
+    ) -> Result<(), StoreError> {
+        let Some(base) = self.stored.clone().filter(|_| config.joins.is_none()) else {
+            return Ok(());
+        };
+        let (configured, choice) = configured_membership(config);
+        if choice == MembershipChoice::Edited {
+            tracing::warn!("the configured members were edited, and replace the stored membership");
+            let named = config.dynamic_config_file.as_deref();
+            retire(files, &base, "edit", named, |_| true)?;
+        }
+        let backup = || members_in(&with_suffix(config.file.as_ref()?, ".bak"), files);
+        let origin = match configured.version {
+            0 => Some(configured.clone()),
+            _ => backup(),
+        };
+        self.origin = Some(origin.unwrap_or_default().dynamic_file(false));
+        match choice {
+            MembershipChoice::Stored(_) => self.store_origin(files, &base),
+            _ if configured.version > 0 => self.store(files, &configured),
+            _ => Ok(()),
+        }
+    }
+
+    fn store_origin(&self, files: &dyn FileSystem, base: &Path) -> Result<(), StoreError> {
+        let path = membership_file(base, Some(0));
+        match &self.origin {
+            Some(text) if files.stat(&path).on("look at", &path)?.is_none() => {
+                replace(files, &path, text.as_bytes(), None)
+            }
+            _ => Ok(()),
+        }
+    }
+
+    /// Writes a committed membership to the data directory.
+    fn store(&self, files: &dyn FileSystem, members: &Membership) -> Result<(), StoreError> {
+        let Some(base) = &self.stored else {
+            return Ok(());
+        };
+        self.store_origin(files, base)?;
+        write_membership(files, base, members)
+    }
+
+    /// The base paths of all membership files.
+    fn bases(&self) -> impl Iterator<Item = &PathBuf> {
+        let beside = self.is_writable.then_some(&self.path);
+        self.stored.iter().chain(beside)
     }
 
     /// Checks that the directory is writable, which every reconfiguration requires.
     pub fn check(&self, files: &dyn FileSystem) -> Result<(), StoreError> {
-        let dir = self.dir();
+        let dir = parent(&self.path);
         files
             .may_write(dir)
             .map_err(|error| StoreError::NotWritable {
@@ -86,12 +148,12 @@ impl ConfigFiles {
 
     /// Saves a `.bak` copy of the configuration file while it still contains the members.
     pub fn back_up(&self, files: &dyn FileSystem) -> Result<(), StoreError> {
-        if self.uses_data_dir {
+        if !self.is_writable {
             return Ok(());
         }
         let text = self.read(files)?;
         let backup = self.path_with_suffix(".bak");
-        self.replace(files, &backup, &text)?;
+        replace(files, &backup, &text, Some(&self.path))?;
         if !crate::file_modes::secrets_in(&text).is_empty() {
             // Not every file system has permissions.
             let _ = crate::file_modes::restrict(&backup, crate::file_modes::OTHERS);
@@ -102,7 +164,14 @@ impl ConfigFiles {
     /// Writes a proposed membership.
     pub fn propose(&self, files: &dyn FileSystem, text: &str) -> Result<(), StoreError> {
         let text = self.parsed(text)?.dynamic_file(true);
-        self.replace(files, &self.next(), text.as_bytes())
+        self.bases().try_for_each(|base| {
+            replace(
+                files,
+                &membership_file(base, None),
+                text.as_bytes(),
+                Some(base),
+            )
+        })
     }
 
     /// Writes a committed membership. The dynamic file is written before the reference to it, so a
@@ -110,49 +179,17 @@ impl ConfigFiles {
     pub fn commit(&self, files: &dyn FileSystem, text: &str) -> Result<(), StoreError> {
         let _rewriting = REWRITING.lock();
         let members = self.parsed(text)?;
-        let dynamic = self.path_with_suffix(&format!(".dynamic.{:x}", members.version));
-        self.replace(files, &dynamic, members.dynamic_file(false).as_bytes())?;
-        if self.uses_data_dir {
-            self.forget_older(files, members.version)?;
-            return self.forget_proposal(files, members.version);
+        self.store(files, &members)?;
+        if self.is_writable {
+            write_membership(files, &self.path, &members)?;
+            let dynamic = membership_file(&self.path, Some(members.version));
+            let own = members.members.get(&self.sid);
+            let named = std::fs::canonicalize(&dynamic).on("find", &dynamic)?;
+            let text = with_dynamic_file_for(&self.read(files)?, &named.to_string_lossy(), own);
+            replace(files, &self.path, &text, Some(&self.path))?;
         }
-        let own = members.members.get(&self.sid);
-        let named = std::fs::canonicalize(&dynamic).on("find", &dynamic)?;
-        let text = with_dynamic_file_for(&self.read(files)?, &named.to_string_lossy(), own);
-        self.replace(files, &self.path, &text)?;
-        self.forget_proposal(files, members.version)
-    }
-
-    /// Removes dynamic files older than `version`. Only the newest applies, and nothing else cleans
-    /// them up.
-    fn forget_older(&self, files: &dyn FileSystem, version: i64) -> Result<(), StoreError> {
-        let prefix = self.path_with_suffix(".dynamic.");
-        let prefix = prefix.file_name().unwrap_or_default().to_string_lossy();
-        let names = files.list(self.dir()).on("list", self.dir())?;
-        for DirectoryEntry { name, .. } in names {
-            let old = name.strip_prefix(&*prefix);
-            let old = old.and_then(|old| i64::from_str_radix(old, 16).ok());
-            if old.is_some_and(|old| old < version) {
-                let path = self.dir().join(&name);
-                files.remove(&path).on("remove", &path)?;
-            }
-        }
-        Ok(())
-    }
-
-    /// Removes the proposal file, unless it is newer than the committed `version`.
-    fn forget_proposal(&self, files: &dyn FileSystem, version: i64) -> Result<(), StoreError> {
-        let next = self.next();
-        if files.stat(&next).on("look at", &next)?.is_none() {
-            return Ok(());
-        }
-        let text = read_all(files, &next)?;
-        let proposed = Membership::parse(&String::from_utf8_lossy(&text), true);
-        if proposed.is_ok_and(|proposed| proposed.version > version) {
-            return Ok(());
-        }
-        files.remove(&next).on("remove", &next)?;
-        self.sync(files)
+        self.bases()
+            .try_for_each(|base| forget_proposal(files, base, members.version))
     }
 
     fn parsed(&self, text: &str) -> Result<Membership, StoreError> {
@@ -165,49 +202,112 @@ impl ConfigFiles {
         read_all(files, &self.path)
     }
 
-    fn next(&self) -> PathBuf {
-        self.path_with_suffix(".dynamic.next")
-    }
-
     fn path_with_suffix(&self, ending: &str) -> PathBuf {
-        let mut path = self.path.clone().into_os_string();
-        path.push(ending);
-        path.into()
+        with_suffix(&self.path, ending)
     }
+}
 
-    /// Replaces a file atomically: a crash leaves either the old or the new content.
-    fn replace(&self, files: &dyn FileSystem, path: &Path, text: &[u8]) -> Result<(), StoreError> {
-        let mut draft = path.as_os_str().to_owned();
-        draft.push(".tmp");
-        let draft = PathBuf::from(draft);
-        let mut file = files.create(&draft).on("create", &draft)?;
-        // The configuration may contain passwords. Not every file system has permissions.
-        if let Ok(original) = std::fs::metadata(&self.path) {
-            let _ = std::fs::set_permissions(&draft, original.permissions());
-        }
-        file.write_at(text, 0).on("write to", &draft)?;
-        file.sync_data().on("sync", &draft)?;
-        drop(file);
-        match files.rename(&draft, path) {
-            // A bind-mounted file, common in containers, cannot be replaced by a rename.
-            Err(error) if error.kind() == io::ErrorKind::ResourceBusy => {
-                write_in_place(files, path, text);
-                files.remove(&draft).on("remove", &draft)?;
-            }
-            renamed => renamed.on("rename", &draft)?,
-        }
-        self.sync(files)
+/// Writes a membership beside `base`, under its version, unless it is there already.
+pub(crate) fn write_membership(
+    files: &dyn FileSystem,
+    base: &Path,
+    members: &Membership,
+) -> Result<(), StoreError> {
+    let (path, text) = (
+        membership_file(base, Some(members.version)),
+        members.dynamic_file(false),
+    );
+    let known = read_all(files, &path).ok();
+    let known = known.and_then(|it| Membership::parse(&String::from_utf8_lossy(&it), true).ok());
+    match known.is_some_and(|known| known.dynamic_file(false) == text) {
+        true => Ok(()),
+        false => replace(files, &path, text.as_bytes(), Some(base)),
     }
+}
 
-    fn sync(&self, files: &dyn FileSystem) -> Result<(), StoreError> {
-        files.sync_dir(self.dir()).on("sync directory", self.dir())
-    }
-
-    fn dir(&self) -> &Path {
-        match self.path.parent() {
-            Some(dir) if dir != Path::new("") => dir,
-            _ => Path::new("."),
+/// Renames the proposal and the selected versions beside `base`, except the file that is `named` by the
+/// configuration. The newest version decides and version 0 recognises an edit, so those two go last.
+pub(crate) fn retire(
+    files: &dyn FileSystem,
+    base: &Path,
+    label: &str,
+    named: Option<&Path>,
+    is_selected: impl Fn(i64) -> bool,
+) -> Result<(), StoreError> {
+    let mut versions = Vec::from_iter(read_stored_versions(base).into_keys());
+    versions.retain(|&version| is_selected(version));
+    versions.sort_by_key(|&version| version == 0);
+    let named = named.and_then(|path| path.canonicalize().ok());
+    for version in [None].into_iter().chain(versions.into_iter().map(Some)) {
+        let path = membership_file(base, version);
+        if path.canonicalize().is_ok_and(|real| Some(real) != named) {
+            let name = path.file_name().unwrap_or_default().to_string_lossy();
+            let retired = path.with_file_name(format!("before-{label}.{name}"));
+            files.rename(&path, &retired).on("rename", &path)?;
+            sync_parent(files, base)?;
         }
+    }
+    Ok(())
+}
+
+/// Removes the proposal beside `base`, unless it is newer than the committed `version`.
+fn forget_proposal(files: &dyn FileSystem, base: &Path, version: i64) -> Result<(), StoreError> {
+    let next = membership_file(base, None);
+    if files.stat(&next).on("look at", &next)?.is_none() {
+        return Ok(());
+    }
+    let text = read_all(files, &next)?;
+    let proposed = Membership::parse(&String::from_utf8_lossy(&text), true);
+    if proposed.is_ok_and(|proposed| proposed.version > version) {
+        return Ok(());
+    }
+    files.remove(&next).on("remove", &next)?;
+    sync_parent(files, base)
+}
+
+/// Replaces a file atomically, with the permissions of `like`: a crash leaves either the old or the new content.
+fn replace(
+    files: &dyn FileSystem,
+    path: &Path,
+    text: &[u8],
+    like: Option<&Path>,
+) -> Result<(), StoreError> {
+    let draft = with_suffix(path, ".tmp");
+    let mut file = files.create(&draft).on("create", &draft)?;
+    // The configuration may contain passwords. Not every file system has permissions.
+    if let Some(Ok(original)) = like.map(std::fs::metadata) {
+        let _ = std::fs::set_permissions(&draft, original.permissions());
+    }
+    file.write_at(text, 0).on("write to", &draft)?;
+    file.sync_data().on("sync", &draft)?;
+    drop(file);
+    match files.rename(&draft, path) {
+        // A bind-mounted file, common in containers, cannot be replaced by a rename.
+        Err(error) if error.kind() == io::ErrorKind::ResourceBusy => {
+            write_in_place(files, path, text);
+            files.remove(&draft).on("remove", &draft)?;
+        }
+        renamed => renamed.on("rename", &draft)?,
+    }
+    sync_parent(files, path)
+}
+
+fn with_suffix(path: &Path, ending: &str) -> PathBuf {
+    let mut path = path.as_os_str().to_owned();
+    path.push(ending);
+    path.into()
+}
+
+fn sync_parent(files: &dyn FileSystem, path: &Path) -> Result<(), StoreError> {
+    files
+        .sync_dir(parent(path))
+        .on("sync directory", parent(path))
+}
+
+fn parent(path: &Path) -> &Path {
+    match path.parent() {
+        Some(dir) if dir != Path::new("") => dir,
+        _ => Path::new("."),
     }
 }
 
@@ -224,8 +324,8 @@ fn write_in_place(files: &dyn FileSystem, path: &Path, text: &[u8]) {
         tracing::warn!(
             file = %path.display(),
             %error,
-            "cannot save the membership, because the file is a mount point that cannot be replaced; after a \
-             restart this server starts with the outdated membership in the file"
+            "cannot save the membership, because the file is a mount point that cannot be replaced; Zooid uses the \
+             copy in dataDir, but Apache ZooKeeper would start with the outdated one"
         );
     }
 }
@@ -319,14 +419,17 @@ mod tests {
             files.propose(&OsFileSystem, &text).unwrap();
             files.commit(&OsFileSystem, &text).unwrap();
         }
-        assert_eq!(names(&dir), ["zoo.cfg.dynamic.1b"]);
+        assert_eq!(
+            names(&dir),
+            ["1a", "1b", "9"].map(|it| format!("zoo.cfg.dynamic.{it}"))
+        );
 
         let config = dir.path().join("conf.d");
         std::fs::create_dir(&config).unwrap();
         let config = config.join("zk.cfg");
         std::fs::write(&config, STATIC).unwrap();
         let beside = ConfigFiles::find(Some(&config), dir.path(), 1, &OsFileSystem);
-        assert!(!beside.uses_data_dir);
+        assert!(beside.is_writable);
         // The file disappears, as after an unmount. The fallback path keeps its name.
         std::fs::remove_file(&config).unwrap();
         let apart = ConfigFiles::find(Some(&config), dir.path(), 1, &OsFileSystem);

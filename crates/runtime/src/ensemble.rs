@@ -36,6 +36,7 @@ use roles::RoleHistory;
 use status::MemberStatus;
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 use tokio::sync::mpsc::{self, UnboundedReceiver};
 use unreached::UnreachablePeers;
@@ -50,7 +51,7 @@ use zooid_node::recover::CommittedLogTail;
 use zooid_node::transfer::{IncomingSnapshot, OutgoingSnapshot};
 use zooid_node::{ClockReading, ServerState, Settings};
 use zooid_store::epochs::Epochs;
-use zooid_zab::internal::is_sync_awaiting_disk;
+use zooid_zab::internal::{is_stranded, is_sync_awaiting_disk};
 use zooid_zab::{
     ConnId, DataState, DiskOp, DiskOpId, Effect, Input, LearnerStatus, LogSyncPolicy, PeerSettings,
     Port, RecoveredPeerState, Role, Sid, SyncReport,
@@ -803,6 +804,8 @@ impl EnsembleEngine {
                 self.log_reconnected(sid, Port::Election, now_ms);
             }
         }
+        let is_stranded = is_stranded(self.member.peer());
+        (self.status.hosts.is_stranded).store(is_stranded, Ordering::Relaxed);
         let status = self.member.peer().status();
         let observers = self.observers(&status.learners);
         let data = self.member.peer().data_status();

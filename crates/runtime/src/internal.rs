@@ -9,8 +9,9 @@ use crate::reload::Reloader;
 use crate::state::Server;
 use std::io;
 use std::path::Path;
-use zooid_config::ActiveValues;
+use zooid_config::{ActiveValues, Config, Membership};
 use zooid_node::internal::Submission;
+use zooid_store::{OsFileSystem, StoreError};
 
 /// Moves the requests of one connection to the core.
 pub fn submit(server: &Server, requests: &mut Vec<Submission>) {
@@ -37,4 +38,20 @@ pub fn enable_reload(server: &Server, values: ActiveValues) {
 
 pub fn read_current_token(data_dir: &Path) -> io::Result<AdminToken> {
     AdminToken::read_current(data_dir)
+}
+
+pub fn explain_nested_database(config: &Config) -> Option<String> {
+    crate::nested_database::explain(config)
+}
+
+pub fn write_membership(base: &Path, members: &Membership) -> Result<(), StoreError> {
+    crate::config_files::write_membership(&OsFileSystem, base, members)
+}
+
+pub fn retire_memberships(
+    base: &Path,
+    label: &str,
+    is_selected: impl Fn(i64) -> bool,
+) -> Result<(), StoreError> {
+    crate::config_files::retire(&OsFileSystem, base, label, None, is_selected)
 }

@@ -54,6 +54,7 @@ pub mod link;
 pub mod log_level;
 pub mod logins;
 pub mod memory;
+mod nested_database;
 pub mod net;
 pub mod open;
 pub mod operator;

@@ -11,7 +11,7 @@ use crate::error::StartError;
 use crate::net::wire::Filters;
 use crate::security::TlsContexts;
 use crate::snapshots::Snapshotter;
-use crate::{logins, purge, reclaim, space};
+use crate::{logins, nested_database, purge, reclaim, space};
 use std::hash::{BuildHasher, RandomState};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -162,6 +162,7 @@ fn check_data(config: &Config, files: &dyn FileSystem) -> Result<(), StartError>
     let checked = dirs.check(files, config.datadir_autocreate);
     checked.map_err(StartError::Directories)?;
     check_restore_finished(&dirs, files)?;
+    nested_database::check(config)?;
     if config.ensemble.is_some() {
         match epochs::read_both(files, &dirs.snap_dir()) {
             Err(StoreError::Epoch { path, mut what })
@@ -242,11 +243,8 @@ pub fn directories(config: &Config) -> DataDirs {
 
 /// Returns the files in which a member persists its membership, if any.
 pub fn config_files(config: &Config, files: &dyn FileSystem) -> Option<ConfigFiles> {
-    let member = config.ensemble.as_ref()?;
-    let (file, data_dir) = (config.file.as_deref(), &config.data_dir);
-    // Without a configuration file or reconfiguration, there is nothing to persist.
-    (file.is_some() || config.settings.reconfig)
-        .then(|| ConfigFiles::find(file, data_dir, member.sid, files))
+    let (file, member) = (config.file.as_deref(), config.ensemble.as_ref()?);
+    Some(ConfigFiles::find(file, &config.data_dir, member.sid, files))
 }
 
 /// How a server with this configuration writes snapshots.
@@ -393,10 +391,14 @@ async fn read(
     setup: &StartupContext,
     locks: DirLocks,
 ) -> Result<(DirLocks, OpenedData, i64), StartError> {
-    let (options, settings) = (
+    let (mut options, settings) = (
         startup_options(&setup.config),
         setup.config.settings.clone(),
     );
+    if let Some(why) = nested_database::explain(&setup.config) {
+        tracing::warn!("{why}");
+        options.recover.autocreate = false;
+    }
     let (files, dirs, clock) = (setup.files.clone(), setup.dirs.clone(), setup.clock);
     let read = tokio::task::spawn_blocking(move || {
         let start = Instant::now();
@@ -464,8 +466,8 @@ fn log_recovery(opened: &OpenedData, took: Duration) {
     );
     if matches!(recovered.base, RecoveryBase::Uninitialised) {
         tracing::info!(
-            "this member is empty and does not vote until a leader has synchronised it. To found an ensemble, or to vote \
-             for a restored member, create the file `initialize` in dataLogDir (default: dataDir) and restart"
+            "this member is empty, and votes only for a member that has data. To found an ensemble, create the file \
+             `initialize` in dataLogDir (default: dataDir) and restart"
         );
     }
 }

@@ -13,6 +13,7 @@ use parking_lot::RwLock;
 use std::collections::{BTreeMap, VecDeque};
 use std::net::IpAddr;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 use tokio::net::TcpStream;
 use tokio::task::AbortHandle;
@@ -20,6 +21,7 @@ use tokio::time::timeout;
 use zooid_config::EnsembleConfig;
 use zooid_proto::vote::{ElectionAddress, InitialMessage};
 use zooid_tls::Context;
+use zooid_tls::internal::accept_from_any_server;
 use zooid_zab::{Port, Sid};
 
 /// The timeout for each of the TLS and SASL handshakes.
@@ -39,6 +41,10 @@ const ALERT: [u8; 7] = [0x15, 3, 3, 0, 2, 2, 70];
 pub struct PeerHosts {
     members: RwLock<BTreeMap<Sid, Vec<String>>>,
     pub(crate) invitations: Invitations,
+    /// Set while only a host that is not listed here can bring this member the current membership.
+    pub(crate) is_stranded: AtomicBool,
+    /// The members' TLS settings.
+    tls: Option<Context>,
 }
 
 impl PeerHosts {
@@ -107,6 +113,15 @@ impl PeerHosts {
             hosts.extend(invitation.member.addresses.iter().map(|it| it.host.clone()));
         }
         hosts
+    }
+
+    /// A stranded member takes election connections from any server of the members' CA, as Java always
+    /// does. A check against its outdated membership would otherwise prevent the update of that membership.
+    fn filter_while_stranded(&self, port: Port) -> Option<FilterFactory> {
+        let is_open = port == Port::Election && self.is_stranded.load(Ordering::Relaxed);
+        let context = self.tls.as_ref().filter(|_| is_open)?.clone();
+        let hosts = self.admitted();
+        Some(Arc::new(move |_| accept_from_any_server(&context, &hosts)))
     }
 
     /// Returns the name that the member's certificate must contain: the dialled host if the
@@ -194,8 +209,11 @@ impl PeerAuthenticator {
         tls: Option<Context>,
         filter: Option<FilterFactory>,
     ) -> Result<PeerAuthenticator, StartError> {
-        let hosts = Arc::new(PeerHosts::default());
         let tls = tls.zip(config.tls.as_ref());
+        let hosts = Arc::new(PeerHosts {
+            tls: tls.as_ref().map(|(context, _)| context.clone()),
+            ..PeerHosts::default()
+        });
         Ok(PeerAuthenticator {
             mixed: tls.as_ref().map(|(_, config)| MixedTlsPolicy {
                 dials_tls: config.dials_tls,
@@ -255,6 +273,8 @@ impl PeerAuthenticator {
             }
             _ => self.filter.as_ref(),
         };
+        let stranded = filter.and_then(|_| self.hosts.filter_while_stranded(port));
+        let filter = stranded.as_ref().or(filter);
         let mut wire = FilteredSocket::new(stream, filter, ConnectionDirection::Accepted);
         match self.authenticate_incoming(&mut wire, port).await {
             Ok(()) => Ok(wire),

@@ -202,6 +202,11 @@ impl MemberListeners {
     }
 }
 
+/// Whether this machine has the address of `host`. It blocks for a DNS lookup.
+pub(crate) fn is_local(host: &str) -> bool {
+    std::net::TcpListener::bind((zooid_proto::address::resolvable(host), 0)).is_ok()
+}
+
 /// The hosts of all members except `own`.
 pub fn other_hosts(membership: &Membership, own: Sid) -> BTreeMap<Sid, Vec<String>> {
     let others = membership
