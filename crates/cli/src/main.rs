@@ -39,6 +39,7 @@ mod recipes;
 mod recover;
 mod reload;
 mod reload_args;
+mod repair_output;
 mod reset;
 mod restore;
 mod self_docs;

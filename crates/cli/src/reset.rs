@@ -8,13 +8,13 @@ use clap::Args;
 use zooid_config::examine;
 use zooid_ops::reset::Reset;
 
-use crate::output;
 use crate::server_config::ServeArgs;
+use crate::{output, repair_output};
 
 /// Move a stopped member's data aside, so that it synchronises from the ensemble at its next start.
 ///
-/// The data is preserved in zooid-replaced.N in the data directory, and myid stays. Without options, the command finds
-/// the directories as a server does, for example from a container's variables.
+/// The data is preserved in zooid-replaced.N in the data directory, and myid and the membership stay. Without
+/// options, the command finds the directories as a server does, for example from a container's variables.
 #[derive(Args)]
 #[command(after_help = "Examples:
   zooid reset -c zoo.cfg --dry-run    show what would be moved
@@ -68,6 +68,7 @@ pub(crate) fn run(args: ResetArgs) -> anyhow::Result<ExitCode> {
         };
         format!("{outcome}. At its next start, a member synchronises from the leader.")
     };
-    output::print(&(report + "\n"))?;
+    let kept = zooid_ops::internal::kept_by(&reset).unwrap_or_default();
+    output::print(&format!("{report}\n{}", repair_output::members(&kept)))?;
     Ok(ExitCode::SUCCESS)
 }

@@ -1,7 +1,7 @@
 //! File operations on a data directory, with errors that explain ownership problems.
 
 use std::io;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use zooid_config::Config;
 use zooid_store::{AtomicFile, FileSystem as _, OsFileSystem};
@@ -18,6 +18,12 @@ pub(crate) fn has_data(config: &Config) -> bool {
 pub(crate) fn file_names(dir: &Path) -> impl Iterator<Item = String> + use<> {
     let entries = std::fs::read_dir(dir).into_iter().flatten().flatten();
     entries.filter_map(|entry| entry.file_name().into_string().ok())
+}
+
+/// Returns the membership files in a directory.
+pub(crate) fn membership_files(dir: &Path) -> impl Iterator<Item = PathBuf> {
+    let names = file_names(dir).filter(|name| name.contains(".dynamic."));
+    names.map(|name| dir.join(name))
 }
 
 /// Replaces a file so that a crash leaves either the old or the new content.

@@ -4,16 +4,13 @@
 //! therefore moves to an epoch that none of them has reached: the server accepts those clients, no
 //! zxid is reused, and a member with the abandoned history loses every election.
 
-use std::fmt::Display;
 use std::fs;
 use std::os::unix::fs::{MetadataExt as _, chown};
-use std::path::Path;
 use std::sync::Arc;
 
 use anyhow::{Context as _, bail};
 use zooid_backup::lineage::{LINEAGE, Lineage, TimelineFork};
 use zooid_backup::{RENEWED_EPOCHS, RESTORED};
-use zooid_config::properties;
 use zooid_node::shared::ServerState;
 use zooid_node::snapshot::SnapshotTask;
 use zooid_node::time::ClockReading;
@@ -28,14 +25,12 @@ use zooid_store::{DataDirs, OsFileSystem, epochs, record};
 use zooid_tree::Tree;
 
 use crate::data_dir::{RECOVERED, RecoveredState};
-use crate::files::file_names;
+use crate::files::{file_names, membership_files};
 
 /// The start of 2020 as Unix time in seconds. A new epoch is at least the number of seconds since then.
 const EPOCH_ORIGIN: i64 = 1_577_836_800;
 /// The highest epoch that keeps a zxid positive.
 const MAX_EPOCH: i64 = 0x7FFF_FFFF;
-/// The name prefix of membership files that no longer apply.
-const RETIRED_PREFIX: &str = "before-";
 /// Nodes written per step of a snapshot.
 const SNAPSHOT_STEP_NODES: usize = 1 << 14;
 
@@ -60,14 +55,25 @@ impl UsedEpochs {
     pub(crate) fn of(dirs: &DataDirs) -> UsedEpochs {
         let now = jiff::Timestamp::now().as_second();
         let children = file_names(dirs.data_dir()).map(|name| dirs.data_dir().join(name));
-        let accepted = children
-            .flat_map(|dir| [DataDirs::new(&dir, None).snap_dir(), dir])
-            .filter_map(|dir| epochs::read(&OsFileSystem, &dir, epochs::ACCEPTED).ok()?);
+        // An epoch that is ahead of the clock keeps its lead, because this member may have missed elections.
+        let next_after = |dir: std::path::PathBuf| {
+            let epoch = epochs::read(&OsFileSystem, &dir, epochs::ACCEPTED).ok()??;
+            let written = fs::metadata(dir.join(epochs::ACCEPTED)).ok()?.mtime();
+            let was_ahead =
+                (EPOCH_ORIGIN..now).contains(&written) && epoch > written - EPOCH_ORIGIN;
+            Some(epoch + 1 + if was_ahead { now - written } else { 0 })
+        };
         // These get no margin, because members that are restored separately need similar epochs.
-        let next = accepted
-            .map(|epoch| epoch + 1)
+        let next = children
+            .flat_map(|dir| [DataDirs::new(&dir, None).snap_dir(), dir])
+            .filter_map(next_after)
             .fold(now - EPOCH_ORIGIN, i64::max);
         UsedEpochs { now, next }
+    }
+
+    /// Adds a zxid that an operator knows to have been issued.
+    pub(crate) fn exceed(&mut self, zxid: Option<i64>) {
+        self.next = zxid.map_or(self.next, |zxid| self.next.max(zxid::epoch(zxid) + 1));
     }
 
     /// Adds an epoch that was in use at a Unix time in milliseconds.
@@ -195,31 +201,6 @@ fn expire_sessions(dirs: &DataDirs, tree: &mut Tree, time_ms: i64) -> anyhow::Re
     Ok(sessions.len())
 }
 
-/// Renames the membership files in `dir`, which name the old members and would override the
-/// configuration. The file that `config` itself refers to is kept.
-pub(crate) fn retire_membership_files(
-    dir: &Path,
-    label: impl Display,
-    config: Option<&Path>,
-) -> anyhow::Result<()> {
-    let text = config.map(fs::read).transpose()?.unwrap_or_default();
-    let entries = properties::parse_text(&properties::latin1(&text)).unwrap_or_default();
-    let named = entries
-        .iter()
-        .find(|entry| entry.key == "dynamicConfigFile");
-    let named = named.and_then(|entry| Path::new(entry.value.trim()).canonicalize().ok());
-    for entry in fs::read_dir(dir).with_context(|| dir.display().to_string())? {
-        let path = entry?.path();
-        let name = path.file_name().unwrap_or_default().to_string_lossy();
-        let is_named = named.is_some() && path.canonicalize().ok() == named;
-        if name.contains(".dynamic.") && !name.starts_with(RETIRED_PREFIX) && !is_named {
-            let retired = dir.join(format!("{RETIRED_PREFIX}{label}.{name}"));
-            fs::rename(&path, retired).with_context(|| path.display().to_string())?;
-        }
-    }
-    Ok(())
-}
-
 /// When run as root, gives the new files to the data directory's owner, so that the server can start.
 pub(crate) fn restore_ownership(dirs: &DataDirs) -> anyhow::Result<()> {
     set_ownership(dirs, dirs)
@@ -243,6 +224,7 @@ pub(crate) fn set_ownership(dirs: &DataDirs, like: &DataDirs) -> anyhow::Result<
             .chain([inner.clone()])
             .chain((dir != like).then(|| dir.to_owned()))
             .chain(own)
+            .chain(membership_files(dir))
             .filter(|path| path.exists())
         {
             chown(&path, Some(owner.uid()), Some(owner.gid()))

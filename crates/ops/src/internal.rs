@@ -1,11 +1,15 @@
 //! Items for Zooid's own crates. They are not offered to other programs, and any release may change them.
 
 pub use crate::readable_secrets::check as check_readable_secrets;
+pub use crate::recover::choices::RecoveryChoices;
 
+use zooid_backup::PointInTime;
 use zooid_client::Security;
 use zooid_health::{Finding, Survey};
 
 use crate::administrator::Administrator;
+use crate::recover::{Assessment, RecoverOptions, Recovery};
+use crate::restore::{BackupSource, DirectoryOptions, DirectoryRestoreResult, RestoreWarning};
 
 /// The steps of a migration that work on a [`Survey`].
 pub mod migrate {
@@ -27,4 +31,26 @@ pub async fn open_subtrees(
 
 pub fn vacated(change: &crate::membership::PreparedChange, servers: &str) -> Vec<String> {
     change.vacated(servers)
+}
+
+pub fn recover_with(
+    assessment: &mut Assessment,
+    options: &RecoverOptions,
+    choices: RecoveryChoices,
+) -> anyhow::Result<Option<Recovery>> {
+    crate::recover::recover_with(assessment, options, choices)
+}
+
+pub async fn restore_above(
+    backup: &BackupSource,
+    at: &PointInTime,
+    options: &DirectoryOptions,
+    above_zxid: Option<i64>,
+    notify: &mut dyn FnMut(RestoreWarning),
+) -> anyhow::Result<DirectoryRestoreResult> {
+    crate::restore::directory::to_directory_above(backup, at, options, above_zxid, notify).await
+}
+
+pub fn kept_by(reset: &crate::reset::Reset<'_>) -> anyhow::Result<zooid_config::Membership> {
+    reset.membership()
 }

@@ -23,6 +23,7 @@ pub mod init;
 #[doc(hidden)]
 pub mod internal;
 pub mod java_env;
+mod kept_membership;
 pub mod leadership;
 pub mod limits;
 pub mod members;

@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use anyhow::{Context as _, bail};
 use zooid_backup::RESTORED;
 use zooid_backup::lineage::LINEAGE;
-use zooid_config::{Config, Role, stored_membership_path};
+use zooid_config::{Config, Membership, Role};
 use zooid_runtime::claim;
 use zooid_store::error::IoContext as _;
 use zooid_store::truncate::finish_emptying;
@@ -14,7 +14,8 @@ use zooid_store::{DataDirs, FileSystem as _, OsFileSystem, kept, record};
 
 use crate::data_dir::{RECOVERED, data_files};
 use crate::files::write_atomically;
-use crate::{bootstrap, fork, members};
+use crate::fork;
+use crate::kept_membership::KeptMembership;
 
 /// The file in `dataDir` that makes the next start reset the member.
 const REQUEST: &str = "zooid-reset";
@@ -83,9 +84,6 @@ impl Reset<'_> {
     pub fn run(&self) -> anyhow::Result<Option<DataDirs>> {
         let (dirs, data_dir) = (&self.dirs, self.dirs.data_dir());
         let _locks = claim::claim(dirs, &OsFileSystem, true)?;
-        // A reset must also work on files that cannot be read, so it assumes the worst of them.
-        let may_found_another =
-            self.has_other_voters().unwrap_or(true) && self.file_lists_one_voter().unwrap_or(true);
         // From here on, a server completes the reset instead of starting on a part of the files.
         self.request()?;
         finish_emptying(&OsFileSystem, dirs)?;
@@ -99,12 +97,7 @@ impl Reset<'_> {
                 None => OsFileSystem.remove(&path).on("remove", &path)?,
             }
         }
-        // The file of a member that founded its ensemble alone still lists only that member. Without
-        // the stored membership, it would found another one.
-        let file = self.config.file.as_deref();
-        if !may_found_another {
-            fork::retire_membership_files(data_dir, "reset", file)?;
-        }
+        KeptMembership::new(Some(self.config), data_dir).carry_over("reset")?;
         for dirs in copy.iter().chain([dirs]) {
             fork::set_ownership(dirs, &self.dirs)?;
         }
@@ -118,34 +111,19 @@ impl Reset<'_> {
         Ok(copy)
     }
 
-    fn file_lists_one_voter(&self) -> anyhow::Result<bool> {
-        let Some(file) = &self.config.file else {
-            return Ok(false);
-        };
-        let listed = members::from_config_file(file)?.membership;
-        let members = listed.members.values();
-        Ok(members.filter(|it| it.role == Role::Participant).count() == 1)
+    /// Returns the membership that a reset keeps.
+    pub(crate) fn membership(&self) -> anyhow::Result<Membership> {
+        KeptMembership::new(Some(self.config), &self.config.data_dir).current()
     }
 
     fn has_other_voters(&self) -> anyhow::Result<bool> {
         let config = self.config;
-        let base = stored_membership_path(config.file.as_deref(), &config.data_dir);
-        let membership = match (&config.membership, bootstrap::newest_list(&base)) {
-            (Some(configured), _) if !configured.members.is_empty() => configured.clone(),
-            (_, Some(stored)) => members::from_config_file(&stored)?.membership,
-            _ => {
-                let recorded = record::read_provenance(&OsFileSystem, &self.dirs)?;
-                let replicated = recorded.filter(|it| it.standalone_after.is_none());
-                return Ok(replicated
-                    .and_then(|it| it.voters)
-                    .is_some_and(|voters| voters.len() > 1));
-            }
-        };
+        let membership = self.membership().context("add --force to reset anyway")?;
         if membership.members.is_empty() {
-            bail!(
-                "the membership that is stored in {} is empty: restore it, or add --force",
-                config.data_dir.display()
-            );
+            let recorded = record::read_provenance(&OsFileSystem, &self.dirs)?;
+            let replicated = recorded.filter(|it| it.standalone_after.is_none());
+            let voters = replicated.and_then(|it| it.voters);
+            return Ok(voters.is_some_and(|voters| voters.len() > 1));
         }
         let mut voters = membership
             .members
@@ -164,32 +142,32 @@ mod tests {
     use zooid_config::{ConfigSources, examine};
 
     #[test]
-    fn a_membership_is_retired_only_if_the_member_cannot_found_another_ensemble() {
+    fn a_reset_keeps_the_members_without_their_version() {
         let one = "server.1=127.0.0.1:1:2\n";
         let two = "server.1=127.0.0.1:1:2\nserver.2=127.0.0.1:3:4\n";
         let damaged = "server.1=127.0.0.1:1:2\nserver.2=127.0";
-        for (listed, stored, is_kept) in [
-            (one, two, true),
-            (one, damaged, true),
-            (one, "\0\0\0\0", true),
-            (one, "", true),
-            ("server.1=?", two, true),
-            (one, one, false),
-            (two, damaged, false),
+        for (listed, stored, expected) in [
+            (one, two, Some((2, 1))),
+            ("server.1=?", two, Some((2, 1))),
+            (two, one, Some((1, 1))),
+            (one, damaged, None),
+            (one, "\0\0\0\0", None),
+            (one, "", None),
         ] {
             let [dir, data] = [(); 2].map(|()| tempfile::tempdir().unwrap());
             let (file, data) = (dir.path().join("zoo.cfg"), data.path());
             let text = format!("dataDir={}\nreconfigEnabled=true\n{listed}", data.display());
             fs::write(&file, text).unwrap();
             fs::write(data.join("myid"), "1").unwrap();
-            let list = data.join("zoo.cfg.dynamic.7");
-            fs::write(&list, stored).unwrap();
+            fs::write(data.join("zoo.cfg.dynamic.500000007"), stored).unwrap();
             let sources = ConfigSources {
                 file: Some(file),
                 ..ConfigSources::default()
             };
-            Reset::new(&examine(sources).config.unwrap()).run().unwrap();
-            assert_eq!(list.exists(), is_kept, "{listed:?} {stored:?}");
+            let config = || examine(sources.clone()).config.unwrap();
+            Reset::new(&config()).run().unwrap();
+            let kept = config().membership.map(|it| (it.members.len(), it.version));
+            assert_eq!(kept, expected, "{listed:?} {stored:?}");
         }
     }
 }

@@ -7,10 +7,12 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use clap::Args;
-use zooid_ops::recover::{RecoverOptions, assess, recover};
+use zooid_ops::internal::{RecoveryChoices, recover_with};
+use zooid_ops::recover::{RecoverOptions, assess};
 use zooid_ops::shell::quote;
 
 use crate::progress::during;
+use crate::repair_output::AboveZxidArg;
 use crate::{executor, output};
 
 /// Create a new ensemble from the most recent surviving member, after a quorum is permanently lost.
@@ -23,7 +25,8 @@ use crate::{executor, output};
 #[command(after_help = "Examples:
   zooid recover -c zoo.cfg                       inspect the member on this host
   zooid recover -c zoo.cfg /copy/of/zk2          also inspect a copy of another member's data
-  zooid recover -c zoo.cfg --lost 2,3 --yes      continue without members 2 and 3")]
+  zooid recover -c zoo.cfg --lost 2,3 --yes      give up the data of members 2 and 3, and keep their places
+  zooid recover -c zoo.cfg --lost 2,3 --alone --yes    serve from this member alone, and add members later")]
 pub(crate) struct RecoverArgs {
     /// Data directories (dataDir) of members, or copies of them, each with its `myid`.
     #[arg(value_name = "DIR", required_unless_present = "config")]
@@ -34,6 +37,11 @@ pub(crate) struct RecoverArgs {
     /// Server IDs of the members that are permanently lost.
     #[arg(long, value_name = "ID,...", value_delimiter = ',')]
     lost: Vec<i64>,
+    /// Make the member with the latest data the only one, so that it serves at once. Rebuild with `zooid member add`.
+    #[arg(long, requires = "config")]
+    alone: bool,
+    #[command(flatten)]
+    minimum: AboveZxidArg,
     /// Abandon running members whose data is not available here. Isolate them from all clients first, because they may
     /// keep serving as the old ensemble.
     #[arg(long)]
@@ -67,8 +75,14 @@ pub(crate) fn run(args: &RecoverArgs) -> anyhow::Result<ExitCode> {
         timeout: args.timeout,
     };
     let mut assessment = during("inspecting", || executor::block_on(assess(&options)))??;
+    let choices = RecoveryChoices {
+        is_alone: args.alone,
+        above_zxid: args.minimum.above_zxid,
+    };
     let recovery = match args.yes {
-        true => during("recovering", || recover(&mut assessment, &options))?,
+        true => during("recovering", || {
+            recover_with(&mut assessment, &options, choices)
+        })?,
         false => None,
     };
     output::print(&match args.json {
@@ -76,6 +90,7 @@ pub(crate) fn run(args: &RecoverArgs) -> anyhow::Result<ExitCode> {
         false => print::text(
             &assessment,
             recovery.as_ref(),
+            args.config.as_ref().map(|_| args.alone),
             &confirming_command(args, &assessment.absent),
         ),
     })?;
@@ -98,5 +113,8 @@ fn confirming_command(args: &RecoverArgs, absent: &[i64]) -> String {
     if args.despite_running {
         words.push("--despite-running".to_owned());
     }
+    words.extend(args.alone.then(|| "--alone".to_owned()));
+    let above = args.minimum.above_zxid;
+    words.extend(above.map(|zxid| format!("--above-zxid {zxid:#x}")));
     words.join(" ") + " --yes"
 }

@@ -7,11 +7,18 @@ use zooid_ops::members::RunningMember;
 use zooid_ops::recover::{Assessment, MemberData, Recovery, server_names};
 
 use crate::ensemble::print::wrap;
+use crate::repair_output;
 
 /// The line width in columns.
 const WIDTH: usize = 108;
 
-pub(super) fn text(assessment: &Assessment, recovery: Option<&Recovery>, command: &str) -> String {
+/// `is_alone` is `None` if `--alone` is not available.
+pub(super) fn text(
+    assessment: &Assessment,
+    recovery: Option<&Recovery>,
+    is_alone: Option<bool>,
+    command: &str,
+) -> String {
     let mut out = String::new();
     for id in assessment.membership.members.keys() {
         let state = match (data_of(assessment, *id), assessment.running.get(id)) {
@@ -22,10 +29,19 @@ pub(super) fn text(assessment: &Assessment, recovery: Option<&Recovery>, command
         wrap(&mut out, "  ", &format!("server.{id}: {state}"), WIDTH);
     }
     if let Some(recovery) = recovery {
-        next_steps(&mut out, assessment, recovery);
+        result(&mut out, assessment, recovery);
+        match is_alone {
+            Some(true) => steps_alone(&mut out, assessment),
+            _ => next_steps(&mut out, assessment),
+        }
     } else if assessment.blockers.is_empty() {
         proposal(&mut out, assessment);
         out += &format!("  {command}\n");
+        if is_alone == Some(false) && !assessment.absent.is_empty() {
+            let text = "That keeps all members, so the ensemble serves once a quorum of them runs again. Add --alone to \
+                        serve from one member at once, and rebuild with `zooid member add`.";
+            paragraph(&mut out, text);
+        }
     } else {
         paragraph(&mut out, "NOTHING WAS CHANGED. A recovery is not safe now:");
         for blocker in &assessment.blockers {
@@ -110,26 +126,38 @@ fn proposal(out: &mut String, assessment: &Assessment) {
     paragraph(out, "Nothing was changed. To recover, run:");
 }
 
-fn next_steps(out: &mut String, assessment: &Assessment, recovery: &Recovery) {
-    let MemberData { dirs, id, .. } = &assessment.latest;
+fn result(out: &mut String, assessment: &Assessment, recovery: &Recovery) {
     let Recovery {
         epoch,
         expired_sessions,
         record,
     } = recovery;
+    let done = format!(
+        "Done. {} starts a new ensemble in epoch {epoch}; {expired_sessions} sessions were expired. The recovery is \
+         recorded in {record}.",
+        assessment.latest.dirs.data_dir().display()
+    );
+    let zxids = repair_output::first_zxid(*epoch);
+    for text in [done, possible_loss(assessment), zxids] {
+        paragraph(out, &text);
+    }
+}
+
+fn steps_alone(out: &mut String, assessment: &Assessment) {
+    let id = assessment.latest.id;
+    let own = &assessment.membership.members[&id];
+    *out += &format!("\nThe only member is:\n  server.{id}={own}\n");
+    let text = "Start it on that host, and then run `zooid member add HOST` for each further member. Run `zooid reset` \
+                on a former member before it starts or is added again.";
+    paragraph(out, text);
+}
+
+fn next_steps(out: &mut String, assessment: &Assessment) {
+    let dirs = &assessment.latest.dirs;
+    *out += &format!("\n{}", repair_output::members(&assessment.membership));
     let mut paragraphs = vec![
-        format!(
-            "Done. {} starts a new ensemble in epoch {epoch}; {expired_sessions} sessions were expired. The recovery is \
-             recorded in {record}.",
-            dirs.data_dir().display()
-        ),
-        possible_loss(assessment),
         "Next, in this order:".to_owned(),
-        format!(
-            "1. If the members change, list them in each zoo.cfg, or in the file that its dynamicConfigFile names. \
-             This member is: server.{id}={}",
-            assessment.membership.members[id]
-        ),
+        "1. If the members change, list them in each zoo.cfg, or in the file that its dynamicConfigFile names.".to_owned(),
         format!(
             "Give each new member this member's settings and users, or it may accept clients without a login. They \
              include {OVERRIDES_FILE} and zooid.users in dataDir, if those exist."
@@ -146,8 +174,7 @@ fn next_steps(out: &mut String, assessment: &Assessment, recovery: &Recovery) {
                 .to_owned(),
         );
     }
-    paragraphs.push("3. Start this member first. Empty and recovering members then join it. With db.autocreate=false, an empty \
-         member also needs an empty file `initialize` in dataLogDir, or in dataDir if that is not set. Check them with: zooid status".to_owned());
+    paragraphs.push("3. Start this member first. Empty and recovering members then join it. Check them with: zooid status".to_owned());
     if !assessment.absent.is_empty() {
         paragraphs.push(format!(
             "4. If {} ever return, run `zooid reset` on them before they start. To list the writes that only they \

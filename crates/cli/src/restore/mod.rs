@@ -10,6 +10,7 @@ use anyhow::{Context as _, bail};
 use clap::Args;
 use zooid_backup::{PointInTime, Timeline};
 use zooid_client::Options;
+use zooid_ops::internal::restore_above;
 use zooid_ops::restore::{
     self, BackupSource, DirectoryOptions, LiveOptions, RestoreWarning, Scope, Source,
 };
@@ -19,6 +20,7 @@ use zooid_store::DataDirs;
 use crate::executor::block_on;
 use crate::output::{self, print_error};
 use crate::progress::{self, during};
+use crate::repair_output::{self, AboveZxidArg};
 use crate::text::shown;
 use print::Printer;
 
@@ -27,17 +29,18 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Restore a backup into an empty data directory, or into a running ensemble.
 ///
-/// For a new ensemble, run it on one member, copy the directories to the others and correct each myid. This expires
-/// all client sessions. Never start restored data alongside members that kept theirs: the ensemble could roll back and
+/// For a whole ensemble, run it on one member and start the others empty. This keeps the membership, and expires all
+/// client sessions. Never start restored data alongside members that kept theirs: the ensemble could roll back and
 /// lose the later writes.
 ///
 /// With --into, it writes the differences as ordinary transactions; see --path and --dry-run.
 ///
 /// Exit codes: 0, done; 1, failed, or some nodes were not restored; 2, invalid arguments.
 #[derive(Args)]
+#[command(mut_arg("above_zxid", |arg| arg.conflicts_with_all(["into", "exact"])))]
 #[command(after_help = "Examples:
   zooid restore --backup s3://zk/prod --data-dir /var/lib/zookeeper              a standalone server lost its disk
-  zooid restore --backup s3://zk/prod --at 0x1200000034 -c zoo.cfg --myid 1      one member of a new ensemble
+  zooid restore --backup s3://zk/prod --at 0x1200000034 -c zoo.cfg               one member of an ensemble
   zooid restore --backup s3://zk/prod --into zk1:2181 --path /app --at 14:03 --dry-run
   zooid restore --data-dir /copy/of/zk2 --into zk1:2181 --path /app              from a server's data directory")]
 pub(crate) struct RestoreArgs {
@@ -74,6 +77,8 @@ pub(crate) struct RestoreArgs {
     /// have seen a later zxid.
     #[arg(long, conflicts_with = "into")]
     exact: bool,
+    #[command(flatten)]
+    minimum: AboveZxidArg,
     /// Print JSON: one object, or with --into one line per change and one for the totals.
     #[arg(long)]
     json: bool,
@@ -168,11 +173,19 @@ fn to_directory(args: &RestoreArgs, backup: &BackupSource) -> anyhow::Result<Exi
         server_id: args.myid,
         exact: args.exact,
     };
-    let run = || block_on(restore::to_directory(backup, &args.at, &options, &mut warn));
+    let above = args.minimum.above_zxid;
+    let run = || block_on(restore_above(backup, &args.at, &options, above, &mut warn));
     let restored = during("restoring", run)??;
+    let mut text = print::restored(&restored, &options);
+    if let Some(Ok(config)) = args.config.as_deref().map(zooid_probe::hosts::from_file) {
+        text += &repair_output::members(&config.membership);
+    }
+    if !args.exact {
+        text += &(repair_output::first_zxid(restored.epoch) + "\n");
+    }
     output::print(&match args.json {
         true => serde_json::to_string_pretty(&restored)? + "\n",
-        false => print::restored(&restored, &options),
+        false => text,
     })?;
     Ok(ExitCode::SUCCESS)
 }

@@ -25,13 +25,13 @@ pub(super) fn restored(restored: &DirectoryRestoreResult, options: &DirectoryOpt
         expired_sessions,
         ..
     } = restored;
-    let next = match options.server_id {
-        Some(_) => {
-            "Start it first, and then the other members with no data but myid. With db.autocreate=false, they also need \
-             an empty file `initialize` in dataLogDir, or in dataDir if that is not set. If one of them runs Apache ZooKeeper \
-             or an earlier release, copy this dataDir and dataLogDir to it beforehand and correct myid there"
+    let is_member = options.dirs.data_dir().join("myid").exists();
+    let next = match is_member {
+        true => {
+            "Start it first, and then the other members with no data but myid. If one of them runs Apache ZooKeeper or an \
+             earlier release, copy this dataDir and dataLogDir to it beforehand and correct myid there"
         }
-        None => "Start a standalone server on it",
+        false => "Start a standalone server on it",
     };
     format!(
         "{}: {nodes} nodes as of {point}; {expired_sessions} sessions expired\n\

@@ -9,7 +9,6 @@
 //!   the others waiting, so empty members never outvote an unreachable one that may have data.
 
 mod discovery;
-mod membership_files;
 mod negotiation;
 mod peer_set;
 
@@ -22,18 +21,19 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, bail};
 use tokio::net::TcpListener;
-use zooid_config::{ConfigSources, Member, Role, examine, stored_membership_path};
+use zooid_config::internal::read_stored_versions;
+use zooid_config::{ConfigSources, Member, Membership, Role, examine, stored_membership_path};
 use zooid_proto::defaults::CLIENT_PORT;
 use zooid_proto::zxid;
+use zooid_runtime::internal::{explain_nested_database, retire_memberships, write_membership};
 use zooid_runtime::joining::{LEAVE, LEAVE_ID};
 use zooid_store::layout::INITIALIZE;
 
 use crate::files::{create_dirs, has_data, with_owner, write_atomically};
+use crate::kept_membership::CARRIED_OVER;
 use crate::recover::last_recovery_epoch;
 pub use discovery::is_waiting;
 use discovery::{ClientPort, POLL_INTERVAL, answer_queries, probe_peers};
-pub(crate) use membership_files::newest_list;
-use membership_files::{rejoin, versions, write_list};
 use negotiation::{Decision, Negotiation};
 use peer_set::PeerSet;
 pub use peer_set::{HeadlessService, PeerOptions};
@@ -88,19 +88,21 @@ pub fn prepare(
     sources.joins = Some(this_member(Role::Participant));
 
     let base = stored_membership_path(sources.file.as_deref(), &config.data_dir);
+    let newest = || read_stored_versions(&base).into_keys().next_back();
+    if newest() == Some(CARRIED_OVER) {
+        // After a reset or a restore, the service knows the members better than the directory.
+        retire_memberships(&base, "discovery", |_| true)?;
+    }
     let recovered = last_recovery_epoch(&config.data_dir)?.map(|epoch| zxid::make(epoch, 0));
-    if let Some(version) = recovered.filter(|version| versions(&base).all(|old| old < *version)) {
+    if let Some(version) = recovered.filter(|&version| newest() < Some(version)) {
         // After a recovery this is the only voter. The others join as new members.
         write_list(&base, version, [this_member(Role::Participant)].into_iter())?;
     }
-    if let Some(newest) = versions(&base).max() {
-        rejoin(&base, newest, &this_member(Role::Observer)).with_context(|| {
-            format!(
-                "cannot update the membership files in {}",
-                config.data_dir.display()
-            )
-        })?;
+    if newest().is_some() {
         return Ok(BootstrapOutcome::Ready);
+    }
+    if let Some(why) = explain_nested_database(&config) {
+        bail!(why);
     }
     for dir in [&config.data_dir, &config.data_log_dir] {
         create_dirs(dir).with_context(|| format!("cannot create {}", dir.display()))?;
@@ -145,6 +147,15 @@ pub fn prepare(
         Some(_) => {}
     }
     Ok(BootstrapOutcome::Ready)
+}
+
+fn write_list(base: &Path, version: i64, members: impl Iterator<Item = Member>) -> io::Result<()> {
+    let membership = Membership {
+        members: members.map(|member| (member.id, member)).collect(),
+        version,
+        ..Membership::default()
+    };
+    write_membership(base, &membership).map_err(io::Error::other)
 }
 
 /// Probes the peers until this member can bootstrap or join.

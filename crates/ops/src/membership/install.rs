@@ -8,8 +8,8 @@ use std::path::{Path, PathBuf, absolute};
 
 use anyhow::{Context as _, Error, bail, ensure};
 use zooid_config::{
-    Config, ConfigSources, Member, Membership, Role, examine, properties, with_dynamic_file_for,
-    with_setting,
+    Config, ConfigSources, Member, Membership, examine, internal, properties,
+    with_dynamic_file_for, with_setting,
 };
 use zooid_proto::address;
 use zooid_runtime::admission::{ADMISSION_FILE, Admission};
@@ -20,7 +20,7 @@ use zooid_runtime::{claim, open::directories};
 use zooid_store::{AtomicFile, OsFileSystem};
 
 use super::invitation::{Invitation, JoinToken};
-use crate::files::{create_dirs, has_data, with_owner};
+use crate::files::{create_dirs, has_data, membership_files, with_owner};
 use crate::shell::quote;
 
 /// The file in the data directory with the ID of the installed invitation.
@@ -127,8 +127,9 @@ pub fn install(token: &JoinToken, file: &Path, data_dir: Option<&Path>) -> anyho
     }
     // Storing the membership creates a dynamic file, which the server must read too.
     let text = std::fs::read(file).with_context(|| format!("cannot read {}", file.display()))?;
-    if let Some(path) = &parse(file, &text)?.dynamic_config_file {
-        share_with_server(path, &config.data_dir)?;
+    let dynamic = parse(file, &text)?.dynamic_config_file;
+    for path in membership_files(&config.data_dir).chain(dynamic) {
+        share_with_server(&path, &config.data_dir)?;
     }
     if invitation.admission.is_none() {
         let holders = record_used_invitation(&config.data_dir, token.id(), token.contacts.clone())
@@ -170,27 +171,20 @@ pub fn resume_admission(config: &Config) -> anyhow::Result<()> {
         )
     })?;
     if let (Some(admission), Some(id)) = (admission, config.my_id)
-        && let (Some(stored), Some(path)) = (&config.membership, &config.dynamic_config_file)
+        && let Some(stored) = &config.membership
         && stored.version > 0
         && !stored.members.contains_key(&id)
     {
         let mut membership = stored.clone();
         list_as_observer(&mut membership, &admission)?;
         store(config, id, &membership)?;
-        std::fs::remove_file(path).with_context(|| format!("cannot remove {}", path.display()))?;
     }
     Ok(())
 }
 
-/// A server starts only if its membership lists it. As an observer it cannot affect an election,
-/// and the older version lets the ensemble's membership supersede this one.
+/// A server starts only if its membership lists it.
 fn list_as_observer(membership: &mut Membership, admission: &Admission) -> anyhow::Result<()> {
-    let own = Member {
-        role: Role::Observer,
-        ..admission.member().map_err(Error::msg)?
-    };
-    membership.members.insert(own.id, own);
-    membership.version -= 1;
+    internal::list_as_observer(membership, &admission.member().map_err(Error::msg)?);
     Ok(())
 }
 

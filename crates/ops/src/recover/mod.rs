@@ -1,6 +1,7 @@
 //! Creates a new ensemble from the surviving data of one that has permanently lost its quorum.
 
 mod assess;
+pub(crate) mod choices;
 mod member_data;
 
 use std::fs;
@@ -12,14 +13,17 @@ use anyhow::{Context as _, bail};
 use serde::{Deserialize, Serialize};
 use zooid_model::id::HexId;
 use zooid_probe::hosts::ConfigHosts;
-use zooid_proto::members::Membership;
+use zooid_proto::members::{Member, Membership, Role};
 use zooid_proto::path::CONFIG;
+use zooid_proto::zxid;
 use zooid_runtime::claim;
 use zooid_store::{DataDirs, OsFileSystem};
 
 use crate::data_dir::{self, RECOVERED, RecoveredState};
+use crate::kept_membership::KeptMembership;
 use crate::{fork, members};
 pub use assess::{Assessment, server_names};
+use choices::RecoveryChoices;
 pub use member_data::MemberData;
 
 /// The inputs of a recovery.
@@ -94,6 +98,13 @@ fn old_membership(config: Option<&Path>, data: &[MemberData]) -> anyhow::Result<
         .transpose()?
         .unwrap_or_default();
     if !config.membership.members.is_empty() {
+        // The member on this host may have missed a change that another directory has.
+        let others = (data.iter()).filter_map(|it| Membership::parse(&it.membership, true).ok());
+        let own = config.membership.version;
+        let newest = others.max_by_key(|it| it.version);
+        if let Some(newer) = newest.filter(|it| own > 0 && it.version > own) {
+            config.membership = newer;
+        }
         return Ok(config);
     }
     let latest = data.iter().max_by_key(|member| member.vote());
@@ -116,6 +127,14 @@ pub fn recover(
     assessment: &mut Assessment,
     options: &RecoverOptions,
 ) -> anyhow::Result<Option<Recovery>> {
+    recover_with(assessment, options, RecoveryChoices::default())
+}
+
+pub(crate) fn recover_with(
+    assessment: &mut Assessment,
+    options: &RecoverOptions,
+    choices: RecoveryChoices,
+) -> anyhow::Result<Option<Recovery>> {
     if !assessment.unconfirmed.is_empty() {
         assessment.blockers.push(format!(
             "the data of {} is not available: if it is permanently lost, confirm that with --lost",
@@ -127,6 +146,7 @@ pub fn recover(
     }
     let MemberData {
         dirs,
+        id,
         last_zxid,
         highest_epoch,
         ..
@@ -144,6 +164,7 @@ pub fn recover(
     for member in &assessment.data {
         used.add(member.highest_epoch, member.time_ms);
     }
+    used.exceed(choices.above_zxid);
     let started = fork::start_epoch(dirs, state, "", used)?;
     let record = RecoveryRecord {
         time: jiff::Timestamp::now().to_string(),
@@ -155,7 +176,18 @@ pub fn recover(
     };
     let path = dirs.data_dir().join(RECOVERED);
     append(&path, &record).with_context(|| format!("cannot write {}", path.display()))?;
-    fork::retire_membership_files(dirs.data_dir(), started.epoch, options.config.as_deref())?;
+    if choices.is_alone {
+        let own = Member {
+            role: Role::Participant,
+            ..assessment.membership.members[id].clone()
+        };
+        let alone = Membership {
+            members: [(*id, own)].into(),
+            ..Membership::default()
+        };
+        KeptMembership::of_file(options.config.as_deref(), dirs.data_dir())
+            .store(alone, zxid::make(started.epoch, 0))?;
+    }
     fork::restore_ownership(dirs)?;
     Ok(Some(Recovery {
         epoch: started.epoch,

@@ -8,14 +8,18 @@ use serde::Serialize;
 use zooid_backup::{PointInTime, TimelineEntry};
 use zooid_model::id::HexId;
 use zooid_node::recover::RecoveryError;
+use zooid_probe::hosts::ConfigHosts;
+use zooid_proto::members::Membership;
+use zooid_proto::path::CONFIG;
 use zooid_proto::provenance::Provenance;
 use zooid_proto::zxid;
 use zooid_runtime::claim;
 use zooid_store::{DataDirs, FileSystem as _, OsFileSystem, epochs};
 
 use super::selection::{BackupSource, RestorePoint, RestoreWarning, SelectedObjects};
-use crate::data_dir::{RecoveredState, RestoreRecord, data_files};
+use crate::data_dir::{RecoveredState, RestoreRecord, data_files, is_unmodified_restore};
 use crate::files::write_atomically;
+use crate::kept_membership::{CARRIED_OVER, KeptMembership};
 use crate::shell::quote;
 use crate::{fork, members};
 
@@ -77,9 +81,23 @@ pub async fn to_directory(
     options: &DirectoryOptions,
     notify: &mut dyn FnMut(RestoreWarning),
 ) -> anyhow::Result<DirectoryRestoreResult> {
+    to_directory_above(backup, at, options, None, notify).await
+}
+
+/// Like [`to_directory`]. All later zxids exceed `above_zxid`.
+pub(crate) async fn to_directory_above(
+    backup: &BackupSource,
+    at: &PointInTime,
+    options: &DirectoryOptions,
+    above_zxid: Option<i64>,
+    notify: &mut dyn FnMut(RestoreWarning),
+) -> anyhow::Result<DirectoryRestoreResult> {
     let dirs = &options.dirs;
+    let config = options.config.as_deref().map(members::from_config_file);
+    let config = config.transpose()?.unwrap_or_default();
     // A member of a running ensemble may start empty, so this check precedes the record.
-    let membership = stopped_membership(options).await?;
+    require_stopped(&config).await?;
+    require_own_id(options, &config.membership)?;
     // Check for a running server first: the next error advises moving the data away.
     claim::check(dirs, &OsFileSystem)?;
     require_replaceable(dirs)?;
@@ -99,7 +117,9 @@ pub async fn to_directory(
         record.write(dirs)?;
         fork::restore_ownership(dirs)?;
     }
-    let restored = fill(backup, at, options, &membership, record, notify).await;
+    let mut used = fork::UsedEpochs::of(dirs);
+    used.exceed(above_zxid);
+    let restored = fill(backup, at, options, (config, used), record, notify).await;
     if RestoreRecord::read(dirs).is_some_and(|record| record.finished == Some(false)) {
         let dir = dirs.data_dir().display();
         return restored.context(format!(
@@ -114,7 +134,7 @@ async fn fill(
     backup: &BackupSource,
     at: &PointInTime,
     options: &DirectoryOptions,
-    membership: &str,
+    (mut config, mut used): (ConfigHosts, fork::UsedEpochs),
     mut record: RestoreRecord,
     notify: &mut dyn FnMut(RestoreWarning),
 ) -> anyhow::Result<DirectoryRestoreResult> {
@@ -122,7 +142,6 @@ async fn fill(
     let archive = backup.open()?;
     let catalog = archive.catalog().await?;
     // Other timelines may have continued from the same point, and their epochs must not be reused.
-    let mut used = fork::UsedEpochs::of(dirs);
     for stored in catalog.timelines.iter().flat_map(TimelineEntry::objects) {
         used.add(zxid::epoch(stored.upto()), Some(stored.time_ms()));
     }
@@ -180,10 +199,24 @@ async fn fill(
         epoch: zxid::epoch(unpacked.zxid),
         expired_sessions: 0,
     };
+    let kept = KeptMembership::of_file(options.config.as_deref(), dirs.data_dir());
+    let own_id = options.server_id.or_else(|| stored_id(dirs));
+    let backed_up = backed_up_membership(&state, &config.membership, own_id);
+    if let Some(membership) = backed_up.filter(|_| kept.is_unversioned() && !options.exact) {
+        config.membership = membership.clone();
+        require_stopped(&config).await?;
+        kept.store(membership, CARRIED_OVER)?;
+    } else {
+        kept.carry_over(&restored.epoch.to_string())?;
+    }
     if !options.exact {
+        let membership = match config.membership.members.is_empty() {
+            true => String::new(),
+            false => config.membership.to_string(),
+        };
         // The fork continues this record, so that members can still recognise an unrelated history.
         zooid_store::record::rewrite(&OsFileSystem, dirs, &provenance, unpacked.zxid)?;
-        let started = fork::start_epoch(dirs, state, membership, used)?;
+        let started = fork::start_epoch(dirs, state, &membership, used)?;
         (restored.epoch, restored.expired_sessions) = (started.epoch, started.expired_sessions);
     }
     if let Some(id) = options.server_id {
@@ -191,24 +224,50 @@ async fn fill(
         write_atomically(&path, &format!("{id}\n"))
             .with_context(|| format!("cannot write {}", path.display()))?;
     }
-    fork::retire_membership_files(dirs.data_dir(), restored.epoch, options.config.as_deref())?;
     fork::restore_ownership(dirs)?;
     (record.files, record.finished) = (Some(data_files(dirs)?), Some(true));
     record.write(dirs)?;
     Ok(restored)
 }
 
-/// Returns the new membership as text, or an empty string. Fails if one of the members is running.
-async fn stopped_membership(options: &DirectoryOptions) -> anyhow::Result<String> {
-    let config = options
-        .config
-        .as_deref()
-        .map(members::from_config_file)
-        .transpose()?;
-    let Some(config) = config.filter(|config| !config.membership.members.is_empty()) else {
-        return Ok(String::new());
-    };
-    let (running, _) = members::find_running(&config, None, PROBE_TIMEOUT).await;
+/// Returns the membership in the backup, if reconfigurations have changed it and it has this server at
+/// its configured address. A clone on another host must not contact the original's members.
+fn backed_up_membership(
+    state: &RecoveredState,
+    configured: &Membership,
+    own_id: Option<i64>,
+) -> Option<Membership> {
+    let text = String::from_utf8_lossy(state.tree.get(CONFIG)?.data()?);
+    let membership = Membership::parse(&text, true).ok()?;
+    let own = configured.members.get(&own_id?)?;
+    let is_own = membership.members.get(&own.id)?.has_addresses_of(own);
+    // The first leader assigns a version with counter 0, and changes no member.
+    (is_own && zxid::counter(membership.version) > 0).then_some(membership)
+}
+
+fn stored_id(dirs: &DataDirs) -> Option<i64> {
+    let text = std::fs::read_to_string(dirs.data_dir().join("myid")).ok()?;
+    text.trim().parse().ok()
+}
+
+/// Fails if `--myid` would give one member's directory the ID of another.
+fn require_own_id(options: &DirectoryOptions, membership: &Membership) -> anyhow::Result<()> {
+    if let (Some(wanted), Some(stored)) = (options.server_id, stored_id(&options.dirs))
+        && wanted != stored
+        && (membership.members.is_empty() || membership.members.contains_key(&stored))
+        && !is_unmodified_restore(&options.dirs)?
+    {
+        bail!(
+            "--myid {wanted}: {} belongs to server.{stored}. Omit --myid, or remove that file if this host changes its ID",
+            options.dirs.data_dir().join("myid").display()
+        );
+    }
+    Ok(())
+}
+
+/// Fails if one of the members is running.
+async fn require_stopped(config: &ConfigHosts) -> anyhow::Result<()> {
+    let (running, _) = members::find_running(config, None, PROBE_TIMEOUT).await;
     if let Some((id, member)) = running.first_key_value() {
         bail!(
             "server.{id} runs ({}), and the restored data would replace that of a live ensemble. A member that has lost \
@@ -217,7 +276,7 @@ async fn stopped_membership(options: &DirectoryOptions) -> anyhow::Result<String
             member.address
         );
     }
-    Ok(config.membership.to_string())
+    Ok(())
 }
 
 /// Fails if the directories hold data, unless a restore wrote it and no server has changed it.

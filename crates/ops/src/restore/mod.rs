@@ -4,7 +4,7 @@
 //! memory, and [`into_ensemble`] compares it with the live tree and writes the differences.
 
 mod apply;
-mod directory;
+pub(crate) mod directory;
 mod live;
 mod plan;
 mod report;

@@ -1,0 +1,103 @@
+//! Keeps a server's last committed membership when a command replaces its data.
+
+use std::path::{Path, PathBuf};
+
+use anyhow::Context as _;
+use zooid_config::internal::{
+    MembershipChoice, choose_membership, configured_membership, membership_file,
+    read_stored_versions,
+};
+use zooid_config::{Config, ConfigSources, Membership, examine, stored_membership_path};
+use zooid_runtime::internal::{retire_memberships, write_membership};
+
+/// The version of a membership that has outlived its history. That of any running ensemble supersedes
+/// it, and the next leader gives it a new one.
+pub(crate) const CARRIED_OVER: i64 = 1;
+
+/// The membership files in a data directory, and the configuration that they are compared with.
+pub(crate) struct KeptMembership {
+    base: PathBuf,
+    configured: Membership,
+    choice: MembershipChoice,
+}
+
+impl KeptMembership {
+    /// `data_dir` differs from that of `config` if it is a copy of another member's.
+    pub(crate) fn new(config: Option<&Config>, data_dir: &Path) -> KeptMembership {
+        let file = config.and_then(|config| config.file.as_deref());
+        let base = stored_membership_path(file, data_dir);
+        let listed = config.map(configured_membership);
+        let (configured, choice) = match listed.filter(|it| !it.0.members.is_empty()) {
+            Some(listed) => listed,
+            None => {
+                let none = Membership::default();
+                let choice = choose_membership(&none, &read_stored_versions(&base), true);
+                (none, choice)
+            }
+        };
+        KeptMembership {
+            base,
+            configured,
+            choice,
+        }
+    }
+
+    /// Like [`KeptMembership::new`], with the configuration in `file`.
+    pub(crate) fn of_file(file: Option<&Path>, data_dir: &Path) -> KeptMembership {
+        let sources = |file: &Path| ConfigSources {
+            file: Some(file.to_owned()),
+            ..ConfigSources::default()
+        };
+        let config = file.and_then(|file| examine(sources(file)).config);
+        KeptMembership::new(config.as_ref(), data_dir)
+    }
+
+    /// Returns the membership that applies. It is empty if there is none.
+    pub(crate) fn current(&self) -> anyhow::Result<Membership> {
+        let MembershipChoice::Stored(version) = self.choice else {
+            return Ok(self.configured.clone());
+        };
+        let stored = read_stored_versions(&self.base).remove(&version).flatten();
+        stored.with_context(|| {
+            let path = membership_file(&self.base, Some(version));
+            format!(
+                "cannot read the membership in {}: copy that file from another member",
+                path.display()
+            )
+        })
+    }
+
+    /// Whether the server knows only its configured lines, and of no reconfiguration.
+    pub(crate) fn is_unversioned(&self) -> bool {
+        self.configured.version == 0 && read_stored_versions(&self.base).is_empty()
+    }
+
+    /// Keeps the members, but not their version: it may be from another history, and would then
+    /// override the ensemble's. An unreadable membership stays as it is.
+    pub(crate) fn carry_over(&self, label: &str) -> anyhow::Result<()> {
+        let is_stored = matches!(self.choice, MembershipChoice::Stored(version) if version > 0);
+        if let Ok(current) = self.current()
+            && is_stored
+            && self.configured.version == 0
+        {
+            self.store(current, CARRIED_OVER)?;
+            retire_memberships(&self.base, label, |version| version > CARRIED_OVER)?;
+        }
+        Ok(())
+    }
+
+    /// Stores a membership that takes precedence over the configured one.
+    pub(crate) fn store(&self, membership: Membership, version: i64) -> anyhow::Result<()> {
+        if !self.configured.members.is_empty() {
+            write_membership(&self.base, &self.configured)?;
+            if !read_stored_versions(&self.base).contains_key(&0) {
+                write_membership(&self.base, &Membership::default())?;
+            }
+        }
+        let membership = Membership {
+            version,
+            ..membership
+        };
+        Ok(write_membership(&self.base, &membership)?)
+    }
+}
