@@ -132,6 +132,12 @@ pub(crate) enum Step {
     Upgrade(usize),
     /// The operator gives up the served history for the one on this server.
     Adopt(usize),
+    /// A client asks to make another server a voter, if the ensemble reconfigures.
+    AddVoter,
+    /// The operator undoes the fault on a stopped server.
+    PutFilesBack(usize),
+    /// The operator gives up what this stopped server lacks, as `zooid recover` does.
+    Recover(usize),
     /// No intact copy may be left.
     AcceptLoss,
     /// The scrubber has had the time to rewrite the files.
@@ -174,15 +180,25 @@ impl StorageFault {
         ]
     };
 
+    /// Whether the fault involves only one history and only this release, so that the simulator can
+    /// follow the membership through it.
+    pub(crate) fn allows_reconfiguration(self) -> bool {
+        use StorageFault::*;
+        matches!(
+            self,
+            Wipe | MissingFile | ShortFile | ZeroedSector | FlippedBit | BadEpochFile
+        ) || matches!(self, UnmountedLog | OldImage | CopiedDirectory | MovedLogs)
+            || matches!(self, DivergedFollower | DivergedLeader | LiveLoss | LiveRot)
+    }
+
     /// The situations in which the fault is staged.
     pub(crate) fn situations(self) -> &'static [Situation] {
         use {Situation::*, StorageFault::*};
         match self {
-            MissingFile | ShortFile | ZeroedSector | FlippedBit => {
+            MissingFile | ShortFile | ZeroedSector | FlippedBit | UnmountedLog => {
                 &[Healthy, Lagging, Partitioned, Majority, AllVoters]
             }
             Wipe | BadEpochFile => &[Healthy, Lagging, Partitioned, Electing, Majority],
-            UnmountedLog => &[Healthy, Lagging, Partitioned, Majority],
             ForeignLog | OldImage | ForeignVolume | StandaloneDetour | StrayRestore => {
                 &[Healthy, Lagging, Partitioned]
             }
@@ -197,8 +213,8 @@ impl StorageFault {
 }
 
 impl Episode {
-    /// The steps for an ensemble of `servers`, of which the first `voters` vote.
-    pub(crate) fn steps(&self, voters: usize, servers: usize, leader: usize) -> Vec<Step> {
+    /// The steps for an ensemble of `servers`, of which `voters` vote.
+    pub(crate) fn steps(&self, voters: &[usize], servers: usize, leader: usize) -> Vec<Step> {
         use StorageFault::*;
         let mut script = Script {
             // Delayed packets arrive, and the members record their positions.
@@ -207,7 +223,7 @@ impl Episode {
             fault: self.fault,
         };
         let all = script.shuffled(0..servers);
-        let voters = script.shuffled(0..voters);
+        let voters = script.shuffled(voters.iter().copied());
         let learner = all[usize::from(all[0] == leader)];
         let victims = match self.situation {
             Situation::Healthy => &all[..1],
@@ -320,7 +336,7 @@ impl Script {
             // No lagging member has witnessed anything newer than this image.
             self.steps.push(Step::TakeImage(victim[0]));
         }
-        self.steps.push(Step::Traffic);
+        self.steps.extend([Step::AddVoter, Step::Traffic]);
         self.pause();
         self.halt(&[intact, victim].concat());
         self.inject(victim);
@@ -344,7 +360,7 @@ impl Script {
         let (victim, lagging) = quorum.split_at(1);
         let (intact, lagging) = (mask(intact), mask(lagging));
         self.steps
-            .extend([Step::Split(lagging, true), Step::Traffic]);
+            .extend([Step::Split(lagging, true), Step::AddVoter, Step::Traffic]);
         self.pause();
         self.steps.push(Step::Split(intact, true));
         self.halt(victim);

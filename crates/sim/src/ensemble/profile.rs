@@ -68,6 +68,10 @@ pub struct Profile {
     pub(crate) self_repair: u64,
     /// The storage episodes that have not begun, in order.
     pub(crate) episodes: Vec<Episode>,
+    /// Whether `zoo.cfg` keeps its first lines, so that only the data directory has the membership.
+    pub(crate) has_read_only_config: bool,
+    /// `db.autocreate`. Without it, only a server's first start can found an ensemble.
+    pub(crate) autocreates: bool,
     /// The wall-clock time at the start of the simulation, ms.
     pub(crate) start_wall_ms: i64,
 }
@@ -130,6 +134,8 @@ impl Profile {
             padding_bytes: 0,
             self_repair: ALL_SERVERS,
             episodes: Vec::new(),
+            has_read_only_config: false,
+            autocreates: true,
             start_wall_ms: 1_700_000_000_000,
             client_delay_us: dice.of(&[0, 0, 500, 40_000]),
             sweep_interval_ms: plan.tick_ms as i64 * dice.of(&[1, 5, 30]),

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 
 use super::episode::{Ending, Episode, SECOND_US, Situation, StorageFault};
-use super::plan::{Plan, choose};
+use super::plan::{FaultKind, Plan, choose};
 use super::profile::Profile;
 use super::run::{Outcome, run_recorded};
 use crate::dice::SimRng;
@@ -42,12 +42,15 @@ impl StorageRun {
     pub fn random(seed: u64) -> StorageRun {
         let dice = &mut SimRng::new(seed, STORAGE);
         let storm_us = RUN_MINUTES * 60 * SECOND_US - CALM_US;
-        let mut run = StorageRun::new(seed, storm_us, dice.of(&[40, 80, 160]), dice);
+        let reconfigures = dice.once_in(2);
+        let faults = dice.of(&[40, 80, 160]);
+        let mut run = StorageRun::new(seed, (storm_us, faults), reconfigures, dice);
         // Heartbeats are most of the cost of a run, and the rules must also hold without them.
         if dice.once_in(3) {
             run.profile.fast_failover = 0;
         }
-        let scenarios = StorageScenario::all();
+        let mut scenarios = StorageScenario::all();
+        scenarios.retain(|one| !reconfigures || one.0.allows_reconfiguration());
         for _ in 0..EPISODES_PER_RUN {
             let burst = run
                 .plan
@@ -70,7 +73,12 @@ impl StorageRun {
         run
     }
 
-    fn new(seed: u64, storm_us: u64, faults: u64, dice: &mut SimRng) -> StorageRun {
+    fn new(
+        seed: u64,
+        (storm_us, faults): (u64, u64),
+        reconfigures: bool,
+        dice: &mut SimRng,
+    ) -> StorageRun {
         let mut plan = Plan {
             clients: 3,
             think_us: 30 * SECOND_US,
@@ -79,9 +87,21 @@ impl StorageRun {
             calm_us: CALM_US,
             ..Plan::with_defaults(seed)
         };
-        plan.faults = choose(&plan, dice.any() | dice.any(), faults);
+        if reconfigures {
+            let servers = dice.of(&[4, 5]);
+            plan.voters = dice.of(&[1, 2, 3, 3]);
+            (plan.observers, plan.reconfig) = (servers - plan.voters, true);
+        } else if dice.once_in(6) {
+            plan.voters = 4;
+        }
+        plan.clocks.resize(plan.servers(), 0);
+        let reconfiguration = 1 << FaultKind::Reconfig(0).name().0;
+        plan.faults = choose(&plan, dice.any() | dice.any() | reconfiguration, faults);
         let mut profile = Profile::of(&plan);
         profile.oversized_requests.clear();
+        profile.has_read_only_config = reconfigures;
+        // As after `zooid init`. A wiped founder could otherwise found a second ensemble in a partition.
+        profile.autocreates = !reconfigures || plan.voters > 2 && dice.once_in(2);
         StorageRun { plan, profile }
     }
 
@@ -122,10 +142,12 @@ impl StorageScenario {
         StorageFault::ALL.into_iter().flat_map(of).collect()
     }
 
-    /// A short run with this episode. With an odd seed, no other fault coincides with it.
+    /// A short run with this episode. With an odd seed, no other fault coincides with it. Two seeds
+    /// in eight reconfigure.
     pub fn setup(self, seed: u64) -> StorageRun {
         let dice = &mut SimRng::new(seed, STORAGE + self.0 as u64);
-        let mut run = StorageRun::new(seed, 60 * SECOND_US, 6, dice);
+        let reconfigures = seed % 8 > 5 && self.0.allows_reconfiguration();
+        let mut run = StorageRun::new(seed, (60 * SECOND_US, 6), reconfigures, dice);
         run.profile.episodes = vec![self.episode(10 * SECOND_US, seed % 2 == 1, dice)];
         run
     }

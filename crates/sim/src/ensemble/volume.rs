@@ -3,6 +3,7 @@
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use zooid_config::internal::StoredVersions;
 use zooid_node::internal::RequestSink;
 use zooid_node::snapshot::SnapshotTask;
 use zooid_node::startup::{OpenedData, StartupOptions};
@@ -40,6 +41,9 @@ pub(super) struct Volume {
     pub(super) is_damaged: bool,
     /// The last zxids before and after a restore, which the runtime reads from the lineage file.
     restored: Option<(i64, i64)>,
+    /// The committed memberships, and the proposed one, which the runtime keeps in files.
+    pub(super) memberships: StoredVersions,
+    pub(super) proposed_membership: Option<String>,
 }
 
 impl Volume {
@@ -49,6 +53,8 @@ impl Volume {
             dirs: DataDirs::new("/data", has_log_dir.then(|| "/logs".into())),
             is_damaged: false,
             restored: None,
+            memberships: StoredVersions::new(),
+            proposed_membership: None,
         }
     }
 
@@ -66,7 +72,7 @@ impl Volume {
         Volume {
             files: FaultyFileSystem::new(self.files.disk().crash(Crash::PowerAllKept)),
             dirs: self.reopened_dirs(),
-            ..*self
+            ..self.clone()
         }
     }
 
@@ -199,6 +205,14 @@ impl Volume {
         }
         *self = self.image();
         paths
+    }
+
+    /// Puts files back that a fault has damaged or removed.
+    pub(super) fn put_back(&mut self, files: &[FileContent]) {
+        files
+            .iter()
+            .for_each(|(path, content)| self.write(path, content));
+        *self = self.image();
     }
 
     fn write(&self, path: &Path, content: &[u8]) {

@@ -9,6 +9,8 @@ mod expiry;
 mod feed;
 pub(super) mod incidents;
 mod invariants;
+mod known_loss;
+mod membership;
 mod net;
 mod repair;
 mod replies;

@@ -9,6 +9,7 @@ use zooid_store::epochs::Epochs;
 use zooid_zab::DataState;
 
 use super::condition::{Condition, Damage};
+use super::membership::MIN_EPISODE_VOTERS;
 use super::repair::Succession;
 use super::serving;
 use super::{Event, Simulation};
@@ -19,15 +20,17 @@ use crate::ensemble::episode::{Ending, Episode, Halt, SECOND_US, Situation, Step
 use crate::ensemble::history::{EMPTY, HistoryId};
 use crate::ensemble::plan::{Fault, FaultKind, MemberImplementation, Plan};
 use crate::ensemble::profile::Profile;
-use crate::ensemble::volume::{RESTORE_EPOCHS, Volume};
+use crate::ensemble::volume::{FileContent, RESTORE_EPOCHS, Volume};
 
 /// The episode in progress.
 pub(super) struct ActiveEpisode {
     pub(super) episode: Episode,
-    steps: VecDeque<Step>,
-    dice: SimRng,
+    pub(super) steps: VecDeque<Step>,
+    pub(super) dice: SimRng,
+    /// The files that the fault has struck, as they were, each with its server and that server's history.
+    pub(super) originals: Vec<(usize, HistoryId, Vec<FileContent>)>,
     /// A copy of a disk, and the history on it.
-    image: Option<(Volume, HistoryId)>,
+    pub(super) image: Option<(Volume, HistoryId)>,
     /// The history that was committed when the episode began.
     pub(super) settled: HistoryId,
     /// When the last step was executed, µs.
@@ -42,6 +45,7 @@ pub(super) struct ActiveEpisode {
     pub(super) dismisses_clients: bool,
     pub(super) ending: Ending,
     pub(super) is_loss_reported: bool,
+    pub(super) is_loss_accepted: bool,
 }
 
 const POLL_INTERVAL_US: u64 = 100_000;
@@ -53,6 +57,12 @@ const STEADY_US: u64 = 3 * SECOND_US;
 
 /// How long a foreign member runs before the operator resets it, µs. It exceeds `initLimit`.
 const OPERATOR_DELAY_US: u64 = 25 * SECOND_US;
+
+/// How long the ensemble waits for missing files before the operator acts, µs.
+const KNOWN_LOSS_DELAY_US: u64 = 5 * SECOND_US;
+
+/// The time until a leader serves, once all voters are up and connected, µs. It is half of `initLimit`.
+const SERVICE_TIMEOUT_US: u64 = 10 * SECOND_US;
 
 /// The time for a repair, from the last step or other fault, µs.
 const REPAIR_TIMEOUT_US: u64 = 60 * SECOND_US;
@@ -99,7 +109,7 @@ impl Simulation {
         }
     }
 
-    fn active(&mut self) -> &mut ActiveEpisode {
+    pub(super) fn active(&mut self) -> &mut ActiveEpisode {
         self.episode.as_mut().expect("an episode is in progress")
     }
 
@@ -128,13 +138,19 @@ impl Simulation {
         let Some(&episode) = self.profile.episodes.first().filter(|_| !is_late) else {
             return;
         };
+        let voters = self.voters();
+        if voters.len() < MIN_EPISODE_VOTERS && self.now_us >= episode.at_us {
+            self.add_voter(episode.seed);
+        }
         let is_ready = self.now_us >= episode.at_us
+            && voters.len() >= MIN_EPISODE_VOTERS
+            && self.change.is_none()
+            && !(0..self.servers.len()).any(|s| self.has_abandoned_config(s))
             && (!episode.is_undisturbed || self.now_us >= self.disturbed_until_us)
             && self.is_healthy()
-            && self
-                .servers
-                .iter()
-                .all(|server| server.disk.said.chain != EMPTY);
+            && (self.servers.iter()).all(|server| {
+                server.disk.said.chain != EMPTY && server.role().is_some_and(serving)
+            });
         let Some(leader) = self
             .servers
             .iter()
@@ -146,11 +162,10 @@ impl Simulation {
         self.profile.episodes.remove(0);
         self.episode = Some(ActiveEpisode {
             episode,
-            steps: episode
-                .steps(self.plan.voters, self.servers.len(), leader)
-                .into(),
+            steps: episode.steps(&voters, self.servers.len(), leader).into(),
             dice: SimRng::new(episode.seed, 1),
             image: None,
+            originals: Vec::new(),
             settled: self.order.delivered(),
             stepped_us: 0,
             unhealthy_us: 0,
@@ -160,6 +175,7 @@ impl Simulation {
             dismisses_clients: false,
             ending: Ending::Unaffected,
             is_loss_reported: false,
+            is_loss_accepted: false,
         });
         self.after(0, Event::Episode);
     }
@@ -220,6 +236,13 @@ impl Simulation {
                 };
                 self.begin_succession(Succession::Adoption(floor));
             }
+            Step::AddVoter if self.plan.reconfig => {
+                let choice = self.active().dice.any();
+                self.add_voter(choice);
+            }
+            Step::AddVoter => {}
+            Step::PutFilesBack(s) => self.put_files_back(s),
+            Step::Recover(s) => self.recover(s),
             Step::AcceptLoss => self.begin_succession(Succession::BestEffort(EMPTY)),
             Step::ExpectScrubbed(s) if self.is_undisturbed() && self.has_self_repair(s) => {
                 self.servers[s].condition = Condition::default()
@@ -289,6 +312,7 @@ impl Simulation {
                 let foreign = (fault == ForeignLog)
                     .then(|| self.foreign_volume(s, self.newest_epoch, dice).0);
                 let server = &mut self.servers[s];
+                let mut originals = server.disk.volume.live_contents();
                 let paths = match foreign {
                     Some(foreign) => server.disk.volume.mount_logs_of(&foreign),
                     None => server.disk.volume.damage(fault, dice),
@@ -297,6 +321,9 @@ impl Simulation {
                     .condition
                     .record_damage(Damage::Files, server.disk.said);
                 server.disk.volume.is_damaged = true;
+                originals.retain(|(path, _)| paths.contains(path));
+                let chain = server.disk.said.chain;
+                self.active().originals.push((s, chain, originals));
                 self.log_event(|| format!("damage {}: {paths:?}", s + 1));
             }
         }
@@ -412,7 +439,12 @@ impl Simulation {
         Ok((state, chain))
     }
 
-    fn restore(&mut self, s: usize, fault: StorageFault, dice: &mut SimRng) -> Result<(), String> {
+    pub(super) fn restore(
+        &mut self,
+        s: usize,
+        fault: StorageFault,
+        dice: &mut SimRng,
+    ) -> Result<(), String> {
         let (backup, chain) = self.active().image.clone().expect("an image was taken");
         self.servers[s].disk.possible.push(chain);
         let (state, mut chain) = self.load(s, &backup)?;
@@ -421,8 +453,15 @@ impl Simulation {
         } else {
             0
         };
-        let epoch = self.newest_epoch + RESTORE_EPOCHS + 1 + delay;
+        let accepted = self.servers.iter().map(|server| server.disk.said.accepted);
+        let used = match self.succession {
+            Some(_) => accepted.fold(self.newest_epoch, i64::max),
+            None => self.newest_epoch,
+        };
+        let epoch = used + RESTORE_EPOCHS + 1 + delay;
         let mut volume = Volume::empty(dice.any(), dice.once_in(2));
+        volume.memberships = backup.memberships;
+        volume.proposed_membership = backup.proposed_membership;
         let txns = volume.restore(&state, epoch, self.now(0).wall_ms);
         for (txn, digest) in txns.map_err(|error| error.to_string())? {
             self.histories.override_digest(&txn, digest);
@@ -454,7 +493,13 @@ impl Simulation {
             return;
         }
         self.active().unhealthy_us = now;
-        if now >= stepped_us + OPERATOR_DELAY_US
+        if self.awaits_operator() {
+            if now >= stepped_us + KNOWN_LOSS_DELAY_US {
+                self.resolve_known_loss();
+            }
+        } else if self.is_overdue(stepped_us) {
+            self.fail("R7: all voters are up, and none leads".into());
+        } else if now >= stepped_us + OPERATOR_DELAY_US
             && let Some(s) = self.member_to_reset()
         {
             self.record_ending(Ending::Reset);
@@ -479,6 +524,13 @@ impl Simulation {
                 None => format!("R5: the ensemble did not repair itself: {members:?}"),
             });
         }
+    }
+
+    /// R7: whether the ensemble has had the time to elect a leader since the last step of an episode.
+    fn is_overdue(&self, stepped_us: u64) -> bool {
+        self.is_undisturbed()
+            && self.now_us > stepped_us + SERVICE_TIMEOUT_US
+            && !self.servers.iter().any(super::Server::leads)
     }
 
     /// A member that rightly stays out, while all members of the served history are up.
@@ -520,14 +572,14 @@ impl Simulation {
             episode,
             ending,
             is_loss_reported,
+            is_loss_accepted,
             ..
         } = self.episode.take().expect("an episode is in progress");
-        let mut statuses = (0..self.servers.len()).filter_map(|s| self.data_status(s));
-        if (ending, episode.situation) == (Ending::Lost, Situation::AllVoters)
-            && !statuses.any(|status| status.lost_after.is_some())
+        if (ending, episode.situation) == (Ending::Lost, Situation::AllVoters) && !is_loss_accepted
         {
+            // After a clean stop, the members know what they have committed.
             if episode.is_undisturbed {
-                return self.fail("R1: no member reports that writes were lost".into());
+                return self.fail("R1: writes were lost, and no operator has accepted that".into());
             }
             // The evidence is only in memory, so a restart can erase it before the member serves.
             self.incidents.unreported_losses += u64::from(!is_loss_reported);
@@ -539,7 +591,10 @@ impl Simulation {
             .entry((episode.fault, ending))
             .or_default() += 1;
         for server in &mut self.servers {
+            // A server that is no member may not have met the new history yet.
+            let may_alarm = server.condition.may_alarm && !server.role().is_some_and(serving);
             (server.condition, server.faulty_until_us) = Default::default();
+            server.condition.may_alarm = may_alarm;
         }
     }
 }

@@ -167,7 +167,9 @@ impl Simulation {
                     if next.is_some_and(|next| is_logged(volume, after) && is_logged(volume, next))
                     {
                         return Err(format!(
-                            "H2: the feed reported a gap after zxid {after:x}, but the log continues"
+                            "H2: the feed reported a gap after zxid {after:x}, but the log continues in {:?}. {:x?}",
+                            Vec::from_iter(volume.live_contents().into_iter().map(|it| it.0)),
+                            self.process(s).shared.provenance.latest()
                         ));
                     }
                     feed.received = self.histories.upto(served, upto);

@@ -296,6 +296,8 @@ impl Simulation {
                 self.order.established(epoch, chain, &self.histories)?;
                 self.check_epoch_on_quorum(s, epoch)?;
                 self.committed.establish(epoch);
+                // A sole voter sends no NEWLEADER.
+                self.joins_epoch(s, s, epoch);
                 self.expiry.establish(epoch);
                 let first = make(epoch, 0);
                 self.histories.begins_epoch(first, chain);
@@ -462,7 +464,10 @@ impl Simulation {
                 now.chain = whole.ok_or("no server ever had this state")?;
                 now.zxid = *zxid;
             }
-            DiskOp::NextConfig(text) => server.disk.next_config = Some(text.clone()),
+            DiskOp::NextConfig(text) => {
+                server.disk.next_config = Some(text.clone());
+                server.disk.volume.proposed_membership = Some(text.clone());
+            }
             DiskOp::CommitConfig(text) => {
                 server.disk.config.clone_from(text);
                 server.disk.next_config = None;
@@ -471,6 +476,9 @@ impl Simulation {
         server.disk.said = now;
         server.awaits_first_sync |= is_empty;
         check::disk::durable(&now, &op, &before)?;
+        if let DiskOp::CommitConfig(text) = &op {
+            self.store_membership(s, text);
+        }
         if matches!(op, DiskOp::Truncate { .. } | DiskOp::InstallSnapshot { .. }) {
             let process = self.process(s);
             let applied = process.applied;

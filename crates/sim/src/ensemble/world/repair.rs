@@ -6,11 +6,12 @@
 //! - R4: intact transactions leave a disk only by retention or with a preserved copy.
 //! - R5: a damaged member repairs itself. The end of each episode checks this.
 //! - R6: a correct member raises no alarm.
+//! - R7: once all voters are up, a leader serves within seconds.
 
 use std::collections::BTreeSet;
 use std::path::Path;
 
-use zooid_proto::txn::LogEntry;
+use zooid_proto::txn::{LogEntry, kind};
 use zooid_proto::zxid::make;
 use zooid_store::kept::{MAX_PRESERVED_DIRS, PRESERVED_DIR_PREFIX};
 use zooid_store::layout::zxid_of;
@@ -135,7 +136,7 @@ impl Simulation {
     /// members can tell which one is wrong.
     fn may_have_conflict(&self, s: usize) -> bool {
         let may_lose_its_writes = match self.succession {
-            Some(Succession::BestEffort(_)) => s >= self.plan.voters,
+            Some(Succession::BestEffort(_)) => !self.voters().contains(&s),
             other => other == Some(Succession::Undetectable),
         };
         let had_conflict = self
@@ -202,7 +203,9 @@ impl Simulation {
                 || said.current > before.accepted
                 || said.current == before.accepted && histories.contains(said.chain, before.chain)
         };
-        let is_harmless = s >= self.plan.voters || (0..self.plan.voters).all(is_replicated);
+        // A server that no longer votes may start with a membership in which it does.
+        let may_vote = self.plan.reconfig || s < self.plan.voters;
+        let is_harmless = !may_vote || self.voters().into_iter().all(is_replicated);
         if is_detectable && damage == Damage::Files && state.is_some() {
             self.fail(format!(
                 "R3: server {} had {before:x?}, and votes with {found:x?}",
@@ -223,16 +226,32 @@ impl Simulation {
     pub(super) fn begin_succession(&mut self, succession: Succession) {
         self.log_event(|| format!("succession {succession:x?}"));
         self.succession = Some(succession);
-        (0..self.clients.len()).for_each(|c| self.restart_client(c));
+        self.forget_sessions();
         self.epochs = EpochChecker::default();
-        self.sessions = SessionChecker::new(false);
         self.order.forget_epochs();
         self.uncommitted.clear();
-        (self.answered, self.newest_epoch) = (0, 0);
+        self.newest_epoch = 0;
         for server in &mut self.servers {
             server.condition.before_fault.get_or_insert_default();
             server.condition.may_alarm |= matches!(succession, Succession::Adoption(_));
         }
+    }
+
+    fn forget_sessions(&mut self) {
+        (0..self.clients.len()).for_each(|c| self.restart_client(c));
+        self.sessions = SessionChecker::new(false);
+        self.answered = 0;
+    }
+
+    /// Whether a history has only sessions, and so gives way to one with nodes.
+    fn is_unused(&self, chain: HistoryId) -> bool {
+        self.histories.txns_after(chain, EMPTY).iter().all(|txn| {
+            let kind = LogEntry::decode(&txn.bytes).map(|entry| entry.header.kind);
+            matches!(
+                kind,
+                Ok(kind::CREATE_SESSION | kind::CLOSE_SESSION | kind::ERROR)
+            )
+        })
     }
 
     /// R1: checks the history with which server `s` becomes the leader of `epoch`.
@@ -246,6 +265,18 @@ impl Simulation {
             return Ok(());
         }
         let delivered = self.order.delivered();
+        let mut adopted = self
+            .servers
+            .iter()
+            .filter_map(|it| it.condition.own_history);
+        if self.succession.is_none()
+            && adopted.any(|own| self.histories.contains(chain, own))
+            && self.is_unused(delivered)
+        {
+            self.count_coverage("an unused history that gave way");
+            self.forget_sessions();
+            return self.rebase(s, chain);
+        }
         let floor = match self.succession {
             None => self.histories.upto(delivered, make(epoch, 0)),
             // Empty members may found an ensemble before they hear of the data.
@@ -264,14 +295,6 @@ impl Simulation {
             ));
         }
         let Some(succession) = self.succession.take() else {
-            // An empty ensemble can still give way while none of its proposals is committed.
-            let mut adopted = self
-                .servers
-                .iter()
-                .filter_map(|it| it.condition.own_history);
-            if delivered == EMPTY && adopted.any(|own| self.histories.contains(chain, own)) {
-                return self.rebase(s, chain);
-            }
             return Ok(());
         };
         if !matches!(succession, Succession::Adoption(_))
@@ -345,7 +368,8 @@ impl Simulation {
             Some(own)
                 if self.succession.is_none()
                     && !histories.contains(own, served)
-                    && !histories.contains(served, own) =>
+                    && !histories.contains(served, own)
+                    && !self.is_unused(served) =>
             {
                 Err(format!(
                     "R2: the history {} joins the unrelated {}",

@@ -11,6 +11,7 @@ use zooid_proto::records::{Acl, perms};
 
 use super::Simulation;
 use super::clients::{Client, RequestKind};
+use super::membership::MIN_EPISODE_VOTERS;
 use crate::dice::SimRng;
 use crate::ensemble::check::access::User;
 use crate::ensemble::check::committed::{ACL_KEY, CONTAINER_KEY, KEYS, TTL_KEY};
@@ -229,6 +230,10 @@ impl Simulation {
             return self.fail(format!("cannot parse the membership: {text}"));
         };
         let n = choice % self.servers.len() as u64 + 1;
+        let votes = list.members.get(&(n as i64)).map(|it| it.role) == Some(Role::Participant);
+        if votes && self.episode.is_some() && list.participants() <= MIN_EPISODE_VOTERS {
+            return;
+        }
         let leaves = list.members.contains_key(&(n as i64)) && choice >> 32 & 1 == 0;
         let line = |role| format!("server.{n}=s{n}:2888:3888:{role};s{n}:2181");
         let joining = match list.members.get(&(n as i64)).map(|member| member.role) {

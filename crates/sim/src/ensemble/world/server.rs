@@ -258,6 +258,7 @@ impl Simulation {
         let mut options = StartupOptions::new(Redundancy::Replicated, seed);
         options.tail = (self.plan.history_entries, 1 << 20);
         options.keeps_record = self.has_self_repair(s);
+        options.recover.autocreate = self.profile.autocreates || self.servers[s].incarnation == 1;
         options
     }
 
@@ -289,7 +290,7 @@ impl Simulation {
         }
         // The host now answers the connections that a power failure left half open.
         self.reset_clients(s);
-        self.edit_members(s);
+        self.load_membership(s);
         let server = &mut self.servers[s];
         server.powered = true;
         server.incarnation += 1;
@@ -323,7 +324,7 @@ impl Simulation {
             last_zxid: opened.last_zxid,
             log: opened.tail.runs,
             recent: opened.tail.recent.into(),
-            may_have_lost_data: opened.has_lost_data,
+            may_have_lost_data: opened.has_lost_data || opened.last_zxid < 0,
         };
         self.log_event(|| {
             format!(
@@ -404,6 +405,7 @@ impl Simulation {
                 false => 5000,
             },
             reconfig: self.plan.reconfig,
+            standalone_enabled: !self.profile.has_read_only_config,
             observer: s >= self.plan.voters,
             observer_logs: self.plan.observers_log,
             observer_master_port: if self.plan.masters { 2889 } else { 0 },
@@ -416,25 +418,6 @@ impl Simulation {
             seed,
             ..shipped
         }
-    }
-
-    /// A server cannot start unless its own membership includes it. If it was removed, this adds it
-    /// to its configuration file, as an operator does for a joining server.
-    fn edit_members(&mut self, s: usize) {
-        let own = format!("server.{}=", s + 1);
-        let disk = &mut self.servers[s].disk;
-        if disk.config.lines().any(|line| line.starts_with(&own)) {
-            return;
-        }
-        let known = self.configurations.newest().unwrap_or(&disk.config);
-        let lines = known.lines().filter(|line| !line.starts_with("version="));
-        let mut text: String = lines.map(|line| format!("{line}\n")).collect();
-        if !text.contains(&own) {
-            text += &format!("{own}s{0}:2888:3888:participant;s{0}:2181\n", s + 1);
-        }
-        disk.config = text;
-        disk.next_config = None;
-        self.count_coverage("a server that joins");
     }
 
     /// Kills a process. On a power failure (`power`), its connections stay half open.
