@@ -19,6 +19,10 @@ def test_random_faults(pytestconfig, rounds, sampled):
     )
 
 
+def test_membership_model(sampled):
+    simulate("model", "--scope", "small" if sampled else "full")
+
+
 def test_storage_scenarios(sampled):
     simulate("storage", "--seeds", 1 if sampled else 20)
 

@@ -5,6 +5,8 @@ mod compare;
 mod crash_points;
 mod ensemble;
 mod failover;
+#[cfg(feature = "mutations")]
+mod model;
 mod mutations;
 mod parallel;
 mod parity;
@@ -26,12 +28,14 @@ fn main() -> ExitCode {
         Some("failover") => failover::main(args),
         Some("storage") => storage::main(args),
         Some("compare") => compare::main(args),
+        #[cfg(feature = "mutations")]
+        Some("model") => model::main(args),
         Some("parity") => parity::main(args),
         Some("mutations") => mutations::main(args),
         Some("crash-points") => crash_points::main(args),
         _ => {
             eprintln!(
-                "simulator ensemble|defaults|storage|failover|parity|compare|mutations|crash-points"
+                "simulator ensemble|defaults|storage|failover|parity|compare|mutations|model|crash-points"
             );
             ExitCode::from(2)
         }

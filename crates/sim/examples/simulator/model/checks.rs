@@ -1,0 +1,217 @@
+//! Checks the invariants at each election, and names each loss that no rule can prevent.
+//!
+//! - M1: a member's membership never goes back to an earlier version by itself.
+//! - M2: in a versioned membership, a server ID counts for one host.
+//! - M3: a leader has every acknowledged write that a listed voter still holds.
+//! - M4: no leader is behind a commit that one of its voters has recorded.
+//! - M5: with all listed voters present and one complete copy, the ensemble serves it. A stranger changes nothing.
+
+use super::election::{Elected, Server, hosts_of};
+use super::scenario::{Hosts, Origin, SPARE, each};
+use super::state::{AcknowledgedWrite, Ending, State};
+use super::steps::Ensemble;
+
+pub(super) const INVARIANTS: [&str; 5] = ["M1", "M2", "M3", "M4", "M5"];
+
+/// A loss that `docs/reference/durability.md` lists under the same name.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+pub(super) enum Excuse {
+    NoCopy,
+    EmptyQuorum,
+    OldImage,
+    UnrecordedTail,
+    DisjointQuorums,
+    UnlistedCopy,
+    Survivor,
+    SecondHost,
+}
+
+impl Excuse {
+    pub(super) const ALL: [Excuse; 8] = {
+        use Excuse::*;
+        [
+            NoCopy,
+            EmptyQuorum,
+            OldImage,
+            UnrecordedTail,
+            DisjointQuorums,
+            UnlistedCopy,
+            Survivor,
+            SecondHost,
+        ]
+    };
+
+    pub(super) fn name(self) -> &'static str {
+        match self {
+            Excuse::NoCopy => "no copy",
+            Excuse::EmptyQuorum => "empty quorum",
+            Excuse::OldImage => "old image",
+            Excuse::UnrecordedTail => "unrecorded tail",
+            Excuse::DisjointQuorums => "disjoint quorums",
+            Excuse::UnlistedCopy => "unlisted copy",
+            Excuse::Survivor => "late survivor",
+            Excuse::SecondHost => "second host",
+        }
+    }
+}
+
+impl Ensemble {
+    /// Judges an election among `servers`, which are as they have started.
+    pub(super) fn judge(
+        &self,
+        state: &State,
+        servers: &[Server],
+        elected: Option<&Elected>,
+    ) -> Option<Ending> {
+        let goes_back = |it: &Server| {
+            let stored = state.hosts[it.host].disk.stored.last();
+            stored.is_some_and(|newest| it.config.0 < newest.0)
+        };
+        if servers.iter().any(goes_back) {
+            return Some(Ending::Violation("M1"));
+        }
+        let Some(elected) = elected else {
+            return self
+                .must_serve(state, servers)
+                .then_some(Ending::Violation("M5"));
+        };
+        let (leader, votes) = (&elected.leader, hosts_of(&elected.supporters));
+        let is_impostor = |host: usize, holder: usize| {
+            votes >> host & 1 == 1 && leader.config.1 >> holder & 1 == 1
+        };
+        if leader.config.0 > 0 && (is_impostor(2, SPARE) || is_impostor(SPARE, 2)) {
+            return Some(Ending::Violation("M2"));
+        }
+        let log = &state.hosts[leader.host].disk;
+        let lost = state.writes.iter().filter(|write| !log.has(write.id));
+        let endings =
+            Vec::from_iter(lost.map(|write| self.judge_loss(state, servers, elected, write)));
+        let violation = endings.iter().find(|it| matches!(it, Ending::Violation(_)));
+        violation.or(endings.first()).copied()
+    }
+
+    fn judge_loss(
+        &self,
+        state: &State,
+        servers: &[Server],
+        elected: &Elected,
+        write: &AcknowledgedWrite,
+    ) -> Ending {
+        let disk = |host: usize| &state.hosts[host].disk;
+        let (votes, present) = (hosts_of(&elected.supporters), hosts_of(servers));
+        let listed = elected
+            .supporters
+            .iter()
+            .fold(0, |all, it| all | it.listed());
+        let holders: Hosts = (each(self.scenario.hosts()).filter(|&it| disk(it).has(write.id)))
+            .map(|host| 1 << host)
+            .sum();
+        let is_recorded = each(votes).any(|host| disk(host).recorded_writes >> write.id & 1 == 1);
+        // A member that knows of its loss gets no excuse, unless it trusts a clean stop of the old state.
+        let unnoticed = elected.supporters.iter().find_map(|it| {
+            let trusts_disk =
+                it.report.provenance.recovery.is_none() || disk(it.host).stopped_at.is_some();
+            state.hosts[it.host].reverted.filter(|_| trusts_disk)
+        });
+        let has_second_host = self.scenario.origin == Origin::Stranger
+            && votes >> SPARE & 1 == 1
+            && !self.is_refutable(state, elected);
+        let has_passed = |other: usize, own: usize| {
+            let (other, own) = (disk(other), disk(own));
+            other.current_epoch > own.current_epoch || other.log.iter().any(|it| !own.has(it.id))
+        };
+        let is_late = each(holders).all(|own| each(present).any(|other| has_passed(other, own)));
+        let is_unused = |host: usize| disk(host).log.iter().all(|txn| !state.is_write(txn.id));
+        let is_founded =
+            each(votes).all(|host| is_unused(host) && disk(host).provenance().recovery.is_none());
+        Ending::Excused(if has_second_host {
+            Excuse::SecondHost
+        } else if is_recorded {
+            return Ending::Violation("M4");
+        } else if holders == 0 {
+            Excuse::NoCopy
+        } else if holders & listed == 0 {
+            Excuse::UnlistedCopy
+        } else if is_founded && holders & present & elected.leader.listed() == 0 {
+            Excuse::EmptyQuorum
+        } else if let Some(excuse) = unnoticed {
+            excuse
+        } else if write.is_standalone && (is_late || self.all_listed(servers) & !present != 0) {
+            Excuse::Survivor
+        } else if !self.scenario.reconfigures
+            && self.scenario.lists.len() > 1
+            && write.hosts & votes == 0
+        {
+            Excuse::DisjointQuorums
+        } else {
+            return Ending::Violation("M3");
+        })
+    }
+
+    /// Whether a voter has data that shows the stranger's history to be another.
+    fn is_refutable(&self, state: &State, elected: &Elected) -> bool {
+        let mut members = elected.supporters.iter().filter(|it| it.host != SPARE);
+        members.any(|it| {
+            state.hosts[it.host]
+                .disk
+                .log
+                .iter()
+                .any(|txn| state.is_write(txn.id))
+        })
+    }
+
+    fn all_listed(&self, servers: &[Server]) -> Hosts {
+        servers.iter().fold(0, |all, it| all | it.listed())
+    }
+
+    /// M5: whether these servers have no reason to wait.
+    fn must_serve(&self, state: &State, servers: &[Server]) -> bool {
+        let present = hosts_of(servers);
+        if self.scenario.origin == Origin::Stranger && present >> SPARE & 1 == 1 {
+            let members = Vec::from_iter(servers.iter().filter(|it| it.host != SPARE).cloned());
+            let is_intact = |it: &Server| it.report.provenance.recovery.is_none();
+            return (self.elect(members)).is_some_and(|it| {
+                it.supporters
+                    .iter()
+                    .all(|it| is_intact(it) && it.report.first_write.is_some())
+            });
+        }
+        let newest = servers.iter().max_by_key(|it| (it.config.0, it.proposed));
+        let newest = newest.expect("an election has a server");
+        let is_agreed =
+            self.scenario.reconfigures || servers.iter().all(|it| it.config == newest.config);
+        // A complete copy has every write, and all that any server has recorded as committed.
+        let is_complete = |it: &Server| {
+            let log = &state.hosts[it.host].disk;
+            let has_commits = |other: &Server| {
+                let known = &other.report.provenance;
+                let mut positions = known.witnessed.values().chain([&known.committed]);
+                positions.all(|position| position.zxid <= log.last_zxid())
+            };
+            newest.config.1 >> it.host & 1 == 1
+                && state.writes.iter().all(|write| log.has(write.id))
+                && servers.iter().all(has_commits)
+        };
+        // An operator must choose if a standalone server has forked the history.
+        let is_forked = servers.iter().any(|one| {
+            one.report.provenance.standalone_after.is_some()
+                && servers
+                    .iter()
+                    .any(|other| one.report.conflicts_with(&other.report))
+        });
+        // Two voters that only a proposal adds have no address of each other until one of them logs it.
+        let is_unaware = |it: &&Server| (newest.config.1 | it.listed()) >> it.host & 1 == 0;
+        let are_acquainted = servers.iter().filter(is_unaware).count() < 2;
+        is_agreed
+            && are_acquainted
+            && present == newest.listed()
+            && servers.iter().any(is_complete)
+            && !is_forked
+    }
+}
+
+impl State {
+    fn is_write(&self, id: u8) -> bool {
+        self.writes.iter().any(|write| write.id == id)
+    }
+}

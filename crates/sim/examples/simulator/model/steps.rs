@@ -1,0 +1,488 @@
+//! Defines the steps of the model: elections, transactions, edits and storage faults.
+
+use std::fmt;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+
+use stateright::{Model, Property};
+use zooid_proto::provenance::{Provenance, RecoveryCause};
+use zooid_proto::zxid::make;
+use zooid_zab::mutations::RepairSafeguard;
+
+use super::checks::{Excuse, INVARIANTS};
+use super::election::{Elected, Server, accepts, hosts_of, is_quorum};
+use super::scenario::{Hosts, Mutation, Origin, SPARE, Scenario, each, sid};
+use super::state::{AcknowledgedWrite, Config, Disk, Ending, Host, State, Term, Txn, TxnKind};
+
+/// The model of one scenario.
+pub(super) struct Ensemble {
+    pub(super) scenario: Scenario,
+    pub(super) mutation: Option<Mutation>,
+    /// The states that end with each excuse.
+    pub(super) excused: [AtomicU64; Excuse::ALL.len()],
+}
+
+/// How far a reconfiguration gets before its leader fails.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Progress {
+    /// Only the leader has the proposal.
+    Proposed,
+    /// All have the proposal, and only the leader knows that it is committed.
+    Logged,
+    Committed,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Fault {
+    Wipe,
+    /// The last transaction is lost, after a clean stop or a crash.
+    CutLog {
+        was_clean: bool,
+    },
+    OldImage,
+    /// The host gets the directory of this other one.
+    Copy(usize),
+    /// A crash has kept the record of its last term from being written.
+    StaleRecord,
+    ServeAlone,
+}
+
+#[derive(Clone)]
+pub(super) enum Step {
+    /// These servers start, and elect a leader. Each has had any `zoo.cfg` of the scenario put in place.
+    Elect(Vec<Arc<Server>>),
+    Session,
+    Write,
+    Reconfigure(Hosts, Progress),
+    Fault(usize, Fault),
+}
+
+impl PartialEq for Step {
+    fn eq(&self, other: &Step) -> bool {
+        self.to_string() == other.to_string()
+    }
+}
+
+impl fmt::Display for Step {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let names = |hosts| String::from_iter(each(hosts).map(|host| (host + 1).to_string()));
+        match *self {
+            Step::Elect(ref servers) => {
+                let server = |it: &Arc<Server>| format!(" {}:{}", it.host + 1, names(it.config.1));
+                write!(f, "elect{}", String::from_iter(servers.iter().map(server)))
+            }
+            Step::Session => write!(f, "session"),
+            Step::Write => write!(f, "write"),
+            Step::Reconfigure(to, progress) => write!(f, "reconfig {} {progress:?}", names(to)),
+            Step::Fault(host, Fault::Copy(from)) => write!(f, "copy {} to {}", from + 1, host + 1),
+            Step::Fault(host, fault) => write!(f, "{fault:?} {}", host + 1),
+        }
+    }
+}
+
+impl Model for Ensemble {
+    type State = State;
+    type Action = Step;
+
+    fn init_states(&self) -> Vec<State> {
+        let (mut state, first) = (State::default(), self.scenario.lists[0]);
+        if self.scenario.origin == Origin::Standalone {
+            state.serve_alone(0);
+            return vec![state];
+        }
+        if self.scenario.origin == Origin::Stranger {
+            self.found(&mut state, 1 << SPARE);
+            state.writes.clear();
+        }
+        self.found(&mut state, first);
+        vec![state]
+    }
+
+    fn actions(&self, state: &State, steps: &mut Vec<Step>) {
+        if state.ending.is_some() {
+            return;
+        }
+        self.select_rules();
+        if let Some(term) = state.term {
+            self.add_transactions(state, term, steps);
+        }
+        self.add_elections(state, steps);
+        if state.faults < self.scenario.max_faults {
+            let all = each(self.scenario.hosts());
+            let distinct = all.filter(|&host| self.twin_before(state, host).is_none());
+            let distinct =
+                Vec::from_iter(distinct.filter(|&it| !state.hosts[it].disk.log.is_empty()));
+            for &host in &distinct {
+                self.add_faults(state, host, &distinct, steps);
+            }
+        }
+    }
+
+    fn next_state(&self, last: &State, step: Step) -> Option<State> {
+        self.select_rules();
+        if let Step::Elect(servers) = &step {
+            let servers = Vec::from_iter(servers.iter().map(|it| Server::clone(it)));
+            let elected = self.elect(servers.clone());
+            if let Some(ending) = self.judge(last, &servers, elected.as_ref()) {
+                return Some(State {
+                    ending: Some(ending),
+                    ..last.clone()
+                });
+            }
+            let elected = elected.filter(|_| last.terms < self.scenario.max_terms)?;
+            let mut state = last.clone();
+            self.establish(&mut state, &elected);
+            state.terms += 1;
+            return Some(state);
+        }
+        let mut state = last.clone();
+        match step {
+            Step::Elect(..) => unreachable!("handled above"),
+            Step::Session => state.commit(TxnKind::Session, &self.scenario.lists),
+            Step::Write => state.commit(TxnKind::Write, &self.scenario.lists),
+            Step::Reconfigure(voters, progress) => state.reconfigure(voters, progress),
+            Step::Fault(host, fault) => state.inject(host, fault),
+        }
+        Some(state)
+    }
+
+    fn properties(&self) -> Vec<Property<Self>> {
+        fn holds<const N: usize>(_: &Ensemble, state: &State) -> bool {
+            state.ending != Some(Ending::Violation(INVARIANTS[N]))
+        }
+        // The checker evaluates a property once for each distinct state.
+        fn count(model: &Ensemble, state: &State) -> bool {
+            if let Some(Ending::Excused(excuse)) = state.ending {
+                model.excused[excuse as usize].fetch_add(1, Relaxed);
+            }
+            true
+        }
+        let checks = [holds::<0>, holds::<1>, holds::<2>, holds::<3>, holds::<4>];
+        let all = INVARIANTS.into_iter().zip(checks);
+        let all = all.map(|(name, check)| Property::always(name, check));
+        all.chain([Property::always("counted", count)]).collect()
+    }
+}
+
+impl Ensemble {
+    pub(super) fn new(scenario: Scenario, mutation: Option<Mutation>) -> Ensemble {
+        Ensemble {
+            scenario,
+            mutation,
+            excused: Default::default(),
+        }
+    }
+
+    /// The rules are disabled per thread, and the checker has threads of its own.
+    fn select_rules(&self) {
+        RepairSafeguard::disable(match self.mutation {
+            Some(Mutation::Rule(rule)) => Some(rule),
+            _ => None,
+        });
+    }
+
+    /// Lets empty hosts form an ensemble, and acknowledge a write.
+    fn found(&self, state: &mut State, hosts: Hosts) {
+        let servers = each(hosts)
+            .filter_map(|host| self.start(state, host, hosts))
+            .collect();
+        self.establish(
+            state,
+            &self.elect(servers).expect("empty servers elect a leader"),
+        );
+        state.commit(TxnKind::Write, &self.scenario.lists);
+        state.term = None;
+        each(hosts).for_each(|host| state.hosts[host].image = state.hosts[host].disk.clone());
+    }
+
+    /// The nearest earlier host that differs from `host` only in its ID. Steps that would merely swap two
+    /// such hosts are left out.
+    fn twin_before(&self, state: &State, host: usize) -> Option<usize> {
+        let sets = self.scenario.lists.iter().copied();
+        let sets = sets.chain(state.writes.iter().map(|write| write.hosts));
+        let has_twin_id = |it| self.scenario.hosts() >> SPARE & 1 == 1 && sid(it) == sid(SPARE);
+        (0..host).rev().find(|&other| {
+            sets.clone().all(|set| set >> host & 1 == set >> other & 1)
+                && state.hosts[host] == state.hosts[other]
+                && !has_twin_id(host)
+                && !has_twin_id(other)
+        })
+    }
+
+    /// Adds an election for each subset of the hosts, and each choice of their files.
+    fn add_elections(&self, state: &State, steps: &mut Vec<Step>) {
+        // Each host is down (0), or has the file at that position, counting from 1.
+        let mut choices = vec![([0; SPARE + 1], Vec::<Arc<Server>>::new())];
+        for host in each(self.scenario.hosts()) {
+            let files = self.scenario.files(host).into_iter();
+            let servers = files.filter_map(|file| self.start(state, host, file));
+            let servers = Vec::from_iter(servers.map(Arc::new));
+            let twin = self.twin_before(state, host);
+            for (chosen, present) in choices.clone() {
+                // A live connection keeps out a second host with the same ID.
+                if present.iter().any(|it| sid(it.host) == sid(host)) {
+                    continue;
+                }
+                let limit = twin.map_or(servers.len(), |twin| chosen[twin]);
+                for (at, server) in servers.iter().enumerate().take(limit) {
+                    let (mut chosen, mut present) = (chosen, present.clone());
+                    chosen[host] = at + 1;
+                    present.push(server.clone());
+                    choices.push((chosen, present));
+                }
+            }
+        }
+        let elections = choices.into_iter().map(|it| it.1).filter(|servers| {
+            let hosts = hosts_of(servers.iter().map(|it| &**it));
+            servers.iter().any(|it| is_quorum(it.config.1, hosts))
+        });
+        steps.extend(elections.map(Step::Elect));
+    }
+
+    fn add_transactions(&self, state: &State, term: Term, steps: &mut Vec<Step>) {
+        if !is_quorum(term.config.1, term.hosts) || term.has_written {
+            return;
+        }
+        steps.push(Step::Write);
+        if state.hosts[term.leader].disk.log.is_empty() {
+            steps.push(Step::Session);
+        }
+        let lists = &self.scenario.lists;
+        let next = lists
+            .iter()
+            .position(|&it| it == term.config.1)
+            .and_then(|at| lists.get(at + 1));
+        // A joining server is the listed host itself.
+        let is_present = |&&voters: &&Hosts| is_quorum(voters, term.hosts & voters);
+        if let Some(&voters) = next
+            .filter(is_present)
+            .filter(|_| self.scenario.reconfigures)
+        {
+            let all = [Progress::Proposed, Progress::Logged, Progress::Committed];
+            steps.extend(all.map(|progress| Step::Reconfigure(voters, progress)));
+        }
+    }
+
+    fn add_faults(&self, state: &State, host: usize, sources: &[usize], steps: &mut Vec<Step>) {
+        if self.scenario.origin == Origin::Stranger && host == SPARE {
+            return;
+        }
+        let mut faults = vec![Fault::Wipe];
+        faults.extend([true, false].map(|was_clean| Fault::CutLog { was_clean }));
+        let Host { disk, image, .. } = &state.hosts[host];
+        let is_intact = disk.provenance().recovery.is_none();
+        if image != disk {
+            faults.push(Fault::OldImage);
+            // Only what a term has added can be missing from the record.
+            let is_continued =
+                disk.current_epoch > image.current_epoch && disk.log.starts_with(&image.log);
+            faults.extend((is_intact && is_continued).then_some(Fault::StaleRecord));
+        }
+        let differs = |&it: &usize| it != SPARE && state.hosts[it].disk != state.hosts[host].disk;
+        faults.extend(sources.iter().copied().filter(differs).map(Fault::Copy));
+        if is_intact {
+            faults.push(Fault::ServeAlone);
+        }
+        steps.extend(faults.into_iter().map(|fault| Step::Fault(host, fault)));
+    }
+
+    /// Synchronises the followers in a new epoch.
+    fn establish(&self, state: &mut State, elected: &Elected) {
+        let (leader, hosts) = (&elected.leader, elected.followers);
+        let accepted = each(hosts).map(|host| state.hosts[host].disk.accepted_epoch);
+        let epoch = accepted.max().unwrap_or(0) + 1;
+        let mut config = leader.proposed.unwrap_or(leader.config);
+        if config.0 == 0 && self.scenario.reconfigures {
+            config.0 = make(epoch, 0);
+        }
+        let log = state.hosts[leader.host].disk.log.clone();
+        for host in each(hosts) {
+            let host = &mut state.hosts[host];
+            (host.image, host.reverted) = (host.disk.clone(), None);
+            let disk = &mut host.disk;
+            (disk.current_epoch, disk.accepted_epoch) = (epoch, epoch);
+            (disk.log, disk.stopped_at, disk.proposed) = (log.clone(), None, None);
+            if self.scenario.reconfigures {
+                disk.commit_config(config);
+            }
+        }
+        state.term = Some(Term {
+            leader: leader.host,
+            hosts,
+            config,
+            agreeing: elected.agreeing,
+            has_written: false,
+        });
+        state.record_service(&self.scenario.lists);
+        state.term.take_if(|_| config.1 >> leader.host & 1 == 0);
+    }
+}
+
+impl State {
+    fn term(&self) -> Term {
+        self.term.expect("a leader is established")
+    }
+
+    /// Logs a transaction on `hosts`, and returns it.
+    fn append(&mut self, kind: TxnKind, hosts: Hosts) -> Txn {
+        let leader = &self.hosts[self.term().leader].disk;
+        let zxid = leader.last_zxid().max(make(leader.current_epoch, 0)) + 1;
+        let txn = Txn {
+            zxid,
+            kind,
+            id: self.txns,
+        };
+        self.txns += 1;
+        each(hosts).for_each(|host| self.hosts[host].disk.log.push(txn));
+        txn
+    }
+
+    fn commit(&mut self, kind: TxnKind, lists: &[Hosts]) {
+        let term = self.term();
+        let txn = self.append(kind, term.hosts);
+        if kind == TxnKind::Write {
+            self.writes.push(AcknowledgedWrite {
+                id: txn.id,
+                hosts: term.hosts,
+                is_standalone: false,
+            });
+        }
+        self.record_service(lists);
+        self.term = Some(Term {
+            has_written: true,
+            ..term
+        });
+    }
+
+    fn reconfigure(&mut self, voters: Hosts, progress: Progress) {
+        let mut term = self.term();
+        // A former member exits when its ID is proposed for another host.
+        let stays = |&host: &usize| term.config.1 >> host & 1 == 1 || accepts(host, voters);
+        term.hosts = each(term.hosts).filter(stays).map(|host| 1 << host).sum();
+        let (logged, committed) = match progress {
+            Progress::Proposed => (1 << term.leader, 0),
+            Progress::Logged => (term.hosts, 1 << term.leader),
+            Progress::Committed => (term.hosts, term.hosts),
+        };
+        let config: Config = (self.append(TxnKind::Reconfig, logged).zxid, voters);
+        each(logged).for_each(|host| self.hosts[host].disk.proposed = Some(config));
+        each(committed).for_each(|host| self.hosts[host].disk.commit_config(config));
+        self.term = None;
+        if progress == Progress::Committed {
+            self.term = Some(Term { config, ..term });
+            self.record_service(&[]);
+            self.term.take_if(|_| voters >> term.leader & 1 == 0);
+        }
+    }
+
+    /// Writes the records of the serving hosts, as `Peer::record_service` does. No host has witnessed
+    /// another, which is the worst case.
+    fn record_service(&mut self, lists: &[Hosts]) {
+        let term = self.term();
+        let written = self.writes.iter().map(|write| write.id);
+        for host in each(term.hosts) {
+            let disk = &mut self.hosts[host].disk;
+            let is_own = term.config.0 > 0 || term.agreeing >> host & 1 == 1;
+            let other = lists
+                .iter()
+                .copied()
+                .find(|&it| it != term.config.1 && !is_own);
+            let voters = other.unwrap_or(term.config.1);
+            let (old, mut new) = (disk.provenance(), Provenance::default());
+            let mut recorded = Vec::from_iter(each(voters).map(sid));
+            if voters == 1 << host {
+                recorded.extend(
+                    old.voters
+                        .into_iter()
+                        .flatten()
+                        .chain(each(term.hosts).map(sid)),
+                );
+            }
+            (new.committed, new.voters) = (disk.position(), Some(recorded.into_iter().collect()));
+            let mut previous = 0;
+            for txn in &disk.log {
+                new.timeline.observe(previous, txn.zxid, &[txn.id]);
+                previous = txn.zxid;
+            }
+            disk.set_provenance(&new);
+            disk.recorded_writes = written
+                .clone()
+                .filter(|&id| disk.has(id))
+                .map(|id| 1 << id)
+                .sum();
+        }
+    }
+
+    /// Acknowledges a write as a standalone server, which `node::startup` records.
+    fn serve_alone(&mut self, host: usize) {
+        let (disk, id) = (&mut self.hosts[host].disk, self.txns);
+        let (mut provenance, last) = (disk.provenance(), disk.last_zxid());
+        if disk.current_epoch > provenance.committed.epoch {
+            provenance.committed.epoch = disk.current_epoch;
+            (provenance.voters, provenance.standalone_after) = (None, Some(last));
+        }
+        provenance.serve_alone(last);
+        disk.set_provenance(&provenance);
+        let kind = TxnKind::Write;
+        disk.log.push(Txn {
+            zxid: last + 1,
+            kind,
+            id,
+        });
+        self.txns += 1;
+        self.writes.push(AcknowledgedWrite {
+            id,
+            hosts: 1 << host,
+            is_standalone: true,
+        });
+    }
+
+    fn inject(&mut self, at: usize, fault: Fault) {
+        (self.faults, self.term) = (self.faults + 1, None);
+        let source = match fault {
+            Fault::ServeAlone => return self.serve_alone(at),
+            Fault::Copy(from) => self.hosts[from].disk.clone(),
+            _ => self.hosts[at].image.clone(),
+        };
+        let Host { disk, reverted, .. } = &mut self.hosts[at];
+        match fault {
+            Fault::ServeAlone => {}
+            Fault::Wipe => (*disk, *reverted) = (Disk::default(), None),
+            Fault::OldImage | Fault::Copy(_) => {
+                if source.position() < disk.position()
+                    || disk.log.iter().any(|txn| !source.has(txn.id))
+                {
+                    *reverted = Some(Excuse::OldImage);
+                }
+                *disk = source;
+            }
+            Fault::StaleRecord => {
+                // A member has recovered before it writes anything else.
+                let mut provenance = source.provenance();
+                (provenance.recovery, provenance.standalone_after) =
+                    (None, disk.provenance().standalone_after);
+                disk.set_provenance(&provenance);
+                disk.recorded_writes = source.recorded_writes;
+            }
+            Fault::CutLog { was_clean } => {
+                let (mut provenance, position) = (disk.provenance(), disk.position());
+                let is_recorded = was_clean
+                    || provenance.committed.zxid >= position.zxid
+                    || provenance.standalone_after.is_some()
+                    || provenance.is_unreplicated();
+                if !is_recorded {
+                    reverted.get_or_insert(Excuse::UnrecordedTail);
+                } else if provenance
+                    .recovery
+                    .replace(RecoveryCause::Damaged)
+                    .is_none()
+                    && was_clean
+                {
+                    disk.stopped_at = Some((position.epoch, position.zxid));
+                }
+                disk.set_provenance(&provenance);
+                disk.log.pop();
+            }
+        }
+    }
+}
