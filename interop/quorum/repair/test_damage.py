@@ -167,18 +167,76 @@ def test_two_wiped_members_recover_from_the_third(cluster):
     cluster.require_nodes(early=EARLY)
 
 
-def test_most_complete_member_wins_if_all_voters_are_damaged(cluster):
+def cut_all_logs(cluster):
+    """Restarts the ensemble without the end of /late, and returns the intact logs. The first member keeps the most."""
     cluster.begin()
     write_late(cluster)
     cluster.stop()
+    intact = {}
     for member, entry in zip(cluster.members, (200, 100, 50)):
+        log = faults.files(member, "log")[-1]
+        intact[member] = Path(member.folder, log.name)
+        faults.copy(log, member.folder)
         faults.cut_log(member, entry)
     cluster.start(*cluster.members[1:])
     cluster.wait_for_finding(r"waiting for server\.1")
-    assert 100 < count(cluster.serve(cluster.members[0]), "/late") < 200
-    cluster.wait_for_finding("may have been lost")
-    assert "/late/" in succeed(*advice(cluster.findings, "log"), cwd=cluster.members[0].folder)
+    cluster.start(cluster.members[0])
+    wait_for_known_loss(cluster)
+    return intact
+
+
+def wait_for_known_loss(cluster):
+    finding = "no voter has the committed writes"
+    eventually(lambda: finding in cluster.findings() or any(one.mode() for one in cluster.members), cluster.findings)
+    require_not_serving(*cluster.members)
+    eventually(lambda: any("no voter has all committed writes" in one.log() for one in cluster.members), "the error is logged")
+
+
+def test_advice_accepts_a_loss_on_all_voters(cluster):
+    # `recover` asks the running members for their state. On one host, only their lines can name their client ports.
+    for member in cluster.members:
+        member.client_port_in_line = True
+    cut_all_logs(cluster)
+    most_complete = cluster.members[0]
+    plan = follow(most_complete, advice(cluster.findings, "recover"))
+    (confirmation,) = re.findall(r"^ +zooid (recover .*--yes)$", plan, re.M)
+    follow(most_complete, shlex.split(confirmation))
+    assert 100 < count(cluster.serve(most_complete), "/late") < 200
     cluster.require_nodes()
+
+
+@pytest.mark.full
+def test_one_intact_log_ends_a_loss_on_all_voters(cluster):
+    intact = cut_all_logs(cluster)
+    member = cluster.members[2]
+    member.stop()
+    faults.copy(intact[member], faults.directory(member))
+    cluster.serve(member)
+    cluster.require_nodes(late=LATE)
+    cluster.require_healthy()
+
+
+def test_returned_files_end_a_loss_on_all_voters(folder):
+    """The first start sets the logs after the gap aside, and the second must take them back."""
+    cluster = Cluster(folder, settings={"snapCount": EARLY})
+    cluster.begin()
+    write_late(cluster)
+    cluster.stop()
+    for member in cluster.members:
+        first_log, *later_logs = faults.files(member, "log")
+        assert later_logs
+        Path(member.folder, "moved").mkdir()
+        for file in [first_log, *faults.files(member, "snapshot")]:
+            file.rename(Path(member.folder, "moved", file.name))
+    cluster.start()
+    wait_for_known_loss(cluster)
+
+    cluster.stop()
+    for member in cluster.members:
+        faults.copy(f"{member.folder}/moved/.", faults.directory(member))
+    cluster.serve()
+    cluster.require_nodes(late=LATE)
+    cluster.require_healthy()
 
 
 @each_fault(("wiped", "short_log", "middle_entry"), sample=("wiped",))

@@ -223,8 +223,8 @@ class Scenario:
         self.check_standby()
         self.renew_consent()
         site.ensemble.end()
-        advice = zooid("recover", "-c", survivor.config).stdout.splitlines()[-1]
-        zooid(*shlex.split(advice)[1:])
+        (advice,) = re.findall(r"^ +zooid (recover .*--yes)$", zooid("recover", "-c", survivor.config).stdout, re.M)
+        zooid(*shlex.split(advice))
         for member in lost:
             replace_disk(member)
             shutil.copytree(os.path.join(survivor.data, "version-2"), os.path.join(member.data, "version-2"))
