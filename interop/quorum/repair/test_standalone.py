@@ -1,5 +1,7 @@
 """A standalone server refuses damaged data, changes nothing, and names commands that work."""
 
+import re
+import shutil
 import subprocess
 from pathlib import Path
 
@@ -57,3 +59,26 @@ def test_server_starts_once_its_log_volume_is_mounted(folder):
     volume.rename(mount_point)
     with server:
         assert count(server, "/app") == 300
+
+
+@pytest.mark.parametrize("origin", ["standalone", "one_member"])
+def test_no_database_is_founded_beside_a_nested_one(folder, origin):
+    server = Server(folder, "z", sid=1)
+    members = [server] if origin == "one_member" else []
+    server.settings |= {"standaloneEnabled": str(not members).lower(), "initLimit": 10, "syncLimit": 5}
+    fill(server.start(members).wait_ready(), "/app", 5)
+    server.stop()
+    # Another chart mounts the same volume one level higher.
+    nested = Path(folder, "volume/data")
+    nested.parent.mkdir()
+    Path(server.data).rename(nested)
+    shutil.copy(nested / "myid", nested.parent)
+    server.data = str(nested.parent)
+
+    since = server.log_size()
+    server.start(members)
+    eventually(lambda: server.ended() or "Mode: " in server.word("srvr"), server.log_tail)
+    assert server.stop() == 1
+    assert not list(nested.parent.glob("version-2/*"))
+    (server.data,) = re.findall(r"set dataDir=(\S+)", server.log(since))
+    assert count(server.start(members).wait_ready(), "/app") == 5

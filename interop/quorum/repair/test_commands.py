@@ -1,0 +1,92 @@
+"""`reset`, `restore` and `recover` keep a member's server ID, and never let a zxid repeat."""
+
+import os
+import shutil
+import time
+from pathlib import Path
+
+from harness.server import Server
+
+from . import faults
+from .cluster import count, fill, succeed, zooid
+
+FUTURE_ZXID = 0x7000_0000 << 32
+"""Far above the epoch that the clock suggests, so that only the data directory can tell a later command about it."""
+
+
+def test_restore_refuses_the_id_of_another_member(cluster, folder):
+    backup, member = f"{folder}/backup", cluster.members[1]
+    fill(cluster.begin(), "/app", 5)
+    cluster.wait_in_sync()
+    cluster.stop()
+    succeed("backup", "--backup", backup, "--data-dir", member.data)
+    for one in cluster.members:
+        one.wipe()
+
+    restore = ("restore", "--backup", backup, "-c", member.config)
+    before = sorted(Path(member.data).rglob("*"))
+    refusal = zooid(*restore, "--myid", "1")
+    assert refusal.returncode == 1 and "belongs to server.2. Omit --myid" in refusal.stderr, refusal
+    assert (sorted(Path(member.data).rglob("*")), Path(member.data, "myid").read_text()) == (before, "2\n")
+
+    report = succeed(*restore)
+    assert all(one.line() in report for one in cluster.members), report
+    cluster.serve(member, cluster.members[0], cluster.members[2])
+    cluster.require_nodes(app=5)
+
+
+def test_zxids_rise_across_repairs(cluster, folder):
+    """The members take turns, and each restore uses a backup that knows none of the later epochs."""
+    backup, (first, second, third) = f"{folder}/backup", cluster.members
+    fill(cluster.begin(), "/app", 5)
+    zxids = [cluster.wait_in_sync()]
+    cluster.stop()
+    succeed("backup", "--backup", backup, "--data-dir", first.data)
+
+    def serve(*members):
+        cluster.serve(*members)
+        zxids.append(cluster.wait_in_sync())
+        assert zxids[-1] >> 32 > zxids[-2] >> 32, [hex(zxid) for zxid in zxids]
+        assert count(members[0], "/app") == 5
+        cluster.stop()
+
+    def restore(member):
+        for one in cluster.members:
+            succeed("reset", "-c", one.config)
+        succeed("restore", "--backup", backup, "-c", member.config)
+
+    restore(first)
+    serve(first, second, third)
+    # This puts the epoch ahead of the clock.
+    succeed("recover", "-c", second.config, "--lost", "1,3", "--yes")
+    serve(second, first, third)
+
+    # The third member has been down for a minute, and has missed two elections.
+    stopped_at = time.time() - 60
+    os.utime(faults.directory(third) / "acceptedEpoch", (stopped_at, stopped_at))
+    serve(first, second)
+    serve(first, second)
+    restore(third)
+    serve(third, first, second)
+
+
+def test_above_zxid_outlasts_a_reset(folder):
+    backup, server = f"{folder}/backup", Server(folder, "z")
+
+    def restore_and_write(*options):
+        succeed("restore", "--backup", backup, "-c", server.config, *options)
+        with server:
+            assert count(server, "/app") == 5
+            zxid = server.zxid()
+            server.stop()
+        return zxid
+
+    with server:
+        fill(server, "/app", 5)
+        server.stop()
+    succeed("backup", "--backup", backup, "--data-dir", server.data)
+    shutil.rmtree(server.data)
+    issued = restore_and_write("--above-zxid", hex(FUTURE_ZXID))
+    assert issued > FUTURE_ZXID
+    succeed("reset", "-c", server.config, "--force")
+    assert restore_and_write() >> 32 > issued >> 32
