@@ -31,13 +31,16 @@ def bridge() -> None:
 def deploy(request: pytest.FixtureRequest, bridge: None, folder: str) -> Iterator[Callable[..., Deployment]]:
     """Starts the test's one deployment, and verifies it after the test.
 
-    `secure` enables TLS, and SASL between members. `login` is the name and password of the writer's SASL user."""
+    `secure` enables TLS, and SASL between members. `login` is the name and password of the writer's SASL user.
+    `read_only` keeps the first members from writing to their configuration directories."""
     started: list[Deployment] = []
     with contextlib.ExitStack() as stack:
 
-        def start(members: int = 3, spares: int = 0, secure: bool = False, login: tuple[str, str] | None = None) -> Deployment:
+        def start(
+            members: int = 3, spares: int = 0, secure: bool = False, login: tuple[str, str] | None = None, read_only: bool = False
+        ) -> Deployment:
             deployment = stack.enter_context(contextlib.closing(Deployment(Path(folder), members + spares, secure)))
-            deployment.start(members, login)
+            deployment.start(members, login, read_only)
             started.append(deployment)
             return deployment
 

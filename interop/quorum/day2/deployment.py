@@ -94,6 +94,10 @@ class Host(Process):
         lines += [f"{key}={value}" for key, value in settings.items() if value is not None]
         self.install("zoo.cfg", "\n".join(lines) + "\n")
 
+    def protect_configuration(self) -> None:
+        """Makes the configuration directory read-only for all later commands and starts."""
+        self.prefix += ["sh", "-c", f'mount --bind -o ro {CONF} {CONF} && exec "$@"', "sh"]
+
     def set_address(self, ip: str) -> None:
         """Moves the host and its name to another address."""
         self.ip = ip
@@ -140,7 +144,7 @@ class Deployment:
         self.hosts = {sid: Host(self, sid) for sid in range(1, hosts + 1)}
         self.publish_names()
 
-    def start(self, count: int, login: tuple[str, str] | None) -> None:
+    def start(self, count: int, login: tuple[str, str] | None, read_only: bool = False) -> None:
         """Deploys an ensemble on the first `count` hosts, and starts the writer."""
         members = list(self.hosts.values())[:count]
         security = ["--tls", "--quorum-sasl"] if self.secure else []
@@ -154,6 +158,8 @@ class Deployment:
                 host.zooid("passwd", f"{CONF}/users", login[0], input=login[1])
                 self._login = {"sasl_options": {"mechanism": "DIGEST-MD5", "username": login[0], "password": login[1]}}
         for host in members:
+            if read_only:
+                host.protect_configuration()
             host.start()
         self.wait_ready()
         self.writer = Writer(self.kazoo(None, **self._login))

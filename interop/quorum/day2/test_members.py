@@ -1,6 +1,7 @@
 """`zooid member`: the membership rows of the day-2 table, the guards, and interrupted changes."""
 
 import json
+import re
 import shutil
 import time
 
@@ -8,7 +9,7 @@ import pytest
 
 from harness.expect import DEADLINE_S, eventually, require, same
 
-from .deployment import CONF, CONFIG, ROOT
+from .deployment import CONFIG, ROOT
 
 pytestmark = pytest.mark.namespaces
 full = pytest.mark.full
@@ -172,7 +173,7 @@ def test_a_new_disk_gets_what_a_read_only_configuration_lacks(deploy):
     d = deploy(spares=1)
     for host in d.running():
         host.stop()
-        host.prefix += ["sh", "-c", f'mount --bind -o ro {CONF} {CONF} && exec "$@"', "sh"]
+        host.protect_configuration()
         host.start()
         d.wait_ready()
     d.zooid("reload", "--set", "maxClientCnxns=77")
@@ -285,3 +286,62 @@ def test_the_context_outlives_a_replaced_member(deploy):
     same(states(d), dict.fromkeys(remaining, "up"))
     assert old.address not in d.zooid("status").stdout
     d.zooid("rebalance", "--dry-run")
+
+
+def test_a_removed_host_exits_if_its_id_was_reused(deploy):
+    def require_exit(since):
+        eventually(lambda: old.ended() or old.mode(), old.log_tail)
+        same(old.stop(), 1, "the exit code")
+        assert re.search(r"server\.3=zk4:\S+, which is not an address of this host.*do not start it again", old.log(since))
+
+    d = deploy(spares=1)
+    old, new = d.hosts[3], d.hosts[4]
+    old.stop()
+    d.wait_ready()
+    d.zooid("member", "remove", 3)
+    new.start(invite(d, "add", "zk4", "--id", 3))
+    wait_for_voters(d, {1, 2, 3})
+
+    # While the successor is connected, the members refuse the old host, which therefore cannot learn the membership.
+    old.start()
+    for sid in (1, 2):
+        eventually(lambda: old.ended() or "two servers share that server ID" in d.hosts[sid].log(), d.hosts[sid].log_tail)
+    same(old.mode(), None, "the old host's role")
+    new.stop()
+    require_exit(0)
+
+    # A service manager restarts it, so it must not have stored the successor's line as its own.
+    since = old.log_size()
+    old.start()
+    require_exit(since)
+    new.start()
+    d.wait_ready()
+
+
+def test_a_reset_founder_does_not_lead_an_empty_tree(deploy):
+    d = deploy(members=1, spares=2, read_only=True)
+    founder = d.hosts[1]
+    grow(d, 2, 3)
+    founder.stop()
+    # The default, unlike the value of `zooid init`, lets an empty member found an ensemble.
+    founder.configure({"db.autocreate": None})
+    report = founder.zooid("reset", "-c", CONFIG).stdout
+    founder.start()
+    founder.wait_ready()
+    same(founder.mode(), "follower", "the founder's role")
+    same(re.findall(r"server\.\d=(\w+)", report), ["zk1", "zk2", "zk3"], "the members that the reset prints")
+
+
+def test_a_tls_member_rejoins_after_all_its_peers_were_replaced(deploy):
+    d = deploy(spares=2, secure=True)
+    absent = d.hosts[3]
+    absent.stop()
+    for old, new, voters in ((1, 4, {2, 3, 4}), (2, 5, {3, 4, 5})):
+        d.wait_ready()
+        d.hosts[new].start(invite(d, "replace", old, f"zk{new}"))
+        wait_for_voters(d, voters)
+        d.hosts[old].stop()
+    absent.start()
+    absent.wait_ready()
+    # It is needed for the quorum now.
+    d.hosts[4].kill()
