@@ -1,6 +1,7 @@
 """The setting of the guides: a workstation, and hosts with the user, paths and permissions of the Debian package."""
 
 import contextlib
+import json
 import os
 import re
 import shutil
@@ -20,7 +21,9 @@ HERE = Path(__file__).parent
 ROOT = Path("/dev/shm/site")
 PROGRAMS = Path("/dev/shm/programs")
 MEMBERS = ("zk1", "zk2", "zk3")
-HOSTS = (*MEMBERS, "zk4", "zk5")
+FOUNDERS = ("old1", "old2", "old3")
+"""The first hosts of a grown ensemble."""
+HOSTS = (*MEMBERS, "zk4", "zk5", *FOUNDERS)
 APPLICATION = "10.0.0.7"
 """A second address of the test process, for the client that the guides single out."""
 USER_ID = 64_181
@@ -74,13 +77,21 @@ class Site:
         self.home = ROOT / "workstation"
         self.home.mkdir(parents=True)
         self.disks: dict[str, Volume] = {}
+        self.translates_to_tls = False
+        """Runs the guides as docs/guides/deploy.md says for an ensemble with TLS, and connects clients with it."""
         self._clients = contextlib.ExitStack()
         self._env = {"HOME": str(self.home), "SITE": str(ROOT), "PATH": f"{PROGRAMS}:{HERE}/programs:{os.environ['PATH']}"}
         for host in HOSTS:
-            for directory in ("conf", "home"):
-                (ROOT / host / directory).mkdir(parents=True)
-            shutil.copyfile(Path(REPO, "deploy/debian/zoo.cfg"), ROOT / host / "conf/zoo.cfg")
-            self.equip(host)
+            (ROOT / host / "home").mkdir(parents=True)
+            self.reinstall(host)
+
+    def reinstall(self, host: str) -> None:
+        """Leaves a stopped host with only the package's files."""
+        conf = ROOT / host / "conf"
+        shutil.rmtree(conf, ignore_errors=True)
+        conf.mkdir()
+        shutil.copyfile(Path(REPO, "deploy/debian/zoo.cfg"), conf / "zoo.cfg")
+        self.equip(host)
 
     def equip(self, host: str, disk_mib: int = DISK_MIB, memory_mib: int = MEMORY_MIB) -> None:
         """Gives a host its memory size and an empty data directory."""
@@ -105,6 +116,52 @@ class Site:
         self.run("zooid transfer-leader 3")
         self.wait_healthy()
 
+    def grow(self) -> None:
+        """Grows an ensemble with TLS from one member, and then replaces its three hosts. zk3 leads at the end.
+
+        The new hosts take over the server IDs that the guides show. Each one's zoo.cfg has the members at its invitation."""
+        self.run(f"zooid init {FOUNDERS[0]} --name prod --tls && zooid context use prod")
+        self.run("zooid tls init --dir prod/tls --client app")
+        self.translates_to_tls = True
+        self.install(FOUNDERS[0])
+        self.wait_for_voters(FOUNDERS[0])
+        for count, host in enumerate(FOUNDERS[1:], 2):
+            self.join(host, self.run(f"zooid member add {host}"))
+            self.wait_for_voters(*FOUNDERS[:count])
+        for sid, (old, new) in enumerate(zip(FOUNDERS, MEMBERS), 1):
+            self.point_context(*MEMBERS[: sid - 1], *FOUNDERS[sid:])
+            self.run(f"zooid member remove {sid}")
+            self.run("systemctl stop zooid", old)
+            self.wait_for_voters(*MEMBERS[: sid - 1], *FOUNDERS[sid:])
+            self.join(new, self.run(f"zooid member add {new} --id {sid}"))
+            self.wait_for_voters(*MEMBERS[:sid], *FOUNDERS[sid:])
+        self.point_context(*MEMBERS)
+        self.run("zooid transfer-leader 3")
+        self.wait_healthy()
+
+    def point_context(self, *hosts: str) -> None:
+        """Edits the addresses of the context with TLS, which works only while it names a current member."""
+        file = self.home / ".config/zooid/contexts.json"
+        stored = json.loads(file.read_text())
+        stored["contexts"][0] |= {"server": ",".join(f"{host}:2281" for host in hosts), "http_server": f"https://{hosts[0]}:8080"}
+        file.write_text(json.dumps(stored))
+
+    def join(self, host: str, invitation: str) -> None:
+        """Starts a member with the output of `member add` or `member replace`."""
+        self.run(f"{invitation.splitlines()[-1]} --no-start && systemctl start zooid", host)
+
+    def wait_for_voters(self, *hosts: str) -> None:
+        """Waits until exactly these hosts are members, and all of them vote."""
+
+        def listing() -> str:
+            return self.shell("zooid member list").stdout
+
+        def is_complete() -> bool:
+            text = listing()
+            return re.findall(r"(?:voter|leader) +up +(\w+):", text) == list(hosts) and text.count(":2888:") == len(hosts)
+
+        eventually(is_complete, listing)
+
     def install(self, host: str) -> None:
         """Repeats for this host what the deployment guide does for zk1."""
         for step in manual.steps("docs/guides/deploy.md"):
@@ -122,7 +179,13 @@ class Site:
         return done.stdout
 
     def guide(self, page: str, *sections: str) -> manual.Guide:
-        return manual.Guide(f"docs/{page}.md", self.shell, *sections)
+        return manual.Guide(f"docs/{page}.md", self._shell_with_tls if self.translates_to_tls else self.shell, *sections)
+
+    def _shell_with_tls(self, command: str, host: str | None, input: str) -> subprocess.CompletedProcess[str]:
+        ca, certificate = ("/etc/zooid/ca.pem", "/etc/zooid/member.pem") if host else ("prod/tls/ca.pem", "prod/tls/app.pem")
+        done = self.shell(command.replace(":2181", f":2281 --tls-ca {ca} --cert {certificate}"), host, input)
+        done.stdout = done.stdout.replace(";;", ";").replace(":2281", ":2181")
+        return done
 
     def status(self) -> str:
         """The output of `zooid status` as one line."""
@@ -141,7 +204,12 @@ class Site:
 
     def kazoo(self, *hosts: str, **options: Any) -> Any:
         """A connected client of these hosts, or of the first three. It is closed after the test."""
-        return self._clients.enter_context(kazoo_client(",".join(hosts or MEMBERS), **options))
+        hosts = hosts or MEMBERS
+        if self.translates_to_tls:
+            ca, keys = (str(self.home / "prod/tls" / name) for name in ("ca.pem", "app.pem"))
+            options = {"use_ssl": True, "ca": ca, "certfile": keys, "keyfile": keys} | options
+            hosts = tuple(f"{host}:2281" for host in hosts)
+        return self._clients.enter_context(kazoo_client(",".join(hosts), **options))
 
     def close(self) -> None:
         try:

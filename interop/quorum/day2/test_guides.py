@@ -1,6 +1,7 @@
 """Runs the commands of the task guides on default settings, and checks their output and their effect."""
 
 import functools
+import re
 import socket
 import time
 from unittest.mock import patch
@@ -10,7 +11,7 @@ from harness import wire
 from harness.expect import eventually
 
 from .packaged import APPLICATION, MEMBERS
-from .writer import Writer
+from .writer import PARENT, Writer
 
 pytestmark = pytest.mark.namespaces
 
@@ -46,6 +47,7 @@ def verify(site, writer, hosts=MEMBERS, **login):
     writer.stop()
     for host in hosts:
         writer.verify(site.kazoo(host, **login), host)
+    writer.client.retry(writer.client.delete, PARENT, recursive=True)
 
 
 def require_data(site, path, data, **login):
@@ -83,30 +85,37 @@ def test_deploy_and_manage_tls(site):
     assert [site.shell(check.format(name)).returncode for name in ("tls", "tls.old")] == [0, 1]
 
 
-def test_change_the_members(site):
-    site.deploy()
+def change_the_members(site):
     writer = Writer(site.kazoo())
     site.run("systemctl start zooid", "zk4")
     with site.guide("guides/members") as guide:
         guide.run("member list", varies="leader|voter", poll=True)
         site.kill("zk2")
-        join = guide.run("member replace").splitlines()[-1]
-        site.run(f"{join} --no-start && systemctl start zooid", "zk5")
+        site.join("zk5", guide.run("member replace"))
         eventually(lambda: "zk2" not in site.run("zooid member list"), "zk2 leaves the list")
         site.wait_healthy()
         guide.run("status", poll=True)
     verify(site, writer, ["zk1", "zk3", "zk5"])
 
 
-def test_replace_a_disk(site):
+def test_change_the_members(site):
     site.deploy()
-    site.run(REQUIRE_LOGIN)
-    writer = Writer(site.kazoo(**LOGIN))
+    change_the_members(site)
+
+
+def replace_a_disk(site, **login):
+    writer = Writer(site.kazoo(**login))
     with site.guide("guides/replace-disk", "Replace a disk") as guide:
         guide.run("systemctl stop")
         site.replace_disk("zk2")
         guide.run("status", poll=True)
-    verify(site, writer, **LOGIN)
+    verify(site, writer, **login)
+
+
+def test_replace_a_disk(site):
+    site.deploy()
+    site.run(REQUIRE_LOGIN)
+    replace_a_disk(site, **LOGIN)
     require_login_enforced()
 
 
@@ -124,25 +133,37 @@ def test_reset_a_foreign_member(site):
     require_data(site, "/app", b"own")
 
 
-def test_quorum_is_lost(site):
-    site.deploy()
-    site.run(f"zooid create /app kept --server zk1 && {REQUIRE_LOGIN}")
+def recover_the_quorum(site):
     site.kill("zk2", "zk3")
     with site.guide("guides/quorum-loss") as guide:
         guide.run("status", code=2, poll=True)
         guide.run("status", code=1, poll=True)
         site.kill("zk2")
-        advice = guide.run("--yes")
-        assert "zooid.overrides.cfg" in advice and "zooid.users" in advice
+        guide.run("status", code=1, poll=True)
+        for host in ("zk2", "zk3"):
+            site.reinstall(host)
         guide.run("systemctl start")
-        for host in ("zk2", "zk3"):
-            site.equip(host)
-        guide.run("tar -c")
-        for host in ("zk2", "zk3"):
-            site.install(host)
+        site.wait_for_voters("zk1", "zk2")
+        site.join("zk3", site.run("zooid member add zk3"))
         guide.run("status", poll=True)
+    assert "standalone" not in site.run("zooid reload")
+
+
+def test_quorum_is_lost(site):
+    site.deploy()
+    site.run(f"zooid create /app kept --server zk1 && {REQUIRE_LOGIN}")
+    recover_the_quorum(site)
     require_data(site, "/app", b"kept", **LOGIN)
     require_login_enforced()
+
+
+def test_quorum_is_lost_with_standalone_mode_enabled(site):
+    """That is the default, which a zoo.cfg that was written for three members has no reason to change."""
+    site.deploy()
+    site.run("zooid create /app kept --server zk1")
+    site.run("sed -i /standaloneEnabled/d /etc/zooid/zoo.cfg", "zk1")
+    recover_the_quorum(site)
+    require_data(site, "/app", b"kept")
 
 
 def test_secure_an_open_ensemble(site):
@@ -287,13 +308,15 @@ def test_change_settings_and_restart(site):
     verify(site, writer)
 
 
-def test_back_up_and_restore(site):
-    site.deploy()
-    site.run("zooid create /app one --server zk1 && zooid create /app/task 1 --server zk1")
+def back_up_and_restore(site):
+    client = site.kazoo("zk1")
+    client.create("/app", b"one")
+    client.create("/app/task", b"1")
     with site.guide("guides/backup") as guide:
         guide.run("--data-dir", varies=AMOUNT)
         guide.run("verify", varies=NUMBER)
-    site.run("zooid cli --server zk1 deleteall /app")
+    client.delete("/app", recursive=True)
+    client.stop()
     with site.guide("guides/restore") as guide:
         guide.run("--dry-run")
         guide.run("--into")
@@ -302,9 +325,45 @@ def test_back_up_and_restore(site):
         site.kill("zk2")
         site.equip("zk2")
         site.run("echo 2 > /var/lib/zooid/myid", "zk2")
-        guide.run("--myid", varies=NUMBER)
+        guide.run("zooid restore", varies=NUMBER)
         guide.run("status", poll=True)
     require_data(site, "/app/task", b"1")
+
+
+def test_back_up_and_restore(site):
+    site.deploy()
+    back_up_and_restore(site)
+
+
+@pytest.mark.full
+def test_repair_a_grown_ensemble(site):
+    """The guides hold with TLS when no host is an original one, and no zoo.cfg has the current members."""
+
+    def configurations(*hosts):
+        return {host: site.run("grep -r '' /etc/zooid --include='zoo.cfg*'", host) for host in hosts}
+
+    site.grow()
+    before = configurations("zk1")
+    assert "old3:2888" in before["zk1"]
+    for host in MEMBERS:
+        site.run("! setpriv --reuid zooid --regid zooid --clear-groups test -w /etc/zooid/zoo.cfg", host)
+
+    writer = Writer(site.kazoo())
+    with site.guide("guides/replace-disk", "Reset a member") as guide:
+        report = guide.run("zooid reset")
+        guide.run("systemctl start")
+    assert re.findall(r"server\.\d=(\w+)", report) == list(MEMBERS)
+    site.wait_healthy()
+    verify(site, writer)
+
+    back_up_and_restore(site)
+    site.wait_for_voters(*MEMBERS)
+    replace_a_disk(site)
+    recover_the_quorum(site)
+    require_data(site, "/app/task", b"1")
+    site.run("zooid transfer-leader 3")
+    change_the_members(site)
+    assert configurations("zk1") == before
 
 
 def test_find_and_revert_a_change(site):
