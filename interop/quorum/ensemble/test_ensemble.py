@@ -719,7 +719,10 @@ def test_data_is_replaced_only_after_a_reset(ensemble):
         member.stop()
         # The others are there first and know nothing.
         ensemble.start(*[other for other in ensemble.members if other is not member])
-        ensemble.wait_ready().client().close()
+        # A history without any write would give way to the member's.
+        client = ensemble.wait_ready().client()
+        client.create("/new")
+        client.close()
         since = member.log_size()
         ensemble.start(member)
         report = follow(member, advice(lambda: member.log(since), "reset"))
