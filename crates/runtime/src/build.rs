@@ -11,6 +11,7 @@ use crate::ensemble::status::MemberStatus;
 use crate::ensemble::{self, EnsembleEngine};
 use crate::error::StartError;
 use crate::inbox::{CoreMessage, MemberInput};
+use crate::nested_database::has_preserved_copy;
 use crate::net::clients;
 use crate::net::handshakes::TlsHandshakeTracker;
 use crate::net::listen::BoundPort;
@@ -39,7 +40,7 @@ use zooid_node::recover::CommittedLogTail;
 use zooid_node::{ServerCore, ServerState};
 use zooid_store::layout::DirLocks;
 use zooid_store::log::{LogOptions, LogWriter};
-use zooid_zab::internal::set_host_check;
+use zooid_zab::internal::{set_host_check, set_was_reset};
 use zooid_zab::{DiskOp, Peer, PeerOptions};
 
 /// A server that logs fewer batches than this writes no zeros ahead of its log.
@@ -321,6 +322,7 @@ impl CoreDependencies<'_> {
         options.failure_timeout_ms = Some(extensions.failure_timeout_ms);
         options.is_unused_restore = restore_epoch.is_some();
         set_host_check(&mut options, ensemble::members::is_local);
+        set_was_reset(&mut options, has_preserved_copy(&config.data_dir));
         self.shared.storage.configure(&mut options);
         // Adds the forks of earlier releases. `unused_restore_epoch` has logged a failure.
         if let Some(provenance) = &mut options.provenance

@@ -4,10 +4,14 @@ use crate::{ConnId, DiskOpId, Peer, PeerOptions};
 
 pub use crate::log_limiter::LogLimiter;
 pub use crate::own_hosts::{IsLocalFn, OwnHosts};
-pub use crate::repair::{DataReport, Eligibility, VotingEvidence, reconcile};
+pub use crate::repair::{DataReport, Eligibility, VotingEvidence, is_unlogged_proposal, reconcile};
 
 pub fn set_host_check(options: &mut PeerOptions, is_local: IsLocalFn) {
     options.is_local = Some(is_local);
+}
+
+pub fn set_was_reset(options: &mut PeerOptions, was_reset: bool) {
+    options.was_reset = was_reset;
 }
 
 pub fn set_first_write(peer: &mut Peer, zxid: Option<i64>) {

@@ -31,6 +31,8 @@ pub struct PeerOptions {
     pub max_acknowledged: Option<Position>,
     /// Whether the log is acknowledged without a sync (`forceSync=no`).
     pub skips_sync: bool,
+    /// Whether the server has set a database aside, so that it founds none while a voter is absent.
+    pub(crate) was_reset: bool,
     /// Lets the server recognise that a membership gives its ID to another host.
     pub(crate) is_local: Option<IsLocalFn>,
 }

@@ -31,7 +31,7 @@ use crate::options::PeerOptions;
 use crate::own_hosts::OwnHosts;
 use crate::quorum::QuorumVerifier;
 use crate::reconfig::{self, ReconfigRequest};
-use crate::repair::reconcile;
+use crate::repair::{is_unlogged_proposal, reconcile};
 use crate::status::LeaderMeasurement;
 use crate::store::Store;
 use monitor::Monitor;
@@ -130,6 +130,9 @@ impl Peer {
                 Some(error),
             ),
         };
+        let is_unlogged = (provenance.as_ref().zip(seen.as_ref()))
+            .is_some_and(|(known, it)| is_unlogged_proposal(it.version(), boot.last_zxid, known));
+        let seen = seen.filter(|_| !is_unlogged);
         let (committed, seen) = (Arc::new(committed), seen.map(Arc::new));
         let elections = Elections::new(&boot.params, committed.clone(), seen.clone());
         let store = Store::new(&boot);
@@ -150,6 +153,9 @@ impl Peer {
         };
         let core = &mut peer.core;
         core.own_hosts = OwnHosts::new(core.committed.member(core.params.sid), options.is_local);
+        if is_unlogged {
+            (core.store).next_config(core.committed.text(), &mut core.out);
+        }
         core.restored_zxid = options.is_unused_restore.then(|| core.store.end());
         if let Some(provenance) = provenance {
             core.store.provenance = provenance;

@@ -15,6 +15,6 @@ pub use eligibility::{Eligibility, VotingEvidence};
 pub use report::DataReport;
 pub(crate) use report::{UNKNOWN_WRITE, is_report};
 pub(crate) use reports::MemberReports;
-pub use startup::reconcile;
+pub use startup::{is_unlogged_proposal, reconcile};
 pub(crate) use state::RepairState;
 pub use status::{DataState, DataStatus};

@@ -5,15 +5,15 @@
 
 use std::collections::VecDeque;
 
+use zooid_proto::path::CONFIG;
 use zooid_proto::provenance::Provenance;
-use zooid_proto::txn::kind;
+use zooid_proto::txn::{LogEntry, Txn};
 
 use crate::boot::RecoveredPeerState;
 use crate::history::History;
 use crate::io::{DiskOp, DiskOpId, Proposal};
 use crate::mutations::{PeerSafeguard, without};
 use crate::outbox::Outbox;
-use crate::reconfig::header;
 use crate::repair::UNKNOWN_WRITE;
 
 /// The approximate memory of a pending append without its transaction.
@@ -444,10 +444,15 @@ impl Store {
     }
 }
 
-/// Whether a transaction may change a node of a tree that has no ephemeral ones.
+/// Whether a transaction changes a node of a tree that has no ephemeral ones. The tree must agree,
+/// because a member that has received it in a snapshot knows nothing else.
 #[cold]
 fn changes_nodes(proposal: &Proposal) -> bool {
-    use kind::{CLOSE_SESSION, CREATE_SESSION, ERROR, RECONFIG};
-    header(proposal)
-        .is_none_or(|it| !matches!(it.kind, CREATE_SESSION | CLOSE_SESSION | ERROR | RECONFIG))
+    let changes = |txn: &Txn<'_>| {
+        !matches!(txn, Txn::Check(_)) && txn.path().is_some_and(|path| path != CONFIG)
+    };
+    LogEntry::decode(&proposal.bytes).map_or(true, |entry| match &entry.txn {
+        Txn::Multi(parts) => parts.iter().any(changes),
+        txn => changes(txn),
+    })
 }

@@ -111,8 +111,11 @@ impl DataReport {
 
     /// Whether a change of a node may be committed, as far as this member knows.
     pub(crate) fn has_committed_write(&self) -> bool {
-        let committed = self.provenance.committed.zxid;
-        (self.first_write).is_some_and(|zxid| zxid <= committed || zxid == UNKNOWN_WRITE)
+        let committed = self.provenance.committed;
+        // Under Java or an earlier release, it has recorded nothing.
+        let is_unrecorded = committed.epoch < self.position.epoch;
+        (self.first_write)
+            .is_some_and(|zxid| zxid <= committed.zxid || zxid == UNKNOWN_WRITE || is_unrecorded)
     }
 
     /// Whether `witness` has seen this report's member, `sid`, at a later position that it should have kept.

@@ -64,6 +64,12 @@ pub fn reconcile(stored: &Provenance, boot: &mut RecoveredPeerState) -> Provenan
     provenance
 }
 
+/// Whether a crash has kept a proposed membership's transaction out of the log. The server has then not
+/// acknowledged it, and must not wait for its voters, which may be ahead and yet unable to lead.
+pub fn is_unlogged_proposal(version: i64, last_zxid: i64, provenance: &Provenance) -> bool {
+    version > last_zxid && counter(version) != 0 && provenance.recovery.is_none()
+}
+
 /// Whether the data contradicts the provenance, or has moved on further than its log can show.
 fn is_stale(provenance: &Provenance, boot: &RecoveredPeerState) -> bool {
     let mut logged = Timeline::default();

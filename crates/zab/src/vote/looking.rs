@@ -107,6 +107,11 @@ impl LookingState {
         step: &mut ElectionOutput,
     ) -> Option<Decision> {
         let vote = ballot.vote;
+        // A voter that cannot stand has no proposal that would move the others to its round.
+        let has_no_proposal = cx.is_voter() && cx.round.proposal.leader == i64::MIN;
+        if has_no_proposal && vote.round < cx.round.number && cx.electorate.contains(vote.leader) {
+            cx.round.number = vote.round.saturating_sub(1);
+        }
         if vote.round < cx.round.number {
             // A vote from an older round never counts. The reply moves its sender to this round.
             self.missed_proposal.remove(&from);

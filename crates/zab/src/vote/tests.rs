@@ -452,7 +452,10 @@ fn newer_configuration_is_adopted_only_while_looking() {
     let mut fixed = Server::new(&fixed, config(3, 0, 0), None);
     fixed.look(ZXID, 1);
     fixed.receive_raw(1, &n, false);
-    assert_eq!(fixed.events, [], "members do not change here");
+    assert_eq!(fixed.events.len(), 1, "the peer checks its own address");
+    fixed.sent();
+    fixed.receive(3, Looking, vote(3, ZXID, 1, 1));
+    assert_ne!(fixed.sent(), [], "the election continues");
 
     for text in ["server.1=", "\\u00", "server.1=h:1:2\nversion=-1"] {
         let mut server = Server::of_three(1);

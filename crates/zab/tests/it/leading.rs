@@ -182,6 +182,7 @@ fn leader_rejects_a_learner_with_newer_history() {
     let conn = harness.join(1, 1, 1, 1, 0x1_0000_000a);
     assert!(harness.closed(conn));
     // A learner that only reports its position is neither counted nor rejected.
+    let mut harness = Harness::lead(boot(3, 3, &[(0x1_0000_0001, 0x1_0000_0009)]));
     let conn = harness.accept(7);
     harness.give(
         conn,
@@ -191,6 +192,20 @@ fn leader_rejects_a_learner_with_newer_history() {
     harness.give(conn, "00000012 0000000200000003 00000004 ffffffff ffffffff");
     assert!(!harness.closed(conn));
     assert_eq!(harness.take(conn), "");
+}
+
+#[test]
+fn leader_gives_up_once_too_few_voters_can_accept_its_epoch() {
+    let mut harness = Harness::lead(boot(3, 3, &[(0x1_0000_0001, 0x1_0000_0009)]));
+    harness.join(1, 1, 1, 1, 0x1_0000_000a);
+    let conn = harness.accept(7);
+    harness.give(
+        conn,
+        "0000000b 0000000200000000 00000014 0000000000000002 00010000 0000000000000000 ffffffff",
+    );
+    assert!(!harness.closed(conn));
+    harness.give(conn, "00000012 0000000200000003 00000004 ffffffff ffffffff");
+    assert!(harness.closed(conn));
 }
 
 #[test]

@@ -18,4 +18,5 @@ mod repair;
 mod settings;
 mod slow_sync;
 mod storm;
+mod voters;
 mod world;

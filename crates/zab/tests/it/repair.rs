@@ -1,6 +1,7 @@
 //! Members with missing, old, foreign or wrong data.
 
 use zooid_proto::provenance::{Position, Provenance, RecoveryCause};
+use zooid_zab::internal::set_was_reset;
 use zooid_zab::{DataState, DataStatus, DigestTrace, Peer, Port, Proposal, Sid};
 
 use crate::world::{Disk, Event, Rng, World, txn};
@@ -168,6 +169,23 @@ fn empty_members_found_at_once_or_after_a_tick() {
 }
 
 #[test]
+fn members_that_were_reset_found_nothing_while_a_voter_is_absent() {
+    for has_data in [true, false] {
+        let mut world = serving(3);
+        crash_all(&mut world);
+        for sid in if has_data { 2..=3 } else { 1..=3 } {
+            wipe(&mut world, sid);
+            set_was_reset(&mut world.servers.get_mut(&sid).unwrap().options, true);
+        }
+        start(&mut world, &[2, 3]);
+        world.pass(100_000);
+        assert_eq!(status(&mut world, 2).waiting_for, [1]);
+        world.start(1);
+        assert_eq!(served(&mut world), if has_data { 3 } else { 0 });
+    }
+}
+
+#[test]
 fn member_that_lost_data_waits_for_the_intact_copy() {
     let faults: [fn(&mut World); 2] = [|it| wipe(it, 2), |it| cut_log(it, 2, 4)];
     for fault in faults {
@@ -199,13 +217,25 @@ fn cleanly_stopped_member_needs_only_a_copy_of_its_own_log() {
 }
 
 #[test]
-fn most_complete_copy_wins_if_all_voters_are_present() {
-    let mut world = with_lagging_member(serving(3));
-    cut_log(&mut world, 2, 5);
-    wipe(&mut world, 3);
-    world.start_all();
-    assert_eq!(served(&mut world), 5);
-    assert_eq!(status(&mut world, 2).lost_after, Some(0x1_0000_0005));
+fn known_loss_waits_until_the_files_are_back_or_an_operator_accepts_it() {
+    for is_accepted in [false, true] {
+        let mut world = with_lagging_member(serving(3));
+        let log = world.servers[&2].disk.log.clone();
+        cut_log(&mut world, 2, 3);
+        wipe(&mut world, 3);
+        world.start_all();
+        world.pass(100_000);
+        assert_eq!(world.leader(), None);
+        assert_eq!(status(&mut world, 2).lost_after, Some(0x1_0000_0003));
+        let sid = if is_accepted { 1 } else { 2 };
+        world.crash(sid);
+        match is_accepted {
+            true => fork(&mut world, sid),
+            false => world.servers.get_mut(&sid).unwrap().disk.log = log,
+        }
+        world.start(sid);
+        assert_eq!(served(&mut world), if is_accepted { 3 } else { 6 });
+    }
 }
 
 /// Member 1 misses three transactions, and member 2 loses them. Member 3 returns without them, sends the
@@ -337,7 +367,7 @@ fn growth_keeps_the_data_in_any_order() {
 }
 
 #[test]
-fn standalone_detour_below_an_idle_epoch_stays_out() {
+fn standalone_detour_from_an_idle_epoch_continues_the_history() {
     let mut world = serving(3);
     crash_all(&mut world);
     world.start_all();
@@ -346,10 +376,19 @@ fn standalone_detour_below_an_idle_epoch_stays_out() {
     write_alone(&mut world, 1);
     start(&mut world, &[1, 2]);
     world.pass(5_000);
-    assert_eq!(status(&mut world, 2).members[&1], DataState::Foreign);
+    assert_eq!(status(&mut world, 1).waiting_for, [3]);
     world.start(3);
-    world.until(10_000, |world| world.serves(2));
-    assert_eq!(world.servers[&2].state.len(), 3);
+    assert_eq!(served(&mut world), 5);
+}
+
+#[test]
+fn standalone_detour_below_a_later_epoch_stays_out() {
+    let mut world = serving(3);
+    write_alone(&mut world, 1);
+    crash_all(&mut world);
+    start(&mut world, &[2, 3]);
+    world.settle(10_000);
+    assert_foreign(&mut world, 1);
 }
 
 #[test]
@@ -514,10 +553,11 @@ fn removal_of_each_rule_is_caught() {
     use zooid_zab::mutations::RepairSafeguard::{self, *};
     #[rustfmt::skip]
     let tests: &[(RepairSafeguard, fn())] = &[
-        (IdleEpochCompared, standalone_detour_below_an_idle_epoch_stays_out),
-        (FoundingSuperseded, uncommitted_proposal_of_an_empty_ensemble_is_replaced),
-        (FoundingSuperseded, uncommitted_proposal_of_an_empty_ensemble_does_not_block_growth),
-        (FoundingForgotten, uncommitted_proposal_of_an_empty_ensemble_does_not_block_growth),
+        (CommitAwaited, known_loss_waits_until_the_files_are_back_or_an_operator_accepts_it),
+        (EmptyEnsembleYields, uncommitted_proposal_of_an_empty_ensemble_is_replaced),
+        (EmptyEnsembleYields, uncommitted_proposal_of_an_empty_ensemble_does_not_block_growth),
+        (OwnHostChecked, crate::voters::server_exits_if_its_id_belongs_to_another_host),
+        (StrangerRefused, crate::voters::second_host_with_an_id_is_admitted_only_once_the_first_is_gone),
         (RestoreOriginReported, unused_restore_does_not_replace_a_newly_founded_ensemble),
         (ObserverReconnects, diverged_observer_without_heartbeats_reconnects_to_the_voters),
         (LeaderHeardFirst, vote_that_an_empty_member_passes_on_merges_no_histories),

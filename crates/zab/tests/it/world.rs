@@ -86,7 +86,7 @@ pub(crate) struct World {
     pub(crate) dials: BTreeMap<(Sid, ConnId), Dial>,
     /// The number of bytes sent on the election port, by sender and receiver.
     pub(crate) election_bytes: BTreeMap<(Sid, Sid), usize>,
-    ends: BTreeMap<(Sid, ConnId), (Sid, ConnId)>,
+    pub(crate) ends: BTreeMap<(Sid, ConnId), (Sid, ConnId)>,
     accepted: u64,
     /// Partitioned pairs of servers.
     pub(crate) cut: BTreeSet<(Sid, Sid)>,
@@ -187,7 +187,8 @@ impl World {
             .cloned()
             .collect();
         server.role = Role::Looking;
-        let peer = Peer::with_options(boot, &server.options, self.now);
+        let mut peer = Peer::with_options(boot, &server.options, self.now);
+        zooid_zab::internal::set_first_write(&mut peer, server.state.first().map(|it| it.zxid));
         (server.prepare)(server.peer.insert(peer));
         self.effects(sid);
     }

@@ -5,6 +5,7 @@ use zooid_proto::provenance::RecoveryCause;
 
 use super::Peer;
 use crate::handlers::MAX_EPOCHS_AHEAD;
+use crate::io::Sid;
 use crate::repair::{DataReport, DataState, DataStatus, DigestVerdict, Eligibility};
 
 impl Peer {
@@ -31,8 +32,8 @@ impl Peer {
         };
         let members = core.elections.reports.reporting().map(|(sid, report)| {
             // From a foreign member's point of view, the serving quorum is not the one at fault.
-            let is_foreign = self.data.conflicting.contains(&sid)
-                && (state != DataState::Foreign || !report.is_serving);
+            let is_foreign =
+                self.stays_in_conflict(sid) && (state != DataState::Foreign || !report.is_serving);
             let state = match report.provenance.recovery {
                 _ if is_foreign => DataState::Foreign,
                 Some(cause) => DataState::Recovering(cause),
@@ -58,16 +59,19 @@ impl Peer {
         self.data.status = status;
     }
 
+    /// Whether server `sid` has another history, which is not about to give way to this one.
+    fn stays_in_conflict(&self, sid: Sid) -> bool {
+        let known = &self.core.elections.reports;
+        let pair = known.last_of(sid).zip(known.own());
+        self.data.conflicting.contains(&sid)
+            && !pair.is_some_and(|(other, own)| other.gives_way_to(own))
+    }
+
     /// Whether another history is being served, or leaves this one without a quorum.
     fn is_foreign(&self) -> bool {
         let core = &self.core;
-        let known = &core.elections.reports;
-        let conflicts = |sid| {
-            let pair = known.last_of(sid).zip(known.own());
-            self.data.conflicting.contains(&sid)
-                && !pair.is_some_and(|(other, own)| other.gives_way_to(own))
-        };
-        let mut reports = known.reporting();
+        let conflicts = |sid| self.stays_in_conflict(sid);
+        let mut reports = core.elections.reports.reporting();
         // No leader steps down for such an epoch, which a separate restore or a corrupt file leaves.
         let is_far_behind = |it: &DataReport| {
             !it.is_empty() && it.accepted_epoch < core.store.accepted_epoch() - MAX_EPOCHS_AHEAD

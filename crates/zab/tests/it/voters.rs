@@ -1,0 +1,124 @@
+//! Who counts as a voter while the members change.
+
+use zooid_proto::provenance::Provenance;
+use zooid_zab::internal::set_host_check;
+use zooid_zab::{ConnId, Input, PeerSettings, Port, Sid};
+
+use crate::members::{member, reconfig, request};
+use crate::world::World;
+
+/// Adds a server with the default extensions, on a machine that has none of the listed names.
+fn add(world: &mut World, sid: Sid, lines: &[String]) {
+    let mut params = PeerSettings::of(sid);
+    params.reconfig = true;
+    world.add(params, lines.join("\n") + "\nversion=0");
+    let options = &mut world.servers.get_mut(&sid).unwrap().options;
+    (options.fast_failover, options.provenance) = (true, Some(Provenance::default()));
+    set_host_check(options, |_| false);
+}
+
+fn serving(lines: &[String]) -> (World, Sid) {
+    let mut world = World::empty();
+    (1..=lines.len() as Sid).for_each(|sid| add(&mut world, sid, lines));
+    world.start_all();
+    let leader = world.settle(10_000);
+    world.propose(leader);
+    world.pass(2_000);
+    (world, leader)
+}
+
+#[test]
+pub(crate) fn server_exits_if_its_id_belongs_to_another_host() {
+    let (mut world, leader) = serving(&[1, 2, 3].map(member));
+    world.crash(1);
+    let stored = world.servers[&1].disk.config.clone();
+    let successor = member(1).replace("127.0.0.1", "successor");
+    for change in [request(None, Some("1")), request(Some(&successor), None)] {
+        reconfig(&mut world, leader, &change);
+        world.pass(1_000);
+    }
+    world.start(1);
+    for _ in 0..50 {
+        world.deliver();
+        world.skip(100);
+    }
+    let former = &world.servers[&1];
+    let error = former.fatal.as_deref().expect("it exits");
+    assert!(error.contains("server.1=successor"), "{error}");
+    assert_eq!(former.disk.config, stored);
+}
+
+/// Whether server 1 keeps a connection from a host that announces the ID 3 and another address.
+fn admits_second_host(world: &mut World) -> bool {
+    let (conn, address) = (ConnId::accepted(1 << 20), b"elsewhere:3888");
+    let length = (address.len() as i32).to_be_bytes();
+    let (version, sid) = ((-65536i64).to_be_bytes(), 3i64.to_be_bytes());
+    let bytes = &[&version[..], &sid, &length, address].concat();
+    world.ends.insert((1, conn), (3, conn));
+    world.port.insert((1, conn), Port::Election);
+    let port = Port::Election;
+    world.input(1, Input::Accepted { conn, port });
+    world.input(1, Input::Received { conn, bytes });
+    world.ends.contains_key(&(1, conn))
+}
+
+#[test]
+pub(crate) fn second_host_with_an_id_is_admitted_only_once_the_first_is_gone() {
+    let (mut world, _) = serving(&[1, 2, 3].map(member));
+    assert!(!admits_second_host(&mut world));
+    world.crash(3);
+    world.pass(1_000);
+    assert!(admits_second_host(&mut world));
+}
+
+#[test]
+fn voter_that_only_the_leader_has_proposed_helps_to_elect_it() {
+    let (mut world, _) = serving(&[member(1)]);
+    add(&mut world, 2, &[member(1), member(2)]);
+    world.start(2);
+    world.until(30_000, |world| world.serves(2));
+    world.servers.get_mut(&2).unwrap().hold = true;
+    let zxid = reconfig(&mut world, 1, &request(Some(&member(2)), None));
+    (1..=2).for_each(|sid| world.crash(sid));
+    world.servers.get_mut(&2).unwrap().hold = false;
+    world.start_all();
+    world.settle(10_000);
+    let version = format!("version={zxid:x}");
+    assert!(world.servers[&2].disk.config.ends_with(&version));
+}
+
+#[test]
+fn proposal_that_only_the_joining_voter_has_logged_is_discarded() {
+    let (mut world, _) = serving(&[member(1)]);
+    add(&mut world, 2, &[member(1), member(2)]);
+    world.start(2);
+    world.until(30_000, |world| world.serves(2));
+    world.servers.get_mut(&1).unwrap().hold = true;
+    reconfig(&mut world, 1, &request(Some(&member(2)), None));
+    world.deliver();
+    (1..=2).for_each(|sid| world.crash(sid));
+    let proposed = world.servers[&2].disk.next.clone();
+    let leader = world.servers.get_mut(&1).unwrap();
+    (leader.hold, leader.disk.next) = (false, Some(proposed.expect("it was sent")));
+    world.start_all();
+    world.until(10_000, |world| world.serves(1));
+    let disk = &world.servers[&1].disk;
+    assert_eq!(disk.next.as_ref(), Some(&disk.config));
+}
+
+#[test]
+fn leader_steps_down_if_only_an_observer_could_complete_a_quorum() {
+    let observer = member(3).replace("participant", "observer");
+    let (mut world, leader) = serving(&[member(1), member(2), observer.clone()]);
+    // The new quorum needs server 4, which fails before it has the proposal.
+    add(&mut world, 4, &[member(1), member(2), observer, member(4)]);
+    world.start(4);
+    world.until(30_000, |world| world.serves(4));
+    let joining = [member(3), member(4)].join(",");
+    let zxid = reconfig(&mut world, leader, &request(Some(&joining), None));
+    world.crash(4);
+    world.until(30_000, |world| {
+        let version = format!("version={zxid:x}");
+        world.leader().is_some() && world.servers[&3].disk.config.ends_with(&version)
+    });
+}
