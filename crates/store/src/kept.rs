@@ -70,8 +70,13 @@ pub fn set_aside(
     if !dirs.snapshots(files)?.is_empty() || !dirs.logs(files)?.is_empty() {
         let to = preserve(files, dirs, |_| format!("{reason}\n"), None)?;
         for name in [epochs::CURRENT, epochs::ACCEPTED] {
-            if let Ok(Some(epoch)) = epochs::read(files, &dirs.snap_dir(), name) {
-                epochs::write(files, &to.snap_dir(), name, epoch)?;
+            // A link keeps the modification time, from which a restore derives its epoch.
+            let (from, copy) = (dirs.snap_dir(), to.snap_dir());
+            if let Ok(Some(epoch)) = epochs::read(files, &from, name) {
+                match files.link(&from.join(name), &copy.join(name)) {
+                    Ok(()) => files.sync_dir(&copy).on("sync directory", &copy)?,
+                    Err(_) => epochs::write(files, &copy, name, epoch)?,
+                }
             }
         }
         remove_all(files, dirs)?;
