@@ -136,16 +136,24 @@ impl MembershipConfig {
         }
         let is_same = configured.members.len() == stored.members.len()
             && configured.members.values().all(|member| {
-                (stored.members.get(&member.id))
-                    .is_some_and(|it| it.role == member.role && it.has_addresses_of(member))
+                stored.members.get(&member.id).is_some_and(|it| {
+                    let is_wildcard = has_wildcard(it) || has_wildcard(member);
+                    it.role == member.role && (is_wildcard || it.has_addresses_of(member))
+                })
             });
         if !is_same && v.joins.is_none() {
-            let text = format!(
+            let mut text = format!(
                 "the configuration does not list the members that this server last had, so it uses {}. Copy those \
-                 lines to the configuration, or remove {}.dynamic.* on every member to use the configured ones",
-                path.display(),
-                base.display()
+                 lines to the configuration to end this warning",
+                path.display()
             );
+            // A sole voter's former members are lost.
+            if stored.participants() > 1 {
+                let files = base.display();
+                text += &format!(
+                    ". To apply an edit instead, stop all members and remove {files}.dynamic.* on each"
+                );
+            }
             v.warn(WarningSeverity::Warning, None, None, text);
         }
         if stored.participants() == 1 && version > 0 {
@@ -207,6 +215,10 @@ impl MembershipConfig {
     }
 }
 
+fn has_wildcard(member: &Member) -> bool {
+    (member.addresses.iter()).any(|address| zooid_proto::address::is_wildcard(&address.host))
+}
+
 /// Returns the configured membership, which is empty if it is invalid, and whether it applies.
 pub(crate) fn choose(
     v: &Values,
@@ -228,7 +240,13 @@ pub(crate) fn choose(
     // Beside the configuration file, these may be the leftovers of a reconfiguration under Java.
     let is_beside = file.is_some_and(|file| os::is_same(file, &base)) && v.joins.is_none();
     let stored = read_stored_versions(&base);
-    let choice = choose_membership(&configured, &stored, is_reconfig_enabled && !is_beside);
+    // Lines that were there and are gone have been removed, as for a clone that must not join the original.
+    let is_silent = v.family(Key::Server).is_empty() && v.text(Key::DynamicConfigFile).is_none();
+    let had_lines =
+        (stored.get(&0).and_then(Option::as_ref)).is_some_and(|it| !it.members.is_empty());
+    let is_detached = is_silent && had_lines && v.joins.is_none();
+    let prefers_stored = is_reconfig_enabled && !is_beside && !is_detached;
+    let choice = choose_membership(&configured, &stored, prefers_stored);
     (configured, choice)
 }
 

@@ -12,5 +12,6 @@ mod properties;
 mod releases;
 mod reload;
 mod settings;
+mod stored_membership;
 mod tls;
 mod vulnerabilities;

@@ -260,7 +260,7 @@ fn a_kept_list_that_says_something_else_is_named() {
         let warnings = loaded.unwrap().warnings;
         let warnings = warnings.iter().map(ToString::to_string);
         warnings
-            .filter(|text| text.contains("remove that file"))
+            .filter(|text| text.contains("members that this server last had"))
             .count()
     };
     assert_eq!((said("b"), said("new")), (0, 1));
