@@ -244,7 +244,7 @@ pub(crate) fn write_member(
          syncLimit=5\n\
          reconfigEnabled=true\n\
          standaloneEnabled=false\n\
-         # An empty member votes only if the file `initialize` is in dataLogDir, or else in dataDir.\n\
+         # Empty members found an ensemble only if the file `initialize` is in dataLogDir, or else in dataDir.\n\
          db.autocreate=false\n\
          \n\
          # Authentication is optional for clients. `zooid passwd` adds users.\n\

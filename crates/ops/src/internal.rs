@@ -54,3 +54,10 @@ pub async fn restore_above(
 pub fn kept_by(reset: &crate::reset::Reset<'_>) -> anyhow::Result<zooid_config::Membership> {
     reset.membership()
 }
+
+pub async fn assess_with(
+    options: &RecoverOptions,
+    choices: RecoveryChoices,
+) -> anyhow::Result<Assessment> {
+    crate::recover::assess_with(options, choices).await
+}

@@ -7,8 +7,8 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use clap::Args;
-use zooid_ops::internal::{RecoveryChoices, recover_with};
-use zooid_ops::recover::{RecoverOptions, assess};
+use zooid_ops::internal::{RecoveryChoices, assess_with, recover_with};
+use zooid_ops::recover::RecoverOptions;
 use zooid_ops::shell::quote;
 
 use crate::progress::during;
@@ -74,11 +74,12 @@ pub(crate) fn run(args: &RecoverArgs) -> anyhow::Result<ExitCode> {
         despite_running: args.despite_running,
         timeout: args.timeout,
     };
-    let mut assessment = during("inspecting", || executor::block_on(assess(&options)))??;
     let choices = RecoveryChoices {
         is_alone: args.alone,
         above_zxid: args.minimum.above_zxid,
     };
+    let assess = || executor::block_on(assess_with(&options, choices));
+    let mut assessment = during("inspecting", assess)??;
     let recovery = match args.yes {
         true => during("recovering", || {
             recover_with(&mut assessment, &options, choices)

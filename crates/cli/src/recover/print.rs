@@ -35,13 +35,13 @@ pub(super) fn text(
             _ => next_steps(&mut out, assessment),
         }
     } else if assessment.blockers.is_empty() {
-        proposal(&mut out, assessment);
-        out += &format!("  {command}\n");
         if is_alone == Some(false) && !assessment.absent.is_empty() {
-            let text = "That keeps all members, so the ensemble serves once a quorum of them runs again. Add --alone to \
+            let text = "This plan keeps all members, so the ensemble serves once a quorum of them runs again. Add --alone to \
                         serve from one member at once, and rebuild with `zooid member add`.";
             paragraph(&mut out, text);
         }
+        proposal(&mut out, assessment);
+        out += &format!("  {command}\n");
     } else {
         paragraph(&mut out, "NOTHING WAS CHANGED. A recovery is not safe now:");
         for blocker in &assessment.blockers {

@@ -214,6 +214,10 @@ fn instantiate(
         text = with_setting(&text, key, None);
     }
     text = with_setting(&text, "dataDir", Some(&template.data_dir.to_string_lossy()));
+    if membership.participants() == 1 {
+        // After a recovery, only the inviter's stored membership says so.
+        text = with_setting(&text, "standaloneEnabled", Some("false"));
+    }
     text = with_relocated_paths(text, relocate);
     text.extend(format!("{}\n", membership.dynamic_file(false)).bytes());
 

@@ -7,6 +7,7 @@ use zooid_proto::members::{Membership, Role};
 use zooid_runtime::is_quorum;
 
 use super::RecoverOptions;
+use super::choices::RecoveryChoices;
 use super::member_data::MemberData;
 use crate::members::RunningMember;
 
@@ -41,9 +42,12 @@ impl Assessment {
         data: Vec<MemberData>,
         running: BTreeMap<i64, RunningMember>,
         mut recovering: BTreeSet<i64>,
-        options: &RecoverOptions,
+        (options, choices): (&RecoverOptions, RecoveryChoices),
     ) -> anyhow::Result<Assessment> {
-        let lost = &options.lost;
+        // These choices have an effect on an intact quorum too, such as that of an earlier recovery.
+        let is_wanted = choices.is_alone || choices.above_zxid.is_some();
+        let mut lost = options.lost.clone();
+        lost.retain(|id| !is_wanted || membership.members.contains_key(id));
         let available: BTreeSet<i64> = data.iter().map(|member| member.id).collect();
         if available.len() < data.len() {
             bail!(
@@ -52,7 +56,7 @@ impl Assessment {
         }
         if let Some(id) = available
             .iter()
-            .chain(lost)
+            .chain(&lost)
             .find(|id| !membership.members.contains_key(id))
         {
             let known: Vec<String> = membership.members.keys().map(i64::to_string).collect();
@@ -87,8 +91,15 @@ impl Assessment {
             data,
             running,
         };
-        assessment.blockers =
-            assessment.find_blockers(&available, &recovering, options.despite_running);
+        let intact = &available - &recovering;
+        if is_quorum(&assessment.membership, &intact) && !is_wanted {
+            assessment.blockers.push(format!(
+                "{} are available and form a quorum, so nothing is lost: start each of them on a host with its address",
+                server_names(&intact)
+            ));
+        }
+        let blockers = assessment.find_blockers(&available, &recovering, options.despite_running);
+        assessment.blockers.extend(blockers);
         Ok(assessment)
     }
 
@@ -110,13 +121,10 @@ impl Assessment {
     ) -> Vec<String> {
         let mut blockers = Vec::new();
         if self.latest.last_zxid <= 0 && self.latest.vote().0 == 0 {
-            blockers.push(format!("server.{} has no data, so the new ensemble would be empty: run this on a member with data", self.latest.id));
-        }
-        let intact = available - recovering;
-        if is_quorum(&self.membership, &intact) {
             blockers.push(format!(
-                "{} are available and form a quorum, so nothing is lost: start each of them on a host with its address",
-                server_names(&intact)
+                "server.{} has no data, so the new ensemble would be empty: run this on a member with data. To start \
+                 empty, run `zooid reset` on every member. If one is gone, also move zooid-replaced.* out of each dataDir",
+                self.latest.id
             ));
         }
         let remote = self.running.keys().copied();
@@ -237,7 +245,7 @@ mod tests {
             data.to_vec(),
             running.collect(),
             BTreeSet::new(),
-            options,
+            (options, RecoveryChoices::default()),
         )
     }
 

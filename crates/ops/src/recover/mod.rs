@@ -65,6 +65,13 @@ struct RecoveryRecord<'a> {
 
 /// Reads the data directories and probes the other members. Changes nothing.
 pub async fn assess(options: &RecoverOptions) -> anyhow::Result<Assessment> {
+    assess_with(options, RecoveryChoices::default()).await
+}
+
+pub(crate) async fn assess_with(
+    options: &RecoverOptions,
+    choices: RecoveryChoices,
+) -> anyhow::Result<Assessment> {
     let own = options
         .config
         .as_deref()
@@ -87,7 +94,13 @@ pub async fn assess(options: &RecoverOptions) -> anyhow::Result<Assessment> {
     let old = old_membership(options.config.as_deref(), &data)?;
     let tls = options.config.as_deref().and_then(members::client_tls);
     let (running, recovering) = members::find_running(&old, tls, options.timeout).await;
-    Assessment::new(old.membership, data, running, recovering, options)
+    Assessment::new(
+        old.membership,
+        data,
+        running,
+        recovering,
+        (options, choices),
+    )
 }
 
 /// Returns the membership from the configuration or else from the latest data, and the client ports

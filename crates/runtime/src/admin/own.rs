@@ -93,7 +93,7 @@ own! {
     Gauge data_recovery { "cause" }, data::recovery, "1 while this member is recovering, otherwise absent. cause is empty, damaged, outdated or diverged.";
     Gauge peer_data_state { "member, state" }, data::peer_states, "1 for the data state of each connected Zooid member, as this member sees it.";
     Gauge waiting_for_member { "member" }, data::waiting_for, "1 for each absent voter that this member waits for, because it may have the only copy of acknowledged writes.";
-    Gauge writes_possibly_lost { "after_zxid" }, data::possibly_lost, "1 if the ensemble resumed without an intact copy of the writes after this zxid. Absent otherwise, and after a restart.";
+    Gauge writes_possibly_lost { "after_zxid" }, data::possibly_lost, "1 if no voter had an intact copy of the writes after this zxid, whether the ensemble waits or has resumed. Absent otherwise, and after a restart.";
     Counter data_repairs_total { "" }, data::repairs, "Recoveries that this member has completed, including those after an empty start.";
     Counter scrub_repairs_total { "" }, data::scrub_repairs, "Times that this server has rewritten missing or damaged files from memory.";
     Gauge scrub_repair_pending { "" }, data::scrub_repair_pending, "1 while this server has found such files and not yet rewritten them.";

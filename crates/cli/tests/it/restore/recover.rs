@@ -121,12 +121,15 @@ async fn a_member_with_old_data_follows_the_recovered_ensemble() {
     assert_eq!(code, Some(1), "{said}");
     assert_says(&said, &["has snapshots and no log"]);
 
-    let kept = ensemble.data(1).join("zoo1.cfg.dynamic.100000000");
-    fs::write(&kept, "server.1=old").expect("room");
     let (code, said) = recover(&ensemble, 1, &["--lost", "2,3", "--yes"]);
     assert_eq!(code, Some(0), "{said}");
-    assert!(!kept.exists(), "a list of old members must not win");
-    assert_says(&said, &["Done.", "Start this member first"]);
+    let steps = [
+        "Done.",
+        "The members are",
+        "server.3=",
+        "Start this member first",
+    ];
+    assert_says(&said, &steps);
     let record = fs::read_to_string(ensemble.data(1).join("zooid-recovered")).expect("a record");
     assert_says(&record, &["\"given_up\":[2,3]"]);
 
@@ -276,4 +279,25 @@ async fn migrate_does_not_advise_restarting_a_foreign_member() {
             assert!(!said.contains(advice), "{said}");
         }
     }
+}
+
+#[tokio::test]
+async fn survivor_serves_alone_and_a_repeated_recovery_raises_its_zxids() {
+    let dir = tempfile::tempdir().expect("a temporary directory");
+    let ensemble = Ensemble::new(dir.path(), 3);
+    drop(all_with_known(&ensemble).await);
+    let alone = ["--lost", "2,3", "--alone", "--yes"];
+    let (code, said) = recover(&ensemble, 1, &alone);
+    assert_eq!(code, Some(0), "{said}");
+    assert_says(&said, &["The only member is", "--above-zxid"]);
+    let above = ["--above-zxid", "0x7000000000000005"];
+    let (code, said) = recover(&ensemble, 1, &[&alone[..], &above].concat());
+    assert_eq!(code, Some(0), "{said}");
+
+    let survivor = ensemble.start(1);
+    let client = survivor.client().await;
+    assert!(has(&client, "/known").await && !has(&client, "/lock").await);
+    put(&client, "/later").await;
+    let stat = client.exists("/later").await.expect("it answers");
+    assert!(stat.expect("it exists").czxid > 0x7000_0000_0000_0005);
 }

@@ -203,7 +203,7 @@ pub(super) async fn restore(
     }
     if internal::is_member(server) {
         let why = "an ensemble member cannot be restored over HTTP: take a backup with `zooid backup`, stop all \
-             members, and run `zooid restore` on each (docs/guides/restore.md)";
+             members, and run `zooid restore` on one (docs/guides/restore.md)";
         return response_with_reason(command, StatusCode::CONFLICT, why);
     }
     if axum::body::HttpBody::is_end_stream(&body) {
