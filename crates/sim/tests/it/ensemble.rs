@@ -26,6 +26,7 @@ fn survives_with(number: u8, plan: Plan) {
     let outcome = run(&plan, false);
     if let Some(why) = outcome.failure {
         let failure = shrink(&plan, &why, 20);
+        println!("{}", run(&failure.plan, true).story.join("\n"));
         panic!(
             "scenario {number}: {}\n{}\n{:#?}",
             failure.why,

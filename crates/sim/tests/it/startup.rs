@@ -49,7 +49,6 @@ fn java() -> StartupOptions {
 struct Server {
     shared: Arc<ServerState>,
     disk: Disk,
-    started_at_zxid: i64,
 }
 
 impl Server {
@@ -75,7 +74,6 @@ impl Server {
         Ok(Server {
             shared: opened.shared,
             disk,
-            started_at_zxid: opened.last_zxid,
         })
     }
 
@@ -449,7 +447,7 @@ fn a_log_that_startup_reads_without_replaying_is_scrubbed() {
 }
 
 #[test]
-fn the_snapshot_of_an_empty_ensemble_is_no_history() {
+fn the_snapshot_of_an_empty_ensemble_does_not_outlive_an_earlier_state() {
     let files = Files::new(Platter::new(5, ["/data/version-2", "/logs/version-2"]));
     let mut server = Server::start(&files, &member());
     server.run(DiskOp::AcceptedEpoch(1));
@@ -458,9 +456,7 @@ fn the_snapshot_of_an_empty_ensemble_is_no_history() {
     server.shared.tree.write().set_last_processed_zxid(E1);
     server.snapshot();
     server.disk.close().unwrap();
-    let mut server = Server::start(&files, &member());
-    assert_eq!(server.started_at_zxid, 0);
-    server.install(1..=3);
+    Server::start(&files, &member()).install(1..=3);
     assert_eq!(Server::start(&files, &member()).state(), (3, None));
 }
 

@@ -23,11 +23,12 @@ pub(super) enum Excuse {
     DisjointQuorums,
     UnlistedCopy,
     Survivor,
+    TwinDetours,
     SecondHost,
 }
 
 impl Excuse {
-    pub(super) const ALL: [Excuse; 8] = {
+    pub(super) const ALL: [Excuse; 9] = {
         use Excuse::*;
         [
             NoCopy,
@@ -37,6 +38,7 @@ impl Excuse {
             DisjointQuorums,
             UnlistedCopy,
             Survivor,
+            TwinDetours,
             SecondHost,
         ]
     };
@@ -50,6 +52,7 @@ impl Excuse {
             Excuse::DisjointQuorums => "disjoint quorums",
             Excuse::UnlistedCopy => "unlisted copy",
             Excuse::Survivor => "late survivor",
+            Excuse::TwinDetours => "two standalone servers",
             Excuse::SecondHost => "second host",
         }
     }
@@ -121,6 +124,10 @@ impl Ensemble {
             other.current_epoch > own.current_epoch || other.log.iter().any(|it| !own.has(it.id))
         };
         let is_late = each(holders).all(|own| each(present).any(|other| has_passed(other, own)));
+        let is_late = is_late || holders & elected.leader.config.1 == 0;
+        let detour = |host: usize| disk(host).provenance().standalone_after;
+        let own = detour(elected.leader.host);
+        let is_twin = own.is_some() && each(holders).any(|host| detour(host) == own);
         let is_unused = |host: usize| disk(host).log.iter().all(|txn| !state.is_write(txn.id));
         let is_founded =
             each(votes).all(|host| is_unused(host) && disk(host).provenance().recovery.is_none());
@@ -136,8 +143,13 @@ impl Ensemble {
             Excuse::EmptyQuorum
         } else if let Some(excuse) = unnoticed {
             excuse
-        } else if write.is_standalone && (is_late || self.all_listed(servers) & !present != 0) {
+        } else if write.is_standalone
+            && holders & !elected.followers != 0
+            && (is_late || self.all_listed(servers) & !present != 0)
+        {
             Excuse::Survivor
+        } else if write.is_standalone && is_twin {
+            Excuse::TwinDetours
         } else if !self.scenario.reconfigures
             && self.scenario.lists.len() > 1
             && write.hosts & votes == 0
@@ -199,11 +211,18 @@ impl Ensemble {
                     .iter()
                     .any(|other| one.report.conflicts_with(&other.report))
         });
-        // Two voters that only a proposal adds have no address of each other until one of them logs it.
-        let is_unaware = |it: &&Server| (newest.config.1 | it.listed()) >> it.host & 1 == 0;
-        let are_acquainted = servers.iter().filter(is_unaware).count() < 2;
+        // Voters that only a proposal adds cannot lead, and have no address of each other until one of
+        // them logs it. `docs/reference/durability.md` names the way out of these two waits.
+        let (voters, joining): (Vec<_>, Vec<_>) =
+            (servers.iter()).partition(|it| newest.config.1 >> it.host & 1 == 1);
+        let best = |all: &[&Server]| all.iter().map(|it| it.report.position).max();
+        let is_damaged = voters
+            .iter()
+            .any(|it| it.report.provenance.recovery.is_some());
+        let unaware = joining.iter().filter(|it| it.listed() >> it.host & 1 == 0);
+        let may_join = unaware.count() < 2 && !(is_damaged && best(&joining) > best(&voters));
         is_agreed
-            && are_acquainted
+            && may_join
             && present == newest.listed()
             && servers.iter().any(is_complete)
             && !is_forked

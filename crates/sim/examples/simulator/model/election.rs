@@ -5,7 +5,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use zooid_config::internal::{MembershipChoice, StoredVersions, choose_membership};
 use zooid_proto::members::Role;
 use zooid_proto::provenance::{Position, RecoveryCause};
-use zooid_zab::internal::{DataReport, Eligibility, OwnHosts, VotingEvidence, reconcile};
+use zooid_zab::internal::{
+    DataReport, Eligibility, OwnHosts, VotingEvidence, is_unlogged_proposal, reconcile,
+};
 use zooid_zab::{PeerSettings, Proposal, RecoveredPeerState};
 
 use super::scenario::{Hosts, Mutation, SPARE, each, line, membership, sid};
@@ -106,7 +108,10 @@ impl Ensemble {
         (!is_damaged || config.1 != 1 << host).then(|| Server {
             host,
             config,
-            proposed: disk.proposed.filter(|it| config.0 > 0 && it.0 > config.0),
+            proposed: disk.proposed.filter(|it| {
+                let is_unlogged = is_unlogged_proposal(it.0, boot.last_zxid, &report.provenance);
+                config.0 > 0 && it.0 > config.0 && !is_unlogged
+            }),
             report,
             max_acknowledged: disk.stopped_at.map(|at| Position::new(at.0, at.1)),
             eligibility: Eligibility::Unrestricted,

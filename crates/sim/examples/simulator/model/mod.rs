@@ -17,7 +17,7 @@ use zooid_zab::mutations::RepairSafeguard::*;
 
 use crate::parallel::on_all_processors;
 use checks::Excuse;
-use scenario::{Mutation, Scenario, Scope};
+use scenario::{Mutation, Origin, Scenario, Scope};
 use steps::Ensemble;
 
 /// Each rule, the scenario that must detect its absence, and the invariant that fails then.
@@ -33,7 +33,7 @@ const MUTATIONS: &[(Mutation, &str, &str)] = &[
     (Mutation::Rule(WaitForVoters), "fixed 3", "M3"),
     (Mutation::ListsOfOthers, "edit 3>4", "M3"),
     (Mutation::Rule(CommitAwaited), "fixed 3", "M4"),
-    (Mutation::Rule(DetourCompared), "fixed 3", "M3"),
+    (Mutation::Rule(DetourCompared), "fixed 3, one behind", "M3"),
     (
         Mutation::Rule(FingerprintsCompared),
         "fixed 3 and a stranger",
@@ -89,9 +89,11 @@ pub(crate) fn main(mut args: impl Iterator<Item = String>) -> ExitCode {
 
 fn detect(&(mutation, name, invariant): &(Mutation, &str, &'static str)) -> bool {
     let mut scenarios = Scenario::all(Scope::Full).into_iter();
-    let scenario = scenarios
+    let mut scenario = scenarios
         .find(|one| one.name == name)
         .expect("the scenario exists");
+    // A stranger needs a term to join, and the other rules fail after the first.
+    scenario.max_terms = 1 + u8::from(scenario.origin == Origin::Stranger);
     let found = explore(&scenario, Some(mutation), Some(invariant));
     let violation = found.violations.iter().find(|it| it.0 == invariant);
     match violation {

@@ -35,6 +35,8 @@ pub(super) enum Mutation {
 pub(super) enum Origin {
     /// The first voters have served, and acknowledged a write.
     Ensemble,
+    /// As for an ensemble, and host 1 has missed a second write.
+    Lagging,
     /// Host 1 has acknowledged a write as a standalone server.
     Standalone,
     /// As for an ensemble, and the spare host has a history of its own.
@@ -81,6 +83,7 @@ impl Scenario {
             ("fixed 1", &[0b1], Ensemble, [(2, 2), (3, 2)]),
             ("fixed 2", &[0b11], Ensemble, [(2, 2), (3, 2)]),
             ("fixed 3", &[0b111], Ensemble, [(1, 2), (3, 2)]),
+            ("fixed 3, one behind", &[0b111], Lagging, [(1, 1), (2, 2)]),
             ("fixed 4", &[0b1111], Ensemble, [(1, 2), (2, 2)]),
             ("fixed 5", &[0b11111], Ensemble, [(1, 1), (2, 2)]),
             ("fixed 3 and a stranger", &[0b111], Stranger, [(1, 1), (2, 2)]),

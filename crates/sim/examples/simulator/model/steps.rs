@@ -191,6 +191,10 @@ impl Ensemble {
             &self.elect(servers).expect("empty servers elect a leader"),
         );
         state.commit(TxnKind::Write, &self.scenario.lists);
+        if let (Origin::Lagging, Some(term)) = (self.scenario.origin, &mut state.term) {
+            term.hosts &= !1;
+            state.commit(TxnKind::Write, &self.scenario.lists);
+        }
         state.term = None;
         each(hosts).for_each(|host| state.hosts[host].image = state.hosts[host].disk.clone());
     }
@@ -273,9 +277,10 @@ impl Ensemble {
         let is_intact = disk.provenance().recovery.is_none();
         if image != disk {
             faults.push(Fault::OldImage);
-            // Only what a term has added can be missing from the record.
-            let is_continued =
-                disk.current_epoch > image.current_epoch && disk.log.starts_with(&image.log);
+            // Only what a term has added can be missing from the record. A standalone start syncs it.
+            let is_continued = disk.current_epoch > image.current_epoch
+                && disk.log.starts_with(&image.log)
+                && disk.provenance().standalone_after.is_none();
             faults.extend((is_intact && is_continued).then_some(Fault::StaleRecord));
         }
         let differs = |&it: &usize| it != SPARE && state.hosts[it].disk != state.hosts[host].disk;
@@ -296,9 +301,12 @@ impl Ensemble {
             config.0 = make(epoch, 0);
         }
         let log = state.hosts[leader.host].disk.log.clone();
+        // A forgotten promise outlasts the synchronisation if it lets this epoch fall behind an earlier one.
+        let is_behind = (state.hosts.iter()).any(|it| it.disk.current_epoch >= epoch);
+        let reverted = each(hosts).find_map(|host| state.hosts[host].reverted);
         for host in each(hosts) {
             let host = &mut state.hosts[host];
-            (host.image, host.reverted) = (host.disk.clone(), None);
+            (host.image, host.reverted) = (host.disk.clone(), reverted.filter(|_| is_behind));
             let disk = &mut host.disk;
             (disk.current_epoch, disk.accepted_epoch) = (epoch, epoch);
             (disk.log, disk.stopped_at, disk.proposed) = (log.clone(), None, None);
@@ -459,8 +467,7 @@ impl State {
             Fault::StaleRecord => {
                 // A member has recovered before it writes anything else.
                 let mut provenance = source.provenance();
-                (provenance.recovery, provenance.standalone_after) =
-                    (None, disk.provenance().standalone_after);
+                (provenance.recovery, provenance.standalone_after) = (None, None);
                 disk.set_provenance(&provenance);
                 disk.recorded_writes = source.recorded_writes;
             }

@@ -11,6 +11,7 @@ use std::sync::Arc;
 use zooid_node::ConnWaker;
 use zooid_node::feed::{CommitFeedReader, Event};
 use zooid_proto::internal::predecessor;
+use zooid_proto::txn::{LogEntry, Txn};
 use zooid_proto::zxid::counter;
 use zooid_store::FileSystem;
 use zooid_store::tail::{LogRangeItem, LogRangeReader};
@@ -163,13 +164,16 @@ impl Simulation {
                 }
                 Ok(Some(Event::Gap { after, upto })) => {
                     self.count_coverage("a gap in the feed");
-                    let next = committed.next().map(|txn| txn.zxid);
-                    if next.is_some_and(|next| is_logged(volume, after) && is_logged(volume, next))
+                    // A rejected write has no digest, so a gap shows only at the next other transaction.
+                    let rest = committed.as_slice();
+                    let proof = rest.iter().position(|txn| !is_rejected_write(txn));
+                    let next = &rest[..proof.map_or(rest.len(), |at| at + 1)];
+                    if !next.is_empty()
+                        && is_logged(volume, after)
+                        && next.iter().all(|txn| is_logged(volume, txn.zxid))
                     {
                         return Err(format!(
-                            "H2: the feed reported a gap after zxid {after:x}, but the log continues in {:?}. {:x?}",
-                            Vec::from_iter(volume.live_contents().into_iter().map(|it| it.0)),
-                            self.process(s).shared.provenance.latest()
+                            "H2: the feed reported a gap after zxid {after:x}, but the log continues"
                         ));
                     }
                     feed.received = self.histories.upto(served, upto);
@@ -192,6 +196,10 @@ impl Simulation {
         let previous = predecessor(&timeline, txn.zxid, &txn.bytes);
         counter(txn.zxid) == 1 && previous.is_none_or(|zxid| counter(zxid) == 0)
     }
+}
+
+fn is_rejected_write(txn: &Proposal) -> bool {
+    LogEntry::decode(&txn.bytes).is_ok_and(|entry| matches!(entry.txn, Txn::Error { .. }))
 }
 
 fn is_logged(volume: &Volume, zxid: i64) -> bool {
