@@ -41,7 +41,7 @@ pub fn read_current_token(data_dir: &Path) -> io::Result<AdminToken> {
 }
 
 pub fn explain_nested_database(config: &Config) -> Option<String> {
-    crate::nested_database::explain(config)
+    crate::nested_database::explain(config, &crate::open::directories(config))
 }
 
 pub fn write_membership(base: &Path, members: &Membership) -> Result<(), StoreError> {

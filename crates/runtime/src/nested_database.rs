@@ -3,16 +3,12 @@
 use std::path::Path;
 
 use zooid_config::Config;
-use zooid_node::startup::Redundancy;
 use zooid_store::kept::PRESERVED_DIR_PREFIX;
 use zooid_store::{DataDirs, OsFileSystem};
 
-use crate::error::StartError;
-use crate::open::{directories, startup_options};
-
 /// Describes the database in a subdirectory, if there is one and the server has no data of its own.
-pub(crate) fn explain(config: &Config) -> Option<String> {
-    if has_data(&directories(config)) {
+pub(crate) fn explain(config: &Config, dirs: &DataDirs) -> Option<String> {
+    if has_data(dirs) {
         return None;
     }
     let roots = [
@@ -34,16 +30,6 @@ pub(crate) fn explain(config: &Config) -> Option<String> {
             root.display()
         ))
     })
-}
-
-/// Fails if the server could only found a database. A member with peers can still join them.
-pub(crate) fn check(config: &Config) -> Result<(), StartError> {
-    let would_found = startup_options(config).redundancy != Redundancy::Replicated
-        || directories(config).initialize_marker().exists();
-    match explain(config).filter(|_| would_found) {
-        Some(why) => Err(std::io::Error::other(why).into()),
-        None => Ok(()),
-    }
 }
 
 fn has_data(dirs: &DataDirs) -> bool {

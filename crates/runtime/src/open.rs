@@ -162,7 +162,12 @@ fn check_data(config: &Config, files: &dyn FileSystem) -> Result<(), StartError>
     let checked = dirs.check(files, config.datadir_autocreate);
     checked.map_err(StartError::Directories)?;
     check_restore_finished(&dirs, files)?;
-    nested_database::check(config)?;
+    // A member with peers can still join them.
+    let would_found = startup_options(config).redundancy != Redundancy::Replicated
+        || dirs.initialize_marker().exists();
+    if let Some(why) = nested_database::explain(config, &dirs).filter(|_| would_found) {
+        return Err(std::io::Error::other(why).into());
+    }
     if config.ensemble.is_some() {
         match epochs::read_both(files, &dirs.snap_dir()) {
             Err(StoreError::Epoch { path, mut what })
@@ -395,7 +400,7 @@ async fn read(
         startup_options(&setup.config),
         setup.config.settings.clone(),
     );
-    if let Some(why) = nested_database::explain(&setup.config) {
+    if let Some(why) = nested_database::explain(&setup.config, &setup.dirs) {
         tracing::warn!("{why}");
         options.recover.autocreate = false;
     }

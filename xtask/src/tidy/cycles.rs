@@ -21,6 +21,7 @@ const CLI_SHARED: &[&str] = &[
     "peers",
     "progress",
     "reload_args",
+    "repair_output",
     "server_config",
     "signals",
     "text",
