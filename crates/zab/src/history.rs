@@ -174,8 +174,9 @@ impl History {
         self.end = zxid;
     }
 
-    /// Records that the entries before `zxid` were purged from the log.
-    pub(crate) fn purge_before(&mut self, zxid: i64) {
+    /// Records that the entries before `zxid` were purged from the log. Those after `applied` stay in
+    /// memory, because a log that replaces a lost one can begin after them.
+    pub(crate) fn purge_before(&mut self, zxid: i64, applied: i64) {
         let Some(&(first, _)) = self.runs.first() else {
             return;
         };
@@ -188,7 +189,7 @@ impl History {
             Some(run) => run.0 = run.0.max(zxid),
             None => self.base = Some(self.end),
         }
-        let purged = self.recent.partition_point(|entry| entry.zxid < zxid);
+        let purged = (self.recent).partition_point(|it| it.zxid < zxid && it.zxid <= applied);
         for entry in self.recent.drain(..purged) {
             self.recent_bytes -= entry.bytes.len();
         }
@@ -465,7 +466,9 @@ mod tests {
         assert_eq!(history.end(), make(1, 4));
         assert!(history.next_after(make(1, 4)).is_none());
         history.push(entry(make(2, 1)));
-        history.purge_before(make(1, 3));
+        history.purge_before(make(1, 3), make(1, 1));
+        let unapplied = history.next_after(make(1, 1));
+        assert_eq!(unapplied.map(|it| it.zxid), Some(make(1, 2)));
         assert_eq!(history.plan(make(1, 1), make(2, 1)), SyncPlan::Snap);
         assert!(matches!(
             history.plan(make(1, 2), make(2, 1)),

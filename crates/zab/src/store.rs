@@ -170,7 +170,7 @@ impl Store {
     }
 
     pub(crate) fn purge_before(&mut self, zxid: i64) {
-        self.history.purge_before(zxid);
+        self.history.purge_before(zxid, self.applied);
     }
 
     /// The zxid for a vote or ACKEPOCH: the end of the **durable** log, which the state machine has
