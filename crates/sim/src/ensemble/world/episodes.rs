@@ -591,10 +591,11 @@ impl Simulation {
             .entry((episode.fault, ending))
             .or_default() += 1;
         for server in &mut self.servers {
-            // A server that is no member may not have met the new history yet.
-            let may_alarm = server.condition.may_alarm && !server.role().is_some_and(serving);
-            (server.condition, server.faulty_until_us) = Default::default();
-            server.condition.may_alarm = may_alarm;
+            server.faulty_until_us = Default::default();
+            // A server that is no member may not have met the ensemble since the fault.
+            if server.role().is_some_and(serving) {
+                server.condition = Condition::default();
+            }
         }
     }
 }

@@ -279,6 +279,10 @@ impl Simulation {
         self.process(s).deposed = false;
         self.servers[s].awaits_first_sync = false;
         self.check_same_history(s)?;
+        if let Role::Leading { epoch, .. } = role {
+            // A sole voter sends no NEWLEADER.
+            self.joins_epoch(s, s, epoch);
+        }
         self.begin_term(s, role);
         let chain = self.process(s).applied;
         match role {
@@ -296,8 +300,6 @@ impl Simulation {
                 self.order.established(epoch, chain, &self.histories)?;
                 self.check_epoch_on_quorum(s, epoch)?;
                 self.committed.establish(epoch);
-                // A sole voter sends no NEWLEADER.
-                self.joins_epoch(s, s, epoch);
                 self.expiry.establish(epoch);
                 let first = make(epoch, 0);
                 self.histories.begins_epoch(first, chain);
