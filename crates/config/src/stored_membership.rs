@@ -4,6 +4,7 @@
 //! server first had as version 0. It can therefore tell a file that is out of date from an edit.
 
 use std::collections::BTreeMap;
+use std::collections::btree_map::Entry;
 use std::path::{Path, PathBuf};
 
 use crate::os;
@@ -87,12 +88,11 @@ fn same_quorum(one: &Membership, other: &Membership) -> bool {
 /// Lets a server start that `membership` omits, so that it can be added again. As an observer it cannot
 /// affect an election, and the lower version lets the ensemble's membership supersede this one.
 pub fn list_as_observer(membership: &mut Membership, own: &Member) {
-    if !membership.members.contains_key(&own.id) {
-        let observer = Member {
+    if let Entry::Vacant(place) = membership.members.entry(own.id) {
+        place.insert(Member {
             role: Role::Observer,
             ..own.clone()
-        };
-        membership.members.insert(own.id, observer);
+        });
         membership.version = (membership.version - 1).max(0);
     }
 }

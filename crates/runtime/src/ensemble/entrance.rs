@@ -12,6 +12,7 @@ use bytes::BytesMut;
 use parking_lot::RwLock;
 use std::collections::{BTreeMap, VecDeque};
 use std::net::IpAddr;
+use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -43,8 +44,8 @@ pub struct PeerHosts {
     pub(crate) invitations: Invitations,
     /// Set while only a host that is not listed here can bring this member the current membership.
     pub(crate) is_stranded: AtomicBool,
-    /// The members' TLS settings.
-    tls: Option<Context>,
+    /// The members' TLS settings. The wrapper keeps this released type unwind-safe.
+    tls: AssertUnwindSafe<Option<Context>>,
 }
 
 impl PeerHosts {
@@ -119,7 +120,7 @@ impl PeerHosts {
     /// does. A check against its outdated membership would otherwise prevent the update of that membership.
     fn filter_while_stranded(&self, port: Port) -> Option<FilterFactory> {
         let is_open = port == Port::Election && self.is_stranded.load(Ordering::Relaxed);
-        let context = self.tls.as_ref().filter(|_| is_open)?.clone();
+        let context = self.tls.0.as_ref().filter(|_| is_open)?.clone();
         let hosts = self.admitted();
         Some(Arc::new(move |_| accept_from_any_server(&context, &hosts)))
     }
@@ -211,7 +212,7 @@ impl PeerAuthenticator {
     ) -> Result<PeerAuthenticator, StartError> {
         let tls = tls.zip(config.tls.as_ref());
         let hosts = Arc::new(PeerHosts {
-            tls: tls.as_ref().map(|(context, _)| context.clone()),
+            tls: AssertUnwindSafe(tls.as_ref().map(|(context, _)| context.clone())),
             ..PeerHosts::default()
         });
         Ok(PeerAuthenticator {
