@@ -282,7 +282,7 @@ impl Facts {
         let absent = &voters(&self.membership) - &self.live;
         ensure!(
             is_quorum(&self.membership, &self.live),
-            "the ensemble has no quorum without {}, and an absent member may have the only copy of a write: \
+            "the ensemble has no quorum (not serving: {}), and an absent member may have the only copy of a write: \
              if `zooid status` confirms this, start the absent members, or accept that loss with `zooid recover`",
             names(&absent)
         );
