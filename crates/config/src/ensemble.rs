@@ -161,7 +161,7 @@ impl MembershipConfig {
             v.add_option(
                 Key::StandaloneEnabled,
                 "false".to_owned(),
-                "the stored membership",
+                IMPLIED_BY_MEMBERSHIP,
             );
         }
         let listed = self.my_id.and_then(|id| configured.members.get(&id));
@@ -214,6 +214,9 @@ impl MembershipConfig {
         v.add_option(host, secure.host, "server.N");
     }
 }
+
+/// The origin of a value that follows from the stored membership, and that no operator has set.
+pub(crate) const IMPLIED_BY_MEMBERSHIP: &str = "the stored membership";
 
 fn has_wildcard(member: &Member) -> bool {
     (member.addresses.iter()).any(|address| zooid_proto::address::is_wildcard(&address.host))

@@ -6,10 +6,11 @@ use std::path::Path;
 use crate::admin::AdminConfig;
 use crate::audit::MessagesConfig;
 use crate::config::{Config, four_letter_words};
+use crate::ensemble::IMPLIED_BY_MEMBERSHIP;
 use crate::java::strict_bool;
 use crate::keys::Key;
 use crate::load::{ConfigSources, LoadedConfig, Overrides, gather_with};
-use crate::problem::{ConfigError, Warning, WarningSeverity};
+use crate::problem::{ConfigError, ValueOrigin, Warning, WarningSeverity};
 use crate::read::positive;
 use crate::registry::{SupportLevel, ValueType};
 use crate::reloadable::is_reloadable;
@@ -119,7 +120,12 @@ impl ActiveValues {
         for (key, name) in BTreeSet::from_iter(honoured.map(|(spec, it)| (spec.key, &it.name))) {
             let [old_text, new_text] =
                 [&self.values, &new].map(|it| it.value_named(key, name).map(|it| &it.text));
-            if old_text == new_text || follows_membership(key, &stored) {
+            let mut values = [&self.values, &new].into_iter();
+            let is_implied = values.any(|it| {
+                let origin = it.value_named(key, name).map(|it| &it.origin);
+                origin == Some(&ValueOrigin::Option(IMPLIED_BY_MEMBERSHIP))
+            });
+            if old_text == new_text || is_implied || follows_membership(key, &stored) {
                 continue;
             }
             // A reconfiguration may be in progress, so it cannot be switched off.
