@@ -102,10 +102,10 @@ impl Ensemble {
     ) -> Ending {
         let disk = |host: usize| &state.hosts[host].disk;
         let (votes, present) = (hosts_of(&elected.supporters), hosts_of(servers));
-        let listed = elected
-            .supporters
-            .iter()
-            .fold(0, |all, it| all | it.listed());
+        // A supporter that the leader does not list is no part of its quorum.
+        let voters = elected.supporters.iter();
+        let voters = voters.filter(|it| elected.leader.lists_id_of(it));
+        let listed = voters.fold(0, |all, it| all | it.listed());
         let holders: Hosts = (each(self.scenario.hosts()).filter(|&it| disk(it).has(write.id)))
             .map(|host| 1 << host)
             .sum();

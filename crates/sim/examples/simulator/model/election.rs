@@ -42,7 +42,7 @@ impl Server {
         self.config.1 | self.proposed.map_or(0, |proposed| proposed.1)
     }
 
-    fn lists_id_of(&self, other: &Server) -> bool {
+    pub(super) fn lists_id_of(&self, other: &Server) -> bool {
         each(self.listed()).any(|host| sid(host) == sid(other.host))
     }
 
