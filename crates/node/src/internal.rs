@@ -8,6 +8,7 @@ pub use crate::conn::submission::Submission;
 pub use crate::disk::space::{LargeWrite, SpaceProvider};
 pub use crate::feed::boundary::with_verified_boundaries;
 pub use crate::local_token::LocalToken;
+pub use crate::log_transfer::encode_log;
 
 use crate::account::ClientUsage;
 use crate::administrators::Administrators;

@@ -61,6 +61,7 @@ pub mod link;
 pub mod live_config;
 mod local_token;
 pub mod log;
+mod log_transfer;
 pub mod member;
 mod multi;
 pub mod namespaces;

@@ -25,11 +25,8 @@ use tokio::net::TcpStream;
 use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
 use tokio::sync::{Mutex, Semaphore};
 use zooid_node::ServerState;
-use zooid_proto::provenance::Provenance;
-use zooid_proto::quorum::LeaderPacket;
-use zooid_store::internal::with_provenance;
-use zooid_store::tail::{LogRangeItem, LogRangeReader};
-use zooid_store::{DataDirs, FileSystem, StoreError};
+use zooid_node::internal::encode_log;
+use zooid_store::{DataDirs, FileSystem};
 use zooid_zab::{ConnId, Port, Sid};
 
 /// The maximum input per connection that is queued for the core, in bytes.
@@ -337,9 +334,8 @@ impl PeerNetwork {
         let (files, dirs) = (self.files.clone(), self.dirs.clone());
         let provenance = self.shared.provenance.latest().unwrap_or_default();
         let reading = tokio::task::spawn_blocking(move || {
-            read_log(&*files, &dirs, provenance, after, upto, |part| {
-                parts.blocking_send(part).is_ok()
-            })
+            let (range, send) = ((after, upto), &mut |part| parts.blocking_send(part).is_ok());
+            encode_log(&*files, &dirs, provenance, range, WRITE_BATCH_BYTES, send)
         });
         while let Some(part) = inbox.recv().await {
             write_counted(to, &part, fed).await?;
@@ -409,43 +405,6 @@ async fn flush(to: &mut WriteHalf, out: &mut Vec<u8>, count: &AtomicU64) -> io::
         if out.capacity() > 4 * WRITE_BATCH_BYTES {
             *out = Vec::new();
         }
-    }
-    Ok(())
-}
-
-/// Encodes the transactions after `after`, up to and including `upto`, as a leader sends them to a
-/// learner: a PROPOSAL and a COMMIT for each.
-fn read_log(
-    files: &dyn FileSystem,
-    dirs: &DataDirs,
-    provenance: Provenance,
-    after: i64,
-    upto: i64,
-    mut send: impl FnMut(Vec<u8>) -> bool,
-) -> Result<(), StoreError> {
-    let log = LogRangeReader::open(files, dirs, after, upto)?;
-    let mut log = with_provenance(log, provenance);
-    let mut part = Vec::new();
-    let mut last = after;
-    while let Some(LogRangeItem::Transaction { zxid, payload }) = log.next_found(files)? {
-        last = zxid;
-        let txn = payload.into();
-        LeaderPacket::Proposal { zxid, txn }.encode(&mut part);
-        LeaderPacket::Commit { zxid }.encode(&mut part);
-        if part.len() >= WRITE_BATCH_BYTES && !send(std::mem::take(&mut part)) {
-            return Ok(());
-        }
-    }
-    if !part.is_empty() {
-        send(part);
-    }
-    // An incomplete range must end the connection. Otherwise the learner would apply the following
-    // transactions after a gap.
-    if last < upto {
-        return Err(StoreError::LogTooShort {
-            last_zxid: last,
-            zxid: upto,
-        });
     }
     Ok(())
 }

@@ -5,16 +5,13 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use zooid_node::disk::DiskJob;
-use zooid_node::internal::Submission;
+use zooid_node::internal::{Submission, encode_log};
 use zooid_node::member::{Member, MemberOutput};
 use zooid_node::startup::{OpenedData, Redundancy, StartupOptions};
 use zooid_node::transfer::{IncomingSnapshot, OutgoingSnapshot};
 use zooid_node::{ClockReading, ServerState, Settings};
-use zooid_proto::quorum::LeaderPacket;
 use zooid_proto::zxid::counter;
-use zooid_store::internal::with_provenance;
 use zooid_store::layout::DirLocks;
-use zooid_store::tail::{LogRangeItem, LogRangeReader};
 use zooid_tree::{Tree, TreeOptions};
 use zooid_zab::{
     ConnId, DataState, DiskOp, Effect, Input, LogSyncPolicy, Peer, PeerOptions, PeerSettings,
@@ -726,23 +723,14 @@ impl Simulation {
             .latest()
             .unwrap_or_default();
         let disk = &self.servers[s].disk.volume;
-        let log = LogRangeReader::open(&disk.files, &disk.dirs, after, upto)
+        let (range, mut bytes) = ((after, upto), Vec::new());
+        let send = &mut |part| {
+            bytes = part;
+            true
+        };
+        encode_log(&disk.files, &disk.dirs, provenance, range, usize::MAX, send)
             .map_err(|error| error.to_string())?;
-        let mut log = with_provenance(log, provenance);
-        let (mut bytes, mut last) = (Vec::new(), after);
-        while let Some(LogRangeItem::Transaction { zxid, payload }) =
-            (log.next_found(&disk.files)).map_err(|error| error.to_string())?
-        {
-            last = zxid;
-            let txn = payload.into();
-            LeaderPacket::Proposal { zxid, txn }.encode(&mut bytes);
-            LeaderPacket::Commit { zxid }.encode(&mut bytes);
-        }
-        if last == upto {
-            Ok(bytes)
-        } else {
-            Err(format!("it ends at {last:x}"))
-        }
+        Ok(bytes)
     }
 
     fn disk(&mut self, s: usize, job: DiskJob) {
