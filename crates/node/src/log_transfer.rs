@@ -6,6 +6,8 @@ use zooid_store::internal::with_provenance;
 use zooid_store::tail::{LogRangeItem, LogRangeReader};
 use zooid_store::{DataDirs, FileSystem, StoreError};
 
+use crate::feed::boundary::with_verified_boundaries;
+
 /// Passes a PROPOSAL and a COMMIT for each transaction in `(after, upto]` to `send`, in parts of about
 /// `part_bytes`, until it returns `false`.
 ///
@@ -18,7 +20,8 @@ pub fn encode_log(
     part_bytes: usize,
     send: &mut dyn FnMut(Vec<u8>) -> bool,
 ) -> Result<(), StoreError> {
-    let log = LogRangeReader::open(files, dirs, after, upto)?;
+    let dirs = with_verified_boundaries(dirs.clone());
+    let log = LogRangeReader::open(files, &dirs, after, upto)?;
     let mut log = with_provenance(log, provenance);
     let mut part = Vec::new();
     let mut last = after;

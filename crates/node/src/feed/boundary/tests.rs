@@ -3,6 +3,7 @@
 use super::*;
 use crate::Settings;
 use crate::disk::write_snapshot;
+use crate::log_transfer::encode_log;
 use crate::shared::ServerState;
 use crate::startup::{Redundancy, StartupOptions, assess};
 use crate::time::ClockReading;
@@ -172,6 +173,18 @@ fn a_deleted_log_is_a_gap_and_an_intact_one_is_not() {
             let verified = with_verified_boundaries(dirs());
             assert_eq!(reports_gap(&files, &verified), is_gap, "started: {script}");
         }
+    }
+}
+
+#[test]
+fn a_leader_sends_no_log_across_a_deleted_one() {
+    for (script, is_sent) in [
+        ("snapshot create/a create/b | connect", true),
+        ("snapshot create/a -create/b | connect", false),
+    ] {
+        let (files, range) = (directory(script), (make(1, 1), make(2, 1)));
+        let sent = encode_log(&files, &dirs(), Default::default(), range, 1, &mut |_| true);
+        assert_eq!(sent.is_ok(), is_sent, "{script}");
     }
 }
 
