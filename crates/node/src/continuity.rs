@@ -3,10 +3,12 @@
 //! Zxids are consecutive only within an epoch, so the log alone does not show such a gap.
 
 use std::collections::BTreeSet;
+use zooid_proto::internal::predecessor;
 use zooid_proto::path::parent;
 use zooid_proto::timeline::Timeline;
 use zooid_proto::txn::Txn;
 use zooid_proto::zxid::{counter, epoch};
+use zooid_store::record::Record;
 use zooid_tree::Tree;
 use zooid_zab::mutations::RepairSafeguard;
 
@@ -15,26 +17,58 @@ use zooid_zab::mutations::RepairSafeguard;
 pub(crate) struct Continuity {
     pub(crate) timeline: Timeline,
     /// A committed transaction that this server has logged, or 0.
-    pub(crate) committed: i64,
-    /// The timeline without the predecessors that the tree has yet to confirm. It applies if the tree
-    /// contradicts them, because readers take a recorded predecessor as proof.
-    pub(crate) fallback: Option<Timeline>,
+    committed: i64,
+    /// The epoch in which the server has recorded that commit.
+    served_epoch: i64,
+    /// The first transaction after a gap that an earlier replay has found.
+    pub(crate) after_gap: Option<i64>,
+    /// The start of an epoch that the tree has yet to confirm.
+    pub(crate) unconfirmed: Option<UnconfirmedStart>,
+}
+
+#[derive(Debug, Clone)]
+pub(crate) struct UnconfirmedStart {
+    pub(crate) zxid: i64,
+    /// The timeline without its predecessor. It applies if the tree contradicts that predecessor,
+    /// because readers take a recorded one as proof.
+    pub(crate) fallback: Timeline,
 }
 
 impl Continuity {
+    pub(crate) fn new(record: &Record) -> Continuity {
+        let known = &record.provenance;
+        Continuity {
+            timeline: known.timeline.clone(),
+            committed: known.committed.zxid.min(record.synced),
+            served_epoch: known.committed.epoch,
+            ..Continuity::default()
+        }
+    }
+
     /// Adds the transaction that the log has after `previous`, unless others are missing before it.
     pub(crate) fn advance(&mut self, previous: i64, zxid: i64, txn: &[u8]) -> Result<(), String> {
-        if epoch(zxid) > epoch(previous) && RepairSafeguard::EpochGapsDetected.applies() {
+        let is_boundary = epoch(zxid) > epoch(previous);
+        if is_boundary && RepairSafeguard::EpochGapsDetected.applies() {
             let skips_commit =
                 (previous + 1..zxid).contains(&self.committed) && counter(self.committed) > 0;
-            if skips_commit || self.timeline.has_gap(previous, zxid, txn) {
+            if skips_commit
+                || self.after_gap == Some(zxid)
+                || self.timeline.has_gap(previous, zxid, txn)
+            {
                 return Err(format!("transactions after {previous:#x} are missing"));
             }
         }
         // Java logs some entries twice.
         if zxid > previous && counter(zxid) == 1 {
-            let fallback = self.fallback.get_or_insert_with(|| self.timeline.clone());
-            fallback.observe(zxid - 1, zxid, txn);
+            let is_recorded = predecessor(&self.timeline, zxid, txn) == Some(previous)
+                || (self.served_epoch, self.committed) == (epoch(zxid), previous);
+            if is_boundary && !is_recorded && self.unconfirmed.is_none() {
+                let fallback = self.timeline.clone();
+                self.unconfirmed = Some(UnconfirmedStart { zxid, fallback });
+            }
+            if let Some(start) = &mut self.unconfirmed {
+                start.fallback.observe(zxid - 1, zxid, txn);
+            }
             self.timeline.observe(previous, zxid, txn);
         }
         Ok(())

@@ -29,6 +29,8 @@ pub struct Recovery<'p> {
     is_too_large: bool,
     tail: CommittedLogTail,
     pub(crate) continuity: Continuity,
+    /// The first transaction of an epoch that builds on another tree than the log before it yields.
+    pub(crate) contradicted_start: Option<i64>,
     /// Whether the tree is returned even if the log's last digests do not match it.
     pub(crate) tolerates_mismatch: bool,
     progress: Box<dyn FnMut(RecoveryProgress<'_>) + Send + 'p>,
@@ -199,6 +201,7 @@ impl<'p> Recovery<'p> {
             is_too_large: false,
             tail: CommittedLogTail::default(),
             continuity: Continuity::default(),
+            contradicted_start: None,
             tolerates_mismatch: false,
             progress: Box::new(progress),
         }
@@ -382,14 +385,21 @@ impl RecoveryTarget for Recovery<'_> {
         self.tail.record(at.zxid, payload);
         // A rejected write has no digest, so the first other transaction verifies an epoch's start.
         let verifies =
-            self.continuity.fallback.is_some() && !matches!(entry.txn, Txn::Error { .. });
+            self.continuity.unconfirmed.is_some() && !matches!(entry.txn, Txn::Error { .. });
         let skips = verifies && self.tree().is_some_and(|it| skips_version(it, &entry.txn));
         let matched = self.digests.unresolved.is_none();
         self.apply(at, &entry);
-        if let Some(fallback) = self.continuity.fallback.take_if(|_| verifies)
+        if let Some(start) = self.continuity.unconfirmed.take_if(|_| verifies)
             && (skips || matched && self.digests.unresolved.is_some())
         {
-            self.continuity.timeline = fallback;
+            self.continuity.timeline = start.fallback;
+            self.contradicted_start.get_or_insert(start.zxid);
+            // No learner may be synchronised across it.
+            self.tail.clear();
+        }
+        // The digest covers the whole tree, so any missing change has been overwritten.
+        if self.digests.matched.is_some() {
+            self.contradicted_start = None;
         }
         let size = self
             .tree()

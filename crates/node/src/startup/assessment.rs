@@ -108,17 +108,12 @@ pub fn assess(
         options.recover.max_unsynced = u64::MAX;
     }
     let options = &options;
-    let continuity = Continuity {
-        timeline: record.provenance.timeline.clone(),
-        committed: record.provenance.committed.zxid.min(record.synced),
-        fallback: None,
-    };
     let mut search = PrefixSearch {
         files,
         dirs,
         settings,
         options,
-        continuity,
+        continuity: Continuity::new(&record),
         snapshots,
         logs,
         damage,

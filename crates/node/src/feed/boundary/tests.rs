@@ -5,7 +5,7 @@ use crate::Settings;
 use crate::disk::write_snapshot;
 use crate::log_transfer::encode_log;
 use crate::shared::ServerState;
-use crate::startup::{Redundancy, StartupOptions, assess};
+use crate::startup::{Assessment, Redundancy, StartupError, StartupOptions, assess};
 use crate::time::ClockReading;
 use std::path::Path;
 use std::sync::Arc;
@@ -119,6 +119,11 @@ fn directory(script: &str) -> MemFileSystem {
     memory
 }
 
+fn start(files: &MemFileSystem, redundancy: Redundancy) -> Result<Assessment, StartupError> {
+    let options = StartupOptions::new(redundancy, 1);
+    assess(files, &dirs(), &Settings::default(), &options, &mut |_| {})?.admit(&options)
+}
+
 /// Reads from the oldest file to the newest.
 fn reports_gap(files: &MemFileSystem, dirs: &DataDirs) -> bool {
     let logs = dirs.logs(files).unwrap();
@@ -162,13 +167,7 @@ fn a_deleted_log_is_a_gap_and_an_intact_one_is_not() {
             assert_eq!(reports_gap(&files, &verified), is_gap, "{script}");
 
             // A member's start must not record the gap as the end of an epoch.
-            let found = assess(
-                &files,
-                &dirs(),
-                &Settings::default(),
-                &options(),
-                &mut |_| {},
-            );
+            let found = start(&files, Redundancy::Replicated);
             zooid_store::record::rewrite(&files, &dirs(), &found.unwrap().provenance, 0).unwrap();
             let verified = with_verified_boundaries(dirs());
             assert_eq!(reports_gap(&files, &verified), is_gap, "started: {script}");
@@ -185,6 +184,31 @@ fn a_leader_sends_no_log_across_a_deleted_one() {
         let (files, range) = (directory(script), (make(1, 1), make(2, 1)));
         let sent = encode_log(&files, &dirs(), Default::default(), range, 1, &mut |_| true);
         assert_eq!(sent.is_ok(), is_sent, "{script}");
+    }
+}
+
+#[test]
+fn no_server_starts_as_intact_without_the_writes_of_a_deleted_log() {
+    for (script, is_damaged) in [
+        ("snapshot create/a -create/b | connect", true),
+        ("snapshot create/a -set/a | error | create/b", true),
+        ("nodigest snapshot create/a -create/b -set/a | set/a", true),
+        // The tree is complete again.
+        ("snapshot create/a -set/a | connect set/a", false),
+    ] {
+        for (script, is_damaged) in [(script, is_damaged), (&script.replace('-', ""), false)] {
+            let found = start(&directory(script), Redundancy::Replicated).unwrap();
+            assert_eq!(found.damage.is_some(), is_damaged, "{script}");
+            assert_eq!(
+                found.recovered.last_zxid == make(1, 1),
+                is_damaged,
+                "{script}"
+            );
+            let spans_epochs = found.tree.tail.runs.len() > 1;
+            assert_eq!(spans_epochs, !script.contains('-'), "{script}");
+            let alone = start(&directory(script), Redundancy::Standalone);
+            assert_eq!(alone.is_err(), is_damaged, "{script}");
+        }
     }
 }
 
