@@ -11,7 +11,7 @@ use crate::recover::RecoveredTree;
 use crate::storage::committed_up_to;
 use std::path::PathBuf;
 use zooid_config::Settings;
-use zooid_proto::provenance::{Provenance, RecoveryCause};
+use zooid_proto::provenance::{Position, Provenance, RecoveryCause};
 use zooid_proto::zxid;
 use zooid_store::compact::PendingCompaction;
 use zooid_store::epochs::{self, Epochs};
@@ -142,6 +142,15 @@ pub fn assess(
     }
     provenance.timeline = prefix.timeline;
     let mut damage = search.damage.or(epoch_damage);
+    // Java records no commits, so the logs beyond the damage must show what is missing. Otherwise a
+    // fault on all members would let them serve the prefix.
+    if let Some(reached) = dirs.logs(files)?.last().map(|log| log.zxid - 1)
+        && matches!(damage, Some(Damage::File(_)))
+        && reached > last_zxid.max(provenance.committed.zxid)
+        && (record.epochs).is_none_or(|known| known.accepted < zxid::epoch(reached))
+    {
+        provenance.committed = Position::new(zxid::epoch(reached), reached);
+    }
     if !has_record && on_disk == EpochFiles::default() && last_zxid > 0 && damage.is_none() {
         provenance.serve_alone(last_zxid);
     }

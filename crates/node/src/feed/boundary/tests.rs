@@ -213,6 +213,18 @@ fn no_server_starts_as_intact_without_the_writes_of_a_deleted_log() {
 }
 
 #[test]
+fn the_logs_after_a_gap_stand_in_for_a_recorded_commit() {
+    for (script, committed) in [
+        ("snapshot create/a -create/b | connect", make(2, 0)),
+        ("snapshot create/a -create/b set/a set/a", make(1, 3)),
+        ("snapshot create/a create/b | connect", 0),
+    ] {
+        let found = start(&directory(script), Redundancy::Replicated).unwrap();
+        assert_eq!(found.provenance.committed.zxid, committed, "{script}");
+    }
+}
+
+#[test]
 fn a_loss_without_a_trace_leaves_the_bytes_of_an_intact_directory() {
     for (before, lost, after) in [
         ("snapshot create/a", "-error", "connect"),
