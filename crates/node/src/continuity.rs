@@ -3,7 +3,7 @@
 //! Zxids are consecutive only within an epoch, so the log alone does not show such a gap.
 
 use std::collections::BTreeSet;
-use zooid_proto::internal::predecessor;
+use zooid_proto::internal::{begin_detour, predecessor};
 use zooid_proto::path::parent;
 use zooid_proto::timeline::Timeline;
 use zooid_proto::txn::Txn;
@@ -20,6 +20,7 @@ pub(crate) struct Continuity {
     committed: i64,
     /// The epoch in which the server has recorded that commit.
     served_epoch: i64,
+    standalone_after: Option<i64>,
     /// The first transaction after a gap that an earlier replay has found.
     pub(crate) after_gap: Option<i64>,
     /// The start of an epoch that the tree has yet to confirm.
@@ -41,6 +42,7 @@ impl Continuity {
             timeline: known.timeline.clone(),
             committed: known.committed.zxid.min(record.synced),
             served_epoch: known.committed.epoch,
+            standalone_after: known.standalone_after,
             ..Continuity::default()
         }
     }
@@ -57,6 +59,9 @@ impl Continuity {
             {
                 return Err(format!("transactions after {previous:#x} are missing"));
             }
+        }
+        if self.standalone_after == Some(zxid - 1) {
+            begin_detour(&mut self.timeline, zxid, txn);
         }
         // Java logs some entries twice.
         if zxid > previous && counter(zxid) == 1 {

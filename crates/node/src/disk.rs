@@ -25,6 +25,7 @@ use std::collections::VecDeque;
 use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use zooid_proto::internal::begin_detour;
 use zooid_proto::provenance::Provenance;
 use zooid_proto::zxid;
 use zooid_store::error::IoContext;
@@ -70,6 +71,8 @@ pub struct Disk {
     has_extra_log: bool,
     /// Whether direct writes were unavailable for the last batch.
     lacks_direct_writes: bool,
+    /// Whether the timeline has seen the first transaction since the start.
+    has_observed: bool,
     events: VecDeque<DiskStepResult>,
     mode: RecorderMode,
     /// The last logged zxid that is known to be committed.
@@ -140,6 +143,7 @@ impl Disk {
             format,
             queue: VecDeque::new(),
             written: None,
+            has_observed: false,
             synced: false,
             has_extra_log: true,
             lacks_direct_writes: false,
@@ -217,8 +221,9 @@ impl Disk {
         while let Some((token, QueuedJob::Append(append))) = self.queue.front()
             && !self.log.is_full()
         {
-            if self.mode.is_standalone && zxid::counter(append.zxid) == 1 {
+            if self.mode.is_standalone && (!self.has_observed || zxid::counter(append.zxid) == 1) {
                 self.observe(append);
+                self.has_observed = true;
             }
             self.log.push(std::slice::from_ref(append))?;
             self.written = Some(*token);
@@ -339,6 +344,9 @@ impl Disk {
         provenance
             .timeline
             .observe(previous, append.zxid, &append.payload);
+        if provenance.standalone_after.is_some() {
+            begin_detour(&mut provenance.timeline, append.zxid, &append.payload);
+        }
         self.shared.provenance.publish(provenance, false);
     }
 

@@ -14,3 +14,7 @@ pub fn is_guarded(path: &str) -> bool {
 pub fn predecessor(timeline: &crate::timeline::Timeline, zxid: i64, txn: &[u8]) -> Option<i64> {
     timeline.predecessor(zxid, txn)
 }
+
+pub fn begin_detour(timeline: &mut crate::timeline::Timeline, zxid: i64, txn: &[u8]) {
+    timeline.begin_detour(zxid, txn);
+}

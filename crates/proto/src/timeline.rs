@@ -16,7 +16,7 @@ const MAX_STARTS: usize = 64;
 /// member.
 const FINGERPRINTED_BYTES: usize = 28;
 
-/// The first transaction of an epoch or, with counter 0, a fork.
+/// The first transaction of an epoch or of a detour or, with counter 0, a fork.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 struct EpochStart {
     zxid: i64,
@@ -78,6 +78,18 @@ impl Timeline {
         });
     }
 
+    /// Records the first transaction that a standalone server adds to a member's data. Another member
+    /// that does the same assigns the same zxid.
+    pub(crate) fn begin_detour(&mut self, zxid: i64, txn: &[u8]) {
+        if counter(zxid) > 1 {
+            self.insert(EpochStart {
+                zxid,
+                previous: zxid - 1,
+                fingerprint: fingerprint(txn),
+            });
+        }
+    }
+
     /// Records that an operator abandoned all transactions between `last_zxid` and `epoch`.
     pub fn record_fork(&mut self, last_zxid: i64, epoch: i64) {
         self.insert(EpochStart {
@@ -113,7 +125,10 @@ impl Timeline {
 
     /// Forgets the epochs that began after transactions beyond `last_zxid`.
     pub fn truncate(&mut self, last_zxid: i64) {
-        self.starts.retain(|start| start.previous <= last_zxid);
+        self.starts.retain(|start| match counter(start.zxid) {
+            0 | 1 => start.previous <= last_zxid,
+            _ => start.zxid <= last_zxid,
+        });
     }
 
     /// The last retained zxid and the new epoch of each fork, oldest first.

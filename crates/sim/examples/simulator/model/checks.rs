@@ -23,12 +23,11 @@ pub(super) enum Excuse {
     DisjointQuorums,
     UnlistedCopy,
     Survivor,
-    TwinDetours,
     SecondHost,
 }
 
 impl Excuse {
-    pub(super) const ALL: [Excuse; 9] = {
+    pub(super) const ALL: [Excuse; 8] = {
         use Excuse::*;
         [
             NoCopy,
@@ -38,7 +37,6 @@ impl Excuse {
             DisjointQuorums,
             UnlistedCopy,
             Survivor,
-            TwinDetours,
             SecondHost,
         ]
     };
@@ -52,7 +50,6 @@ impl Excuse {
             Excuse::DisjointQuorums => "disjoint quorums",
             Excuse::UnlistedCopy => "unlisted copy",
             Excuse::Survivor => "late survivor",
-            Excuse::TwinDetours => "two standalone servers",
             Excuse::SecondHost => "second host",
         }
     }
@@ -125,9 +122,6 @@ impl Ensemble {
         };
         let is_late = each(holders).all(|own| each(present).any(|other| has_passed(other, own)));
         let is_late = is_late || holders & elected.leader.config.1 == 0;
-        let detour = |host: usize| disk(host).provenance().standalone_after;
-        let own = detour(elected.leader.host);
-        let is_twin = own.is_some() && each(holders).any(|host| detour(host) == own);
         let is_unused = |host: usize| disk(host).log.iter().all(|txn| !state.is_write(txn.id));
         let is_founded =
             each(votes).all(|host| is_unused(host) && disk(host).provenance().recovery.is_none());
@@ -148,8 +142,6 @@ impl Ensemble {
             && (is_late || self.all_listed(servers) & !present != 0)
         {
             Excuse::Survivor
-        } else if write.is_standalone && is_twin {
-            Excuse::TwinDetours
         } else if !self.scenario.reconfigures
             && self.scenario.lists.len() > 1
             && write.hosts & votes == 0

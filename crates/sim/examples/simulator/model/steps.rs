@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
 use stateright::{Model, Property};
+use zooid_proto::internal::begin_detour;
 use zooid_proto::provenance::{Provenance, RecoveryCause};
 use zooid_proto::zxid::make;
 use zooid_zab::mutations::RepairSafeguard;
@@ -430,6 +431,9 @@ impl State {
             (provenance.voters, provenance.standalone_after) = (None, Some(last));
         }
         provenance.serve_alone(last);
+        if provenance.standalone_after.is_some() {
+            begin_detour(&mut provenance.timeline, last + 1, &[id]);
+        }
         disk.set_provenance(&provenance);
         let kind = TxnKind::Write;
         disk.log.push(Txn {
