@@ -6,7 +6,7 @@
 //! - M4: no leader is behind a commit that one of its voters has recorded.
 //! - M5: with all listed voters present and one complete copy, the ensemble serves it. A stranger changes nothing.
 
-use super::election::{Elected, Server, hosts_of};
+use super::election::{Elected, Participant, Server, hosts_of};
 use super::scenario::{Hosts, Origin, SPARE, each};
 use super::state::{AcknowledgedWrite, Ending, State};
 use super::steps::Ensemble;
@@ -60,10 +60,10 @@ impl Ensemble {
     pub(super) fn judge(
         &self,
         state: &State,
-        servers: &[Server],
+        servers: &[&Server],
         elected: Option<&Elected>,
     ) -> Option<Ending> {
-        let goes_back = |it: &Server| {
+        let goes_back = |it: &&Server| {
             let stored = state.hosts[it.host].disk.stored.last();
             stored.is_some_and(|newest| it.config.0 < newest.0)
         };
@@ -75,7 +75,7 @@ impl Ensemble {
                 .must_serve(state, servers)
                 .then_some(Ending::Violation("M5"));
         };
-        let (leader, votes) = (&elected.leader, hosts_of(&elected.supporters));
+        let (leader, votes) = (&elected.leader, elected.votes);
         let is_impostor = |host: usize, holder: usize| {
             votes >> host & 1 == 1 && leader.config.1 >> holder & 1 == 1
         };
@@ -93,15 +93,15 @@ impl Ensemble {
     fn judge_loss(
         &self,
         state: &State,
-        servers: &[Server],
+        servers: &[&Server],
         elected: &Elected,
         write: &AcknowledgedWrite,
     ) -> Ending {
         let disk = |host: usize| &state.hosts[host].disk;
-        let (votes, present) = (hosts_of(&elected.supporters), hosts_of(servers));
+        let (votes, present) = (elected.votes, hosts_of(servers.iter().copied()));
         // A supporter that the leader does not list is no part of its quorum.
         let voters = elected.supporters.iter();
-        let voters = voters.filter(|it| elected.leader.lists_id_of(it));
+        let voters = voters.filter(|it| elected.leader.lists_id_of(it.host));
         let listed = voters.fold(0, |all, it| all | it.listed());
         let holders: Hosts = (each(self.scenario.hosts()).filter(|&it| disk(it).has(write.id)))
             .map(|host| 1 << host)
@@ -109,8 +109,7 @@ impl Ensemble {
         let is_recorded = each(votes).any(|host| disk(host).recorded_writes >> write.id & 1 == 1);
         // A member that knows of its loss gets no excuse, unless it trusts a clean stop of the old state.
         let unnoticed = elected.supporters.iter().find_map(|it| {
-            let trusts_disk =
-                it.report.provenance.recovery.is_none() || disk(it.host).stopped_at.is_some();
+            let trusts_disk = !it.is_recovering || disk(it.host).stopped_at.is_some();
             state.hosts[it.host].reverted.filter(|_| trusts_disk)
         });
         let has_second_host = self.scenario.origin == Origin::Stranger
@@ -164,30 +163,29 @@ impl Ensemble {
         })
     }
 
-    fn all_listed(&self, servers: &[Server]) -> Hosts {
+    fn all_listed(&self, servers: &[&Server]) -> Hosts {
         servers.iter().fold(0, |all, it| all | it.listed())
     }
 
     /// M5: whether these servers have no reason to wait.
-    fn must_serve(&self, state: &State, servers: &[Server]) -> bool {
-        let present = hosts_of(servers);
+    fn must_serve(&self, state: &State, servers: &[&Server]) -> bool {
+        let present = hosts_of(servers.iter().copied());
         if self.scenario.origin == Origin::Stranger && present >> SPARE & 1 == 1 {
-            let members = Vec::from_iter(servers.iter().filter(|it| it.host != SPARE).cloned());
-            let is_intact = |it: &Server| it.report.provenance.recovery.is_none();
-            return (self.elect(members)).is_some_and(|it| {
-                it.supporters
-                    .iter()
-                    .all(|it| is_intact(it) && it.report.first_write.is_some())
-            });
+            let members = Vec::from_iter(servers.iter().filter(|it| it.host != SPARE).copied());
+            let is_intact = |it: &Participant| !it.is_recovering && it.has_write;
+            return (self.elect(&members)).is_some_and(|it| it.supporters.iter().all(is_intact));
         }
         let newest = servers.iter().max_by_key(|it| (it.config.0, it.proposed));
         let newest = newest.expect("an election has a server");
         let is_agreed =
             self.scenario.reconfigures || servers.iter().all(|it| it.config == newest.config);
+        if !is_agreed || present != newest.listed() {
+            return false;
+        }
         // A complete copy has every write, and all that any server has recorded as committed.
-        let is_complete = |it: &Server| {
+        let is_complete = |it: &&Server| {
             let log = &state.hosts[it.host].disk;
-            let has_commits = |other: &Server| {
+            let has_commits = |other: &&Server| {
                 let known = &other.report.provenance;
                 let mut positions = known.witnessed.values().chain([&known.committed]);
                 positions.all(|position| position.zxid <= log.last_zxid())
@@ -206,18 +204,14 @@ impl Ensemble {
         // Voters that only a proposal adds cannot lead, and have no address of each other until one of
         // them logs it. `docs/reference/durability.md` names the way out of these two waits.
         let (voters, joining): (Vec<_>, Vec<_>) =
-            (servers.iter()).partition(|it| newest.config.1 >> it.host & 1 == 1);
+            (servers.iter().copied()).partition(|it| newest.config.1 >> it.host & 1 == 1);
         let best = |all: &[&Server]| all.iter().map(|it| it.report.position).max();
         let is_damaged = voters
             .iter()
             .any(|it| it.report.provenance.recovery.is_some());
         let unaware = joining.iter().filter(|it| it.listed() >> it.host & 1 == 0);
         let may_join = unaware.count() < 2 && !(is_damaged && best(&joining) > best(&voters));
-        is_agreed
-            && may_join
-            && present == newest.listed()
-            && servers.iter().any(is_complete)
-            && !is_forked
+        may_join && servers.iter().any(is_complete) && !is_forked
     }
 }
 

@@ -3,7 +3,6 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use zooid_config::internal::{MembershipChoice, StoredVersions, choose_membership};
-use zooid_proto::members::Role;
 use zooid_proto::provenance::{Position, RecoveryCause};
 use zooid_zab::internal::{
     DataReport, Eligibility, OwnHosts, VotingEvidence, is_unlogged_proposal, reconcile,
@@ -11,8 +10,18 @@ use zooid_zab::internal::{
 use zooid_zab::{PeerSettings, Proposal, RecoveredPeerState};
 
 use super::scenario::{Hosts, Mutation, SPARE, each, line, membership, sid};
-use super::state::{Config, Disk, State, TxnKind};
+use super::state::{Config, Disk, TxnKind};
 use super::steps::Ensemble;
+
+/// What the checks need to know of a running server.
+#[derive(Clone, Copy)]
+pub(super) struct Participant {
+    pub(super) host: usize,
+    pub(super) config: Config,
+    pub(super) proposed: Option<Config>,
+    pub(super) is_recovering: bool,
+    pub(super) has_write: bool,
+}
 
 /// A running server.
 #[derive(Clone)]
@@ -27,23 +36,45 @@ pub(super) struct Server {
 
 /// The result of an election.
 pub(super) struct Elected {
-    pub(super) leader: Server,
+    pub(super) leader: Participant,
     /// The servers whose ACKEPOCH counts, with the leader.
-    pub(super) supporters: Vec<Server>,
+    pub(super) supporters: Vec<Participant>,
+    /// Their hosts.
+    pub(super) votes: Hosts,
     /// All that synchronise, with the leader.
     pub(super) followers: Hosts,
     /// All that have the leader's membership.
     pub(super) agreeing: Hosts,
 }
 
-impl Server {
+impl Participant {
     /// The voters of its committed and its proposed membership.
-    pub(super) fn listed(&self) -> Hosts {
+    pub(super) fn listed(self) -> Hosts {
         self.config.1 | self.proposed.map_or(0, |proposed| proposed.1)
     }
 
-    pub(super) fn lists_id_of(&self, other: &Server) -> bool {
-        each(self.listed()).any(|host| sid(host) == sid(other.host))
+    pub(super) fn lists_id_of(self, host: usize) -> bool {
+        each(self.listed()).any(|listed| sid(listed) == sid(host))
+    }
+}
+
+impl Server {
+    fn participant(&self) -> Participant {
+        Participant {
+            host: self.host,
+            config: self.config,
+            proposed: self.proposed,
+            is_recovering: self.report.provenance.recovery.is_some(),
+            has_write: self.report.first_write.is_some(),
+        }
+    }
+
+    pub(super) fn listed(&self) -> Hosts {
+        self.participant().listed()
+    }
+
+    fn lists_id_of(&self, other: &Server) -> bool {
+        self.participant().lists_id_of(other.host)
     }
 
     fn is_connected_to(&self, other: &Server) -> bool {
@@ -91,8 +122,7 @@ pub(super) fn is_quorum(voters: Hosts, hosts: Hosts) -> bool {
 impl Ensemble {
     /// Starts the server on a host whose `zoo.cfg` lists the voters in `file`. A damaged sole voter
     /// refuses to start.
-    pub(super) fn start(&self, state: &State, host: usize, file: Hosts) -> Option<Server> {
-        let disk = &state.hosts[host].disk;
+    pub(super) fn start(&self, disk: &Disk, host: usize, file: Hosts) -> Option<Server> {
         let config = self.configured(file, disk);
         let mut boot = boot_state(host, disk);
         let mut report = DataReport::default();
@@ -135,7 +165,8 @@ impl Ensemble {
     }
 
     /// Returns the leader that the servers establish, if any.
-    pub(super) fn elect(&self, mut servers: Vec<Server>) -> Option<Elected> {
+    pub(super) fn elect(&self, servers: &[&Server]) -> Option<Elected> {
+        let mut servers = Vec::from_iter(servers.iter().copied().cloned());
         while exchange(&mut servers) {}
         for server in &mut servers {
             server.report.electorate = each(server.listed()).map(sid).collect();
@@ -160,8 +191,9 @@ impl Ensemble {
                 && is_quorum(leader.config.1, votes)
                 && leader.proposed.is_none_or(|it| is_quorum(it.1, votes));
             is_established.then(|| Elected {
-                leader: leader.clone(),
-                supporters: supporters.into_iter().cloned().collect(),
+                leader: leader.participant(),
+                supporters: supporters.into_iter().map(Server::participant).collect(),
+                votes,
                 followers: hosts_of(followers),
                 agreeing: hosts_of(servers.iter().filter(|it| it.config == leader.config)),
             })
@@ -200,8 +232,7 @@ impl Ensemble {
 /// Whether the server on `host` accepts a membership with these voters.
 pub(super) fn accepts(host: usize, voters: Hosts) -> bool {
     let listed = each(voters).find(|&it| sid(it) == sid(host));
-    let mut names = OwnHosts::new(Some(&line(host, Role::Participant)), Some(|_| false));
-    listed.is_none_or(|it| names.accept(&line(it, Role::Participant)))
+    listed.is_none_or(|it| OwnHosts::new(Some(line(host)), Some(|_| false)).accept(line(it)))
 }
 
 /// Keeps the servers whose own membership has a quorum among those that remain, as each decides by that.
@@ -217,8 +248,9 @@ fn deciding(mut servers: Vec<&Server>) -> Vec<&Server> {
 
 /// Lets one server act on another's notification. Returns `false` once none has anything to learn.
 fn exchange(servers: &mut Vec<Server>) -> bool {
-    let pairs = (0..servers.len()).flat_map(|a| (0..servers.len()).map(move |b| (a, b)));
-    for (a, b) in Vec::from_iter(pairs.filter(|(a, b)| a != b)) {
+    let count = servers.len();
+    let pairs = (0..count).flat_map(|a| (0..count).map(move |b| (a, b)));
+    for (a, b) in pairs.filter(|(a, b)| a != b) {
         let (own, other) = (&servers[a], &servers[b]);
         if !own.is_connected_to(other) {
             continue;

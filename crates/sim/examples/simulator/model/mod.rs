@@ -3,6 +3,7 @@
 //! `simulator model [--scope small|full] [--only NAME]` explores each scenario whose name contains
 //! NAME. It then disables each rule in turn, and requires a violation.
 
+mod cache;
 mod checks;
 mod election;
 mod scenario;
@@ -113,7 +114,8 @@ fn explore(
         HasDiscoveries::AnyOf([name].into())
     });
     let model = Ensemble::new(scenario.clone(), mutation);
-    let checker = model.checker().finish_when(end).spawn_bfs().join();
+    // Consecutive states of a depth-first search share most of their elections.
+    let checker = model.checker().finish_when(end).spawn_dfs().join();
     let violations = checker.discoveries().into_iter().map(|(name, path)| {
         let steps = Vec::from_iter(path.into_actions().iter().map(ToString::to_string));
         (name, steps.join(", "))

@@ -1,6 +1,8 @@
 //! Defines the ensembles that the model explores, and its bounds.
 
-use zooid_proto::members::{Member, Membership, Role};
+use std::sync::LazyLock;
+
+use zooid_proto::members::{Member, Membership};
 use zooid_zab::mutations::RepairSafeguard;
 
 /// A set of hosts. Bit N is host N + 1.
@@ -124,14 +126,16 @@ pub(super) fn sid(host: usize) -> i64 {
     if host == SPARE { 3 } else { host as i64 + 1 }
 }
 
-pub(super) fn line(host: usize, role: Role) -> Member {
-    let text = format!("h{host}:2888:3888");
-    let member = Member::parse(sid(host), &text, false).expect("the line is valid");
-    Member { role, ..member }
+pub(super) fn line(host: usize) -> &'static Member {
+    static LINES: LazyLock<[Member; SPARE + 1]> = LazyLock::new(|| {
+        let parse = |host| Member::parse(sid(host), &format!("h{host}:2888:3888"), false);
+        std::array::from_fn(|host| parse(host).expect("the line is valid"))
+    });
+    &LINES[host]
 }
 
 pub(super) fn membership(voters: Hosts, version: i64) -> Membership {
-    let members = each(voters).map(|host| (sid(host), line(host, Role::Participant)));
+    let members = each(voters).map(|host| (sid(host), line(host).clone()));
     Membership {
         members: members.collect(),
         version,

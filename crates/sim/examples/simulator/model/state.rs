@@ -1,19 +1,21 @@
 //! Defines a state of the model: each host's disk, and what only the checks know.
 
+use std::sync::Arc;
+
 use zooid_proto::provenance::{Position, Provenance};
 use zooid_proto::{Reader, Writer};
 
 use super::checks::Excuse;
 use super::scenario::{Hosts, SPARE};
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(super) enum TxnKind {
     Session,
     Write,
     Reconfig,
 }
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(super) struct Txn {
     pub(super) zxid: i64,
     pub(super) kind: TxnKind,
@@ -25,7 +27,7 @@ pub(super) struct Txn {
 pub(super) type Config = (i64, Hosts);
 
 /// A data directory.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Hash)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(super) struct Disk {
     pub(super) log: Vec<Txn>,
     pub(super) current_epoch: i64,
@@ -73,11 +75,17 @@ impl Disk {
 
 #[derive(Debug, Clone, Default, PartialEq, Eq, Hash)]
 pub(super) struct Host {
-    pub(super) disk: Disk,
+    pub(super) disk: Arc<Disk>,
     /// Its disk before its last term, for an old image.
-    pub(super) image: Disk,
+    pub(super) image: Arc<Disk>,
     /// Set if its disk has gone back to a state that looks intact, and it has not served since.
     pub(super) reverted: Option<Excuse>,
+}
+
+impl Host {
+    pub(super) fn disk_mut(&mut self) -> &mut Disk {
+        Arc::make_mut(&mut self.disk)
+    }
 }
 
 /// A write that a client has seen succeed.
@@ -89,7 +97,7 @@ pub(super) struct AcknowledgedWrite {
     pub(super) is_standalone: bool,
 }
 
-/// An established leader, and the hosts that follow it.
+/// An established leader that has not committed a client's request yet, and the hosts that follow it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub(super) struct Term {
     pub(super) leader: usize,
@@ -97,7 +105,6 @@ pub(super) struct Term {
     pub(super) config: Config,
     /// The hosts whose `zoo.cfg` lists the leader's voters. The others have the scenario's other list.
     pub(super) agreeing: Hosts,
-    pub(super) has_written: bool,
 }
 
 /// Why the exploration stops at a state.

@@ -1,8 +1,8 @@
 //! Defines the steps of the model: elections, transactions, edits and storage faults.
 
 use std::fmt;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::sync::{Arc, Mutex};
 
 use stateright::{Model, Property};
 use zooid_proto::internal::begin_detour;
@@ -10,10 +10,11 @@ use zooid_proto::provenance::{Provenance, RecoveryCause};
 use zooid_proto::zxid::make;
 use zooid_zab::mutations::RepairSafeguard;
 
+use super::cache::{Attendance, Cache};
 use super::checks::{Excuse, INVARIANTS};
-use super::election::{Elected, Server, accepts, hosts_of, is_quorum};
+use super::election::{Elected, accepts, hosts_of, is_quorum};
 use super::scenario::{Hosts, Mutation, Origin, SPARE, Scenario, each, sid};
-use super::state::{AcknowledgedWrite, Config, Disk, Ending, Host, State, Term, Txn, TxnKind};
+use super::state::{AcknowledgedWrite, Config, Ending, Host, State, Term, Txn, TxnKind};
 
 /// The model of one scenario.
 pub(super) struct Ensemble {
@@ -21,6 +22,7 @@ pub(super) struct Ensemble {
     pub(super) mutation: Option<Mutation>,
     /// The states that end with each excuse.
     pub(super) excused: [AtomicU64; Excuse::ALL.len()],
+    cache: Mutex<Cache>,
 }
 
 /// How far a reconfiguration gets before its leader fails.
@@ -50,8 +52,8 @@ pub(super) enum Fault {
 
 #[derive(Clone)]
 pub(super) enum Step {
-    /// These servers start, and elect a leader. Each has had any `zoo.cfg` of the scenario put in place.
-    Elect(Vec<Arc<Server>>),
+    /// These hosts start with these voters, and elect a leader. Each may have any `zoo.cfg` of the scenario.
+    Elect(Vec<(usize, Hosts)>, Result<Arc<Elected>, Ending>),
     Session,
     Write,
     Reconfigure(Hosts, Progress),
@@ -68,8 +70,8 @@ impl fmt::Display for Step {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let names = |hosts| String::from_iter(each(hosts).map(|host| (host + 1).to_string()));
         match *self {
-            Step::Elect(ref servers) => {
-                let server = |it: &Arc<Server>| format!(" {}:{}", it.host + 1, names(it.config.1));
+            Step::Elect(ref servers, _) => {
+                let server = |it: &(usize, Hosts)| format!(" {}:{}", it.0 + 1, names(it.1));
                 write!(f, "elect{}", String::from_iter(servers.iter().map(server)))
             }
             Step::Session => write!(f, "session"),
@@ -121,28 +123,25 @@ impl Model for Ensemble {
 
     fn next_state(&self, last: &State, step: Step) -> Option<State> {
         self.select_rules();
-        if let Step::Elect(servers) = &step {
-            let servers = Vec::from_iter(servers.iter().map(|it| Server::clone(it)));
-            let elected = self.elect(servers.clone());
-            if let Some(ending) = self.judge(last, &servers, elected.as_ref()) {
-                return Some(State {
-                    ending: Some(ending),
-                    ..last.clone()
-                });
-            }
-            let elected = elected.filter(|_| last.terms < self.scenario.max_terms)?;
-            let mut state = last.clone();
-            self.establish(&mut state, &elected);
-            state.terms += 1;
-            return Some(state);
-        }
         let mut state = last.clone();
         match step {
-            Step::Elect(..) => unreachable!("handled above"),
+            Step::Elect(_, Err(ending)) => state.ending = Some(ending),
+            Step::Elect(_, Ok(elected)) => {
+                self.establish(&mut state, &elected);
+                state.terms += 1;
+            }
             Step::Session => state.commit(TxnKind::Session, &self.scenario.lists),
             Step::Write => state.commit(TxnKind::Write, &self.scenario.lists),
             Step::Reconfigure(voters, progress) => state.reconfigure(voters, progress),
             Step::Fault(host, fault) => state.inject(host, fault),
+        }
+        // Only a fault reads an image, so states that differ in nothing else have the same future.
+        if state.faults == self.scenario.max_faults {
+            let none = Arc::default();
+            state
+                .hosts
+                .iter_mut()
+                .for_each(|host| host.image = Arc::clone(&none));
         }
         Some(state)
     }
@@ -171,6 +170,7 @@ impl Ensemble {
             scenario,
             mutation,
             excused: Default::default(),
+            cache: Mutex::default(),
         }
     }
 
@@ -184,19 +184,17 @@ impl Ensemble {
 
     /// Lets empty hosts form an ensemble, and acknowledge a write.
     fn found(&self, state: &mut State, hosts: Hosts) {
-        let servers = each(hosts)
-            .filter_map(|host| self.start(state, host, hosts))
-            .collect();
-        self.establish(
-            state,
-            &self.elect(servers).expect("empty servers elect a leader"),
-        );
+        let start = |host: usize| self.start(&state.hosts[host].disk, host, hosts);
+        let servers = Vec::from_iter(each(hosts).filter_map(start));
+        let elected = self.elect(&Vec::from_iter(&servers));
+        self.establish(state, &elected.expect("empty servers elect a leader"));
+        let mut term = state.term();
         state.commit(TxnKind::Write, &self.scenario.lists);
-        if let (Origin::Lagging, Some(term)) = (self.scenario.origin, &mut state.term) {
+        if self.scenario.origin == Origin::Lagging {
             term.hosts &= !1;
+            state.term = Some(term);
             state.commit(TxnKind::Write, &self.scenario.lists);
         }
-        state.term = None;
         each(hosts).for_each(|host| state.hosts[host].image = state.hosts[host].disk.clone());
     }
 
@@ -216,36 +214,55 @@ impl Ensemble {
 
     /// Adds an election for each subset of the hosts, and each choice of their files.
     fn add_elections(&self, state: &State, steps: &mut Vec<Step>) {
+        let cache = &mut *self.cache.lock().expect("no step has panicked");
+        let hosts = each(self.scenario.hosts());
+        let started = hosts.map(|host| (host, cache.start(self, host, &state.hosts[host].disk)));
+        let started = Vec::from_iter(started);
         // Each host is down (0), or has the file at that position, counting from 1.
-        let mut choices = vec![([0; SPARE + 1], Vec::<Arc<Server>>::new())];
-        for host in each(self.scenario.hosts()) {
-            let files = self.scenario.files(host).into_iter();
-            let servers = files.filter_map(|file| self.start(state, host, file));
-            let servers = Vec::from_iter(servers.map(Arc::new));
+        let mut choices = vec![[0; SPARE + 1]];
+        for &(host, ref servers) in &started {
             let twin = self.twin_before(state, host);
-            for (chosen, present) in choices.clone() {
+            for mut chosen in choices.clone() {
                 // A live connection keeps out a second host with the same ID.
-                if present.iter().any(|it| sid(it.host) == sid(host)) {
+                if (0..host).any(|other| chosen[other] > 0 && sid(other) == sid(host)) {
                     continue;
                 }
                 let limit = twin.map_or(servers.len(), |twin| chosen[twin]);
-                for (at, server) in servers.iter().enumerate().take(limit) {
-                    let (mut chosen, mut present) = (chosen, present.clone());
-                    chosen[host] = at + 1;
-                    present.push(server.clone());
-                    choices.push((chosen, present));
+                for file in 1..=limit.min(servers.len()) {
+                    chosen[host] = file;
+                    choices.push(chosen);
                 }
             }
         }
-        let elections = choices.into_iter().map(|it| it.1).filter(|servers| {
-            let hosts = hosts_of(servers.iter().map(|it| &**it));
-            servers.iter().any(|it| is_quorum(it.config.1, hosts))
-        });
-        steps.extend(elections.map(Step::Elect));
+        let mut servers = Vec::new();
+        for chosen in choices {
+            let mut key = Attendance::default();
+            servers.clear();
+            for (host, all) in started.iter().filter(|it| chosen[it.0] > 0) {
+                let (number, server) = &all[chosen[*host] - 1];
+                key[*host] = *number;
+                servers.push(server);
+            }
+            let hosts = hosts_of(servers.iter().copied());
+            if !servers.iter().any(|it| is_quorum(it.config.1, hosts)) {
+                continue;
+            }
+            let elected = cache.elect(self, key, &servers);
+            let result = match (
+                self.judge(state, &servers, elected.map(|it| &**it)),
+                elected,
+            ) {
+                (Some(ending), _) => Err(ending),
+                (_, Some(elected)) if state.terms < self.scenario.max_terms => Ok(elected.clone()),
+                _ => continue,
+            };
+            let lists = servers.iter().map(|it| (it.host, it.config.1));
+            steps.push(Step::Elect(lists.collect(), result));
+        }
     }
 
     fn add_transactions(&self, state: &State, term: Term, steps: &mut Vec<Step>) {
-        if !is_quorum(term.config.1, term.hosts) || term.has_written {
+        if !is_quorum(term.config.1, term.hosts) {
             return;
         }
         steps.push(Step::Write);
@@ -308,7 +325,7 @@ impl Ensemble {
         for host in each(hosts) {
             let host = &mut state.hosts[host];
             (host.image, host.reverted) = (host.disk.clone(), reverted.filter(|_| is_behind));
-            let disk = &mut host.disk;
+            let disk = host.disk_mut();
             (disk.current_epoch, disk.accepted_epoch) = (epoch, epoch);
             (disk.log, disk.stopped_at, disk.proposed) = (log.clone(), None, None);
             if self.scenario.reconfigures {
@@ -320,7 +337,6 @@ impl Ensemble {
             hosts,
             config,
             agreeing: elected.agreeing,
-            has_written: false,
         });
         state.record_service(&self.scenario.lists);
         state.term.take_if(|_| config.1 >> leader.host & 1 == 0);
@@ -342,7 +358,7 @@ impl State {
             id: self.txns,
         };
         self.txns += 1;
-        each(hosts).for_each(|host| self.hosts[host].disk.log.push(txn));
+        each(hosts).for_each(|host| self.hosts[host].disk_mut().log.push(txn));
         txn
     }
 
@@ -357,10 +373,7 @@ impl State {
             });
         }
         self.record_service(lists);
-        self.term = Some(Term {
-            has_written: true,
-            ..term
-        });
+        self.term = None;
     }
 
     fn reconfigure(&mut self, voters: Hosts, progress: Progress) {
@@ -374,8 +387,8 @@ impl State {
             Progress::Committed => (term.hosts, term.hosts),
         };
         let config: Config = (self.append(TxnKind::Reconfig, logged).zxid, voters);
-        each(logged).for_each(|host| self.hosts[host].disk.proposed = Some(config));
-        each(committed).for_each(|host| self.hosts[host].disk.commit_config(config));
+        each(logged).for_each(|host| self.hosts[host].disk_mut().proposed = Some(config));
+        each(committed).for_each(|host| self.hosts[host].disk_mut().commit_config(config));
         self.term = None;
         if progress == Progress::Committed {
             self.term = Some(Term { config, ..term });
@@ -390,7 +403,7 @@ impl State {
         let term = self.term();
         let written = self.writes.iter().map(|write| write.id);
         for host in each(term.hosts) {
-            let disk = &mut self.hosts[host].disk;
+            let disk = self.hosts[host].disk_mut();
             let is_own = term.config.0 > 0 || term.agreeing >> host & 1 == 1;
             let other = lists
                 .iter()
@@ -424,7 +437,7 @@ impl State {
 
     /// Acknowledges a write as a standalone server, which `node::startup` records.
     fn serve_alone(&mut self, host: usize) {
-        let (disk, id) = (&mut self.hosts[host].disk, self.txns);
+        let (disk, id) = (self.hosts[host].disk_mut(), self.txns);
         let (mut provenance, last) = (disk.provenance(), disk.last_zxid());
         if disk.current_epoch > provenance.committed.epoch {
             provenance.committed.epoch = disk.current_epoch;
@@ -459,7 +472,7 @@ impl State {
         let Host { disk, reverted, .. } = &mut self.hosts[at];
         match fault {
             Fault::ServeAlone => {}
-            Fault::Wipe => (*disk, *reverted) = (Disk::default(), None),
+            Fault::Wipe => (*disk, *reverted) = (Arc::default(), None),
             Fault::OldImage | Fault::Copy(_) => {
                 if source.position() < disk.position()
                     || disk.log.iter().any(|txn| !source.has(txn.id))
@@ -470,12 +483,13 @@ impl State {
             }
             Fault::StaleRecord => {
                 // A member has recovered before it writes anything else.
-                let mut provenance = source.provenance();
+                let (disk, mut provenance) = (Arc::make_mut(disk), source.provenance());
                 (provenance.recovery, provenance.standalone_after) = (None, None);
                 disk.set_provenance(&provenance);
                 disk.recorded_writes = source.recorded_writes;
             }
             Fault::CutLog { was_clean } => {
+                let disk = Arc::make_mut(disk);
                 let (mut provenance, position) = (disk.provenance(), disk.position());
                 let is_recorded = was_clean
                     || provenance.committed.zxid >= position.zxid
