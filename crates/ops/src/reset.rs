@@ -8,12 +8,13 @@ use zooid_backup::RESTORED;
 use zooid_backup::lineage::LINEAGE;
 use zooid_config::{Config, Membership, Role};
 use zooid_runtime::claim;
+use zooid_runtime::internal::reset_marker;
 use zooid_store::error::IoContext as _;
 use zooid_store::truncate::finish_emptying;
 use zooid_store::{DataDirs, FileSystem as _, OsFileSystem, kept, record};
 
 use crate::data_dir::{RECOVERED, data_files};
-use crate::files::write_atomically;
+use crate::files::{create_dirs, write_atomically};
 use crate::fork;
 use crate::kept_membership::KeptMembership;
 
@@ -98,6 +99,10 @@ impl Reset<'_> {
             }
         }
         KeptMembership::new(Some(self.config), data_dir).carry_over("reset")?;
+        let marker = reset_marker(dirs);
+        create_dirs(&dirs.snap_dir())
+            .and_then(|()| write_atomically(&marker, "format=1\n"))
+            .on("write to", &marker)?;
         for dirs in copy.iter().chain([dirs]) {
             fork::set_ownership(dirs, &self.dirs)?;
         }
@@ -166,6 +171,8 @@ mod tests {
             };
             let config = || examine(sources.clone()).config.unwrap();
             Reset::new(&config()).run().unwrap();
+            let marker = fs::read_to_string(data.join("version-2/zooid-was-reset"));
+            assert_eq!(marker.unwrap(), "format=1\n");
             let kept = config().membership.map(|it| (it.members.len(), it.version));
             assert_eq!(kept, expected, "{listed:?} {stored:?}");
         }

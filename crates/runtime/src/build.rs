@@ -11,7 +11,6 @@ use crate::ensemble::status::MemberStatus;
 use crate::ensemble::{self, EnsembleEngine};
 use crate::error::StartError;
 use crate::inbox::{CoreMessage, MemberInput};
-use crate::nested_database::has_preserved_copy;
 use crate::net::clients;
 use crate::net::handshakes::TlsHandshakeTracker;
 use crate::net::listen::BoundPort;
@@ -322,7 +321,8 @@ impl CoreDependencies<'_> {
         options.failure_timeout_ms = Some(extensions.failure_timeout_ms);
         options.is_unused_restore = restore_epoch.is_some();
         set_host_check(&mut options, ensemble::members::is_local);
-        set_was_reset(&mut options, has_preserved_copy(&config.data_dir));
+        let marker = files.stat(&crate::open::reset_marker(dirs));
+        set_was_reset(&mut options, !matches!(marker, Ok(None)));
         self.shared.storage.configure(&mut options);
         // Adds the forks of earlier releases. `unused_restore_epoch` has logged a failure.
         if let Some(provenance) = &mut options.provenance

@@ -44,6 +44,10 @@ pub fn explain_nested_database(config: &Config) -> Option<String> {
     crate::nested_database::explain(config, &crate::open::directories(config))
 }
 
+pub fn reset_marker(dirs: &zooid_store::DataDirs) -> std::path::PathBuf {
+    crate::open::reset_marker(dirs)
+}
+
 pub fn write_membership(base: &Path, members: &Membership) -> Result<(), StoreError> {
     crate::config_files::write_membership(&OsFileSystem, base, members)
 }

@@ -38,12 +38,6 @@ fn has_data(dirs: &DataDirs) -> bool {
         .any(|list| list(dirs, &OsFileSystem).is_ok_and(|files| !files.is_empty()))
 }
 
-/// Whether a reset or a repair has set a database aside in `data_dir`.
-pub(crate) fn has_preserved_copy(data_dir: &Path) -> bool {
-    let entries = std::fs::read_dir(data_dir).into_iter().flatten().flatten();
-    entries.map(|it| it.path()).any(|it| is_preserved_copy(&it))
-}
-
 fn is_preserved_copy(dir: &Path) -> bool {
     let name = dir.file_name().unwrap_or_default().to_string_lossy();
     name.starts_with(PRESERVED_DIR_PREFIX)

@@ -246,6 +246,12 @@ pub fn directories(config: &Config) -> DataDirs {
     DataDirs::new(config.data_dir.clone(), log_dir)
 }
 
+/// The file that keeps a member that was reset from founding an ensemble while a voter is absent. It is
+/// among the snapshots, so a script that removes `version-2` starts afresh as it does with Java.
+pub(crate) fn reset_marker(dirs: &DataDirs) -> std::path::PathBuf {
+    dirs.snap_dir().join("zooid-was-reset")
+}
+
 /// Returns the files in which a member persists its membership, if any.
 pub fn config_files(config: &Config, files: &dyn FileSystem) -> Option<ConfigFiles> {
     let (file, member) = (config.file.as_deref(), config.ensemble.as_ref()?);

@@ -1,14 +1,16 @@
 """`reset`, `restore` and `recover` keep a member's server ID, and never let a zxid repeat."""
 
 import os
+import re
 import shutil
 import time
 from pathlib import Path
 
+from harness.expect import eventually
 from harness.server import Server
 
 from . import faults
-from .cluster import count, fill, succeed, zooid
+from .cluster import count, fill, require_not_serving, succeed, zooid
 
 FUTURE_ZXID = 0x7000_0000 << 32
 """Far above the epoch that the clock suggests, so that only the data directory can tell a later command about it."""
@@ -90,3 +92,23 @@ def test_above_zxid_outlasts_a_reset(folder):
     assert issued > FUTURE_ZXID
     succeed("reset", "-c", server.config, "--force")
     assert restore_and_write() >> 32 > issued >> 32
+
+
+def test_only_a_reset_makes_empty_members_wait(cluster):
+    two = cluster.members[:2]
+    fill(cluster.begin(), "/app", 5)
+    cluster.stop()
+    # This reset has nothing to preserve.
+    two[0].wipe()
+    for member in two:
+        succeed("reset", "-c", member.config)
+    cluster.start(*two)
+    require_not_serving(*two)
+    eventually(lambda: all("waiting for members" in one.log() for one in two), two[0].log_tail)
+    (marker,) = re.findall(r"remove (\S+) from each dataDir", cluster.findings())
+
+    cluster.stop()
+    Path(two[0].data, marker).unlink()
+    # A script that starts afresh leaves the preserved copy.
+    shutil.rmtree(faults.directory(two[1]))
+    assert count(cluster.serve(*two), "/app") == 0

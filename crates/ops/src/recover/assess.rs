@@ -123,7 +123,7 @@ impl Assessment {
         if self.latest.last_zxid <= 0 && self.latest.vote().0 == 0 {
             blockers.push(format!(
                 "server.{} has no data, so the new ensemble would be empty: run this on a member with data. To start \
-                 empty, run `zooid reset` on every member. If one is gone, also move zooid-replaced.* out of each dataDir",
+                 empty, run `zooid reset` on every member. If one is gone, also remove version-2/zooid-was-reset from each dataDir",
                 self.latest.id
             ));
         }
