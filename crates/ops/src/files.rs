@@ -3,16 +3,7 @@
 use std::io;
 use std::path::{Path, PathBuf};
 
-use zooid_config::Config;
 use zooid_store::{AtomicFile, FileSystem as _, OsFileSystem};
-
-/// Returns whether the server has a snapshot or a log.
-pub(crate) fn has_data(config: &Config) -> bool {
-    let is_data = |name: String| name.starts_with("snapshot.") || name.starts_with("log.");
-    let dirs = [&config.data_dir, &config.data_log_dir];
-    dirs.iter()
-        .any(|dir| file_names(&dir.join("version-2")).any(is_data))
-}
 
 /// Returns the names in a directory, or none if it cannot be read.
 pub(crate) fn file_names(dir: &Path) -> impl Iterator<Item = String> + use<> {

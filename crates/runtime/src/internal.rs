@@ -44,6 +44,10 @@ pub fn explain_nested_database(config: &Config) -> Option<String> {
     crate::nested_database::explain(config, &crate::open::directories(config))
 }
 
+pub fn has_data(config: &Config) -> Result<bool, StoreError> {
+    crate::nested_database::has_data(&crate::open::directories(config))
+}
+
 pub fn reset_marker(dirs: &zooid_store::DataDirs) -> std::path::PathBuf {
     crate::open::reset_marker(dirs)
 }

@@ -1,14 +1,18 @@
 //! Keeps an empty server from founding a database beside one that a wrong `dataDir` hides.
 
-use std::path::Path;
+use std::collections::BTreeSet;
+use std::io::ErrorKind;
+use std::path::{Path, PathBuf};
 
 use zooid_config::Config;
+use zooid_store::error::IoContext;
 use zooid_store::kept::PRESERVED_DIR_PREFIX;
-use zooid_store::{DataDirs, OsFileSystem};
+use zooid_store::{DataDirs, FileSystem, OsFileSystem, StoreError};
 
-/// Describes the database in a subdirectory, if there is one and the server has no data of its own.
+/// Describes the database in a subdirectory, if there may be one and the server has no data of its own.
 pub(crate) fn explain(config: &Config, dirs: &DataDirs) -> Option<String> {
-    if has_data(dirs) {
+    // The start itself fails if its own directories are unreadable.
+    if has_data(dirs).unwrap_or(true) {
         return None;
     }
     let roots = [
@@ -16,29 +20,61 @@ pub(crate) fn explain(config: &Config, dirs: &DataDirs) -> Option<String> {
         ("dataLogDir", &config.data_log_dir),
     ];
     roots.into_iter().find_map(|(setting, root)| {
-        let children = std::fs::read_dir(root).ok()?.flatten();
-        let mut children = Vec::from_iter(children.map(|entry| entry.path()));
-        children.sort();
-        let is_database = |dir: &&std::path::PathBuf| {
-            !is_preserved_copy(dir) && has_data(&DataDirs::new(*dir, None))
-        };
-        let nested = children.iter().find(is_database)?.display();
-        Some(format!(
-            "{} has no data, but {nested} holds a database, so this server does not create a new one. To use \
-             that database, set {setting}={nested} (with the Helm chart: persistence.claimsOf). Otherwise, move \
-             it out of {setting}",
-            root.display()
-        ))
+        let empty = root.display();
+        Some(match find(root).transpose()? {
+            Ok(nested) => format!(
+                "{empty} has no data, but {nested} holds a database, so this server does not create a new one. To use \
+                 that database, set {setting}={nested} (with the Helm chart: persistence.claimsOf). Otherwise, move \
+                 it out of {setting}",
+                nested = nested.display()
+            ),
+            Err(error) => format!(
+                "{empty} has no data, but an unreadable subdirectory may hold a database, so this server does not \
+                 create a new one: {error}. Make it readable, or move it out of {setting}"
+            ),
+        })
     })
 }
 
-fn has_data(dirs: &DataDirs) -> bool {
-    [DataDirs::snapshots, DataDirs::logs]
-        .iter()
-        .any(|list| list(dirs, &OsFileSystem).is_ok_and(|files| !files.is_empty()))
+fn find(root: &Path) -> Result<Option<PathBuf>, StoreError> {
+    let entries = match OsFileSystem.list(root) {
+        Err(error) if error.kind() == ErrorKind::NotFound => return Ok(None),
+        entries => entries.on("list", root)?,
+    };
+    for name in BTreeSet::from_iter(entries.into_iter().map(|entry| entry.name)) {
+        let dir = root.join(&name);
+        if !dir.is_dir() || name.starts_with(PRESERVED_DIR_PREFIX) {
+            continue;
+        }
+        match has_data(&DataDirs::new(&dir, None)) {
+            Ok(true) => return Ok(Some(dir)),
+            // File systems and storage drivers keep such directories for root on a new volume.
+            Err(error) if name != "lost+found" && !name.starts_with('.') => return Err(error),
+            _ => {}
+        }
+    }
+    Ok(None)
 }
 
-fn is_preserved_copy(dir: &Path) -> bool {
-    let name = dir.file_name().unwrap_or_default().to_string_lossy();
-    name.starts_with(PRESERVED_DIR_PREFIX)
+/// Whether the directories have a snapshot or a log.
+pub(crate) fn has_data(dirs: &DataDirs) -> Result<bool, StoreError> {
+    Ok(!dirs.snapshots(&OsFileSystem)?.is_empty() || !dirs.logs(&OsFileSystem)?.is_empty())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_unreadable_subdirectory_may_hide_a_database() {
+        for (name, may_hide) in [("data", true), ("lost+found", false), (".snapshot", false)] {
+            let root = tempfile::tempdir().unwrap();
+            let dir = root.path().join(name);
+            std::fs::create_dir(&dir).unwrap();
+            std::fs::write(root.path().join("myid"), "1").unwrap();
+            // Unlike permissions, a loop also stops root.
+            std::os::unix::fs::symlink("version-2", dir.join("version-2")).unwrap();
+            assert_eq!(find(root.path()).is_err(), may_hide, "{name}");
+        }
+    }
 }

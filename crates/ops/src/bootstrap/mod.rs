@@ -25,11 +25,12 @@ use zooid_config::internal::read_stored_versions;
 use zooid_config::{ConfigSources, Member, Membership, Role, examine, stored_membership_path};
 use zooid_proto::defaults::CLIENT_PORT;
 use zooid_proto::zxid;
+use zooid_runtime::internal::has_data;
 use zooid_runtime::internal::{explain_nested_database, retire_memberships, write_membership};
 use zooid_runtime::joining::{LEAVE, LEAVE_ID};
 use zooid_store::layout::INITIALIZE;
 
-use crate::files::{create_dirs, has_data, with_owner, write_atomically};
+use crate::files::{create_dirs, with_owner, write_atomically};
 use crate::kept_membership::CARRIED_OVER;
 use crate::recover::last_recovery_epoch;
 pub use discovery::is_waiting;
@@ -107,7 +108,7 @@ pub fn prepare(
     for dir in [&config.data_dir, &config.data_log_dir] {
         create_dirs(dir).with_context(|| format!("cannot create {}", dir.display()))?;
     }
-    if has_data(&config) {
+    if has_data(&config)? {
         // The data comes from a chart with a static membership, which this list reproduces.
         let extra = (!peers.is_initial_member()).then(|| this_member(Role::Participant));
         write_list(&base, 0, initial_members().chain(extra))?;

@@ -3,10 +3,11 @@
 use std::io;
 
 use zooid_config::Config;
+use zooid_runtime::internal::has_data;
 use zooid_runtime::owners::PENDING;
 use zooid_store::layout::INITIALIZE;
 
-use crate::files::{create_dirs, has_data, write_atomically};
+use crate::files::{create_dirs, write_atomically};
 
 /// Persists the server ID, and clears `config.owners` unless this server must assign the initial
 /// ACLs.
@@ -19,7 +20,7 @@ pub fn prepare_data_dir(config: &mut Config) -> io::Result<()> {
     // start finish an interrupted assignment.
     let pending = config.data_dir.join(PENDING);
     let may_initialise = config.db_autocreate || config.data_log_dir.join(INITIALIZE).exists();
-    if config.my_id == Some(1) && may_initialise && !has_data(config) {
+    if config.my_id == Some(1) && may_initialise && !has_data(config).map_err(io::Error::other)? {
         write_atomically(&pending, "")?;
     } else if !pending.exists() {
         config.owners.clear();

@@ -15,12 +15,13 @@ use zooid_proto::address;
 use zooid_runtime::admission::{ADMISSION_FILE, Admission};
 use zooid_runtime::config_files::ConfigFiles;
 use zooid_runtime::control::export_settings::{SCRIPTS, SettingsTemplate};
+use zooid_runtime::internal::has_data;
 use zooid_runtime::internal::record_used_invitation;
 use zooid_runtime::{claim, open::directories};
 use zooid_store::{AtomicFile, OsFileSystem};
 
 use super::invitation::{Invitation, JoinToken};
-use crate::files::{create_dirs, has_data, membership_files, with_owner};
+use crate::files::{create_dirs, membership_files, with_owner};
 use crate::shell::quote;
 
 /// The file in the data directory with the ID of the installed invitation.
@@ -275,7 +276,7 @@ fn with_key_store(mut text: Vec<u8>, setting: &str, path: &Path) -> Vec<u8> {
 
 /// Refuses to take over a running server, or the data of another one.
 fn check_data(config: &Config, file: &Path, invitation: &Invitation) -> anyhow::Result<()> {
-    if !has_data(config) {
+    if !has_data(config)? {
         return Ok(());
     }
     let (id, dirs) = (invitation.server_id, directories(config));
