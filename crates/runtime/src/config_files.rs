@@ -12,6 +12,9 @@ use zooid_store::{FileSystem, StoreError};
 /// The maximum number of bytes read from a configuration file.
 const MAX_CONFIG_BYTES: u64 = 16 << 20;
 
+/// The label of the memberships that an edit has retired.
+const EDIT: &str = "edit";
+
 /// Held while the configuration file is read and rewritten, which reloads and reconfigurations both do.
 pub(crate) static REWRITING: parking_lot::Mutex<()> = parking_lot::Mutex::new(());
 
@@ -92,7 +95,7 @@ impl ConfigFiles {
         if choice == MembershipChoice::Edited {
             tracing::warn!("the configured members were edited, and replace the stored membership");
             let named = config.dynamic_config_file.as_deref();
-            retire(files, &base, "edit", named, |_| true)?;
+            retire(files, &base, EDIT, named, |_| true)?;
         }
         let backup = || members_in(&with_suffix(config.file.as_ref()?, ".bak"), files);
         let origin = match configured.version {
@@ -124,6 +127,33 @@ impl ConfigFiles {
         };
         self.store_origin(files, base)?;
         write_membership(files, base, members)
+    }
+
+    /// Restores the versions that an edit has retired, if the ensemble still has one of them. The edit
+    /// has then not taken effect: an earlier file is still stale, and a repeated edit is still an edit.
+    fn take_back_if_edit_is_undone(
+        &self,
+        files: &dyn FileSystem,
+        members: &Membership,
+    ) -> Result<(), StoreError> {
+        let Some(base) = &self.stored else {
+            return Ok(());
+        };
+        let retired_base = retired(base, EDIT);
+        let versions = read_stored_versions(&retired_base);
+        let known = versions.get(&members.version).and_then(Option::as_ref);
+        if known.is_none_or(|it| it.dynamic_file(false) != members.dynamic_file(false)) {
+            return Ok(());
+        }
+        // A read-only file keeps the edited lines, so they must become version 0 and count as stale.
+        let is_restored = |&it: &i64| it <= members.version && (it > 0 || self.is_writable);
+        // The newest goes first, so that a crash cannot leave an older one in effect.
+        for version in versions.into_keys().rev().filter(is_restored) {
+            let [from, to] = [&retired_base, base].map(|it| membership_file(it, Some(version)));
+            files.rename(&from, &to).on("rename", &from)?;
+            sync_parent(files, base)?;
+        }
+        Ok(())
     }
 
     /// The base paths of all membership files.
@@ -179,6 +209,7 @@ impl ConfigFiles {
     pub fn commit(&self, files: &dyn FileSystem, text: &str) -> Result<(), StoreError> {
         let _rewriting = REWRITING.lock();
         let members = self.parsed(text)?;
+        self.take_back_if_edit_is_undone(files, &members)?;
         self.store(files, &members)?;
         if self.is_writable {
             write_membership(files, &self.path, &members)?;
@@ -241,13 +272,18 @@ pub(crate) fn retire(
     for version in [None].into_iter().chain(versions.into_iter().map(Some)) {
         let path = membership_file(base, version);
         if path.canonicalize().is_ok_and(|real| Some(real) != named) {
-            let name = path.file_name().unwrap_or_default().to_string_lossy();
-            let retired = path.with_file_name(format!("before-{label}.{name}"));
-            files.rename(&path, &retired).on("rename", &path)?;
+            files
+                .rename(&path, &retired(&path, label))
+                .on("rename", &path)?;
             sync_parent(files, base)?;
         }
     }
     Ok(())
+}
+
+fn retired(path: &Path, label: &str) -> PathBuf {
+    let name = path.file_name().unwrap_or_default().to_string_lossy();
+    path.with_file_name(format!("before-{label}.{name}"))
 }
 
 /// Removes the proposal beside `base`, unless it is newer than the committed `version`.
@@ -434,6 +470,33 @@ mod tests {
         std::fs::remove_file(&config).unwrap();
         let apart = ConfigFiles::find(Some(&config), dir.path(), 1, &OsFileSystem);
         assert_eq!(apart.path, dir.path().join("zk.cfg"));
+    }
+
+    #[test]
+    fn an_edit_that_the_ensemble_has_undone_leaves_no_trace() {
+        let [dir, data] = [(); 2].map(|()| tempfile::tempdir().unwrap());
+        let (file, data) = (dir.path().join("zoo.cfg"), data.path());
+        std::fs::write(data.join("myid"), "1").unwrap();
+        let lines =
+            |count| String::from_iter((1..=count).map(|id| format!("server.{id}=h{id}:1:2\n")));
+        // Returns the number of members at the start. The leader then sends its three.
+        let start_with = |count| {
+            let settings = "clientPort=3\ninitLimit=5\nsyncLimit=2\nreconfigEnabled=true";
+            let text = format!("dataDir={}\n{settings}\n{}", data.display(), lines(count));
+            std::fs::write(&file, text).unwrap();
+            let sources = zooid_config::ConfigSources {
+                file: Some(file.clone()),
+                ..Default::default()
+            };
+            let config = Config::load(sources).unwrap().config;
+            let mut files = ConfigFiles::find(Some(&file), data, 1, &OsFileSystem);
+            files.adopt(&OsFileSystem, &config).unwrap();
+            files
+                .commit(&OsFileSystem, &(lines(3) + "version=100000005"))
+                .unwrap();
+            config.membership.unwrap().members.len()
+        };
+        assert_eq!([2, 4, 4, 2].map(start_with), [2, 4, 4, 3]);
     }
 
     #[test]
