@@ -95,11 +95,13 @@ fn query(
     let listed = member.secure_client().map(|client| client.port);
     let port = listed.or(config.secure_port).filter(|_| tls.is_some());
     let secure = port.and_then(|port| hosts::secure_address(member, port));
+    let id = member.id;
     async move {
         for (address, tls) in [(plaintext, None), (secure, tls)] {
             let Some(address) = address else { continue };
             let member = observe(&address, tls.as_ref(), limit).await;
-            if member.is_running() {
+            // On a shared host, the common port belongs to only one of the members.
+            if member.is_running() && member.id.is_none_or(|reported| reported == id) {
                 return Some(member);
             }
         }
