@@ -51,7 +51,6 @@ def prepare() -> None:
         overlay(directory)
     for directory in ("/etc/zooid", "/var/lib/zooid", "/srv/backup"):
         os.makedirs(directory, exist_ok=True)
-    network.command("mount", "-t", "tmpfs", "backup", "/srv/backup")
     network.write_etc("passwd", f"root:x:0:0::/root:/bin/sh\nzooid:x:{USER_ID}:{USER_ID}::/:/bin/false\n")
     network.write_etc("group", f"root:x:0:\nzooid:x:{USER_ID}:\n")
     network.write_etc("nsswitch.conf", "hosts: files\n")
@@ -76,6 +75,7 @@ class Site:
     def __init__(self) -> None:
         self.home = ROOT / "workstation"
         self.home.mkdir(parents=True)
+        network.command("mount", "-t", "tmpfs", "backup", "/srv/backup")
         self.disks: dict[str, Volume] = {}
         self.translates_to_tls = False
         """Runs the guides as docs/guides/deploy.md says for an ensemble with TLS, and connects clients with it."""
@@ -219,3 +219,4 @@ class Site:
             for disk in self.disks.values():
                 disk.unmount()
             shutil.rmtree(ROOT)
+            network.command("umount", "/srv/backup")
