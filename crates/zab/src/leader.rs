@@ -404,6 +404,7 @@ impl Leader {
         // Followers receive the proposal while the local write is still in flight. This is safe
         // because the leader counts itself only once that write is durable.
         let own = core.store.append(proposal.clone(), &mut core.out);
+        core.review_if_first(zxid);
         self.outstanding.push_back(OutstandingProposal {
             zxid,
             tracker,

@@ -19,6 +19,13 @@ impl PeerContext {
         self.store.end() <= 0 && self.store.accepted_epoch() == 0 && self.recovery().is_none()
     }
 
+    /// Requests that the timeline is published if `zxid` begins an epoch. Until then, readers of the log
+    /// would have to judge that boundary by its digests.
+    #[inline]
+    pub(crate) fn review_if_first(&mut self, zxid: i64) {
+        self.elections.reports.needs_review |= counter(zxid) == 1;
+    }
+
     pub(crate) fn is_unused_restore(&self) -> bool {
         self.restored_zxid.is_some() && self.store.current_epoch() == self.startup_epoch
     }

@@ -79,6 +79,7 @@ impl Learner {
         if self.observer && !logs {
             return core.store.append_in_memory(proposal);
         }
+        core.review_if_first(proposal.zxid);
         let pending = core.store.append(proposal, &mut core.out);
         // Observers do not acknowledge proposals, even if they log them.
         if !self.observer {

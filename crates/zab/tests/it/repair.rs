@@ -109,7 +109,7 @@ fn peer(world: &mut World, sid: Sid) -> &mut Peer {
     world.servers.get_mut(&sid).unwrap().peer.as_mut().unwrap()
 }
 
-fn status(world: &mut World, sid: Sid) -> DataStatus {
+pub(crate) fn status(world: &mut World, sid: Sid) -> DataStatus {
     peer(world, sid).data_status()
 }
 
@@ -583,4 +583,17 @@ fn member_that_served_empty_requests_the_snapshot_from_an_earlier_release() {
     let result = std::panic::catch_unwind(test);
     RepairSafeguard::disable([]);
     assert!(result.is_err());
+}
+
+#[test]
+fn start_of_an_epoch_is_published_with_its_first_transaction() {
+    let mut world = new_world(3);
+    world.start_all();
+    let leader = world.settle(10_000);
+    world.propose(leader);
+    world.deliver();
+    for server in world.servers.values() {
+        let timeline = &server.options.provenance.as_ref().unwrap().timeline;
+        assert_eq!(timeline.last_epoch(), Some(1));
+    }
 }
