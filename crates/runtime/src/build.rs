@@ -39,7 +39,7 @@ use zooid_node::recover::CommittedLogTail;
 use zooid_node::{ServerCore, ServerState};
 use zooid_store::layout::DirLocks;
 use zooid_store::log::{LogOptions, LogWriter};
-use zooid_zab::internal::{set_host_check, set_was_reset};
+use zooid_zab::internal::{set_host_check, set_stored_membership, set_was_reset};
 use zooid_zab::{DiskOp, Peer, PeerOptions};
 
 /// A server that logs fewer batches than this writes no zeros ahead of its log.
@@ -302,6 +302,7 @@ impl CoreDependencies<'_> {
         {
             config_files.back_up(&**files)?;
         }
+        let stored = config_files.as_ref().and_then(|it| it.newest_stored());
         let config_dir = files.clone();
         let disk = self.disk(
             Some(net.core.clone()),
@@ -323,6 +324,9 @@ impl CoreDependencies<'_> {
         set_host_check(&mut options, ensemble::members::is_local);
         let marker = files.stat(&crate::open::reset_marker(dirs));
         set_was_reset(&mut options, !matches!(marker, Ok(None)));
+        if let Some(stored) = stored {
+            set_stored_membership(&mut options, stored.to_string());
+        }
         self.shared.storage.configure(&mut options);
         // Adds the forks of earlier releases. `unused_restore_epoch` has logged a failure.
         if let Some(provenance) = &mut options.provenance

@@ -110,6 +110,11 @@ impl ConfigFiles {
         }
     }
 
+    /// The newest membership in the data directory.
+    pub(crate) fn newest_stored(&self) -> Option<Membership> {
+        read_stored_versions(self.stored.as_ref()?).pop_last()?.1
+    }
+
     fn store_origin(&self, files: &dyn FileSystem, base: &Path) -> Result<(), StoreError> {
         let path = membership_file(base, Some(0));
         match &self.origin {

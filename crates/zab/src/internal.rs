@@ -14,6 +14,10 @@ pub fn set_was_reset(options: &mut PeerOptions, was_reset: bool) {
     options.was_reset = was_reset;
 }
 
+pub fn set_stored_membership(options: &mut PeerOptions, text: String) {
+    options.stored_membership = Some(text);
+}
+
 pub fn set_first_write(peer: &mut Peer, zxid: Option<i64>) {
     peer.set_first_write(zxid)
 }

@@ -33,6 +33,9 @@ pub struct PeerOptions {
     pub skips_sync: bool,
     /// Whether the server has set a database aside, so that it founds none while a voter is absent.
     pub(crate) was_reset: bool,
+    /// The newest stored membership. If it omits this server, the server starts with a copy that lists
+    /// it, which no other member may take for a committed one.
+    pub(crate) stored_membership: Option<String>,
     /// Lets the server recognise that a membership gives its ID to another host.
     pub(crate) is_local: Option<IsLocalFn>,
 }

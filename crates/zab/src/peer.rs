@@ -163,6 +163,11 @@ impl Peer {
             core.repair.tolerates_loss = options.skips_sync || core.params.oracle;
             core.fast_failover_since = core.fast_failover_since.max(stored_epoch + 1);
         }
+        if let Some(Ok(stored)) = (options.stored_membership.as_deref()).map(QuorumVerifier::parse)
+            && core.committed.version() > 0
+        {
+            let _ = core.activate(&Arc::new(stored), None);
+        }
         match error {
             Some(error) => peer.core.fatal(error),
             None => peer.log_transition(NextRole::Look),

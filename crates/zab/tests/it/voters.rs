@@ -1,7 +1,7 @@
 //! Who counts as a voter while the members change.
 
 use zooid_proto::provenance::Provenance;
-use zooid_zab::internal::set_host_check;
+use zooid_zab::internal::{set_host_check, set_stored_membership};
 use zooid_zab::{ConnId, Input, PeerSettings, Port, Sid};
 
 use crate::members::{member, reconfig, request};
@@ -121,4 +121,25 @@ fn leader_steps_down_if_only_an_observer_could_complete_a_quorum() {
         let version = format!("version={zxid:x}");
         world.leader().is_some() && world.servers[&3].disk.config.ends_with(&version)
     });
+}
+
+#[test]
+fn removed_server_passes_on_only_a_committed_membership() {
+    let (mut world, leader) = serving(&[1, 2, 3, 4, 5].map(member));
+    world.crash(1);
+    let zxid = reconfig(&mut world, leader, &request(None, Some("2")));
+    world.pass(1_000);
+    (2..=5).for_each(|sid| world.crash(sid));
+    let removed = world.servers.get_mut(&2).unwrap();
+    let (committed, own) = (
+        removed.disk.config.clone(),
+        member(2).replace("participant", "observer"),
+    );
+    set_stored_membership(&mut removed.options, committed.clone());
+    let listed = format!("{own}\nversion={:x}", zxid - 1);
+    removed.disk.config = committed.replace(&format!("version={zxid:x}"), &listed);
+    assert_ne!(removed.disk.config, committed);
+    (1..=2).for_each(|sid| world.start(sid));
+    world.pass(5_000);
+    assert_eq!(world.servers[&1].disk.config, committed);
 }
