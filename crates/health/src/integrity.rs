@@ -270,7 +270,9 @@ fn remedy(state: MemberDataState, has_quorum: bool) -> &'static str {
             "it synchronises from the leader unaided; stop no other voter until it serves"
         }
         MemberDataState::Recovering => {
-            "leave it running and start any voter that is down; it synchronises once there is a leader"
+            "leave it running and start any voter that is down; it synchronises once there is a leader. If all run \
+             and nothing else explains the wait, stop them, and run `zooid recover -c zoo.cfg --alone` on the server \
+             with the latest data, which may be one that was being added"
         }
         MemberDataState::Foreign if !has_quorum => {
             "start any voter that is down, and see with `zooid status -c zoo.cfg` which history has a quorum. Then stop \
