@@ -1,8 +1,8 @@
 //! The choice between the configured membership and the stored ones.
 
-use zooid_config::Membership;
 use zooid_config::internal::MembershipChoice::{Configured, Edited, Stored};
 use zooid_config::internal::{StoredVersions, choose_membership};
+use zooid_config::{Config, ConfigSources, LoadedConfig, Membership};
 
 fn members(ids: &[i64], client_port: u16, version: i64) -> Membership {
     let line = |id| format!("server.{id}=zk{id}:2888:3888:participant;{client_port}\n");
@@ -56,4 +56,47 @@ fn directory_of_0_1_1_keeps_the_rule_of_that_release() {
     stored.remove(&0);
     assert_eq!(choose_membership(&file, &stored, true), Stored(9));
     assert_eq!(choose_membership(&file, &stored, false), Edited);
+}
+
+/// Loads `lines` beside stored files of format 1: a founder's first line, and what a reset has kept.
+fn load_after_reset(first: &str, lines: &str) -> LoadedConfig {
+    let dir = tempfile::tempdir().unwrap();
+    let kept = "server.1=zk1:2888:3888:participant\nserver.2=zk2:2888:3888:participant\nserver.3=zk3:2888:3888:participant";
+    for (name, text) in [
+        ("myid", "1"),
+        ("zoo.cfg.dynamic.0", first),
+        ("zoo.cfg.dynamic.1", kept),
+    ] {
+        std::fs::write(dir.path().join(name), text).unwrap();
+    }
+    let settings = "clientPort=1\ninitLimit=5\nsyncLimit=2\nreconfigEnabled=true";
+    let text = format!("dataDir={}\n{settings}\n{lines}", dir.path().display());
+    let sources = ConfigSources {
+        text: Some(text.into_bytes()),
+        ..ConfigSources::default()
+    };
+    Config::load(sources).unwrap()
+}
+
+#[test]
+fn stored_files_apply_unless_the_lines_were_removed() {
+    let first = "server.1=zk1:2888:3888:participant";
+    let kept = load_after_reset(first, first).config.membership.unwrap();
+    assert_eq!((kept.members.len(), kept.version), (3, 1));
+    assert!(load_after_reset("", "").config.ensemble.is_some());
+    assert!(load_after_reset(first, "").config.ensemble.is_none());
+}
+
+#[test]
+fn own_wildcard_address_is_no_reason_to_warn() {
+    for (own, warns) in [("0.0.0.0", false), ("other", true)] {
+        let lines =
+            format!("server.1={own}:2888:3888\nserver.2=zk2:2888:3888\nserver.3=zk3:2888:3888");
+        let warnings = format!("{:?}", load_after_reset(&lines, &lines).warnings);
+        assert_eq!(
+            warnings.contains("does not list the members"),
+            warns,
+            "{own}"
+        );
+    }
 }

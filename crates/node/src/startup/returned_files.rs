@@ -13,13 +13,13 @@ use zooid_store::{DataDirs, FileSystem, StoreError};
 use super::Assessment;
 
 /// An empty file that ties a preserved copy to the member's state. Serving or accepting a later epoch
-/// changes the name, so files of a history that has moved on are never taken back.
+/// changes the name, so files of a history that has moved on are never taken back. This is format 1.
 fn marker(copy: &DataDirs, found: &Assessment) -> PathBuf {
     let known = &found.record.provenance;
     let witnessed = known.witnessed.values().map(|position| position.zxid);
     let commit = witnessed.fold(known.committed.zxid, i64::max);
     let epoch = found.epochs.accepted;
-    copy.data_dir().join(format!("cut.{epoch:x}.{commit:x}"))
+    copy.data_dir().join(format!("cut1.{epoch:x}.{commit:x}"))
 }
 
 pub(super) fn mark(

@@ -525,3 +525,11 @@ fn removal_of_each_rule_is_caught() {
         assert!(result.is_err(), "{rule:?}");
     }
 }
+
+#[test]
+fn a_marker_of_format_1_ties_the_cut_files_to_the_commit() {
+    let files = stopped();
+    remove(&files, &[OLD_LOG]);
+    Server::start(&files, &member());
+    assert_eq!(read(&files, "/data/zooid-replaced.1/cut1.2.200000008"), b"");
+}

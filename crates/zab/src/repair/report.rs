@@ -229,3 +229,25 @@ impl DataReport {
 pub(crate) fn is_report(bytes: &[u8]) -> bool {
     bytes.starts_with(&MAGIC)
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn trailer_1_follows_the_report_of_0_1_1() {
+        let trailer = b"\0\0\0\x02\0\0\0\0\0\0\0\x01\0\0\0\0\0\0\0\x07\0\0\0\x01\0\0\0\x02";
+        let report = DataReport {
+            electorate: [1, 7].into(),
+            first_write: Some(0x1_0000_0002),
+            ..DataReport::default()
+        };
+        let mut frame = vec![0; 4];
+        report.append_to(&mut frame);
+        let released = frame[4..].strip_suffix(trailer).unwrap();
+        let first_write = DataReport::decode(released).unwrap().first_write;
+        assert_eq!(first_write, Some(UNKNOWN_WRITE));
+        let later = [released, trailer, b"more"].concat();
+        assert_eq!(DataReport::decode(&later).unwrap(), report);
+    }
+}
