@@ -8,7 +8,7 @@
 
 use super::election::{Elected, Participant, Server, hosts_of};
 use super::scenario::{Hosts, Origin, SPARE, each};
-use super::state::{AcknowledgedWrite, Ending, State};
+use super::state::{AcknowledgedWrite, Ending, State, Txn, TxnKind};
 use super::steps::Ensemble;
 
 pub(super) const INVARIANTS: [&str; 5] = ["M1", "M2", "M3", "M4", "M5"];
@@ -121,7 +121,7 @@ impl Ensemble {
         };
         let is_late = each(holders).all(|own| each(present).any(|other| has_passed(other, own)));
         let is_late = is_late || holders & elected.leader.config.1 == 0;
-        let is_unused = |host: usize| disk(host).log.iter().all(|txn| !state.is_write(txn.id));
+        let is_unused = |host: usize| disk(host).log.iter().all(|txn| !state.is_write(txn));
         let is_founded =
             each(votes).all(|host| is_unused(host) && disk(host).provenance().recovery.is_none());
         Ending::Excused(if has_second_host {
@@ -159,7 +159,7 @@ impl Ensemble {
                 .disk
                 .log
                 .iter()
-                .any(|txn| state.is_write(txn.id))
+                .any(|txn| state.is_write(txn))
         })
     }
 
@@ -216,7 +216,7 @@ impl Ensemble {
 }
 
 impl State {
-    fn is_write(&self, id: u8) -> bool {
-        self.writes.iter().any(|write| write.id == id)
+    fn is_write(&self, txn: &Txn) -> bool {
+        txn.kind == TxnKind::Write && self.writes.iter().any(|write| write.id == txn.id)
     }
 }

@@ -386,7 +386,14 @@ impl State {
             Progress::Logged => (term.hosts, 1 << term.leader),
             Progress::Committed => (term.hosts, term.hosts),
         };
-        let config: Config = (self.append(TxnKind::Reconfig, logged).zxid, voters);
+        let txn = self.append(TxnKind::Reconfig, logged);
+        let config: Config = (txn.zxid, voters);
+        self.writes
+            .extend((committed != 0).then_some(AcknowledgedWrite {
+                id: txn.id,
+                hosts: logged,
+                is_standalone: false,
+            }));
         each(logged).for_each(|host| self.hosts[host].disk_mut().proposed = Some(config));
         each(committed).for_each(|host| self.hosts[host].disk_mut().commit_config(config));
         self.term = None;
