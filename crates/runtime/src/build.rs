@@ -30,6 +30,7 @@ use std::time::Duration;
 use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
 use tokio::task::JoinHandle;
 use zooid_backup::lineage::Lineage;
+use zooid_config::internal::configured_membership;
 use zooid_config::internal::parse_extensions;
 use zooid_config::{ClientAddress, EnsembleConfig, Extensions, MetricsProvider};
 use zooid_node::disk::{Disk, load_epochs};
@@ -39,7 +40,9 @@ use zooid_node::recover::CommittedLogTail;
 use zooid_node::{ServerCore, ServerState};
 use zooid_store::layout::DirLocks;
 use zooid_store::log::{LogOptions, LogWriter};
-use zooid_zab::internal::{set_host_check, set_stored_membership, set_was_reset};
+use zooid_zab::internal::{
+    set_configured_line, set_host_check, set_stored_membership, set_was_reset,
+};
 use zooid_zab::{DiskOp, Peer, PeerOptions};
 
 /// A server that logs fewer batches than this writes no zeros ahead of its log.
@@ -321,6 +324,8 @@ impl CoreDependencies<'_> {
         options.fast_failover = extensions.fast_failover;
         options.failure_timeout_ms = Some(extensions.failure_timeout_ms);
         options.is_unused_restore = restore_epoch.is_some();
+        let line = configured_membership(config).0.members.remove(&member.sid);
+        set_configured_line(&mut options, line);
         set_host_check(&mut options, ensemble::members::is_local);
         let marker = files.stat(&crate::open::reset_marker(dirs));
         set_was_reset(&mut options, !matches!(marker, Ok(None)));

@@ -1,5 +1,7 @@
 //! Items for Zooid's own crates. They are not offered to other programs, and any release may change them.
 
+use zooid_proto::members::Member;
+
 use crate::{ConnId, DiskOpId, Peer, PeerOptions};
 
 pub use crate::log_limiter::LogLimiter;
@@ -8,6 +10,10 @@ pub use crate::repair::{DataReport, Eligibility, VotingEvidence, is_unlogged_pro
 
 pub fn set_host_check(options: &mut PeerOptions, is_local: IsLocalFn) {
     options.is_local = Some(is_local);
+}
+
+pub fn set_configured_line(options: &mut PeerOptions, line: Option<Member>) {
+    options.configured_line = line;
 }
 
 pub fn set_was_reset(options: &mut PeerOptions, was_reset: bool) {

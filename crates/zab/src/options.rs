@@ -1,5 +1,6 @@
 //! The options of a peer for which the released [`PeerSettings`](crate::PeerSettings) has no fields.
 
+use zooid_proto::members::Member;
 use zooid_proto::provenance::{Position, Provenance};
 
 use crate::own_hosts::IsLocalFn;
@@ -36,6 +37,8 @@ pub struct PeerOptions {
     /// The newest stored membership. If it omits this server, the server starts with a copy that lists
     /// it, which no other member may take for a committed one.
     pub(crate) stored_membership: Option<String>,
+    /// This server's line in its configuration. A stored membership may come from another host's disk.
+    pub(crate) configured_line: Option<Member>,
     /// Lets the server recognise that a membership gives its ID to another host.
     pub(crate) is_local: Option<IsLocalFn>,
 }

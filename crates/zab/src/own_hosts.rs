@@ -22,7 +22,7 @@ pub struct OwnHosts {
 }
 
 impl OwnHosts {
-    /// `own` is the line that the server has started with. A wildcard there says nothing about its host.
+    /// `own` is the line in the server's configuration. A wildcard there says nothing about its host.
     pub fn new(own: Option<&Member>, is_local: Option<IsLocalFn>) -> OwnHosts {
         let known = BTreeSet::from_iter(own.into_iter().flat_map(hosts));
         let has_name = own.is_some() && !known.iter().any(|host| is_wildcard(host));

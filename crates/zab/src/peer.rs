@@ -152,7 +152,9 @@ impl Peer {
             has_withdrawn: false,
         };
         let core = &mut peer.core;
-        core.own_hosts = OwnHosts::new(core.committed.member(core.params.sid), options.is_local);
+        let own = (options.configured_line.as_ref()).or(core.committed.member(core.params.sid));
+        core.own_hosts = OwnHosts::new(own, options.is_local);
+        core.exits_if_displaced(&core.committed.clone());
         if is_unlogged {
             (core.store).next_config(core.committed.text(), &mut core.out);
         }

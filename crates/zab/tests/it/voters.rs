@@ -1,7 +1,8 @@
 //! Who counts as a voter while the members change.
 
+use zooid_proto::members::Member;
 use zooid_proto::provenance::Provenance;
-use zooid_zab::internal::{set_host_check, set_stored_membership};
+use zooid_zab::internal::{set_configured_line, set_host_check, set_stored_membership};
 use zooid_zab::{ConnId, Input, PeerSettings, Port, Sid};
 
 use crate::members::{member, reconfig, request};
@@ -46,6 +47,18 @@ pub(crate) fn server_exits_if_its_id_belongs_to_another_host() {
     let error = former.fatal.as_deref().expect("it exits");
     assert!(error.contains("server.1=successor"), "{error}");
     assert_eq!(former.disk.config, stored);
+}
+
+#[test]
+fn server_exits_if_its_stored_membership_is_that_of_another_host() {
+    let (mut world, _) = serving(&[1, 2, 3].map(member));
+    world.crash(1);
+    let line = Member::parse(1, "former:2888:3888", false).ok();
+    set_configured_line(&mut world.servers.get_mut(&1).unwrap().options, line);
+    world.start(1);
+    world.deliver();
+    let error = world.servers[&1].fatal.as_deref().expect("it exits");
+    assert!(error.contains("not an address of this host"), "{error}");
 }
 
 /// Whether server 1 keeps a connection from a host that announces the ID 3 and another address.

@@ -121,7 +121,7 @@ pub(super) fn is_quorum(voters: Hosts, hosts: Hosts) -> bool {
 
 impl Ensemble {
     /// Starts the server on a host whose `zoo.cfg` lists the voters in `file`. A damaged sole voter
-    /// refuses to start.
+    /// refuses to start, and so does a server whose stored membership gives its ID to another host.
     pub(super) fn start(&self, disk: &Disk, host: usize, file: Hosts) -> Option<Server> {
         let config = self.configured(file, disk);
         let mut boot = boot_state(host, disk);
@@ -135,7 +135,8 @@ impl Ensemble {
         let write = disk.log.iter().find(|txn| txn.kind == TxnKind::Write);
         report.first_write = write.map(|txn| txn.zxid);
         let is_damaged = report.provenance.recovery == Some(RecoveryCause::Damaged);
-        (!is_damaged || config.1 != 1 << host).then(|| Server {
+        let may_start = (!is_damaged || config.1 != 1 << host) && accepts(host, config.1);
+        may_start.then(|| Server {
             host,
             config,
             proposed: disk.proposed.filter(|it| {
