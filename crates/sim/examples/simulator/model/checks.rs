@@ -196,7 +196,8 @@ impl Ensemble {
         };
         // An operator must choose if a standalone server has forked the history.
         let is_forked = servers.iter().any(|one| {
-            one.report.provenance.standalone_after.is_some()
+            let known = &one.report.provenance;
+            (known.standalone_after.is_some() || known.is_unreplicated())
                 && servers
                     .iter()
                     .any(|other| one.report.conflicts_with(&other.report))

@@ -481,7 +481,9 @@ impl State {
             Fault::ServeAlone => {}
             Fault::Wipe => (*disk, *reverted) = (Arc::default(), None),
             Fault::OldImage | Fault::Copy(_) => {
+                // It may also erase the evidence of an earlier fault.
                 if source.position() < disk.position()
+                    || disk.recorded_writes & !source.recorded_writes != 0
                     || disk.log.iter().any(|txn| !source.has(txn.id))
                 {
                     *reverted = Some(Excuse::OldImage);
