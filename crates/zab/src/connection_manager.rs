@@ -165,19 +165,7 @@ impl ConnectionManager {
             .into_iter()
             .flatten()
         {
-            for member in verifier.membership().members.values() {
-                let known = self.addresses.entry(member.id).or_default();
-                for address in &member.addresses {
-                    let address = ElectionAddress {
-                        host: address.host.clone(),
-                        port: address.election_port,
-                    }
-                    .to_string();
-                    if !known.contains(&address) {
-                        known.push(address);
-                    }
-                }
-            }
+            self.add_addresses(verifier);
         }
         let own = [Some(committed), seen.map(Arc::as_ref)]
             .into_iter()
@@ -240,6 +228,23 @@ impl ConnectionManager {
             }
         }
         self.dial_all(now, out);
+    }
+
+    /// Adds the election addresses of a membership, until the next [`ConnectionManager::configure`].
+    pub(crate) fn add_addresses(&mut self, verifier: &QuorumVerifier) {
+        for member in verifier.membership().members.values() {
+            let known = self.addresses.entry(member.id).or_default();
+            for address in &member.addresses {
+                let address = ElectionAddress {
+                    host: address.host.clone(),
+                    port: address.election_port,
+                }
+                .to_string();
+                if !known.contains(&address) {
+                    known.push(address);
+                }
+            }
+        }
     }
 
     /// The handshake that starts each outgoing connection.

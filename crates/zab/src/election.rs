@@ -33,6 +33,8 @@ pub(crate) struct Elections {
     links: ConnectionManager,
     fle: FastLeaderElection,
     proposed_config: Option<Arc<QuorumVerifier>>,
+    /// The voters of another server's proposal that adds this one. An unproven voter must hear them all.
+    fellow_voters: BTreeSet<Sid>,
     pub(crate) detector: FailureDetector,
     pub(crate) conflicts: HistoryConflicts,
     pub(crate) reports: MemberReports,
@@ -56,6 +58,7 @@ impl Elections {
             links,
             fle: FastLeaderElection::new(params, committed, proposed_config.clone()),
             proposed_config,
+            fellow_voters: BTreeSet::new(),
             detector: FailureDetector::new(params),
             conflicts: HistoryConflicts::new(params),
             reports: MemberReports::default(),
@@ -257,7 +260,7 @@ impl Elections {
         let needs_digests = (self.reports.own()).is_some_and(|own| own.digests.has_mismatch())
             && RepairSafeguard::ObserverReconnects.applies();
         let wants_all = looking || needs_digests || self.fle.is_voter();
-        let voters = self.fle.electorate().iter().copied();
+        let voters = self.fle.electorate().union(&self.fellow_voters).copied();
         let wanted: BTreeSet<Sid> = voters
             .filter(|&sid| wants_all || self.detector.sends_heartbeats(sid))
             .collect();

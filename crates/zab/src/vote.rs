@@ -288,7 +288,10 @@ impl FastLeaderElection {
         self.cx.down.remove(&sid);
         self.early.remove(&sid);
         match &mut self.state {
-            State::Looking(campaign) if self.cx.electorate.contains(sid) => {
+            // Two proposed voters exchange their reports in this way.
+            State::Looking(campaign)
+                if self.cx.electorate.contains(sid) || self.cx.is_proposed_voter =>
+            {
                 Some(campaign.first_frame(sid, &self.cx))
             }
             _ => None,

@@ -107,6 +107,8 @@ impl PeerContext {
             provenance.voters.get_or_insert_default();
             provenance.recovery = stored.recovery;
         }
+        let adds_voters =
+            self.params.reconfig && !self.last_seen().voters().is_subset(self.committed.voters());
         DataReport {
             provenance,
             position: self.data_position(),
@@ -117,8 +119,14 @@ impl PeerContext {
             headroom: self.headroom,
             electorate: (self.elections.voters().iter().copied())
                 .filter(|&sid| self.committed.may_lead(sid) || self.last_seen().may_lead(sid))
+                .chain(
+                    self.elections
+                        .is_proposed_voter()
+                        .then_some(self.params.sid),
+                )
                 .collect(),
             first_write: self.store.first_write(),
+            proposal: (adds_voters && !is_serving).then(|| self.last_seen().text()),
         }
     }
 

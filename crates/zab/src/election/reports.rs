@@ -9,6 +9,8 @@ use super::Elections;
 use crate::detector::after_announcement;
 use crate::io::Sid;
 use crate::outbox::Outbox;
+use crate::own_hosts::OwnHosts;
+use crate::quorum::QuorumVerifier;
 use crate::repair::{DataReport, is_report};
 
 impl Elections {
@@ -53,13 +55,26 @@ impl Elections {
 
     /// Lets the non-voter `own` vote while a voter needs it for a membership that only that voter has
     /// logged. No leader could be elected otherwise. Returns whether that has changed.
-    pub(crate) fn update_proposed_voter(&mut self, own: Sid) -> bool {
-        let voters = self.voters();
-        let is_proposed = !voters.contains(&own)
-            && self.reports.reporting().any(|(sid, report)| {
-                voters.contains(&sid) && report.electorate.contains(&own) && !report.is_serving
-            });
-        self.fle.set_proposed_voter(is_proposed)
+    pub(crate) fn update_proposed_voter(&mut self, own: Sid, own_hosts: &mut OwnHosts) -> bool {
+        let voters = self.fle.electorate();
+        let requests = self.reports.reporting().filter(|(sid, report)| {
+            !voters.contains(&own) && voters.contains(sid) && report.electorate.contains(&own)
+        });
+        let mut proposals =
+            requests.filter_map(|(_, it)| QuorumVerifier::parse(it.proposal.as_ref()?).ok());
+        // The proposal may give this server's former ID to another host.
+        let accepted =
+            proposals.find(|it| it.member(own).is_some_and(|line| own_hosts.accept(line)));
+        self.fellow_voters.clear();
+        if let Some(proposal) = &accepted {
+            self.links.add_addresses(proposal);
+            self.fellow_voters.extend(proposal.voters());
+        }
+        self.fle.set_proposed_voter(accepted.is_some())
+    }
+
+    pub(crate) fn is_proposed_voter(&self) -> bool {
+        !self.fellow_voters.is_empty()
     }
 
     /// Whether another server counts this one's vote.

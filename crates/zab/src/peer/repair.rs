@@ -301,8 +301,8 @@ impl Peer {
 
     fn update_eligibility(&mut self, own: &DataReport) {
         let sid = self.core.params.sid;
-        let has_new_role =
-            self.core.params.reconfig && self.core.elections.update_proposed_voter(sid);
+        let has_new_role = self.core.params.reconfig
+            && (self.core.elections).update_proposed_voter(sid, &mut self.core.own_hosts);
         let core = &self.core;
         let (config, reports) = (&core.committed, &core.elections.reports);
         let eligibility = if core.is_observer() && !core.elections.is_voter() {

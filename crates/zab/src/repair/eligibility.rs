@@ -90,12 +90,23 @@ impl VotingEvidence<'_> {
 
         let best = present().max_by_key(|(_, it)| (it.position, !it.is_recovering()));
         let (&best_sid, best) = best.expect("the voter itself is present");
-        // A diverged member's log may be the most complete one, but it cannot lead.
+        let is_growing = related().any(|it| it.proposal.is_some());
         let has_answered = |sid: &Sid| {
-            self.reports.get(sid).is_some_and(|it| {
-                it.provenance.recovery != Some(RecoveryCause::Diverged)
-                    || !best.is_recovering() && !best.is_empty()
-            })
+            // A joining voter lists itself once it has seen the proposal. A former holder of its ID does not.
+            let is_listed_host = |it: &&&DataReport| {
+                !is_growing
+                    || *sid == self.sid
+                    || it.electorate.is_empty()
+                    || it.electorate.contains(sid)
+            };
+            // A diverged member's log may be the most complete one, but it cannot lead.
+            self.reports
+                .get(sid)
+                .filter(is_listed_host)
+                .is_some_and(|it| {
+                    it.provenance.recovery != Some(RecoveryCause::Diverged)
+                        || !best.is_recovering() && !best.is_empty()
+                })
         };
         let absent = Vec::from_iter(listed.iter().copied().filter(|sid| !has_answered(sid)));
         let has_lost_nothing = (self.max_acknowledged).is_some_and(|max| best.position >= max)

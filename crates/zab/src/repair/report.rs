@@ -29,10 +29,12 @@ pub struct DataReport {
     pub(crate) tolerates_loss: bool,
     pub(crate) digests: DigestTrace,
     pub(crate) headroom: HeadroomReport,
-    /// The voters of its committed and its proposed membership.
+    /// The voters of its committed and its proposed membership, and itself if another's proposal adds it.
     pub electorate: BTreeSet<Sid>,
     /// An early transaction that has changed a node. A history without one is *unused*.
     pub first_write: Option<i64>,
+    /// A proposed membership that adds voters, while the sender has no leader.
+    pub proposal: Option<String>,
 }
 
 /// The `first_write` of a history that may have changed a node at any point.
@@ -195,6 +197,7 @@ impl DataReport {
         to.count(Some(self.electorate.len()));
         self.electorate.iter().for_each(|&sid| to.i64(sid));
         to.i64(self.first_write.unwrap_or(0));
+        to.buf(self.proposal.as_deref().map(str::as_bytes));
         let length = frame.len() as u32 - 4;
         frame[..4].copy_from_slice(&length.to_be_bytes());
     }
@@ -213,11 +216,13 @@ impl DataReport {
             headroom: HeadroomReport::decode(from)?,
             electorate: BTreeSet::new(),
             first_write: Some(UNKNOWN_WRITE),
+            proposal: None,
         };
         if from.remaining() > 0 {
             let voters = (0..from.count()?.unwrap_or(0)).map(|_| from.i64());
             report.electorate = voters.collect::<Result<_, _>>()?;
             report.first_write = Some(from.i64()?).filter(|&zxid| zxid > 0);
+            report.proposal = from.buf()?.map(|it| String::from_utf8_lossy(&it).into());
         } else if report.provenance.is_unreplicated() && !report.is_empty() {
             // Version 0.1.1 ends its report here. No other member shares such a history yet.
             report.first_write = Some(report.provenance.committed.zxid.max(1));
@@ -236,10 +241,12 @@ mod tests {
 
     #[test]
     fn trailer_1_follows_the_report_of_0_1_1() {
-        let trailer = b"\0\0\0\x02\0\0\0\0\0\0\0\x01\0\0\0\0\0\0\0\x07\0\0\0\x01\0\0\0\x02";
+        let trailer =
+            b"\0\0\0\x02\0\0\0\0\0\0\0\x01\0\0\0\0\0\0\0\x07\0\0\0\x01\0\0\0\x02\0\0\0\x01m";
         let report = DataReport {
             electorate: [1, 7].into(),
             first_write: Some(0x1_0000_0002),
+            proposal: Some("m".into()),
             ..DataReport::default()
         };
         let mut frame = vec![0; 4];

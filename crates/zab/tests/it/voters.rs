@@ -1,12 +1,14 @@
 //! Who counts as a voter while the members change.
 
+use std::collections::BTreeSet;
+
 use zooid_proto::members::Member;
 use zooid_proto::provenance::Provenance;
 use zooid_zab::internal::{set_configured_line, set_host_check, set_stored_membership};
-use zooid_zab::{ConnId, Input, PeerSettings, Port, Sid};
+use zooid_zab::{ConnId, DataState, Input, PeerSettings, Port, Sid};
 
 use crate::members::{member, reconfig, request};
-use crate::world::World;
+use crate::world::{Disk, World};
 
 /// Adds a server with the default extensions, on a machine that has none of the listed names.
 fn add(world: &mut World, sid: Sid, lines: &[String]) {
@@ -155,4 +157,54 @@ fn removed_server_passes_on_only_a_committed_membership() {
     (1..=2).for_each(|sid| world.start(sid));
     world.pass(5_000);
     assert_eq!(world.servers[&1].disk.config, committed);
+}
+
+/// Restarts all servers after only the leader has logged a proposal, and wipes some of them.
+fn restart_during(world: &mut World, leader: Sid, joining: &str, wiped: &[Sid]) {
+    let all = Vec::from_iter(world.servers.keys().copied());
+    world.until(30_000, |world| all.iter().all(|&sid| world.serves(sid)));
+    (world.servers.iter_mut()).for_each(|(&sid, server)| server.hold = sid != leader);
+    reconfig(world, leader, &request(Some(joining), None));
+    for sid in all {
+        world.crash(sid);
+        let server = world.servers.get_mut(&sid).unwrap();
+        server.hold = false;
+        if wiped.contains(&sid) {
+            let lines = BTreeSet::from([1, leader, sid].map(member));
+            let config = Vec::from_iter(lines).join("\n") + "\nversion=0";
+            server.disk = Disk {
+                config,
+                ..Disk::default()
+            };
+            server.options.provenance = Some(Provenance::default());
+        }
+    }
+}
+
+#[test]
+fn joining_voters_that_were_wiped_find_each_other() {
+    let (mut world, _) = serving(&[member(1)]);
+    for sid in [2, 3] {
+        add(&mut world, sid, &[member(1), member(sid)]);
+        world.start(sid);
+    }
+    restart_during(&mut world, 1, &[2, 3].map(member).join(","), &[2, 3]);
+    world.start_all();
+    assert_eq!(world.settle(10_000), 1);
+}
+
+#[test]
+fn former_holder_of_an_id_does_not_stand_in_for_the_joining_voter() {
+    let (mut world, leader) = serving(&[1, 2].map(member));
+    let observer = member(3).replace("participant", "observer");
+    add(&mut world, 3, &[member(1), member(2), observer.clone()]);
+    world.start(3);
+    restart_during(&mut world, leader, &member(3), &[1]);
+    let former = observer.replace("127.0.0.1", "former");
+    world.servers.get_mut(&3).unwrap().disk.config = [member(1), member(2), former].join("\n");
+    world.start_all();
+    world.pass(30_000);
+    let status = world.peer(1).data_status();
+    assert!(matches!(status.state, DataState::Recovering(_)));
+    assert_eq!(status.waiting_for, [3]);
 }

@@ -202,17 +202,15 @@ impl Ensemble {
                     .iter()
                     .any(|other| one.report.conflicts_with(&other.report))
         });
-        // Voters that only a proposal adds cannot lead, and have no address of each other until one of
-        // them logs it. `docs/reference/durability.md` names the way out of these two waits.
+        // A voter that only a proposal adds cannot lead. If it is ahead of voters that have lost data, it
+        // may have acknowledged writes, and M3 forbids any other leader.
         let (voters, joining): (Vec<_>, Vec<_>) =
             (servers.iter().copied()).partition(|it| newest.config.1 >> it.host & 1 == 1);
         let best = |all: &[&Server]| all.iter().map(|it| it.report.position).max();
-        let is_damaged = voters
-            .iter()
-            .any(|it| it.report.provenance.recovery.is_some());
-        let unaware = joining.iter().filter(|it| it.listed() >> it.host & 1 == 0);
-        let may_join = unaware.count() < 2 && !(is_damaged && best(&joining) > best(&voters));
-        may_join && servers.iter().any(is_complete) && !is_forked
+        let has_lost_data =
+            |it: &&Server| it.report.provenance.recovery.is_some() || it.report.position.zxid == 0;
+        let is_outrun = voters.iter().any(has_lost_data) && best(&joining) > best(&voters);
+        servers.iter().any(is_complete) && !is_forked && !is_outrun
     }
 }
 

@@ -32,6 +32,8 @@ pub(super) struct Server {
     pub(super) report: DataReport,
     max_acknowledged: Option<Position>,
     eligibility: Eligibility,
+    /// The voters of another server's proposal that adds this one.
+    fellow_voters: Hosts,
 }
 
 /// The result of an election.
@@ -78,7 +80,9 @@ impl Server {
     }
 
     fn is_connected_to(&self, other: &Server) -> bool {
-        self.listed() >> other.host & 1 == 1 || other.listed() >> self.host & 1 == 1
+        let dials =
+            |from: &Server, to: &Server| (from.listed() | from.fellow_voters) >> to.host & 1 == 1;
+        dials(self, other) || dials(other, self)
     }
 
     fn is_blank(&self) -> bool {
@@ -90,7 +94,7 @@ impl Server {
 
     fn supports(&self, leader: &Server) -> bool {
         let position = leader.report.position;
-        (self.lists_id_of(self) || leader.config.0 > 0 && leader.lists_id_of(self))
+        self.report.electorate.contains(&sid(self.host))
             && self.report.position <= position
             && match self.eligibility {
                 Eligibility::Unrestricted => true,
@@ -146,6 +150,7 @@ impl Ensemble {
             report,
             max_acknowledged: disk.stopped_at.map(|at| Position::new(at.0, at.1)),
             eligibility: Eligibility::Unrestricted,
+            fellow_voters: 0,
         })
     }
 
@@ -169,8 +174,22 @@ impl Ensemble {
     pub(super) fn elect(&self, servers: &[&Server]) -> Option<Elected> {
         let mut servers = Vec::from_iter(servers.iter().copied().cloned());
         while exchange(&mut servers) {}
-        for server in &mut servers {
-            server.report.electorate = each(server.listed()).map(sid).collect();
+        for at in 0..servers.len() {
+            let own = &servers[at];
+            let requests = servers.iter().filter(|it| {
+                it.proposed.is_some()
+                    && own.lists_id_of(it)
+                    && it.lists_id_of(own)
+                    && !own.lists_id_of(own)
+            });
+            let accepted = requests
+                .filter_map(|it| it.proposed)
+                .find(|it| accepts(own.host, it.1));
+            let server = &mut servers[at];
+            server.fellow_voters = accepted.map_or(0, |it| it.1);
+            let itself = Hosts::from(accepted.is_some()) << server.host;
+            server.report.electorate = each(server.listed() | itself).map(sid).collect();
+            server.report.proposal = (server.listed() != server.config.1).then(String::new);
         }
         for at in 0..servers.len() {
             servers[at].eligibility = self.eligibility(&servers[at], &servers);
