@@ -124,8 +124,14 @@ impl Ensemble {
         let is_unused = |host: usize| disk(host).log.iter().all(|txn| !state.is_write(txn));
         let is_founded =
             each(votes).all(|host| is_unused(host) && disk(host).provenance().recovery.is_none());
+        // An unnoticed old image has forgotten a promise, so two leaders have shared an epoch.
+        let is_zxid_reused = !write.is_standalone
+            && (disk(elected.leader.host).log.iter()).any(|txn| txn.zxid == write.zxid)
+            && each(write.hosts).any(|host| state.hosts[host].reverted == Some(Excuse::OldImage));
         Ending::Excused(if has_second_host {
             Excuse::SecondHost
+        } else if is_zxid_reused {
+            Excuse::OldImage
         } else if is_recorded {
             return Ending::Violation("M4");
         } else if holders == 0 {

@@ -23,6 +23,17 @@ pub(super) struct Txn {
     pub(super) id: u8,
 }
 
+impl Txn {
+    pub(super) fn acknowledged_by(self, hosts: Hosts) -> AcknowledgedWrite {
+        AcknowledgedWrite {
+            id: self.id,
+            zxid: self.zxid,
+            hosts,
+            is_standalone: false,
+        }
+    }
+}
+
 /// A membership: its version and its voters.
 pub(super) type Config = (i64, Hosts);
 
@@ -92,6 +103,7 @@ impl Host {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub(super) struct AcknowledgedWrite {
     pub(super) id: u8,
+    pub(super) zxid: i64,
     /// The hosts that acknowledged it.
     pub(super) hosts: Hosts,
     pub(super) is_standalone: bool,

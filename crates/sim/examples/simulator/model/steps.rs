@@ -319,6 +319,14 @@ impl Ensemble {
             config.0 = make(epoch, 0);
         }
         let log = state.hosts[leader.host].disk.log.clone();
+        // A new leader commits the proposal in its log.
+        let proposal = log
+            .iter()
+            .find(|it| it.kind == TxnKind::Reconfig && it.zxid == config.0);
+        let proposal = proposal.filter(|txn| state.writes.iter().all(|it| it.id != txn.id));
+        state
+            .writes
+            .extend(proposal.map(|txn| txn.acknowledged_by(hosts)));
         // A forgotten promise outlasts the synchronisation if it lets this epoch fall behind an earlier one.
         let is_behind = (state.hosts.iter()).any(|it| it.disk.current_epoch >= epoch);
         let reverted = each(hosts).find_map(|host| state.hosts[host].reverted);
@@ -366,11 +374,7 @@ impl State {
         let term = self.term();
         let txn = self.append(kind, term.hosts);
         if kind == TxnKind::Write {
-            self.writes.push(AcknowledgedWrite {
-                id: txn.id,
-                hosts: term.hosts,
-                is_standalone: false,
-            });
+            self.writes.push(txn.acknowledged_by(term.hosts));
         }
         self.record_service(lists);
         self.term = None;
@@ -389,11 +393,7 @@ impl State {
         let txn = self.append(TxnKind::Reconfig, logged);
         let config: Config = (txn.zxid, voters);
         self.writes
-            .extend((committed != 0).then_some(AcknowledgedWrite {
-                id: txn.id,
-                hosts: logged,
-                is_standalone: false,
-            }));
+            .extend((committed != 0).then_some(txn.acknowledged_by(logged)));
         each(logged).for_each(|host| self.hosts[host].disk_mut().proposed = Some(config));
         each(committed).for_each(|host| self.hosts[host].disk_mut().commit_config(config));
         self.term = None;
@@ -464,6 +464,7 @@ impl State {
         self.txns += 1;
         self.writes.push(AcknowledgedWrite {
             id,
+            zxid: last + 1,
             hosts: 1 << host,
             is_standalone: true,
         });
