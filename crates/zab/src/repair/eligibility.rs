@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use zooid_proto::provenance::{Position, RecoveryCause};
-use zooid_proto::zxid::make;
+use zooid_proto::zxid::{counter, make};
 
 use super::report::DataReport;
 use crate::io::Sid;
@@ -74,11 +74,16 @@ impl VotingEvidence<'_> {
         };
         let committed = related().map(DataReport::recorded_commit).max();
         let committed = committed.filter(|_| RepairSafeguard::CommitAwaited.applies());
-        // A later epoch began with every commit, and a new fork is an operator's decision to give them up.
+        // A fork is an operator's decision to give commits up. An epoch's initial zxid is no transaction.
         let lacks_commit = |it: &DataReport| {
             let is_chosen = it.has_fork() && it.provenance.is_unreplicated() && !it.is_recovering();
-            let reached = it.position.zxid.max(make(it.position.epoch, 0));
-            !is_chosen && committed.is_some_and(|zxid| reached < zxid)
+            let is_void = |zxid| {
+                counter(zxid) == 0 && zxid <= make(it.position.epoch, 0)
+                    || it.provenance.timeline.is_superseded(zxid)
+            };
+            let lacks =
+                |zxid| it.position.zxid < zxid || it.provenance.timeline.has_abandoned(zxid);
+            !is_chosen && committed.is_some_and(|zxid| lacks(zxid) && !is_void(zxid))
         };
         // Among intact members, the election itself finds the commits.
         let is_contradicted = !own.is_serving
