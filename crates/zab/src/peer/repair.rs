@@ -193,7 +193,8 @@ impl Peer {
                 recorded.extend(learners.map(|(_, it)| it.sid));
             }
         }
-        provenance.voters = Some(recorded);
+        // On the sole voter's host, a learner's directory would pass for the only copy.
+        provenance.voters = Some(recorded).filter(|it| it.len() > 1 || it.contains(&sid));
         (provenance.witnessed).retain(|&other, _| other != sid && voters.contains(&other));
 
         let reports = &core.elections.reports;

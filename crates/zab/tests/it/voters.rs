@@ -204,7 +204,16 @@ fn former_holder_of_an_id_does_not_stand_in_for_the_joining_voter() {
     world.servers.get_mut(&3).unwrap().disk.config = [member(1), member(2), former].join("\n");
     world.start_all();
     world.pass(30_000);
-    let status = world.peer(1).data_status();
+    let status = crate::repair::status(&mut world, 1);
     assert!(matches!(status.state, DataState::Recovering(_)));
     assert_eq!(status.waiting_for, [3]);
+}
+
+#[test]
+fn no_record_names_a_sole_voter_as_the_only_copy_once_it_has_a_learner() {
+    let (world, _) = serving(&[member(1), member(2).replace("participant", "observer")]);
+    for server in world.servers.values() {
+        let recorded = &server.options.provenance.as_ref().unwrap().voters;
+        assert_ne!(*recorded, Some([1].into()));
+    }
 }

@@ -428,6 +428,8 @@ impl State {
                 );
             }
             (new.committed, new.voters) = (disk.position(), Some(recorded.into_iter().collect()));
+            new.voters
+                .take_if(|it| it.len() == 1 && !it.contains(&sid(host)));
             let mut previous = 0;
             for txn in &disk.log {
                 new.timeline.observe(previous, txn.zxid, &[txn.id]);
