@@ -107,9 +107,9 @@ impl Ensemble {
             .map(|host| 1 << host)
             .sum();
         let is_recorded = each(votes).any(|host| disk(host).recorded_writes >> write.id & 1 == 1);
-        // A member that knows of its loss gets no excuse, unless it trusts a clean stop of the old state.
+        // A member that knows of its loss gets no excuse, unless it trusts the end of the old state.
         let unnoticed = elected.supporters.iter().find_map(|it| {
-            let trusts_disk = !it.is_recovering || disk(it.host).stopped_at.is_some();
+            let trusts_disk = !it.is_recovering || it.knows_limit;
             state.hosts[it.host].reverted.filter(|_| trusts_disk)
         });
         let has_second_host = self.scenario.origin == Origin::Stranger
@@ -188,6 +188,9 @@ impl Ensemble {
         if !is_agreed || present != newest.listed() {
             return false;
         }
+        let is_used = |it: &&&Server| {
+            it.report.first_write.is_some() || it.report.provenance.recovery.is_some()
+        };
         // A complete copy has every write, and all that any server has recorded as committed.
         let is_complete = |it: &&Server| {
             let log = &state.hosts[it.host].disk;
@@ -198,15 +201,14 @@ impl Ensemble {
             };
             newest.config.1 >> it.host & 1 == 1
                 && state.writes.iter().all(|write| log.has(write.id))
-                && servers.iter().all(has_commits)
+                && servers.iter().filter(is_used).all(has_commits)
         };
-        // An operator must choose if a standalone server has forked the history.
-        let is_forked = servers.iter().any(|one| {
-            let known = &one.report.provenance;
-            (known.standalone_after.is_some() || known.is_unreplicated())
-                && servers
-                    .iter()
-                    .any(|other| one.report.conflicts_with(&other.report))
+        // An operator must choose if a standalone server or an unnoticed fault has forked the history.
+        let is_unnoticed = state.hosts.iter().any(|it| it.reverted.is_some());
+        let is_forked = servers.iter().filter(is_used).any(|one| {
+            let (known, mut others) = (&one.report.provenance, servers.iter().filter(is_used));
+            (known.standalone_after.is_some() || known.is_unreplicated() || is_unnoticed)
+                && others.any(|other| one.report.conflicts_with(&other.report))
         });
         // A voter that only a proposal adds cannot lead. If it is ahead of voters that have lost data, it
         // may have acknowledged writes, and M3 forbids any other leader.

@@ -20,6 +20,8 @@ pub(super) struct Participant {
     pub(super) config: Config,
     pub(super) proposed: Option<Config>,
     pub(super) is_recovering: bool,
+    /// Whether its disk shows a limit to what it can have acknowledged.
+    pub(super) knows_limit: bool,
     pub(super) has_write: bool,
 }
 
@@ -67,6 +69,7 @@ impl Server {
             config: self.config,
             proposed: self.proposed,
             is_recovering: self.report.provenance.recovery.is_some(),
+            knows_limit: self.max_acknowledged.is_some(),
             has_write: self.report.first_write.is_some(),
         }
     }

@@ -114,6 +114,11 @@ impl Scenario {
         }
     }
 
+    /// Whether every `zoo.cfg` lists the same voters. Otherwise an empty quorum may found another ensemble.
+    pub(super) fn has_equal_files(&self) -> bool {
+        each(self.hosts()).all(|host| self.files(host) == self.lists[..1])
+    }
+
     /// All hosts that take part.
     pub(super) fn hosts(&self) -> Hosts {
         let stranger = Hosts::from(self.origin == Origin::Stranger) << SPARE;

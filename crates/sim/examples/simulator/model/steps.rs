@@ -248,16 +248,17 @@ impl Ensemble {
                 continue;
             }
             let elected = cache.elect(self, key, &servers);
-            let result = match (
-                self.judge(state, &servers, elected.map(|it| &**it)),
-                elected,
-            ) {
-                (Some(ending), _) => Err(ending),
-                (_, Some(elected)) if state.terms < self.scenario.max_terms => Ok(elected.clone()),
-                _ => continue,
-            };
-            let lists = servers.iter().map(|it| (it.host, it.config.1));
-            steps.push(Step::Elect(lists.collect(), result));
+            let ending = self.judge(state, &servers, elected.map(|it| &**it));
+            // An empty quorum must still give way while it has only sessions.
+            let continues = state.terms < self.scenario.max_terms
+                && ending.is_none_or(|it| {
+                    it == Ending::Excused(Excuse::EmptyQuorum) && self.scenario.has_equal_files()
+                });
+            let term = elected.filter(|_| continues).cloned().map(Ok);
+            for result in term.into_iter().chain(ending.map(Err)) {
+                let lists = servers.iter().map(|it| (it.host, it.config.1));
+                steps.push(Step::Elect(lists.collect(), result));
+            }
         }
     }
 
@@ -265,10 +266,15 @@ impl Ensemble {
         if !is_quorum(term.config.1, term.hosts) {
             return;
         }
-        steps.push(Step::Write);
-        if state.hosts[term.leader].disk.log.is_empty() {
+        let disk = &state.hosts[term.leader].disk;
+        if disk.log.is_empty() {
             steps.push(Step::Session);
         }
+        // A write would make the loss of an empty quorum final, which its election has counted.
+        if state.writes.iter().any(|write| !disk.has(write.id)) {
+            return;
+        }
+        steps.push(Step::Write);
         let lists = &self.scenario.lists;
         let next = lists
             .iter()
@@ -303,7 +309,8 @@ impl Ensemble {
         }
         let differs = |&it: &usize| it != SPARE && state.hosts[it].disk != state.hosts[host].disk;
         faults.extend(sources.iter().copied().filter(differs).map(Fault::Copy));
-        if is_intact {
+        // As in a term, the history of an empty quorum takes no write.
+        if is_intact && disk.log.iter().any(|txn| txn.kind == TxnKind::Write) {
             faults.push(Fault::ServeAlone);
         }
         steps.extend(faults.into_iter().map(|fault| Step::Fault(host, fault)));
@@ -450,7 +457,10 @@ impl State {
         let (mut provenance, last) = (disk.provenance(), disk.last_zxid());
         if disk.current_epoch > provenance.committed.epoch {
             provenance.committed.epoch = disk.current_epoch;
-            (provenance.voters, provenance.standalone_after) = (None, Some(last));
+            (provenance.voters, provenance.standalone_after) = (None, None);
+        }
+        if disk.current_epoch > 0 && !provenance.is_unreplicated() {
+            provenance.standalone_after.get_or_insert(last);
         }
         provenance.serve_alone(last);
         if provenance.standalone_after.is_some() {
