@@ -123,6 +123,22 @@ def test_three_standalone_servers_are_not_merged(cluster):
     cluster.require_nodes(own1=5, own2=0, own3=0)
 
 
+def test_two_detours_from_the_same_zxid_are_not_merged(cluster):
+    first, second, _ = cluster.members
+    fill(cluster.begin(), "/early", 5)
+    cluster.wait_in_sync()
+    cluster.stop()
+    for member in (first, second):
+        fill(member.start().wait_ready(), f"/own{member.sid}", 5 * member.sid)
+        member.stop()
+    cluster.start()
+    require_not_serving(*cluster.members)
+    follow(second, advice(cluster.findings, "reset"))
+    cluster.serve(second)
+    cluster.require_nodes(early=5, own1=5, own2=0)
+    assert count_in_copy(preserved(second)[-1], "/own2") == 10
+
+
 @pytest.mark.parametrize("ensemble_writes", [full(5), 50])
 def test_member_stays_out_after_a_detour_as_a_standalone_server(cluster, ensemble_writes):
     member = cluster.members[0]

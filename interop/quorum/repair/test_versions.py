@@ -14,9 +14,10 @@ from harness.expect import eventually, require
 from harness.process import Process
 from harness.server import ZOOID, Server
 from quorum.ensemble.checks import is_logged, send_without_a_quorum
+from quorum.reconfig.members import RECONFIG_SETTINGS, connect, read_config, reconfig
 
 from . import faults
-from .cluster import Cluster, count, fill, succeed
+from .cluster import Cluster, count, fill, require_not_serving, succeed
 
 pytestmark = pytest.mark.full
 
@@ -123,6 +124,45 @@ def test_member_recovers_from_older_peers_and_rolls_back(folder, older, fault):
     older(member)
     cluster.serve(member)
     cluster.require_nodes(app=300)
+
+
+@each_older
+def test_changed_members_outlast_an_upgrade_and_a_rollback(folder, older):
+    cluster = Cluster(folder, "zzzz", RECONFIG_SETTINGS, setup=older, dynamic=True)
+    fill(cluster.begin(), "/app", 5)
+    removed, *others = cluster.members
+    for version in (current, older, current):
+        for member in others:
+            member.stop()
+            version(member)
+            cluster.serve(member)
+        if removed.process:
+            removed.stop()
+            reconfig(connect(cluster.wait_ready()), leaving=str(removed.sid))
+        assert [read_config(member)[0].count(b"server.") for member in others] == [3, 3, 3]
+    cluster.require_nodes(app=5)
+
+
+@pytest.mark.java
+def test_members_wait_for_an_epoch_that_is_missing_from_the_logs_of_java(folder):
+    cluster = Cluster(folder, setup=java)
+    for name in ("first", "second", "third"):
+        fill(cluster.begin(), f"/{name}", 5)
+        cluster.wait_in_sync()
+        cluster.stop()
+    for member in cluster.members:
+        current(member)
+        for snapshot in faults.files(member, "snapshot")[1:]:
+            snapshot.unlink()
+        log = faults.files(member, "log")[1]
+        moved = log.rename(Path(member.folder, log.name))
+    cluster.start()
+    require_not_serving(*cluster.members)
+    cluster.wait_for_finding("no voter has the committed writes")
+    member.stop()
+    moved.rename(log)
+    cluster.serve(member)
+    cluster.require_nodes(first=5, second=5, third=5)
 
 
 @pytest.mark.slow
