@@ -29,7 +29,9 @@ pub struct Recovery<'p> {
     is_too_large: bool,
     tail: CommittedLogTail,
     pub(crate) continuity: Continuity,
-    /// The first transaction of an epoch that builds on another tree than the log before it yields.
+    /// The earliest unrecorded start of an epoch that no digest has confirmed.
+    unproven_start: Option<i64>,
+    /// That start, once an epoch builds on another tree than the log before it yields.
     pub(crate) contradicted_start: Option<i64>,
     /// Whether the tree is returned even if the log's last digests do not match it.
     pub(crate) tolerates_mismatch: bool,
@@ -201,6 +203,7 @@ impl<'p> Recovery<'p> {
             is_too_large: false,
             tail: CommittedLogTail::default(),
             continuity: Continuity::default(),
+            unproven_start: None,
             contradicted_start: None,
             tolerates_mismatch: false,
             progress: Box::new(progress),
@@ -389,17 +392,20 @@ impl RecoveryTarget for Recovery<'_> {
         let skips = verifies && self.tree().is_some_and(|it| skips_version(it, &entry.txn));
         let matched = self.digests.unresolved.is_none();
         self.apply(at, &entry);
-        if let Some(start) = self.continuity.unconfirmed.take_if(|_| verifies)
-            && (skips || matched && self.digests.unresolved.is_some())
-        {
-            self.continuity.timeline = start.fallback;
-            self.contradicted_start.get_or_insert(start.zxid);
-            // No learner may be synchronised across it.
-            self.tail.clear();
+        if let Some(start) = self.continuity.unconfirmed.take_if(|_| verifies) {
+            // Without digests, the gap may be at any earlier boundary, except where an ensemble began.
+            let earliest = self.unproven_start.unwrap_or(start.zxid);
+            self.unproven_start = Some(earliest).filter(|&it| it != zxid::make(1, 1));
+            if skips || matched && self.digests.unresolved.is_some() {
+                self.continuity.timeline = start.fallback;
+                self.contradicted_start = Some(earliest);
+                // No learner may be synchronised across it.
+                self.tail.clear();
+            }
         }
         // The digest covers the whole tree, so any missing change has been overwritten.
         if self.digests.matched.is_some() {
-            self.contradicted_start = None;
+            (self.unproven_start, self.contradicted_start) = (None, None);
         }
         let size = self
             .tree()

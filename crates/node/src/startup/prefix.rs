@@ -98,11 +98,12 @@ impl PrefixSearch<'_> {
         }
         let timeline = std::mem::take(&mut recovery.continuity.timeline);
         let gap = recovery.contradicted_start;
-        match recovery.finish() {
+        if gap.is_some() && gap != self.continuity.after_gap {
             // Replay again, up to the gap.
-            Ok(_) if gap.is_some() && gap != self.continuity.after_gap => {
-                self.continuity.after_gap = gap;
-            }
+            self.continuity.after_gap = gap;
+            return Ok(None);
+        }
+        match recovery.finish() {
             Ok(tree) => {
                 return Ok(Some(Prefix {
                     recovered,

@@ -193,6 +193,7 @@ fn no_server_starts_as_intact_without_the_writes_of_a_deleted_log() {
         ("snapshot create/a -create/b | connect", true),
         ("snapshot create/a -set/a | error | create/b", true),
         ("nodigest snapshot create/a -create/b -set/a | set/a", true),
+        ("nodigest snapshot create/a -set/a | connect | set/a", true),
         // The tree is complete again.
         ("snapshot create/a -set/a | connect set/a", false),
     ] {
@@ -207,7 +208,9 @@ fn no_server_starts_as_intact_without_the_writes_of_a_deleted_log() {
             let spans_epochs = found.tree.tail.runs.len() > 1;
             assert_eq!(spans_epochs, !script.contains('-'), "{script}");
             let alone = start(&directory(script), Redundancy::Standalone);
-            assert_eq!(alone.is_err(), is_damaged, "{script}");
+            let names_gap =
+                alone.is_err_and(|it| it.to_string().contains("after 0x100000001 are missing"));
+            assert_eq!(names_gap, is_damaged, "{script}");
         }
     }
 }
