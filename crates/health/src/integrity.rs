@@ -217,7 +217,7 @@ fn known_loss(survey: &Survey, integrity: &Integrity) -> Option<Finding> {
     let text = format!("no voter has the committed writes after zxid 0x{zxid:x}, so none serves");
     let advice = format!(
         "put a member's missing snapshots, logs or volume back, and restart it; or restore a backup. To accept the \
-         loss, stop only the member with the latest data, run `zooid recover -c zoo.cfg` there, follow its plan, and start it{}",
+         loss, stop only the member with the latest data, run `zooid recover -c zoo.cfg` there (with --alone on an observer), follow its plan, and start it{}",
         positions(survey, integrity)
     );
     let is_only_cause = integrity.waiting_for.is_empty();

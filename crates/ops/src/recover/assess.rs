@@ -140,6 +140,10 @@ impl Assessment {
                 true => {
                     "is serving and nothing is lost; run `zooid reset` on this member and start it"
                 }
+                false if self.running.values().all(|it| it.is_serving.is_none()) => {
+                    "may resume, but no known client port reports their state. If `zooid status` shows them as \
+                     recovering, add --despite-running"
+                }
                 false => "can resume once they reach each other; see their logs and `zooid status`",
             };
             blockers.push(format!(

@@ -63,8 +63,12 @@ impl MemberData {
         };
         let is_fresh_restore =
             is_unmodified_restore(&dirs)? && current_epoch == zxid::epoch(last_zxid);
-        let provenance = record::read_provenance(&OsFileSystem, &dirs)?;
-        let is_recovering = provenance.is_some_and(|it| it.recovery.is_some());
+        let record = record::read(&OsFileSystem, &dirs)?
+            .newest
+            .unwrap_or_default();
+        let is_recovering = record.provenance.recovery.is_some();
+        // The server itself has found no usable log.
+        let has_lost_log = is_recovering && record.synced <= last_zxid;
         Ok(MemberData {
             is_recovering,
             id,
@@ -80,6 +84,7 @@ impl MemberData {
                 .map(|error| error.to_string()),
             is_log_missing: dirs.logs(&OsFileSystem)?.is_empty()
                 && !was_recovered
+                && !has_lost_log
                 && !is_fresh_restore,
             dirs,
         })

@@ -25,16 +25,18 @@ impl Simulation {
     /// Puts the files back on all members, or else accepts the loss on the most complete one.
     pub(super) fn resolve_known_loss(&mut self) {
         // In any other case an intact copy is left, and the timeout of the repair applies.
-        let Some(Succession::BestEffort(_)) = self.succession else {
+        let Some(Succession::BestEffort(floor)) = self.succession else {
             return self.fail("R6: the ensemble waits for writes that a voter has".into());
         };
         let voters = self.voters().into_iter();
         let best = voters.max_by_key(|&s| self.servers[s].disk.said.zxid);
         let best = best.expect("an ensemble has a voter");
-        let is_empty = self.servers[best].disk.said.chain == EMPTY;
+        // The advice is to recover only the latest data, which a former voter may have.
+        let chain = self.servers[best].disk.said.chain;
+        let is_unfit = chain == EMPTY || !self.histories.contains(chain, floor);
         self.record_ending(Ending::Waited);
         let active = self.active();
-        let puts_back = !active.originals.is_empty() && (is_empty || active.dice.once_in(2));
+        let puts_back = !active.originals.is_empty() && (is_unfit || active.dice.once_in(2));
         let (servers, step): (Vec<usize>, fn(usize) -> Step) = match puts_back {
             true => (
                 active.originals.iter().map(|it| it.0).collect(),
