@@ -350,6 +350,20 @@ impl PeerContext {
         true
     }
 
+    /// Stops a server that cannot adopt the newer `config`, if the voters that it omits form a quorum
+    /// here. They would take the ensemble's data, and later elect a second leader.
+    pub(crate) fn exit_if_left_behind(&mut self, config: &QuorumVerifier) {
+        let omitted = self.committed.voters() - config.voters();
+        if omitted.contains(&self.params.sid) && self.committed.decides(&omitted, None) {
+            self.exit_error = Some(format!(
+                "the ensemble now has only the voters {:?}, so {omitted:?} could form a second one. Add this \
+                 server with `zooid member add`. If you are editing server.N lines, restart those voters first",
+                config.voters()
+            ));
+            self.leave(NextRole::Stop, "the ensemble has left this server behind");
+        }
+    }
+
     /// Records a newer proposed configuration. From now on, decisions also need its quorum.
     pub(crate) fn record_config(&mut self, config: QuorumVerifier) {
         if self.params.reconfig && config.version() > self.last_seen().version() {

@@ -697,7 +697,9 @@ impl Peer {
                 }
                 match QuorumVerifier::parse(&text) {
                     Ok(config) if !self.core.params.reconfig => {
-                        self.core.exits_if_displaced(&config);
+                        if !self.core.exits_if_displaced(&config) {
+                            self.core.exit_if_left_behind(&config);
+                        }
                     }
                     Ok(config) => {
                         // The election restarts whether or not the leader or the role changes.

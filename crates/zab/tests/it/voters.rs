@@ -217,3 +217,18 @@ fn no_record_names_a_sole_voter_as_the_only_copy_once_it_has_a_learner() {
         assert_ne!(*recorded, Some([1].into()));
     }
 }
+
+#[test]
+fn static_members_exit_if_a_survivor_has_left_their_quorum_behind() {
+    let mut world = World::new(3, 0);
+    world.servers.get_mut(&3).unwrap().disk.config = member(3) + "\nversion=500000000";
+    world.start_all();
+    for _ in 0..50 {
+        world.deliver();
+        world.skip(100);
+    }
+    for sid in [1, 2] {
+        let error = world.servers[&sid].fatal.as_deref().expect("it exits");
+        assert!(error.contains("zooid member add"), "{error}");
+    }
+}
