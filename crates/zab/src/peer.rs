@@ -160,6 +160,7 @@ impl Peer {
         }
         core.restored_zxid = options.is_unused_restore.then(|| core.store.end());
         if let Some(provenance) = provenance {
+            core.repair.unused_detour = repair::unused_detour(&provenance, &boot.recent);
             core.store.provenance = provenance;
             core.repair.is_enabled = true;
             core.repair.tolerates_loss = options.skips_sync || core.params.oracle;

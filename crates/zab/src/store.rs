@@ -447,7 +447,7 @@ impl Store {
 /// Whether a transaction changes a node of a tree that has no ephemeral ones. The tree must agree,
 /// because a member that has received it in a snapshot knows nothing else.
 #[cold]
-fn changes_nodes(proposal: &Proposal) -> bool {
+pub(crate) fn changes_nodes(proposal: &Proposal) -> bool {
     let changes = |txn: &Txn<'_>| {
         !matches!(txn, Txn::Check(_)) && txn.path().is_some_and(|path| path != CONFIG)
     };

@@ -139,6 +139,20 @@ def test_two_detours_from_the_same_zxid_are_not_merged(cluster):
     assert count_in_copy(preserved(second)[-1], "/own2") == 10
 
 
+@pytest.mark.parametrize("written", [0, full(1)])
+def test_a_detour_without_writes_gives_way_to_another(cluster, written):
+    fill(cluster.begin(), "/early", 5)
+    cluster.wait_in_sync()
+    cluster.stop()
+    for member in cluster.members:
+        assert count(member.start().wait_ready(), "/early") == 5
+        if written and member.sid == 2:
+            fill(member, "/own", written)
+        member.stop()
+    cluster.serve()
+    cluster.require_nodes(early=5, own=written)
+
+
 @pytest.mark.parametrize("ensemble_writes", [full(5), 50])
 def test_member_stays_out_after_a_detour_as_a_standalone_server(cluster, ensemble_writes):
     member = cluster.members[0]

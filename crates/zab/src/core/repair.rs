@@ -110,6 +110,7 @@ impl PeerContext {
         let adds_voters =
             self.params.reconfig && !self.last_seen().voters().is_subset(self.committed.voters());
         DataReport {
+            unused_detour: provenance.standalone_after.and(self.repair.unused_detour),
             provenance,
             position: self.data_position(),
             accepted_epoch: self.store.accepted_epoch(),

@@ -10,13 +10,15 @@ use zooid_proto::provenance::{Position, Provenance, RecoveryCause};
 use super::{Peer, State};
 use crate::connection_manager::MAX_REDIAL_DELAY_MS;
 use crate::core::NextRole;
-use crate::io::Sid;
+use crate::io::{Proposal, Sid};
 use crate::mutations::RepairSafeguard;
 use crate::notice::Notice;
 use crate::options::PeerOptions;
+use crate::reconfig::header;
 use crate::repair::{
     DataReport, DataStatus, DigestTrace, DigestVerdict, Eligibility, VotingEvidence,
 };
+use crate::store::changes_nodes;
 
 /// The minimum time between two reviews that no event has requested.
 const REVIEW_INTERVAL_MS: u64 = 250;
@@ -435,4 +437,11 @@ impl Peer {
             (data.sent, data.next_report) = (own, core.now + REPORT_INTERVAL_MS);
         }
     }
+}
+
+/// When the detour began, if `recent` has all of it and it has changed no node.
+pub(super) fn unused_detour(provenance: &Provenance, recent: &[Proposal]) -> Option<i64> {
+    let first = provenance.standalone_after? + 1;
+    let detour = &recent[recent.iter().position(|txn| txn.zxid == first)?..];
+    Some(header(&detour[0])?.time_ms).filter(|_| !detour.iter().any(changes_nodes))
 }

@@ -35,6 +35,8 @@ pub struct DataReport {
     pub first_write: Option<i64>,
     /// A proposed membership that adds voters, while the sender has no leader.
     pub proposal: Option<String>,
+    /// When its detour began (Unix ms), if that is known to have only opened and closed sessions.
+    pub(crate) unused_detour: Option<i64>,
 }
 
 /// The `first_write` of a history that may have changed a node at any point.
@@ -104,7 +106,20 @@ impl DataReport {
                 || self.has_entered_epoch_without(other.provenance.committed)
                 || self.conflicts_with(other)
         };
-        (self.is_empty() || !self.has_fork()) && self.missing_write(other).is_some_and(is_past)
+        // Of two detours from one zxid, a used one prevails, or else the earlier.
+        let has_better_twin = self.unused_detour > other.unused_detour
+            && self.provenance.standalone_after == other.provenance.standalone_after
+            && !other.is_recovering()
+            && self.conflicts_only_in_detour(other);
+        has_better_twin
+            || (self.is_empty() || !self.has_fork())
+                && self.missing_write(other).is_some_and(is_past)
+    }
+
+    fn conflicts_only_in_detour(&self, other: &DataReport) -> bool {
+        let mut before = self.provenance.timeline.clone();
+        before.truncate(self.provenance.standalone_after.unwrap_or(i64::MAX));
+        self.conflicts_with(other) && !before.conflicts_with(&other.provenance.timeline)
     }
 
     pub(crate) fn has_fork(&self) -> bool {
@@ -198,6 +213,7 @@ impl DataReport {
         self.electorate.iter().for_each(|&sid| to.i64(sid));
         to.i64(self.first_write.unwrap_or(0));
         to.buf(self.proposal.as_deref().map(str::as_bytes));
+        to.i64(self.unused_detour.unwrap_or(0));
         let length = frame.len() as u32 - 4;
         frame[..4].copy_from_slice(&length.to_be_bytes());
     }
@@ -217,12 +233,14 @@ impl DataReport {
             electorate: BTreeSet::new(),
             first_write: Some(UNKNOWN_WRITE),
             proposal: None,
+            unused_detour: None,
         };
         if from.remaining() > 0 {
             let voters = (0..from.count()?.unwrap_or(0)).map(|_| from.i64());
             report.electorate = voters.collect::<Result<_, _>>()?;
             report.first_write = Some(from.i64()?).filter(|&zxid| zxid > 0);
             report.proposal = from.buf()?.map(|it| String::from_utf8_lossy(&it).into());
+            report.unused_detour = Some(from.i64()?).filter(|&ms| ms != 0);
         } else if report.provenance.is_unreplicated() && !report.is_empty() {
             // Version 0.1.1 ends its report here. No other member shares such a history yet.
             report.first_write = Some(report.provenance.committed.zxid.max(1));
@@ -242,11 +260,12 @@ mod tests {
     #[test]
     fn trailer_1_follows_the_report_of_0_1_1() {
         let trailer =
-            b"\0\0\0\x02\0\0\0\0\0\0\0\x01\0\0\0\0\0\0\0\x07\0\0\0\x01\0\0\0\x02\0\0\0\x01m";
+            b"\0\0\0\x02\0\0\0\0\0\0\0\x01\0\0\0\0\0\0\0\x07\0\0\0\x01\0\0\0\x02\0\0\0\x01m\0\0\0\0\0\0\0\x09";
         let report = DataReport {
             electorate: [1, 7].into(),
             first_write: Some(0x1_0000_0002),
             proposal: Some("m".into()),
+            unused_detour: Some(9),
             ..DataReport::default()
         };
         let mut frame = vec![0; 4];

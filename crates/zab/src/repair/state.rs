@@ -15,6 +15,8 @@ pub(crate) struct RepairState {
     pub(crate) digests: DigestTrace,
     /// The last commit of the current or previous role. It may not be durable here yet.
     pub(crate) commit: Option<Position>,
+    /// See [`DataReport::unused_detour`](super::DataReport::unused_detour).
+    pub(crate) unused_detour: Option<i64>,
     /// Set when a leader's first transaction precedes an epoch in which this member has served.
     pub(crate) is_tree_ahead: bool,
     /// Set when a leader has lacked a transaction that this member knows to be committed.
