@@ -294,7 +294,10 @@ impl Peer {
         let core = &mut self.core;
         // A blank learner has claimed nothing yet, and its ACKEPOCH follows the new rules.
         let continues = core.is_blank() && matches!(self.state, State::Learning(_));
-        let has_whole_log = cause == RecoveryCause::Diverged && core.recovery().is_none();
+        // A member of an unused history may have been wiped before it joined that one.
+        let has_whole_log = cause == RecoveryCause::Diverged
+            && core.recovery().is_none()
+            && core.data_report(false).has_committed_write();
         self.data.max_acknowledged = has_whole_log.then(|| core.data_position());
         core.store.provenance.recovery = Some(cause);
         if !continues {

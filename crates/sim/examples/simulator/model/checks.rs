@@ -122,8 +122,7 @@ impl Ensemble {
         let is_late = each(holders).all(|own| each(present).any(|other| has_passed(other, own)));
         let is_late = is_late || holders & elected.leader.config.1 == 0;
         let is_unused = |host: usize| disk(host).log.iter().all(|txn| !state.is_write(txn));
-        let is_founded =
-            each(votes).all(|host| is_unused(host) && disk(host).provenance().recovery.is_none());
+        let is_founded = each(votes).all(|host| is_unused(host) && disk(host).recorded_writes == 0);
         // An unnoticed old image has forgotten a promise, so two leaders have shared an epoch.
         let is_zxid_reused = !write.is_standalone
             && (disk(elected.leader.host).log.iter()).any(|txn| txn.zxid == write.zxid)
@@ -204,7 +203,8 @@ impl Ensemble {
                 && servers.iter().filter(is_used).all(has_commits)
         };
         // An operator must choose if a standalone server or an unnoticed fault has forked the history.
-        let is_unnoticed = state.hosts.iter().any(|it| it.reverted.is_some());
+        let is_unnoticed =
+            state.has_reused_epoch || state.hosts.iter().any(|it| it.reverted.is_some());
         let is_forked = servers.iter().filter(is_used).any(|one| {
             let (known, mut others) = (&one.report.provenance, servers.iter().filter(is_used));
             (known.standalone_after.is_some() || known.is_unreplicated() || is_unnoticed)

@@ -293,8 +293,7 @@ fn exchange(servers: &mut Vec<Server>) -> bool {
         if let Some(cause) = cause.filter(|_| is_voter) {
             let own = &mut servers[a];
             own.report.provenance.recovery = Some(cause);
-            own.max_acknowledged =
-                (cause == RecoveryCause::Diverged).then_some(own.report.position);
+            own.max_acknowledged = None;
             if cause == RecoveryCause::Diverged || own.report.position.zxid == 0 {
                 own.report.position = Position::default();
             }

@@ -131,6 +131,8 @@ pub(super) struct State {
     pub(super) hosts: [Host; SPARE + 1],
     pub(super) term: Option<Term>,
     pub(super) writes: Vec<AcknowledgedWrite>,
+    /// Whether an unnoticed fault has let a leader begin an epoch that was not new.
+    pub(super) has_reused_epoch: bool,
     pub(super) terms: u8,
     pub(super) faults: u8,
     pub(super) txns: u8,

@@ -337,6 +337,7 @@ impl Ensemble {
         // A forgotten promise outlasts the synchronisation if it lets this epoch fall behind an earlier one.
         let is_behind = (state.hosts.iter()).any(|it| it.disk.current_epoch >= epoch);
         let reverted = each(hosts).find_map(|host| state.hosts[host].reverted);
+        state.has_reused_epoch |= is_behind && reverted.is_some();
         for host in each(hosts) {
             let host = &mut state.hosts[host];
             (host.image, host.reverted) = (host.disk.clone(), reverted.filter(|_| is_behind));
