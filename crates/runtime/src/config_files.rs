@@ -134,7 +134,7 @@ impl ConfigFiles {
         write_membership(files, base, members)
     }
 
-    /// Restores the versions that an edit has retired, if the ensemble still has one of them. The edit
+    /// Restores the versions that an edit has retired, if the ensemble still has the newest. The edit
     /// has then not taken effect: an earlier file is still stale, and a repeated edit is still an edit.
     fn take_back_if_edit_is_undone(
         &self,
@@ -146,12 +146,15 @@ impl ConfigFiles {
         };
         let retired_base = retired(base, EDIT);
         let versions = read_stored_versions(&retired_base);
-        let known = versions.get(&members.version).and_then(Option::as_ref);
-        if known.is_none_or(|it| it.dynamic_file(false) != members.dynamic_file(false)) {
+        let newest = versions.values().next_back().and_then(Option::as_ref);
+        if newest.is_none_or(|it| it.dynamic_file(true) != members.dynamic_file(true)) {
             return Ok(());
         }
+        tracing::warn!(
+            "the other members have undone the edit of the members: use `zooid member`, or stop all of them first"
+        );
         // A read-only file keeps the edited lines, so they must become version 0 and count as stale.
-        let is_restored = |&it: &i64| it <= members.version && (it > 0 || self.is_writable);
+        let is_restored = |&it: &i64| it > 0 || self.is_writable;
         // The newest goes first, so that a crash cannot leave an older one in effect.
         for version in versions.into_keys().rev().filter(is_restored) {
             let [from, to] = [&retired_base, base].map(|it| membership_file(it, Some(version)));

@@ -250,7 +250,7 @@ impl FastLeaderElection {
         }
         self.buffer_early(from, n, first);
         if self.is_looking() && (self.cx.settings.reconfig || self.cx.electorate.contains(from)) {
-            self.check_config(n, step);
+            self.check_config(from, n, step);
         }
         let (own_vote, own_state) = match &self.state {
             State::Suspended { .. } => return,
@@ -486,13 +486,19 @@ impl FastLeaderElection {
 
     /// Reports a newer configuration in a notification. If its membership differs, votes counted
     /// under the old one are meaningless, so the election is suspended.
-    fn check_config(&mut self, n: &Notification<'_>, step: &mut ElectionOutput) {
+    fn check_config(&mut self, from: Sid, n: &Notification<'_>, step: &mut ElectionOutput) {
         let Some(text) = n.config.as_deref() else {
             return;
         };
         let Some(config) = self.cx.electorate.parse_if_newer(text) else {
             return;
         };
+        // Only its own voters undo an edit. A new host may still have stored the membership without it.
+        let is_edited =
+            self.cx.electorate.committed().version() == 0 && self.cx.round.initial.zxid > 0;
+        if is_edited && !config.is_voter(from) {
+            return;
+        }
         step.events
             .push(ElectionEvent::NewerConfig(text.to_owned()));
         if self.cx.settings.reconfig && !config.is_same(self.cx.electorate.committed()) {

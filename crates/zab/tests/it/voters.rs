@@ -232,3 +232,24 @@ fn static_members_exit_if_a_survivor_has_left_their_quorum_behind() {
         assert!(error.contains("zooid member add"), "{error}");
     }
 }
+
+#[test]
+fn new_host_does_not_undo_the_edit_that_adds_it() {
+    let (mut world, _) = serving(&[1, 2, 3].map(member));
+    let lines = [1, 2, 3, 4].map(member);
+    add(&mut world, 4, &lines);
+    let stored = world.servers[&1].disk.config.clone();
+    let new = &mut world.servers.get_mut(&4).unwrap().disk;
+    new.config = member(4).replace("participant", "observer") + "\n" + &stored;
+    world.start(4);
+    for sid in 1..=3 {
+        world.crash(sid);
+        world.servers.get_mut(&sid).unwrap().disk.config = lines.join("\n");
+    }
+    for sid in 1..=3 {
+        world.start(sid);
+        world.pass(3_000);
+    }
+    world.settle(10_000);
+    assert!(!world.servers[&1].disk.config.contains("observer"));
+}
