@@ -41,7 +41,7 @@ use zooid_node::{ServerCore, ServerState};
 use zooid_store::layout::DirLocks;
 use zooid_store::log::{LogOptions, LogWriter};
 use zooid_zab::internal::{
-    set_configured_line, set_host_check, set_stored_membership, set_was_reset,
+    set_configured_line, set_has_hidden_data, set_host_check, set_stored_membership, set_was_reset,
 };
 use zooid_zab::{DiskOp, Peer, PeerOptions};
 
@@ -326,6 +326,10 @@ impl CoreDependencies<'_> {
         options.is_unused_restore = restore_epoch.is_some();
         let line = configured_membership(config).0.members.remove(&member.sid);
         set_configured_line(&mut options, line);
+        set_has_hidden_data(
+            &mut options,
+            crate::nested_database::explain(config, dirs).is_some(),
+        );
         set_host_check(&mut options, ensemble::members::is_local);
         let marker = files.stat(&crate::open::reset_marker(dirs));
         set_was_reset(&mut options, !matches!(marker, Ok(None)));

@@ -7,7 +7,11 @@ use std::path::{Path, PathBuf};
 use zooid_config::Config;
 use zooid_store::error::IoContext;
 use zooid_store::kept::PRESERVED_DIR_PREFIX;
+use zooid_store::layout::zxid_of;
 use zooid_store::{DataDirs, FileSystem, OsFileSystem, StoreError};
+
+/// Enough for `zookeeper/data`. A deeper search would find the databases of other servers.
+const MAX_DEPTH: u8 = 2;
 
 /// Describes the database in a subdirectory, if there may be one and the server has no data of its own.
 pub(crate) fn explain(config: &Config, dirs: &DataDirs) -> Option<String> {
@@ -21,7 +25,14 @@ pub(crate) fn explain(config: &Config, dirs: &DataDirs) -> Option<String> {
     ];
     roots.into_iter().find_map(|(setting, root)| {
         let empty = root.display();
-        Some(match find(root).transpose()? {
+        let mut entries = OsFileSystem.list(root).into_iter().flatten();
+        if entries.any(|it| !it.is_dir && zxid_of(&it.name, "snapshot").is_some()) {
+            return Some(format!(
+                "{empty} has snapshots outside version-2, so this server does not create a new database. Move the \
+                 snapshots and logs to {empty}/version-2, or out of {setting}"
+            ));
+        }
+        Some(match find(root, MAX_DEPTH).transpose()? {
             Ok(nested) => format!(
                 "{empty} has no data, but {nested} holds a database, so this server does not create a new one. To use \
                  that database, set {setting}={nested} (with the Helm chart: persistence.claimsOf). Otherwise, move \
@@ -36,7 +47,7 @@ pub(crate) fn explain(config: &Config, dirs: &DataDirs) -> Option<String> {
     })
 }
 
-fn find(root: &Path) -> Result<Option<PathBuf>, StoreError> {
+fn find(root: &Path, depth: u8) -> Result<Option<PathBuf>, StoreError> {
     let entries = match OsFileSystem.list(root) {
         Err(error) if error.kind() == ErrorKind::NotFound => return Ok(None),
         entries => entries.on("list", root)?,
@@ -52,6 +63,11 @@ fn find(root: &Path) -> Result<Option<PathBuf>, StoreError> {
             Err(error) if name != "lost+found" && !name.starts_with('.') => return Err(error),
             _ => {}
         }
+        if depth > 1
+            && let Ok(Some(nested)) = find(&dir, depth - 1)
+        {
+            return Ok(Some(nested));
+        }
     }
     Ok(None)
 }
@@ -66,6 +82,22 @@ mod tests {
     use super::*;
 
     #[test]
+    fn a_misplaced_database_is_found() {
+        for (dir, is_found) in [
+            ("", true),
+            ("zookeeper/data/version-2", true),
+            ("zooid-replaced.1/version-2", false),
+        ] {
+            let (root, mut config) = (tempfile::tempdir().unwrap(), Config::default_standalone());
+            (config.data_dir, config.data_log_dir) = (root.path().into(), root.path().into());
+            std::fs::create_dir_all(root.path().join(dir)).unwrap();
+            std::fs::write(root.path().join(dir).join("snapshot.1"), "").unwrap();
+            let found = explain(&config, &DataDirs::new(root.path(), None));
+            assert_eq!(found.is_some(), is_found, "{dir}");
+        }
+    }
+
+    #[test]
     fn an_unreadable_subdirectory_may_hide_a_database() {
         for (name, may_hide) in [("data", true), ("lost+found", false), (".snapshot", false)] {
             let root = tempfile::tempdir().unwrap();
@@ -74,7 +106,7 @@ mod tests {
             std::fs::write(root.path().join("myid"), "1").unwrap();
             // Unlike permissions, a loop also stops root.
             std::os::unix::fs::symlink("version-2", dir.join("version-2")).unwrap();
-            assert_eq!(find(root.path()).is_err(), may_hide, "{name}");
+            assert_eq!(find(root.path(), MAX_DEPTH).is_err(), may_hide, "{name}");
         }
     }
 }

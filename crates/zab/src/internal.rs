@@ -16,6 +16,10 @@ pub fn set_configured_line(options: &mut PeerOptions, line: Option<Member>) {
     options.configured_line = line;
 }
 
+pub fn set_has_hidden_data(options: &mut PeerOptions, has_hidden_data: bool) {
+    options.has_hidden_data = has_hidden_data;
+}
+
 pub fn set_was_reset(options: &mut PeerOptions, was_reset: bool) {
     options.was_reset = was_reset;
 }

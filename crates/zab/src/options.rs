@@ -39,6 +39,8 @@ pub struct PeerOptions {
     pub(crate) stored_membership: Option<String>,
     /// This server's line in its configuration. A stored membership may come from another host's disk.
     pub(crate) configured_line: Option<Member>,
+    /// Whether the server is empty because a wrong directory hides its database.
+    pub(crate) has_hidden_data: bool,
     /// Lets the server recognise that a membership gives its ID to another host.
     pub(crate) is_local: Option<IsLocalFn>,
 }

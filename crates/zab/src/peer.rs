@@ -163,6 +163,7 @@ impl Peer {
             core.repair.unused_detour = repair::unused_detour(&provenance, &boot.recent);
             core.store.provenance = provenance;
             core.repair.is_enabled = true;
+            core.repair.has_hidden_data = options.has_hidden_data;
             core.repair.tolerates_loss = options.skips_sync || core.params.oracle;
             core.fast_failover_since = core.fast_failover_since.max(stored_epoch + 1);
         }

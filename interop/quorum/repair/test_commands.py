@@ -112,3 +112,24 @@ def test_only_a_reset_makes_empty_members_wait(cluster):
     # A script that starts afresh leaves the preserved copy.
     shutil.rmtree(faults.directory(two[1]))
     assert count(cluster.serve(*two), "/app") == 0
+
+
+def test_empty_members_found_nothing_beside_a_nested_database(cluster):
+    first, *others = cluster.members
+    fill(cluster.begin(), "/app", 5)
+    cluster.wait_in_sync()
+    cluster.stop()
+    for member in others:
+        member.wipe()
+    nested = Path(first.data, "data")
+    nested.mkdir()
+    faults.directory(first).rename(nested / "version-2")
+    cluster.start()
+    require_not_serving(*cluster.members)
+    cluster.wait_for_finding("no voter has the committed writes")
+
+    first.stop()
+    shutil.copy(Path(first.data, "myid"), nested)
+    (first.data,) = re.findall(r"set dataDir=(\S+)", first.log())
+    cluster.serve(first)
+    cluster.require_nodes(app=5)

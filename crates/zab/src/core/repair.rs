@@ -1,7 +1,7 @@
 //! What the roles ask before they vouch for this member's data or replace it.
 
 use zooid_proto::provenance::{Position, Provenance, RecoveryCause};
-use zooid_proto::zxid::{counter, epoch};
+use zooid_proto::zxid::{counter, epoch, make};
 
 use super::{NextRole, PeerContext};
 use crate::handlers::MAX_EPOCH;
@@ -106,6 +106,10 @@ impl PeerContext {
             }
             provenance.voters.get_or_insert_default();
             provenance.recovery = stored.recovery;
+        }
+        // An ensemble has begun, so the other voters must not found one. This is not stored, and ends with its cause.
+        if self.repair.has_hidden_data && self.store.current_epoch() == 0 {
+            (provenance.witnessed.entry(self.params.sid)).or_insert(Position::new(1, make(1, 0)));
         }
         let adds_voters =
             self.params.reconfig && !self.last_seen().voters().is_subset(self.committed.voters());

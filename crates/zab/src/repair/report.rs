@@ -72,7 +72,9 @@ impl DataReport {
         if self.is_recovering() {
             None
         } else if self.is_blank() {
-            let has_history = other.position > Position::default() || other.is_recovering();
+            let has_history = other.position > Position::default()
+                || other.is_recovering()
+                || other.recorded_commit() > 0;
             (has_history && RepairSafeguard::EmptyMemberRecovers.applies())
                 .then_some(RecoveryCause::Empty)
         } else if self.gives_way_to(other) {

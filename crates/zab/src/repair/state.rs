@@ -17,6 +17,7 @@ pub(crate) struct RepairState {
     pub(crate) commit: Option<Position>,
     /// See [`DataReport::unused_detour`](super::DataReport::unused_detour).
     pub(crate) unused_detour: Option<i64>,
+    pub(crate) has_hidden_data: bool,
     /// Set when a leader's first transaction precedes an epoch in which this member has served.
     pub(crate) is_tree_ahead: bool,
     /// Set when a leader has lacked a transaction that this member knows to be committed.
