@@ -3,14 +3,14 @@
 use std::collections::BTreeSet;
 
 use zooid_health::internal::{EnsembleView, refused_words, rolling_checks};
-use zooid_health::{Finding, Level, MemberSample, ServerImplementation, ServerReport, Survey};
+use zooid_health::{Finding, Level, MemberSample, ServerImplementation, Survey};
 use zooid_node::auth::{SUPER, Scheme};
 use zooid_node::capacity::memory_for_tree;
 use zooid_proto::reserved::CLOSED;
-use zooid_tree::Tree;
 
 use super::health::unknown_address;
 use super::inspection::Inspection;
+use super::limits::{number, tree_bytes};
 use super::settings::Severity;
 use super::{Target, releases};
 
@@ -155,15 +155,7 @@ const NOTABLE_TREE_BYTES: u64 = 32 << 20;
 
 /// Java does not report its host's memory, so only members that run Zooid can be checked.
 fn memory(ensemble: &Survey, findings: &mut Vec<Finding>) {
-    let metric = |server: &ServerReport, name| u64::try_from(server.metric(name)?).ok();
-    let servers = || ensemble.serving().map(|(_, server)| server);
-    let reported = servers().filter_map(|server| metric(server, "tree_memory_bytes"));
-    let estimated = servers().filter_map(|server| {
-        let mean = metric(server, "approximate_data_size")?.checked_div(server.nodes)?;
-        let mean = u32::try_from(mean).ok()? as usize;
-        Some(server.nodes.saturating_mul(Tree::leaf_bytes(0, mean)))
-    });
-    let Some(tree_bytes) = reported.max().or(estimated.max()) else {
+    let Some(tree_bytes) = tree_bytes(ensemble) else {
         return;
     };
     let size = format!("the tree takes about {} MiB in Zooid", tree_bytes >> 20);
@@ -172,7 +164,7 @@ fn memory(ensemble: &Survey, findings: &mut Vec<Finding>) {
         memory_for_tree(tree_bytes) >> 20
     );
     for (member, server) in ensemble.serving() {
-        if metric(server, "tree_memory_limit_bytes").is_some_and(|limit| tree_bytes >= limit) {
+        if number(server, "tree_memory_limit_bytes").is_some_and(|limit| tree_bytes >= limit) {
             let text = format!(
                 "{size}, more than its maxTreeBytes: under a Zooid leader, writes that add data can fail"
             );

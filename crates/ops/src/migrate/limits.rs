@@ -4,6 +4,7 @@ use zooid_config::{Config, ConfigSources, examine};
 use zooid_health::internal::EnsembleView;
 use zooid_health::{Finding, Level, ServerImplementation, ServerReport, Survey};
 use zooid_node::internal::required_watch_bytes;
+use zooid_tree::Tree;
 
 /// The memory of a watch on a path of 112 bytes. Java does not report the paths' lengths.
 const WATCH_BYTES: u64 = 200;
@@ -21,7 +22,6 @@ pub(super) fn compare(ensemble: &Survey, sources: Option<&ConfigSources>) -> Vec
     if java().next().is_none() {
         return Vec::new();
     }
-    let number = |server: &ServerReport, name: &str| u64::try_from(server.metric(name)?).ok();
     let largest = |name| java().filter_map(|it| number(it, name)).max();
     let Some(busiest) = largest("watch_count") else {
         return vec![Finding::new(
@@ -115,6 +115,22 @@ pub(super) fn compare(ensemble: &Survey, sources: Option<&ConfigSources>) -> Vec
         ));
     }
     findings
+}
+
+pub(super) fn number(server: &ServerReport, name: &str) -> Option<u64> {
+    u64::try_from(server.metric(name)?).ok()
+}
+
+/// The memory that the tree takes in Zooid, as a member reports it, or else estimated from Java's totals.
+pub(super) fn tree_bytes(ensemble: &Survey) -> Option<u64> {
+    let servers = || ensemble.serving().map(|(_, server)| server);
+    let reported = servers().filter_map(|server| number(server, "tree_memory_bytes"));
+    let estimated = servers().filter_map(|server| {
+        let mean = number(server, "approximate_data_size")?.checked_div(server.nodes)?;
+        let mean = u32::try_from(mean).ok()? as usize;
+        Some(server.nodes.saturating_mul(Tree::leaf_bytes(0, mean)))
+    });
+    reported.max().or(estimated.max())
 }
 
 #[cfg(test)]
