@@ -1,5 +1,6 @@
 //! Compares the load on the running Java members with the limits that only Zooid has.
 
+use zooid_config::internal::parse_extensions;
 use zooid_config::{Config, ConfigSources, examine};
 use zooid_health::internal::EnsembleView;
 use zooid_health::{Finding, Level, ServerImplementation, ServerReport, Survey};
@@ -56,7 +57,11 @@ pub(super) fn compare(ensemble: &Survey, sources: Option<&ConfigSources>) -> Vec
             "pass a valid zoo.cfg with --config",
         ));
     }
-    for name in ["watch_count", "max_client_response_size"] {
+    for name in [
+        "approximate_data_size",
+        "watch_count",
+        "max_client_response_size",
+    ] {
         if java().any(|it| it.metric(name).is_none()) {
             let why = format!("a Java member does not report {name}");
             findings.push(unknown(
@@ -70,7 +75,10 @@ pub(super) fn compare(ensemble: &Survey, sources: Option<&ConfigSources>) -> Vec
     let tls = config.clients_tls.as_ref();
     let handshakes = tls.and_then(|it| it.handshake_limit).map_or(0, u64::from);
     let max_reply = config.settings.multi_read_max_bytes as u64;
+    let tree = tree_bytes(ensemble).unwrap_or(0);
+    let max_tree = parse_extensions(&config).max_tree_bytes.unwrap_or(0);
     let table = [
+        ("maxTreeBytes", tree, max_tree),
         ("watches.bytes", watch_bytes, limits.watch_bytes),
         ("watches.session", busiest, limits.session_watches),
         ("watches.address", watches, limits.address_watches),
@@ -84,7 +92,7 @@ pub(super) fn compare(ensemble: &Survey, sources: Option<&ConfigSources>) -> Vec
         ),
     ];
     let load = format!(
-        "{watches} watches, replies of up to {reply} bytes, and up to {connections} connections per member"
+        "{tree} bytes of nodes, {watches} watches, replies of up to {reply} bytes, and up to {connections} connections per member"
     );
     let risks = table.into_iter().filter_map(|(setting, required, configured)| {
         // Only a member that already runs Zooid knows the defaults that depend on its memory.
@@ -101,7 +109,7 @@ pub(super) fn compare(ensemble: &Survey, sources: Option<&ConfigSources>) -> Vec
     findings.extend(risks);
     if findings.is_empty() {
         let text = format!(
-            "the configured limits allow {load}; Java does not report queued output or identities"
+            "the configured limits suffice for {load}; Java does not report queued output or identities"
         );
         findings.push(Finding::new(Level::Ok, "limits", text, ""));
     }
@@ -154,7 +162,11 @@ mod tests {
     #[test]
     fn an_unknown_load_or_limit_is_not_ok() {
         let mut sample = ensemble();
-        for (name, value) in [("watch_count", "1"), ("max_client_response_size", "-1")] {
+        for (name, value) in [
+            ("approximate_data_size", "1"),
+            ("watch_count", "1"),
+            ("max_client_response_size", "-1"),
+        ] {
             for id in 1..=4 {
                 assert_eq!(findings(&sample, "", Level::Ok), [""; 0], "{id} {name}");
                 assert!(!findings(&sample, "", Level::Note).is_empty());
@@ -173,6 +185,7 @@ mod tests {
     fn the_load_on_java_is_compared_with_each_limit() {
         let mut sample = ensemble();
         assert!(findings(&sample, "", Level::Note)[0].contains("not compared"));
+        set_metric(&mut sample, 1, "approximate_data_size", "5000000");
         set_metric(&mut sample, 1, "watch_count", "400000");
         set_metric(&mut sample, 2, "watch_count", "100000");
         set_metric(&mut sample, 2, "max_client_response_size", "3000000");
@@ -183,6 +196,7 @@ mod tests {
                 .contains("500000 watches need up to about 178 MiB")
         );
         for (setting, low, enough) in [
+            ("maxTreeBytes", 2_000_000, 20_000_000),
             ("watches.bytes", 100_000_000, 200_000_000),
             ("watches.session", 399_999, 400_000),
             ("watches.address", 499_999, 500_000),
