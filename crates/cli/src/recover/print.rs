@@ -148,7 +148,7 @@ fn steps_alone(out: &mut String, assessment: &Assessment) {
     let own = &assessment.membership.members[&id];
     *out += &format!("\nThe only member is:\n  server.{id}={own}\n");
     let text = "Start it on that host, and then run `zooid member add HOST` for each further member. Run `zooid reset` \
-                on a former member before it starts or is added again.";
+                on a former member before you add it, and keep it stopped until then.";
     paragraph(out, text);
 }
 

@@ -111,7 +111,8 @@ pub fn install(token: &JoinToken, file: &Path, data_dir: Option<&Path>) -> anyho
     }
     files.push((config.data_dir.join("myid"), format!("{id}\n").into_bytes()));
     for (path, content) in &files {
-        write(path, content)?;
+        write(path, content)
+            .context("--join needs a user who may write the configuration, or another --config")?;
     }
     if let Some(admission) = &invitation.admission {
         admission.write(&config.data_dir)?;
@@ -292,7 +293,7 @@ fn check_data(config: &Config, file: &Path, invitation: &Invitation) -> anyhow::
     };
     ensure!(
         is_own,
-        "cannot set up server.{id}, because {} has the data of another server: choose another --config and \
+        "cannot set up server.{id}, because {} has the data of another server or a removed one: choose another --config and \
          --data-dir, or move that data aside with `zooid reset -c {}`",
         config.data_dir.display(),
         quote(file.display())

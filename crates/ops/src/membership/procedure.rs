@@ -277,6 +277,12 @@ impl PreparedChange {
             .filter(|(id, _)| **id != member.id)
         {
             let peer = &self.roster.facts.membership.members[id].addresses[0];
+            ensure!(
+                self.roster.contacts.len() > 1 || !address::is_wildcard(&peer.host),
+                "no other host can reach server.{id} at {}: write only its server.{id} line, with its host name, \
+                 to its zoo.cfg, and restart it. quorumListenOnAllIPs=true replaces the wildcard",
+                peer.host
+            );
             match admin.call(contact, &request).await {
                 Ok(()) => token
                     .contacts
