@@ -6,7 +6,6 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use zooid_proto::provenance::{Position, RecoveryCause};
-use zooid_proto::zxid::{counter, make};
 
 use super::report::DataReport;
 use crate::io::Sid;
@@ -72,23 +71,18 @@ impl VotingEvidence<'_> {
                 .map(|it| *it.1)
                 .filter(|it| !it.conflicts_with(own))
         };
-        let committed = related().map(DataReport::recorded_commit).max();
-        let committed = committed.filter(|_| RepairSafeguard::CommitAwaited.applies());
-        // A fork is an operator's decision to give commits up. An epoch's initial zxid is no transaction.
-        let lacks_commit = |it: &DataReport| {
-            let is_chosen = it.has_fork() && it.provenance.is_unreplicated() && !it.is_recovering();
-            let is_void = |zxid| {
-                counter(zxid) == 0 && zxid <= make(it.position.epoch, 0)
-                    || it.provenance.timeline.is_superseded(zxid)
-            };
-            let lacks =
-                |zxid| it.position.zxid < zxid || it.provenance.timeline.has_abandoned(zxid);
-            !is_chosen && committed.is_some_and(|zxid| lacks(zxid) && !is_void(zxid))
+        let missing_commit = |it: &DataReport| {
+            let commits = related().map(DataReport::recorded_commit);
+            let missing = commits.filter(|&zxid| it.lacks(zxid)).max();
+            missing.filter(|_| RepairSafeguard::CommitAwaited.applies())
         };
-        // Among intact members, the election itself finds the commits.
+        let lacks_commit = |it| missing_commit(it).is_some();
+        // Among intact members, the election itself finds the commits. One that they have passed is
+        // from another history, and must not stall them.
         let is_contradicted = !own.is_serving
             && related().any(DataReport::is_recovering)
-            && related().all(|it| it.is_recovering() || lacks_commit(it));
+            && related()
+                .all(|it| it.is_recovering() || missing_commit(it) > Some(it.position.zxid));
         if !own.is_recovering() && own.provenance.standalone_after.is_none() && !is_contradicted {
             return Eligibility::Unrestricted;
         }
@@ -124,7 +118,7 @@ impl VotingEvidence<'_> {
         if may_miss_a_copy || has_conflict {
             return Eligibility::Waiting(absent);
         }
-        if let Some(committed) = committed.filter(|_| lacks_commit(best)) {
+        if let Some(committed) = missing_commit(best) {
             return Eligibility::KnownLoss {
                 available: best.position.zxid,
                 committed,

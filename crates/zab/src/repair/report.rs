@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use zooid_proto::provenance::{Position, Provenance, RecoveryCause};
-use zooid_proto::zxid::counter;
+use zooid_proto::zxid::{counter, make};
 use zooid_proto::{JuteError, Reader, Writer};
 
 use super::digests::DigestTrace;
@@ -67,6 +67,17 @@ impl DataReport {
         witnessed.fold(known.committed.zxid, i64::max)
     }
 
+    /// Whether the data lacks the commit `zxid`, and no operator has given it up with a fork.
+    pub(crate) fn lacks(&self, zxid: i64) -> bool {
+        let timeline = &self.provenance.timeline;
+        let is_chosen =
+            self.has_fork() && self.provenance.is_unreplicated() && !self.is_recovering();
+        // An epoch's initial zxid is no transaction.
+        let is_entered = counter(zxid) == 0 && zxid <= make(self.position.epoch, 0);
+        (self.position.zxid < zxid || timeline.has_abandoned(zxid))
+            && !(is_chosen || is_entered || timeline.is_superseded(zxid))
+    }
+
     /// The recovery that the report of another voter requires of this member, `sid`, if any.
     pub fn required_recovery(&self, sid: Sid, other: &DataReport) -> Option<RecoveryCause> {
         if self.is_recovering() {
@@ -96,7 +107,9 @@ impl DataReport {
             _ if !RepairSafeguard::EmptyEnsembleYields.applies() => None,
             _ if self.is_empty() => (counter(committed) != 0).then_some(committed),
             Some(_) => None,
-            None => other.first_write.filter(|&zxid| zxid <= committed),
+            None => {
+                (other.first_write).filter(|&zxid| zxid <= committed.max(other.recorded_commit()))
+            }
         }
     }
 
