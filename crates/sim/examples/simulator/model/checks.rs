@@ -23,11 +23,12 @@ pub(super) enum Excuse {
     DisjointQuorums,
     UnlistedCopy,
     Survivor,
+    CopiedSeed,
     SecondHost,
 }
 
 impl Excuse {
-    pub(super) const ALL: [Excuse; 8] = {
+    pub(super) const ALL: [Excuse; 9] = {
         use Excuse::*;
         [
             NoCopy,
@@ -37,6 +38,7 @@ impl Excuse {
             DisjointQuorums,
             UnlistedCopy,
             Survivor,
+            CopiedSeed,
             SecondHost,
         ]
     };
@@ -50,6 +52,7 @@ impl Excuse {
             Excuse::DisjointQuorums => "disjoint quorums",
             Excuse::UnlistedCopy => "unlisted copy",
             Excuse::Survivor => "late survivor",
+            Excuse::CopiedSeed => "copied seed",
             Excuse::SecondHost => "second host",
         }
     }
@@ -123,6 +126,9 @@ impl Ensemble {
         let is_late = is_late || holders & elected.leader.config.1 == 0;
         let is_unused = |host: usize| disk(host).log.iter().all(|txn| !state.is_write(txn));
         let is_founded = each(votes).all(|host| is_unused(host) && disk(host).recorded_writes == 0);
+        // These disks equal those of a standalone server's first start with new members.
+        let looks_like_growth = disk(elected.leader.host).provenance().is_unreplicated()
+            && each(votes).all(|host| host == elected.leader.host || is_unused(host));
         // An unnoticed old image has forgotten a promise, so two leaders have shared an epoch.
         let is_zxid_reused = !write.is_standalone
             && (disk(elected.leader.host).log.iter()).any(|txn| txn.zxid == write.zxid)
@@ -139,6 +145,8 @@ impl Ensemble {
             Excuse::UnlistedCopy
         } else if is_founded && holders & present & elected.leader.listed() == 0 {
             Excuse::EmptyQuorum
+        } else if looks_like_growth && holders & present == 0 {
+            Excuse::CopiedSeed
         } else if let Some(excuse) = unnoticed {
             excuse
         } else if write.is_standalone
