@@ -189,18 +189,11 @@ fn waiting(survey: &Survey, integrity: &Integrity) -> Option<Finding> {
     let names = server_names(awaited);
     let ids = Vec::from_iter(awaited.iter().map(i64::to_string)).join(",");
     let text = format!("waiting for {names}, which may have the only copy of acknowledged writes");
-    let mut members = integrity.members.iter();
-    let way_out = match members.all(|data| data.state == MemberDataState::Founding) {
-        true => "new members soon found an empty ensemble; after a reset, remove version-2/zooid-was-reset \
-                 from each dataDir, and restart them".to_owned(),
-        false => format!(
-            "stop all remaining members, and run `zooid recover -c zoo.cfg --lost {ids}`, which shows its plan \
-             first, on the one with the latest data{}",
-            positions(survey, integrity)
-        ),
-    };
-    let advice =
-        format!("start {names}. If that data is gone for good, accept the loss: {way_out}");
+    let advice = format!(
+        "start {names}. If that data is gone for good, accept the loss: stop all remaining members, and run \
+         `zooid recover -c zoo.cfg --lost {ids}`, which shows its plan first, on the one with the latest data{}",
+        positions(survey, integrity)
+    );
     (!awaited.is_empty()).then(|| Finding::new(Level::Blocker, "quorum", text, advice))
 }
 

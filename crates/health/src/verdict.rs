@@ -398,7 +398,8 @@ fn failed_member(
             Level::Blocker,
             "is running and waiting for a quorum".to_owned(),
             "start the other voters; if they are running, check its log. With db.autocreate=false, an empty member votes \
-             only if it has the file `initialize`",
+             only if it has the file `initialize`. Members that were reset wait for all voters: to start empty without \
+             one, remove version-2/zooid-was-reset from each dataDir, and restart them",
         ),
         (ProbeFailure::Unexpected(_), _) => {
             (Level::Blocker, failure.to_string(), "check the address")

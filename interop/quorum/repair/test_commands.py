@@ -105,7 +105,7 @@ def test_only_a_reset_makes_empty_members_wait(cluster):
     cluster.start(*two)
     require_not_serving(*two)
     eventually(lambda: all("waiting for members" in one.log() for one in two), two[0].log_tail)
-    (marker,) = re.findall(r"remove (\S+) from each dataDir", cluster.findings())
+    (marker,) = set(re.findall(r"remove (\S+) from each dataDir", cluster.findings()))
 
     cluster.stop()
     Path(two[0].data, marker).unlink()
