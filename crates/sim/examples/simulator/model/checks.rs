@@ -126,6 +126,10 @@ impl Ensemble {
         let is_late = is_late || holders & elected.leader.config.1 == 0;
         let is_unused = |host: usize| disk(host).log.iter().all(|txn| !state.is_write(txn));
         let is_founded = each(votes).all(|host| is_unused(host) && disk(host).recorded_writes == 0);
+        // Until its first transaction, a member of an empty quorum has the disk of a lagging one.
+        let has_founder = elected.supporters.iter().any(|it| {
+            !it.is_recovering && disk(it.host).log.is_empty() && disk(it.host).current_epoch > 0
+        });
         // These disks equal those of a standalone server's first start with new members.
         let looks_like_growth = disk(elected.leader.host).provenance().is_unreplicated()
             && each(votes).all(|host| host == elected.leader.host || is_unused(host));
@@ -143,7 +147,7 @@ impl Ensemble {
             Excuse::NoCopy
         } else if holders & listed == 0 {
             Excuse::UnlistedCopy
-        } else if is_founded && holders & present & elected.leader.listed() == 0 {
+        } else if (is_founded || has_founder) && holders & present & elected.leader.listed() == 0 {
             Excuse::EmptyQuorum
         } else if looks_like_growth && holders & present == 0 {
             Excuse::CopiedSeed
@@ -204,7 +208,7 @@ impl Ensemble {
             let has_commits = |other: &&Server| {
                 let known = &other.report.provenance;
                 let mut positions = known.witnessed.values().chain([&known.committed]);
-                positions.all(|position| position.zxid <= log.last_zxid())
+                positions.all(|it| it.zxid == 0 || log.log.iter().any(|txn| txn.zxid == it.zxid))
             };
             newest.config.1 >> it.host & 1 == 1
                 && state.writes.iter().all(|write| log.has(write.id))
