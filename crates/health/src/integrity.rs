@@ -99,6 +99,9 @@ pub(crate) fn verdict(survey: &Survey, integrity: &Integrity) -> Vec<Finding> {
     let mut all = Vec::from_iter(waiting(survey, integrity));
     all.extend(known_loss(survey, integrity));
     all.extend(missing_space(survey));
+    if all.is_empty() {
+        all.extend(stalled_election(survey, integrity));
+    }
     all.extend(findings(integrity, survey.has_quorum()));
     all
 }
@@ -217,6 +220,21 @@ fn known_loss(survey: &Survey, integrity: &Integrity) -> Option<Finding> {
     is_only_cause.then(|| Finding::new(Level::Blocker, "quorum", text, advice))
 }
 
+/// Reports that nobody leads, although a recovering member has heard from all voters.
+fn stalled_election(survey: &Survey, integrity: &Integrity) -> Option<Finding> {
+    let has = |state| integrity.members.iter().any(|data| data.state == state);
+    let is_stalled = !survey.has_quorum()
+        && survey.members.iter().all(|one| one.data.is_some())
+        && has(MemberDataState::Recovering)
+        && !has(MemberDataState::Foreign);
+    let advice = format!(
+        "if this lasts for a minute and the members reach each other, a server that was being added may have the \
+         latest data. Stop all, and run `zooid recover -c zoo.cfg --alone` on the one with the latest data{}",
+        positions(survey, integrity)
+    );
+    is_stalled.then(|| Finding::new(Level::Note, "quorum", "no leader is elected yet", advice))
+}
+
 /// Lists the members' last zxids, as the end of a sentence.
 fn positions(survey: &Survey, integrity: &Integrity) -> String {
     // A high zxid is worth nothing if the data is wrong.
@@ -263,9 +281,7 @@ fn remedy(state: MemberDataState, has_quorum: bool) -> &'static str {
             "it synchronises from the leader unaided; stop no other voter until it serves"
         }
         MemberDataState::Recovering => {
-            "leave it running and start any voter that is down; it synchronises once there is a leader. If all run \
-             and nothing else explains the wait, stop them, and run `zooid recover -c zoo.cfg --alone` on the server \
-             with the latest data, which may be one that was being added"
+            "leave it running and start any voter that is down; it synchronises once there is a leader"
         }
         MemberDataState::Foreign if !has_quorum => {
             "start any voter that is down, and see with `zooid status -c zoo.cfg` which history has a quorum. Then stop \
