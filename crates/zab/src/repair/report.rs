@@ -103,13 +103,13 @@ impl DataReport {
     /// A transaction that `other` has committed, and that this history is too unused to contain.
     pub(crate) fn missing_write(&self, other: &DataReport) -> Option<i64> {
         let committed = other.provenance.committed.zxid;
+        // Only a standalone server writes in epoch 0, and it commits whatever it logs.
+        let known = committed.max(other.recorded_commit()).max(make(1, 0));
         match self.first_write {
             _ if !RepairSafeguard::EmptyEnsembleYields.applies() => None,
-            _ if self.is_empty() => (counter(committed) != 0).then_some(committed),
+            _ if self.is_empty() && counter(committed) != 0 => Some(committed),
             Some(_) => None,
-            None => {
-                (other.first_write).filter(|&zxid| zxid <= committed.max(other.recorded_commit()))
-            }
+            None => (other.first_write).filter(|&zxid| zxid <= known),
         }
     }
 
@@ -118,6 +118,7 @@ impl DataReport {
     pub(crate) fn gives_way_to(&self, other: &DataReport) -> bool {
         let is_past = |zxid| {
             self.position.zxid >= zxid
+                || self.position.epoch > other.position.epoch && !other.is_empty()
                 || self.has_entered_epoch_without(other.provenance.committed)
                 || self.conflicts_with(other)
         };

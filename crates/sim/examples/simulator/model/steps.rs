@@ -252,7 +252,9 @@ impl Ensemble {
             // An empty quorum must still give way while it has only sessions.
             let continues = state.terms < self.scenario.max_terms
                 && ending.is_none_or(|it| {
-                    it == Ending::Excused(Excuse::EmptyQuorum) && self.scenario.has_equal_files()
+                    it == Ending::Excused(Excuse::EmptyQuorum)
+                        && self.scenario.has_equal_files()
+                        && elected.is_some_and(|it| !it.leader.has_write)
                 });
             let term = elected.filter(|_| continues).cloned().map(Ok);
             for result in term.into_iter().chain(ending.map(Err)) {
