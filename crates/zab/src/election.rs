@@ -226,6 +226,11 @@ impl Elections {
         self.fle.current()
     }
 
+    /// Leaves the membership out of this server's notifications.
+    pub(crate) fn withhold_config(&mut self, is_withheld: bool) {
+        self.fle.withhold_config(is_withheld);
+    }
+
     pub(crate) fn enable_reconfig(&mut self) {
         self.fle.enable_reconfig();
     }

@@ -207,6 +207,10 @@ impl FastLeaderElection {
         std::mem::replace(&mut self.cx.is_proposed_voter, is_proposed) != is_proposed
     }
 
+    pub(crate) fn withhold_config(&mut self, is_withheld: bool) {
+        self.cx.electorate.is_withheld = is_withheld;
+    }
+
     pub(crate) fn enable_reconfig(&mut self) {
         self.cx.settings.reconfig = true;
     }

@@ -22,6 +22,8 @@ pub(super) struct VotingConfig {
     voters: BTreeSet<Sid>,
     /// The committed configuration as notifications carry it.
     config_text: String,
+    /// Set on a foreign member. An empty one would adopt its configuration, and no leader would accept that.
+    pub(super) is_withheld: bool,
     /// This server's ID while the oracle allows it to decide alone.
     pub(super) oracle_grantee: Option<Sid>,
 }
@@ -48,6 +50,7 @@ impl VotingConfig {
             proposed,
             voters,
             config_text,
+            is_withheld: false,
             oracle_grantee: None,
         }
     }
@@ -108,7 +111,7 @@ impl VotingConfig {
         }
     }
 
-    /// Encodes a notification, which always carries the committed configuration.
+    /// Encodes a notification, which carries the committed configuration.
     pub(super) fn frame(&self, vote: Vote, state: PeerState) -> Vec<u8> {
         let mut frame = Vec::with_capacity(48 + self.config_text.len());
         Notification {
@@ -118,7 +121,14 @@ impl VotingConfig {
             election_epoch: vote.round,
             peer_epoch: vote.epoch,
             version: 2,
-            config: Some(self.config_text.as_str().into()),
+            config: Some(
+                if self.is_withheld {
+                    ""
+                } else {
+                    &self.config_text
+                }
+                .into(),
+            ),
         }
         .encode_frame(&mut frame);
         frame

@@ -253,3 +253,29 @@ fn new_host_does_not_undo_the_edit_that_adds_it() {
     world.settle(10_000);
     assert!(!world.servers[&1].disk.config.contains("observer"));
 }
+
+#[test]
+fn empty_member_does_not_adopt_the_membership_of_a_foreign_one() {
+    let lines = [1, 2, 3, 4, 5].map(member);
+    let (mut world, leader) = serving(&lines);
+    reconfig(&mut world, leader, &request(None, Some("2")));
+    world.pass(2_000);
+    // The ensemble is rebuilt, and server 1 keeps its old volume. Server 5 dials it first.
+    (1..=5).for_each(|sid| world.crash(sid));
+    (2..=5).for_each(|sid| add(&mut world, sid, &lines));
+    for _ in 0..2 {
+        (2..=4).for_each(|sid| world.crash(sid));
+        (2..=4).for_each(|sid| world.start(sid));
+        world.settle(30_000);
+    }
+    world.propose(world.leader().unwrap());
+    world.pass(2_000);
+    world.start(1);
+    world.pass(5_000);
+    assert_eq!(
+        crate::repair::status(&mut world, 1).state,
+        DataState::Foreign
+    );
+    world.start(5);
+    world.until(30_000, |world| world.serves(5));
+}

@@ -35,6 +35,12 @@ impl ConfigHistory {
         self.in_force.remove(&server);
     }
 
+    /// Forgets the configurations after `text`, which were lost with the end of their history.
+    pub(crate) fn forget_after(&mut self, text: &str) {
+        let last = self.parsed(text).version;
+        self.texts.retain(|&version, _| version <= last);
+    }
+
     /// The newest configuration that any server has activated.
     pub fn newest(&self) -> Option<&str> {
         self.texts.last_key_value().map(|(_, text)| text.as_str())

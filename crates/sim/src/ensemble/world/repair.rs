@@ -301,6 +301,8 @@ impl Simulation {
             && !self.histories.contains(chain, delivered)
         {
             self.record_ending(Ending::Lost);
+            let config = self.process(s).config.clone();
+            self.configurations.forget_after(&config);
             for server in &mut self.servers {
                 let is_abandoned = |own: &HistoryId| !self.histories.contains(chain, *own);
                 server.condition.may_be_foreign = is_abandoned(&server.disk.said.chain);

@@ -56,7 +56,20 @@ impl Peer {
             ..self.data.status
         };
         self.log_changes(&status);
+        let is_withheld = state == DataState::Foreign && !self.is_membership_shared();
+        self.core.elections.withhold_config(is_withheld);
         self.data.status = status;
+    }
+
+    /// Whether the served history includes this member's last reconfiguration.
+    fn is_membership_shared(&self) -> bool {
+        let version = self.core.committed.version();
+        let mut before = self.core.store.provenance.timeline.clone();
+        before.truncate(version - 1);
+        let mut reports = self.core.elections.reports.reporting();
+        reports.all(|(_, it)| {
+            !it.is_serving || !it.lacks(version) && !before.conflicts_with(&it.provenance.timeline)
+        })
     }
 
     /// Whether server `sid` has another history, which is not about to give way to this one.
