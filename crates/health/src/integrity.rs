@@ -211,9 +211,19 @@ fn known_loss(survey: &Survey, integrity: &Integrity) -> Option<Finding> {
     let data = members.find(|data| awaits_files(data, survey.has_quorum()))?;
     let HexId(zxid) = data.lost_after?;
     let text = format!("no voter has the committed writes after zxid 0x{zxid:x}, so none serves");
+    let acceptance = match zxid {
+        0 => {
+            "stop all members, run `zooid reset -c zoo.cfg` on each, and start them. Their logs name any database in a \
+              subdirectory, which you must use or move away"
+        }
+        _ => {
+            "stop only the member with the latest data, run `zooid recover -c zoo.cfg` there (with --alone on an \
+              observer), follow its plan, and start it"
+        }
+    };
     let advice = format!(
         "put a member's missing snapshots, logs or volume back, and restart it; or restore a backup. To accept the \
-         loss, stop only the member with the latest data, run `zooid recover -c zoo.cfg` there (with --alone on an observer), follow its plan, and start it{}",
+         loss, {acceptance}{}",
         positions(survey, integrity)
     );
     let is_only_cause = integrity.waiting_for.is_empty();
