@@ -19,8 +19,8 @@ def test_random_faults(pytestconfig, rounds, sampled):
     )
 
 
-def test_membership_model():
-    simulate("model", "--scope", "small")
+def test_membership_model(sampled):
+    simulate("model", "--scope", "small" if sampled else "full")
 
 
 def test_storage_scenarios(sampled):
