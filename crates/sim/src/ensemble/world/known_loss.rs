@@ -24,9 +24,15 @@ impl Simulation {
 
     /// Puts the files back on all members, or else accepts the loss on the most complete one.
     pub(super) fn resolve_known_loss(&mut self) {
-        // In any other case an intact copy is left, and the timeout of the repair applies.
-        let Some(Succession::BestEffort(floor)) = self.succession else {
-            return self.fail("R6: the ensemble waits for writes that a voter has".into());
+        let has_all = |s: usize| {
+            self.histories
+                .contains(self.servers[s].disk.said.chain, self.order.delivered())
+        };
+        let floor = match self.succession {
+            Some(Succession::BestEffort(floor)) => floor,
+            // A peer can show damage that its member had no evidence of.
+            Some(Succession::Undetectable) if !self.voters().into_iter().any(has_all) => EMPTY,
+            _ => return self.fail("R6: the ensemble waits for writes that a voter has".into()),
         };
         let voters = self.voters().into_iter();
         let best = voters.max_by_key(|&s| self.servers[s].disk.said.zxid);
