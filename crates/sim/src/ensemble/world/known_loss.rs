@@ -77,6 +77,8 @@ impl Simulation {
         let image = (disk.volume.image(), disk.said.chain);
         self.active().image = Some(image);
         self.active().is_loss_accepted = true;
+        // A partitioned member can still report the wait, but the old files no longer fit.
+        self.active().originals.clear();
         // The fork also supersedes the intact data of the servers that do not vote.
         for server in &mut self.servers {
             server.condition.may_alarm = true;
