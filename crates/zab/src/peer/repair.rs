@@ -360,11 +360,10 @@ impl Peer {
             let ticks = if is_down { 1 } else { core.params.init_limit };
             self.data.was_reset || waited_ms < core.ticks(ticks)
         };
-        let awaited: Vec<Sid> = absent.clone().filter(is_awaited).collect();
+        let awaited: Vec<Sid> = absent.filter(is_awaited).collect();
         // Voters that a reconfiguration has added are in no list here, but they keep dialling this server.
-        let awaits_others = core.params.reconfig
-            && waited_ms < MAX_REDIAL_DELAY_MS + REVIEW_INTERVAL_MS
-            && (voters.len() == 1 || absent.count() > 0);
+        let awaits_others =
+            core.params.reconfig && waited_ms < MAX_REDIAL_DELAY_MS + REVIEW_INTERVAL_MS;
         match (awaits_others || !awaited.is_empty()) && RepairSafeguard::FoundingWaits.applies() {
             true => Eligibility::Waiting(awaited),
             false => Eligibility::Unrestricted,

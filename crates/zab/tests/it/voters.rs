@@ -279,3 +279,14 @@ fn empty_member_does_not_adopt_the_membership_of_a_foreign_one() {
     world.start(5);
     world.until(30_000, |world| world.serves(5));
 }
+
+#[test]
+fn wiped_founders_wait_for_the_voters_that_were_added() {
+    let lines = [1, 2, 3, 4, 5].map(member);
+    let (mut world, _) = serving(&lines);
+    (1..=3).for_each(|sid| world.crash(sid));
+    world.pass(30_100);
+    (1..=3).for_each(|sid| add(&mut world, sid, &lines[..3]));
+    (1..=3).for_each(|sid| world.start(sid));
+    assert!(world.settle(10_000) > 3);
+}
