@@ -10,11 +10,19 @@ use zooid_sim::ensemble::scenarios::{DriverGuarantee, SCENARIOS, Safeguard, scen
 
 /// A shorter storm than the part `simulation` has: these run unoptimised.
 const STORM_US: u64 = 2_000_000;
+/// With reconfiguration, empty members first wait this long for voters that they do not list.
+const FOUNDING_US: u64 = 2_750_000;
 
 fn short(number: u8, seed: u64) -> Plan {
     let mut plan = scenario(number).plan(seed);
     plan.storm_us = plan.storm_us.min(STORM_US);
     plan.faults.retain(|fault| fault.at_us < STORM_US);
+    if plan.reconfig {
+        plan.storm_us += FOUNDING_US;
+        plan.faults
+            .iter_mut()
+            .for_each(|it| it.at_us += FOUNDING_US);
+    }
     plan
 }
 
@@ -95,7 +103,7 @@ fn observers_that_write_no_log() {
             let servers = (plan.voters + plan.observers) as u64;
             let joins = (1 << 32 | 1 << 34..).find(|choice| choice % servers == first);
             plan.faults.extend((2..=9).map(|half| Fault {
-                at_us: half * 500_000,
+                at_us: FOUNDING_US + half * 500_000,
                 kind: FaultKind::Reconfig(joins.expect("one of them")),
                 lasts_us: 0,
             }));
