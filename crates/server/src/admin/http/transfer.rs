@@ -341,10 +341,12 @@ fn status_response(command: &Command, status: StatusCode) -> Response {
 mod tests {
     use super::*;
     use crate::admin::commands::by_name;
-    use crate::admin::testing::server;
+    use crate::admin::http::access;
+    use crate::admin::testing::{server, server_in};
     use crate::net::refusals::RejectionLogLimiter;
     use std::pin::pin;
     use std::task::{Context, Waker};
+    use zooid_node::administrators::hash;
 
     fn by() -> CallerInfo {
         CallerInfo {
@@ -356,12 +358,46 @@ mod tests {
     }
 
     fn admin() -> AdminState {
-        let server = server(&["srvr"]);
+        admin_of(server(&["srvr"]))
+    }
+
+    fn admin_of(server: Arc<crate::state::Server>) -> AdminState {
         AdminState {
             listings: Default::default(),
             transfers: SnapshotTransfers::new(&server.config().admin),
             refused: RejectionLogLimiter::default(),
             server,
+        }
+    }
+
+    #[tokio::test]
+    async fn a_snapshot_that_is_taken_after_a_revocation_is_not_sent() {
+        for (is_revoked, status) in [(false, StatusCode::OK), (true, StatusCode::UNAUTHORIZED)] {
+            let dir = tempfile::tempdir().unwrap();
+            let admin = admin_of(server_in(&["srvr"], dir.path()));
+            std::fs::create_dir_all(admin.server.dirs.snap_dir()).unwrap();
+            let (secret, administrators) = ("a".repeat(32), &admin.server.shared.administrators);
+            administrators.configure([(hash(&secret.parse().unwrap()), "alice".into())].into());
+            let request = axum::http::Request::builder()
+                .header("Authorization", format!("Bearer {secret}"))
+                .extension(zooid_http::Caller {
+                    address: by().peer,
+                    has_tls: false,
+                    identities: Arc::default(),
+                    foreign: None,
+                });
+            let (request, ()) = request.body(()).unwrap().into_parts();
+            let by = access::check(&admin.server, &request).await.unwrap();
+
+            let other = admin.transfers.working.clone().lock_owned().await;
+            let mut waiting = pin!(snapshot(&admin, by_name("snapshot").unwrap(), None, &by));
+            let mut context = Context::from_waker(Waker::noop());
+            assert!(waiting.as_mut().poll(&mut context).is_pending());
+            if is_revoked {
+                administrators.configure([].into());
+            }
+            drop(other);
+            assert_eq!(waiting.await.status(), status);
         }
     }
 

@@ -201,10 +201,7 @@ async fn an_open_request_has_the_access_of_a_new_one() {
 /// Starts a server with two administrators, and returns the operator's session.
 async fn start_with_administrators(dir: &Path, host: u8) -> (TestServer, Client) {
     let [alice, operator] = [SECRET, OPERATOR].map(|secret| hash(&secret.parse().unwrap()));
-    let settings = format!(
-        "{PLAIN_PORT}administrators=alice:{alice},operator:{operator}\n\
-         admin.rateLimiterIntervalInMS=2000000000\n"
-    );
+    let settings = format!("{PLAIN_PORT}administrators=alice:{alice},operator:{operator}\n");
     let server = TestServer::start(dir, host, &settings).await;
     let operator = connect(&server, OPERATOR).await;
     (server, operator)
@@ -231,41 +228,4 @@ async fn a_control_request_that_is_completed_after_a_revocation_is_denied() {
         assert!(receives(&mut stream, status).await, "{change:?}");
     }
     server.stop().await;
-}
-
-#[test]
-fn a_snapshot_that_is_taken_after_a_revocation_is_not_sent() {
-    let mut builder = tokio::runtime::Builder::new_multi_thread();
-    let runtime = builder
-        .max_blocking_threads(1)
-        .enable_all()
-        .build()
-        .unwrap();
-    for (change, status) in [(Change::Block("sasl:bob"), 200), (Change::Revoke, 401)] {
-        let found = runtime.block_on(async { timeout(DEADLINE, snapshot_status(change)).await });
-        assert_eq!(found, Ok(status), "{change:?}");
-    }
-}
-
-/// Makes a change while an authorized snapshot waits for the only blocking thread.
-async fn snapshot_status(change: Change) -> u16 {
-    let dir = tempfile::tempdir().unwrap();
-    let (server, operator) = start_with_administrators(dir.path(), 92).await;
-    let (release, released) = oneshot::channel::<()>();
-    tokio::task::spawn_blocking(|| released.blocking_recv());
-    let release = std::cell::Cell::new(Some(release));
-    let headers = format!("Authorization: Bearer {SECRET}\r\n");
-    let download = async || {
-        let request = Request::get("/commands/snapshot", &headers);
-        let status = server.send(&request).await.unwrap().status;
-        // The rate limit shows that the other request has been authorized.
-        if status == 429 {
-            change.make(&server, &operator, dir.path()).await;
-            release.take();
-        }
-        status
-    };
-    let (one, other) = tokio::join!(download(), download());
-    server.stop().await;
-    one.min(other)
 }
