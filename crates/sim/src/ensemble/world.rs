@@ -763,14 +763,19 @@ impl Simulation {
                         Role::Following {
                             leader: follows,
                             serving,
-                            ..
+                            epoch,
                         }
                         | Role::Observing {
                             leader: follows,
                             serving,
-                            ..
+                            epoch,
                         },
-                    ) => serving && follows == leader as i64 + 1,
+                    ) => {
+                        // After a power failure, a learner can still have a connection to the leader's last process.
+                        serving
+                            && follows == leader as i64 + 1
+                            && Some(epoch) == self.servers[leader].leads_in()
+                    }
                     _ => false,
                 }
             })
