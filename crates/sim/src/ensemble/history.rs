@@ -102,6 +102,16 @@ impl Histories {
             && self.digest(chain) == correct_digest(tree)
     }
 
+    /// Whether each session of `tree` occurs in a history. The digest omits sessions.
+    pub(crate) fn has_sessions_of(&self, chain: HistoryId, tree: &Tree) -> bool {
+        let txns = self.txns_after(chain, EMPTY);
+        let occurs = |id: &i64| {
+            txns.iter()
+                .any(|txn| txn.bytes.starts_with(&id.to_be_bytes()))
+        };
+        tree.sessions().keys().all(occurs)
+    }
+
     /// Whether a diverged leader wrote the last digest in a history.
     pub(crate) fn is_misstated(&self, chain: HistoryId) -> bool {
         self.links.get(&chain).is_some_and(|link| link.is_misstated)

@@ -79,8 +79,14 @@ impl Simulation {
     pub(super) fn identify(&self, s: usize, tree: &Tree) -> Option<HistoryId> {
         // Different histories can share a zxid and a digest, so the disk's own come first.
         let own = self.servers[s].disk.possible.iter().rev();
-        let mut own = own.map(|chain| self.histories.upto(*chain, tree.last_processed_zxid()));
-        own.find(|chain| self.reuses_zxids && self.histories.produces(*chain, tree))
+        let own = own.map(|chain| self.histories.upto(*chain, tree.last_processed_zxid()));
+        own.filter(|chain| self.reuses_zxids && self.histories.produces(*chain, tree))
+            .reduce(
+                |first, other| match self.histories.has_sessions_of(first, tree) {
+                    false if self.histories.has_sessions_of(other, tree) => other,
+                    _ => first,
+                },
+            )
             .or_else(|| self.histories.of_tree(tree))
     }
 
