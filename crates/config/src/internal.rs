@@ -6,8 +6,8 @@ pub use crate::ensemble::MembershipError;
 pub use crate::reload::is_overridden;
 pub use crate::reloadable::with_override;
 pub use crate::stored_membership::{
-    MembershipChoice, StoredVersions, choose_membership, list_as_observer, membership_file,
-    read_stored_versions,
+    CARRIED_OVER, MembershipChoice, StoredVersions, choose_membership, list_as_observer,
+    membership_file, read_stored_versions,
 };
 use crate::{Config, Membership, ensemble, load};
 

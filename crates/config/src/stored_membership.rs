@@ -11,6 +11,10 @@ use crate::os;
 use crate::properties::latin1;
 use crate::{Member, Membership, Role};
 
+/// The version of a membership that has outlived its history. That of any running ensemble supersedes
+/// it, and the next leader gives it a new one.
+pub const CARRIED_OVER: i64 = 1;
+
 /// The stored memberships by version. An unreadable or invalid one is `None`.
 pub type StoredVersions = BTreeMap<i64, Option<Membership>>;
 

@@ -4,15 +4,11 @@ use std::path::{Path, PathBuf};
 
 use anyhow::Context as _;
 use zooid_config::internal::{
-    MembershipChoice, choose_membership, configured_membership, membership_file,
+    CARRIED_OVER, MembershipChoice, choose_membership, configured_membership, membership_file,
     read_stored_versions,
 };
 use zooid_config::{Config, ConfigSources, Membership, examine, stored_membership_path};
 use zooid_runtime::internal::{retire_memberships, write_membership};
-
-/// The version of a membership that has outlived its history. That of any running ensemble supersedes
-/// it, and the next leader gives it a new one.
-pub(crate) const CARRIED_OVER: i64 = 1;
 
 /// The membership files in a data directory, and the configuration that they are compared with.
 pub(crate) struct KeptMembership {

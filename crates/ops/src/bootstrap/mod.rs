@@ -21,6 +21,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, bail};
 use tokio::net::TcpListener;
+use zooid_config::internal::CARRIED_OVER;
 use zooid_config::internal::read_stored_versions;
 use zooid_config::{ConfigSources, Member, Membership, Role, examine, stored_membership_path};
 use zooid_proto::defaults::CLIENT_PORT;
@@ -31,7 +32,6 @@ use zooid_runtime::joining::{LEAVE, LEAVE_ID};
 use zooid_store::layout::INITIALIZE;
 
 use crate::files::{create_dirs, with_owner, write_atomically};
-use crate::kept_membership::CARRIED_OVER;
 use crate::recover::last_recovery_epoch;
 pub use discovery::is_waiting;
 use discovery::{ClientPort, POLL_INTERVAL, answer_queries, probe_peers};

@@ -6,6 +6,7 @@ use std::time::Duration;
 use anyhow::{Context as _, bail};
 use serde::Serialize;
 use zooid_backup::{PointInTime, TimelineEntry};
+use zooid_config::internal::CARRIED_OVER;
 use zooid_model::id::HexId;
 use zooid_node::recover::RecoveryError;
 use zooid_probe::hosts::ConfigHosts;
@@ -19,7 +20,7 @@ use zooid_store::{DataDirs, FileSystem as _, OsFileSystem, epochs};
 use super::selection::{BackupSource, RestorePoint, RestoreWarning, SelectedObjects};
 use crate::data_dir::{RecoveredState, RestoreRecord, data_files, is_unmodified_restore};
 use crate::files::write_atomically;
-use crate::kept_membership::{CARRIED_OVER, KeptMembership};
+use crate::kept_membership::KeptMembership;
 use crate::shell::quote;
 use crate::{fork, members};
 
