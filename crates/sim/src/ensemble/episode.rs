@@ -138,6 +138,8 @@ pub(crate) enum Step {
     PutFilesBack(usize),
     /// The operator gives up what this stopped server lacks, as `zooid recover` does.
     Recover(usize),
+    /// Runs `zooid reset` on a stopped server.
+    Reset(usize),
     /// No intact copy may be left.
     AcceptLoss,
     /// The scrubber has had the time to rewrite the files.

@@ -242,6 +242,11 @@ impl Simulation {
             }
             Step::AddVoter => {}
             Step::PutFilesBack(s) => self.put_files_back(s),
+            Step::Reset(s) => {
+                let stored = self.servers[s].disk.volume.memberships.clone();
+                self.execute(Step::Inject(s, StorageFault::Wipe));
+                self.carry_over_membership(s, stored);
+            }
             Step::Recover(s) => self.recover(s),
             Step::AcceptLoss => self.begin_succession(Succession::BestEffort(EMPTY)),
             Step::ExpectScrubbed(s) if self.is_undisturbed() && self.has_self_repair(s) => {
@@ -503,10 +508,12 @@ impl Simulation {
             && let Some(s) = self.member_to_reset()
         {
             self.record_ending(Ending::Reset);
-            let wipe = Step::Inject(s, StorageFault::Wipe);
+            if !self.leadership().1 {
+                self.count_coverage("a reset without a leader");
+            }
             let steps = [
                 Step::Halt(s, Halt::Stop),
-                wipe,
+                Step::Reset(s),
                 Step::Wait(SECOND_US),
                 Step::Start(s),
             ];
@@ -543,9 +550,21 @@ impl Simulation {
         };
         let mut absent =
             (0..self.servers.len()).filter(|s| !self.servers[*s].role().is_some_and(serving));
-        let is_safe =
-            self.leadership().1 && self.succession.is_none() && absent.clone().all(is_foreign);
-        absent.find(|s| is_safe && self.servers[*s].process.is_some())
+        let is_unproven = |s: usize| {
+            let state = self.data_status(s).map(|status| status.state);
+            matches!(state, Some(DataState::Recovering(_)))
+        };
+        let voters = self.voters();
+        let excluded = |s: &&usize| is_foreign(**s) || is_unproven(**s);
+        // Recovering voters do not choose between two histories, so the operator must.
+        let awaits_choice = !self.servers.iter().any(super::Server::leads)
+            && voters.iter().all(|&s| self.servers[s].process.is_some())
+            && voters.iter().any(|&s| is_unproven(s))
+            && 2 * voters.iter().filter(excluded).count() >= voters.len();
+        let others_serve =
+            self.leadership().1 && absent.clone().all(|s| is_foreign(s) || !self.is_member(s));
+        let is_safe = self.succession.is_none() && (others_serve || awaits_choice);
+        absent.find(|s| is_safe && is_foreign(*s) && self.servers[*s].process.is_some())
     }
 
     /// Ends the run, because a diverged tree has spread and may outvote the correct one.

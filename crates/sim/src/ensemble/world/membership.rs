@@ -1,6 +1,8 @@
 //! Gives each server the membership that it starts with, and tracks who votes.
 
-use zooid_config::internal::{MembershipChoice, choose_membership, list_as_observer};
+use zooid_config::internal::{
+    CARRIED_OVER, MembershipChoice, StoredVersions, choose_membership, list_as_observer,
+};
 use zooid_proto::members::{Membership, Role};
 
 use super::Simulation;
@@ -57,6 +59,14 @@ impl Simulation {
         volume.memberships.entry(0).or_insert_with(origin);
         (volume.proposed_membership).take_if(|next| parse(next).version <= membership.version);
         (volume.memberships).insert(membership.version, Some(membership));
+    }
+
+    /// Keeps the newest of the `stored` memberships on the empty volume of server `s`, as `zooid reset` does.
+    pub(super) fn carry_over_membership(&mut self, s: usize, mut stored: StoredVersions) {
+        if let Some((CARRIED_OVER.., Some(mut newest))) = stored.pop_last() {
+            newest.version = CARRIED_OVER;
+            self.store_membership(s, &newest.to_string());
+        }
     }
 
     /// A server cannot start unless its own membership includes it. If it was removed, this adds it
