@@ -114,10 +114,14 @@ impl Timeline {
         at.ok().map(|at| &self.starts[at])
     }
 
-    /// Adds what a leader knows, once this server has its history.
+    /// Adds what a leader knows, once this server has its history. An unknown predecessor replaces no known one.
     pub fn adopt(&mut self, leader: &Timeline) {
         for start in &leader.starts {
-            if self.start_at(start.zxid) != Some(start) {
+            let is_known = |own: &EpochStart| {
+                own == start
+                    || own.fingerprint == start.fingerprint && start.previous == start.zxid - 1
+            };
+            if !self.start_at(start.zxid).is_some_and(is_known) {
                 self.insert(*start);
             }
         }
@@ -250,6 +254,15 @@ mod tests {
         assert!(!ours.has_abandoned(make(1, 10)));
         // A snapshot can be named after the start of an epoch without transactions.
         assert!(!ours.has_abandoned(make(2, 0)));
+    }
+
+    #[test]
+    fn a_leader_cannot_erase_a_known_predecessor() {
+        let (mut known, mut unknown) = (timeline("a", [1, 2]), timeline("a", [1]));
+        unknown.observe(make(2, 0), make(2, 1), b"a");
+        known.adopt(&unknown);
+        unknown.adopt(&known);
+        assert_eq!(unknown, timeline("a", [1, 2]));
     }
 
     #[test]
