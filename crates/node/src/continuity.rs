@@ -4,11 +4,12 @@
 
 use std::collections::BTreeSet;
 use zooid_proto::internal::{begin_detour, predecessor};
-use zooid_proto::path::parent;
+use zooid_proto::path::{CONFIG, parent};
 use zooid_proto::timeline::Timeline;
 use zooid_proto::txn::Txn;
-use zooid_proto::zxid::{counter, epoch};
+use zooid_proto::zxid::{counter, epoch, make};
 use zooid_store::record::Record;
+use zooid_store::snapshot::SnapshotNode;
 use zooid_tree::Tree;
 use zooid_zab::mutations::RepairSafeguard;
 
@@ -23,16 +24,19 @@ pub(crate) struct Continuity {
     standalone_after: Option<i64>,
     /// The first transaction after a gap that an earlier replay has found.
     pub(crate) after_gap: Option<i64>,
-    /// The start of an epoch that the tree has yet to confirm.
-    pub(crate) unconfirmed: Option<UnconfirmedStart>,
+    /// The newest change in the snapshot. Java's snapshots can be fuzzy up to the end of that epoch.
+    pub(crate) newest_in_snapshot: i64,
+    /// The earliest unrecorded start of an epoch that no digest has confirmed.
+    unconfirmed: Option<UnconfirmedStart>,
+    /// That start, once a later transaction builds on another tree than the log yields.
+    contradicted: Option<i64>,
 }
 
 #[derive(Debug, Clone)]
-pub(crate) struct UnconfirmedStart {
-    pub(crate) zxid: i64,
-    /// The timeline without its predecessor. It applies if the tree contradicts that predecessor,
-    /// because readers take a recorded one as proof.
-    pub(crate) fallback: Timeline,
+struct UnconfirmedStart {
+    zxid: i64,
+    /// The timeline without its predecessor, because readers take a recorded one as proof.
+    fallback: Timeline,
 }
 
 impl Continuity {
@@ -62,14 +66,23 @@ impl Continuity {
         }
         if self.standalone_after == Some(zxid - 1) {
             begin_detour(&mut self.timeline, zxid, txn);
+            if let Some(start) = &mut self.unconfirmed {
+                begin_detour(&mut start.fallback, zxid, txn);
+            }
         }
         // Java logs some entries twice.
         if zxid > previous && counter(zxid) == 1 {
             let is_recorded = predecessor(&self.timeline, zxid, txn) == Some(previous)
                 || (self.served_epoch, self.committed) == (epoch(zxid), previous);
-            if is_boundary && !is_recorded && self.unconfirmed.is_none() {
-                let fallback = self.timeline.clone();
-                self.unconfirmed = Some(UnconfirmedStart { zxid, fallback });
+            if is_boundary && !is_recorded {
+                let start = self.unconfirmed.get_or_insert_with(|| UnconfirmedStart {
+                    zxid,
+                    fallback: self.timeline.clone(),
+                });
+                // A later boundary is a likelier place for a gap than the beginning of the ensemble.
+                if start.zxid == make(1, 1) {
+                    start.zxid = zxid;
+                }
             }
             if let Some(start) = &mut self.unconfirmed {
                 start.fallback.observe(zxid - 1, zxid, txn);
@@ -77,6 +90,36 @@ impl Continuity {
             self.timeline.observe(previous, zxid, txn);
         }
         Ok(())
+    }
+
+    /// Whether the transaction `zxid` follows an unconfirmed start, and cannot have been prepared on `tree`.
+    pub(crate) fn is_contradicted_by(&self, tree: &Tree, zxid: i64, txn: &Txn<'_>) -> bool {
+        self.unconfirmed.is_some()
+            && zxid > tree.last_processed_zxid()
+            && epoch(zxid) > epoch(self.newest_in_snapshot)
+            && contradicts(tree, txn)
+    }
+
+    /// Records that transactions are missing before the unconfirmed start. Returns whether there is one.
+    pub(crate) fn reject_start(&mut self) -> bool {
+        let Some(start) = self.unconfirmed.take() else {
+            return false;
+        };
+        self.timeline = start.fallback;
+        self.contradicted.get_or_insert(start.zxid);
+        true
+    }
+
+    /// Records a digest. One that matches covers the whole tree, so any missing change has been overwritten.
+    pub(crate) fn on_digest(&mut self, matches: bool) {
+        self.unconfirmed = None;
+        self.contradicted.take_if(|_| matches);
+    }
+
+    /// Returns the proven timeline, and the first transaction after a gap.
+    pub(crate) fn finish(self) -> (Timeline, Option<i64>) {
+        let timeline = self.unconfirmed.map_or(self.timeline, |it| it.fallback);
+        (timeline, self.contradicted)
     }
 }
 
@@ -88,21 +131,45 @@ pub(crate) fn operations<'t>(txn: &'t Txn<'t>) -> &'t [Txn<'t>] {
     }
 }
 
-/// Whether `txn` raises a version in `tree` by more than one. It then overwrites a missing change, which
-/// its digest cannot reveal.
-pub(crate) fn skips_version(tree: &Tree, txn: &Txn<'_>) -> bool {
-    let mut seen = BTreeSet::new();
+/// Whether `txn` builds on a change that `tree` does not have: it skips a version, needs a node that is
+/// missing, or creates one that exists. It may overwrite that change, which its digest then cannot reveal.
+pub(crate) fn contradicts(tree: &Tree, txn: &Txn<'_>) -> bool {
+    // The tree has the state before a multi, so only the first change of each field is checked.
+    let (mut created_or_deleted, mut updated) = (BTreeSet::new(), BTreeSet::new());
     operations(txn).iter().any(|operation| {
-        let (path, field, new) = match operation {
-            Txn::SetData(it) => (Some(&*it.path), 0, it.version),
-            Txn::SetAcl(it) => (Some(&*it.path), 1, it.version),
-            Txn::Create(it) | Txn::Create2(it) => (parent(&it.path), 2, it.parent_cversion),
-            Txn::CreateContainer(it) => (parent(&it.path), 2, it.parent_cversion),
-            Txn::CreateTtl(it) => (parent(&it.path), 2, it.parent_cversion),
+        // Each member sets the versions of the configuration node by itself.
+        let Some(path) = operation.path().filter(|&path| path != CONFIG) else {
+            return false;
+        };
+        let (target, field, new) = match operation {
+            Txn::SetData(it) => (Some(path), 0, it.version),
+            Txn::SetAcl(it) => (Some(path), 1, it.version),
+            Txn::Create(it) | Txn::Create2(it) => (parent(path), 2, it.parent_cversion),
+            Txn::CreateContainer(it) => (parent(path), 2, it.parent_cversion),
+            Txn::CreateTtl(it) => (parent(path), 2, it.parent_cversion),
+            Txn::Delete(_) | Txn::DeleteContainer(_) => {
+                return created_or_deleted.insert(path) && tree.get(path).is_none();
+            }
             _ => return false,
         };
-        let stat = path.and_then(|path| Some(tree.get(path)?.persisted()));
-        let old = stat.map(|it| [it.version, it.aversion, it.cversion][field]);
-        seen.insert((path, field)) && old.is_some_and(|old| new.wrapping_sub(old) > 1)
+        if target != Some(path) && created_or_deleted.insert(path) && tree.get(path).is_some() {
+            return true;
+        }
+        let target =
+            target.filter(|it| !created_or_deleted.contains(it) && updated.insert((*it, field)));
+        target.is_some_and(|target| {
+            let stat = tree.get(target).map(|node| node.persisted());
+            stat.is_none_or(|it| {
+                new.wrapping_sub([it.version, it.aversion, it.cversion][field]) > 1
+            })
+        })
     })
+}
+
+/// The zxid of a node's last change. That of the configuration node can come from a file.
+pub(crate) fn last_change(node: &SnapshotNode<'_>) -> i64 {
+    match &*node.path {
+        CONFIG => 0,
+        _ => node.stat.mzxid.max(node.stat.pzxid),
+    }
 }

@@ -3,7 +3,7 @@
 use crate::Settings;
 #[doc(hidden)]
 pub use crate::compat::recover::*;
-use crate::continuity::{Continuity, operations, skips_version};
+use crate::continuity::{Continuity, last_change, operations};
 use crate::shared::DigestLog;
 use std::collections::VecDeque;
 use std::mem;
@@ -29,10 +29,6 @@ pub struct Recovery<'p> {
     is_too_large: bool,
     tail: CommittedLogTail,
     pub(crate) continuity: Continuity,
-    /// The earliest unrecorded start of an epoch that no digest has confirmed.
-    unproven_start: Option<i64>,
-    /// That start, once an epoch builds on another tree than the log before it yields.
-    pub(crate) contradicted_start: Option<i64>,
     /// Whether the tree is returned even if the log's last digests do not match it.
     pub(crate) tolerates_mismatch: bool,
     progress: Box<dyn FnMut(RecoveryProgress<'_>) + Send + 'p>,
@@ -203,8 +199,6 @@ impl<'p> Recovery<'p> {
             is_too_large: false,
             tail: CommittedLogTail::default(),
             continuity: Continuity::default(),
-            unproven_start: None,
-            contradicted_start: None,
             tolerates_mismatch: false,
             progress: Box::new(progress),
         }
@@ -349,6 +343,8 @@ impl SnapshotSink for Recovery<'_> {
         }
         self.bytes += (node.path.len() + node.data.map_or(0, <[u8]>::len)) as i64;
         self.fits(self.nodes, self.bytes)?;
+        let newest = &mut self.continuity.newest_in_snapshot;
+        *newest = last_change(node).max(*newest);
         self.loader()
             .add_node(&node.path, node.data, node.acl_id, &node.stat)
             .map_err(|error: LoadError| error.to_string())
@@ -360,6 +356,7 @@ impl RecoveryTarget for Recovery<'_> {
         self.state = State::Loading(Box::new(TreeLoader::new(self.options)));
         self.digests = DigestChecker::default();
         (self.nodes, self.bytes) = (0, 0);
+        self.continuity.newest_in_snapshot = 0;
         self.tail.clear();
     }
 
@@ -386,26 +383,21 @@ impl RecoveryTarget for Recovery<'_> {
         let previous = self.tree().map_or(0, Tree::last_processed_zxid);
         self.continuity.advance(previous, at.zxid, payload)?;
         self.tail.record(at.zxid, payload);
-        // A rejected write has no digest, so the first other transaction verifies an epoch's start.
-        let verifies =
-            self.continuity.unconfirmed.is_some() && !matches!(entry.txn, Txn::Error { .. });
-        let skips = verifies && self.tree().is_some_and(|it| skips_version(it, &entry.txn));
+        let contradicts = |tree| {
+            self.continuity
+                .is_contradicted_by(tree, at.zxid, &entry.txn)
+        };
+        let contradicts = self.tree().is_some_and(contradicts);
         let matched = self.digests.unresolved.is_none();
         self.apply(at, &entry);
-        if let Some(start) = self.continuity.unconfirmed.take_if(|_| verifies) {
-            // Without digests, the gap may be at any earlier boundary, except where an ensemble began.
-            let earliest = self.unproven_start.unwrap_or(start.zxid);
-            self.unproven_start = Some(earliest).filter(|&it| it != zxid::make(1, 1));
-            if skips || matched && self.digests.unresolved.is_some() {
-                self.continuity.timeline = start.fallback;
-                self.contradicted_start = Some(earliest);
-                // No learner may be synchronised across it.
-                self.tail.clear();
-            }
+        if (contradicts || matched && self.digests.unresolved.is_some())
+            && self.continuity.reject_start()
+        {
+            // No learner may be synchronised across it.
+            self.tail.clear();
         }
-        // The digest covers the whole tree, so any missing change has been overwritten.
-        if self.digests.matched.is_some() {
-            (self.unproven_start, self.contradicted_start) = (None, None);
+        if self.options.digest_enabled && entry.digest.is_some() {
+            self.continuity.on_digest(self.digests.matched.is_some());
         }
         let size = self
             .tree()

@@ -96,8 +96,7 @@ impl PrefixSearch<'_> {
                 return Ok(None);
             }
         }
-        let timeline = std::mem::take(&mut recovery.continuity.timeline);
-        let gap = recovery.contradicted_start;
+        let (timeline, gap) = std::mem::take(&mut recovery.continuity).finish();
         if gap.is_some() && gap != self.continuity.after_gap {
             // Replay again, up to the gap.
             self.continuity.after_gap = gap;

@@ -64,10 +64,11 @@ fn directory(script: &str) -> MemFileSystem {
     files.create_dirs(&dirs.log_dir()).unwrap();
     let tree = Tree::new(TreeOptions::default());
     let shared = ServerState::new(Settings::default(), tree, ClockReading::default());
-    let (mut zxid, mut has_digests) = (make(1, 0), true);
+    let (mut zxid, mut has_digests, mut digest_error) = (make(1, 0), true, 0);
     for step in script.split(' ') {
         match step {
-            "|" => zxid = make(epoch(zxid) + 1, 0),
+            "|" => (zxid, digest_error) = (make(epoch(zxid) + 1, 0), 0),
+            "wrong" => digest_error = 1,
             "corrupt" => {
                 shared.tree.write().set_last_processed_zxid(zxid);
                 write_snapshot(&files, &dirs, &shared, options().format).unwrap();
@@ -92,7 +93,7 @@ fn directory(script: &str) -> MemFileSystem {
                 tree.apply(&header, &txn, &mut ());
                 let digest = (has_digests && !step.ends_with("error")).then(|| TxnDigest {
                     version: DIGEST_VERSION,
-                    tree_digest: tree.digest(),
+                    tree_digest: tree.digest() + digest_error,
                 });
                 let (entry, mut batch) = (
                     LogEntry {
@@ -154,6 +155,14 @@ fn a_deleted_log_is_a_gap_and_an_intact_one_is_not() {
         "snapshot create/a -acl/a | acl/a",
         "snapshot create/a -create/b -delete/b | create/c",
         "nodigest snapshot create/a -set/a | set/a",
+        // Only a later transaction has a trace.
+        "nodigest snapshot create/a -set/a | connect create/b set/a snapshot",
+        "nodigest snapshot create/a -create/b | connect delete/b snapshot",
+        "nodigest snapshot create/a -delete/a | connect create/a snapshot",
+        "nodigest snapshot connect ephemeral/e create/a -acl/a | close create/e acl/a snapshot",
+        // A diverged leader has logged the last digest of the earlier epoch.
+        "snapshot create/a create/b wrong set/a -set/b | connect snapshot",
+        "snapshot create/a create/b wrong set/a error -set/b | create/c snapshot",
         // Only the next snapshot has a trace.
         "nodigest snapshot create/a -create/b | set/b create/c snapshot",
         "snapshot create/zookeeper/a -set/zookeeper/a | connect snapshot",
@@ -176,6 +185,38 @@ fn a_deleted_log_is_a_gap_and_an_intact_one_is_not() {
 }
 
 #[test]
+fn a_start_without_digests_leaves_the_boundary_to_later_evidence() {
+    let script = "nodigest snapshot create/a -set/a | connect";
+    let found = start(&directory(script), Redundancy::Replicated).unwrap();
+    let files = directory(&format!("{script} set/a"));
+    zooid_store::record::rewrite(&files, &dirs(), &found.provenance, 0).unwrap();
+    assert!(reports_gap(&files, &with_verified_boundaries(dirs())));
+    assert!(
+        start(&files, Redundancy::Replicated)
+            .unwrap()
+            .damage
+            .is_some()
+    );
+}
+
+#[test]
+fn a_fuzzy_snapshot_without_digests_is_no_gap() {
+    let files = directory("nodigest create/a create/b | set/a create/c delete/a snapshot set/c");
+    // Java names a snapshot after the zxid at which it began to write it.
+    let path = &dirs().snapshots(&files).unwrap()[0].path;
+    files
+        .rename(path, &path.with_file_name("snapshot.100000001"))
+        .unwrap();
+    assert!(!reports_gap(&files, &with_verified_boundaries(dirs())));
+    assert!(
+        start(&files, Redundancy::Replicated)
+            .unwrap()
+            .damage
+            .is_none()
+    );
+}
+
+#[test]
 fn a_leader_sends_no_log_across_a_deleted_one() {
     for (script, is_sent) in [
         ("snapshot create/a create/b | connect", true),
@@ -194,6 +235,19 @@ fn no_server_starts_as_intact_without_the_writes_of_a_deleted_log() {
         ("snapshot create/a -set/a | error | create/b", true),
         ("nodigest snapshot create/a -create/b -set/a | set/a", true),
         ("nodigest snapshot create/a -set/a | connect | set/a", true),
+        (
+            "nodigest snapshot create/a -set/a | connect create/b set/a",
+            true,
+        ),
+        ("nodigest snapshot create/a -create/b | connect set/b", true),
+        (
+            "nodigest snapshot create/a -create/b | connect create/b/c",
+            true,
+        ),
+        (
+            "nodigest snapshot create/a -delete/a | connect create/a",
+            true,
+        ),
         // The tree is complete again.
         ("snapshot create/a -set/a | connect set/a", false),
     ] {
