@@ -63,14 +63,13 @@ impl MemberData {
         };
         let is_fresh_restore =
             is_unmodified_restore(&dirs)? && current_epoch == zxid::epoch(last_zxid);
-        let record = record::read(&OsFileSystem, &dirs)?
-            .newest
-            .unwrap_or_default();
+        let stored = record::read(&OsFileSystem, &dirs)?;
+        let record = stored.newest.unwrap_or_default();
         let is_recovering = record.provenance.recovery.is_some();
         // The server itself has found no usable log.
         let has_lost_log = is_recovering && record.synced <= last_zxid;
         Ok(MemberData {
-            is_recovering,
+            is_recovering: is_recovering || stored.is_unreadable,
             id,
             current_epoch,
             highest_epoch: accepted.unwrap_or(0).max(current_epoch),
