@@ -1,5 +1,6 @@
 //! Keeps a server's last committed membership when a command replaces its data.
 
+use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 
 use anyhow::Context as _;
@@ -8,7 +9,9 @@ use zooid_config::internal::{
     read_stored_versions,
 };
 use zooid_config::{Config, ConfigSources, Membership, examine, stored_membership_path};
-use zooid_runtime::internal::{retire_memberships, write_membership};
+use zooid_runtime::config_files::ConfigFiles;
+use zooid_runtime::internal::{is_rewritable, retire_memberships, write_membership};
+use zooid_store::OsFileSystem;
 
 /// The membership files in a data directory, and the configuration that they are compared with.
 pub(crate) struct KeptMembership {
@@ -71,15 +74,37 @@ impl KeptMembership {
     /// Keeps the members, but not their version: it may be from another history, and would then
     /// override the ensemble's. An unreadable membership stays as it is.
     pub(crate) fn carry_over(&self, label: &str) -> anyhow::Result<()> {
-        let is_stored = matches!(self.choice, MembershipChoice::Stored(version) if version > 0);
+        // The lowest version that still takes precedence over the configured one.
+        let lowest = self.configured.version + CARRIED_OVER;
+        let is_stored =
+            matches!(self.choice, MembershipChoice::Stored(version) if version >= lowest);
         if let Ok(current) = self.current()
             && is_stored
-            && self.configured.version == 0
         {
-            self.store(current, CARRIED_OVER)?;
-            retire_memberships(&self.base, label, |version| version > CARRIED_OVER)?;
+            self.store(current, lowest)?;
+            retire_memberships(&self.base, label, |version| version > lowest)?;
         }
         Ok(())
+    }
+
+    /// Like [`KeptMembership::carry_over`], but also drops the version that a server has written to its configuration.
+    pub(crate) fn carry_over_configured(&self, config: &Config, label: &str) -> anyhow::Result<()> {
+        let has_version = config.settings.reconfig && self.configured.version > CARRIED_OVER;
+        // The owner of the data is the server's user. It has not written a file of another.
+        let owner = |path: &Path| path.metadata().ok().map(|it| it.uid());
+        let file = config.file.as_deref().filter(|file| {
+            has_version && owner(file) == owner(&config.data_dir) && is_rewritable(file)
+        });
+        let (Some(file), Some(id), Ok(mut current)) = (file, config.my_id, self.current()) else {
+            return self.carry_over(label);
+        };
+        current.version = CARRIED_OVER;
+        let files = ConfigFiles::find(Some(file), &config.data_dir, id, &OsFileSystem);
+        files.commit(&OsFileSystem, &current.to_string())?;
+        retire_memberships(file, label, |_| false)?;
+        Ok(retire_memberships(&self.base, label, |version| {
+            version > CARRIED_OVER
+        })?)
     }
 
     /// Stores a membership that takes precedence over the configured one.

@@ -98,7 +98,8 @@ impl Reset<'_> {
                 None => OsFileSystem.remove(&path).on("remove", &path)?,
             }
         }
-        KeptMembership::new(Some(self.config), data_dir).carry_over("reset")?;
+        KeptMembership::new(Some(self.config), data_dir)
+            .carry_over_configured(self.config, "reset")?;
         let marker = reset_marker(dirs);
         create_dirs(&dirs.snap_dir())
             .and_then(|()| write_atomically(&marker, "format=1\n"))
@@ -175,6 +176,36 @@ mod tests {
             assert_eq!(marker.unwrap(), "format=1\n");
             let kept = config().membership.map(|it| (it.members.len(), it.version));
             assert_eq!(kept, expected, "{listed:?} {stored:?}");
+        }
+    }
+
+    #[test]
+    fn a_reset_drops_the_version_of_a_dynamic_file_too() {
+        let lines = "server.1=127.0.0.1:1:2\nserver.2=127.0.0.1:3:4\n";
+        for (reconfig, expected) in [(true, 1), (false, 0x3_0000_0001)] {
+            let [dir, data] = [(); 2].map(|()| tempfile::tempdir().unwrap());
+            let (file, data) = (dir.path().join("zoo.cfg"), data.path());
+            let dynamic = dir.path().join("zoo.cfg.dynamic.300000000");
+            let (root, named) = (data.display(), dynamic.display());
+            let text =
+                format!("dataDir={root}\nreconfigEnabled={reconfig}\ndynamicConfigFile={named}\n");
+            fs::write(&file, text).unwrap();
+            fs::write(data.join("myid"), "1").unwrap();
+            for path in [
+                dynamic,
+                data.join("zoo.cfg.dynamic.0"),
+                data.join("zoo.cfg.dynamic.500000007"),
+            ] {
+                fs::write(path, lines).unwrap();
+            }
+            let sources = ConfigSources {
+                file: Some(file),
+                ..ConfigSources::default()
+            };
+            let config = || examine(sources.clone()).config.unwrap();
+            Reset::new(&config()).run().unwrap();
+            let kept = config().membership.unwrap();
+            assert_eq!((kept.members.len(), kept.version), (2, expected));
         }
     }
 }

@@ -1,6 +1,7 @@
 //! Persists membership changes in the data directory and, for Java, beside the configuration file.
 
 use std::io;
+use std::os::unix::fs::{MetadataExt as _, chown};
 use std::path::{Path, PathBuf};
 use zooid_config::internal::{
     MembershipChoice, configured_membership, membership_file, read_stored_versions,
@@ -71,8 +72,7 @@ impl ConfigFiles {
         files: &dyn FileSystem,
     ) -> ConfigFiles {
         let stored = stored_membership_path(file, data_dir);
-        let writable = file
-            .filter(|file| files.may_write(parent(file)).is_ok() && files.open_write(file).is_ok());
+        let writable = file.filter(|file| is_rewritable(files, file));
         ConfigFiles {
             path: writable.map_or_else(|| stored.clone(), Path::to_owned),
             sid,
@@ -246,6 +246,11 @@ impl ConfigFiles {
     }
 }
 
+/// Whether this process can replace `file`.
+pub(crate) fn is_rewritable(files: &dyn FileSystem, file: &Path) -> bool {
+    files.may_write(parent(file)).is_ok() && files.open_write(file).is_ok()
+}
+
 /// Writes a membership beside `base`, under its version, unless it is there already.
 pub(crate) fn write_membership(
     files: &dyn FileSystem,
@@ -309,7 +314,7 @@ fn forget_proposal(files: &dyn FileSystem, base: &Path, version: i64) -> Result<
     sync_parent(files, base)
 }
 
-/// Replaces a file atomically, with the permissions of `like`: a crash leaves either the old or the new content.
+/// Replaces a file atomically, with the owner and permissions of `like`: a crash leaves either the old or the new content.
 fn replace(
     files: &dyn FileSystem,
     path: &Path,
@@ -321,6 +326,7 @@ fn replace(
     // The configuration may contain passwords. Not every file system has permissions.
     if let Some(Ok(original)) = like.map(std::fs::metadata) {
         let _ = std::fs::set_permissions(&draft, original.permissions());
+        let _ = chown(&draft, Some(original.uid()), Some(original.gid()));
     }
     file.write_at(text, 0).on("write to", &draft)?;
     file.sync_data().on("sync", &draft)?;

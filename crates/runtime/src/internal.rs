@@ -63,3 +63,7 @@ pub fn retire_memberships(
 ) -> Result<(), StoreError> {
     crate::config_files::retire(&OsFileSystem, base, label, None, is_selected)
 }
+
+pub fn is_rewritable(file: &Path) -> bool {
+    crate::config_files::is_rewritable(&OsFileSystem, file)
+}
