@@ -169,6 +169,19 @@ impl Elections {
     pub(crate) fn publish(&mut self, state: PeerState, vote: Vote, now: u64, out: &mut Outbox) {
         let mut step = ElectionOutput::default();
         self.fle.publish(state, vote, &mut step);
+        // A connection that was opened between two roles has carried no report yet. With heartbeats,
+        // `update_detector` sends the first notification.
+        if self.reports.own().is_some() && !self.sends_heartbeats {
+            let is_heard = |sid| self.reports.connected().any(|it| it.0 == sid);
+            for &sid in self
+                .voters()
+                .iter()
+                .filter(|&&sid| self.links.is_up(sid) && !is_heard(sid))
+            {
+                step.sends
+                    .extend(self.fle.published_frame().map(|frame| (sid, frame)));
+            }
+        }
         self.flush(step, now, out);
         self.links.clear_queued();
         self.update_connections(now, out);
