@@ -39,6 +39,8 @@ pub(super) struct Volume {
     pub(super) dirs: DataDirs,
     /// Whether a fault may have left a file that makes an operation fail.
     pub(super) is_damaged: bool,
+    /// Whether `zooid reset` has left its marker.
+    pub(super) was_reset: bool,
     /// The last zxids before and after a restore, which the runtime reads from the lineage file.
     restored: Option<(i64, i64)>,
     /// The committed memberships, and the proposed one, which the runtime keeps in files.
@@ -52,6 +54,7 @@ impl Volume {
             files: FaultyFileSystem::new(Disk::new(seed, [])),
             dirs: DataDirs::new("/data", has_log_dir.then(|| "/logs".into())),
             is_damaged: false,
+            was_reset: false,
             restored: None,
             memberships: StoredVersions::new(),
             proposed_membership: None,

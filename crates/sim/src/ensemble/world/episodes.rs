@@ -246,6 +246,8 @@ impl Simulation {
                 let stored = self.servers[s].disk.volume.memberships.clone();
                 self.execute(Step::Inject(s, StorageFault::Wipe));
                 self.carry_over_membership(s, stored);
+                self.servers[s].disk.volume.was_reset = true;
+                self.servers[s].condition.may_be_foreign = false;
             }
             Step::Recover(s) => self.recover(s),
             Step::AcceptLoss => self.begin_succession(Succession::BestEffort(EMPTY)),
@@ -493,7 +495,14 @@ impl Simulation {
                 // Only another write ends the mismatch that the followers have seen.
                 self.active().steps.push_back(Step::Traffic);
             } else if now >= self.active().unhealthy_us.max(stepped_us) + STEADY_US {
-                self.end_episode();
+                // A server that is no member would be foreign when it is added again.
+                let is_retired = |server: &super::Server| {
+                    server.condition.is_of_other_history() && !server.role().is_some_and(serving)
+                };
+                match self.servers.iter().position(is_retired) {
+                    Some(s) => self.reset(s),
+                    None => self.end_episode(),
+                }
             }
             return;
         }
@@ -507,17 +516,10 @@ impl Simulation {
         } else if now >= stepped_us + OPERATOR_DELAY_US
             && let Some(s) = self.member_to_reset()
         {
-            self.record_ending(Ending::Reset);
             if !self.leadership().1 {
                 self.count_coverage("a reset without a leader");
             }
-            let steps = [
-                Step::Halt(s, Halt::Stop),
-                Step::Reset(s),
-                Step::Wait(SECOND_US),
-                Step::Start(s),
-            ];
-            self.active().steps.extend(steps);
+            self.reset(s);
         } else if now > stepped_us.max(self.disturbed_until_us) + REPAIR_TIMEOUT_US {
             let describe = |s: usize| {
                 (
@@ -531,6 +533,17 @@ impl Simulation {
                 None => format!("R5: the ensemble did not repair itself: {members:?}"),
             });
         }
+    }
+
+    fn reset(&mut self, s: usize) {
+        let steps = [
+            Step::Halt(s, Halt::Stop),
+            Step::Reset(s),
+            Step::Wait(SECOND_US),
+            Step::Start(s),
+        ];
+        self.record_ending(Ending::Reset);
+        self.active().steps.extend(steps);
     }
 
     /// R7: whether the ensemble has had the time to elect a leader since the last step of an episode.
