@@ -1,5 +1,6 @@
 //! Items for Zooid's own crates. They are not offered to other programs, and any release may change them.
 
+pub use crate::access_change::AccessChange;
 pub use crate::account::active::ActiveLimits;
 pub use crate::account::demand::{Demand, demands};
 pub use crate::account::watches::required_watch_bytes;

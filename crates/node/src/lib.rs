@@ -30,6 +30,7 @@
 
 #![cfg_attr(not(feature = "internal"), allow(dead_code, unreachable_pub))]
 
+mod access_change;
 pub mod account;
 pub mod acl;
 pub mod administrators;

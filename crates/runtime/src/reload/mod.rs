@@ -10,7 +10,6 @@ pub use messages::{Change, Edits, LockedOutClient, Plan, UserEdit};
 use crate::admin::cluster::membership;
 use crate::state::Server;
 use crate::{admin_token, config_files, log_level, logins, memory, open};
-use clients::AccessChange;
 use files::{EditedFiles, user_names};
 use parking_lot::MutexGuard;
 use std::collections::BTreeSet;
@@ -18,6 +17,7 @@ use std::hash::{BuildHasher, RandomState};
 use std::sync::Arc;
 use zooid_config::internal::parse_extensions;
 use zooid_config::{ActiveValues, Config, ReloadedConfig, SettingChange};
+use zooid_node::internal::AccessChange;
 use zooid_node::throttle::ConnectionThrottle;
 use zooid_store::OsFileSystem;
 
