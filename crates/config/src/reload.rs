@@ -214,8 +214,41 @@ fn reject_misspelt(v: &mut Values, key: Key) {
         && (spec.parse(&text).is_err()
             || spec.kind == ValueType::Bool && strict_bool(&text).is_none())
     {
-        v.problem_key(key, format!("expected {}", spec.expected()));
+        return v.problem_key(key, format!("expected {}", spec.expected()));
     }
+    let known = v.warnings.len();
+    match key {
+        Key::ApiAccess => drop(AdminConfig::read(v)),
+        Key::FourLetterWhitelist => drop(four_letter_words(v)),
+        Key::SuperDigest
+            if v.text(key)
+                .is_some_and(|it| !it.is_empty() && !is_digest(&it)) =>
+        {
+            v.problem_key(
+                key,
+                "expected USER:HASH, not a password: `zooid digest` prints one",
+            )
+        }
+        _ => {}
+    }
+    for warning in v.warnings.split_off(known) {
+        if warning.key.as_deref() == Some(spec.name) && warning.text.contains("expected") {
+            v.problem_key(
+                key,
+                warning.text.split("; using").next().unwrap_or_default(),
+            );
+        }
+    }
+}
+
+/// Whether `text` is a user name with the Base64 form of a supported hash.
+fn is_digest(text: &str) -> bool {
+    let hash = text.split_once(':').map_or("", |it| it.1);
+    let is_base64 = |c: char| c.is_ascii_alphanumeric() || "+/".contains(c);
+    let digits = hash.trim_end_matches('=');
+    [22, 27, 38, 43, 64, 86].contains(&digits.len())
+        && hash.len() % 4 == 0
+        && digits.chars().all(is_base64)
 }
 
 /// Reads again the parts of the configuration that depend on reloadable keys.

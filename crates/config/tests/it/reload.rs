@@ -29,6 +29,8 @@ fn a_reloadable_key_gives_the_same_configuration_as_a_restart() {
         "ip",
         users.path().to_str().unwrap(),
         "org.apache.zookeeper.server.auth.SASLAuthenticationProvider",
+        "super:D/InIHSb7yEEbrWz8b9l71RjZJU=",
+        "ruok",
     ];
     let base = format!(
         "enforce.auth.schemes=digest\nsasl.passwordFile=/dev/null\nminSessionTimeout=1\nauthProvider.0={}\n",
