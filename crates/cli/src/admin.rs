@@ -15,7 +15,6 @@ use zooid_ops::accounts::{self, ListedCredential};
 use zooid_ops::{credentials, shell};
 
 use crate::admin_args::{AdminArgs, warn_of_members};
-use crate::ensemble::args::positive_seconds;
 use crate::output::{print, print_json};
 use crate::text::{self, ColumnAlignment, table};
 
@@ -43,7 +42,7 @@ enum AdminCommand {
         #[arg(short, long, value_name = "FILE")]
         output: Option<PathBuf>,
         /// Let the credential expire after this time, such as 12h [default: never].
-        #[arg(long = "for", value_name = "DURATION", value_parser = positive_seconds)]
+        #[arg(long = "for", value_name = "DURATION", value_parser = lifetime)]
         duration: Option<Duration>,
         #[command(flatten)]
         admin: AdminArgs,
@@ -65,6 +64,13 @@ enum AdminCommand {
         #[command(flatten)]
         admin: AdminArgs,
     },
+}
+
+fn lifetime(text: &str) -> Result<Duration, String> {
+    match zooid_model::units::seconds(text).map_err(|error| error.to_string())? {
+        Duration::ZERO => Err("expected more than 0s".to_owned()),
+        duration => Ok(duration),
+    }
 }
 
 #[derive(Serialize)]
