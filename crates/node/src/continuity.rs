@@ -22,6 +22,8 @@ pub(crate) struct Continuity {
     /// The epoch in which the server has recorded that commit.
     served_epoch: i64,
     standalone_after: Option<i64>,
+    /// The last recorded epoch of an intact server that has crashed. The record can miss that epoch's end.
+    crash_epoch: Option<i64>,
     /// The first transaction after a gap that an earlier replay has found.
     pub(crate) after_gap: Option<i64>,
     /// The newest change in the snapshot. Java's snapshots can be fuzzy up to the end of that epoch.
@@ -37,6 +39,8 @@ struct UnconfirmedStart {
     zxid: i64,
     /// The timeline without its predecessor, because readers take a recorded one as proof.
     fallback: Timeline,
+    /// Whether a crash explains why it is unrecorded.
+    follows_crash: bool,
 }
 
 impl Continuity {
@@ -47,6 +51,8 @@ impl Continuity {
             committed: known.committed.zxid.min(record.synced),
             served_epoch: known.committed.epoch,
             standalone_after: known.standalone_after,
+            crash_epoch: (record.epochs.map(|it| it.current))
+                .filter(|_| record.stopped_at.is_none() && known.recovery.is_none()),
             ..Continuity::default()
         }
     }
@@ -78,6 +84,9 @@ impl Continuity {
                 let start = self.unconfirmed.get_or_insert_with(|| UnconfirmedStart {
                     zxid,
                     fallback: self.timeline.clone(),
+                    follows_crash: self
+                        .crash_epoch
+                        .is_some_and(|it| (epoch(previous)..=epoch(zxid)).contains(&it)),
                 });
                 // A later boundary is a likelier place for a gap than the beginning of the ensemble.
                 if start.zxid == make(1, 1) {
@@ -100,13 +109,16 @@ impl Continuity {
             && contradicts(tree, txn)
     }
 
-    /// Records that transactions are missing before the unconfirmed start. Returns whether there is one.
-    pub(crate) fn reject_start(&mut self) -> bool {
+    /// Records that the tree contradicts the unconfirmed start, perhaps only by its digest. Returns whether there is one.
+    pub(crate) fn reject_start(&mut self, is_only_digest: bool) -> bool {
         let Some(start) = self.unconfirmed.take() else {
             return false;
         };
         self.timeline = start.fallback;
-        self.contradicted.get_or_insert(start.zxid);
+        // A diverged leader leaves the same bytes. The members then compare their digests at run time.
+        if !(is_only_digest && start.follows_crash) {
+            self.contradicted.get_or_insert(start.zxid);
+        }
         true
     }
 
