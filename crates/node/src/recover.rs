@@ -285,6 +285,11 @@ impl<'p> Recovery<'p> {
         mismatch.is_some() && mismatch == self.tree().map(Tree::last_processed_zxid)
     }
 
+    /// Whether the last transaction that may have changed the tree has a matching digest.
+    pub(crate) fn is_confirmed(&self) -> bool {
+        self.digests.matched.is_some()
+    }
+
     /// Applies one decoded transaction, as [`RecoveryTarget::txn`] does for an encoded one.
     ///
     /// # Panics
@@ -397,7 +402,7 @@ impl RecoveryTarget for Recovery<'_> {
             self.tail.clear();
         }
         if self.options.digest_enabled && entry.digest.is_some() {
-            self.continuity.on_digest(self.digests.matched.is_some());
+            self.continuity.on_digest(self.is_confirmed());
         }
         let size = self
             .tree()

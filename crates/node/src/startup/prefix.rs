@@ -102,6 +102,13 @@ impl PrefixSearch<'_> {
             self.continuity.after_gap = gap;
             return Ok(None);
         }
+        // In a later epoch, only a digest can show that nothing came before the logs.
+        let is_late = |log: &ZxidFile| zxid::epoch(log.zxid) > 1;
+        if self.lacks_snapshot && self.logs.first().is_some_and(is_late) && !recovery.is_confirmed()
+        {
+            self.logs.clear();
+            return Ok(None);
+        }
         match recovery.finish() {
             Ok(tree) => {
                 return Ok(Some(Prefix {
@@ -137,11 +144,11 @@ impl PrefixSearch<'_> {
     fn exclude_snapshots(&mut self) {
         self.snapshots.clear();
         self.lacks_snapshot = true;
-        // In a later epoch, only the digests can show that nothing came before.
-        let is_first = |log: &ZxidFile| {
-            zxid::counter(log.zxid) == 1 && (zxid::epoch(log.zxid) <= 1 || self.settings.digest)
-        };
-        if !self.logs.first().is_some_and(is_first) {
+        if self
+            .logs
+            .first()
+            .is_none_or(|log| zxid::counter(log.zxid) != 1)
+        {
             self.logs.clear();
         }
     }

@@ -217,6 +217,17 @@ fn a_fuzzy_snapshot_without_digests_is_no_gap() {
 }
 
 #[test]
+fn only_a_digest_shows_that_a_later_epoch_began_with_an_empty_tree() {
+    for (script, last_zxid) in [
+        ("| connect", make(2, 1)),
+        ("nodigest -create/a | connect", 0),
+    ] {
+        let found = start(&directory(script), Redundancy::Replicated).unwrap();
+        assert_eq!(found.recovered.last_zxid.max(0), last_zxid, "{script}");
+    }
+}
+
+#[test]
 fn a_leader_sends_no_log_across_a_deleted_one() {
     for (script, is_sent) in [
         ("snapshot create/a create/b | connect", true),
