@@ -569,10 +569,9 @@ impl Simulation {
         };
         let voters = self.voters();
         let excluded = |s: &&usize| is_foreign(**s) || is_unproven(**s);
-        // Recovering voters do not choose between two histories, so the operator must.
+        // The served history has no quorum of its own, so the operator must choose.
         let awaits_choice = !self.servers.iter().any(super::Server::leads)
             && voters.iter().all(|&s| self.servers[s].process.is_some())
-            && voters.iter().any(|&s| is_unproven(s))
             && 2 * voters.iter().filter(excluded).count() >= voters.len();
         let others_serve =
             self.leadership().1 && absent.clone().all(|s| is_foreign(s) || !self.is_member(s));
