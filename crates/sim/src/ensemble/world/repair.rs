@@ -358,6 +358,9 @@ impl Simulation {
     fn rebase(&mut self, s: usize, chain: HistoryId) -> Result<(), String> {
         self.order.rebase(chain);
         self.committed.clear();
+        // A fork that expires no session leaves the followers at its initial zxid.
+        self.committed
+            .establish(zooid_proto::zxid::epoch(self.servers[s].disk.said.zxid));
         self.expiry.clear();
         for txn in self.histories.txns_after(chain, EMPTY) {
             let entry = LogEntry::decode(&txn.bytes).map_err(|error| error.to_string())?;
