@@ -258,7 +258,12 @@ pub(crate) fn build(v: &mut Values, file: Option<&Path>, text: &[u8]) -> Config 
     check_ports(v, &config);
     check_backup(v, &config);
     let has_secure_port = (config.clients_tls.as_ref()).is_some_and(|tls| tls.port.is_some());
-    sasl::check(v, &config.sasl, &config.settings);
+    sasl::check(
+        v,
+        &config.sasl,
+        &config.settings,
+        crate::sasl::may_have_policy(v),
+    );
     if config.client_port.is_none() && !has_secure_port && v.problems.is_empty() {
         let text = "no clientPort: nothing listens, and no client can connect";
         v.warn(WarningSeverity::Danger, None, None, text);

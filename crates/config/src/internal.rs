@@ -3,13 +3,16 @@
 use std::path::Path;
 
 pub use crate::ensemble::MembershipError;
+pub use crate::member_config::{MemberConfig, describe_settings};
+pub use crate::policy::{Policy, PolicyEntry, is_replicated};
+pub use crate::policy_files::{ConfigTexts, users_in};
 pub use crate::reload::is_overridden;
 pub use crate::reloadable::with_override;
 pub use crate::stored_membership::{
     CARRIED_OVER, MembershipChoice, StoredVersions, choose_membership, list_as_observer,
     membership_file, read_stored_versions,
 };
-use crate::{Config, Membership, ensemble, load};
+use crate::{Config, Membership, SaslConfig, SaslCredentials, ensemble, load};
 
 /// Returns the membership of the server whose configuration `file` has this text.
 pub fn read_membership(file: &Path, text: &str) -> Result<Membership, MembershipError> {
@@ -27,4 +30,20 @@ pub fn configured_membership(config: &Config) -> (Membership, MembershipChoice) 
 /// Parses the extensions of a configuration that was just loaded. A running server keeps the result.
 pub fn parse_extensions(config: &crate::Config) -> crate::Extensions {
     config.parse_extensions()
+}
+
+pub fn read_password_file(sasl: &SaslConfig) -> Result<Option<Vec<u8>>, String> {
+    sasl.read_password_file().map_err(|error| error.to_string())
+}
+
+/// Loads the credentials under `policy`. `passwords` is the content of the password file.
+pub fn logins_under(
+    policy: &Policy,
+    sasl: &SaslConfig,
+    passwords: Option<&[u8]>,
+    seed: [u8; 32],
+) -> Result<SaslCredentials, String> {
+    let updated = policy.update_users(passwords.unwrap_or_default());
+    let logins = sasl.logins_with(updated.as_deref().or(passwords), &Default::default(), seed);
+    logins.map_err(|error| error.to_string())
 }

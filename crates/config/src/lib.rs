@@ -30,8 +30,14 @@ mod keys;
 mod load;
 mod lookup;
 mod manual;
+#[cfg(feature = "internal")]
+mod member_config;
 mod metrics;
 mod os;
+#[cfg(feature = "internal")]
+mod policy;
+#[cfg(feature = "internal")]
+mod policy_files;
 mod problem;
 mod quorum_sasl;
 mod read;

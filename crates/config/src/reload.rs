@@ -22,8 +22,10 @@ use crate::{lookup, secrets};
 /// The sources of a running server, and the values that it uses.
 #[derive(Clone)]
 pub struct ActiveValues {
-    sources: ConfigSources,
-    values: Values,
+    pub(crate) sources: ConfigSources,
+    pub(crate) values: Values,
+    /// Whether the policy has users, which the password file may not have yet.
+    pub(crate) has_policy_users: bool,
 }
 
 /// A setting whose configured value differs from the one in use. Secrets are hidden.
@@ -72,7 +74,11 @@ impl ActiveValues {
         let warnings = values.warnings.clone();
         Ok((
             LoadedConfig { config, warnings },
-            ActiveValues { sources, values },
+            ActiveValues {
+                sources,
+                values,
+                has_policy_users: false,
+            },
         ))
     }
 
@@ -143,14 +149,25 @@ impl ActiveValues {
             });
         }
         let live = rebuild(&mut merged, running);
+        sasl::check(
+            &mut merged,
+            &live.sasl,
+            &live.settings,
+            self.has_policy_users,
+        );
         merged.warnings.clear();
         let (values, live) = valid((merged, Some(live)))?;
         let mut warnings = new.warnings;
         warnings.retain(|warning| warning.level > WarningSeverity::Note);
+        warnings.retain(|it| !(self.has_policy_users && it.text.contains(sasl::NO_USERS)));
         let sources = self.sources.clone();
         Ok(ReloadedConfig {
             live,
-            values: ActiveValues { sources, values },
+            values: ActiveValues {
+                sources,
+                values,
+                has_policy_users: self.has_policy_users,
+            },
             stored,
             changes,
             warnings,
@@ -180,7 +197,9 @@ pub fn check_reloadable(key: &str) -> Result<(), String> {
     }
 }
 
-fn valid((values, config): (Values, Option<Config>)) -> Result<(Values, Config), ConfigError> {
+pub(crate) fn valid(
+    (values, config): (Values, Option<Config>),
+) -> Result<(Values, Config), ConfigError> {
     match config {
         Some(config) if values.problems.is_empty() => Ok((values, config)),
         _ => Err(ConfigError {
@@ -226,7 +245,7 @@ fn reject_misspelt(v: &mut Values, key: Key) {
         {
             v.problem_key(
                 key,
-                "expected USER:HASH, not a password: `zooid digest` prints one",
+                "expected USER:HASH, where HASH is the output of: printf USER:PASSWORD | openssl sha1 -binary | base64",
             )
         }
         _ => {}
@@ -252,7 +271,7 @@ fn is_digest(text: &str) -> bool {
 }
 
 /// Reads again the parts of the configuration that depend on reloadable keys.
-fn rebuild(v: &mut Values, running: &Config) -> Config {
+pub(crate) fn rebuild(v: &mut Values, running: &Config) -> Config {
     let mut clients_tls = running.clients_tls.clone();
     if let Some(tls) = &mut clients_tls {
         tls.handshake_limit = positive(v.int(Key::NettyHandshakeLimit));
@@ -296,7 +315,6 @@ fn rebuild(v: &mut Values, running: &Config) -> Config {
         ..running.clone()
     };
     check_session_timeouts(v, &config.settings);
-    sasl::check(v, &config.sasl, &config.settings);
     config
 }
 

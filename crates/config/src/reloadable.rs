@@ -90,13 +90,16 @@ pub fn with_override(text: &[u8], key: &str, value: Option<&str>) -> Vec<u8> {
     parts.flatten().copied().collect()
 }
 
-/// Adds the content of [`OVERRIDES_FILE`], which takes precedence over the sources added so far.
-pub(crate) fn add_overrides(values: &mut Values, path: &Path, text: &[u8]) {
+/// Returns the content of [`OVERRIDES_FILE`] as lines of a configuration file.
+pub(crate) fn override_lines(text: &[u8]) -> Vec<u8> {
     let text = text.strip_prefix("\u{feff}".as_bytes()).unwrap_or(text);
     let lines = natural_lines(text).into_iter();
-    let text =
-        Vec::from_iter(lines.map(|line| line.strip_prefix(FORMAT_2).unwrap_or(line))).concat();
-    for Entry { key, value, line } in values.entries(path, &text) {
+    Vec::from_iter(lines.map(|line| line.strip_prefix(FORMAT_2).unwrap_or(line))).concat()
+}
+
+/// Adds the content of [`OVERRIDES_FILE`], which takes precedence over the sources added so far.
+pub(crate) fn add_overrides(values: &mut Values, path: &Path, text: &[u8]) {
+    for Entry { key, value, line } in values.entries(path, &override_lines(text)) {
         let path = path.to_owned();
         let origin = ValueOrigin::File { path, line };
         // Ignoring a line could drop an authentication requirement.

@@ -97,11 +97,30 @@ impl SaslConfig {
         properties: &BTreeMap<String, String>,
         seed: Seed,
     ) -> Result<SaslCredentials, SaslCredentialsError> {
+        self.logins_with(self.read_password_file()?.as_deref(), properties, seed)
+    }
+
+    pub(crate) fn read_password_file(&self) -> Result<Option<Vec<u8>>, SaslCredentialsError> {
+        let key = released::Key::SaslPasswordFile;
+        let read = |file| os::read(file).map_err(|error| failed(key, file, error.to_string()));
+        self.password_file.as_deref().map(read).transpose()
+    }
+
+    /// Like [`SaslConfig::logins`], with this content of the password file.
+    pub(crate) fn logins_with(
+        &self,
+        passwords: Option<&[u8]>,
+        properties: &BTreeMap<String, String>,
+        seed: Seed,
+    ) -> Result<SaslCredentials, SaslCredentialsError> {
         let mut logins = SaslCredentials::default();
-        if let Some(file) = &self.password_file {
+        if let Some(text) = passwords {
+            let file = self
+                .password_file
+                .as_deref()
+                .unwrap_or(Path::new("the policy"));
             let failed = |problem| failed(released::Key::SaslPasswordFile, file, problem);
-            let text = os::read(file).map_err(|error| failed(error.to_string()))?;
-            let users = Users::read(&text, seed).map_err(|error| failed(error.to_string()))?;
+            let users = Users::read(text, seed).map_err(|error| failed(error.to_string()))?;
             logins.users = Some(users);
         }
         if let Some(keytab) = &self.keytab {
@@ -161,8 +180,20 @@ impl SaslConfig {
     }
 }
 
-/// Validates the SASL settings and files before startup.
-pub(crate) fn check(v: &mut Values, sasl: &SaslConfig, settings: &Settings) {
+pub(crate) const NO_USERS: &str = "but no users are configured: set -Djava.security.auth.login.config=FILE, \
+                                   with a section Server in it, or sasl.passwordFile";
+
+/// Whether the server has data, or can receive it from other members.
+pub(crate) fn may_have_policy(v: &Values) -> bool {
+    v.joins.is_some()
+        || v.my_id.is_some()
+        || ["myid", "version-2"]
+            .iter()
+            .any(|it| os::exists(&v.data_dir.join(it)))
+}
+
+/// Validates the SASL settings and files. With `may_have_users`, the policy can supply the users.
+pub(crate) fn check(v: &mut Values, sasl: &SaslConfig, settings: &Settings, may_have_users: bool) {
     let (enforced, has_scheme) = (&settings.enforced_schemes, settings.auth.sasl);
     if sasl.keytab.is_some() != sasl.principal.is_some() {
         let (there, missing) = match sasl.keytab {
@@ -182,14 +213,18 @@ pub(crate) fn check(v: &mut Values, sasl: &SaslConfig, settings: &Settings) {
         v.warn_key(WarningSeverity::Note, Key::LoginConfig, remark);
     }
     if is_empty && enforced.iter().all(|scheme| scheme == "sasl") && !enforced.is_empty() {
-        let text = "clients must authenticate with SASL, but no users are configured: set \
-                    -Djava.security.auth.login.config=FILE, with a section Server in it, or \
-                    sasl.passwordFile";
-        v.problem(None, text);
+        let text = format!("clients must authenticate with SASL, {NO_USERS}");
+        match may_have_users {
+            true => v.warn(
+                WarningSeverity::Warning,
+                None,
+                None,
+                text + ", unless the policy has users",
+            ),
+            false => v.problem(None, text),
+        }
     } else if is_empty && has_scheme {
-        let text = "the scheme sasl is on, but no users are configured: set \
-                    -Djava.security.auth.login.config=FILE, with a section Server in it, or \
-                    sasl.passwordFile";
+        let text = format!("the scheme sasl is on, {NO_USERS}");
         v.warn(WarningSeverity::Warning, None, None, text);
     } else if !is_empty && !has_scheme {
         let text = format!(

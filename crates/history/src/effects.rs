@@ -3,6 +3,7 @@
 use std::borrow::Cow;
 use std::collections::BTreeSet;
 
+use zooid_proto::internal::is_policy;
 use zooid_proto::records::Acl;
 use zooid_proto::txn::{LogEntry, Txn};
 use zooid_tree::Tree;
@@ -95,7 +96,11 @@ impl<'t> EffectKind<'t> {
             | Txn::Multi(_) => return None,
         };
         Some(EffectKind::Create {
-            data: data.as_deref(),
+            // The policy has password hashes.
+            data: match txn.path().is_some_and(is_policy) {
+                true => Some(&[]),
+                false => data.as_deref(),
+            },
             acl: acl.as_deref().unwrap_or_default(),
             mode,
             parent_cversion,

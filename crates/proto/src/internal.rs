@@ -18,3 +18,11 @@ pub fn predecessor(timeline: &crate::timeline::Timeline, zxid: i64, txn: &[u8]) 
 pub fn begin_detour(timeline: &mut crate::timeline::Timeline, zxid: i64, txn: &[u8]) {
     timeline.begin_detour(zxid, txn);
 }
+
+pub const POLICY: &str = crate::reserved::POLICY;
+pub const POLICY_MAGIC: &[u8; 4] = crate::reserved::POLICY_MAGIC;
+
+#[inline]
+pub fn is_policy(path: &str) -> bool {
+    crate::reserved::is_within(path, POLICY)
+}

@@ -18,10 +18,22 @@ pub const ENFORCE_QUOTA: &str = "/zooid/enforce-quota";
 /// The subtrees that are never replicated or fenced.
 pub const SYSTEM_SUBTREES: [&str; 2] = [ROOT, "/zookeeper"];
 
-/// Whether `path` is in the subtree of the credentials or of the limit rules. Only `zooid admin` and `zooid limit`
-/// change those.
+/// Has one child, which holds the replicated users and settings.
+pub(crate) const POLICY: &str = "/zookeeper/policy";
+/// Begins that child's data.
+pub(crate) const POLICY_MAGIC: &[u8; 4] = b"\0ZPL";
+
+/// Whether `path` is in the subtree of the credentials, the limit rules or the policy. Only the commands that manage
+/// access change those.
 #[inline]
 pub(crate) fn is_guarded(path: &str) -> bool {
-    let rest = (path.strip_prefix(LIMITS)).or_else(|| path.strip_prefix(ADMINISTRATORS));
-    rest.is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
+    path.starts_with("/zookeeper/")
+        && [LIMITS, ADMINISTRATORS, POLICY]
+            .iter()
+            .any(|top| is_within(path, top))
+}
+
+#[inline]
+pub(crate) fn is_within(path: &str, top: &str) -> bool {
+    (path.strip_prefix(top)).is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
 }

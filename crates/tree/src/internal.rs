@@ -9,3 +9,8 @@ pub fn bytes_of(watches: &Watches, conn: ConnId) -> usize {
 pub fn holders(watches: &Watches) -> impl Iterator<Item = (ConnId, usize, usize, &WatchUsage)> {
     watches.holders()
 }
+
+/// A node's data, even if it is the policy.
+pub fn stored_data<'t>(node: &crate::NodeRef<'t>) -> &'t [u8] {
+    node.stored_data().unwrap_or_default()
+}

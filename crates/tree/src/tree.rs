@@ -13,6 +13,7 @@ use crate::quota::Quotas;
 use crate::walk::ActiveWalks;
 use std::collections::{BTreeMap, BTreeSet, BinaryHeap};
 use std::sync::Arc;
+use zooid_proto::internal::{POLICY_MAGIC, is_policy};
 use zooid_proto::path::{self};
 use zooid_proto::records::{Acl, Stat, StatPersisted, perms};
 
@@ -749,7 +750,23 @@ pub struct NodeRef<'t> {
 
 impl<'t> NodeRef<'t> {
     /// Returns the data, or `None` if it is null.
+    ///
+    /// The replicated policy has password hashes, so it reads as empty.
+    #[inline]
     pub fn data(&self) -> Option<&'t [u8]> {
+        match self.stored_data() {
+            Some(data) if data.starts_with(POLICY_MAGIC) && self.is_policy() => Some(&[]),
+            data => data,
+        }
+    }
+
+    #[cold]
+    fn is_policy(&self) -> bool {
+        is_policy(&self.path())
+    }
+
+    #[inline]
+    pub(crate) fn stored_data(&self) -> Option<&'t [u8]> {
         self.tree.data_of(self.id)
     }
 

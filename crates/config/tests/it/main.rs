@@ -8,6 +8,7 @@ mod manual;
 mod members;
 mod members_sasl;
 mod people;
+mod policy;
 mod properties;
 mod releases;
 mod reload;

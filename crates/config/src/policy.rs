@@ -1,0 +1,165 @@
+//! Defines the replicated policy: the last change of each user and of each ensemble-wide setting.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use zooid_proto::internal::POLICY_MAGIC;
+use zooid_proto::{JuteError, Reader, Writer};
+
+use crate::keys::Key;
+use crate::lookup;
+use crate::reloadable::is_reloadable;
+
+const FORMAT: i32 = 1;
+
+/// The users and settings that travel with the data. The default stands for a tree without a policy.
+#[derive(Clone, Default, PartialEq, Eq)]
+pub struct Policy {
+    /// Random. It distinguishes the versions of different ensembles.
+    pub id: i64,
+    /// The time of the last change in Unix ms, so that it also rises across a restore.
+    pub version: i64,
+    /// Random. It keys the members' fingerprints and their answers to unknown users.
+    pub secret: [u8; 32],
+    /// By key.
+    pub settings: BTreeMap<String, PolicyEntry>,
+    /// A user's value is its lines of a password file.
+    pub users: BTreeMap<String, PolicyEntry>,
+}
+
+/// The last change of a setting or user.
+#[derive(Clone, Default, PartialEq, Eq)]
+pub struct PolicyEntry {
+    /// The version of the policy that made the change.
+    pub version: i64,
+    /// `None` after a removal, which outdated files must still learn of.
+    pub value: Option<String>,
+    /// The [`fingerprint`]s of the values in `zoo.cfg` that the changes have replaced.
+    pub replaced: BTreeSet<i64>,
+}
+
+/// Whether the policy holds this setting. The other reloadable ones can differ between members.
+pub fn is_replicated(name: &str) -> bool {
+    use Key::{LogLevel, MaxTreeBytes, ReconfigEnabled, SaslPasswordFile};
+    lookup::find(name).is_some_and(|spec| {
+        is_reloadable(spec.key)
+            && !matches!(
+                spec.key,
+                LogLevel | MaxTreeBytes | ReconfigEnabled | SaslPasswordFile
+            )
+    })
+}
+
+/// Whether a reloadable setting decides who has access, in Apache ZooKeeper too.
+pub(crate) fn is_login_setting(name: &str) -> bool {
+    lookup::find(name).is_some_and(|spec| {
+        matches!(
+            spec.key,
+            Key::AuthProvider
+                | Key::SuperDigest
+                | Key::SaslSuperUser
+                | Key::AllowSaslFailedClients
+                | Key::EnforceAuthEnabled
+                | Key::EnforceAuthSchemes
+                | Key::SessionRequireClientSaslAuth
+        )
+    })
+}
+
+/// Identifies a replaced value. Only administrators see it.
+pub(crate) fn fingerprint(value: &str) -> i64 {
+    let mix = |hash, byte| zooid_proto::random::mix(hash ^ u64::from(byte));
+    value.bytes().fold(0, mix) as i64
+}
+
+impl Policy {
+    /// Whether this is more than the default.
+    pub fn exists(&self) -> bool {
+        self.version > 0
+    }
+
+    /// Whether it has a user that was not removed.
+    pub fn has_users(&self) -> bool {
+        self.users.values().any(|entry| entry.value.is_some())
+    }
+
+    /// Whether a server that ignores this policy may admit or refuse other clients.
+    pub fn has_access_rules(&self) -> bool {
+        let mut set = self.settings.iter().filter(|it| it.1.value.is_some());
+        let others = [Key::ApiAccess, Key::Administrators].map(|key| key.spec().name);
+        self.has_users() || set.any(|(name, _)| is_login_setting(name) || others.contains(&&**name))
+    }
+
+    /// Whether it may have the hash of a password.
+    pub fn has_hashes(&self) -> bool {
+        self.has_users() || self.settings.contains_key(Key::SuperDigest.spec().name)
+    }
+
+    /// Removes everything from which a password could be guessed. Requirements and removed users remain.
+    pub fn redact(&mut self) {
+        self.secret = [0; 32];
+        self.users.retain(|_, entry| entry.value.is_none());
+        self.settings.remove(Key::SuperDigest.spec().name);
+    }
+
+    /// Returns the data of the policy's node.
+    pub fn encode(&self) -> Vec<u8> {
+        let mut bytes = POLICY_MAGIC.to_vec();
+        let to = &mut Writer::for_network(&mut bytes);
+        to.i32(FORMAT);
+        to.i64(self.id);
+        to.i64(self.version);
+        to.raw(&self.secret);
+        for entries in [&self.settings, &self.users] {
+            to.count(Some(entries.len()));
+            for (name, entry) in entries {
+                to.buf(Some(name.as_bytes()));
+                to.i64(entry.version);
+                to.buf(entry.value.as_deref().map(str::as_bytes));
+                to.count(Some(entry.replaced.len()));
+                entry.replaced.iter().for_each(|&it| to.i64(it));
+            }
+        }
+        bytes
+    }
+
+    /// Reads the result of [`Policy::encode`]. Nothing is skipped, because it could be a login requirement.
+    pub fn decode(bytes: &[u8]) -> Result<Policy, String> {
+        let from = &mut Reader::new(bytes.strip_prefix(POLICY_MAGIC).ok_or("it is malformed")?);
+        if !matches!(from.i32(), Ok(FORMAT)) {
+            return Err("it has the format of a later release".to_owned());
+        }
+        let policy = Policy::read(from)
+            .ok()
+            .filter(|it| it.exists() && from.remaining() == 0);
+        let policy = policy.ok_or("it is malformed")?;
+        match policy.settings.keys().find(|name| !is_replicated(name)) {
+            Some(name) => Err(format!("it has the unknown setting {name:?}")),
+            None => Ok(policy),
+        }
+    }
+
+    fn read(from: &mut Reader<'_>) -> Result<Policy, JuteError> {
+        let mut policy = Policy::default();
+        (policy.id, policy.version) = (from.i64()?, from.i64()?);
+        policy.secret.copy_from_slice(from.take(32)?);
+        let text = |from: &mut Reader<'_>| -> Result<Option<String>, JuteError> {
+            Ok(from.buf()?.map(|it| String::from_utf8_lossy(&it).into()))
+        };
+        for entries in [&mut policy.settings, &mut policy.users] {
+            for _ in 0..from.count()?.unwrap_or(0) {
+                let (name, version, value) = (text(from)?, from.i64()?, text(from)?);
+                let replaced = (0..from.count()?.unwrap_or(0)).map(|_| from.i64());
+                let replaced = replaced.collect::<Result<_, _>>()?;
+                entries.insert(
+                    name.unwrap_or_default(),
+                    PolicyEntry {
+                        version,
+                        value,
+                        replaced,
+                    },
+                );
+            }
+        }
+        Ok(policy)
+    }
+}
