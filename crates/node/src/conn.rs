@@ -209,6 +209,8 @@ pub struct Conn {
     ids: Arc<[Id<'static>]>,
     /// Set for an administrator.
     credential: Option<Box<Credential>>,
+    /// The access version at which the login in progress began.
+    login_version: Option<u64>,
     is_local: bool,
     limits: limit::ConnLimits,
     exchange: SaslExchangeState,
@@ -319,6 +321,7 @@ impl Conn {
             burst: None,
             ids,
             credential: None,
+            login_version: None,
             is_local: false,
             limits: limit::ConnLimits::default(),
             exchange: SaslExchangeState::NotStarted,

@@ -1,6 +1,5 @@
 //! Items for Zooid's own crates. They are not offered to other programs, and any release may change them.
 
-pub use crate::access_change::AccessChange;
 pub use crate::account::active::ActiveLimits;
 pub use crate::account::demand::{Demand, demands};
 pub use crate::account::watches::required_watch_bytes;
@@ -10,9 +9,13 @@ pub use crate::disk::space::{LargeWrite, SpaceProvider};
 pub use crate::feed::boundary::with_verified_boundaries;
 pub use crate::local_token::LocalToken;
 pub use crate::log_transfer::encode_log;
+pub use crate::policy_node::{policy_writer, read_policy, replace_policy};
+pub use crate::shared::access_change::AccessChange;
+pub use crate::shared::policy::PolicyState;
+pub use crate::transfer::guarded::GuardedNodes;
 
 use crate::account::ClientUsage;
-use crate::administrators::Administrators;
+use crate::administrators::{Administrators, Credential, LOCAL};
 use crate::admission::{Admission, RequestSize};
 use crate::conn::{ConnFlow, RequestKind, WriteRequest};
 use crate::cost::Cost;
@@ -163,4 +166,23 @@ pub fn record_output(
 
 pub fn discarded_bytes(snapshot: &IncomingSnapshot<'_>) -> Option<(u64, u64)> {
     snapshot.discarded_bytes()
+}
+
+pub fn policy_state(shared: &ServerState) -> &Arc<PolicyState> {
+    &shared.policy
+}
+
+pub fn blocked_subjects(shared: &ServerState, now: ClockReading) -> Vec<String> {
+    shared.limits.blocked_subjects(now)
+}
+
+pub fn has_synchronised(shared: &ServerState) -> bool {
+    shared
+        .has_synchronised
+        .load(std::sync::atomic::Ordering::Acquire)
+}
+
+/// Whether a credential is that of the data directory's owner. Its temporary ones have the same name.
+pub fn is_local_token(credential: &Credential) -> bool {
+    credential.name == LOCAL && !credential.is_stored
 }

@@ -30,7 +30,6 @@
 
 #![cfg_attr(not(feature = "internal"), allow(dead_code, unreachable_pub))]
 
-mod access_change;
 pub mod account;
 pub mod acl;
 pub mod administrators;
@@ -68,6 +67,7 @@ mod multi;
 pub mod namespaces;
 pub mod operations;
 mod outstanding_changes;
+mod policy_node;
 mod prep;
 pub mod provenance;
 pub mod ranking;

@@ -15,8 +15,6 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use zooid_proto::path::QUOTA;
 use zooid_proto::records::Id;
 use zooid_proto::reserved::LIMITS;
-use zooid_proto::txn::Txn;
-use zooid_tree::visit::is_below;
 use zooid_tree::{NodeRef, QuotaStats, Tree};
 
 /// The maximum number of rules. Each new connection is compared with all of them.
@@ -80,14 +78,6 @@ _ => None,
         self.version.fetch_add(1, Ordering::Release);
     }
 
-    /// Reads the rules again if `txn`, which was just applied, may have changed them.
-    #[inline]
-    pub(crate) fn applied(&self, tree: &Tree, txn: &Txn<'_>) {
-        if changes_rules(txn) {
-            self.load(tree);
-        }
-    }
-
     #[inline]
     pub(crate) fn version(&self) -> u64 {
         self.version.load(Ordering::Acquire)
@@ -127,6 +117,18 @@ _ => None,
             .count()
     }
 
+    pub(crate) fn blocked_subjects(&self, now: ClockReading) -> Vec<String> {
+        let rules = self.rules.read();
+        let active = rules
+            .iter()
+            .map(|one| &one.rule)
+            .filter(|it| it.is_active(now.wall_ms));
+        active
+            .filter(|it| it.action == Action::Block)
+            .map(|it| it.subject.to_string())
+            .collect()
+    }
+
     /// Whether a rule enforces hard quotas.
     pub(crate) fn has_quota_rule(&self) -> bool {
         let rules = self.rules.read();
@@ -145,23 +147,6 @@ impl RuleState {
 fn stored_rule(tree: &Tree, path: &str) -> Option<Rule> {
     let (node, name) = (tree.get(path)?, &path[LIMITS.len() + 1..]);
     Rule::decode(name, node.data()?, tree.acl(node.acl()), &node.stat())
-}
-
-#[inline]
-fn holds_rules(path: &str) -> bool {
-    // The first comparison is inlined, and decides for every ordinary write.
-    path.starts_with(LIMITS) && is_below(path, LIMITS)
-}
-
-fn changes_rules(txn: &Txn<'_>) -> bool {
-    match txn {
-        Txn::Create(txn) | Txn::Create2(txn) => holds_rules(&txn.path),
-        Txn::Delete(txn) => holds_rules(&txn.path),
-        Txn::SetData(txn) => holds_rules(&txn.path),
-        Txn::SetAcl(txn) => holds_rules(&txn.path),
-        Txn::Multi(parts) => parts.iter().any(changes_rules),
-        _ => false,
-    }
 }
 
 /// Whether a write must be checked against hard quotas.

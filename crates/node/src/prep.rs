@@ -9,9 +9,8 @@ use crate::Settings;
 use crate::acl;
 use crate::alarms::{Alarms, Author};
 use crate::append::LogAppend;
-use crate::auth::is_administrator;
 use crate::keeper::multi::Form;
-use crate::limits::{self, Rule};
+use crate::limits;
 use crate::multi::{self, MultiDecodeFailure};
 use crate::outstanding_changes::{OutstandingChanges, PendingNodeState};
 use crate::refusal::Refusal;
@@ -370,7 +369,7 @@ impl<'w> PrepContext<'w> {
     }
 
     fn open(&self, path: &str) -> Result<(), ErrorCode> {
-        if is_guarded(path) && !is_administrator(self.requester.ids) {
+        if is_guarded(path) && !self.may_write_guarded(path) {
             return Err(ErrorCode::NoAuth);
         }
         self.view.check_open(path, self.requester.session)
@@ -445,7 +444,9 @@ impl<'w> PrepContext<'w> {
         let is_rule = is_guarded(&path)
             && flags == create_mode::PERSISTENT
             && op != OpCode::CreateContainer
-            && list.as_ref().is_some_and(|list| *list == Rule::acl());
+            && list
+                .as_ref()
+                .is_some_and(|list| guarded::is_own_acl(&path, list));
         let list = match list {
             // `may_change` below requires an administrator.
             Some(list) if is_rule => list,

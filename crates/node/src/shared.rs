@@ -1,5 +1,8 @@
 //! The state shared by the core and all connections of one server.
 
+pub(crate) mod access_change;
+pub(crate) mod policy;
+
 use crate::Settings;
 use crate::account::ActiveLimits;
 use crate::administrators::{self, Administrators, Credential};
@@ -30,7 +33,9 @@ use std::net::IpAddr;
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock};
 use zooid_proto::admin::AdminSecret;
+use zooid_proto::internal::is_guarded;
 use zooid_proto::records::Id;
+use zooid_proto::txn::Txn;
 use zooid_store::StoreError;
 use zooid_tree::{Tree, Watches};
 use zooid_zab::internal::LogLimiter;
@@ -91,6 +96,7 @@ pub struct ServerState {
     pub rankings: Rankings,
     /// The rules of `zooid limit`.
     pub limits: LimitRules,
+    pub(crate) policy: Arc<policy::PolicyState>,
     /// The administrators that are not stored in the tree.
     pub administrators: Administrators,
     /// Starts SASL exchanges. Unset if SASL is not configured.
@@ -117,6 +123,8 @@ pub struct ServerState {
     pub(crate) slow_reads: Mutex<LogLimiter<1000>>,
     rejection_log: Mutex<LogLimiter<1000>>,
     service: AtomicServingState,
+    /// Whether this process has served in a quorum.
+    pub(crate) has_synchronised: AtomicBool,
     next_conn: AtomicU64,
 }
 
@@ -137,7 +145,7 @@ impl ServerState {
         limits.load(&tree);
         let load_ms = Summary::default();
         load_ms.add(now.mono_ms);
-        ServerState {
+        let shared = ServerState {
             feed: CommitFeed::new(tree.last_processed_zxid()),
             backlog: Arc::default(),
             capacity: Capacity::new(tree.memory_bytes()),
@@ -145,6 +153,7 @@ impl ServerState {
             storage: StorageState::default(),
             rankings: Rankings::default(),
             limits,
+            policy: Arc::default(),
             administrators: Administrators::default(),
             exchanges: OnceLock::new(),
             auditor: OnceLock::new(),
@@ -175,8 +184,11 @@ impl ServerState {
             slow_reads: Mutex::default(),
             rejection_log: Mutex::default(),
             service: AtomicServingState::new(ServingState::STANDALONE),
+            has_synchronised: AtomicBool::new(false),
             next_conn: AtomicU64::new(1),
-        }
+        };
+        shared.policy.load(&shared, &shared.tree.read(), true);
+        shared
     }
 
     /// Whether a rejected request may be logged. This allows one line per second for the whole
@@ -285,10 +297,20 @@ impl ServerState {
         let mut current = self.tree.write();
         *current = tree;
         self.limits.load(&current);
+        self.policy.load(self, &current, true);
         self.generation.fetch_add(1, Ordering::Relaxed);
         drop(current);
         // Wait for any snapshot that has already passed its last generation check.
         drop(self.finishing.write());
+    }
+
+    /// Reads the limit rules and the policy again if `txn`, which was just applied, may have changed them.
+    #[inline]
+    pub(crate) fn update_access_rules(&self, tree: &Tree, txn: &Txn<'_>) {
+        if changes_guarded_nodes(txn) {
+            self.limits.load(tree);
+            self.policy.load(self, tree, false);
+        }
     }
 
     /// Writes the record if it has changed. With `must_sync`, always writes it durably.
@@ -330,6 +352,9 @@ impl ServerState {
     /// Only the core calls this, once everything that the new role needs is ready.
     pub(crate) fn publish(&self, state: ServingState) {
         self.scheduler.begin_term();
+        let is_in_quorum = matches!(state.mode, ServingMode::Leader | ServingMode::Learner);
+        self.has_synchronised
+            .fetch_or(is_in_quorum, Ordering::Release);
         self.service.set(state);
     }
 
@@ -371,6 +396,17 @@ impl ServerState {
     /// Whether the server is serving as a follower or an observer.
     pub fn is_learning(&self) -> bool {
         self.service() == ServingMode::Learner
+    }
+}
+
+fn changes_guarded_nodes(txn: &Txn<'_>) -> bool {
+    match txn {
+        Txn::Create(txn) | Txn::Create2(txn) => is_guarded(&txn.path),
+        Txn::Delete(txn) => is_guarded(&txn.path),
+        Txn::SetData(txn) => is_guarded(&txn.path),
+        Txn::SetAcl(txn) => is_guarded(&txn.path),
+        Txn::Multi(parts) => parts.iter().any(changes_guarded_nodes),
+        _ => false,
     }
 }
 

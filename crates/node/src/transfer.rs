@@ -1,7 +1,7 @@
 //! Streams a full state from a leader to a learner (SNAP). The format is the body of a snapshot
 //! file, without header or checksums.
 
-mod guarded;
+pub(crate) mod guarded;
 
 use crate::Settings;
 #[doc(hidden)]
@@ -12,6 +12,7 @@ use crate::shared::ServerState;
 use guarded::GuardedNodes;
 use std::sync::Arc;
 use zooid_proto::quorum::{Limits, SnapshotDecoder, SnapshotEncoder, SnapshotItem, Touch};
+use zooid_proto::txn::TxnHeader;
 use zooid_store::recover::RecoveryTarget;
 use zooid_store::snapshot::{SnapshotMeta, SnapshotNode, SnapshotSink};
 use zooid_store::spool::Spool;
@@ -241,7 +242,15 @@ impl<'p> IncomingSnapshot<'p> {
         }
         self.recovery.end_snapshot(zxid, &SnapshotMeta::default())?;
         let mut tree = self.recovery.into_tree();
-        self.kept.replace_in(&mut tree);
+        self.kept.replace_in(&mut tree, |tree, txn, time_ms| {
+            let header = TxnHeader {
+                zxid,
+                time_ms,
+                kind: txn.kind(),
+                ..TxnHeader::default()
+            };
+            tree.apply(&header, &txn, &mut ());
+        });
         Ok(tree)
     }
 }

@@ -42,7 +42,9 @@ impl Conn {
         let Ok(packet) = AuthPacket::read(&mut from) else {
             return FrameResult::close(CloseReason::Now);
         };
-        let settings = batch.settings;
+        self.login_version
+            .get_or_insert(self.shared.live_config.access_version());
+        let settings = batch.shared.settings();
         let name = packet.scheme.as_deref().unwrap_or_default();
         let credentials = packet.auth.as_deref();
         let ids = match Scheme::by_name(settings, name) {
@@ -101,6 +103,9 @@ impl Conn {
     }
 
     fn add(&mut self, ids: Vec<Id<'static>>) -> Result<(), String> {
+        let is_revocable = ids
+            .iter()
+            .any(|id| matches!(id.scheme(), "sasl" | auth::SUPER));
         if !self.link.add_identities(ids) {
             let limit = self.link.account().limits().identities.get();
             return Err(format!(
@@ -109,6 +114,14 @@ impl Conn {
             ));
         }
         self.ids = self.link.identities();
+        // A change during the login has not found these identities on the connection. The client logs in again.
+        if is_revocable && self.login_version != Some(self.shared.live_config.access_version()) {
+            self.link.fence();
+            self.link.disconnect();
+        }
+        if !matches!(self.exchange, SaslExchangeState::Running(_)) {
+            self.login_version = None;
+        }
         Ok(())
     }
 
@@ -163,6 +176,8 @@ impl Conn {
             }
             return self.answer_sasl(xid, ErrorCode::Ok, None, batch);
         }
+        self.login_version
+            .get_or_insert(self.shared.live_config.access_version());
         // Fail closed: the exchange counts as finished until the result of this step restores it.
         let exchange = std::mem::replace(
             &mut self.exchange,

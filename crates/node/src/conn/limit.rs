@@ -40,7 +40,7 @@ impl Conn {
 
     /// Whether the handshake for `session`, which is 0 for a new one, may proceed.
     pub(super) fn admits_handshake(&self, session: i64, now: ClockReading) -> bool {
-        if self.limits.is_reserved {
+        if self.limits.is_reserved || self.shared.policy.is_closed() {
             return is_administrator(&self.ids);
         }
         // A super user with a password needs a session to log in. Any other client is then blocked

@@ -1,15 +1,19 @@
 //! Refuses the writes to credentials, revocations and limit rules that `zooid admin` and `zooid limit` do not send.
 //!
 //! Those commands use ordinary requests, so that they work with the leader of every release: a create with
-//! [`Rule::acl`], a single delete of any version, and the multis of [`replaced_paths`].
+//! [`Rule::acl`], a single delete of any version, and the multis of [`replaced_paths`]. Only a server writes the policy.
 
 use super::PrepContext;
+use crate::acl::policy_acl;
 use crate::administrators::{REVOKED, is_credential_path, is_revocation};
+use crate::auth::is_administrator;
 use crate::limits::Rule;
 use crate::outstanding_changes::{OutstandingChanges, PendingNodeState};
+use crate::policy_node::policy_writer;
 use std::collections::BTreeSet;
 use zooid_proto::client::MultiOp;
-use zooid_proto::internal::is_guarded;
+use zooid_proto::internal::{is_guarded, is_policy};
+use zooid_proto::records::Acl;
 use zooid_proto::reserved::LIMITS;
 use zooid_proto::{ErrorCode, path};
 
@@ -45,7 +49,20 @@ pub(super) fn replaced_paths(ops: &[MultiOp<'_>]) -> BTreeSet<String> {
     paths.collect()
 }
 
+/// Whether a guarded node may be created with this ACL.
+pub(super) fn is_own_acl(path: &str, list: &[Acl<'_>]) -> bool {
+    list == Rule::acl() || is_policy(path) && list == policy_acl()
+}
+
 impl PrepContext<'_> {
+    #[cold]
+    pub(super) fn may_write_guarded(&self, path: &str) -> bool {
+        match is_policy(path) {
+            true => self.requester.ids.contains(&policy_writer()),
+            false => is_administrator(self.requester.ids),
+        }
+    }
+
     #[inline]
     pub(super) fn check_removable(
         &self,
@@ -55,6 +72,7 @@ impl PrepContext<'_> {
     ) -> Result<(), ErrorCode> {
         let is_refused = is_guarded(path)
             && match removal {
+                _ if is_policy(path) => !self.may_write_guarded(path),
                 Removal::Single => self.is_revocation(path, node),
                 Removal::Replacement => {
                     is_credential_path(path)

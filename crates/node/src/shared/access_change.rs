@@ -1,9 +1,9 @@
 //! Finds the connected clients whose access a change of settings or users ends.
 
+use super::ServerState;
 use crate::Settings;
 use crate::auth::{SUPER, Scheme, meets_requirement};
 use crate::link::ConnHandle;
-use crate::shared::ServerState;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
@@ -11,12 +11,16 @@ use zooid_proto::records::Id;
 
 /// The access rules before and after a reload.
 pub struct AccessChange<'a> {
+    /// The settings before.
     pub old: &'a Settings,
+    /// The settings after.
     pub new: &'a Settings,
+    /// The SASL users that no longer exist.
     pub removed_users: &'a BTreeSet<String>,
 }
 
 impl AccessChange<'_> {
+    /// The connections whose clients could not connect again.
     pub fn locked_out(&self, shared: &ServerState) -> Vec<Arc<ConnHandle>> {
         connections(shared, |ids| self.locks_out(ids))
     }
@@ -53,7 +57,7 @@ impl AccessChange<'_> {
     }
 }
 
-fn connections(
+pub(super) fn connections(
     shared: &ServerState,
     matches: impl Fn(&[Id<'static>]) -> bool,
 ) -> Vec<Arc<ConnHandle>> {

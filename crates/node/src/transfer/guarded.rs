@@ -1,16 +1,23 @@
-//! Carries a server's credentials, revocations and limit rules into a restored tree.
+//! Carries the policy, credentials, revocations and limit rules into a restored tree.
 
 use super::IncomingSnapshot;
+use crate::acl::policy_acl;
 use crate::administrators::{REVOKED, is_revocation};
 use crate::limits::Rule;
+use crate::policy_node::deletion_order;
+use zooid_proto::internal::POLICY;
+use zooid_proto::path;
+use zooid_proto::records::Acl;
 use zooid_proto::reserved::{ADMINISTRATORS, LIMITS};
-use zooid_proto::txn::{CreateTxn, DeleteTxn, Txn, TxnHeader};
+use zooid_proto::txn::{CreateTxn, DeleteTxn, Txn};
+use zooid_tree::internal::stored_data;
 use zooid_tree::{NodeRef, Tree};
 
 /// The guarded nodes of a tree, parents first.
-#[derive(Default)]
-pub(super) struct GuardedNodes(Vec<GuardedNode>);
+#[derive(Default, PartialEq)]
+pub struct GuardedNodes(Vec<GuardedNode>);
 
+#[derive(PartialEq)]
 struct GuardedNode {
     path: String,
     data: Vec<u8>,
@@ -19,7 +26,7 @@ struct GuardedNode {
 }
 
 impl IncomingSnapshot<'_> {
-    /// Makes the credentials, revocations and limit rules of `current` replace those of this state. Only a standalone
+    /// Makes the guarded nodes of `current` replace those of this state. Only a standalone
     /// server may do this.
     pub(crate) fn keep_guarded_nodes(&mut self, current: &Tree) {
         self.kept = GuardedNodes::of(current);
@@ -27,12 +34,13 @@ impl IncomingSnapshot<'_> {
 }
 
 impl GuardedNodes {
-    fn of(tree: &Tree) -> GuardedNodes {
+    /// Copies the nodes that are in effect.
+    pub fn of(tree: &Tree) -> GuardedNodes {
         // Creating any other node anew would put it into effect.
         let is_genuine = |node: &NodeRef<'_>| {
-            tree.acl(node.acl()) == Rule::acl() && node.stat().mzxid == node.stat().czxid
+            tree.acl(node.acl()) == acl_of(&node.path()) && node.stat().mzxid == node.stat().czxid
         };
-        let parents = [ADMINISTRATORS, LIMITS].map(|path| tree.get(path));
+        let parents = [ADMINISTRATORS, LIMITS, POLICY].map(|path| tree.get(path));
         let mut nodes = Vec::new();
         for parent in parents.into_iter().flatten() {
             let children = || parent.child_nodes(0).map(|(_, child)| child);
@@ -45,44 +53,40 @@ impl GuardedNodes {
                 path: node.path(),
                 data: match is_revocation(&node) {
                     true => REVOKED.into(),
-                    false => node.data().unwrap_or_default().to_vec(),
+                    false => stored_data(&node).to_vec(),
                 },
                 ctime: node.stat().ctime,
             }));
         }
+        nodes.sort_by(|one, other| one.path.cmp(&other.path));
         GuardedNodes(nodes)
     }
 
     /// Replaces the same subtrees of `tree`. A server that has never had one takes the snapshot's.
-    pub(super) fn replace_in(self, tree: &mut Tree) {
+    /// `apply` must apply each transaction, with the given time.
+    pub fn replace_in(self, tree: &mut Tree, mut apply: impl FnMut(&mut Tree, Txn<'static>, i64)) {
+        if self.0.is_empty() || self == GuardedNodes::of(tree) {
+            return;
+        }
         for GuardedNode { path, data, ctime } in self.0 {
-            let (mut old, mut next) = (Vec::from_iter(tree.get(&path)), 0);
-            while let Some(&node) = old.get(next) {
-                old.extend(node.child_nodes(0).map(|(_, child)| child));
-                next += 1;
+            for path in deletion_order(tree, &path) {
+                apply(tree, Txn::Delete(DeleteTxn { path: path.into() }), ctime);
             }
-            let deletes = old.iter().rev().map(|node| {
-                let path = node.path().into();
-                Txn::Delete(DeleteTxn { path })
-            });
-            let mut txns = Vec::from_iter(deletes);
-            txns.push(Txn::Create(CreateTxn {
+            let create = CreateTxn {
+                acl: Some(acl_of(&path)),
                 path: path.into(),
                 data: Some(data.into()),
-                acl: Some(Rule::acl().into()),
                 ephemeral: false,
                 parent_cversion: -1,
-            }));
-            for txn in &txns {
-                let header = TxnHeader {
-                    client_id: 0,
-                    cxid: 0,
-                    zxid: tree.last_processed_zxid(),
-                    time_ms: ctime,
-                    kind: txn.kind(),
-                };
-                tree.apply(&header, txn, &mut ());
-            }
+            };
+            apply(tree, Txn::Create(create), ctime);
         }
+    }
+}
+
+fn acl_of(path: &str) -> Vec<Acl<'static>> {
+    match path::parent(path) {
+        Some(POLICY) => policy_acl().into(),
+        _ => Rule::acl().into(),
     }
 }

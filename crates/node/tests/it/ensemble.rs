@@ -11,6 +11,7 @@ mod leases;
 mod local;
 mod measures;
 mod observer_masters;
+mod policy;
 mod queued_reads;
 mod random;
 mod read_only;

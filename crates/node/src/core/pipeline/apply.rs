@@ -60,7 +60,7 @@ impl Pipeline {
             self.audit_ephemeral_deletes(entry.header.client_id, paths);
         }
         self.check_digest(tree, entry);
-        self.shared.limits.applied(tree, &entry.txn);
+        self.shared.update_access_rules(tree, &entry.txn);
         let growth = tree.approximate_data_size() - size_before;
         if growth != 0 && self.shared.stats.hottest.shown() > 0 {
             let client = match &reply {

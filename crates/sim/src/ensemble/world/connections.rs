@@ -111,7 +111,7 @@ impl Simulation {
         let is_woken = Arc::new(AtomicBool::new(false));
         let waker = Box::new(WakeFlag(is_woken.clone()));
         let address = ([127, 0, 0, 1 + u8::from(c.is_multiple_of(4))], c as u16).into();
-        let link = ConnHandle::new(shared.next_conn(), address, now.wall_ms, waker);
+        let link = ConnHandle::new(shared.next_conn(), address, now.wall_ms, waker).with_socket();
         link.add_identities(identities);
         let link = Arc::new(link);
         shared.links.write().insert(link.id, link.clone());

@@ -363,7 +363,7 @@ impl Simulation {
     }
 
     /// Gives a stopped server another volume, which holds `chain`.
-    fn replace_volume(&mut self, s: usize, volume: Volume, chain: HistoryId) {
+    pub(super) fn replace_volume(&mut self, s: usize, volume: Volume, chain: HistoryId) {
         let server = &mut self.servers[s];
         server
             .condition

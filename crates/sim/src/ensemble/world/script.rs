@@ -15,8 +15,10 @@ use super::connections::SocketId;
 use super::feed::NoopWaker;
 use super::server::Server;
 use super::{Event, Simulation, serving};
+use crate::ensemble::history::EMPTY;
 use crate::ensemble::plan::Plan;
 use crate::ensemble::profile::Profile;
+use crate::ensemble::volume::Volume;
 
 /// The index of a member, which is its server ID minus one.
 pub type MemberIndex = usize;
@@ -234,6 +236,16 @@ impl ScriptedEnsemble {
         let result = action(&mut self.sim.process(at).member, now);
         self.pass(0);
         result
+    }
+
+    /// Kills a member and starts it again, by choice on an empty disk. It runs only once time passes.
+    pub fn restart(&mut self, at: MemberIndex, is_wiped: bool) {
+        self.sim.crash(at, false);
+        if is_wiped {
+            self.sim.replace_volume(at, Volume::empty(0, false), EMPTY);
+            self.sim.epochs.forget_promises(at);
+        }
+        self.sim.start(at);
     }
 
     /// Tells a member that its log before the newest transaction was purged.
