@@ -661,6 +661,34 @@ tests:
               summary: "The data on zk1 differs from another member's, and no majority shows which is right."
               runbook_url: docs/reference/alerts.md#zookeeperdatadisputed
 
+  - name: ZooKeeperAccessRulesDiffer
+    interval: 1m
+    input_series:
+      - {series: 'access_rules_fingerprint{job="zookeeper", cluster="a", instance="a1"}', values: '7x20'}
+      - {series: 'access_rules_fingerprint{job="zookeeper", cluster="a", instance="a2"}', values: '7x5 8x15'}
+      - {series: 'policy_fault{job="zookeeper", cluster="b", instance="b1"}', values: '0x5 1x15'}
+      - {series: 'policy_fault{job="zookeeper", cluster="c", instance="c1"}', values: '0x20'}
+      - {series: 'policy_has_access_rules{job="zookeeper", cluster="c", instance="c1"}', values: '1x20'}
+      - {series: 'znode_count{job="zookeeper", cluster="c", instance="c1"}', values: '5x20'}
+      - {series: 'znode_count{job="zookeeper", cluster="c", instance="c2"}', values: '_x6 5x15'}
+    alert_rule_test:
+      - {alertname: ZooKeeperAccessRulesDiffer, eval_time: 6m, exp_alerts: []}
+      - alertname: ZooKeeperAccessRulesDiffer
+        eval_time: 20m
+        exp_alerts:
+          - exp_labels: {cluster: a, job: zookeeper, severity: warning}
+            exp_annotations:
+              summary: "A member may admit or refuse other clients than the rest of the ensemble."
+              runbook_url: docs/reference/alerts.md#zookeeperaccessrulesdiffer
+          - exp_labels: {cluster: b, job: zookeeper, severity: warning}
+            exp_annotations:
+              summary: "A member may admit or refuse other clients than the rest of the ensemble."
+              runbook_url: docs/reference/alerts.md#zookeeperaccessrulesdiffer
+          - exp_labels: {cluster: c, job: zookeeper, severity: warning}
+            exp_annotations:
+              summary: "A member may admit or refuse other clients than the rest of the ensemble."
+              runbook_url: docs/reference/alerts.md#zookeeperaccessrulesdiffer
+
   - name: ZooKeeperWritesPossiblyLost
     interval: 1m
     input_series:

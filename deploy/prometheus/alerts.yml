@@ -209,6 +209,19 @@ groups:
           summary: "The data on {{ $labels.instance }} differs from another member's, and no majority shows which is right."
           runbook_url: docs/reference/alerts.md#zookeeperdatadisputed
 
+      - alert: ZooKeeperAccessRulesDiffer
+        # The last term finds members that ignore the policy, such as Apache ZooKeeper.
+        expr: |
+          max by (job, cluster) (access_rules_fingerprint{job="zookeeper"}) != min by (job, cluster) (access_rules_fingerprint{job="zookeeper"})
+          or max by (job, cluster) (policy_fault{job="zookeeper"}) == 1
+          or (max by (job, cluster) (policy_has_access_rules{job="zookeeper"}) == 1
+            and count by (job, cluster) (znode_count{job="zookeeper"} unless on (instance) policy_fault{job="zookeeper"}))
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: "A member may admit or refuse other clients than the rest of the ensemble."
+          runbook_url: docs/reference/alerts.md#zookeeperaccessrulesdiffer
+
       - alert: ZooKeeperWritesPossiblyLost
         expr: max by (job, cluster, after_zxid) (writes_possibly_lost{job="zookeeper"})
         labels: {severity: critical}

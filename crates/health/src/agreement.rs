@@ -153,7 +153,9 @@ pub(crate) fn certificates(survey: &Survey) -> Vec<Finding> {
 }
 
 /// Lists which members have each value, unless all have the same.
-fn differences<'a>(values: impl Iterator<Item = (&'a MemberSample, String)>) -> Option<String> {
+pub(crate) fn differences<'a>(
+    values: impl Iterator<Item = (&'a MemberSample, String)>,
+) -> Option<String> {
     let mut holders = BTreeMap::<String, Vec<String>>::new();
     for (member, value) in values {
         let name = member

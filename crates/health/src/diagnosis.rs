@@ -215,6 +215,7 @@ fn configuration(survey: &Survey, setup: &DiagnosisInputs) -> Check {
                 .is_ok_and(|one| one.conf.get().is_some())
     });
     findings.extend(agreement::settings(survey, Level::Risk));
+    findings.extend(crate::access::findings(survey));
     findings.extend(members_without_fast_failover(survey));
     findings.extend(members_with_small_buffer(survey));
     let examined = match (&setup.config_file, compared.count()) {

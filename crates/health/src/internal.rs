@@ -8,8 +8,10 @@ pub use crate::backup::backup_health;
 pub use crate::consistency::rolling_checks;
 pub use crate::elections::last_election;
 pub use crate::ensemble::EnsembleView;
+pub use crate::finding::merge;
 pub use crate::integrity::{explain_data_fault, unexplained_failure};
 pub use crate::observation::Observation;
+pub use crate::self_report::AccessReport;
 pub use crate::survey::{SurveyBuilder, observations_mut};
 pub use crate::whitelist::refused_words;
 
@@ -21,4 +23,12 @@ pub fn activity_between(before: &Survey, after: &Survey, seconds: f64) -> Activi
 /// Reads the rankings from the members' metrics.
 pub fn rankings(survey: &Survey) -> Rankings {
     crate::ranking::rankings(survey)
+}
+
+pub fn access_of(report: &crate::SelfReport) -> Option<&AccessReport> {
+    report.access.as_ref()
+}
+
+pub fn set_access(report: &mut crate::SelfReport, access: AccessReport) {
+    report.access = Some(access);
 }

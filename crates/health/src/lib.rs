@@ -6,6 +6,7 @@
 #![cfg_attr(not(feature = "internal"), allow(dead_code, unreachable_pub))]
 #![cfg_attr(test, allow(clippy::disallowed_types, clippy::disallowed_methods))]
 
+mod access;
 pub mod activity;
 mod agreement;
 mod backup;

@@ -42,6 +42,41 @@ pub struct SelfReport {
     /// For an administrator: why the server rejects some of [`ReportRequest::chains`].
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub distrusted: BTreeMap<i64, String>,
+    /// `None` from a release that ignores the policy.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) access: Option<AccessReport>,
+}
+
+/// The access rules that a member enforces.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct AccessReport {
+    /// The version of its policy, or 0 without one.
+    pub version: i64,
+    /// Whether that policy has users or login settings.
+    pub has_access_rules: bool,
+    /// Equal on members with the same `rules` and policy. It is 0 in a program that cannot reload.
+    pub fingerprint: u32,
+    /// Whether it admits only administrators.
+    pub is_closed: bool,
+    /// Why the policy in its tree is invalid.
+    pub invalid: Option<String>,
+    /// Why its configuration cannot take the policy.
+    pub conflict: Option<String>,
+    /// Why it could not save the policy in its files.
+    pub save_error: Option<String>,
+    /// The fingerprints of the changes that are not in the policy, by setting or for all `users`.
+    pub local_changes: BTreeMap<String, u32>,
+    /// Whether Apache ZooKeeper would have other access rules with its files.
+    pub differs_under_java: bool,
+    /// For an administrator: each rule, without secrets.
+    pub rules: BTreeMap<String, String>,
+    /// For an administrator: the lines that Apache ZooKeeper needs in `zoo.cfg`.
+    pub java_lines: Vec<String>,
+    /// For an administrator: the users that it needs in the JAAS file.
+    pub java_users: Vec<String>,
+    /// For an administrator: the subjects that `zooid limit` blocks.
+    pub blocked: Vec<String>,
 }
 
 impl SelfReport {

@@ -106,6 +106,7 @@ impl Survey {
             findings.extend(agreement::memberships(self));
             findings.extend(replication(self, &quorum, &members));
             findings.extend(agreement::outsiders(self));
+            findings.extend(crate::access::findings(self));
             findings.extend(agreement::settings(self, Level::Note));
         }
         for check in resources::CHECKS {

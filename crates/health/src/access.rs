@@ -1,0 +1,113 @@
+//! Reports the members whose access rules differ from the policy, or from those of the others.
+
+use std::collections::BTreeSet;
+
+use crate::agreement::{differences, join};
+use crate::finding::{Finding, Level};
+use crate::survey::Survey;
+
+/// The number of differing rules that a finding names.
+const MAX_DETAILS: usize = 5;
+
+pub(crate) fn findings(survey: &Survey) -> Vec<Finding> {
+    let serving = survey.members.iter().filter(|one| one.report.is_ok());
+    let all = serving.map(|one| {
+        (
+            &one.sample,
+            one.own.as_ref().and_then(|it| it.access.as_ref()),
+        )
+    });
+    let reports = all
+        .clone()
+        .filter_map(|(member, report)| Some((member, report?)));
+    let has_rules = reports.clone().any(|it| it.1.has_access_rules);
+    let mut findings = Vec::new();
+    for (member, report) in all {
+        let mut add = |level, text: &str, advice| {
+            findings.push(Finding::new(level, member.name(), text, advice))
+        };
+        let Some(report) = report else {
+            if has_rules {
+                let text = "ignores the replicated users and login settings, so it may admit other clients";
+                add(
+                    Level::Risk,
+                    text,
+                    "run this release on it; until then, keep its own files as strict as the policy",
+                );
+            }
+            continue;
+        };
+        let effect = match report.is_closed {
+            true => "admits only administrators",
+            false => "keeps its previous access rules",
+        };
+        if let Some(why) = &report.invalid {
+            let advice = "upgrade it if a later release wrote the policy; otherwise run `zooid reload --reset-policy -c zoo.cfg`";
+            add(
+                Level::Risk,
+                &format!("{effect}, because the policy is invalid: {why}"),
+                advice,
+            );
+        } else if let Some(why) = &report.conflict {
+            let advice =
+                "correct its zoo.cfg and restart it, or run `zooid reload --unset KEY -c zoo.cfg`";
+            add(
+                Level::Risk,
+                &format!("{effect}, because it cannot apply the policy: {why}"),
+                advice,
+            );
+        }
+        if let Some(why) = &report.save_error {
+            let advice = "make the file writable; Apache ZooKeeper and earlier releases would start without the policy";
+            add(
+                Level::Note,
+                &format!("cannot save the policy in its files: {why}"),
+                advice,
+            );
+        }
+        if !report.local_changes.is_empty() {
+            let text = format!(
+                "has changes that a new disk would lose: {}",
+                join(report.local_changes.keys())
+            );
+            let advice = "they join the policy once all members have them. Otherwise repeat or undo them with `zooid reload` or `zooid user`";
+            add(Level::Note, &text, advice);
+        }
+    }
+    // A member with an earlier version has yet to apply the change.
+    let newest = reports.clone().map(|it| it.1.version).max();
+    let current = reports
+        .filter(|it| Some(it.1.version) == newest && !it.1.is_closed && it.1.fingerprint != 0);
+    let fingerprints = current
+        .clone()
+        .map(|(member, it)| (member, format!("fingerprint {}", it.fingerprint)));
+    if let Some(groups) = differences(fingerprints) {
+        let is_detailed = current.clone().all(|it| !it.1.rules.is_empty());
+        let names = BTreeSet::from_iter(current.clone().flat_map(|it| it.1.rules.keys()));
+        let details = names
+            .into_iter()
+            .filter(|_| is_detailed)
+            .filter_map(|name| {
+                let values = current.clone().map(|(member, it)| {
+                    (
+                        member,
+                        it.rules.get(name).map_or("unset", |it| it).to_owned(),
+                    )
+                });
+                Some(format!("{name} is {}", differences(values)?))
+            });
+        let text = match Vec::from_iter(details.take(MAX_DETAILS)).join(". ") {
+            details if details.is_empty() => format!("{groups}. An administrator sees which rules"),
+            details => details,
+        };
+        let advice =
+            "set the intended value with `zooid reload --set` or `zooid user`, or in every zoo.cfg";
+        findings.push(Finding::new(
+            Level::Risk,
+            "access rules",
+            format!("differ between members: {text}"),
+            advice,
+        ));
+    }
+    findings
+}
