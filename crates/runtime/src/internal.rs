@@ -1,6 +1,8 @@
 //! Items for Zooid's own crates. They are not offered to other programs, and any release may change them.
 
+pub use crate::control::policy::{CommitPolicy, FinishReload, ListUsers};
 pub use crate::file_modes::{is_in_private_directory, readable_secrets};
+pub use crate::reload::messages::PolicyPlan;
 pub use crate::used_invitation::record as record_used_invitation;
 
 use crate::admin_token::AdminToken;
@@ -32,8 +34,9 @@ pub fn is_member(server: &Server) -> bool {
 }
 
 /// Allows reloading a server whose configuration was loaded together with `values`.
-pub fn enable_reload(server: &Server, values: ActiveValues) {
+pub fn enable_reload(server: &std::sync::Arc<Server>, values: ActiveValues) {
     *server.runtime().reloader.lock() = Some(Reloader::new(values));
+    crate::policy_task::start(server);
 }
 
 pub fn read_current_token(data_dir: &Path) -> io::Result<AdminToken> {
@@ -66,4 +69,12 @@ pub fn retire_memberships(
 
 pub fn is_rewritable(file: &Path) -> bool {
     crate::config_files::is_rewritable(&OsFileSystem, file)
+}
+
+pub fn policy_plan(plan: &crate::reload::Plan) -> Option<&PolicyPlan> {
+    plan.policy.as_ref()
+}
+
+pub fn awaits_data(server: &Server) -> bool {
+    server.awaits_data()
 }

@@ -60,6 +60,7 @@ pub mod open;
 pub mod operator;
 pub mod owners;
 pub mod platform;
+mod policy_task;
 mod priority;
 pub mod purge;
 mod reclaim;

@@ -7,14 +7,15 @@ use crate::error::StartError;
 pub use crate::file_stamp::{FileStamp, stamp};
 use crate::security::leave_no_core_dumps;
 use parking_lot::{Mutex, RwLock};
-use std::collections::BTreeMap;
 use std::fs;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::Semaphore;
+use zooid_config::internal::{Policy, logins_under, read_password_file};
 use zooid_config::{Config, SaslConfig};
 use zooid_kerberos as kerberos;
 use zooid_node::auth::sasl::SaslAcceptorFactory;
+use zooid_node::internal::{PolicyState, policy_state};
 use zooid_node::{AuthRequest, AuthResult, ServerState};
 use zooid_sasl::principal::{PrincipalMapper, Rules, default_realm};
 use zooid_sasl::{Acceptor, AcceptorStep, PasswordAcceptor, SaslError, Service, Users};
@@ -36,6 +37,7 @@ struct SaslProvider {
     /// Names the files. It is locked while they are read, so that an older read never wins.
     config: Mutex<SaslConfig>,
     current: RwLock<ActiveCredentials>,
+    policy: Arc<PolicyState>,
     names: Arc<PrincipalMapper>,
 }
 
@@ -43,6 +45,9 @@ struct SaslProvider {
 struct ActiveCredentials {
     users: Option<Arc<Users>>,
     kerberos: Option<kerberos::Service>,
+    /// The content of the password file, and the policy that was applied to it.
+    passwords: Option<Arc<[u8]>>,
+    policy: Arc<Policy>,
 }
 
 /// The first byte of an initial Kerberos token. Password tokens are text.
@@ -50,36 +55,41 @@ const KERBEROS: u8 = 0x60;
 
 /// Checks that the Kerberos keys for clients and members can be loaded. Does not contact the KDC.
 pub fn check(config: &Config) -> Result<(), StartError> {
-    ActiveCredentials::read(&config.sasl).map_err(StartError::Logins)?;
+    ActiveCredentials::read(&config.sasl, Arc::default()).map_err(StartError::Logins)?;
     let members = config.ensemble.as_ref().and_then(|own| own.sasl.as_ref());
     members.map_or(Ok(()), ensemble::logins::check)
 }
 
 /// Enables SASL if any credentials are configured, and watches their files until shutdown.
 pub fn start(config: &Config, shared: &ServerState) -> Result<(), StartError> {
-    let sasl = &config.sasl;
-    let current = ActiveCredentials::read(sasl).map_err(StartError::Logins)?;
-    if current.is_empty() {
-        return Ok(());
+    let current = ActiveCredentials::read(&config.sasl, policy_state(shared).current());
+    let current = current.map_err(StartError::Logins)?;
+    if !current.is_empty() {
+        install(&config.sasl, current, shared);
     }
+    Ok(())
+}
+
+fn install(sasl: &SaslConfig, current: ActiveCredentials, shared: &ServerState) {
     let logins = Arc::new(SaslProvider {
         config: Mutex::new(sasl.clone()),
         current: RwLock::new(current),
+        policy: policy_state(shared).clone(),
         names: Arc::new(names(sasl)),
     });
     let _ = shared.exchanges.set(logins.clone());
     tokio::spawn(watch(logins));
-    Ok(())
 }
 
-/// Switches to the credentials of a reloaded configuration.
+/// Switches to the credentials of a reloaded configuration. Even without any, the policy can then add users.
 pub(crate) fn reload(config: &Config, shared: &ServerState) -> Result<(), String> {
     if config.sasl.password_file.is_some() {
         leave_no_core_dumps();
     }
     match shared.exchanges.get() {
         Some(provider) => provider.reload(&config.sasl),
-        None => start(config, shared).map_err(|error| error.to_string()),
+        None => ActiveCredentials::read(&config.sasl, policy_state(shared).current())
+            .map(|current| install(&config.sasl, current, shared)),
     }
 }
 
@@ -110,15 +120,16 @@ pub async fn verify_credentials(proof: AuthRequest) -> Result<AuthResult, String
 
 impl ActiveCredentials {
     /// Reads the files. Kerberos may block.
-    fn read(sasl: &SaslConfig) -> Result<ActiveCredentials, String> {
-        let found = sasl
-            .logins(&BTreeMap::new(), random())
-            .map_err(|error| error.to_string())?;
+    fn read(sasl: &SaslConfig, policy: Arc<Policy>) -> Result<ActiveCredentials, String> {
+        let passwords = read_password_file(sasl)?;
+        let found = logins_under(&policy, sasl, passwords.as_deref(), random())?;
         let open = |login| kerberos::Service::open_with_replay_cache(login, &sasl.replay_cache);
         let service = found.kerberos.as_ref().map(open);
         Ok(ActiveCredentials {
             users: found.users.map(Arc::new),
             kerberos: service.transpose().map_err(|error| error.to_string())?,
+            passwords: passwords.map(Arc::from),
+            policy,
         })
     }
 
@@ -127,9 +138,26 @@ impl ActiveCredentials {
     }
 }
 
+impl SaslProvider {
+    /// Returns the credentials under the current policy, which the password file may not include yet.
+    fn credentials(&self) -> Result<ActiveCredentials, String> {
+        let is_current = || Arc::ptr_eq(&self.current.read().policy, &self.policy.current());
+        if !is_current()
+            && let config = self.config.lock()
+            && !is_current()
+        {
+            let (mut new, policy) = (self.current.read().clone(), self.policy.current());
+            let found = logins_under(&policy, &config, new.passwords.as_deref(), random())?;
+            (new.users, new.policy) = (found.users.map(Arc::new), policy);
+            *self.current.write() = new;
+        }
+        Ok(self.current.read().clone())
+    }
+}
+
 impl SaslAcceptorFactory for SaslProvider {
     fn begin(&self, first: &[u8]) -> Result<Box<dyn Acceptor>, SaslError> {
-        let current = self.current.read().clone();
+        let current = self.credentials().map_err(SaslError::new)?;
         let inner: Box<dyn Acceptor> = if first.first() == Some(&KERBEROS) {
             let service = current.kerberos.ok_or_else(|| {
                 SaslError::new(
@@ -148,12 +176,12 @@ impl SaslAcceptorFactory for SaslProvider {
     }
 
     fn is_enabled(&self) -> bool {
-        !self.current.read().is_empty()
+        self.policy.current().has_users() || !self.current.read().is_empty()
     }
 
     fn reload(&self, new: &SaslConfig) -> Result<(), String> {
         let mut config = self.config.lock();
-        let current = ActiveCredentials::read(new)?;
+        let current = ActiveCredentials::read(new, self.policy.current())?;
         *self.current.write() = current;
         config.clone_from(new);
         Ok(())
@@ -203,7 +231,8 @@ async fn watch(logins: Arc<SaslProvider>) {
         let logins = logins.clone();
         let read = tokio::task::spawn_blocking(move || {
             let config = logins.config.lock();
-            ActiveCredentials::read(&config).map(|current| *logins.current.write() = current)
+            ActiveCredentials::read(&config, logins.policy.current())
+                .map(|current| *logins.current.write() = current)
         });
         match read.await.unwrap_or_else(|error| Err(error.to_string())) {
             Ok(()) => tracing::info!("reloaded the SASL users"),
@@ -214,7 +243,7 @@ async fn watch(logins: Arc<SaslProvider>) {
     }
 }
 
-fn random<const N: usize>() -> [u8; N] {
+pub(crate) fn random<const N: usize>() -> [u8; N] {
     let mut bytes = [0; N];
     getrandom::fill(&mut bytes).expect("the system gives random bytes");
     bytes

@@ -11,8 +11,9 @@ use zooid_node::auth::administrator_ids;
 use zooid_node::internal::{RequestSource, Submission};
 use zooid_node::sessions::password;
 use zooid_node::{Conn, ConnHandle, ConnWaker, DriverAction};
-use zooid_proto::client::{ConnectRequest, ReplyHeader, RequestHeader};
-use zooid_proto::{ErrorCode, Jute, OpCode, Writer};
+use zooid_proto::client::{ConnectRequest, MultiHeader, MultiRequest, ReplyHeader, RequestHeader};
+use zooid_proto::records::Id;
+use zooid_proto::{ErrorCode, Jute, OpCode, Reader, Writer};
 
 /// The session timeout. The session is normally closed right after the reply.
 const SESSION_TIMEOUT_MS: i32 = 10_000;
@@ -23,7 +24,7 @@ const XID: i32 = 1;
 /// How often a local session is taken over if its client keeps reconnecting.
 const MAX_CLOSE_ATTEMPTS: usize = 3;
 
-struct Waker(Arc<Notify>);
+pub(crate) struct Waker(pub(crate) Arc<Notify>);
 
 impl ConnWaker for Waker {
     fn wake(&self) {
@@ -41,6 +42,25 @@ pub async fn submit_request<'a>(
     let input = frames(session, Some((op, &|to| request.write(to))));
     let output = run_connection(server, connect(server), input, Vec::new()).await;
     result(answer(&output, XID))
+}
+
+/// Submits a multi with a further identity. Returns the first error of its operations, or `None` without a reply.
+pub(crate) async fn submit_multi(
+    server: &Server,
+    id: Id<'static>,
+    request: &MultiRequest<'_>,
+) -> Option<ErrorCode> {
+    let input = frames(
+        (0, &[0; 16], SESSION_TIMEOUT_MS),
+        Some((OpCode::Multi, &|to| request.write(to))),
+    );
+    let output = run_connection(server, connect_as(server, Some(id)), input, Vec::new()).await;
+    let (mut code, mut results) = reply_to(&output, XID)?;
+    // In a failed multi, every result is an error code.
+    while code == 0 && MultiHeader::read(&mut results).is_ok_and(|it| it.op == -1 && !it.done) {
+        code = results.i32().ok()?;
+    }
+    ErrorCode::from_i32(code)
 }
 
 /// Like [`end_session`], with retries. Returns whether the session existed.
@@ -88,12 +108,21 @@ fn result(code: Option<i32>) -> Result<(), String> {
 
 /// Returns a new connection, and what the core notifies when it has output for it.
 fn connect(server: &Server) -> (Conn, Arc<Notify>) {
+    connect_as(server, None)
+}
+
+fn connect_as(server: &Server, id: Option<Id<'static>>) -> (Conn, Arc<Notify>) {
     let notify = Arc::new(Notify::new());
     let peer = SocketAddr::from((Ipv4Addr::LOCALHOST, 0));
     let shared = &server.shared;
     let wake = Box::new(Waker(notify.clone()));
     let link = ConnHandle::new(shared.next_conn(), peer, server.clock.now().wall_ms, wake);
-    link.add_identities(administrator_ids(shared.settings()));
+    link.add_identities(
+        administrator_ids(shared.settings())
+            .into_iter()
+            .chain(id)
+            .collect(),
+    );
     let link = Arc::new(link);
     shared.links.write().insert(link.id, link.clone());
     (Conn::new(shared.clone(), link), notify)
@@ -168,18 +197,23 @@ fn frames(
     all
 }
 
-/// Returns the error code of the reply to `xid`, skipping the handshake response.
-fn answer(mut output: &[u8], xid: i32) -> Option<i32> {
+fn answer(output: &[u8], xid: i32) -> Option<i32> {
+    Some(reply_to(output, xid)?.0)
+}
+
+/// Returns the error code and the body of the reply to `xid`, skipping the handshake response.
+fn reply_to(mut output: &[u8], xid: i32) -> Option<(i32, Reader<'_>)> {
     let mut replies = 0;
     while let Some((length, rest)) = output.split_first_chunk::<4>() {
         let frame = rest.get(..u32::from_be_bytes(*length) as usize)?;
         output = &rest[frame.len()..];
         replies += 1;
+        let mut from = Reader::new(frame);
         if replies > 1
-            && let Ok(header) = ReplyHeader::from_bytes(frame)
+            && let Ok(header) = ReplyHeader::read(&mut from)
             && header.xid == xid
         {
-            return Some(header.err);
+            return Some((header.err, from));
         }
     }
     None

@@ -248,6 +248,7 @@ async fn run<A: Future>(
         }
     );
     let _application = application(server.clone()).await;
+    crate::policy_task::start(&server);
     let _metrics = admin::scrape::serve(&server).await;
     if server.member().is_some() && server.config().settings.reconfig {
         tokio::spawn(joining::watch(server.clone()));

@@ -3,13 +3,14 @@
 use crate::ensemble::status::MemberStatus;
 use crate::inbox::{CoreMessage, CoreSender};
 use crate::reload::Reloader;
+use crate::reload::summary::AccessSummary;
 use crate::state::Server;
 use parking_lot::{Mutex, RwLock};
 use std::net::SocketAddr;
 use std::sync::Arc;
 use zooid_config::Extensions;
 use zooid_node::ServerState;
-use zooid_node::internal::{Submission, runtime_slot};
+use zooid_node::internal::{Submission, has_synchronised, runtime_slot};
 use zooid_zab::DataStatus;
 
 /// It lives in the [`ServerState`], so it must not hold a strong reference to that or to the [`Server`].
@@ -19,6 +20,8 @@ pub(crate) struct RuntimeState {
     pub member: Option<Arc<MemberStatus>>,
     /// `None` unless the server knows the sources of its configuration.
     pub reloader: Mutex<Option<Reloader>>,
+    /// `None` until the reloader has examined the access rules.
+    pub access: RwLock<Option<Arc<AccessSummary>>>,
     /// The parsed extensions of the current configuration.
     pub extensions: RwLock<Arc<Extensions>>,
     /// A reconfiguration can move or close the TLS-only client port.
@@ -36,6 +39,7 @@ impl RuntimeState {
             core: Box::new(core),
             member,
             reloader: Mutex::new(None),
+            access: RwLock::new(None),
             extensions: RwLock::new(extensions.into()),
             tls_address: RwLock::new(tls_address),
         })
@@ -63,6 +67,11 @@ impl Server {
 
     pub(crate) fn member(&self) -> Option<&MemberStatus> {
         self.runtime().member.as_deref()
+    }
+
+    /// Whether the member has not synchronised since it started, and so may have missed any change of the access rules.
+    pub(crate) fn awaits_data(&self) -> bool {
+        self.member().is_some() && !has_synchronised(&self.shared)
     }
 
     pub(crate) fn data_status(&self) -> Option<DataStatus> {

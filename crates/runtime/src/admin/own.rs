@@ -16,6 +16,7 @@ use crate::net::greet::max_handshakes;
 use crate::space;
 use std::borrow::Cow;
 use std::collections::HashMap;
+use zooid_health::internal::AccessReport;
 use zooid_node::hottest::{Access, Hotspot, HotspotReport};
 use zooid_node::internal::{self, Demand};
 use zooid_node::limits::has_unenforced_quota;
@@ -61,6 +62,9 @@ own! {
     Gauge hot_subtree_cost_per_second { "path" }, |at| ranking::subtrees(at, COST), "Cost of this server's requests by subtree, excluding listed subtrees below it.";
     Gauge hot_subtree_growth_bytes_per_second { "path" }, |at| ranking::subtrees(at, GROWTH), "Net growth of the fastest-growing subtrees. Every member reports the writes of the whole ensemble.";
     Gauge client_limit_rules { "" }, limit_rules, "Active rules of `zooid limit` that throttle or block clients.";
+    Gauge access_rules_fingerprint { "" }, |at| access(at, |it| it.fingerprint), "Equal on members that enforce the same users and login settings.";
+    Gauge policy_has_access_rules { "" }, |at| access(at, |it| it.has_access_rules.into()), "1 if the replicated policy has users or login settings, which Apache ZooKeeper ignores.";
+    Gauge policy_fault { "" }, policy_fault, "1 if the replicated policy is invalid, or this member cannot apply it.";
     Gauge client_connections_limit { "" }, connections_limit, "Number of connections at which new clients are refused: the lower of maxCnxns and the clients' share of the open file limit.";
     Gauge client_addresses_at_limit { "" }, addresses_at_limit, "Client addresses that have maxClientCnxns connections, so that their next one is refused.";
     Gauge client_limit { "setting" }, |at| demands(at, |it| it.limit), "The value in effect of each enabled limit that Apache ZooKeeper lacks.";
@@ -214,6 +218,20 @@ fn clients(at: &MetricsSnapshot<'_>, value: fn(&Hotspot<std::net::IpAddr>) -> f6
         Sample::new("", labels, value(&hot))
     });
     samples.collect()
+}
+
+fn access(at: &MetricsSnapshot<'_>, value: fn(&AccessReport) -> u32) -> Vec<Sample> {
+    let summary = at.server.runtime().access.read().clone();
+    Vec::from_iter(summary.map(|it| Sample::new("", Vec::new(), f64::from(value(&it.report)))))
+}
+
+fn policy_fault(at: &MetricsSnapshot<'_>) -> Vec<Sample> {
+    let state = internal::policy_state(&at.server.shared);
+    vec![Sample::new(
+        "",
+        Vec::new(),
+        f64::from(state.invalid().or(state.conflict()).is_some()),
+    )]
 }
 
 fn limit_rules(at: &MetricsSnapshot<'_>) -> Vec<Sample> {

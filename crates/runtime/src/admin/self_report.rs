@@ -4,11 +4,12 @@ use std::collections::BTreeMap;
 use std::sync::atomic::Ordering::Relaxed;
 
 use zooid_config::AdminHttps;
-use zooid_health::internal::Observation;
+use zooid_health::internal::{AccessReport, Observation, set_access};
 use zooid_health::{
     FullReport, MemberSample, ProbeFailure, ReportRequest, SelfReport, ServerImplementation,
     ServerReport, Version,
 };
+use zooid_node::internal::{blocked_subjects, policy_state};
 use zooid_proto::path::CONFIG;
 use zooid_zab::Role;
 
@@ -115,6 +116,7 @@ fn describe(server: &Server, is_administrator: bool) -> SelfReport {
     own.state = state.to_owned();
     own.hides_traffic = !is_administrator && config.metrics.hottest > 0 && !config.shows_hottest();
     own.has_rejected_certificate = !server.security.rejected_reloads().is_empty();
+    set_access(&mut own, access(server, is_administrator));
     let shortage = *server.snapshots.shortage.lock();
     own.missing_bytes
         .extend(shortage.map(|(setting, bytes)| (setting.to_owned(), bytes)));
@@ -137,6 +139,46 @@ fn describe(server: &Server, is_administrator: bool) -> SelfReport {
             .filter(|port| has_http && *port > 0);
     }
     own
+}
+
+fn access(server: &Server, is_administrator: bool) -> AccessReport {
+    let (state, summary) = (
+        policy_state(&server.shared),
+        server.runtime().access.read().clone(),
+    );
+    let (known, blocked) = (
+        &summary.unwrap_or_default().report,
+        blocked_subjects(&server.shared, server.clock.now()),
+    );
+    let hidden = |why: Option<String>| {
+        why.map(|why| {
+            if is_administrator {
+                why
+            } else {
+                "an administrator sees why".to_owned()
+            }
+        })
+    };
+    let mut report = AccessReport {
+        version: known.version,
+        has_access_rules: known.has_access_rules,
+        fingerprint: known.fingerprint,
+        is_closed: state.is_closed(),
+        invalid: state.invalid(),
+        conflict: hidden(state.conflict()),
+        save_error: hidden(known.save_error.clone()),
+        local_changes: known.local_changes.clone(),
+        differs_under_java: [&known.java_lines, &known.java_users, &blocked]
+            .iter()
+            .any(|it| !it.is_empty()),
+        ..AccessReport::default()
+    };
+    if is_administrator {
+        (report.rules, report.blocked) = (known.rules.clone(), blocked);
+        (report.java_lines, report.java_users) =
+            (known.java_lines.clone(), known.java_users.clone());
+    }
+    report
 }
 
 /// Whether any client of the port could read the members' addresses with `getConfig`.

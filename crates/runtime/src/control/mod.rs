@@ -6,6 +6,7 @@ pub mod export_settings;
 pub mod membership;
 pub mod open_subtrees;
 mod operation;
+pub(crate) mod policy;
 pub mod reload;
 mod report;
 pub mod sessions;
@@ -23,6 +24,7 @@ use std::time::Duration;
 use tokio::io::AsyncWriteExt;
 use tokio::time::timeout;
 use zooid_node::administrators::Credential;
+use zooid_node::internal::is_local_token;
 use zooid_proto::admin::{AdminSecret, CONTROL_GREETING};
 
 macro_rules! operations {
@@ -43,6 +45,9 @@ operations![
     // One line for each operation.
     credentials::ListCredentials,
     open_subtrees::OpenSubtrees,
+    policy::CommitPolicy,
+    policy::FinishReload,
+    policy::ListUsers,
     reload::ApplyReload,
     reload::PlanReload,
     reload::RevertReload,
@@ -143,6 +148,13 @@ impl Request<'_> {
             return reply(
                 "refused",
                 &"the audit log is required and cannot be written",
+            );
+        }
+        // The credential may have been revoked while this member was down.
+        if detail.is_some() && !is_local_token(&self.credential) && self.server.awaits_data() {
+            return reply(
+                "refused",
+                &"this member has yet to receive the ensemble's access rules: wait until it serves, or use --config on its host",
             );
         }
         let identity = self.credential.identity();

@@ -1,7 +1,7 @@
-//! The three steps with which `zooid reload` changes all members or none.
+//! The three steps with which `zooid reload` changes the members' own files: on all of them, or on none.
 
 use super::operation::{Caller, Operation};
-use crate::reload::{Edits, Plan, Reloader, with_reloader};
+use crate::reload::{Edits, Plan, run_step};
 use crate::state::Server;
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
@@ -67,22 +67,13 @@ impl Operation for ApplyReload {
     const NAME: &'static str = "reload";
     type Reply = ();
 
-    /// Values can be secrets. The server's log has those that are not.
     fn audit(&self) -> Option<String> {
-        let verb = |is_set| if is_set { "set" } else { "remove" };
-        let Edits { settings, user, .. } = &self.edits;
-        let keys = settings
-            .iter()
-            .map(|(key, value)| format!("{} {key}", verb(value.is_some())));
-        let user = user
-            .iter()
-            .map(|it| format!("{} user {}", verb(!it.hashes.is_empty()), it.name));
-        Some(Vec::from_iter(keys.chain(user)).join(", "))
+        Some(describe(&self.edits))
     }
 
     async fn run(self, server: &Arc<Server>, _: &Caller) -> Result<(), String> {
         run_step(server, move |reloader, server| {
-            reloader.apply(server, &self.edits, &self.fingerprint, self.id)
+            reloader.apply(server, &self.edits, Some(&self.fingerprint), self.id)
         })
         .await
     }
@@ -104,11 +95,15 @@ impl Operation for RevertReload {
     }
 }
 
-async fn run_step<T: Send + 'static>(
-    server: &Arc<Server>,
-    step: impl FnOnce(&mut Reloader, &Server) -> Result<T, String> + Send + 'static,
-) -> Result<T, String> {
-    let server = server.clone();
-    let task = tokio::task::spawn_blocking(move || with_reloader(&server, |it| step(it, &server)));
-    task.await.map_err(|error| error.to_string())?
+/// Values can be secrets. The server's log has those that are not.
+pub(super) fn describe(edits: &Edits) -> String {
+    let verb = |is_set| if is_set { "set" } else { "remove" };
+    let Edits { settings, user, .. } = edits;
+    let keys = settings
+        .iter()
+        .map(|(key, value)| format!("{} {key}", verb(value.is_some())));
+    let user = user
+        .iter()
+        .map(|it| format!("{} user {}", verb(!it.hashes.is_empty()), it.name));
+    Vec::from_iter(keys.chain(user)).join(", ")
 }

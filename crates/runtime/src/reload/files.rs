@@ -3,32 +3,37 @@
 use super::messages::{Edits, UserEdit};
 use crate::file_modes::{NOT_OWNER, OTHERS, restrict, secrets_in};
 use rustix::fs::{Access, access};
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::{fs, io};
-use zooid_config::{Config, OVERRIDES_FILE, SaslConfig, check_reloadable, with_setting};
+use zooid_config::internal::{ConfigTexts, Policy, logins_under, read_password_file, users_in};
+use zooid_config::{Config, OVERRIDES_FILE, SaslConfig, check_reloadable};
 use zooid_sasl::{Users, users};
 use zooid_store::AtomicFile;
 
 /// The password file that a server creates if it has no writable one.
 const USERS_FILE: &str = "zooid.users";
 
-const SASL_PROVIDER: &str = "org.apache.zookeeper.server.auth.SASLAuthenticationProvider";
+pub(super) const PASSWORD_FILE: &str = "sasl.passwordFile";
+
+pub(super) const SASL_PROVIDER_KEY: &str = "authProvider.sasl";
+pub(super) const SASL_PROVIDER: &str =
+    "org.apache.zookeeper.server.auth.SASLAuthenticationProvider";
 
 const OVERRIDES_HEADER: &str = "# format 1. Written by `zooid reload --set`. These settings override the configuration file.\n";
 
 /// A file's content before and after a reload. A missing file is empty.
-pub(super) struct FileEdit {
+struct FileEdit {
     path: PathBuf,
     old: Vec<u8>,
-    pub(super) new: Vec<u8>,
+    new: Vec<u8>,
 }
 
 /// The files of a reload, edited in memory.
 pub(super) struct EditedFiles {
-    pub(super) config: Option<FileEdit>,
-    pub(super) overrides: FileEdit,
+    config: Option<FileEdit>,
+    overrides: FileEdit,
     users: Option<FileEdit>,
     is_config_writable: bool,
     /// The keys that were set or removed.
@@ -37,11 +42,7 @@ pub(super) struct EditedFiles {
 }
 
 impl EditedFiles {
-    pub(super) fn new(
-        running: &Config,
-        file: Option<&Path>,
-        edits: &Edits,
-    ) -> Result<EditedFiles, String> {
+    pub(super) fn read(running: &Config, file: Option<&Path>) -> Result<EditedFiles, String> {
         // Reading a pipe again would block, or return nothing.
         if let Some(file) = file.filter(|file| !file.is_file()) {
             return Err(format!(
@@ -49,68 +50,102 @@ impl EditedFiles {
                 file.display()
             ));
         }
-        let mut files = EditedFiles {
+        Ok(EditedFiles {
             config: file.map(FileEdit::read).transpose()?,
             overrides: FileEdit::read(&running.data_dir.join(OVERRIDES_FILE))?,
             users: None,
             is_config_writable: file.is_some_and(is_replaceable),
             keys: BTreeSet::new(),
             warnings: Vec::new(),
-        };
+        })
+    }
+
+    pub(super) fn texts(&self) -> ConfigTexts {
+        ConfigTexts {
+            config: self.config.as_ref().map(|file| file.new.clone()),
+            overrides: self.overrides.new.clone(),
+            is_config_writable: self.is_config_writable,
+        }
+    }
+
+    pub(super) fn set_texts(&mut self, texts: ConfigTexts) {
+        self.overrides.new = texts.overrides;
+        if let Some((file, text)) = self.config.as_mut().zip(texts.config) {
+            file.new = text;
+        }
+    }
+
+    pub(super) fn edit(
+        &mut self,
+        running: &Config,
+        policy: &Policy,
+        edits: &Edits,
+    ) -> Result<(), String> {
         for (key, value) in &edits.settings {
-            files.set(key, value.as_deref())?;
+            self.set(key, value.as_deref())?;
         }
-        if let Some(user) = &edits.user {
-            files.edit_user(running, user)?;
+        (edits.user.iter()).try_for_each(|user| self.edit_user(running, policy, user))
+    }
+
+    /// Adds the users that the password file has missed. Returns its new path, if it has to move.
+    pub(super) fn update_users(
+        &mut self,
+        running: &Config,
+        policy: &Policy,
+    ) -> Result<Option<String>, String> {
+        let text = read_password_file(&running.sasl)?.unwrap_or_default();
+        if policy.update_users(&text).is_none() {
+            return Ok(None);
         }
-        Ok(files)
+        let file = self.writable_users(running, policy)?;
+        let path = self.users.insert(file).path.to_string_lossy().into();
+        Ok(self.keys.contains(PASSWORD_FILE).then_some(path))
     }
 
     fn set(&mut self, key: &str, value: Option<&str>) -> Result<(), String> {
         check_reloadable(key)?;
         self.keys.insert(key.to_owned());
-        let overrides = &mut self.overrides;
-        match &mut self.config {
-            Some(config) if self.is_config_writable => {
-                config.set(key, value);
-                overrides.set(key, None);
-            }
-            Some(config) if value.is_none() && config.has(key) && !overrides.has(key) => {
-                let file = config.path.display();
-                return Err(format!(
-                    "the server cannot write {file}: remove {key} there, or override it with --set"
-                ));
-            }
-            _ => {
-                if overrides.new.is_empty() && value.is_some() {
-                    overrides.new = OVERRIDES_HEADER.into();
-                }
-                overrides.set(key, value);
-            }
+        let mut texts = self.texts();
+        if let Some(config) = self
+            .config
+            .as_ref()
+            .filter(|_| !self.is_config_writable && value.is_none())
+            && texts.configured().contains_key(key)
+            && !texts.overridden().contains_key(key)
+        {
+            let file = config.path.display();
+            return Err(format!(
+                "the server cannot write {file}: remove {key} there, or override it with --set"
+            ));
         }
+        if texts.overrides.is_empty() && value.is_some() && !self.is_config_writable {
+            texts.overrides = OVERRIDES_HEADER.into();
+        }
+        texts.set(key, value);
+        self.set_texts(texts);
         Ok(())
     }
 
-    fn edit_user(&mut self, running: &Config, user: &UserEdit) -> Result<(), String> {
+    fn edit_user(
+        &mut self,
+        running: &Config,
+        policy: &Policy,
+        user: &UserEdit,
+    ) -> Result<(), String> {
         let UserEdit {
             name,
             hashes,
             decoy_seed,
         } = user;
-        let other_sources = SaslConfig {
-            password_file: None,
-            needs_section: false,
-            ..running.sasl.clone()
-        };
-        if user_names(&other_sources).contains(name) {
+        if jaas_users(&running.sasl).contains(name) {
             return Err(format!(
                 "the JAAS file or superPassword defines the user {name}: change it there"
             ));
         }
-        if hashes.is_empty() && !user_names(&running.sasl).contains(name) {
+        if hashes.is_empty() && !user_names(&running.sasl, policy).contains(name) {
             return Ok(());
         }
-        let mut file = self.writable_users(running)?;
+        let mut file = self.writable_users(running, policy)?;
         let mut text = users::edit(&file.new, name, None, &[], decoy_seed);
         text.extend(hashes.iter().map(|hash| format!("{name}:{hash}\n")));
         file.new = text.into_bytes();
@@ -119,12 +154,18 @@ impl EditedFiles {
         self.users = Some(file);
         match running.settings.auth.sasl {
             true => Ok(()),
-            false => self.set("authProvider.sasl", Some(SASL_PROVIDER)),
+            false => self.set(SASL_PROVIDER_KEY, Some(SASL_PROVIDER)),
         }
     }
 
+    fn writable_users(&mut self, running: &Config, policy: &Policy) -> Result<FileEdit, String> {
+        let mut file = self.password_file(running)?;
+        file.new = policy.update_users(&file.new).unwrap_or(file.new);
+        Ok(file)
+    }
+
     /// Returns the password file, or else configures a new one with the same users.
-    fn writable_users(&mut self, running: &Config) -> Result<FileEdit, String> {
+    fn password_file(&mut self, running: &Config) -> Result<FileEdit, String> {
         let configured = running.sasl.password_file.as_deref();
         if let Some(path) = configured.filter(|path| is_replaceable(path)) {
             return FileEdit::read(path);
@@ -148,7 +189,7 @@ impl EditedFiles {
                 "the server cannot write {from}, so a copy replaces it: {to}"
             ));
         }
-        self.set("sasl.passwordFile", Some(&path.to_string_lossy()))?;
+        self.set(PASSWORD_FILE, Some(&path.to_string_lossy()))?;
         Ok(file)
     }
 
@@ -217,21 +258,6 @@ impl FileEdit {
         })
     }
 
-    fn has(&self, key: &str) -> bool {
-        self.edited(key, None) != self.new
-    }
-
-    fn edited(&self, key: &str, value: Option<&str>) -> Vec<u8> {
-        match self.path.ends_with(OVERRIDES_FILE) {
-            true => zooid_config::internal::with_override(&self.new, key, value),
-            false => with_setting(&self.new, key, value),
-        }
-    }
-
-    fn set(&mut self, key: &str, value: Option<&str>) {
-        self.new = self.edited(key, value);
-    }
-
     fn write(
         &self,
         text: &[u8],
@@ -251,14 +277,37 @@ impl FileEdit {
 }
 
 /// Returns the users with a password. Invalid files, which validation reports, have none.
-pub(super) fn user_names(sasl: &SaslConfig) -> BTreeSet<String> {
-    let logins = sasl.logins(&Default::default(), users::Seed::default());
+pub(super) fn user_names(sasl: &SaslConfig, policy: &Policy) -> BTreeSet<String> {
+    let mut names = jaas_users(sasl);
+    names.extend(stored_users(sasl, policy).into_keys());
+    names
+}
+
+/// Returns the lines of the users in the password file and the policy.
+pub(super) fn stored_users(sasl: &SaslConfig, policy: &Policy) -> BTreeMap<String, String> {
+    let text = read_password_file(sasl).ok().flatten().unwrap_or_default();
+    users_in(&policy.update_users(&text).unwrap_or(text))
+}
+
+/// Returns the users that Apache ZooKeeper would have too.
+pub(super) fn jaas_users(sasl: &SaslConfig) -> BTreeSet<String> {
+    let logins = logins_under(&Policy::default(), sasl, None, users::Seed::default());
     let users = logins.unwrap_or_default().users;
     users
         .iter()
         .flat_map(Users::names)
         .map(str::to_owned)
         .collect()
+}
+
+/// Whether a server has created this password file, so that no operator maintains it.
+pub(super) fn is_own_password_file(path: &Path, config: &Config) -> bool {
+    let beside = config
+        .file
+        .as_ref()
+        .map(|file| file.with_extension("users"));
+    let mut own = beside.into_iter().chain([config.data_dir.join(USERS_FILE)]);
+    own.any(|it| std::path::absolute(it).is_ok_and(|it| it == path))
 }
 
 /// Whether a rename can replace the file and keep its owner. It cannot replace a mount point.

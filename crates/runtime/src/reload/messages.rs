@@ -1,7 +1,7 @@
 //! Defines what an administrator asks a reload to change, and what a member reports.
 
 use serde::{Deserialize, Serialize};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use zooid_proto::Secret;
 use zooid_sasl::{Service, users};
@@ -73,6 +73,25 @@ pub struct Plan {
     pub members: Vec<i64>,
     /// Differs if the configuration has changed since the plan was made.
     pub fingerprint: String,
+    /// `None` from a release that ignores the policy.
+    #[serde(default)]
+    pub(crate) policy: Option<PolicyPlan>,
+}
+
+/// What a member contributes to a change of the policy.
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct PolicyPlan {
+    /// Whether it can submit the change.
+    pub is_serving: bool,
+    /// The version that its files include. After a restore, that can be ahead of the policy.
+    pub saved_version: i64,
+    /// Whether the first user must also enable the scheme.
+    pub enables_sasl: bool,
+    /// The fingerprints of the configured values that the change replaces, by key.
+    pub replaced: BTreeMap<String, BTreeSet<i64>>,
+    /// The value and the source of each reloadable setting afterwards, by key.
+    pub sources: BTreeMap<String, (String, String)>,
 }
 
 /// A setting's change. Secrets are hidden.

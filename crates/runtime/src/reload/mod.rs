@@ -1,23 +1,30 @@
-//! Validates, applies and reverts a configuration reload on this server.
+//! Validates, applies and reverts a configuration reload on this server, and saves the policy in its files.
 
 mod clients;
+pub(crate) mod commit;
 mod files;
-mod messages;
+pub(crate) mod messages;
+pub(crate) mod summary;
 
 pub use crate::compat::reload::*;
 pub use messages::{Change, Edits, LockedOutClient, Plan, UserEdit};
 
 use crate::admin::cluster::membership;
+use crate::file_stamp::{FileStamp, stamp};
 use crate::state::Server;
-use crate::{admin_token, config_files, log_level, logins, memory, open};
-use files::{EditedFiles, user_names};
+use crate::{config_files, log_level, logins, memory, open};
+use files::{EditedFiles, PASSWORD_FILE, SASL_PROVIDER_KEY, user_names};
+use messages::PolicyPlan;
 use parking_lot::MutexGuard;
 use std::collections::BTreeSet;
 use std::hash::{BuildHasher, RandomState};
 use std::sync::Arc;
-use zooid_config::internal::parse_extensions;
+use summary::AccessSummary;
+use zooid_config::internal::{
+    ConfigTexts, MemberConfig, Policy, describe_settings, parse_extensions,
+};
 use zooid_config::{ActiveValues, Config, ReloadedConfig, SettingChange};
-use zooid_node::internal::AccessChange;
+use zooid_node::internal::{AccessChange, policy_state};
 use zooid_node::throttle::ConnectionThrottle;
 use zooid_store::OsFileSystem;
 
@@ -35,11 +42,31 @@ pub(crate) fn with_reloader<T>(
     let mut reloader = (own.or_else(|| server.enabled_reloader()))
         .ok_or("this server is embedded in a program that does not support reloading")?;
     let _rewriting = config_files::REWRITING.lock();
-    step(&mut reloader)
+    reloader.follow_policy(server);
+    let result = step(&mut reloader);
+    reloader.follow_policy(server);
+    result
+}
+
+/// Like [`with_reloader`], on a thread that may block.
+pub(crate) async fn run_step<T: Send + 'static>(
+    server: &Arc<Server>,
+    step: impl FnOnce(&mut Reloader, &Server) -> Result<T, String> + Send + 'static,
+) -> Result<T, String> {
+    let server = server.clone();
+    let task = tokio::task::spawn_blocking(move || with_reloader(&server, |it| step(it, &server)));
+    task.await.map_err(|error| error.to_string())?
 }
 
 pub(crate) struct Reloader {
-    values: ActiveValues,
+    /// The values at startup, until the first step passes them to the engine.
+    initial: Option<ActiveValues>,
+    /// The configuration that the components of the runtime have.
+    activated: Option<Config>,
+    /// The last policy version that is in the files.
+    saved_version: i64,
+    /// The access version, the files and the error of the last [`AccessSummary`].
+    summarised: Option<(u64, Vec<Option<FileStamp>>, Option<String>)>,
     /// Computes fingerprints. Every reload replaces it, which invalidates all earlier plans.
     hasher: RandomState,
     undo: Option<Undo>,
@@ -48,24 +75,75 @@ pub(crate) struct Reloader {
 /// The state before the last reload.
 struct Undo {
     id: u64,
-    config: Config,
-    values: ActiveValues,
+    member: MemberConfig,
     files: EditedFiles,
 }
 
 struct Validated {
     plan: Plan,
-    next: ReloadedConfig,
+    next: MemberConfig,
     files: EditedFiles,
     removed_users: BTreeSet<String>,
+}
+
+fn current(server: &Server) -> (Arc<Policy>, MemberConfig) {
+    let (policy, member) = policy_state(&server.shared).snapshot();
+    (
+        policy,
+        member.expect("every step begins with `follow_policy`"),
+    )
 }
 
 impl Reloader {
     pub(crate) fn new(values: ActiveValues) -> Reloader {
         Reloader {
-            values,
+            initial: Some(values),
+            activated: None,
+            saved_version: 0,
+            summarised: None,
             hasher: RandomState::new(),
             undo: None,
+        }
+    }
+
+    /// Does the part of a change that may block. The engine has already changed the access rules.
+    fn follow_policy(&mut self, server: &Server) {
+        let (shared, state) = (&server.shared, policy_state(&server.shared));
+        if let Some(values) = self.initial.take() {
+            let config = self.activated.insert(server.config().clone()).clone();
+            let files = EditedFiles::read(&config, values.file())
+                .or_else(|_| EditedFiles::read(&config, None));
+            let texts = files.map(|it| it.texts()).unwrap_or_default();
+            if shared.exchanges.get().is_none()
+                && let Err(error) = logins::reload(&config, shared)
+            {
+                tracing::error!(error, "cannot load the SASL users");
+            }
+            state.configure(shared, MemberConfig::new(config, values, texts));
+        }
+        let policy = state.current();
+        // The tree of a member without a leader can have an uncommitted policy.
+        let is_committed = shared.is_running() && Arc::ptr_eq(&policy, &state.current());
+        let mut save_error = None;
+        if self.saved_version != policy.version && is_committed && !state.is_closed() {
+            match save_policy(server, &policy) {
+                Ok(()) => self.saved_version = policy.version,
+                Err(error) => save_error = Some(error),
+            }
+        }
+        let (version, config) = (shared.live_config.access_version(), server.config());
+        if let Some(old) = self.activated.as_mut().filter(|old| *old != config) {
+            update_components(server, old, config);
+            old.clone_from(config);
+        }
+        let stamps = config.sasl.files().chain(config.file.as_deref()).map(stamp);
+        let inputs = Some((version, stamps.collect(), save_error.clone()));
+        if self.summarised != inputs {
+            let (policy, member) = current(server);
+            let mut summary = AccessSummary::new(&member, &policy);
+            summary.report.save_error = save_error;
+            *server.runtime().access.write() = Some(summary.into());
+            self.summarised = inputs;
         }
     }
 
@@ -79,7 +157,7 @@ impl Reloader {
         &mut self,
         server: &Server,
         edits: &Edits,
-        fingerprint: &str,
+        fingerprint: Option<&str>,
         id: u64,
     ) -> Result<(), String> {
         let Validated {
@@ -88,24 +166,21 @@ impl Reloader {
             files,
             removed_users,
         } = self.validate(server, edits)?;
-        if plan.fingerprint != fingerprint {
+        if fingerprint.is_some_and(|it| it != plan.fingerprint) {
             return Err(
                 "the configuration changed during this reload: run the command again".to_owned(),
             );
         }
-        let previous = server.config();
-        if let Err(error) = files
-            .save()
-            .and_then(|()| activate(server, &next.live, &files))
-        {
+        let (_, previous) = current(server);
+        if let Err(error) = files.save().and_then(|()| activate(server, next, &files)) {
             return Err(match files.restore() {
                 Ok(()) => error,
                 Err(other) => format!("{error}; the edits remain saved: {other}"),
             });
         }
         let access = AccessChange {
-            old: &previous.settings,
-            new: &next.live.settings,
+            old: &previous.config.settings,
+            new: server.shared.settings(),
             removed_users: &removed_users,
         };
         access.disconnect(&server.shared);
@@ -122,11 +197,9 @@ impl Reloader {
             tracing::warn!(key, "the changed setting needs a restart");
         }
         self.hasher = RandomState::new();
-        let values = std::mem::replace(&mut self.values, next.values);
         self.undo = Some(Undo {
             id,
-            config: previous.clone(),
-            values,
+            member: previous,
             files,
         });
         Ok(())
@@ -140,17 +213,22 @@ impl Reloader {
             return Ok(false);
         };
         undo.files.restore()?;
-        activate(server, &undo.config, &undo.files)?;
-        self.values = undo.values;
+        activate(server, undo.member, &undo.files)?;
         tracing::warn!("reverted the last reload, because it failed on another member");
         Ok(true)
     }
 
     fn validate(&self, server: &Server, edits: &Edits) -> Result<Validated, String> {
-        let running = server.config();
-        let files = EditedFiles::new(running, self.values.file(), edits)?;
-        let text = files.config.as_ref().map(|file| file.new.clone());
-        let next = self.values.reload(running, text, &files.overrides.new);
+        let (policy, mut member) = current(server);
+        let running = &member.config;
+        let mut files = EditedFiles::read(running, member.values.file())?;
+        let on_disk = files.texts();
+        files.set_texts(on_disk.updated(&policy, &member.texts));
+        files.edit(running, &policy, edits)?;
+        let texts = files.texts();
+        let next = member
+            .values
+            .reload(running, texts.config.clone(), &texts.overrides);
         let next = next.map_err(|error| error.to_string())?;
         for SettingChange {
             key, needs_restart, ..
@@ -170,7 +248,10 @@ impl Reloader {
                 _ => {}
             }
         }
-        let (old_users, mut users) = (user_names(&running.sasl), user_names(&next.live.sasl));
+        let (old_users, mut users) = (
+            user_names(&running.sasl, &policy),
+            user_names(&next.live.sasl, &policy),
+        );
         if let Some(user) = &edits.user {
             users.clone_from(&old_users);
             users.remove(&user.name);
@@ -218,31 +299,98 @@ impl Reloader {
                 .collect(),
             warnings: check(running, &next, &files)?,
             settings,
+            policy: Some(PolicyPlan {
+                is_serving: server.shared.is_serving() && server.shared.is_running(),
+                enables_sasl: edits.user.is_some() && files.keys.contains(SASL_PROVIDER_KEY),
+                ..policy_plan(&policy, edits, [&on_disk, &member.texts], &next.values)
+            }),
         };
+        let slot = server.shared.live_config.reserve(&next.live);
+        slot.ok_or("this server has loaded too many different configurations: restart it")?;
         if edits.user.is_none() && !removed_users.is_empty() {
             let names = Vec::from_iter(removed_users.iter().map(String::as_str)).join(", ");
             plan.warnings
                 .push(format!("this removes SASL users: {names}"));
         }
-        if let Some(member) = server
+        if let Some(status) = server
             .member()
             .filter(|_| outdates_invitations(edits, &plan))
         {
-            let pending = member.hosts.invitations.pending();
+            let pending = status.hosts.invitations.pending();
             plan.warnings.extend(pending.iter().filter(|(_, it)| it.is_new).map(|(id, _)| {
                 format!(
-                    "this withdraws the invitation of server.{id}, which has the previous settings: stop that server if \
-                     it has started, and repeat the `zooid member` command"
+                    "unless the policy takes the whole change, this withdraws the invitation of server.{id}: stop that \
+                     server if it has started, and repeat the `zooid member` command"
                 )
             }));
         }
+        let (written, effective) = (
+            on_disk.configured(),
+            on_disk.updated(&policy, &member.texts).configured(),
+        );
+        let hidden = written
+            .iter()
+            .filter(|&(key, value)| effective.get(key) != Some(value) && !files.keys.contains(key));
+        plan.warnings.extend(hidden.map(|(key, _)| {
+            format!("{key} in the configuration file has no effect: the policy has replaced that value; change it with --set")
+        }));
+        // The tool that generates a file would undo a needless change, and may then restart the server.
+        if texts == on_disk.updated(&policy, &on_disk) {
+            files.set_texts(on_disk);
+        }
+        (member.config, member.values, member.texts) = (next.live, next.values, files.texts());
         Ok(Validated {
             plan,
-            next,
+            next: member,
             files,
             removed_users,
         })
     }
+}
+
+fn policy_plan(
+    policy: &Policy,
+    edits: &Edits,
+    texts: [&ConfigTexts; 2],
+    next: &ActiveValues,
+) -> PolicyPlan {
+    let replaced = edits.settings.iter().map(|(key, value)| {
+        let values = texts
+            .iter()
+            .filter_map(|it| it.replaced_by(policy, key, value.is_none()));
+        (key.clone(), values.collect())
+    });
+    let stored = |key: &str| policy.settings.get(key)?.value.clone();
+    let files = texts[0].config.iter().chain([&texts[0].overrides]);
+    PolicyPlan {
+        saved_version: files.map(|it| policy.version_in(it)).fold(0, i64::max),
+        replaced: replaced.collect(),
+        sources: describe_settings(next, stored),
+        ..PolicyPlan::default()
+    }
+}
+
+/// Writes each version of the policy to the files once, for Java and earlier releases.
+fn save_policy(server: &Server, policy: &Policy) -> Result<(), String> {
+    let (_, mut member) = current(server);
+    let file = member
+        .values
+        .file()
+        .filter(|_| member.texts.config.is_some());
+    let mut files = EditedFiles::read(&member.config, file)?;
+    let on_disk = files.texts();
+    if policy.version_in(&on_disk.overrides) >= policy.version {
+        return Ok(());
+    }
+    files.set_texts(on_disk.updated(policy, &on_disk));
+    member.texts.is_config_writable = on_disk.is_config_writable;
+    member.texts = member.texts.updated(policy, &member.texts);
+    if let Some(path) = files.update_users(&member.config, policy)? {
+        member.texts.set(PASSWORD_FILE, Some(&path));
+    }
+    member.apply(policy).map_err(|error| error.to_string())?;
+    files.save()?;
+    activate(server, member, &files)
 }
 
 /// An invitation has a copy of the users and settings, so its server could admit clients that the others now refuse.
@@ -293,21 +441,24 @@ fn changed_level(
 }
 
 /// Switches to `new`. After an error, nothing has changed.
-fn activate(server: &Server, new: &Config, files: &EditedFiles) -> Result<(), String> {
-    let (shared, old) = (&server.shared, server.config());
-    let slot = shared.live_config.reserve(new);
-    let slot =
-        slot.ok_or("this server has loaded too many different configurations: restart it")?;
+fn activate(server: &Server, new: MemberConfig, files: &EditedFiles) -> Result<(), String> {
     // Users must be able to log in before they are required to.
-    logins::reload(new, shared)?;
+    logins::reload(&new.config, &server.shared)?;
+    if let Some(control) = changed_level(server.config(), &new.config, files) {
+        control.configure(new.config.messages.level.as_deref());
+    }
+    policy_state(&server.shared).configure(&server.shared, new);
+    Ok(())
+}
+
+/// Passes the settings to the components that keep a copy.
+fn update_components(server: &Server, old: &Config, new: &Config) {
+    let shared = &server.shared;
     if let Some(auditor) = shared.auditor.get() {
         auditor.reload(&new.settings);
     }
     let extensions = Arc::new(parse_extensions(new));
     *server.runtime().extensions.write() = extensions.clone();
-    shared.live_config.publish(slot);
-    shared.live_config.invalidate_access();
-    admin_token::configure(server);
     shared
         .capacity
         .set_max_tree_bytes(memory::for_tree(&extensions));
@@ -318,8 +469,4 @@ fn activate(server: &Server, new: &Config, files: &EditedFiles) -> Result<(), St
         *shared.throttle.lock() =
             ConnectionThrottle::new(throttle.clone(), now.wall_ms as u64, now.mono_ms);
     }
-    if let Some(control) = changed_level(old, new, files) {
-        control.configure(new.messages.level.as_deref());
-    }
-    Ok(())
 }

@@ -13,12 +13,22 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 use zooid_config::ApiAccess;
 use zooid_http::{Caller, axum};
+use zooid_node::administrators::Credential;
 use zooid_node::auth::ip_identity;
+use zooid_node::internal::{is_local_token, policy_state};
 use zooid_proto::ErrorCode;
 use zooid_proto::records::Id;
+use zooid_runtime::internal::awaits_data;
 
 /// How soon an open request notices that its certificate has expired, or that a changed file rejects it.
 const CERTIFICATE_CHECK_INTERVAL: Duration = Duration::from_secs(1);
+
+const MEMBER_ROUTES: [&str; 4] = [
+    "/v1/whoami",
+    "/v1/members",
+    "/v1/elections",
+    "/v1/metrics/history",
+];
 
 /// An authenticated caller.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -48,6 +58,10 @@ impl Principal {
 pub(crate) struct Access {
     api: Arc<ApiState>,
     request: Presented,
+    /// Whether the route shows no data, but helps to find out why the member does not serve.
+    is_about_members: bool,
+    /// Whether it can read from a backup.
+    shows_history: bool,
     proof: Mutex<Option<Arc<Proof>>>,
 }
 
@@ -74,10 +88,29 @@ impl Access {
             Some(proof) if self.is_current(&proof) => proof,
             known => self.authenticate(known.as_deref()).await?,
         };
+        self.check_rules_are_known(proof.credentials.administrator.as_ref())?;
         if proof.credentials.administrator.is_none() {
             api.check_identity(&proof.principal)?;
         }
         Ok(proof)
+    }
+
+    /// A member with an outdated tree could serve the later history from a backup, under its earlier rules.
+    fn check_rules_are_known(&self, administrator: Option<&Credential>) -> Result<(), Problem> {
+        let server = &self.api.server;
+        // Read-only mode serves the member's own data under its own rules, as on the client port.
+        let needs_quorum =
+            self.shows_history || !(self.is_about_members || server.shared.is_read_only());
+        let why = if administrator.is_none() && policy_state(&server.shared).is_closed() {
+            "this member cannot apply the policy, and admits only administrators: see `zooid status`"
+        } else if needs_quorum && awaits_data(server) && !administrator.is_some_and(is_local_token)
+        {
+            "this member has not joined a quorum since it started, so its access rules may be outdated: use another \
+             member, or the token in zooid.admin"
+        } else {
+            return Ok(());
+        };
+        Err(Problem::new(StatusCode::SERVICE_UNAVAILABLE, why))
     }
 
     fn is_current(&self, proof: &Proof) -> bool {
@@ -143,6 +176,10 @@ pub(super) async fn authorize(
     let access = Arc::new(Access {
         api,
         request,
+        is_about_members: MEMBER_ROUTES.contains(&parts.uri.path()),
+        shows_history: ["/v1/history", "/v1/changes"]
+            .iter()
+            .any(|it| parts.uri.path().starts_with(it)),
         proof: Mutex::default(),
     });
     let proof = access.prove().await?;

@@ -1,0 +1,139 @@
+//! The operations that change the replicated policy, and list its users.
+
+use super::operation::{Caller, Operation};
+use super::reload::describe;
+use crate::reload::commit::{Commit, PolicyChange};
+use crate::reload::messages::PolicyPlan;
+use crate::reload::{Edits, run_step};
+use crate::state::Server;
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+use zooid_node::internal::policy_state;
+
+/// How often a change is repeated if concurrent ones come first.
+const MAX_ATTEMPTS: usize = 20;
+
+/// How long a member that has a leader may take to apply a committed policy.
+const REPLICATION_TIMEOUT: Duration = Duration::from_secs(10);
+const REPLICATION_POLL_INTERVAL: Duration = Duration::from_millis(10);
+
+/// Commits the users and the ensemble-wide settings of a reload. The reply is the new version, or
+/// `None` if the leader cannot store a policy.
+#[derive(Default, Serialize, Deserialize)]
+pub struct CommitPolicy {
+    /// The change.
+    pub edits: Edits,
+    /// What the members have replied to it.
+    pub plans: Vec<PolicyPlan>,
+    /// Whether to replace an invalid policy.
+    pub is_reset: bool,
+}
+
+/// Waits for a policy, and then reloads what remains for each member to change by itself.
+#[derive(Serialize, Deserialize)]
+pub struct FinishReload {
+    /// The version of that policy.
+    pub version: i64,
+    /// `None` if nothing remains.
+    pub edits: Option<Edits>,
+}
+
+/// Returns the source of each user.
+#[derive(Serialize, Deserialize)]
+pub struct ListUsers {}
+
+impl Operation for CommitPolicy {
+    const NAME: &'static str = "commitPolicy";
+    type Reply = Option<i64>;
+
+    fn audit(&self) -> Option<String> {
+        Some(if self.is_reset {
+            "reset".to_owned()
+        } else {
+            describe(&self.edits)
+        })
+    }
+
+    async fn run(self, server: &Arc<Server>, _: &Caller) -> Result<Option<i64>, String> {
+        let (state, change) = (
+            policy_state(&server.shared),
+            PolicyChange::of_edits(&self.edits, self.plans),
+        );
+        for _ in 0..MAX_ATTEMPTS {
+            if let Some(why) = state.invalid().filter(|_| !self.is_reset) {
+                return Err(format!(
+                    "the policy is invalid, because {why}: replace it with `zooid reload --reset-policy`"
+                ));
+            }
+            // Two valid changes need not be valid together.
+            let (version, edits) = (state.current().version, self.edits.clone());
+            run_step(server, move |reloader, server| {
+                reloader.plan(server, &edits)
+            })
+            .await?;
+            match change.commit(server, version).await? {
+                Commit::Done(version) => return Ok(Some(version)),
+                Commit::Unsupported => return Ok(None),
+                Commit::Conflict => {}
+            }
+        }
+        Err("other commands keep changing the policy: run this one again".to_owned())
+    }
+}
+
+impl Operation for FinishReload {
+    const NAME: &'static str = "finishReload";
+    type Reply = ();
+
+    fn audit(&self) -> Option<String> {
+        self.edits.as_ref().map(describe)
+    }
+
+    async fn run(self, server: &Arc<Server>, _: &Caller) -> Result<(), String> {
+        let deadline = Instant::now() + REPLICATION_TIMEOUT;
+        while server.shared.is_running()
+            && policy_state(&server.shared).current().version < self.version
+        {
+            if Instant::now() > deadline {
+                return Err(
+                    "it lags behind the leader, and applies the change when it has caught up"
+                        .to_owned(),
+                );
+            }
+            tokio::time::sleep(REPLICATION_POLL_INTERVAL).await;
+        }
+        run_step(server, move |reloader, server| {
+            (self.edits).map_or(Ok(()), |edits| reloader.apply(server, &edits, None, 0))
+        })
+        .await?;
+        let summary = server.runtime().access.read().clone().unwrap_or_default();
+        (summary.report.save_error.as_ref()).map_or(Ok(()), |why| {
+            Err(format!(
+                "it has the change, but would lose it in a rollback: {why}"
+            ))
+        })
+    }
+}
+
+impl Operation for ListUsers {
+    const NAME: &'static str = "listUsers";
+    type Reply = BTreeMap<String, String>;
+
+    fn audit(&self) -> Option<String> {
+        None
+    }
+
+    async fn run(self, server: &Arc<Server>, _: &Caller) -> Result<Self::Reply, String> {
+        run_step(server, |_, _| Ok(())).await?;
+        Ok(server
+            .runtime()
+            .access
+            .read()
+            .clone()
+            .unwrap_or_default()
+            .users
+            .clone())
+    }
+}

@@ -1,0 +1,135 @@
+//! Follows the policy in the background, and adds the changes to it that every member has made by itself.
+//!
+//! Those come from release 0.1.1, from edited files, and from commands that found no quorum.
+
+use crate::admin::cluster;
+use crate::operator::Waker;
+use crate::reload::commit::{Commit, PolicyChange};
+use crate::reload::{run_step, with_reloader};
+use crate::security::leave_no_core_dumps;
+use crate::state::Server;
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+use tokio::sync::Notify;
+use zooid_config::OVERRIDES_FILE;
+use zooid_health::internal::access_of;
+use zooid_node::internal::policy_state;
+
+/// How soon a member notices a leader, a changed file, or the agreement of the others.
+const CHECK_INTERVAL: Duration = Duration::from_secs(1);
+
+/// Puts the policy into effect. Until then, a server whose tree has one admits only administrators.
+pub(crate) fn start(server: &Arc<Server>) {
+    let (state, changed) = (policy_state(&server.shared), Arc::new(Notify::new()));
+    if with_reloader(server, |_| Ok(())).is_err() {
+        let config = server.config();
+        let loaded = config
+            .file
+            .as_ref()
+            .and_then(|_| std::fs::read(config.data_dir.join(OVERRIDES_FILE)).ok());
+        state.rely_on_files(&server.shared, loaded.unwrap_or_default());
+    }
+    if state.listener.set(Box::new(Waker(changed.clone()))).is_ok() {
+        tokio::spawn(run(Arc::downgrade(server), changed));
+    }
+}
+
+async fn run(server: Weak<Server>, changed: Arc<Notify>) {
+    let (mut version, mut fault) = (0, None);
+    while let Some(server) = server
+        .upgrade()
+        .filter(|it| !it.runtime().core.has_exited())
+    {
+        let state = policy_state(&server.shared);
+        let (policy, now) = (state.current(), state.invalid().or(state.conflict()));
+        if let Some(why) = now.as_ref().filter(|_| now != fault) {
+            tracing::error!(
+                why,
+                only_administrators = state.is_closed(),
+                "cannot apply the policy; see `zooid status`"
+            );
+        }
+        if policy.version != version {
+            let later = policy.settings.iter().filter(|it| it.1.version > version);
+            let settings = Vec::from_iter(later.map(|it| it.0.as_str())).join(",");
+            let users = policy
+                .users
+                .values()
+                .filter(|it| it.version > version)
+                .count();
+            tracing::info!(version = policy.version, settings, users, "policy loaded");
+            if policy.has_hashes() {
+                leave_no_core_dumps();
+                if server
+                    .config()
+                    .backup
+                    .as_ref()
+                    .is_some_and(|it| it.key_file.is_none())
+                {
+                    tracing::warn!(
+                        "the backup has password hashes, and is not encrypted: set backup.keyFile"
+                    );
+                }
+            }
+        }
+        (version, fault) = (policy.version, now);
+        let leads = server.shared.is_running() && !server.shared.is_learning();
+        // A leader with `leaderServes=no` cannot submit a request.
+        let adopts = if server.shared.settings().leader_serves {
+            leads
+        } else {
+            server.shared.is_serving()
+        };
+        if run_step(&server, |_, _| Ok(())).await.is_ok() && adopts && fault.is_none() {
+            adopt_common_changes(&server).await;
+        }
+        drop(server);
+        let _ = tokio::time::timeout(CHECK_INTERVAL, changed.notified()).await;
+    }
+}
+
+async fn adopt_common_changes(server: &Server) {
+    let summary = server.runtime().access.read().clone().unwrap_or_default();
+    let own = &summary.report;
+    if own.local_changes.is_empty() {
+        return;
+    }
+    let (mut common, survey) = (
+        own.local_changes.clone(),
+        cluster::survey(server, |_| true).await,
+    );
+    let members = server.member().map(|_| cluster::membership(server).members);
+    for id in members.unwrap_or_default().into_keys() {
+        let report = survey
+            .reports()
+            .find(|(_, it)| it.id == Some(id))
+            .and_then(|it| access_of(it.1));
+        let report = report.filter(|it| it.version == own.version);
+        common
+            .retain(|key, value| report.is_some_and(|it| it.local_changes.get(key) == Some(value)));
+    }
+    if common.is_empty() {
+        return;
+    }
+    // Without a policy, all fingerprints are 0. An empty change creates the secret for the next round.
+    let keys = Vec::from_iter(
+        common
+            .iter()
+            .filter(|it| *it.1 != 0)
+            .map(|it| it.0.as_str()),
+    );
+    match PolicyChange::of_local(&summary, &keys)
+        .commit(server, own.version)
+        .await
+    {
+        Ok(Commit::Done(_)) if !keys.is_empty() => tracing::info!(
+            changes = keys.join(","),
+            "added the members' common changes to the policy"
+        ),
+        Ok(_) => {}
+        Err(error) => tracing::debug!(
+            error,
+            "cannot add the members' common changes to the policy"
+        ),
+    }
+}
