@@ -121,10 +121,14 @@ async fn request(
     tls: Option<&Tls>,
     authorization: &str,
 ) -> anyhow::Result<Response> {
-    let request = Request::get(address, "/commands/snapshot?streaming=true", IO_TIMEOUT)
-        .header("Authorization", authorization)
-        .tls(tls.map(|tls| tls.filter(address)))
-        .response_timeout(RESPONSE_TIMEOUT);
+    let request = Request::get(
+        address,
+        "/commands/snapshot?streaming=true&hashes=true",
+        IO_TIMEOUT,
+    )
+    .header("Authorization", authorization)
+    .tls(tls.map(|tls| tls.filter(address)))
+    .response_timeout(RESPONSE_TIMEOUT);
     let response = match request.send().await {
         Ok(response) => response,
         Err(error) if error.kind() == ErrorKind::InvalidData && tls.is_none() => {

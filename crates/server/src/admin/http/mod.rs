@@ -8,6 +8,7 @@ pub(crate) mod access;
 mod json;
 mod level;
 mod probes;
+mod redaction;
 mod shed;
 #[cfg(test)]
 mod testing;

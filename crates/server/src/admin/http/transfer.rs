@@ -1,6 +1,7 @@
 //! Implements the `snapshot` and `restore` commands.
 
 use super::access::CallerInfo;
+use super::redaction::redacted_copy;
 use super::{AdminState, json, json_response};
 use crate::admin::commands::Command;
 use crate::admin::query::query;
@@ -24,6 +25,7 @@ use zooid_config::AdminConfig;
 use zooid_http::{FileBody, axum, save};
 use zooid_node::auth::SUPER;
 use zooid_node::transfer::IncomingSnapshot;
+use zooid_proto::internal::POLICY;
 use zooid_proto::records::Acl;
 use zooid_proto::reserved::ADMINISTRATORS;
 use zooid_runtime::internal;
@@ -109,6 +111,9 @@ pub(super) async fn snapshot(
     }
     let streaming = query(asked.unwrap_or_default().as_bytes(), "streaming");
     let streaming = streaming.is_none_or(|value| value.eq_ignore_ascii_case("true"));
+    let wants_hashes =
+        query(asked.unwrap_or_default().as_bytes(), "hashes").is_some_and(|it| it == "true");
+    let hides_hashes = streaming && !(wants_hashes && by.ids.iter().any(|id| id.scheme() == SUPER));
     let (snapshots, dir) = (server.snapshots.clone(), server.dirs.snap_dir());
     let shared = server.shared.clone();
     let working = admin.transfers.working.clone().lock_owned().await;
@@ -119,9 +124,12 @@ pub(super) async fn snapshot(
             tree.approximate_data_size() as u64 + tree.len() as u64 * NODE_BYTES
         };
         check_free_space(space::free(&dir)?.bytes, length)?;
-        let taken = snapshots.take_next().map_err(io::Error::other)?;
+        let mut taken = snapshots.take_next().map_err(io::Error::other)?;
         // Open before a purge can remove it.
-        let file = File::open(&taken.path)?;
+        let mut file = File::open(&taken.path)?;
+        if hides_hashes && shared.tree.read().get(POLICY).is_some() {
+            (file, taken.len) = redacted_copy(file, &dir)?;
+        }
         Ok::<_, io::Error>((taken, file))
     });
     let taken = taken
