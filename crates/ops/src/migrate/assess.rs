@@ -56,6 +56,7 @@ pub fn assess(inspection: &Inspection, to: Target) -> Vec<Finding> {
         findings.extend(closed_node(inspection));
         memory(ensemble, &mut findings);
     } else {
+        findings.extend(super::access::to_java(ensemble));
         findings.push(Finding::new(
             Level::Note,
             "Java",

@@ -3,6 +3,7 @@
 //! [`Inspection`] collects the facts, [`assess`] and [`steps`] evaluate them without I/O, and
 //! [`follow()`] carries out the steps. [`SettingsComparison`] adds the findings about the running Java servers' settings.
 
+mod access;
 mod acls;
 pub(crate) mod assess;
 pub(crate) mod comparison;
