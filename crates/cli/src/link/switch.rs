@@ -51,6 +51,9 @@ pub(super) fn run(args: &SwitchArgs) -> anyhow::Result<ExitCode> {
     };
     let text = executor::block_on(with_session("target", &to, async |target| {
         with_session("source", &from, async |source| {
+            if requires_login(&from).await && !requires_login(&to).await {
+                print_error("warning: only the source requires a login, and links do not copy users or settings");
+            }
             let printer = ProgressPrinter::new();
             let switchover = Switchover {
                 name: &args.name,
@@ -66,6 +69,21 @@ pub(super) fn run(args: &SwitchArgs) -> anyhow::Result<ExitCode> {
     }))??;
     print(&text)?;
     Ok(ExitCode::SUCCESS)
+}
+
+/// Whether the ensemble refuses a client that has only the certificate of `connection`.
+async fn requires_login(connection: &Connection) -> bool {
+    let mut anonymous = connection.clone();
+    (anonymous.security.login, anonymous.auth) = (None, Vec::new());
+    if connection.security.login.is_none() && connection.auth.is_empty() {
+        return false;
+    }
+    let Ok(client) = anonymous.connect(Default::default()).await else {
+        return true;
+    };
+    let is_refused = client.sync("/").await.is_err();
+    client.close().await;
+    is_refused
 }
 
 async fn switch(args: &SwitchArgs, switchover: &Switchover<'_>) -> anyhow::Result<String> {
