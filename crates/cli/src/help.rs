@@ -16,6 +16,7 @@ const GROUPS: [CommandGroup; 8] = [
         ("init", "Write the configuration of a new ensemble"),
         ("check-config", "Check a configuration file and show its settings"),
         ("tls", "Create certificates and diagnose TLS connections"),
+        ("user", "Add, list and remove SASL users"),
         ("passwd", "Set a SASL user's password, on all members or in a file"),
         ("reload", "Apply configuration changes without a restart"),
         ("live", "Liveness probe for the server in this container"),

@@ -1,17 +1,19 @@
-//! `zooid passwd`: manages SASL users and their password hashes on all members, or in one file.
+//! `zooid user` and `zooid passwd`: manage SASL users and their password hashes on all members, or in one file.
 
 use std::fs;
 use std::io::{self, BufRead, ErrorKind, IsTerminal};
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, bail, ensure};
-use clap::Args;
+use clap::{Args, Subcommand};
 use zooid_proto::Secret;
 use zooid_sasl::principal::Principal;
 use zooid_sasl::{Service, Users, users};
 
+use crate::admin_args::AdminArgs;
 use crate::output;
-use crate::reload_args::ReloadOptions;
+use crate::reload_args::{Mode, ReloadOptions};
+use crate::text::{ColumnAlignment, table};
 use zooid_ops::reload::{Edits, UserEdit};
 use zooid_options::password;
 use zooid_store::AtomicFile;
@@ -41,7 +43,130 @@ pub(crate) struct PasswdArgs {
     options: ReloadOptions,
 }
 
+/// Add, list and remove SASL users, and change their passwords.
+///
+/// Users are replicated with the data. Only an administrator can manage them.
+#[derive(Args)]
+#[command(after_help = "Example:\n  zooid user add billing --config zoo.cfg")]
+pub(crate) struct UserArgs {
+    #[command(subcommand)]
+    command: UserCommand,
+}
+
+#[derive(Subcommand)]
+enum UserCommand {
+    /// Add a user. Prompts for the password on a terminal, and otherwise reads it from standard input.
+    #[command(after_help = "Example:\n  zooid user add billing -c zoo.cfg")]
+    Add(PasswordArgs),
+    /// List the users, and where each is stored.
+    #[command(
+        visible_alias = "ls",
+        after_help = "Example:\n  zooid user list --context prod"
+    )]
+    List {
+        /// Print one JSON array instead of text.
+        #[arg(long)]
+        json: bool,
+        #[command(flatten)]
+        admin: AdminArgs,
+    },
+    /// Remove a user, and disconnect its clients.
+    #[command(
+        visible_alias = "rm",
+        after_help = "Example:\n  zooid user remove billing -c zoo.cfg"
+    )]
+    Remove {
+        /// User name.
+        name: String,
+        #[command(flatten)]
+        options: ReloadOptions,
+    },
+    /// Change a user's password. Its connected clients keep their sessions.
+    #[command(after_help = "Example:\n  zooid user passwd billing -c zoo.cfg")]
+    Passwd(PasswordArgs),
+}
+
+#[derive(Args)]
+#[command(mut_arg("password_file", |arg| arg.long("sasl-password-file")))]
+struct PasswordArgs {
+    /// User name.
+    name: String,
+    /// Store only the SCRAM-SHA-256 hash. Apache ZooKeeper clients and kazoo need the DIGEST-MD5 hash, which this omits.
+    #[arg(long)]
+    scram_only: bool,
+    /// Read the password from the first line of this file.
+    #[arg(long = "password-file", value_name = "FILE")]
+    new_password_file: Option<PathBuf>,
+    #[command(flatten)]
+    options: ReloadOptions,
+}
+
+pub(crate) fn run_user(args: UserArgs) -> anyhow::Result<()> {
+    let (user, must_exist, delete) = match args.command {
+        UserCommand::List { json, admin } => return list(&admin, json),
+        UserCommand::Add(user) => (user, false, false),
+        UserCommand::Passwd(user) => (user, true, false),
+        UserCommand::Remove { name, options } => (
+            PasswordArgs {
+                name,
+                scram_only: false,
+                new_password_file: None,
+                options,
+            },
+            true,
+            true,
+        ),
+    };
+    let PasswordArgs {
+        name,
+        scram_only,
+        new_password_file,
+        options,
+    } = user;
+    edit(
+        &PasswdArgs {
+            file: None,
+            name,
+            delete,
+            scram_only,
+            new_password_file,
+            options,
+        },
+        Some(must_exist),
+    )
+}
+
+fn list(admin: &AdminArgs, json: bool) -> anyhow::Result<()> {
+    let (users, failures) = admin.run(zooid_ops::internal::reload::users)?;
+    failures.iter().for_each(|it| output::print_error(it));
+    Ok(output::print(&if json {
+        let objects = users
+            .iter()
+            .map(|(name, source)| serde_json::json!({"name": name, "source": source}));
+        serde_json::to_string_pretty(&Vec::from_iter(objects))? + "\n"
+    } else {
+        let rows = Vec::from_iter(users.into_iter().map(|(name, source)| [name, source]));
+        table(
+            ["name", "source"].map(ColumnAlignment::Text),
+            &rows,
+            usize::MAX,
+        )
+        .join("\n")
+            + "\n"
+    })?)
+}
+
 pub(crate) fn run(args: &PasswdArgs) -> anyhow::Result<()> {
+    let name = &args.name;
+    ensure!(
+        args.file.is_some() || !(name.starts_with(['/', '.']) || Path::new(name).is_file()),
+        "{name} looks like a file: add the user name after it, or use `zooid user`"
+    );
+    edit(args, args.delete.then_some(true))
+}
+
+/// `must_exist` is `None` if the user may be new or known.
+fn edit(args: &PasswdArgs, must_exist: Option<bool>) -> anyhow::Result<()> {
     let name = &args.name;
     let usable = !name.is_empty() && name.trim() == name && !name.starts_with('#');
     ensure!(
@@ -59,20 +184,17 @@ pub(crate) fn run(args: &PasswdArgs) -> anyhow::Result<()> {
     getrandom::fill(&mut random)?;
     match &args.file {
         Some(file) => edit_file(args, file, services, random),
-        None => edit_ensemble(args, services, random),
+        None => edit_ensemble(args, must_exist, services, random),
     }
 }
 
 fn edit_ensemble(
     args: &PasswdArgs,
+    must_exist: Option<bool>,
     services: &[Service],
     random: users::Seed,
 ) -> anyhow::Result<()> {
     let name = &args.name;
-    ensure!(
-        !(name.starts_with(['/', '.']) || Path::new(name).is_file()),
-        "{name} looks like a file: add the user name after it, or run this in another directory"
-    );
     let mut edits = Edits::default();
     edits.user = Some(UserEdit::new(
         name,
@@ -81,9 +203,16 @@ fn edit_ensemble(
         random,
     ));
     edits.is_exclusive = true;
-    args.options.run(edits, false, |reload| {
+    args.options.run(edits, Mode::Apply, |reload| {
         let exists = reload.plans.iter().any(|(_, plan)| plan.has_user);
-        ensure!(exists || !args.delete, "there is no user {name}");
+        ensure!(
+            exists || must_exist != Some(true),
+            "there is no user {name}"
+        );
+        ensure!(
+            !exists || must_exist != Some(false),
+            "the user {name} exists: change its password with `zooid user passwd`"
+        );
         Ok(format!("{} the user {name}", outcome(args, exists)))
     })
 }

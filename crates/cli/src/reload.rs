@@ -5,13 +5,13 @@ use clap::Args;
 use zooid_config::check_reloadable;
 use zooid_ops::reload::Edits;
 
-use crate::reload_args::ReloadOptions;
+use crate::reload_args::{Mode, ReloadOptions};
 
 /// Apply configuration changes on all members without a restart.
 ///
 /// Every member validates its configuration file first. If one refuses, none changes. The log level, limits, the
 /// four-letter whitelist, quota enforcement, users and authentication requirements take effect at once. Other changes are
-/// listed as needing a restart. Only an administrator can reload.
+/// listed as needing a restart. Without --set, the output has each setting and its source. Only an administrator can reload.
 #[derive(Args)]
 #[command(after_help = "Examples:
   zooid reload --config zoo.cfg
@@ -27,6 +27,9 @@ pub(crate) struct ReloadArgs {
     /// Validate and show the changes, without saving or applying them.
     #[arg(long)]
     dry_run: bool,
+    /// Replace an invalid policy with the last valid one, or else with the members' files.
+    #[arg(long, conflicts_with_all = ["set", "unset", "dry_run"])]
+    reset_policy: bool,
     #[command(flatten)]
     options: ReloadOptions,
 }
@@ -41,13 +44,12 @@ pub(crate) fn run(args: ReloadArgs) -> anyhow::Result<()> {
             "{key} is given twice"
         );
     }
-    let done = if args.dry_run {
-        "Dry run: the configuration is valid"
-    } else {
-        "Reloaded the configuration"
+    let (mode, done) = match (args.dry_run, args.reset_policy) {
+        (true, _) => (Mode::DryRun, "Dry run: the configuration is valid"),
+        (_, true) => (Mode::ResetPolicy, "Replaced the policy"),
+        _ => (Mode::Apply, "Reloaded the configuration"),
     };
-    args.options
-        .run(edits, args.dry_run, |_| Ok(done.to_owned()))
+    args.options.run(edits, mode, |_| Ok(done.to_owned()))
 }
 
 fn setting(text: &str) -> Result<(String, String), &'static str> {

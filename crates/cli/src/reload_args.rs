@@ -1,19 +1,27 @@
-//! The options and the report that `zooid reload` and `zooid passwd` share.
+//! The options and the report that `zooid reload`, `zooid user` and `zooid passwd` share.
 
 use anyhow::ensure;
 use clap::Args;
 use zooid_model::terminal::escape;
+use zooid_ops::internal::reload::{changes_policy, commit, policy_plan, reaches_skipped};
 use zooid_ops::reload::{Change, Edits, LockedOutClient, Plan, Reload, Scope};
 
 use crate::admin_args::AdminArgs;
-use crate::output::print;
+use crate::output::{print, print_error};
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Mode {
+    Apply,
+    DryRun,
+    ResetPolicy,
+}
 
 #[derive(Args)]
 pub(crate) struct ReloadOptions {
     /// Proceed even if connected clients are locked out.
     #[arg(long)]
     force: bool,
-    /// Skip members that are down, or that run Apache ZooKeeper or an older release.
+    /// Skip members that run Apache ZooKeeper or an older release, or that are down and would miss the change.
     #[arg(long, conflicts_with = "local")]
     partial: bool,
     /// Change only the member on this host. This needs no quorum.
@@ -28,7 +36,7 @@ impl ReloadOptions {
     pub(crate) fn run(
         &self,
         edits: Edits,
-        is_dry_run: bool,
+        mode: Mode,
         outcome: impl FnOnce(&Reload) -> anyhow::Result<String>,
     ) -> anyhow::Result<()> {
         let scope = match (self.local, self.partial) {
@@ -37,29 +45,49 @@ impl ReloadOptions {
             _ => Scope::All,
         };
         self.admin.run(async |admin| {
+            let shows_settings = edits.settings.is_empty() && edits.user.is_none();
             let reload = Reload::plan(admin, edits, scope).await?;
             let outcome = outcome(&reload)?;
-            print(&report(&reload))?;
+            print(&report(&reload, shows_settings))?;
             ensure!(
                 reload.locked_out() == 0 || self.force,
                 "nothing was changed: {} would be locked out. Give each a valid login, or add --force",
                 counted(reload.locked_out(), "client")
             );
-            if !is_dry_run {
-                reload.apply(admin).await?;
+            if mode != Mode::DryRun && !commit(&reload, admin, mode == Mode::ResetPolicy).await? && changes_policy(&reload) {
+                print_error(
+                    "There is no quorum, or a member runs another release, so only these members' files have the change. Repeat it \
+                     on any skipped member. It joins the policy once all members have it and run this release.",
+                );
             }
             Ok(print(&format!("{outcome} on {}.\n", counted(reload.plans.len(), "member")))?)
         })
     }
 }
 
-fn report(reload: &Reload) -> String {
+fn report(reload: &Reload, shows_settings: bool) -> String {
     let skipped = reload
         .skipped
         .iter()
         .map(|(member, why)| format!("{member}: {why}"));
     let warnings = merged(reload, |plan| plan.warnings.clone());
+    let settings = merged(reload, |plan| {
+        let all = policy_plan(plan)
+            .filter(|_| shows_settings)
+            .into_iter()
+            .flat_map(|it| &it.sources);
+        all.map(|(key, (value, source))| format!("{key}={value} ({source})"))
+            .collect()
+    });
+    let skipped_title = match reaches_skipped(reload) {
+        true => "Skipped (a member with this release gets the change when it returns)",
+        false => "Skipped (repeat the change there later)",
+    };
     let sections = [
+        (
+            "Settings (the other reloadable ones have their defaults)",
+            settings,
+        ),
         (
             "Changes",
             merged(reload, |plan| plan.changes.iter().map(change).collect()),
@@ -72,7 +100,7 @@ fn report(reload: &Reload) -> String {
         ),
         ("Warnings", [warnings, reload.disagreements()].concat()),
         ("Locked out", merged(reload, locked_out)),
-        ("Skipped (repeat the change there later)", skipped.collect()),
+        (skipped_title, skipped.collect()),
     ];
     let mut text = String::new();
     for (title, lines) in sections.iter().filter(|(_, lines)| !lines.is_empty()) {

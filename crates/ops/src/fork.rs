@@ -11,6 +11,7 @@ use std::sync::Arc;
 use anyhow::{Context as _, bail};
 use zooid_backup::lineage::{LINEAGE, Lineage, TimelineFork};
 use zooid_backup::{RENEWED_EPOCHS, RESTORED};
+use zooid_node::internal::GuardedNodes;
 use zooid_node::shared::ServerState;
 use zooid_node::snapshot::SnapshotTask;
 use zooid_node::time::ClockReading;
@@ -88,12 +89,13 @@ impl UsedEpochs {
 /// Moves `state` to a new epoch, expires its sessions and writes a snapshot. Existing files remain.
 ///
 /// `membership` becomes the content of `/zookeeper/config`, which Java does not always rewrite at
-/// startup. `used` has the epochs seen outside this directory.
+/// startup. `used` has the epochs seen outside this directory. `rules` replace the access rules in `state`.
 pub(crate) fn start_epoch(
     dirs: &DataDirs,
     state: RecoveredState,
     membership: &str,
     mut used: UsedEpochs,
+    rules: GuardedNodes,
 ) -> anyhow::Result<NewEpoch> {
     let RecoveredState {
         mut tree,
@@ -124,7 +126,7 @@ pub(crate) fn start_epoch(
     epochs::write(&OsFileSystem, &snap_dir, epochs::ACCEPTED, epoch)?;
     epochs::write(&OsFileSystem, &snap_dir, epochs::CURRENT, epoch)?;
     tree.set_last_processed_zxid(zxid::make(epoch, 0));
-    let expired_sessions = expire_sessions(dirs, &mut tree, time_ms)?;
+    let expired_sessions = log_first_transactions(dirs, &mut tree, time_ms, rules)?;
     let config = tree.get(CONFIG).and_then(|node| node.data());
     if config.unwrap_or_default() != membership.as_bytes() {
         tree.set_config(membership.as_bytes(), zxid::make(epoch, 0), 0);
@@ -158,18 +160,22 @@ pub(crate) fn start_epoch(
     })
 }
 
-/// Logs and applies a `closeSession` transaction for every session, and returns their number.
+/// Logs and applies a `closeSession` transaction for every session, and then the `rules`. Returns the number of sessions.
 ///
 /// A client's locks, watches and cached data belong to the abandoned history, and session expiry is
 /// the one signal that makes every client discard them. The closes are logged, not just left out of
 /// the snapshot, so that a replay across the fork or a DIFF to a lagging member gives the same tree.
-fn expire_sessions(dirs: &DataDirs, tree: &mut Tree, time_ms: i64) -> anyhow::Result<usize> {
+fn log_first_transactions(
+    dirs: &DataDirs,
+    tree: &mut Tree,
+    time_ms: i64,
+    rules: GuardedNodes,
+) -> anyhow::Result<usize> {
     let sessions: Vec<i64> = tree.sessions().keys().copied().collect();
     let epoch_start = tree.last_processed_zxid();
-    let mut batch = LogBatch::new(usize::MAX);
-    for (&client_id, zxid) in sessions.iter().zip(epoch_start + 1..) {
-        // Without a path list the entry stays below `jute.maxbuffer`, and every release reads it.
-        let txn = Txn::CloseSession { paths: None };
+    let mut entries = Vec::new();
+    let mut apply = |tree: &mut Tree, txn: Txn<'static>, client_id, time_ms| {
+        let zxid = tree.last_processed_zxid() + 1;
         let header = TxnHeader {
             client_id,
             cxid: 0,
@@ -178,11 +184,19 @@ fn expire_sessions(dirs: &DataDirs, tree: &mut Tree, time_ms: i64) -> anyhow::Re
             kind: txn.kind(),
         };
         tree.apply(&header, &txn, &mut ());
-        let entry = LogEntry {
+        entries.push(LogEntry {
             header,
             txn,
             digest: None,
-        };
+        });
+    };
+    for &session in &sessions {
+        // Without a path list the entry stays below `jute.maxbuffer`, and every release reads it.
+        apply(tree, Txn::CloseSession { paths: None }, session, time_ms);
+    }
+    rules.replace_in(tree, |tree, txn, time_ms| apply(tree, txn, 0, time_ms));
+    let mut batch = LogBatch::new(usize::MAX);
+    for entry in entries {
         batch.push_with(|out| entry.encode(out))?;
     }
     let options = LogOptions {

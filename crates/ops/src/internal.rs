@@ -2,6 +2,7 @@
 
 pub use crate::readable_secrets::check as check_readable_secrets;
 pub use crate::recover::choices::RecoveryChoices;
+pub use crate::restore::directory::RestoreChoices;
 
 use zooid_backup::PointInTime;
 use zooid_client::Security;
@@ -18,6 +19,36 @@ pub mod migrate {
     pub use crate::migrate::health::{check_health, require_serving_member};
     pub use crate::migrate::inspection::Inspection;
     pub use crate::migrate::plan::steps;
+}
+
+/// The steps of a reload that concern the policy.
+pub mod reload {
+    use crate::administrator::Administrator;
+    use crate::reload::Reload;
+    use std::collections::BTreeMap;
+    pub use zooid_runtime::internal::policy_plan;
+
+    pub fn changes_policy(reload: &Reload) -> bool {
+        reload.changes_policy()
+    }
+
+    pub fn reaches_skipped(reload: &Reload) -> bool {
+        reload.reaches_skipped()
+    }
+
+    pub async fn commit(
+        reload: &Reload,
+        admin: &Administrator,
+        is_reset: bool,
+    ) -> anyhow::Result<bool> {
+        reload.commit(admin, is_reset).await
+    }
+
+    pub async fn users(
+        admin: &Administrator,
+    ) -> anyhow::Result<(BTreeMap<String, String>, Vec<String>)> {
+        crate::reload::users(admin).await
+    }
 }
 
 /// Has one serving member scan its tree for world-writable subtrees.
@@ -41,14 +72,14 @@ pub fn recover_with(
     crate::recover::recover_with(assessment, options, choices)
 }
 
-pub async fn restore_above(
+pub async fn restore_with(
     backup: &BackupSource,
     at: &PointInTime,
     options: &DirectoryOptions,
-    above_zxid: Option<i64>,
+    choices: RestoreChoices,
     notify: &mut dyn FnMut(RestoreWarning),
 ) -> anyhow::Result<DirectoryRestoreResult> {
-    crate::restore::directory::to_directory_above(backup, at, options, above_zxid, notify).await
+    crate::restore::directory::to_directory_with(backup, at, options, choices, notify).await
 }
 
 pub fn kept_by(reset: &crate::reset::Reset<'_>) -> anyhow::Result<zooid_config::Membership> {

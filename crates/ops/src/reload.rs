@@ -1,10 +1,15 @@
 //! Reloads the configuration of an ensemble: on all members, or on none.
+//!
+//! Users and ensemble-wide settings change in one transaction. Without a quorum of this release, and for
+//! the other settings, each member changes its own files.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::hash::{BuildHasher, RandomState};
 
 use anyhow::{Context as _, anyhow, bail, ensure};
+use zooid_config::internal::is_replicated;
 use zooid_runtime::control::reload::{ApplyReload, PlanReload, RevertReload};
+use zooid_runtime::internal::{CommitPolicy, FinishReload, ListUsers, policy_plan};
 pub use zooid_runtime::reload::{Change, Edits, LockedOutClient, Plan, UserEdit, enable};
 
 use crate::administrator::{Administrator, CallError, Member};
@@ -24,6 +29,7 @@ pub enum Scope {
 /// A reload that its members have validated.
 pub struct Reload {
     edits: Edits,
+    scope: Scope,
     /// The effect on each member, by ascending server ID.
     pub plans: Vec<(Member, Plan)>,
     /// The members that [`Scope::Available`] leaves out, each with the reason.
@@ -47,6 +53,9 @@ impl Reload {
             admin.call_all(&request).await?
         };
         let (mut plans, mut skipped, mut refused) = (Vec::new(), Vec::new(), Vec::new());
+        let has_older = replies
+            .iter()
+            .any(|it| matches!(it.1, Err(CallError::Unsupported)));
         for (member, reply) in replies {
             match reply {
                 Ok(plan) => plans.push((Member::new(plan.id, member.address), plan)),
@@ -75,17 +84,121 @@ impl Reload {
         if is_ensemble && (skipped.is_empty() || missing.is_empty()) {
             skipped = missing;
         }
-        ensure!(
-            skipped.is_empty() || scope == Scope::Available,
-            "nothing was changed:{}\nTo change only the other members, add --partial",
-            list(&skipped)
-        );
-        skipped.extend(removed);
-        Ok(Reload {
+        let mut reload = Reload {
             edits,
+            scope,
             plans,
             skipped,
-        })
+        };
+        if has_older || !reload.reaches_skipped() {
+            reload.require_all()?;
+        }
+        reload.skipped.extend(removed);
+        Ok(reload)
+    }
+
+    fn require_all(&self) -> anyhow::Result<()> {
+        ensure!(
+            self.skipped.is_empty() || self.scope != Scope::All,
+            "nothing was changed:{}\nTo change only the other members, add --partial",
+            list(&self.skipped)
+        );
+        Ok(())
+    }
+
+    /// Whether the edits have a part for the policy.
+    pub(crate) fn changes_policy(&self) -> bool {
+        let is_shared =
+            self.edits.user.is_some() || self.edits.settings.keys().any(|key| is_replicated(key));
+        is_shared && (self.scope != Scope::Local || self.plans[0].1.id.is_none())
+    }
+
+    /// Whether the members that are down get all edits when they return.
+    pub(crate) fn reaches_skipped(&self) -> bool {
+        self.changes_policy()
+            && self.submitter().is_some()
+            && self.edits.settings.keys().all(|key| is_replicated(key))
+    }
+
+    /// A member that can submit a change of the policy, unless one that runs would ignore it.
+    fn submitter(&self) -> Option<&Member> {
+        let plans = self
+            .plans
+            .iter()
+            .map(|(member, plan)| Some((member, policy_plan(plan)?)));
+        let serving = plans
+            .collect::<Option<Vec<_>>>()?
+            .into_iter()
+            .filter(|it| it.1.is_serving);
+        // In a reset, a member that has kept the last valid policy restores it.
+        Some(serving.max_by_key(|it| it.1.saved_version)?.0)
+    }
+
+    /// Like [`Reload::apply`]. Returns whether the policy has changed. `is_reset` replaces an invalid one.
+    pub(crate) async fn commit(
+        &self,
+        admin: &Administrator,
+        is_reset: bool,
+    ) -> anyhow::Result<bool> {
+        if let Some(member) = self
+            .submitter()
+            .filter(|_| self.changes_policy() || is_reset)
+        {
+            let plans = self
+                .plans
+                .iter()
+                .filter_map(|it| policy_plan(&it.1).cloned())
+                .collect();
+            let request = CommitPolicy {
+                edits: self.edits.clone(),
+                plans,
+                is_reset,
+            };
+            match admin.call(member, &request).await {
+                Ok(Some(version)) => return self.finish(admin, version).await.map(|()| true),
+                Ok(None) => self.require_all()?,
+                Err(error @ CallError::Unreachable(_)) => bail!(
+                    "{member}: {error}\nAll members have the change or none: run the command again"
+                ),
+                Err(error) => bail!("{member}: {error}"),
+            }
+        }
+        ensure!(
+            !is_reset,
+            "nothing was changed: --reset-policy needs a quorum, and this release on all running members"
+        );
+        self.edit_files(admin).await.map(|()| false)
+    }
+
+    /// Waits until the members have the policy, and applies the changes of their own.
+    async fn finish(&self, admin: &Administrator, version: i64) -> anyhow::Result<()> {
+        let (mut own, mut failed) = (self.edits.clone(), Vec::new());
+        own.settings.retain(|key, _| !is_replicated(key));
+        own.user = None;
+        for (member, plan) in &self.plans {
+            let is_edited =
+                |it: &Change| !own.is_exclusive && !self.edits.settings.contains_key(&it.key);
+            let has_more = !own.settings.is_empty() || plan.changes.iter().any(is_edited);
+            let request = FinishReload {
+                version,
+                edits: has_more.then(|| own.clone()),
+            };
+            match admin.call(member, &request).await {
+                // The member catches up by itself. The change may also have revoked the caller.
+                Err(CallError::Unreachable(_) | CallError::Denied(_)) if !has_more => {}
+                result => failed.extend(
+                    result
+                        .err()
+                        .map(|error| (member.clone(), error.to_string())),
+                ),
+            }
+        }
+        ensure!(
+            failed.is_empty(),
+            "the policy has changed, but:{}\nCorrect that, and run the command again",
+            list(&failed)
+        );
+        Ok(())
     }
 
     /// Returns the number of connected clients that lose access.
@@ -118,8 +231,13 @@ impl Reload {
     /// Applies the reload, even if it locks clients out.
     ///
     /// # Errors
-    /// A member failed. The others are then reverted, and the error names those that could not be.
+    /// A member failed. The error says which members have the change.
     pub async fn apply(&self, admin: &Administrator) -> anyhow::Result<()> {
+        self.commit(admin, false).await.map(drop)
+    }
+
+    /// Changes each member in turn, and reverts them if one fails.
+    async fn edit_files(&self, admin: &Administrator) -> anyhow::Result<()> {
         let id = RandomState::new().hash_one(());
         // In this fixed order, the loser of two concurrent reloads fails before it overtakes the winner.
         for (index, (member, plan)) in self.plans.iter().enumerate() {
@@ -180,6 +298,26 @@ pub async fn set(
         "setting {key} would lock out connected clients"
     );
     reload.apply(admin).await
+}
+
+/// Returns the source of each user, and a message for each member that did not answer.
+pub(crate) async fn users(
+    admin: &Administrator,
+) -> anyhow::Result<(BTreeMap<String, String>, Vec<String>)> {
+    let (replies, failures) = admin.gather(&ListUsers {}).await?;
+    let names = BTreeSet::from_iter(replies.iter().flat_map(|it| it.1.keys()));
+    let users = names.into_iter().map(|name| {
+        let sources = replies
+            .iter()
+            .map(|(member, all)| (member, all.get(name).map_or("none", |it| it)));
+        let source = match Vec::from_iter(BTreeSet::from_iter(sources.clone().map(|it| it.1)))[..] {
+            [common] => common.to_owned(),
+            _ => Vec::from_iter(sources.map(|(member, source)| format!("{source} on {member}")))
+                .join(", "),
+        };
+        (name.clone(), source)
+    });
+    Ok((users.collect(), failures))
 }
 
 /// Returns the servers that are in a membership but have no plan.

@@ -77,7 +77,13 @@ pub fn truncate(config: &Config, is_confirmed: bool) -> anyhow::Result<Option<Tr
     let state = RecoveredState::read_with(dirs, settings.digest)?;
     let membership = state.tree.get(CONFIG).and_then(|node| node.data());
     let membership = String::from_utf8_lossy(membership.unwrap_or_default()).into_owned();
-    fork::start_epoch(dirs, state, &membership, UsedEpochs::of(dirs))?;
+    fork::start_epoch(
+        dirs,
+        state,
+        &membership,
+        UsedEpochs::of(dirs),
+        Default::default(),
+    )?;
     fork::restore_ownership(dirs)?;
     let newest = kept::list_preserved(&*files, dirs)?.pop();
     done.preserved = newest

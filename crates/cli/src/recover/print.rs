@@ -1,7 +1,6 @@
 //! Renders the assessment and the result of a recovery.
 
 use serde::Serialize;
-use zooid_config::OVERRIDES_FILE;
 use zooid_model::id::HexId;
 use zooid_ops::members::RunningMember;
 use zooid_ops::recover::{Assessment, MemberData, Recovery, server_names};
@@ -158,10 +157,6 @@ fn next_steps(out: &mut String, assessment: &Assessment) {
     let mut paragraphs = vec![
         "Next, in this order:".to_owned(),
         "1. If the members change, list them in each zoo.cfg, or in the file that its dynamicConfigFile names.".to_owned(),
-        format!(
-            "Give each new member this member's settings and users, or it may accept clients without a login. They \
-             include {OVERRIDES_FILE} and zooid.users in dataDir, if those exist."
-        ),
         format!(
             "2. If other members run Apache ZooKeeper or an earlier release, copy {} to each before you start any, \
              replacing what is there. They could otherwise form a quorum with an empty tree.",

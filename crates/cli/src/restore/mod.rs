@@ -10,7 +10,7 @@ use anyhow::{Context as _, bail};
 use clap::Args;
 use zooid_backup::{PointInTime, Timeline};
 use zooid_client::Options;
-use zooid_ops::internal::restore_above;
+use zooid_ops::internal::{RestoreChoices, restore_with};
 use zooid_ops::restore::{
     self, BackupSource, DirectoryOptions, LiveOptions, RestoreWarning, Scope, Source,
 };
@@ -61,6 +61,9 @@ pub(crate) struct RestoreArgs {
         allow_hyphen_values = true
     )]
     at: PointInTime,
+    /// Take the users, settings, administrators and limit rules from this point in time [default: latest].
+    #[arg(long, value_name = "POINT", allow_hyphen_values = true, conflicts_with_all = ["into", "exact"])]
+    policy_at: Option<PointInTime>,
     /// The data directory (dataDir) to fill. With --into, the one to read; its server may be running.
     #[arg(long, value_name = "DIR", required_unless_present_any = ["into", "config"])]
     data_dir: Option<PathBuf>,
@@ -173,8 +176,11 @@ fn to_directory(args: &RestoreArgs, backup: &BackupSource) -> anyhow::Result<Exi
         server_id: args.myid,
         exact: args.exact,
     };
-    let above = args.minimum.above_zxid;
-    let run = || block_on(restore_above(backup, &args.at, &options, above, &mut warn));
+    let choices = RestoreChoices {
+        above_zxid: args.minimum.above_zxid,
+        policy_at: args.policy_at,
+    };
+    let run = || block_on(restore_with(backup, &args.at, &options, choices, &mut warn));
     let restored = during("restoring", run)??;
     let mut text = print::restored(&restored, &options);
     if let Some(Ok(config)) = args.config.as_deref().map(zooid_probe::hosts::from_file) {

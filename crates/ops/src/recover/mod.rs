@@ -178,7 +178,7 @@ pub(crate) fn recover_with(
         used.add(member.highest_epoch, member.time_ms);
     }
     used.exceed(choices.above_zxid);
-    let started = fork::start_epoch(dirs, state, "", used)?;
+    let started = fork::start_epoch(dirs, state, "", used, Default::default())?;
     let record = RecoveryRecord {
         time: jiff::Timestamp::now().to_string(),
         from: HexId(*last_zxid),

@@ -7,9 +7,12 @@ use anyhow::{Context as _, bail};
 use serde::Serialize;
 use zooid_backup::{PointInTime, TimelineEntry};
 use zooid_config::internal::CARRIED_OVER;
+use zooid_history::replay_chain;
 use zooid_model::id::HexId;
+use zooid_node::internal::GuardedNodes;
 use zooid_node::recover::RecoveryError;
 use zooid_probe::hosts::ConfigHosts;
+use zooid_proto::internal::POLICY;
 use zooid_proto::members::Membership;
 use zooid_proto::path::CONFIG;
 use zooid_proto::provenance::Provenance;
@@ -82,15 +85,24 @@ pub async fn to_directory(
     options: &DirectoryOptions,
     notify: &mut dyn FnMut(RestoreWarning),
 ) -> anyhow::Result<DirectoryRestoreResult> {
-    to_directory_above(backup, at, options, None, notify).await
+    to_directory_with(backup, at, options, RestoreChoices::default(), notify).await
 }
 
-/// Like [`to_directory`]. All later zxids exceed `above_zxid`.
-pub(crate) async fn to_directory_above(
+/// The options that [`DirectoryOptions`] has no room for.
+#[derive(Clone, Copy, Default)]
+pub struct RestoreChoices {
+    /// All later zxids exceed this one.
+    pub above_zxid: Option<i64>,
+    /// The point whose access rules apply, instead of the newest.
+    pub policy_at: Option<PointInTime>,
+}
+
+/// Like [`to_directory`], with further options.
+pub(crate) async fn to_directory_with(
     backup: &BackupSource,
     at: &PointInTime,
     options: &DirectoryOptions,
-    above_zxid: Option<i64>,
+    choices: RestoreChoices,
     notify: &mut dyn FnMut(RestoreWarning),
 ) -> anyhow::Result<DirectoryRestoreResult> {
     let dirs = &options.dirs;
@@ -119,8 +131,16 @@ pub(crate) async fn to_directory_above(
         fork::restore_ownership(dirs)?;
     }
     let mut used = fork::UsedEpochs::of(dirs);
-    used.exceed(above_zxid);
-    let restored = fill(backup, at, options, (config, used), record, notify).await;
+    used.exceed(choices.above_zxid);
+    let restored = fill(
+        backup,
+        (at, choices.policy_at),
+        options,
+        (config, used),
+        record,
+        notify,
+    )
+    .await;
     if RestoreRecord::read(dirs).is_some_and(|record| record.finished == Some(false)) {
         let dir = dirs.data_dir().display();
         return restored.context(format!(
@@ -133,7 +153,7 @@ pub(crate) async fn to_directory_above(
 /// Replaces the data in the locked directories. `record` lists the files that they hold now.
 async fn fill(
     backup: &BackupSource,
-    at: &PointInTime,
+    (at, policy_at): (&PointInTime, Option<PointInTime>),
     options: &DirectoryOptions,
     (mut config, mut used): (ConfigHosts, fork::UsedEpochs),
     mut record: RestoreRecord,
@@ -151,6 +171,20 @@ async fn fill(
         let (backup, target) = (backup.options(), options.words());
         format!("run:\n  zooid restore {backup} {point} {target}")
     })?;
+
+    // An earlier state must not bring back a password or an administrator.
+    let is_newest = policy_at.is_none() && *at == PointInTime::Latest && backup.timeline.is_none();
+    let mut rules = Ok(GuardedNodes::default());
+    if !(options.exact || is_newest || policy_at == Some(*at)) {
+        let timeline = policy_at.and(backup.timeline.as_ref());
+        let chain = selection
+            .catalog
+            .chain(&policy_at.unwrap_or(PointInTime::Latest), timeline)?;
+        let archive = archive.clone();
+        let read =
+            move || replay_chain(&archive, &chain, None).map(|it| GuardedNodes::of(&it.tree));
+        rules = tokio::task::spawn_blocking(read).await?;
+    }
 
     // The record precedes every change to the data, and is marked finished after the last one.
     record.timeline = selection.chain.timeline.to_string();
@@ -181,6 +215,20 @@ async fn fill(
         let warning;
         (warning, selection) = tokio::task::spawn_blocking(bypass).await?;
         warning?.into_iter().for_each(&mut *notify);
+    };
+    let rules = match rules {
+        Ok(rules) => rules,
+        Err(error) if policy_at.is_some() || state.tree.get(POLICY).is_some() => bail!(
+            "cannot read the users and access rules of a later point: {error}. To restore earlier ones, add --policy-at {:#x}",
+            unpacked.zxid
+        ),
+        // Earlier releases restore such a backup.
+        Err(error) => {
+            notify(RestoreWarning::Damaged(format!(
+                "any later change of the access rules is lost: {error}"
+            )));
+            GuardedNodes::default()
+        }
     };
     let mut provenance = Provenance::default();
     provenance.timeline = archive.epoch_history(&selection.chain.timeline).await?;
@@ -217,7 +265,7 @@ async fn fill(
         };
         // The fork continues this record, so that members can still recognise an unrelated history.
         zooid_store::record::rewrite(&OsFileSystem, dirs, &provenance, unpacked.zxid)?;
-        let started = fork::start_epoch(dirs, state, &membership, used)?;
+        let started = fork::start_epoch(dirs, state, &membership, used, rules)?;
         (restored.epoch, restored.expired_sessions) = (started.epoch, started.expired_sessions);
     }
     if let Some(id) = options.server_id {

@@ -35,6 +35,7 @@ const JSON_RUNS: &[(&str, &str)] = &[
     ("du", "{}"),
     ("limit list", "--server {}"),
     ("admin list", "--data-dir data"),
+    ("user list", "--data-dir data"),
     ("session list", "--data-dir data"),
     ("rebalance", "--data-dir data"),
     ("status", "{} --admin-port {http}"),
