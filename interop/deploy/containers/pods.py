@@ -102,10 +102,10 @@ class Pod(Container):
         self.process = None
         return code
 
-    def inside(self, *words: str) -> subprocess.CompletedProcess[str]:
+    def inside(self, *words: str, input: str | None = None) -> subprocess.CompletedProcess[str]:
         """What `kubectl exec` does."""
         space = ["nsenter", "--target", str(self.first()), "--net", "--pid", "--mount", "--uts"]
-        return subprocess.run([*space, "env", *self.variables, *words], capture_output=True, text=True)
+        return subprocess.run([*space, "env", *self.variables, *words], input=input, capture_output=True, text=True)
 
     def ready(self) -> None:
         eventually(lambda: self.inside(ZOOID, "ready").returncode == 0, "%r is ready" % self)

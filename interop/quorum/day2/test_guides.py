@@ -170,7 +170,7 @@ def test_secure_an_open_ensemble(site):
     site.deploy()
     site.run("rm -r .config prod")
     with site.guide("guides/access") as guide:
-        guide.run("passwd", input="secret\n")
+        guide.run("user add", input="secret\n")
         billing = site.kazoo(**LOGIN)
         anonymous = application()
         anonymous.create("/lock", flags=wire.EPHEMERAL)
@@ -196,7 +196,7 @@ def test_move_the_users_out_of_the_overrides(site):
     output = site.run("zooid reload")
     assert "/var/lib/zooid/zooid.users" in output and "--unset" not in output
     unset = "zooid reload --unset sasl.passwordFile"
-    assert "removes SASL users: billing" in site.run(f"{unset} --dry-run")
+    assert "removes" not in site.run(f"{unset} --dry-run"), "the policy has the user"
     for host in MEMBERS:
         site.run("cp /var/lib/zooid/zooid.users $(sed -n s/^sasl.passwordFile=//p /etc/zooid/zoo.cfg)", host)
     assert "removes" not in site.run(unset)

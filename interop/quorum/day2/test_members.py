@@ -264,7 +264,9 @@ def test_a_reload_withdraws_an_invitation_with_the_previous_settings(deploy):
     d = deploy(spares=1, login=("app", "pw"))
     assert "system properties" not in d.zooid("member", "add", "zk4", "--dry-run").stdout
     outdated = invite(d, "add", "zk4").split()[1:]
-    reloaded = d.zooid("reload", "--set", "sessionRequireClientSASLAuth=true")
+    for host in d.running():
+        host.configure({"sessionRequireClientSASLAuth": "true"})
+    reloaded = d.zooid("reload")
     assert "withdraws the invitation of server.4" in reloaded.stdout + reloaded.stderr
     refused(d.hosts[4], "expired, used or withdrawn", *outdated)
     d.hosts[4].start(invite(d, "add", "zk4"))

@@ -172,17 +172,21 @@ def test_a_member_that_is_down_or_fails(deploy):
     # This file passes validation, but a rename cannot replace it.
     restart(last, f"mount --bind {CONFIG} {CONFIG} && exec zooid serve --config {CONFIG}")
     before = files(d)
-    assert "All members have their previous settings" in refused(d, *command)
+    assert "All members have their previous settings" in refused(d, "reload", "--set", "log.level=debug")
     assert "reverted the last reload" in d.hosts[1].log()
-    assert (files(d), connection_limits(d)) == (before, [60] * 3)
+    assert files(d) == before
+    assert "would lose it in a rollback" in refused(d, "reload", "--set", "maxClientCnxns=100")
+    assert connection_limits(d) == [100] * 3
 
     last.stop()
+    command += ("--set", "log.level=debug")
     assert "--partial" in refused(d, *command)
-    assert connection_limits(d) == [60] * 2
+    assert connection_limits(d) == [100] * 2
     assert "Skipped" in d.zooid(*command, "--partial").stdout
     last.start()
     d.wait_ready()
-    assert "maxClientCnxns differs: 200 on server.1" in d.zooid("reload", "--dry-run").stdout
+    assert connection_limits(d) == [200] * 3
+    assert "log.level differs: debug on server.1" in d.zooid("reload", "--dry-run").stdout
     assert "differs" not in d.zooid(*command).stdout
     restart(last)
     assert connection_limits(d) == [200] * 3
@@ -251,7 +255,9 @@ def test_a_former_super_user_and_a_read_only_password_file(deploy):
     (host.conf / "users").chmod(0o400)
     assert "a copy replaces it" in d.zooid("passwd", "other", input="secret").stdout
     assert accepts(host, "app", "secret") and accepts(host, "other", "secret")
-    assert "sasl:app" in refused(d, "reload", "--unset", "sasl.passwordFile")
+    eventually(lambda: "password file" not in d.zooid("user", "list").stdout, "the copy's users join the policy")
+    d.zooid("reload", "--unset", "sasl.passwordFile")
+    assert accepts(host, "app", "secret")
     d.zooid("reload", "--unset", "administrators")
     assert "revoked" in refused(d, "reload")
 
