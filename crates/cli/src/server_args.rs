@@ -58,7 +58,9 @@ fn resume_pending(sources: &ConfigSources) -> anyhow::Result<()> {
             "reset this server as requested; its data is preserved in {dir}"
         ));
     }
-    Ok(())
+    config
+        .iter()
+        .try_for_each(zooid_ops::internal::finish_reset)
 }
 
 /// Adds the settings of the server's environment scripts, and returns their umask.

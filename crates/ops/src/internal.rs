@@ -92,3 +92,7 @@ pub async fn assess_with(
 ) -> anyhow::Result<Assessment> {
     crate::recover::assess_with(options, choices).await
 }
+
+pub fn finish_reset(config: &zooid_config::Config) -> anyhow::Result<()> {
+    crate::reset::Reset::new(config).finish_at_start()
+}

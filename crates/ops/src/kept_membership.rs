@@ -1,6 +1,5 @@
 //! Keeps a server's last committed membership when a command replaces its data.
 
-use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 
 use anyhow::Context as _;
@@ -87,16 +86,15 @@ impl KeptMembership {
         Ok(())
     }
 
-    /// Like [`KeptMembership::carry_over`], but also drops the version that a server has written to its configuration.
+    /// Like [`KeptMembership::carry_over`], for the version that a server has written to its configuration.
     pub(crate) fn carry_over_configured(&self, config: &Config, label: &str) -> anyhow::Result<()> {
         let has_version = config.settings.reconfig && self.configured.version > CARRIED_OVER;
-        // The owner of the data is the server's user. It has not written a file of another.
-        let owner = |path: &Path| path.metadata().ok().map(|it| it.uid());
-        let file = config.file.as_deref().filter(|file| {
-            has_version && owner(file) == owner(&config.data_dir) && is_rewritable(file)
-        });
+        let file = config
+            .file
+            .as_deref()
+            .filter(|file| has_version && is_rewritable(file));
         let (Some(file), Some(id), Ok(mut current)) = (file, config.my_id, self.current()) else {
-            return self.carry_over(label);
+            return Ok(());
         };
         current.version = CARRIED_OVER;
         let files = ConfigFiles::find(Some(file), &config.data_dir, id, &OsFileSystem);

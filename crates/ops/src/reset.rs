@@ -86,7 +86,9 @@ impl Reset<'_> {
         let (dirs, data_dir) = (&self.dirs, self.dirs.data_dir());
         let _locks = claim::claim(dirs, &OsFileSystem, true)?;
         // From here on, a server completes the reset instead of starting on a part of the files.
-        self.request()?;
+        if !self.is_requested() {
+            self.request()?;
+        }
         finish_emptying(&OsFileSystem, dirs)?;
         let reason = "`zooid reset` moved a ZooKeeper server's data here. Remove it when it is no longer needed.";
         let copy = kept::set_aside(&OsFileSystem, dirs, reason)?;
@@ -98,8 +100,7 @@ impl Reset<'_> {
                 None => OsFileSystem.remove(&path).on("remove", &path)?,
             }
         }
-        KeptMembership::new(Some(self.config), data_dir)
-            .carry_over_configured(self.config, "reset")?;
+        KeptMembership::new(Some(self.config), data_dir).carry_over("reset")?;
         let marker = reset_marker(dirs);
         create_dirs(&dirs.snap_dir())
             .and_then(|()| write_atomically(&marker, "format=1\n"))
@@ -115,6 +116,15 @@ impl Reset<'_> {
             OsFileSystem.sync_dir(dir).on("sync directory", dir)?;
         }
         Ok(copy)
+    }
+
+    /// Completes a reset at the server's start. Only the server knows its configuration file, and may rewrite it.
+    pub(crate) fn finish_at_start(&self) -> anyhow::Result<()> {
+        if reset_marker(&self.dirs).exists() && data_files(&self.dirs)?.is_empty() {
+            KeptMembership::new(Some(self.config), self.dirs.data_dir())
+                .carry_over_configured(self.config, "reset")?;
+        }
+        Ok(())
     }
 
     /// Returns the membership that a reset keeps.
@@ -204,6 +214,7 @@ mod tests {
             };
             let config = || examine(sources.clone()).config.unwrap();
             Reset::new(&config()).run().unwrap();
+            Reset::new(&config()).finish_at_start().unwrap();
             let kept = config().membership.unwrap();
             assert_eq!((kept.members.len(), kept.version), (2, expected));
         }

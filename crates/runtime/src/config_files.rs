@@ -1,7 +1,6 @@
 //! Persists membership changes in the data directory and, for Java, beside the configuration file.
 
 use std::io;
-use std::os::unix::fs::{MetadataExt as _, chown};
 use std::path::{Path, PathBuf};
 use zooid_config::internal::{
     MembershipChoice, configured_membership, membership_file, read_stored_versions,
@@ -314,7 +313,7 @@ fn forget_proposal(files: &dyn FileSystem, base: &Path, version: i64) -> Result<
     sync_parent(files, base)
 }
 
-/// Replaces a file atomically, with the owner and permissions of `like`: a crash leaves either the old or the new content.
+/// Replaces a file atomically, with the permissions of `like`: a crash leaves either the old or the new content.
 fn replace(
     files: &dyn FileSystem,
     path: &Path,
@@ -326,7 +325,6 @@ fn replace(
     // The configuration may contain passwords. Not every file system has permissions.
     if let Some(Ok(original)) = like.map(std::fs::metadata) {
         let _ = std::fs::set_permissions(&draft, original.permissions());
-        let _ = chown(&draft, Some(original.uid()), Some(original.gid()));
     }
     file.write_at(text, 0).on("write to", &draft)?;
     file.sync_data().on("sync", &draft)?;
