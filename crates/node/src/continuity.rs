@@ -24,14 +24,21 @@ pub(crate) struct Continuity {
     standalone_after: Option<i64>,
     /// The last recorded epoch of an intact server that has crashed. The record can miss that epoch's end.
     crash_epoch: Option<i64>,
-    /// The first transaction after a gap that an earlier replay has found.
-    pub(crate) after_gap: Option<i64>,
+    /// A gap that an earlier replay has found.
+    pub(crate) gap: Option<Gap>,
     /// The newest change in the snapshot. Java's snapshots can be fuzzy up to the end of that epoch.
     pub(crate) newest_in_snapshot: i64,
     /// The earliest unrecorded start of an epoch that no digest has confirmed.
     unconfirmed: Option<UnconfirmedStart>,
     /// That start, once a later transaction builds on another tree than the log yields.
-    contradicted: Option<i64>,
+    contradicted: Option<Gap>,
+}
+
+/// Transactions are missing at an epoch boundary between these two.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct Gap {
+    earliest_start: i64,
+    revealed_by: i64,
 }
 
 #[derive(Debug, Clone)]
@@ -63,10 +70,15 @@ impl Continuity {
         if is_boundary && RepairSafeguard::EpochGapsDetected.applies() {
             let skips_commit =
                 (previous + 1..zxid).contains(&self.committed) && counter(self.committed) > 0;
-            if skips_commit
-                || self.after_gap == Some(zxid)
-                || self.timeline.has_gap(previous, zxid, txn)
+            let gap = self.gap.filter(|it| it.earliest_start == zxid);
+            if let Some(Gap { revealed_by, .. }) =
+                gap.filter(|it| epoch(it.revealed_by) > epoch(zxid))
             {
+                return Err(format!(
+                    "transactions after {previous:#x} are missing, here or at the end of a later epoch before {revealed_by:#x}"
+                ));
+            }
+            if skips_commit || gap.is_some() || self.timeline.has_gap(previous, zxid, txn) {
                 return Err(format!("transactions after {previous:#x} are missing"));
             }
         }
@@ -109,15 +121,18 @@ impl Continuity {
             && contradicts(tree, txn)
     }
 
-    /// Records that the tree contradicts the unconfirmed start, perhaps only by its digest. Returns whether there is one.
-    pub(crate) fn reject_start(&mut self, is_only_digest: bool) -> bool {
+    /// Records that a transaction contradicts the unconfirmed start, perhaps only by its digest. Returns whether there is one.
+    pub(crate) fn reject_start(&mut self, revealed_by: i64, is_only_digest: bool) -> bool {
         let Some(start) = self.unconfirmed.take() else {
             return false;
         };
         self.timeline = start.fallback;
         // A diverged leader leaves the same bytes. The members then compare their digests at run time.
         if !(is_only_digest && start.follows_crash) {
-            self.contradicted.get_or_insert(start.zxid);
+            self.contradicted.get_or_insert(Gap {
+                earliest_start: start.zxid,
+                revealed_by,
+            });
         }
         true
     }
@@ -128,8 +143,8 @@ impl Continuity {
         self.contradicted.take_if(|_| matches);
     }
 
-    /// Returns the proven timeline, and the first transaction after a gap.
-    pub(crate) fn finish(self) -> (Timeline, Option<i64>) {
+    /// Returns the proven timeline, and any gap.
+    pub(crate) fn finish(self) -> (Timeline, Option<Gap>) {
         let timeline = self.unconfirmed.map_or(self.timeline, |it| it.fallback);
         (timeline, self.contradicted)
     }
@@ -144,7 +159,8 @@ pub(crate) fn operations<'t>(txn: &'t Txn<'t>) -> &'t [Txn<'t>] {
 }
 
 /// Whether `txn` builds on a change that `tree` does not have: it skips a version, needs a node that is
-/// missing, or creates one that exists. It may overwrite that change, which its digest then cannot reveal.
+/// missing, creates one that exists, or deletes one with children.
+/// It may overwrite that change, which its digest then cannot reveal.
 pub(crate) fn contradicts(tree: &Tree, txn: &Txn<'_>) -> bool {
     // The tree has the state before a multi, so only the first change of each field is checked.
     let (mut created_or_deleted, mut updated) = (BTreeSet::new(), BTreeSet::new());
@@ -160,7 +176,11 @@ pub(crate) fn contradicts(tree: &Tree, txn: &Txn<'_>) -> bool {
             Txn::CreateContainer(it) => (parent(path), 2, it.parent_cversion),
             Txn::CreateTtl(it) => (parent(path), 2, it.parent_cversion),
             Txn::Delete(_) | Txn::DeleteContainer(_) => {
-                return created_or_deleted.insert(path) && tree.get(path).is_none();
+                let is_first = created_or_deleted.is_empty();
+                let is_wrong = tree
+                    .get(path)
+                    .is_none_or(|node| is_first && node.child_count() > 0);
+                return created_or_deleted.insert(path) && is_wrong;
             }
             _ => return false,
         };

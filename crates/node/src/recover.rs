@@ -396,7 +396,7 @@ impl RecoveryTarget for Recovery<'_> {
         let matched = self.digests.unresolved.is_none();
         self.apply(at, &entry);
         if (contradicts || matched && self.digests.unresolved.is_some())
-            && self.continuity.reject_start(!contradicts)
+            && self.continuity.reject_start(at.zxid, !contradicts)
         {
             // No learner may be synchronised across it.
             self.tail.clear();

@@ -56,7 +56,8 @@ fn skips_changes(
         .neighbours()
         .for_each(|entry| tracked.add(&entry.txn));
     let verdict = boundary.replay(&tracked, first_zxid)?;
-    if verdict == Some(false) {
+    // As at a start, a later trace points to a later boundary, and not to the beginning of the ensemble.
+    if verdict == Some(false) || next == zooid_proto::zxid::make(1, 1) && previous == 0 {
         return Ok(verdict);
     }
     let snapshots = Vec::from_iter(dirs.snapshots(files)?.iter().map(|file| file.zxid));

@@ -97,9 +97,9 @@ impl PrefixSearch<'_> {
             }
         }
         let (timeline, gap) = std::mem::take(&mut recovery.continuity).finish();
-        if gap.is_some() && gap != self.continuity.after_gap {
+        if gap.is_some() && gap != self.continuity.gap {
             // Replay again, up to the gap.
-            self.continuity.after_gap = gap;
+            self.continuity.gap = gap;
             return Ok(None);
         }
         // In a later epoch, only a digest can show that nothing came before the logs.

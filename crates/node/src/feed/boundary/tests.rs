@@ -228,6 +228,21 @@ fn only_a_digest_shows_that_a_later_epoch_began_with_an_empty_tree() {
 }
 
 #[test]
+fn a_late_trace_names_the_range_of_boundaries() {
+    let files = directory("nodigest snapshot create/a | create/a/b -delete/a/b | connect delete/a");
+    let error = start(&files, Redundancy::Standalone)
+        .err()
+        .unwrap()
+        .to_string();
+    assert!(
+        error.contains("after 0x100000001") && error.contains("before 0x300000002"),
+        "{error}"
+    );
+    let files = directory("nodigest snapshot create/a -set/a | set/a");
+    assert_eq!(skips_changes(&files, &dirs(), 0, make(1, 1)).unwrap(), None);
+}
+
+#[test]
 fn a_leader_sends_no_log_across_a_deleted_one() {
     for (script, is_sent) in [
         ("snapshot create/a create/b | connect", true),
