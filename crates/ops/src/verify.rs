@@ -4,13 +4,15 @@ use std::path::PathBuf;
 
 use zooid_config::Config;
 use zooid_node::disk::resolve_epochs;
+use zooid_node::internal::with_verified_boundaries;
 use zooid_node::recover::{RecoveredTree, RecoveryError};
 use zooid_node::startup::{self, Damage, Redundancy, StartupError};
 use zooid_proto::provenance::RecoveryCause;
 use zooid_proto::records::Acl;
 use zooid_proto::txn::LogEntry;
-use zooid_proto::zxid::epoch;
+use zooid_proto::zxid::follows;
 use zooid_runtime::StartError;
+use zooid_store::internal::has_gap;
 use zooid_store::kept::{PreservedData, list_preserved};
 use zooid_store::layout::{LOCK_FILE, ZxidFile};
 use zooid_store::log_reader::{EndReason, LogReader};
@@ -89,7 +91,7 @@ pub struct LogReport {
 /// A defect in a log file. Offsets are in bytes from the start of the file.
 #[derive(Debug, thiserror::Error)]
 pub enum LogDefect {
-    /// The zxids of one epoch are not consecutive.
+    /// Transactions are missing between two entries.
     #[error("transactions between {after:#x} and {before:#x} are MISSING before offset {offset}")]
     Gap {
         /// The last zxid before the gap.
@@ -263,7 +265,13 @@ pub fn verify_with_repairs(
         }
         let (count, mut last_zxid) = (log_files.len(), None);
         for (index, file) in log_files.into_iter().enumerate() {
-            logs.push(check_log(files, file, index + 1 == count, &mut last_zxid));
+            logs.push(check_log(
+                files,
+                dirs,
+                file,
+                index + 1 == count,
+                &mut last_zxid,
+            ));
         }
         simulate_startup(files, dirs, config, &mut warnings, &mut repair)
     });
@@ -346,6 +354,7 @@ impl SnapshotSink for SnapshotCounts {
 /// Reads one log. `last_zxid` carries the highest zxid from one file to the next.
 fn check_log(
     files: &dyn FileSystem,
+    dirs: &DataDirs,
     file: ZxidFile,
     is_newest: bool,
     last_zxid: &mut Option<i64>,
@@ -360,7 +369,7 @@ fn check_log(
         log.defects.push(LogDefect::Empty);
         return log;
     }
-    let defect = match read_entries(files, &mut log, last_zxid) {
+    let defect = match read_entries(files, dirs, &mut log, last_zxid) {
         Ok(None) => return log,
         Ok(Some(offset)) if is_newest => LogDefect::TornTail(offset),
         Ok(Some(offset)) => LogDefect::Truncated(offset),
@@ -374,6 +383,7 @@ fn check_log(
 /// Adds each entry to `log`. Returns the offset of an incomplete last entry.
 fn read_entries(
     files: &dyn FileSystem,
+    dirs: &DataDirs,
     log: &mut LogReport,
     last_zxid: &mut Option<i64>,
 ) -> Result<Option<u64>, StoreError> {
@@ -381,8 +391,10 @@ fn read_entries(
     while let Some(entry) = reader.next_entry()? {
         let (zxid, offset) = (entry.zxid, entry.offset);
         if let Some(after) = *last_zxid
-            && epoch(after) == epoch(zxid)
             && zxid > after + 1
+            && (!follows(after, zxid)
+                || has_gap(files, &with_verified_boundaries(dirs.clone()), after, zxid)
+                    .unwrap_or(true))
         {
             log.defects.push(LogDefect::Gap {
                 after,
