@@ -83,3 +83,21 @@ pub(crate) fn restrict_overrides(config: &Config) {
         tracing::warn!(file = %file.display(), %error, "cannot hide a password hash from other users");
     }
 }
+
+/// Keeps other users from the snapshots, the logs and their preserved copies, once those have password hashes.
+pub(crate) fn restrict_data(dirs: &zooid_store::DataDirs) {
+    let entries = [dirs.data_dir(), dirs.data_log_dir()]
+        .into_iter()
+        .flat_map(std::fs::read_dir)
+        .flatten()
+        .flatten();
+    for entry in entries {
+        let name = entry.file_name().to_string_lossy().into_owned();
+        let is_copy = name.starts_with("zooid-") && name.ends_with(|c: char| c.is_ascii_digit());
+        if (is_copy || name == "version-2")
+            && let Err(error) = restrict(&entry.path(), OTHERS)
+        {
+            tracing::warn!(path = %entry.path().display(), %error, "cannot keep other users from the policy's password hashes");
+        }
+    }
+}

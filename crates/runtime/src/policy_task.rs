@@ -3,6 +3,7 @@
 //! Those come from release 0.1.1, from edited files, and from commands that found no quorum.
 
 use crate::admin::cluster;
+use crate::file_modes::restrict_data;
 use crate::operator::Waker;
 use crate::reload::commit::{Commit, PolicyChange};
 use crate::reload::{run_step, with_reloader};
@@ -35,7 +36,7 @@ pub(crate) fn start(server: &Arc<Server>) {
 }
 
 async fn run(server: Weak<Server>, changed: Arc<Notify>) {
-    let (mut version, mut fault) = (0, None);
+    let (mut version, mut fault, mut restricted) = (0, None, None);
     while let Some(server) = server
         .upgrade()
         .filter(|it| !it.runtime().core.has_exited())
@@ -71,6 +72,12 @@ async fn run(server: Weak<Server>, changed: Arc<Notify>) {
                     );
                 }
             }
+        }
+        // A repair replaces the tree, and may leave a new copy.
+        let repairs = Some((server.shared.generation(), server.shared.is_running()));
+        if policy.has_hashes() && std::mem::replace(&mut restricted, repairs) != repairs {
+            let dirs = server.dirs.clone();
+            tokio::task::spawn_blocking(move || restrict_data(&dirs));
         }
         (version, fault) = (policy.version, now);
         let leads = server.shared.is_running() && !server.shared.is_learning();

@@ -32,7 +32,7 @@ def status(d):
 
 
 def wait_for_agreement(d):
-    eventually(lambda: not re.search("policy|access rules|would lose|Unavailable", status(d)), lambda: status(d))
+    eventually(lambda: not re.search("the policy (is|in)|only administrators|access rules|would lose|Unavailable", status(d)), lambda: status(d))
 
 
 def wipe(host):
@@ -172,6 +172,7 @@ def test_users_are_listed_and_their_hashes_stay_on_the_members(deploy):
     shown = [http(f"/v1/{route}{node}").decode() for route in ("nodes", "history")]
     shown += [d.zooid("cli", "export", "/zookeeper/policy").stdout, host.zooid("log", "--data-dir", DATA, "--json").stdout]
     assert [text for text in shown if re.search("ZPL|AFpQT", text)] == []
+    eventually(lambda: (host.data / "version-2").stat().st_mode & 0o007 == 0, "other users lose access to the logs")
     snapshot = http("/commands/snapshot")
     assert b"\0ZPL" in snapshot and b"SCRAM" not in snapshot
     (d.folder / "copy/version-2").mkdir(parents=True)
