@@ -22,6 +22,7 @@ pub(super) fn report(
     found: &[Finding],
     to: Target,
 ) -> String {
+    let target = if to == Target::Java { " --to java" } else { "" };
     let steps = steps(ensemble, to, &[]);
     let mut out = members(ensemble);
     let _ = write!(out, "\n{}", ensemble.describe_size());
@@ -52,10 +53,10 @@ pub(super) fn report(
         _ if steps.is_empty() => Ok(()),
         Level::Risk => writeln!(
             out,
-            "\nMigration is possible, with {} to review first. Next: zooid migrate follow",
+            "\nMigration is possible, with {} to review first. Next: zooid migrate follow{target}",
             counted(count(Level::Risk), "risk")
         ),
-        _ => writeln!(out, "\nSafe. Next: zooid migrate follow"),
+        _ => writeln!(out, "\nSafe. Next: zooid migrate follow{target}"),
     };
     out
 }

@@ -36,7 +36,8 @@ pub(super) fn restored(restored: &DirectoryRestoreResult, options: &DirectoryOpt
     format!(
         "{}: {nodes} nodes as of {point}; {expired_sessions} sessions expired\n\
          {next}. Never start it alongside members that kept their data: their later writes would be lost\n\
-         Settings and users are not restored: a server that has lost them may accept clients without a login\n",
+         The policy's users and settings are those of the newest point, or of --policy-at. A backup from 0.1.1 has none, so \
+         its server may accept clients without a login\n",
         options.dirs.data_dir().display()
     )
 }
