@@ -65,6 +65,18 @@ pub(crate) fn is_login_setting(name: &str) -> bool {
     })
 }
 
+/// Whether a line admits more clients than its absence does.
+pub(crate) fn grants_access(name: &str, value: &str) -> bool {
+    lookup::find(name).is_some_and(|spec| match spec.key {
+        Key::SuperDigest
+        | Key::SaslSuperUser
+        | Key::Administrators
+        | Key::AllowSaslFailedClients => true,
+        Key::ApiAccess => value.eq_ignore_ascii_case("all"),
+        _ => false,
+    })
+}
+
 /// Identifies a replaced value. Only administrators see it.
 pub(crate) fn fingerprint(value: &str) -> i64 {
     let mix = |hash, byte| zooid_proto::random::mix(hash ^ u64::from(byte));
@@ -92,6 +104,21 @@ impl Policy {
     /// Whether it may have the hash of a password.
     pub fn has_hashes(&self) -> bool {
         self.has_users() || self.settings.contains_key(Key::SuperDigest.spec().name)
+    }
+
+    /// Returns to the values of `earlier` with a new version, so that files which include this one follow.
+    pub fn revert_to(&mut self, earlier: &Policy) {
+        self.version = self.version.max(earlier.version) + 1;
+        for (entries, wanted) in [
+            (&mut self.settings, &earlier.settings),
+            (&mut self.users, &earlier.users),
+        ] {
+            entries.values_mut().for_each(|entry| entry.value = None);
+            entries.extend(wanted.clone());
+            entries
+                .values_mut()
+                .for_each(|entry| entry.version = self.version);
+        }
     }
 
     /// Removes everything from which a password could be guessed. Requirements and removed users remain.

@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 
 use zooid_proto::text::decode_lossy;
 
-use crate::policy::{Policy, PolicyEntry, fingerprint, is_replicated};
+use crate::policy::{Policy, PolicyEntry, fingerprint, grants_access, is_replicated};
 use crate::properties;
 use crate::reloadable::{override_lines, with_override};
 use crate::rewrite::{natural_lines, with_setting};
@@ -68,7 +68,7 @@ impl ConfigTexts {
     /// Applies the changes that these files have missed, except to the lines that an operator has edited
     /// since the server read `previous`.
     pub fn updated(&self, policy: &Policy, previous: &ConfigTexts) -> ConfigTexts {
-        let mut texts = self.clone();
+        let (mut texts, saved) = (self.clone(), policy.version_in(&self.overrides));
         if let Some(config) = texts.config.as_mut().filter(|_| self.is_config_writable) {
             let (version, lines) = (policy.version_in(config), self.configured());
             let (missed, before) = (
@@ -78,8 +78,12 @@ impl ConfigTexts {
             for (&name, entry) in &missed {
                 // A generated file has no marker, so only a value that was never replaced shows an edit.
                 let is_edited = lines.get(name).is_some_and(|value| {
+                    let has_returned = entry.value.is_none()
+                        && entry.version <= saved
+                        && !grants_access(name, value);
                     before.get(name) != Some(value)
-                        || version == 0 && !entry.replaced.contains(&fingerprint(value))
+                        || version == 0
+                            && (has_returned || !entry.replaced.contains(&fingerprint(value)))
                 });
                 if !is_edited {
                     *config = with_setting(config, name, entry.value.as_deref());
@@ -89,11 +93,10 @@ impl ConfigTexts {
                 policy.mark(config);
             }
         }
-        let version = policy.version_in(&self.overrides);
-        if version < policy.version {
+        if saved < policy.version {
             let (overrides, mark) = (&mut texts.overrides, "\u{feff}".as_bytes());
             *overrides = overrides.strip_prefix(mark).unwrap_or(overrides).to_vec();
-            for (name, entry) in entries_after(&policy.settings, version) {
+            for (name, entry) in entries_after(&policy.settings, saved) {
                 let value = entry.value.as_deref().filter(|_| !self.is_config_writable);
                 *overrides = with_override(overrides, name, value);
             }
@@ -121,12 +124,24 @@ impl ConfigTexts {
     }
 
     /// The fingerprint of the configured value that a change of `name` replaces, if it must not return.
-    pub fn replaced_by(&self, policy: &Policy, name: &str, is_removal: bool) -> Option<i64> {
+    pub fn replaced_by(&self, name: &str, is_removal: bool) -> Option<i64> {
         let value = self.configured().remove(name)?;
-        let stored = policy.settings.get(name).and_then(|it| it.value.as_ref());
-        // Operators copy a setting to the source of their file, and then unset it.
-        let may_return = is_removal && (stored == Some(&value) || !self.is_config_writable);
-        (!may_return).then(|| fingerprint(&value))
+        // Removing an override uncovers the value in a read-only file.
+        (self.is_config_writable || !is_removal).then(|| fingerprint(&value))
+    }
+
+    /// The settings whose values under the policy are not those in the files.
+    pub fn unsaved(&self, policy: &Policy) -> Vec<String> {
+        let merged = |it: &ConfigTexts| {
+            BTreeMap::from_iter(it.configured().into_iter().chain(it.overridden()))
+        };
+        let (written, effective) = (merged(self), merged(&self.updated(policy, self)));
+        policy
+            .settings
+            .keys()
+            .filter(|&name| written.get(name) != effective.get(name))
+            .cloned()
+            .collect()
     }
 
     /// The settings that this member has changed, and that it would lose with its files.
@@ -146,6 +161,11 @@ impl ConfigTexts {
         });
         changes.collect()
     }
+}
+
+/// Whether a file includes any policy.
+pub fn has_marker(text: &[u8]) -> bool {
+    decode_lossy(text).contains(MARKER)
 }
 
 /// The lines of each user in a password file.

@@ -65,6 +65,14 @@ pub(crate) fn findings(survey: &Survey) -> Vec<Finding> {
                 advice,
             );
         }
+        if !report.unsaved.is_empty() {
+            let text = format!(
+                "the policy overrides its files for {}",
+                join(report.unsaved.iter().take(MAX_DETAILS))
+            );
+            let advice = "change these with `zooid reload` or `zooid user`. An earlier release would use the files";
+            add(Level::Note, &text, advice);
+        }
         if !report.local_changes.is_empty() {
             let text = format!(
                 "has changes that a new disk would lose: {}",
@@ -97,7 +105,9 @@ pub(crate) fn findings(survey: &Survey) -> Vec<Finding> {
                 Some(format!("{name} is {}", differences(values)?))
             });
         let text = match Vec::from_iter(details.take(MAX_DETAILS)).join(". ") {
-            details if details.is_empty() => format!("{groups}. An administrator sees which rules"),
+            details if details.is_empty() => {
+                format!("{groups}. An administrator's context shows which rules")
+            }
             details => details,
         };
         let advice =

@@ -65,6 +65,8 @@ pub struct AccessReport {
     pub conflict: Option<String>,
     /// Why it could not save the policy in its files.
     pub save_error: Option<String>,
+    /// The settings and, for an administrator, the users that the policy overrides in its files.
+    pub unsaved: Vec<String>,
     /// The fingerprints of the changes that are not in the policy, by setting or for all `users`.
     pub local_changes: BTreeMap<String, u32>,
     /// Whether Apache ZooKeeper would have other access rules with its files.

@@ -96,3 +96,7 @@ pub async fn assess_with(
 pub fn finish_reset(config: &zooid_config::Config) -> anyhow::Result<()> {
     crate::reset::Reset::new(config).finish_at_start()
 }
+
+pub fn may_have_hashes(source: &crate::backup::Source<'_>) -> bool {
+    crate::backup::may_have_hashes(source)
+}

@@ -30,6 +30,8 @@ pub enum Scope {
 pub struct Reload {
     edits: Edits,
     scope: Scope,
+    /// Whether a member runs a server that cannot reload.
+    has_older: bool,
     /// The effect on each member, by ascending server ID.
     pub plans: Vec<(Member, Plan)>,
     /// The members that [`Scope::Available`] leaves out, each with the reason.
@@ -87,10 +89,11 @@ impl Reload {
         let mut reload = Reload {
             edits,
             scope,
+            has_older,
             plans,
             skipped,
         };
-        if has_older || !reload.reaches_skipped() {
+        if !reload.reaches_skipped() {
             reload.require_all()?;
         }
         reload.skipped.extend(removed);
@@ -115,7 +118,8 @@ impl Reload {
 
     /// Whether the members that are down get all edits when they return.
     pub(crate) fn reaches_skipped(&self) -> bool {
-        self.changes_policy()
+        !self.has_older
+            && self.changes_policy()
             && self.submitter().is_some()
             && self.edits.settings.keys().all(|key| is_replicated(key))
     }

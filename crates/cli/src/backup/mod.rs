@@ -196,6 +196,11 @@ fn create(args: &CreateArgs) -> anyhow::Result<ExitCode> {
         age_ms: args.retain_days.map(|days| i64::from(days) * DAY_MS),
         snapshots: args.retain_snapshots.map(|count| count as usize),
     };
+    if args.archive.key_file.is_none() && zooid_ops::internal::may_have_hashes(&source) {
+        crate::output::print_error(
+            "warning: the backup has the password hashes of any users in the policy: encrypt it with --key-file",
+        );
+    }
     let archive = args.archive.open()?;
     let run = || executor::block_on(backup::create(&archive, source, retention));
     let created = during("backing up", run)??;

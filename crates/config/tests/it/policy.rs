@@ -23,8 +23,7 @@ fn policy(value: Option<&str>) -> Policy {
         secret: [b's'; 32],
         ..Policy::default()
     };
-    let replaced =
-        texts("api.access=all", "", true).replaced_by(&policy, "api.access", value.is_none());
+    let replaced = texts("api.access=all", "", true).replaced_by("api.access", value.is_none());
     let entry = PolicyEntry {
         version: 7,
         value: value.map(str::to_owned),
@@ -103,6 +102,35 @@ fn a_reload_applies_an_edit_back_to_a_replaced_value() {
         Some("all")
     );
     assert!(loaded.local_changes(&policy).is_empty());
+}
+
+#[test]
+fn after_an_unset_a_generated_line_returns_unless_it_grants_access() {
+    for (line, returns) in [("api.access=none", true), ("api.access=all", false)] {
+        let (mut policy, unsaved) = (policy(None), texts(line, OUTDATED, true));
+        policy
+            .settings
+            .get_mut("api.access")
+            .unwrap()
+            .replaced
+            .extend(unsaved.replaced_by("api.access", true));
+        assert_eq!(unsaved.unsaved(&policy), ["api.access"]);
+        assert_eq!(
+            texts(line, CURRENT, true).unsaved(&policy).is_empty(),
+            returns,
+            "{line}"
+        );
+    }
+}
+
+#[test]
+fn a_reverted_policy_changes_the_files_that_include_the_later_one() {
+    let (mut policy, files) = (
+        policy(Some("none")),
+        texts(&format!("{CURRENT}api.access=none"), CURRENT, true),
+    );
+    policy.revert_to(&Policy::default());
+    assert!(files.updated(&policy, &files).configured().is_empty());
 }
 
 #[test]

@@ -5,7 +5,8 @@ use crate::acl::policy_acl;
 use crate::administrators::{REVOKED, is_revocation};
 use crate::limits::Rule;
 use crate::policy_node::deletion_order;
-use zooid_proto::internal::POLICY;
+use zooid_config::internal::Policy;
+use zooid_proto::internal::{POLICY, is_policy};
 use zooid_proto::path;
 use zooid_proto::records::Acl;
 use zooid_proto::reserved::{ADMINISTRATORS, LIMITS};
@@ -60,6 +61,24 @@ impl GuardedNodes {
         }
         nodes.sort_by(|one, other| one.path.cmp(&other.path));
         GuardedNodes(nodes)
+    }
+
+    /// Makes this policy succeed that of `newest`, which surviving files may include.
+    pub fn supersede(&mut self, newest: GuardedNodes) {
+        let decode = |node: &GuardedNode| Policy::decode(&node.data).ok();
+        if let Some(mut policy) = newest.0.iter().find_map(decode) {
+            policy.revert_to(&self.0.iter().find_map(decode).unwrap_or_default());
+            self.0.retain(|node| !is_policy(&node.path));
+            let nodes = [
+                (POLICY.to_owned(), Vec::new()),
+                (format!("{POLICY}/{}", policy.version), policy.encode()),
+            ];
+            self.0.extend(nodes.map(|(path, data)| GuardedNode {
+                path,
+                data,
+                ctime: policy.version,
+            }));
+        }
     }
 
     /// Replaces the same subtrees of `tree`. A server that has never had one takes the snapshot's.

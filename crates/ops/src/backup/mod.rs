@@ -37,6 +37,17 @@ pub struct Server<'a> {
     pub tls: Option<&'a Tls>,
 }
 
+/// Whether a backup from `source` can include a policy with its hashes.
+pub(crate) fn may_have_hashes(source: &Source<'_>) -> bool {
+    match source {
+        Source::Directory { data_dir, .. } => {
+            std::fs::read(data_dir.join(zooid_config::OVERRIDES_FILE))
+                .is_ok_and(|it| zooid_config::internal::has_marker(&it))
+        }
+        Source::Download { auth, .. } => auth.is_some_and(|(scheme, _)| scheme == "Bearer"),
+    }
+}
+
 impl Server<'_> {
     fn single_address(&self) -> anyhow::Result<String> {
         let mut addresses = hosts::parse(self.address).map_err(anyhow::Error::msg)?;

@@ -175,15 +175,22 @@ async fn fill(
     // An earlier state must not bring back a password or an administrator.
     let is_newest = policy_at.is_none() && *at == PointInTime::Latest && backup.timeline.is_none();
     let mut rules = Ok(GuardedNodes::default());
-    if !(options.exact || is_newest || policy_at == Some(*at)) {
-        let timeline = policy_at.and(backup.timeline.as_ref());
-        let chain = selection
-            .catalog
-            .chain(&policy_at.unwrap_or(PointInTime::Latest), timeline)?;
+    if !(options.exact || is_newest) {
+        let newest = selection.catalog.chain(&PointInTime::Latest, None)?;
+        let chosen = policy_at
+            .map(|at| selection.catalog.chain(&at, backup.timeline.as_ref()))
+            .transpose()?;
         let archive = archive.clone();
         let read =
-            move || replay_chain(&archive, &chain, None).map(|it| GuardedNodes::of(&it.tree));
-        rules = tokio::task::spawn_blocking(read).await?;
+            move |chain| replay_chain(&archive, &chain, None).map(|it| GuardedNodes::of(&it.tree));
+        rules = tokio::task::spawn_blocking(move || match chosen {
+            None => read(newest),
+            Some(chosen) => read(chosen).map(|mut rules| {
+                rules.supersede(read(newest).unwrap_or_default());
+                rules
+            }),
+        })
+        .await?;
     }
 
     // The record precedes every change to the data, and is marked finished after the last one.

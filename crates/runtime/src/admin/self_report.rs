@@ -155,7 +155,7 @@ fn access(server: &Server, is_administrator: bool) -> AccessReport {
             if is_administrator {
                 why
             } else {
-                "an administrator sees why".to_owned()
+                "an administrator's context shows why".to_owned()
             }
         })
     };
@@ -173,6 +173,15 @@ fn access(server: &Server, is_administrator: bool) -> AccessReport {
             .any(|it| !it.is_empty()),
         ..AccessReport::default()
     };
+    let shown = |name: &String| {
+        if is_administrator || !name.starts_with("user ") {
+            name.clone()
+        } else {
+            "users".to_owned()
+        }
+    };
+    report.unsaved = known.unsaved.iter().map(shown).collect();
+    report.unsaved.dedup();
     if is_administrator {
         (report.rules, report.blocked) = (known.rules.clone(), blocked);
         (report.java_lines, report.java_users) =

@@ -4,7 +4,7 @@ use super::operation::{Caller, Operation};
 use super::reload::describe;
 use crate::reload::commit::{Commit, PolicyChange};
 use crate::reload::messages::PolicyPlan;
-use crate::reload::{Edits, run_step};
+use crate::reload::{Edits, Reloader, run_step};
 use crate::state::Server;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -57,10 +57,13 @@ impl Operation for CommitPolicy {
     }
 
     async fn run(self, server: &Arc<Server>, _: &Caller) -> Result<Option<i64>, String> {
-        let (state, change) = (
+        let (state, mut change) = (
             policy_state(&server.shared),
             PolicyChange::of_edits(&self.edits, self.plans),
         );
+        if self.is_reset && state.invalid().is_some() && !state.current().exists() {
+            change = run_step(server, |_, server| Ok(Reloader::read_saved_policy(server))).await?;
+        }
         for _ in 0..MAX_ATTEMPTS {
             if let Some(why) = state.invalid().filter(|_| !self.is_reset) {
                 return Err(format!(

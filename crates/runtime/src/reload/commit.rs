@@ -1,12 +1,12 @@
 //! Commits a change of the policy as one transaction.
 
-use super::files::{SASL_PROVIDER, SASL_PROVIDER_KEY};
+use super::files::{SASL_PROVIDER, SASL_PROVIDER_KEY, stored_users};
 use super::messages::{Edits, PolicyPlan};
 use super::summary::{AccessSummary, Changes, USERS};
 use crate::logins::random;
 use crate::operator::submit_multi;
 use crate::state::Server;
-use zooid_config::internal::{Policy, is_replicated};
+use zooid_config::internal::{MemberConfig, Policy, is_replicated};
 use zooid_node::internal::{policy_state, policy_writer, replace_policy};
 use zooid_proto::ErrorCode;
 
@@ -59,6 +59,25 @@ impl PolicyChange {
         PolicyChange {
             settings,
             users,
+            plans: Vec::new(),
+        }
+    }
+
+    /// All that a member may have saved of a policy.
+    pub(crate) fn of_files(member: &MemberConfig) -> PolicyChange {
+        let configured = member
+            .texts
+            .configured()
+            .into_iter()
+            .filter(|_| member.texts.is_config_writable);
+        let settings = configured
+            .chain(member.texts.overridden())
+            .filter(|it| is_replicated(&it.0));
+        let users = stored_users(&member.config.sasl, &Policy::default()).into_iter();
+        let set = |(name, value)| (name, Some(value));
+        PolicyChange {
+            settings: settings.map(set).collect(),
+            users: users.map(set).collect(),
             plans: Vec::new(),
         }
     }

@@ -139,7 +139,7 @@ impl EditedFiles {
         } = user;
         if jaas_users(&running.sasl).contains(name) {
             return Err(format!(
-                "the JAAS file or superPassword defines the user {name}: change it there"
+                "the JAAS file or superPassword defines the user {name}: change it there, and repeat this command if `zooid user list` shows another source too"
             ));
         }
         if hashes.is_empty() && !user_names(&running.sasl, policy).contains(name) {

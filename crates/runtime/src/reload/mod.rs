@@ -127,7 +127,7 @@ impl Reloader {
         let mut save_error = None;
         if self.saved_version != policy.version && is_committed && !state.is_closed() {
             match save_policy(server, &policy) {
-                Ok(()) => self.saved_version = policy.version,
+                Ok(()) => (self.saved_version, self.summarised) = (policy.version, None),
                 Err(error) => save_error = Some(error),
             }
         }
@@ -142,9 +142,18 @@ impl Reloader {
             let (policy, member) = current(server);
             let mut summary = AccessSummary::new(&member, &policy);
             summary.report.save_error = save_error;
+            if self.saved_version == policy.version {
+                summary.report.unsaved =
+                    summary::unsaved(&member.texts, &member.config.sasl, &policy);
+            }
             *server.runtime().access.write() = Some(summary.into());
             self.summarised = inputs;
         }
+    }
+
+    /// The change that rebuilds a lost policy from this member's files.
+    pub(crate) fn read_saved_policy(server: &Server) -> commit::PolicyChange {
+        commit::PolicyChange::of_files(&current(server).1)
     }
 
     pub(crate) fn plan(&self, server: &Server, edits: &Edits) -> Result<Plan, String> {
@@ -324,19 +333,21 @@ impl Reloader {
                 )
             }));
         }
-        let (written, effective) = (
-            on_disk.configured(),
-            on_disk.updated(&policy, &member.texts).configured(),
-        );
-        let hidden = written
-            .iter()
-            .filter(|&(key, value)| effective.get(key) != Some(value) && !files.keys.contains(key));
-        plan.warnings.extend(hidden.map(|(key, _)| {
-            format!("{key} in the configuration file has no effect: the policy has replaced that value; change it with --set")
-        }));
         // The tool that generates a file would undo a needless change, and may then restart the server.
-        if texts == on_disk.updated(&policy, &on_disk) {
+        let can_start = || {
+            member
+                .values
+                .reload(running, on_disk.config.clone(), &on_disk.overrides)
+                .is_ok()
+        };
+        if texts == on_disk.updated(&policy, &on_disk) && (texts == on_disk || can_start()) {
             files.set_texts(on_disk);
+        }
+        let unsaved = summary::unsaved(&files.texts(), &next.live.sasl, &policy).join(", ");
+        if !unsaved.is_empty() && edits.user.is_none() {
+            plan.warnings.push(format!(
+                "the policy overrides the files for {unsaved}: change those with --set, --unset or `zooid user`"
+            ));
         }
         (member.config, member.values, member.texts) = (next.live, next.values, files.texts());
         Ok(Validated {
@@ -357,7 +368,7 @@ fn policy_plan(
     let replaced = edits.settings.iter().map(|(key, value)| {
         let values = texts
             .iter()
-            .filter_map(|it| it.replaced_by(policy, key, value.is_none()));
+            .filter_map(|it| it.replaced_by(key, value.is_none()));
         (key.clone(), values.collect())
     });
     let stored = |key: &str| policy.settings.get(key)?.value.clone();

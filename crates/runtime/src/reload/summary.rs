@@ -4,7 +4,8 @@ use super::files::{is_own_password_file, jaas_users, stored_users};
 use sha2::{Digest, Sha256};
 use std::collections::BTreeMap;
 use std::fs;
-use zooid_config::internal::{MemberConfig, Policy, parse_extensions, users_in};
+use zooid_config::SaslConfig;
+use zooid_config::internal::{ConfigTexts, MemberConfig, Policy, parse_extensions, users_in};
 use zooid_health::internal::AccessReport;
 
 /// The key of all changed users in [`AccessReport::local_changes`].
@@ -33,11 +34,15 @@ impl AccessSummary {
         let mut users = BTreeMap::new();
         for name in stored.keys().chain(&jaas) {
             let source = match policy.users.contains_key(name) && !local_users.contains_key(name) {
-                _ if jaas.contains(name) => "JAAS",
+                _ if !stored.contains_key(name) => "JAAS",
                 true => "policy",
                 false => "password file",
             };
-            users.insert(name.clone(), source.to_owned());
+            let is_hidden = stored.contains_key(name) && jaas.contains(name);
+            users.insert(
+                name.clone(),
+                format!("{}{source}", if is_hidden { "JAAS, and " } else { "" }),
+            );
         }
         let mut rules = login_rules(member, policy);
         for name in users.keys() {
@@ -83,6 +88,22 @@ impl AccessSummary {
             local_users,
         }
     }
+}
+
+/// The settings and users that the policy overrides, because a file was replaced.
+pub(super) fn unsaved(texts: &ConfigTexts, sasl: &SaslConfig, policy: &Policy) -> Vec<String> {
+    let [written, effective] = [&Policy::default(), policy].map(|it| stored_users(sasl, it));
+    let differs = |name: &&String| {
+        let [written, effective] =
+            [&written, &effective].map(|it| it.get(*name).map(|it| comparable(it)));
+        written != effective
+    };
+    let users = policy
+        .users
+        .keys()
+        .filter(differs)
+        .map(|name| format!("user {name}"));
+    texts.unsaved(policy).into_iter().chain(users).collect()
 }
 
 fn login_rules(member: &MemberConfig, policy: &Policy) -> BTreeMap<String, String> {
