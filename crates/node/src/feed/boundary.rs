@@ -192,11 +192,22 @@ fn paths<'t>(txn: &'t Txn<'_>) -> impl Iterator<Item = &'t str> {
 #[derive(Default)]
 struct TrackedPaths {
     paths: BTreeSet<String>,
+    /// The nodes that are deleted. Their children are tracked too, because none may remain.
+    deleted: BTreeSet<String>,
     bytes: i64,
 }
 
 impl TrackedPaths {
+    fn contains(&self, path: &str) -> bool {
+        self.paths.contains(path) || path::parent(path).is_some_and(|it| self.deleted.contains(it))
+    }
+
     fn add(&mut self, txn: &Txn<'_>) {
+        let deletes = operations(txn)
+            .iter()
+            .filter(|it| matches!(it, Txn::Delete(_) | Txn::DeleteContainer(_)));
+        self.deleted
+            .extend(deletes.filter_map(Txn::path).map(str::to_owned));
         let lineage = |path| std::iter::successors(Some(path), |&path| path::parent(path));
         for path in paths(txn).flat_map(lineage) {
             if self.paths.insert(path.to_owned()) {
@@ -268,7 +279,7 @@ impl PartialTree {
             txn => drop(self.tree.apply(&entry.header, txn, &mut ())),
         }
         // With zxid 0, a deletion leaves the parent's stat as the transaction has set it.
-        for path in paths(&entry.txn).filter(|&path| !tracked.paths.contains(path)) {
+        for path in paths(&entry.txn).filter(|&path| !tracked.contains(path)) {
             let delete = Txn::Delete(DeleteTxn { path: path.into() });
             self.tree.apply(&TxnHeader::default(), &delete, &mut ());
             self.untouched_digest = None;
@@ -284,7 +295,7 @@ struct NodeFilter<'a> {
     other_digest: i64,
     /// The newest change of any node.
     newest: i64,
-    /// The size of the tracked nodes' data.
+    /// The size of the tracked nodes.
     bytes: i64,
 }
 
@@ -299,10 +310,12 @@ impl SnapshotSink for NodeFilter<'_> {
 
     fn node(&mut self, node: &SnapshotNode<'_>) -> Result<(), String> {
         self.newest = self.newest.max(last_change(node));
-        if node.path.is_empty() || self.tracked.paths.contains(&*node.path) {
-            self.bytes += node.data.map_or(0, <[u8]>::len) as i64;
-            let data = node.data.filter(|_| self.bytes <= MAX_TRACKED_BYTES);
-            let added = self.loader.add_node(&node.path, data, -1, &node.stat);
+        if node.path.is_empty() || self.tracked.contains(&*node.path) {
+            self.bytes += (node.path.len() + node.data.map_or(0, <[u8]>::len)) as i64;
+            if self.bytes > MAX_TRACKED_BYTES {
+                return Ok(());
+            }
+            let added = self.loader.add_node(&node.path, node.data, -1, &node.stat);
             return added.map_err(|error| error.to_string());
         }
         let digest = node_digest(&node.path, node.data, &node.stat);

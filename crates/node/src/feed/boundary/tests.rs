@@ -160,6 +160,7 @@ fn a_deleted_log_is_a_gap_and_an_intact_one_is_not() {
         "nodigest snapshot create/a -create/b | connect delete/b snapshot",
         "nodigest snapshot create/a -delete/a | connect create/a snapshot",
         "nodigest snapshot connect ephemeral/e create/a -acl/a | close create/e acl/a snapshot",
+        "nodigest create/a create/a/b snapshot -delete/a/b | connect delete/a snapshot",
         // A diverged leader has logged the last digest of the earlier epoch.
         "snapshot create/a create/b wrong set/a -set/b | connect snapshot",
         "snapshot create/a create/b wrong set/a error -set/b | create/c snapshot",
@@ -240,6 +241,35 @@ fn a_late_trace_names_the_range_of_boundaries() {
     );
     let files = directory("nodigest snapshot create/a -set/a | set/a");
     assert_eq!(skips_changes(&files, &dirs(), 0, make(1, 1)).unwrap(), None);
+}
+
+#[test]
+fn a_wrong_digest_is_no_gap_at_the_boundary_that_a_crash_left_unrecorded() {
+    let files = directory("create/a snapshot | wrong connect");
+    for (stopped_at, is_gap) in [(None, false), (Some(Default::default()), true)] {
+        let mut record = zooid_store::record::Record::default();
+        record.epochs = Some(zooid_store::epochs::Epochs {
+            current: 1,
+            accepted: 1,
+        });
+        record.stopped_at = stopped_at;
+        let mut recovery = crate::recover::Recovery::new(&Settings::default(), |_| {});
+        recovery.continuity = crate::continuity::Continuity::new(&record);
+        let (snapshots, logs) = (
+            dirs().snapshots(&files).unwrap(),
+            dirs().logs(&files).unwrap(),
+        );
+        zooid_store::recover::recover_prefix(
+            &files,
+            &dirs(),
+            snapshots,
+            logs,
+            &options().recover,
+            &mut recovery,
+        )
+        .unwrap();
+        assert_eq!(recovery.continuity.finish().1.is_some(), is_gap);
+    }
 }
 
 #[test]
