@@ -23,3 +23,9 @@ fn the_same_seed_is_the_same_run() {
     let run = setup("ForeignLog/Lagging");
     assert_eq!(run.run(false).0.trace, run.run(false).0.trace);
 }
+
+/// Two voters open their election connection between two roles, and the leader later diverges.
+#[test]
+fn voters_exchange_reports_without_fast_failover() {
+    assert_eq!(StorageRun::random(151).run(false).0.failure, None);
+}
