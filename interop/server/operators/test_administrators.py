@@ -175,7 +175,7 @@ def test_data_commands_leave_credentials_and_rules_alone(folder):
         succeeds("cli", "--server", server.connect_string + "/zookeeper", "--admin-file", "alice.token", "setAcl", "-R", "/", "world:anyone:r")
         for words in (["deleteall", "/zookeeper"], ["deleteall", PARENT], ["rm", "-rf", LIMITS], ["delete", rule], ["rm", rule],
                       ["set", rule, "x"], ["setAcl", "-R", PARENT, "world:anyone:r"]):
-            says(fails("cli", *alice, *words), "only `zooid admin` and `zooid limit`")
+            says(fails("cli", *alice, *words), "only `zooid admin`, `limit`")
         same(names(*alice), ["alice"])
         says(succeeds("limit", "list", *alice), FAULTY)
 

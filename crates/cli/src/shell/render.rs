@@ -148,7 +148,7 @@ fn rejection(error: &Error, path: &str) -> String {
         }
         Some(ErrorCode::NoAuth) if is_guarded(path) => {
             format!(
-                "Insufficient permission : {path} (only `zooid admin` and `zooid limit` change this node)"
+                "Insufficient permission : {path} (only `zooid admin`, `limit`, `user` and `reload` change this node)"
             )
         }
         Some(ErrorCode::NoAuth) => format!("Insufficient permission : {path}"),

@@ -111,7 +111,7 @@ impl UndoPlan {
         }
         anyhow::ensure!(
             !changes.iter().any(|change| is_guarded(&change.path)),
-            "cannot revert {zxid:#x}: it changed an administrator's credential or a limit rule. Use zooid admin or zooid limit instead"
+            "cannot revert {zxid:#x}: it changed access rules. Use zooid admin, limit, user or reload instead"
         );
         changes.reverse();
         let is_deletion = changes

@@ -56,7 +56,7 @@ fn check_unguarded(path: &str) -> Result<(), Problem> {
     if !is_guarded(path) {
         return Ok(());
     }
-    let why = format!("only zooid admin and zooid limit change {path:?}");
+    let why = format!("only zooid admin, limit, user and reload change {path:?}");
     Err(Problem::from(ErrorCode::NoAuth).with_detail(why))
 }
 
