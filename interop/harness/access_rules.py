@@ -43,7 +43,7 @@ def admits(ip: str, login: Login) -> bool | None:
         try:
             if login:
                 log_in(session, *login)
-            session.get("/")
+            session.call(wire.GET, wire.reading("/"))
             return True
         finally:
             session.drop()

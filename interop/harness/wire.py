@@ -179,7 +179,7 @@ class Client:
         except OSError as error:
             raise Gone(str(error)) from error
 
-    def call(self, op, body=b"", xid=None):
+    def call(self, op: int, body=b"", xid=None):
         """Sends a request and returns its reply; an error code is raised."""
         self.send(op, body, xid)
         reply = self.receive()

@@ -266,7 +266,7 @@ fn is_digest(text: &str) -> bool {
     let is_base64 = |c: char| c.is_ascii_alphanumeric() || "+/".contains(c);
     let digits = hash.trim_end_matches('=');
     [22, 27, 38, 43, 64, 86].contains(&digits.len())
-        && hash.len() % 4 == 0
+        && hash.len().is_multiple_of(4)
         && digits.chars().all(is_base64)
 }
 

@@ -310,7 +310,7 @@ impl SnapshotSink for NodeFilter<'_> {
 
     fn node(&mut self, node: &SnapshotNode<'_>) -> Result<(), String> {
         self.newest = self.newest.max(last_change(node));
-        if node.path.is_empty() || self.tracked.contains(&*node.path) {
+        if node.path.is_empty() || self.tracked.contains(&node.path) {
             self.bytes += (node.path.len() + node.data.map_or(0, <[u8]>::len)) as i64;
             if self.bytes > MAX_TRACKED_BYTES {
                 return Ok(());
