@@ -180,6 +180,11 @@ impl Conn {
             .session
             .store(session.id, Ordering::Relaxed);
         self.state = State::Open(session);
+        // A member that closes disconnects only the clients that already have a session.
+        if self.shared.policy.is_closed() && !crate::auth::is_administrator(&self.ids) {
+            self.link.fence();
+            self.link.disconnect();
+        }
     }
 
     fn read_only_flag(&self) -> Option<bool> {

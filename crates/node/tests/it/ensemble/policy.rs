@@ -225,11 +225,15 @@ fn a_member_that_cannot_establish_the_policy_admits_only_administrators() {
         [NEW, login("sasl", "app"), login("super", "admin:ann")]
             .map(|it| admits(world, at, it) == Some(true))
     };
+    world.stall_disks();
     // No scheme is named, so no configuration can take this.
     world.ask(
         operator,
         &[change(&world, 2, "enforce.auth.enabled", Some("true"))],
     );
+    let connecting = world.begin_handshake(0, NEW);
+    world.resume_disks();
+    assert!(world.is_closed(connecting));
     assert_eq!(admitted(&mut world, 0), [false, false, true]);
     world.ask(operator, &[change(&world, 2, REQUIRE, Some("true"))]);
     assert_eq!(admitted(&mut world, 0), [false, true, true]);
