@@ -1,8 +1,6 @@
 """Three pods discover each other, restart with new addresses, scale, and lose their volumes."""
 
-import os
 import re
-import subprocess
 from typing import Self
 
 import pytest
@@ -200,22 +198,7 @@ def test_two_lost_volumes(ensemble: StatefulSet) -> None:
         eventually(lambda: re.search("waiting for .*zk-2.zk.test", pod.log(since[pod])), "%r waits for zk-2" % pod)
     same([pod.mode() for pod in (first, second)], [None, None], "modes without the third")
     third.start()
-    for pod in (first, second):
-        eventually(lambda: "starting Zooid mode=ensemble" in pod.log(since[pod]), "%r looks for a leader" % pod)
-    same([pod.mode() for pod in ensemble.members], [None] * 3, "modes with one member that has data")
-    # An operator says that the two are lost for good.
-    for pod in ensemble.members:
-        pod.stop()
-    with open(third.config, "w") as file:
-        kept = next(name for name in os.listdir(third.volume) if name.startswith("zoo.cfg.dynamic."))
-        file.write("dataDir=%s\ndynamicConfigFile=%s/%s\n" % (third.volume, third.volume, kept))
-    recovered = subprocess.run([ZOOID, "recover", "-c", third.config, "--lost", "1,2", "--yes"], capture_output=True,
-                               text=True)
-    same(recovered.returncode, 0, "exit code of `zooid recover`, which says %s%s" % (recovered.stdout, recovered.stderr))
-    third.start()
-    third.ready()
-    for pod in (first, second):
-        pod.start()
+    eventually(lambda: any("may have been lost" in pod.log(at) for pod, at in since.items()), "the report of possible loss")
     for pod in (first, second):
         pod.ready()
         client = pod.client()
