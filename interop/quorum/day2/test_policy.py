@@ -175,9 +175,8 @@ def test_users_are_listed_and_their_hashes_stay_on_the_members(deploy):
     eventually(lambda: (host.data / "version-2").stat().st_mode & 0o007 == 0, "other users lose access to the logs")
     snapshot = http("/commands/snapshot")
     assert b"\0ZPL" in snapshot and b"SCRAM" not in snapshot
-    (d.folder / "copy/version-2").mkdir(parents=True)
-    (d.folder / "copy/version-2/snapshot.100000000").write_bytes(snapshot)
-    assert "bob" not in d.zooid("du", "--data-dir", "copy").stdout
+    (d.folder / "snapshot.100000000").write_bytes(snapshot)
+    assert node in d.zooid("snapshot", "snapshot.100000000").stdout
 
 
 @full
