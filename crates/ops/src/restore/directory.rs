@@ -176,7 +176,7 @@ async fn fill(
     let is_newest = policy_at.is_none() && *at == PointInTime::Latest && backup.timeline.is_none();
     let mut rules = Ok(GuardedNodes::default());
     if !(options.exact || is_newest) {
-        let newest = selection.catalog.chain(&PointInTime::Latest, None)?;
+        let newest = selection.newest_of_history(&archive).await?;
         let chosen = policy_at
             .map(|at| selection.catalog.chain(&at, backup.timeline.as_ref()))
             .transpose()?;

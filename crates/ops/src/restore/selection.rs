@@ -149,6 +149,35 @@ impl SelectedObjects {
         gap.map(|gap| gap.upto).max(stranded)
     }
 
+    /// The newest point of the chosen history. A location can also have those of a new ensemble, or of a running clone.
+    pub(super) async fn newest_of_history(
+        &self,
+        archive: &Archive,
+    ) -> anyhow::Result<RestoreChain> {
+        let (own, mut newest) = (self.line(), self.line());
+        let history = archive.epoch_history(&own.timeline).await?;
+        for line in self
+            .catalog
+            .timelines
+            .iter()
+            .filter(|line| !line.spans.is_empty())
+        {
+            let follows = last_zxid(line) > last_zxid(newest)
+                && (newest.is_continued() || !newest.may_be_latest(line));
+            if follows
+                && !archive
+                    .epoch_history(&line.timeline)
+                    .await?
+                    .conflicts_with(&history)
+            {
+                newest = line;
+            }
+        }
+        Ok(self
+            .catalog
+            .chain(&PointInTime::Latest, Some(&newest.timeline))?)
+    }
+
     fn line(&self) -> &TimelineEntry {
         let mut lines = self.catalog.timelines.iter();
         let line = lines.find(|line| line.timeline == self.chain.timeline);

@@ -166,3 +166,51 @@ async fn the_list_that_the_configuration_names_stays() {
     assert_eq!(code, Some(0), "{said}");
     assert!(named.exists() && !old.exists());
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_restore_has_the_newest_policy_of_its_own_history() {
+    let dir = tempfile::tempdir().expect("a temporary directory");
+    let (data, place) = (
+        |name: &str| dir.path().join(name),
+        dir.path().join("backup"),
+    );
+    let succeed = |words: &[&str], name: &str| {
+        let (code, said) = run(zooid().args(words).arg("--data-dir").arg(data(name)));
+        assert_eq!(code, Some(0), "{said}");
+        said
+    };
+    let change = async |name: &str, limits: &[u32]| {
+        let server = Server::alone(&data(name), &[]);
+        let (client, mut zxids) = (server.client().await, Vec::new());
+        for limit in limits {
+            succeed(&["reload", "--set", &format!("maxCnxns={limit}")], name);
+            zxids.push(put(&client, &format!("/{limit}")).await);
+        }
+        drop(server);
+        succeed(&["backup", "--backup", place.to_str().expect("text")], name);
+        format!("{:#x}", zxids[0])
+    };
+    let at = change("old", &[101, 102]).await;
+    let (_, said) = restore(&place, &data("probe"), &["--json"]);
+    let restored: serde_json::Value = said.parse().expect("JSON");
+    let point = [
+        "--timeline",
+        restored["timeline"].as_str().expect("a name"),
+        "--at",
+        &at,
+    ];
+    let expect = |name: &str, more: &[&str], limit: u32| {
+        let (code, said) = restore(&place, &data(name), &[&point, more].concat());
+        assert_eq!(code, Some(0), "{said}");
+        let _server = Server::alone(&data(name), &[]);
+        assert_says(
+            &succeed(&["reload"], name),
+            &[&format!("maxCnxns={limit} (policy)")],
+        );
+    };
+    change("unrelated", &[201, 202, 203]).await;
+    expect("chosen", &["--policy-at", &at], 101);
+    expect("first", &[], 102);
+    change("first", &[103]).await;
+    expect("second", &[], 103);
+}
