@@ -2,7 +2,7 @@
 //!
 //! A comment in each file, its *marker*, names the policy version that the file includes. Only later
 //! entries apply to it. An edit after that version therefore stands, whereas a file that is lost,
-//! outdated or generated anew catches up.
+//! outdated or regenerated catches up.
 
 use std::collections::BTreeMap;
 
