@@ -1,7 +1,7 @@
 //! The public handle to a backup location.
 
 use crate::catalog::{Catalog, RestoreChain, Retention, TimelineCheckpoint, TimelineEntry};
-use crate::checkpoint::StoredCheckpoint;
+use crate::checkpoint::{CheckpointDetails, StoredCheckpoint};
 use crate::error::BackupError;
 use crate::keys::EncryptionKeys;
 use crate::log_segment::LogSegment;
@@ -23,7 +23,7 @@ use zooid_store::recover::RecoveryTarget;
 /// stops responding. A large upload may take ten minutes to fail.
 #[derive(Debug, Clone)]
 pub struct Archive {
-    inner: Arc<Repository>,
+    pub(crate) inner: Arc<Repository>,
 }
 
 impl Archive {
@@ -90,16 +90,22 @@ impl Archive {
         &self,
         timeline: &Timeline,
     ) -> Result<Option<StoredCheckpoint>, BackupError> {
+        Ok(self.read_details(timeline).await?.0)
+    }
+
+    pub(crate) async fn read_details(
+        &self,
+        timeline: &Timeline,
+    ) -> Result<(Option<StoredCheckpoint>, CheckpointDetails), BackupError> {
         let timeline = timeline.clone();
         let read = self.blocking(move |inner| inner.checkpoints.read(&timeline));
-        Ok(read.await?.map(|(checkpoint, _)| checkpoint))
+        let (checkpoint, details) = read.await?.unzip();
+        Ok((checkpoint, details.unwrap_or_default()))
     }
 
     /// Reads the identity of a timeline's history. It is empty if the last writer did not know it.
     pub async fn epoch_history(&self, timeline: &Timeline) -> Result<EpochHistory, BackupError> {
-        let timeline = timeline.clone();
-        let read = self.blocking(move |inner| inner.checkpoints.read(&timeline));
-        Ok(read.await?.map(|(_, history)| history).unwrap_or_default())
+        Ok(self.read_details(timeline).await?.1.history)
     }
 
     /// Uploads a local snapshot after verifying it in full; a corrupt snapshot is rejected.
@@ -157,13 +163,26 @@ impl Archive {
         checkpoint: StoredCheckpoint,
         history: EpochHistory,
     ) -> Result<(), BackupError> {
+        let details = CheckpointDetails {
+            history,
+            ..CheckpointDetails::default()
+        };
+        self.write_details(timeline, checkpoint, details).await
+    }
+
+    pub(crate) async fn write_details(
+        &self,
+        timeline: &Timeline,
+        checkpoint: StoredCheckpoint,
+        details: CheckpointDetails,
+    ) -> Result<(), BackupError> {
         let timeline = timeline.clone();
-        self.blocking(move |inner| inner.checkpoints.write(&timeline, &checkpoint, &history))
+        self.blocking(move |inner| inner.checkpoints.write(&timeline, &checkpoint, &details))
             .await
     }
 
     /// Writes the final checkpoint of a timeline that is superseded by `continued_in`. This happens
-    /// when two members each started a timeline.
+    /// when two members each started a timeline, or `zooid backup` has changed the key.
     pub async fn write_final_checkpoint(
         &self,
         timeline: &Timeline,
@@ -172,7 +191,8 @@ impl Archive {
     ) -> Result<(), BackupError> {
         let mut checkpoint = StoredCheckpoint::new(mark.clone(), None);
         checkpoint.continued_in = Some(continued_in.clone());
-        self.put_checkpoint(timeline, checkpoint).await
+        let (_, details) = self.read_details(timeline).await?;
+        self.write_details(timeline, checkpoint, details).await
     }
 
     /// Removes objects, ignoring those that no longer exist.

@@ -7,6 +7,7 @@ use zooid_proto::timeline::Timeline as EpochHistory;
 use zooid_proto::{Reader, Writer};
 
 use crate::catalog::TimelineCheckpoint;
+use crate::key_history::KeyHistory;
 use crate::lineage::{HistoryPosition, TxnFingerprint};
 use crate::names::Timeline;
 
@@ -23,8 +24,18 @@ pub struct StoredCheckpoint {
     pub fingerprint: Option<TxnFingerprint>,
     /// The timeline that supersedes this one.
     pub continued_in: Option<Timeline>,
-    /// A random number that identifies the server process. Clones have the same member names.
+    /// A random number that identifies the server process, because clones have the same member names. It is 0 once
+    /// the writer has stopped.
     pub writer_id: Option<i64>,
+}
+
+/// What a checkpoint records about the whole timeline.
+#[derive(Debug, Clone, Default)]
+pub struct CheckpointDetails {
+    /// The identity of the history, which a restore inherits.
+    pub history: EpochHistory,
+    /// The keys that its ranges need.
+    pub keys: KeyHistory,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -33,6 +44,8 @@ struct CheckpointJson {
     continued_in: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
     history: Option<String>,
+    #[serde(default, skip_serializing_if = "KeyHistory::is_empty")]
+    keys_1: KeyHistory,
     member: String,
     #[serde(skip_serializing_if = "Option::is_none")]
     position: Option<String>,
@@ -62,7 +75,8 @@ impl StoredCheckpoint {
         }
     }
 
-    pub(crate) fn encode(&self, history: &EpochHistory) -> String {
+    pub(crate) fn encode(&self, details: &CheckpointDetails) -> String {
+        let history = &details.history;
         let mut encoded = Vec::new();
         history.encode(&mut Writer::for_network(&mut encoded));
         let record = CheckpointJson {
@@ -70,6 +84,7 @@ impl StoredCheckpoint {
             history: history
                 .last_epoch()
                 .map(|_| BASE64_STANDARD.encode(encoded)),
+            keys_1: details.keys.clone(),
             member: self.mark.member.clone(),
             position: self.fingerprint.map(|_| self.position().to_string()),
             restorable_ms: Some(self.mark.restorable_ms),
@@ -80,7 +95,7 @@ impl StoredCheckpoint {
         serde_json::to_string(&record).expect("a checkpoint record serializes to JSON") + "\n"
     }
 
-    pub(crate) fn decode(text: &[u8]) -> Option<(StoredCheckpoint, EpochHistory)> {
+    pub(crate) fn decode(text: &[u8]) -> Option<(StoredCheckpoint, CheckpointDetails)> {
         let record: CheckpointJson = serde_json::from_slice(text).ok()?;
         let position = record.position.map(|text| text.parse::<HistoryPosition>());
         let position = position.transpose().ok()?;
@@ -101,7 +116,8 @@ impl StoredCheckpoint {
             continued_in: record.continued_in.and_then(|name| name.parse().ok()),
             writer_id: record.writer_id.map(|id| id.0),
         };
-        Some((checkpoint, history))
+        let keys = record.keys_1;
+        Some((checkpoint, CheckpointDetails { history, keys }))
     }
 }
 
@@ -127,8 +143,16 @@ mod tests {
     #[test]
     fn sample_with_a_history_round_trips() {
         let sample = r#"{"history":"AAAAAQAAAAcAAAAAAAAAAAAAAB8AAAAAAAAAAA==","member":"1","restorable_ms":4,"time_ms":5,"zxid":"0x700000001"}"#;
-        let (checkpoint, history) = StoredCheckpoint::decode(sample.as_bytes()).unwrap();
-        assert_eq!(Vec::from_iter(history.forks()), [(0x1f, 7)]);
-        assert_eq!(checkpoint.encode(&history).trim_end(), sample);
+        let (checkpoint, details) = StoredCheckpoint::decode(sample.as_bytes()).unwrap();
+        assert_eq!(Vec::from_iter(details.history.forks()), [(0x1f, 7)]);
+        assert_eq!(checkpoint.encode(&details).trim_end(), sample);
+    }
+
+    #[test]
+    fn sample_with_keys_of_format_1_round_trips() {
+        let sample = r#"{"keys_1":[{"after_zxid":"0x0","from_zxid":"0x1","recipients":["age1a"]},{"after_zxid":"0x9","from_zxid":null,"recipients":["age1b"]}],"member":"1","restorable_ms":0,"time_ms":5,"writer_id":"0x0","zxid":"0x9"}"#;
+        let (checkpoint, details) = StoredCheckpoint::decode(sample.as_bytes()).unwrap();
+        assert!(details.keys.needs_snapshot());
+        assert_eq!(checkpoint.encode(&details).trim_end(), sample);
     }
 }

@@ -14,9 +14,7 @@ use std::io::{self, ErrorKind};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use zooid_proto::timeline::Timeline as EpochHistory;
-
-use crate::checkpoint::StoredCheckpoint;
+use crate::checkpoint::{CheckpointDetails, StoredCheckpoint};
 use crate::error::BackupError;
 use crate::location::Location;
 use crate::names::{ARCHIVE_DIR, CHECKPOINT_OBJECT, Timeline};
@@ -63,7 +61,7 @@ impl CheckpointStore {
     pub(crate) fn read(
         &self,
         timeline: &Timeline,
-    ) -> Result<Option<(StoredCheckpoint, EpochHistory)>, BackupError> {
+    ) -> Result<Option<(StoredCheckpoint, CheckpointDetails)>, BackupError> {
         let mark = self.read_object(&mark_name(timeline))?;
         if !self.is_immutable()? {
             return Ok(mark);
@@ -82,9 +80,9 @@ impl CheckpointStore {
         &self,
         timeline: &Timeline,
         checkpoint: &StoredCheckpoint,
-        history: &EpochHistory,
+        details: &CheckpointDetails,
     ) -> Result<(), BackupError> {
-        let text = checkpoint.encode(history);
+        let text = checkpoint.encode(details);
         if !self.is_immutable.load(Ordering::Relaxed) {
             let refusal = match self.location.put_small(&mark_name(timeline), &text) {
                 Err(error) if error.is_refusal() => error,
@@ -104,7 +102,7 @@ impl CheckpointStore {
     fn read_object(
         &self,
         name: &str,
-    ) -> Result<Option<(StoredCheckpoint, EpochHistory)>, BackupError> {
+    ) -> Result<Option<(StoredCheckpoint, CheckpointDetails)>, BackupError> {
         let text = self.location.read_small(name)?;
         Ok(text.and_then(|text| StoredCheckpoint::decode(&text)))
     }

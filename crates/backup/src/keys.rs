@@ -8,11 +8,15 @@
 use crate::error::BackupError;
 use age::secrecy::ExposeSecret;
 use age::{DecryptError, Decryptor, Encryptor, Identity, Recipient, pq, tag, tagpq, x25519};
+use std::collections::BTreeSet;
 use std::fmt;
 use std::fs;
 use std::io::{self, BufReader, Read, Write};
 use std::path::Path;
 use std::sync::Arc;
+
+/// The length of an X25519 recipient. Post-quantum recipients have about 2,000 characters.
+const MAX_NAME_CHARS: usize = 62;
 
 /// Encrypts what is written to it.
 pub(crate) type EncryptingWriter<W> = age::stream::StreamWriter<W>;
@@ -23,6 +27,7 @@ pub(crate) type EncryptingWriter<W> = age::stream::StreamWriter<W>;
 pub struct EncryptionKeys {
     recipients: Vec<Arc<dyn Recipient + Send + Sync>>,
     identities: Vec<Arc<dyn Identity + Send + Sync>>,
+    names: BTreeSet<String>,
 }
 
 impl EncryptionKeys {
@@ -69,23 +74,35 @@ impl EncryptionKeys {
         // case.
         let (upper, lower) = (line.to_ascii_uppercase(), line.to_ascii_lowercase());
         if let Ok(identity) = upper.parse::<x25519::Identity>() {
-            self.recipients.push(Arc::new(identity.to_public()));
+            self.add_recipient(identity.to_public());
             self.identities.push(Arc::new(identity));
         } else if let Ok(identity) = upper.parse::<pq::Identity>() {
-            self.recipients.push(Arc::new(identity.to_public()));
+            self.add_recipient(identity.to_public());
             self.identities.push(Arc::new(identity));
         } else if let Ok(recipient) = lower.parse::<x25519::Recipient>() {
-            self.recipients.push(Arc::new(recipient));
+            self.add_recipient(recipient);
         } else if let Ok(recipient) = lower.parse::<pq::Recipient>() {
-            self.recipients.push(Arc::new(recipient));
+            self.add_recipient(recipient);
         } else if let Ok(recipient) = lower.parse::<tag::Recipient>() {
-            self.recipients.push(Arc::new(recipient));
+            self.add_recipient(recipient);
         } else if let Ok(recipient) = lower.parse::<tagpq::Recipient>() {
-            self.recipients.push(Arc::new(recipient));
+            self.add_recipient(recipient);
         } else {
             return false;
         }
         true
+    }
+
+    fn add_recipient(&mut self, recipient: impl Recipient + fmt::Display + Send + Sync + 'static) {
+        let name = recipient.to_string();
+        self.names
+            .insert(name.chars().take(MAX_NAME_CHARS).collect());
+        self.recipients.push(Arc::new(recipient));
+    }
+
+    /// Returns the public keys, with long ones abbreviated.
+    pub(crate) fn names(&self) -> BTreeSet<String> {
+        self.names.clone()
     }
 
     /// Generates a key. Returns the key file's text, in the format of `age-keygen`, and the
@@ -139,7 +156,7 @@ impl EncryptionKeys {
             Ok(plain) => Ok(Box::new(plain)),
             Err(DecryptError::NoMatchingKeys) => Err(io::Error::new(
                 io::ErrorKind::PermissionDenied,
-                "it is encrypted with another key, which is not in the key file",
+                crate::key_history::OTHER_KEY,
             )),
             Err(DecryptError::Io(error)) => Err(error),
             Err(error) => Err(io::Error::new(

@@ -23,6 +23,10 @@ mod checkpoint_store;
 mod compat;
 mod error;
 mod history;
+#[cfg(feature = "internal")]
+#[doc(hidden)]
+pub mod internal;
+mod key_history;
 #[cfg(feature = "encryption")]
 mod keys;
 pub mod lineage;

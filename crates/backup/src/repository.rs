@@ -33,7 +33,7 @@ const CHUNK_BYTES: usize = 256 << 10;
 pub(crate) struct Repository {
     pub(crate) location: Arc<Location>,
     pub(crate) checkpoints: Arc<CheckpointStore>,
-    keys: EncryptionKeys,
+    pub(crate) keys: EncryptionKeys,
     /// Whether new objects are compressed.
     pub(crate) zstd: bool,
 }

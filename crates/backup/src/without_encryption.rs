@@ -40,6 +40,10 @@ impl EncryptionKeys {
         false
     }
 
+    pub(crate) fn names(&self) -> std::collections::BTreeSet<String> {
+        Default::default()
+    }
+
     pub(crate) fn wrap<W: Write>(&self, _: W) -> io::Result<EncryptingWriter<W>> {
         Err(io::Error::new(io::ErrorKind::Unsupported, UNSUPPORTED))
     }

@@ -1,5 +1,6 @@
 //! Items for Zooid's own crates. They are not offered to other programs, and any release may change them.
 
+pub use crate::backup::list::ListingWithKeys;
 pub use crate::readable_secrets::check as check_readable_secrets;
 pub use crate::recover::choices::RecoveryChoices;
 pub use crate::restore::directory::RestoreChoices;

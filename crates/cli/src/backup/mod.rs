@@ -212,8 +212,9 @@ fn create(args: &CreateArgs) -> anyhow::Result<ExitCode> {
 }
 
 fn list(args: &ArchiveArgs) -> anyhow::Result<ExitCode> {
-    let (_, catalog) = args.open_existing()?;
-    args.print(&backup::list(&catalog), report::listing)?;
+    let (archive, catalog) = args.open_existing()?;
+    let listing = zooid_ops::internal::ListingWithKeys::read(&archive, &catalog);
+    args.print(&executor::block_on(listing)??, report::listing)?;
     Ok(ExitCode::SUCCESS)
 }
 

@@ -3,7 +3,9 @@
 use std::fmt::Write as _;
 
 use zooid_backup::PointInTime;
-use zooid_ops::backup::{CreatedBackup, DAMAGE_ADVICE, Listing, Verification};
+use zooid_backup::internal::KeyRange;
+use zooid_ops::backup::{CreatedBackup, DAMAGE_ADVICE, Verification};
+use zooid_ops::internal::ListingWithKeys;
 
 use crate::text;
 
@@ -24,7 +26,8 @@ pub(super) fn created(location: &str, created: &CreatedBackup) -> String {
     out
 }
 
-pub(super) fn listing(location: &str, listing: &Listing) -> String {
+pub(super) fn listing(location: &str, all: &ListingWithKeys) -> String {
+    let listing = &all.listing;
     let bytes = listing.timelines.iter().map(|line| line.bytes).sum();
     let mut out = format!("{location}: {}\n", text::bytes(bytes));
     for line in &listing.timelines {
@@ -42,6 +45,9 @@ pub(super) fn listing(location: &str, listing: &Listing) -> String {
                 (start, end) => writeln!(out, "  {start} to\n  {end}"),
             };
         }
+        if let Some((history, first)) = all.keys.get(&line.timeline).zip(line.restorable.first()) {
+            keys(&mut out, &history.0, first.from_zxid.0);
+        }
         if let Some(other) = &line.continued_in {
             let _ = writeln!(out, "  continued in timeline {other}");
         }
@@ -51,6 +57,27 @@ pub(super) fn listing(location: &str, listing: &Listing) -> String {
         let _ = writeln!(out, "! not part of a backup: {}", text::shown(name));
     }
     out
+}
+
+/// Names the keys of the points from the zxid `first` onwards.
+fn keys(out: &mut String, ranges: &[KeyRange], first: i64) {
+    let recorded = ranges.first().and_then(|range| range.from_zxid);
+    if recorded.is_none_or(|from| from.0 > first) {
+        let _ = writeln!(out, "  key from zxid {first:#x}: not recorded");
+    }
+    for range in ranges {
+        let names = Vec::from_iter(range.recipients.iter().map(|it| text::shown(it))).join(" or ");
+        let after = range.after_zxid;
+        if (range.from_zxid).is_none_or(|from| from.0 > first.max(after.0 + 1)) {
+            let _ = writeln!(
+                out,
+                "  key after zxid {after}: the previous one, and {names}"
+            );
+        }
+        if let Some(from) = range.from_zxid {
+            let _ = writeln!(out, "  key from zxid {:#x}: {names}", from.0.max(first));
+        }
+    }
 }
 
 pub(super) fn verification(location: &str, verification: &Verification) -> String {

@@ -6,7 +6,7 @@ use std::time::UNIX_EPOCH;
 use anyhow::{Context as _, bail};
 use zooid_backup::lineage::{Lineage, TxnFingerprint};
 use zooid_backup::{
-    Archive, Catalog, LogSegment, StoredCheckpoint, Timeline, TimelineCheckpoint, TimelineEntry,
+    Archive, Catalog, LogSegment, StoredCheckpoint, TimelineCheckpoint, TimelineEntry,
     payload_time, restored_from,
 };
 use zooid_model::id::HexId;
@@ -23,6 +23,7 @@ use zooid_store::{
     CorruptLog, CorruptionKind, DataDirs, FileSystem as _, OsFileSystem, StoreError, epochs, record,
 };
 
+use super::destination::Destination;
 use super::{CreatedBackup, Server, TOOL_WRITER, now_ms};
 
 /// How often a log must be unreadable at one position before it counts as corrupt.
@@ -34,8 +35,7 @@ struct Upload<'a> {
     dirs: DataDirs,
     /// The server's commit point, if it was queried.
     committed: Option<i64>,
-    /// The timeline being continued, as it was before this backup.
-    previous: Option<&'a TimelineEntry>,
+    to: Destination<'a>,
     created: CreatedBackup,
 }
 
@@ -71,15 +71,20 @@ pub(super) async fn back_up(
     };
     let catalog = archive.catalog().await?;
     let head = snapshots.first().map_or(0, |newest| newest.zxid);
-    let previous = local_timeline(&catalog, &dirs, head)?;
-    let timeline =
-        previous.map_or_else(|| Timeline::begin(started_ms), |line| line.timeline.clone());
+    let own = local_timeline(&catalog, &dirs, head)?;
+    let (to, created) = Destination::choose(archive, &catalog, own, started_ms).await?;
+    // A snapshot from before the end of a superseded timeline leaves no point between the two.
+    if let Some(end) = to.superseded.and_then(TimelineEntry::newest) {
+        let first_logged = dirs.logs(&OsFileSystem)?.first().map_or(0, |log| log.zxid);
+        let has_log = |zxid| first_logged <= zxid + 1 || counter(first_logged) == 1;
+        snapshots.sort_by_key(|it| it.zxid > end.zxid || !has_log(it.zxid));
+    }
     let mut upload = Upload {
         archive,
         dirs: with_verified_boundaries(dirs),
         committed,
-        previous,
-        created: CreatedBackup::new(timeline),
+        to,
+        created,
     };
     let snapshot = upload.store_snapshot(&snapshots).await?;
     let mut start = upload.log_start(snapshot)?;
@@ -118,6 +123,7 @@ fn local_timeline<'a>(
     let restored = restored_from(dirs.data_dir());
     for line in catalog.timelines.iter().rev() {
         if let Some(last) = line.last_position()
+            && !line.is_continued()
             && restored.as_ref() != Some(&line.timeline)
             && !lineage.has_forked_since(last.zxid, head)
             && line.conflicts().is_empty()
@@ -132,7 +138,7 @@ fn local_timeline<'a>(
 impl Upload<'_> {
     /// Stores the newest snapshot that the committed log makes consistent, and returns its zxid.
     async fn store_snapshot(&mut self, newest_first: &[ZxidFile]) -> anyhow::Result<i64> {
-        let stored = self.previous.and_then(|line| line.snapshots.last());
+        let stored = self.to.previous.and_then(|line| line.snapshots.last());
         for snapshot in newest_first {
             if stored.is_some_and(|stored| stored.zxid() >= snapshot.zxid) {
                 return Ok(snapshot.zxid);
@@ -168,6 +174,7 @@ impl Upload<'_> {
             let stored = put.await?;
             self.created.add(&stored);
             self.created.time_ms = time_ms;
+            self.to.keys.add_snapshot(stored.upto());
             return Ok(snapshot.zxid);
         }
         bail!(
@@ -179,7 +186,7 @@ impl Upload<'_> {
 
     /// Returns the zxid after which the log is uploaded, and records it as the current end.
     fn log_start(&mut self, snapshot: i64) -> Result<i64, StoreError> {
-        if let Some(newest) = self.previous.and_then(TimelineEntry::newest) {
+        if let Some(newest) = self.to.previous.and_then(TimelineEntry::newest) {
             (self.created.zxid, self.created.time_ms) = (HexId(newest.zxid), newest.time_ms);
             return Ok(newest.zxid);
         }
@@ -284,13 +291,13 @@ impl Upload<'_> {
             member: TOOL_WRITER.to_owned(),
         };
         // Never move the checkpoint back: a server may be writing this timeline too.
-        let known = self.previous.and_then(|line| line.mark.as_ref());
+        let known = self.to.previous.and_then(|line| line.mark.as_ref());
         if known.is_none_or(|known| known.zxid <= mark.zxid && known.time_ms <= mark.time_ms) {
             let fingerprint = TxnFingerprint::find(dirs, mark.zxid)?;
             let checkpoint = StoredCheckpoint::new(mark, fingerprint);
             let history = Lineage::read(dirs)?.into_timeline();
-            self.archive
-                .put_checkpoint_with(&created.timeline, checkpoint, history)
+            self.to
+                .write_checkpoint(self.archive, &created.timeline, checkpoint, history)
                 .await?;
         }
         Ok(created)

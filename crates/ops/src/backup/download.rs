@@ -7,7 +7,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use anyhow::{Context as _, bail};
-use zooid_backup::{Archive, StoredCheckpoint, Timeline, TimelineCheckpoint};
+use zooid_backup::{Archive, StoredCheckpoint, TimelineCheckpoint};
 use zooid_client::Tls;
 use zooid_http::client::{Request, Response};
 use zooid_model::id::{HexId, parse_id};
@@ -20,6 +20,7 @@ use zooid_store::layout::ZxidFile;
 use zooid_store::recover::RecoveryTarget as _;
 use zooid_store::snapshot::{read_file, snapshot_name, xerial};
 
+use super::destination::Destination;
 use super::{CreatedBackup, Server, TOOL_WRITER, now_ms};
 
 /// The server writes the whole snapshot before it responds.
@@ -85,24 +86,22 @@ pub(super) async fn back_up(
     // Without a log there is no fingerprint, so successive snapshots of one address form a timeline.
     let member = format!("{TOOL_WRITER} {address}");
     let catalog = archive.catalog().await?;
-    let previous = catalog.timelines.iter().rev().find(|line| {
-        let is_same = line.mark.as_ref().is_some_and(|mark| mark.member == member);
+    let own = catalog.timelines.iter().rev().find(|line| {
+        let is_same =
+            line.mark.as_ref().is_some_and(|mark| mark.member == member) && !line.is_continued();
         let last = line.snapshots.last();
         is_same && line.pieces.is_empty() && last.is_some_and(|last| last.upto() <= snapshot.zxid)
     });
-    let timeline = previous.map_or_else(|| Timeline::begin(time_ms), |line| line.timeline.clone());
-    let mut created = CreatedBackup {
-        zxid: HexId(snapshot.zxid),
-        time_ms,
-        notes,
-        ..CreatedBackup::new(timeline)
-    };
-    let newest = previous.and_then(|line| line.snapshots.last());
+    let (mut to, mut created) = Destination::choose(archive, &catalog, own, time_ms).await?;
+    (created.zxid, created.time_ms) = (HexId(snapshot.zxid), time_ms);
+    created.notes.extend(notes);
+    let newest = to.previous.and_then(|line| line.snapshots.last());
     if newest.is_none_or(|newest| newest.zxid() < snapshot.zxid) {
         let stored = archive
             .put_snapshot(&created.timeline, &snapshot, time_ms)
             .await?;
         created.add(&stored);
+        to.keys.add_snapshot(stored.upto());
     }
     let mark = TimelineCheckpoint {
         zxid: snapshot.zxid,
@@ -110,8 +109,8 @@ pub(super) async fn back_up(
         restorable_ms: time_ms,
         member,
     };
-    archive
-        .put_checkpoint(&created.timeline, StoredCheckpoint::new(mark, None))
+    let checkpoint = StoredCheckpoint::new(mark, None);
+    to.write_checkpoint(archive, &created.timeline, checkpoint, Default::default())
         .await?;
     Ok(created)
 }

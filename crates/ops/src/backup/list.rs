@@ -1,7 +1,13 @@
 //! Summarises the restorable ranges and gaps of a backup.
 
+use std::collections::BTreeMap;
+
 use serde::Serialize;
-use zooid_backup::{BackupObject, Catalog, PointInTime, RestorableRange, Timeline, TimelineEntry};
+use zooid_backup::internal::{KeyHistory, read_checkpoint};
+use zooid_backup::{
+    Archive, BackupError, BackupObject, Catalog, PointInTime, RestorableRange, Timeline,
+    TimelineEntry,
+};
 use zooid_model::id::HexId;
 
 /// The contents of a backup.
@@ -69,6 +75,35 @@ pub fn list(catalog: &Catalog) -> Listing {
     Listing {
         timelines: catalog.timelines.iter().map(TimelineSummary::of).collect(),
         foreign: catalog.foreign.clone(),
+    }
+}
+
+/// A [`Listing`] with the keys that a restore needs.
+#[derive(Debug, Serialize)]
+pub struct ListingWithKeys {
+    /// What the names of the objects show.
+    #[serde(flatten)]
+    pub listing: Listing,
+    /// By the name of each timeline that has encrypted objects.
+    pub keys: BTreeMap<String, KeyHistory>,
+}
+
+impl ListingWithKeys {
+    /// Reads the keys from the checkpoints.
+    pub async fn read(archive: &Archive, catalog: &Catalog) -> Result<Self, BackupError> {
+        let mut keys = BTreeMap::new();
+        for line in &catalog.timelines {
+            if line.objects().any(|object| object.encrypted) {
+                let mut history = read_checkpoint(archive, &line.timeline).await?.1.keys;
+                let first = line.spans.first().map_or(0, |span| span.from);
+                let oldest_needed =
+                    (history.0.iter()).rposition(|it| it.from_zxid.is_some_and(|it| it.0 <= first));
+                history.0.drain(..oldest_needed.unwrap_or(0));
+                keys.insert(line.timeline.to_string(), history);
+            }
+        }
+        let listing = list(catalog);
+        Ok(ListingWithKeys { listing, keys })
     }
 }
 

@@ -3,9 +3,10 @@
 //! [`create`] reads a data directory (`directory`) or downloads a snapshot (`download`), and then
 //! applies retention. [`list`] and [`verify`] only read the backup.
 
+mod destination;
 mod directory;
 mod download;
-mod list;
+pub(crate) mod list;
 mod verify;
 
 use std::io::Write as _;

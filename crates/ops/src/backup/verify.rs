@@ -1,8 +1,9 @@
 //! Reads and replays a whole backup, and compares each snapshot with the state that the log gives.
 
-use std::collections::{HashSet, VecDeque};
+use std::collections::{BTreeMap, HashSet, VecDeque};
 
 use serde::Serialize;
+use zooid_backup::internal::OTHER_KEY;
 use zooid_backup::{
     Archive, BackupError, BackupObject, Catalog, PointInTime, RestoreChain, TimelineEntry,
 };
@@ -58,6 +59,7 @@ pub fn verify(archive: &Archive, catalog: &Catalog) -> Result<Verification, Back
         archive,
         settings,
         intact: HashSet::new(),
+        undecryptable: BTreeMap::new(),
         result: Verification::default(),
     };
     for name in &catalog.foreign {
@@ -76,6 +78,14 @@ pub fn verify(archive: &Archive, catalog: &Catalog) -> Result<Verification, Back
         verifier.replay_timeline(catalog, line)?;
         verifier.check_unread(line)?;
     }
+    let count = verifier.undecryptable.len();
+    match verifier.undecryptable.pop_last() {
+        Some((_, error)) if verifier.intact.is_empty() => return Err(error),
+        Some(_) => verifier.result.problems.push(format!(
+            "objects that need another key were not verified: {count}; add the keys that `zooid backup list` names to the key file"
+        )),
+        None => {}
+    }
     Ok(Verification {
         is_intact: verifier.result.problems.is_empty(),
         objects: verifier.intact.len(),
@@ -88,6 +98,8 @@ struct Verifier<'a> {
     settings: Settings,
     /// The names of the objects that were read successfully.
     intact: HashSet<String>,
+    /// The objects that need another key, by name.
+    undecryptable: BTreeMap<String, BackupError>,
     result: Verification,
 }
 
@@ -100,7 +112,8 @@ impl Verifier<'_> {
     ) -> Result<(), BackupError> {
         let mut replayed_upto = i64::MIN;
         loop {
-            let catalog = catalog.without(&self.result.damaged);
+            let unusable = self.result.damaged.iter().chain(self.undecryptable.keys());
+            let catalog = catalog.without(&Vec::from_iter(unusable.cloned()));
             let mut lines = catalog.timelines.iter();
             let Some(line) = lines.find(|other| other.timeline == line.timeline) else {
                 return Ok(());
@@ -203,12 +216,16 @@ impl Verifier<'_> {
         Ok(())
     }
 
-    /// Records a corrupt or missing object. Any other error ends the verification.
+    /// Records a corrupt, missing or undecryptable object. Any other error ends the verification.
     fn record_damage(
         &mut self,
         error: BackupError,
         stored: &BackupObject,
     ) -> Result<(), BackupError> {
+        if error.to_string().ends_with(OTHER_KEY) {
+            self.undecryptable.insert(stored.name(), error);
+            return Ok(());
+        }
         if !error.is_data_loss() {
             return Err(error);
         }

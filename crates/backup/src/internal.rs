@@ -1,0 +1,23 @@
+//! Items for Zooid's own crates. They are not offered to other programs, and any release may change them.
+
+pub use crate::checkpoint::CheckpointDetails;
+pub use crate::key_history::{KeyHistory, KeyRange, OTHER_KEY, require_encryption};
+
+use crate::{Archive, BackupError, StoredCheckpoint, Timeline};
+
+/// Reads a timeline's checkpoint. Without one, the details are empty.
+pub async fn read_checkpoint(
+    archive: &Archive,
+    timeline: &Timeline,
+) -> Result<(Option<StoredCheckpoint>, CheckpointDetails), BackupError> {
+    archive.read_details(timeline).await
+}
+
+pub async fn write_checkpoint(
+    archive: &Archive,
+    timeline: &Timeline,
+    checkpoint: StoredCheckpoint,
+    details: CheckpointDetails,
+) -> Result<(), BackupError> {
+    archive.write_details(timeline, checkpoint, details).await
+}

@@ -1,0 +1,90 @@
+//! Records which keys each range of a timeline needs. An age file does not name its recipients, so a writer with
+//! only a public key cannot learn that from the objects.
+
+use std::collections::BTreeSet;
+
+use serde::{Deserialize, Serialize};
+use zooid_model::id::HexId;
+
+use crate::archive::Archive;
+use crate::catalog::TimelineEntry;
+use crate::error::BackupError;
+
+/// The error for an object that none of the secret keys decrypts.
+pub const OTHER_KEY: &str = "it is encrypted with another key, which is not in the key file: `zooid backup list` names the keys";
+
+/// Bounds the size of a checkpoint.
+const MAX_RANGES: usize = 32;
+
+/// The objects that were written with one set of keys.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct KeyRange {
+    /// The log after this zxid has these keys.
+    pub after_zxid: HexId,
+    /// The first point that needs no earlier key. `None` until a snapshot with these keys is stored.
+    pub from_zxid: Option<HexId>,
+    /// The public keys. The secret key of any one suffices.
+    pub recipients: BTreeSet<String>,
+}
+
+/// The `keys_1` of a checkpoint, oldest first. Release 0.1.1 drops it, which makes the keys unknown.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct KeyHistory(pub Vec<KeyRange>);
+
+impl KeyHistory {
+    /// Whether the timeline is unencrypted, or its keys are unknown.
+    pub fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
+    /// Whether the log after `zxid` is known to have the keys of `archive`.
+    pub fn matches(&self, archive: &Archive, line: &TimelineEntry, zxid: i64) -> bool {
+        let own = archive.inner.keys.names();
+        match self.0.last() {
+            Some(last) => last.recipients == own && last.after_zxid.0 <= zxid,
+            None => own.is_empty() && !is_encrypted(line),
+        }
+    }
+
+    /// Records that `archive` writes the log after `zxid`.
+    pub fn continue_with(&mut self, archive: &Archive, zxid: i64) {
+        let recipients = archive.inner.keys.names();
+        if !recipients.is_empty() && self.0.last().is_none_or(|it| it.recipients != recipients) {
+            self.0.drain(..self.0.len().saturating_sub(MAX_RANGES - 1));
+            self.0.push(KeyRange {
+                after_zxid: HexId(zxid),
+                from_zxid: None,
+                recipients,
+            });
+        }
+    }
+
+    /// Whether the newest keys alone restore nothing yet.
+    pub fn needs_snapshot(&self) -> bool {
+        self.0.last().is_some_and(|last| last.from_zxid.is_none())
+    }
+
+    /// Records a snapshot with the newest keys, which restores the point `zxid`.
+    pub fn add_snapshot(&mut self, zxid: i64) {
+        if let Some(last) = self.0.last_mut() {
+            last.from_zxid.get_or_insert(HexId(zxid));
+        }
+    }
+}
+
+/// Fails if `archive` would add plaintext to one of `lines`, or beside it.
+pub fn require_encryption(archive: &Archive, lines: &[TimelineEntry]) -> Result<(), BackupError> {
+    match !archive.inner.keys.encrypt() && lines.iter().any(is_encrypted) {
+        true => Err(BackupError::Usage(
+            "the backup is encrypted, so nothing is added without a key: specify the key file (--key-file or \
+             backup.keyFile), or use a new location"
+                .to_owned(),
+        )),
+        false => Ok(()),
+    }
+}
+
+fn is_encrypted(line: &TimelineEntry) -> bool {
+    let mut newest = line.snapshots.last().into_iter().chain(line.pieces.last());
+    newest.any(|object| object.encrypted)
+}

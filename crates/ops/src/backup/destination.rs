@@ -1,0 +1,98 @@
+//! Chooses the timeline of a one-shot backup, so that its keys alone restore what it adds.
+//!
+//! The command cannot make a server take a snapshot. Other keys therefore start another timeline, which repeats the
+//! log since an existing snapshot.
+
+use anyhow::bail;
+use zooid_backup::internal::{
+    CheckpointDetails, KeyHistory, read_checkpoint, require_encryption, write_checkpoint,
+};
+use zooid_backup::{Archive, Catalog, StoredCheckpoint, TOOL_WRITER, Timeline, TimelineEntry};
+use zooid_proto::timeline::Timeline as EpochHistory;
+
+use super::{CreatedBackup, now_ms};
+
+/// A server that has not renewed its checkpoint for this long no longer writes the timeline.
+const ACTIVE_WRITER_MS: i64 = 300_000;
+
+pub(super) struct Destination<'a> {
+    /// The timeline being continued, as it was before this backup.
+    pub(super) previous: Option<&'a TimelineEntry>,
+    /// The timeline of the same data with other or unknown keys.
+    pub(super) superseded: Option<&'a TimelineEntry>,
+    pub(super) keys: KeyHistory,
+}
+
+impl<'a> Destination<'a> {
+    /// `own` is the timeline that holds the earlier backups of this data.
+    pub(super) async fn choose(
+        archive: &Archive,
+        catalog: &Catalog,
+        own: Option<&'a TimelineEntry>,
+        started_ms: i64,
+    ) -> anyhow::Result<(Destination<'a>, CreatedBackup)> {
+        require_encryption(
+            archive,
+            own.map_or(&catalog.timelines, std::slice::from_ref),
+        )?;
+        let mut created = CreatedBackup::new(Timeline::begin(started_ms));
+        let mut chosen = Destination {
+            previous: None,
+            superseded: None,
+            keys: KeyHistory::default(),
+        };
+        chosen.keys.continue_with(archive, 0);
+        let Some(line) = own else {
+            return Ok((chosen, created));
+        };
+        let keys = read_checkpoint(archive, &line.timeline).await?.1.keys;
+        let server = line.mark.as_ref().filter(|mark| {
+            !mark.member.starts_with(TOOL_WRITER) && now_ms() - mark.time_ms < ACTIVE_WRITER_MS
+        });
+        let is_same = keys.matches(archive, line, i64::MAX) && !keys.needs_snapshot();
+        match server {
+            _ if is_same => {}
+            // Release 0.1.1 records no keys, and would go on writing a superseded timeline.
+            Some(mark) if keys.is_empty() && line.objects().all(|it| it.encrypted) => {
+                created.notes.push(format!(
+                    "a restore also needs the key of server {}, which does not record it",
+                    mark.member
+                ));
+            }
+            Some(mark) => bail!(
+                "server {} writes this backup, and has stored no snapshot with these keys: pass its backup.keyFile as \
+                 --key-file, or use another location",
+                mark.member
+            ),
+            None => {
+                created.notes.push(format!(
+                    "timeline {} has other or unrecorded keys, so this is a full backup in a new timeline; delete \
+                     archive-1/{0} once you no longer need it",
+                    line.timeline
+                ));
+                chosen.superseded = own;
+                return Ok((chosen, created));
+            }
+        }
+        (created.timeline, chosen.previous, chosen.keys) = (line.timeline.clone(), own, keys);
+        Ok((chosen, created))
+    }
+
+    pub(super) async fn write_checkpoint(
+        self,
+        archive: &Archive,
+        timeline: &Timeline,
+        checkpoint: StoredCheckpoint,
+        history: EpochHistory,
+    ) -> anyhow::Result<()> {
+        let (keys, zxid) = (self.keys, checkpoint.mark.zxid);
+        let details = CheckpointDetails { history, keys };
+        write_checkpoint(archive, timeline, checkpoint, details).await?;
+        if let Some(line) = self.superseded
+            && let Some(mark) = line.mark.as_ref().filter(|mark| mark.zxid <= zxid)
+        {
+            (archive.write_final_checkpoint(&line.timeline, mark, timeline)).await?;
+        }
+        Ok(())
+    }
+}
