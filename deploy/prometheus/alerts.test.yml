@@ -275,16 +275,17 @@ tests:
   - name: ZooKeeperBackupHasGap
     interval: 1m
     input_series:
-      - {series: 'backup_dropped_log_bytes_total{job="zookeeper", instance="zk1"}', values: '0x10 1048576x20'}
-      - {series: 'backup_dropped_log_bytes_total{job="zookeeper", instance="zk2"}', values: '7x30'}
+      - {series: 'backup_gap_end_timestamp_seconds{job="zookeeper", instance="zk1"}', values: '0x10 600x70'}
+      - {series: 'backup_gap_end_timestamp_seconds{job="zookeeper", instance="zk2"}', values: '0x80'}
     alert_rule_test:
       - {alertname: ZooKeeperBackupHasGap, eval_time: 10m, exp_alerts: []}
+      - {alertname: ZooKeeperBackupHasGap, eval_time: 75m, exp_alerts: []}
       - alertname: ZooKeeperBackupHasGap
-        eval_time: 15m
+        eval_time: 20m
         exp_alerts:
-          - exp_labels: {instance: zk1, job: zookeeper, severity: warning}
+          - exp_labels: {job: zookeeper, severity: warning}
             exp_annotations:
-              summary: "zk1 purged 1MiB of transaction log that was not backed up."
+              summary: "The backup has a gap that ended 10m 0s ago."
               runbook_url: docs/reference/alerts.md#zookeeperbackuphasgap
 
   - name: ZooKeeperTreeIsLarge

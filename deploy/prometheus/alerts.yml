@@ -132,14 +132,15 @@ groups:
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "The latest restore point of the backup is {{ $value | humanizeDuration }} old."
+          summary: "The latest restore point of the backup is {{ if gt $value 1e9 }}unknown{{ else }}{{ $value | humanizeDuration }} old{{ end }}."
           runbook_url: docs/reference/alerts.md#zookeeperbackupisold
 
       - alert: ZooKeeperBackupHasGap
-        expr: increase(backup_dropped_log_bytes_total{job="zookeeper"}[10m]) > 0
+        expr: time() - max by (job, cluster) (backup_gap_end_timestamp_seconds{job="zookeeper"} > 0) < 3600
+        for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} purged {{ $value | humanize1024 }}B of transaction log that was not backed up."
+          summary: "The backup has a gap that ended {{ $value | humanizeDuration }} ago."
           runbook_url: docs/reference/alerts.md#zookeeperbackuphasgap
 
       - alert: ZooKeeperTreeIsLarge

@@ -423,7 +423,7 @@ fn check_backup(v: &mut Values, config: &Config) {
     if let (Some(BackupWriterChoice::Member(id)), Some(members)) = (archiver, members)
         && !members.members.contains_key(&id)
     {
-        let text = "no member has this server ID, so no backup is written";
-        v.warn_key(WarningSeverity::Danger, Key::BackupMember, text);
+        let text = "no member has this server ID, so any member writes the backup";
+        v.warn_key(WarningSeverity::Warning, Key::BackupMember, text);
     }
 }

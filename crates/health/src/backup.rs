@@ -1,8 +1,8 @@
-//! Evaluates the continuous backup from the members' metrics.
+//! Evaluates the continuous backup from the members' reports.
 
 use std::fmt;
 
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 
 use crate::ensemble::EnsembleView;
 use crate::finding::{Finding, Level};
@@ -11,50 +11,169 @@ use crate::survey::Survey;
 
 /// The alert `ZooKeeperBackupIsOld` has the same threshold.
 const MAX_AGE_SECONDS: i64 = 300;
+/// How long a gap is a warning, as in the alert `ZooKeeperBackupHasGap`. It is a note until it expires.
+const RECENT_GAP_SECONDS: i64 = 3600;
 
 /// The state of an ensemble's continuous backup.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct BackupHealth {
-    /// The age of the latest restorable point in time.
+    /// The age of the latest restorable point in time. If none is known, it counts from 1970.
     pub restorable_age_seconds: i64,
     /// The member that writes the backup.
     pub writer: Option<String>,
 }
 
+/// What a member with a backup location tells the other members and `zooid status`.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct BackupReport {
+    /// The ensemble's timeline, once the member has found it in the archive.
+    pub timeline: Option<String>,
+    /// Whether `backup.member` and its role allow it to write.
+    pub may_write: bool,
+    /// Whether `backup.member` names it.
+    pub is_named: bool,
+    /// Whether it is the writer.
+    pub writes: bool,
+    /// Whether it has recently completed a round.
+    pub is_ready: bool,
+    /// Whether its log has all transactions that are not archived yet.
+    pub has_log: bool,
+    /// Whether no transaction was ever committed.
+    pub is_empty: bool,
+    /// The age of the latest restorable point in time.
+    pub age_seconds: i64,
+    /// For how long it has known of no restorable point.
+    pub unknown_seconds: Option<i64>,
+    /// The time since the end of the timeline's newest gap.
+    pub gap_age_seconds: Option<i64>,
+    /// Its last failure since the backup last advanced.
+    pub error: Option<String>,
+}
+
+/// The `backup` of `zooid status`.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+pub struct BackupStatus {
+    #[serde(flatten)]
+    pub(crate) health: BackupHealth,
+    state: BackupState,
+    error: Option<String>,
+    gap_age_seconds: Option<i64>,
+    #[serde(skip)]
+    unknown_seconds: i64,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "lowercase")]
+enum BackupState {
+    Restorable,
+    Empty,
+    Unknown,
+}
+
 /// Returns the most recent state that any member reports, or `None` if no member reports a backup.
-pub fn backup_health(survey: &Survey) -> Option<BackupHealth> {
-    let ages = survey
-        .serving()
-        .filter_map(|(_, report)| report.metric("backup_restorable_age_seconds"));
-    let writer = survey
-        .serving()
-        .find(|(_, report)| report.metric("backup_writes") == Some(1));
-    Some(BackupHealth {
-        restorable_age_seconds: ages.min()?,
-        writer: writer.map(|(member, _)| member.name()),
+pub fn backup_health(survey: &Survey) -> Option<BackupStatus> {
+    let reported = survey.reports();
+    let mut reports =
+        Vec::from_iter(reported.filter_map(|(one, own)| Some((one.name(), own.backup.clone()?))));
+    // Release 0.1.1 has only metrics, and reports its uptime as the age of an unknown point.
+    let has_reports = !reports.is_empty();
+    for (member, metrics) in survey.serving() {
+        let writes = metrics.metric("backup_writes") == Some(1);
+        if let Some(age_seconds) = metrics.metric("backup_restorable_age_seconds")
+            && (writes || !has_reports)
+            && !reports.iter().any(|(name, _)| *name == member.name())
+        {
+            let report = BackupReport {
+                writes,
+                age_seconds,
+                ..BackupReport::default()
+            };
+            reports.push((member.name(), report));
+        }
+    }
+    reports.sort_by_key(|(_, it)| (it.age_seconds, !it.writes));
+    let (_, newest) = reports.first()?;
+    let writer = (reports.iter())
+        .find(|(_, it)| it.writes && it.error.is_none() && it.unknown_seconds.is_none());
+    let mut eligible = reports.iter().filter(|(_, it)| it.may_write);
+    // A member that cannot read the archive does not see that a gap was filled.
+    let gaps = reports.iter().filter(|(_, it)| it.is_ready || it == newest);
+    Some(BackupStatus {
+        health: BackupHealth {
+            restorable_age_seconds: newest.age_seconds,
+            writer: writer.map(|(name, _)| name.clone()),
+        },
+        state: match newest.unknown_seconds {
+            Some(_) => BackupState::Unknown,
+            None if newest.is_empty => BackupState::Empty,
+            None => BackupState::Restorable,
+        },
+        error: eligible.find_map(|(name, it)| Some(format!("{name}: {}", it.error.as_ref()?))),
+        gap_age_seconds: gaps.filter_map(|(_, it)| it.gap_age_seconds).min(),
+        unknown_seconds: (reports.iter().filter_map(|(_, it)| it.unknown_seconds))
+            .max()
+            .unwrap_or(0),
     })
 }
 
-impl BackupHealth {
-    /// Returns a warning if the backup is too old.
-    pub(crate) fn finding(&self) -> Option<Finding> {
-        let text = format!(
-            "the latest restorable point is {} old; later writes are not backed up",
-            self.age()
-        );
-        let advice = "search the server logs for \"backup\" to find the cause";
-        let finding = Finding::new(Level::Risk, "backup", text, advice);
-        (self.restorable_age_seconds > MAX_AGE_SECONDS).then_some(finding)
+impl BackupStatus {
+    pub(crate) fn findings(&self) -> Vec<Finding> {
+        let level = |is_risk| if is_risk { Level::Risk } else { Level::Note };
+        let age = self.health.restorable_age_seconds;
+        let problem = match self.state {
+            BackupState::Unknown => Some((
+                self.error.is_some() || self.unknown_seconds > MAX_AGE_SECONDS,
+                "no member knows of a restorable point".to_owned(),
+            )),
+            _ if age > MAX_AGE_SECONDS => Some((
+                true,
+                format!(
+                    "the latest restorable point is {} old; later writes are not backed up",
+                    format_age(age)
+                ),
+            )),
+            _ => (self.error.as_ref()).map(|_| (false, "a member cannot write it".to_owned())),
+        };
+        let problem = problem.map(|(is_risk, text)| {
+            let advice = match &self.error {
+                Some(error) => format!("fix the error of {error}"),
+                None if is_risk => {
+                    "start the member that backup.member names, or search the server logs for \"backup\"".to_owned()
+                }
+                None => "wait for the upload of a snapshot".to_owned(),
+            };
+            Finding::new(level(is_risk), "backup", text, advice)
+        });
+        let gap = self.gap_age_seconds.map(|age| {
+            Finding::new(
+                level(age < RECENT_GAP_SECONDS),
+                "backup",
+                format!("the points in a gap that ended {} ago cannot be restored", format_age(age)),
+                "`zooid backup list` shows the gap; a member that still has that log fills it while it runs",
+            )
+        });
+        problem.into_iter().chain(gap).collect()
     }
+}
 
-    fn age(&self) -> String {
-        format_age(self.restorable_age_seconds)
+impl fmt::Display for BackupStatus {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self.state {
+            BackupState::Restorable => self.health.fmt(f),
+            BackupState::Empty => f.write_str("Last backup: none, because nothing was written yet"),
+            BackupState::Unknown => f.write_str("Last backup: none known"),
+        }
     }
 }
 
 impl fmt::Display for BackupHealth {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "Last backup: {} ago, ", self.age())?;
+        write!(
+            f,
+            "Last backup: {} ago, ",
+            format_age(self.restorable_age_seconds)
+        )?;
         match &self.writer {
             Some(writer) => write!(f, "written by {writer}"),
             None => f.write_str("no member is writing it"),
@@ -78,7 +197,12 @@ mod tests {
             old.to_string(),
             "Last backup: 2 h ago, no member is writing it"
         );
-        assert!(old.finding().unwrap().text.contains("2 h"));
+        let findings = |sample: &crate::EnsembleSample| {
+            backup_health(&Survey::new(sample.clone()))
+                .unwrap()
+                .findings()
+        };
+        assert!(findings(&sample)[0].text.contains("2 h"));
         set_metric(&mut sample, 2, "backup_restorable_age_seconds", "3.2");
         set_metric(&mut sample, 2, "backup_writes", "1.0");
         let backup = BackupHealth::of(&sample).unwrap();
@@ -86,6 +210,6 @@ mod tests {
             backup.to_string(),
             "Last backup: 3 s ago, written by server.2 (host2:2181)"
         );
-        assert!(backup.finding().is_none());
+        assert!(findings(&sample).is_empty());
     }
 }

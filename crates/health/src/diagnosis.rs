@@ -397,11 +397,7 @@ fn descriptors(survey: &Survey) -> Check {
 
 fn backup(survey: &Survey) -> Check {
     if let Some(backup) = backup_health(survey) {
-        return Check::new(
-            "backup",
-            Ok(backup.to_string()),
-            Vec::from_iter(backup.finding()),
-        );
+        return Check::new("backup", Ok(backup.to_string()), backup.findings());
     }
     if !survey
         .serving()

@@ -4,7 +4,7 @@ use crate::Survey;
 use crate::activity::Activity;
 use crate::ranking::Rankings;
 
-pub use crate::backup::backup_health;
+pub use crate::backup::{BackupReport, BackupStatus, backup_health};
 pub use crate::consistency::rolling_checks;
 pub use crate::elections::last_election;
 pub use crate::ensemble::EnsembleView;
@@ -23,6 +23,14 @@ pub fn activity_between(before: &Survey, after: &Survey, seconds: f64) -> Activi
 /// Reads the rankings from the members' metrics.
 pub fn rankings(survey: &Survey) -> Rankings {
     crate::ranking::rankings(survey)
+}
+
+pub fn backup_of(report: &crate::SelfReport) -> Option<&BackupReport> {
+    report.backup.as_ref()
+}
+
+pub fn set_backup(report: &mut crate::SelfReport, backup: Option<BackupReport>) {
+    report.backup = backup;
 }
 
 pub fn access_of(report: &crate::SelfReport) -> Option<&AccessReport> {

@@ -45,6 +45,9 @@ pub struct SelfReport {
     /// `None` from a release that ignores the policy.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) access: Option<AccessReport>,
+    /// `None` without a backup location, and from release 0.1.1.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) backup: Option<crate::backup::BackupReport>,
 }
 
 /// The access rules that a member enforces.

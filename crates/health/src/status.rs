@@ -6,7 +6,7 @@ use serde::Serialize;
 use zooid_model::api::integrity::Integrity;
 use zooid_model::api::members::ServerView;
 
-use crate::backup::{BackupHealth, backup_health};
+use crate::backup::{BackupStatus, backup_health};
 use crate::elections::{LastElection, last_election};
 use crate::ensemble::{EnsembleView, MemberSummary, SIZES};
 use crate::finding::Finding;
@@ -24,7 +24,7 @@ pub struct Status<'a> {
     members: Vec<MemberStatus>,
     servers: Vec<ServerView>,
     integrity: Integrity,
-    backup: Option<BackupHealth>,
+    backup: Option<BackupStatus>,
     last_election: Option<LastElection>,
     sizes: BTreeMap<&'static str, Option<i64>>,
     warnings: Vec<&'a Finding>,

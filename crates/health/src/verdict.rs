@@ -112,7 +112,7 @@ impl Survey {
         for check in resources::CHECKS {
             findings.extend(resources::run(self, check));
         }
-        findings.extend(backup_health(self).and_then(|backup| backup.finding()));
+        findings.extend(backup_health(self).iter().flat_map(|it| it.findings()));
         findings.extend(whitelist::missing_metrics(self));
         findings.extend(crate::limits::findings(self));
         let findings = merge(findings);

@@ -15,6 +15,14 @@ pub fn predecessor(timeline: &crate::timeline::Timeline, zxid: i64, txn: &[u8]) 
     timeline.predecessor(zxid, txn)
 }
 
+pub fn shares_epoch(
+    one: &crate::timeline::Timeline,
+    other: &crate::timeline::Timeline,
+    zxid: i64,
+) -> bool {
+    one.shares_epoch(other, zxid)
+}
+
 pub fn begin_detour(timeline: &mut crate::timeline::Timeline, zxid: i64, txn: &[u8]) {
     timeline.begin_detour(zxid, txn);
 }

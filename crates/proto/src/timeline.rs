@@ -192,6 +192,17 @@ impl Timeline {
         later.any(|start| self.has_abandoned(start.previous))
     }
 
+    /// Whether both histories are known to have the same leader's transactions in the epoch of `zxid`.
+    pub(crate) fn shares_epoch(&self, other: &Timeline, zxid: i64) -> bool {
+        let first = |of: &Timeline| {
+            let mut starts = of.starts.iter();
+            let start = starts.rfind(|it| it.zxid <= zxid && epoch(it.zxid) == epoch(zxid));
+            let start = start.filter(|it| !it.is_fork());
+            start.map(|it| (it.zxid, it.fingerprint))
+        };
+        first(self).is_some() && first(self) == first(other)
+    }
+
     fn newest_shared(&self, other: &Timeline) -> Option<(EpochStart, EpochStart)> {
         let mut ours = self.starts.iter().rev().filter(|start| !start.is_fork());
         ours.find_map(|start| Some((*start, *other.start_at(start.zxid)?)))

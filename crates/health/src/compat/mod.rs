@@ -161,7 +161,7 @@ impl Rankings {
 impl BackupHealth {
     /// Returns the most recent state that any member reports, or `None` if no member reports a backup.
     pub fn of(sample: &EnsembleSample) -> Option<BackupHealth> {
-        crate::backup::backup_health(&Survey::new(sample.clone()))
+        crate::backup::backup_health(&Survey::new(sample.clone())).map(|it| it.health)
     }
 }
 

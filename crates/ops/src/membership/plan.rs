@@ -5,6 +5,7 @@ use std::net::IpAddr;
 
 use anyhow::{Context as _, Error, bail, ensure};
 use zooid_config::{Member, Membership, Role};
+use zooid_health::internal::BackupReport;
 use zooid_proto::address;
 use zooid_runtime::admission::{Admission, remove_member};
 use zooid_zab::is_quorum;
@@ -81,6 +82,8 @@ pub(super) struct Facts {
     /// The servers that replicate, including removed ones that still run.
     pub(super) learners: BTreeSet<i64>,
     pub(super) standalone_enabled: bool,
+    /// The reports of the members that have a backup location.
+    pub(super) backups: BTreeMap<i64, BackupReport>,
 }
 
 /// The steps of a safe change.
@@ -140,7 +143,28 @@ impl Facts {
                 "server.{leader} is the leader, so another voter takes over."
             ));
         }
+        if let Change::Remove(id) | Change::ReplaceHost(id, _) | Change::ReplaceDisk(id) = change {
+            let stays = plan.after.members.contains_key(id);
+            plan.description.extend(self.backup_consequence(*id, stays));
+        }
         Ok(plan)
+    }
+
+    /// Describes what happens to the backup without the data of member `id`.
+    fn backup_consequence(&self, id: i64, stays: bool) -> Option<String> {
+        let mut others = self
+            .backups
+            .iter()
+            .filter(|(other, _)| **other != id && self.membership.members.contains_key(other));
+        if !self.backups.is_empty() && !others.any(|(_, it)| it.has_log) {
+            return Some(format!(
+                "Warning: no other member is known to be able to continue the backup without a gap. Keep the data of \
+                 server.{id} until `zooid status` shows a current backup."
+            ));
+        }
+        (self.backups.get(&id)?.is_named && !stays).then(|| {
+            format!("backup.member names server.{id}, so another member takes over the backup.")
+        })
     }
 
     fn steps(&self, change: &Change) -> anyhow::Result<Plan> {

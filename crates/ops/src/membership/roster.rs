@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use anyhow::{Context as _, ensure};
 use serde::Serialize;
 use zooid_config::{Member, Membership, Role};
-use zooid_health::internal::EnsembleView;
+use zooid_health::internal::{EnsembleView, backup_of};
 use zooid_health::{Presence, ProbeFailure};
 use zooid_runtime::control::membership::{GetMembership, MembershipState};
 
@@ -56,6 +56,10 @@ impl Roster {
             .map(|it| (it.id, Some(it.address.as_str())));
         let all = located.chain(survey.unknown().iter().map(|&id| (Some(id), None)));
         facts.running = survey.reports().filter_map(|(one, _)| one.id).collect();
+        let reports = survey.reports();
+        facts.backups = reports
+            .filter_map(|(one, own)| one.id.zip(backup_of(own).cloned()))
+            .collect();
         let is_silent = |id| {
             survey.members().any(|one| {
                 one.id == id

@@ -106,13 +106,14 @@ own! {
     Gauge log_since_snapshot_bytes { "" }, log_backlog, "Log written since the last complete snapshot, which a restart would replay.";
     Gauge disk_free_bytes { "dir" }, free, "Disk space available to this server. dir is data (snapshots) or log.";
     Counter audit_lines_total { "result" }, audit, "Audit log lines, if auditing is enabled. result is written or lost.";
-    Gauge backup_restorable_age_seconds { "" }, |at| backup(at, restorable_age), "Age of the latest restorable point in time known to this member, or its uptime if it knows none. \
+    Gauge backup_restorable_age_seconds { "" }, |at| backup(at, restorable_age), "Age of the latest restorable point in time known to this member. If it knows none, the age counts from 1970. \
          Requires `backup.location`.";
+    Gauge backup_gap_end_timestamp_seconds { "" }, |at| backup(at, gap_end), "Unix time at which the newest gap in the backup ends; 0 if this member has found none.";
     Gauge backup_writes { "" }, |at| backup(at, |_, seen| f64::from(u8::from(seen.writes))), "1 on the member that writes the backup, 0 on standby members.";
     Gauge backup_last_stored_timestamp_seconds { "" }, |at| backup(at, |_, seen| seconds(seen.stored_ms.unwrap_or(0))), "Unix time of this member's last backup upload; 0 if none since startup.";
     Counter backup_uploads_total { "result" }, uploads, "Backup object uploads. result is stored or failed.";
     Counter backup_stored_bytes_total { "" }, |at| backup(at, |_, seen| seen.bytes as f64), "Size of the backup objects that this member has uploaded.";
-    Counter backup_dropped_log_bytes_total { "" }, |at| backup(at, |_, seen| seen.dropped_bytes as f64), "Log bytes purged before they were archived, which leaves a gap in the backup. See `backup.maxLogInMb`.";
+    Counter backup_dropped_log_bytes_total { "" }, |at| backup(at, |_, seen| seen.dropped_bytes as f64), "Log bytes that this member purged before it saw them archived. See `backup.maxLogInMb`.";
 }
 
 /// Samples all Zooid-specific metrics.
@@ -332,8 +333,13 @@ fn backup(
 }
 
 fn restorable_age(at: &MetricsSnapshot<'_>, seen: &BackupMetricsSnapshot) -> f64 {
-    let newest = seen.restorable_ms.unwrap_or(at.server.started.wall_ms);
+    let newest = seen.restorable_ms.unwrap_or(0);
     seconds((at.now.wall_ms - newest).max(0))
+}
+
+fn gap_end(at: &MetricsSnapshot<'_>, _: &BackupMetricsSnapshot) -> f64 {
+    let backup = at.server.backup.as_ref();
+    seconds(backup.and_then(|it| it.progress().gap_end_ms).unwrap_or(0))
 }
 
 fn seconds(ms: i64) -> f64 {

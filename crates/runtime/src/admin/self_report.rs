@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::atomic::Ordering::Relaxed;
 
 use zooid_config::AdminHttps;
-use zooid_health::internal::{AccessReport, Observation, set_access};
+use zooid_health::internal::{AccessReport, Observation, set_access, set_backup};
 use zooid_health::{
     FullReport, MemberSample, ProbeFailure, ReportRequest, SelfReport, ServerImplementation,
     ServerReport, Version,
@@ -117,6 +117,11 @@ fn describe(server: &Server, is_administrator: bool) -> SelfReport {
     own.hides_traffic = !is_administrator && config.metrics.hottest > 0 && !config.shows_hottest();
     own.has_rejected_certificate = !server.security.rejected_reloads().is_empty();
     set_access(&mut own, access(server, is_administrator));
+    let backup = server.backup.as_ref();
+    set_backup(
+        &mut own,
+        backup.map(|it| it.report(server, is_administrator)),
+    );
     let shortage = *server.snapshots.shortage.lock();
     own.missing_bytes
         .extend(shortage.map(|(setting, bytes)| (setting.to_owned(), bytes)));

@@ -93,7 +93,10 @@ impl LogRetentionHold {
         let (stored, retained_after, is_retry_due) = {
             let mut state = self.state.lock();
             let before = std::mem::replace(&mut state.logs, logs.clone());
-            self.report_purged(&purged(&before, &logs, state.stored), state.stored);
+            let mut purged = purged(&before, &logs, state.stored);
+            // A snapshot from the leader also removes files.
+            purged.retain(|log| state.stored.max(log.first) < state.retained_after);
+            self.report_purged(&purged, state.stored);
             state.polls = state.polls.wrapping_add(1);
             let is_retry_due = state.polls.is_multiple_of(PURGE_RETRY_POLLS);
             (state.stored, state.retained_after, is_retry_due)
@@ -130,7 +133,7 @@ impl LogRetentionHold {
             tracing::error!(
                 bytes,
                 after = format_args!("0x{stored:x}"),
-                "unarchived log exceeded backup.maxLogInMb and was purged: the backup will have a gap"
+                "unarchived log exceeded backup.maxLogInMb and was purged: the backup will have a gap unless another member has that log"
             );
         }
     }

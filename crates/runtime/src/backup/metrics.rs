@@ -1,6 +1,11 @@
-//! Collects the backup's metrics.
+//! Collects the backup's metrics, and what a member reports about it.
 
+use super::{catch_up_ms, succession};
+use crate::state::Server;
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
+use std::sync::{Mutex, MutexGuard, PoisonError};
+use zooid_backup::{BackupError, Timeline};
+use zooid_health::internal::BackupReport;
 
 /// The backup's progress and its counters since startup.
 #[derive(Debug, Default)]
@@ -15,6 +20,22 @@ pub struct BackupMetrics {
     failed: AtomicU64,
     bytes: AtomicU64,
     dropped_bytes: AtomicU64,
+    progress: Mutex<Progress>,
+}
+
+/// What the last round found.
+#[derive(Debug, Default)]
+pub(crate) struct Progress {
+    pub(super) timeline: Option<Timeline>,
+    pub(super) has_log: bool,
+    pub(super) is_empty: bool,
+    /// The end of the newest gap, in Unix milliseconds.
+    pub(crate) gap_end_ms: Option<i64>,
+    /// When the round ended, in monotonic milliseconds.
+    pub(super) ended_ms: Option<i64>,
+    /// When the last round ended that knew of a restorable point, in monotonic milliseconds.
+    pub(super) known_ms: Option<i64>,
+    pub(super) error: Option<BackupError>,
 }
 
 /// A sample of the metrics.
@@ -49,6 +70,45 @@ impl BackupMetrics {
             failed: count(&self.failed),
             bytes: count(&self.bytes),
             dropped_bytes: count(&self.dropped_bytes),
+        }
+    }
+
+    pub(crate) fn progress(&self) -> MutexGuard<'_, Progress> {
+        self.progress.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Only an administrator learns the names of files and buckets from an error.
+    pub(crate) fn report(&self, server: &Server, is_administrator: bool) -> BackupReport {
+        let (may_write, named) = (succession::may_write(server), succession::named(server));
+        let (seen, progress, now) = (self.view(), self.progress(), server.clock.now());
+        let config = server.config().backup.as_ref();
+        let age = |unix_ms: i64| (now.wall_ms - unix_ms).max(0) / 1000;
+        let is_recent = |ms| now.mono_ms - ms < config.map_or(0, catch_up_ms);
+        let unknown_ms = now.mono_ms - progress.known_ms.unwrap_or(server.started.mono_ms);
+        BackupReport {
+            timeline: progress.timeline.as_ref().map(Timeline::to_string),
+            may_write,
+            is_named: may_write && named.is_some(),
+            writes: seen.writes,
+            is_ready: server.shared.is_running()
+                && progress.error.is_none()
+                && progress.ended_ms.is_some_and(is_recent),
+            has_log: progress.has_log,
+            is_empty: progress.is_empty,
+            age_seconds: age(seen.restorable_ms.unwrap_or(0)),
+            unknown_seconds: seen.restorable_ms.is_none().then_some(unknown_ms / 1000),
+            gap_age_seconds: progress.gap_end_ms.map(age),
+            error: progress.error.as_ref().map(|error| match error {
+                _ if is_administrator => error.to_string(),
+                BackupError::Usage(text) if !text.contains('/') => text.clone(),
+                BackupError::Io { doing, cause, .. } => {
+                    format!(
+                        "cannot {doing} a file of the backup: {}; its log has the details",
+                        cause.kind()
+                    )
+                }
+                _ => "see its log".to_owned(),
+            }),
         }
     }
 

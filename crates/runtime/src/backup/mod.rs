@@ -1,12 +1,13 @@
 //! Continuously backs up committed transactions on a dedicated thread, so that slow or unreachable
 //! storage does not affect clients.
 //!
-//! [`archiver`] runs each round. It picks a timeline with [`selection`], decides who writes it with
-//! [`writer_lease`], and then either uploads ([`writer`], [`segment_reader`], [`snapshots`]) or
-//! verifies the other writer ([`monitor`]). [`log_retention`] retains the unarchived log, and
-//! [`disk_space`] protects a disk shared with the data.
+//! [`archiver`] runs each round. It picks a timeline with [`selection`], learns from [`writer_lease`] whether that has a
+//! writer, and agrees on the next one with [`succession`]. It then either uploads ([`writer`], [`segment_reader`],
+//! [`snapshots`]) or verifies the other writer ([`monitor`]). Every member runs the [`audit`]. [`log_retention`] retains
+//! the unarchived log, and [`disk_space`] protects a disk shared with the data.
 
 mod archiver;
+mod audit;
 mod disk_space;
 mod log_retention;
 pub(crate) mod metrics;
@@ -14,6 +15,7 @@ mod monitor;
 mod segment_reader;
 mod selection;
 mod snapshots;
+mod succession;
 mod writer;
 mod writer_lease;
 
@@ -22,23 +24,29 @@ pub use metrics::{BackupMetrics, BackupMetricsSnapshot};
 #[doc(hidden)]
 pub use crate::compat::backup::*;
 use crate::state::Server;
-use archiver::SEARCHING;
+use archiver::{Archiver, Context};
 use log_retention::LogRetentionHold;
 use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::runtime::{Builder, Handle, Runtime};
 use tokio::sync::oneshot;
-use writer_lease::WriterLease;
+use writer_lease::LEASE_INTERVALS;
 use zooid_backup::lineage::Lineage;
 use zooid_backup::{Archive, BackupError, EncryptionKeys};
-use zooid_config::{BackupConfig, BackupWriterChoice, Config, Membership, Role};
+use zooid_config::{BackupConfig, Config};
 
 /// The nice increment for compression, encryption and uploads, which must yield to client requests.
 const NICENESS: i32 = 10;
 
 /// The maximum backoff after failures.
 const MAX_BACKOFF: Duration = Duration::from_secs(60);
+
+/// How soon the rounds continue after an election.
+const LEADER_POLL_INTERVAL: Duration = Duration::from_millis(100);
+
+/// The minimum of [`catch_up_ms`], since storage can be slow.
+const MIN_CATCH_UP_MS: i64 = 15_000;
 
 /// How long shutdown waits for the last transactions to be archived.
 const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(2);
@@ -80,7 +88,7 @@ pub fn start(server: &Arc<Server>) -> Option<BackupHandle> {
         .map_err(io::Error::other)
         .map_err(failed)
         .ok()?;
-    let writer_id = (writer_id >> 1).cast_signed();
+    let writer_id = (writer_id >> 1).max(1).cast_signed();
     let (config, metrics) = (config.clone(), metrics.clone());
     let (server, server_runtime) = (server.clone(), Handle::current());
     // The hold is dropped with the thread, which releases the log to the purge.
@@ -93,6 +101,7 @@ pub fn start(server: &Arc<Server>) -> Option<BackupHandle> {
             Err(error) => {
                 metrics.failed();
                 tracing::error!(%error, "cannot open the backup; fix the configuration and restart");
+                metrics.progress().error = Some(error);
                 return;
             }
         };
@@ -106,23 +115,16 @@ pub fn start(server: &Arc<Server>) -> Option<BackupHandle> {
             );
         }
         tokio::spawn(hold.clone().watch());
-        let has_peers =
-            server.config().ensemble.is_some() && config.archiver == BackupWriterChoice::Any;
-        let rank = if has_peers { rank(server.config()) } else { 0 };
-        let mut archiver = archiver::Archiver {
+        let mut archiver = Archiver::new(Context {
             name: name(server.config()),
-            lease: WriterLease::new(rank, config.interval_ms.cast_signed(), writer_id),
-            has_peers,
-            excluded: Vec::new(),
             server,
+            config,
             archive,
             hold,
             metrics,
             server_runtime,
-            state: SEARCHING,
-            state_replacements: 0,
-            config,
-        };
+            writer_id,
+        });
         tokio::select! {
             _ = &mut stopped => {}
             () = run_rounds(&mut archiver) => {}
@@ -164,27 +166,48 @@ impl BackupHandle {
 }
 
 /// Runs rounds forever, with exponential backoff while they fail.
-async fn run_rounds(archiver: &mut archiver::Archiver) {
-    let interval = Duration::from_millis(archiver.config.interval_ms);
+async fn run_rounds(archiver: &mut Archiver) {
+    let interval = Duration::from_millis(archiver.context.config.interval_ms);
+    let (server, metrics) = (
+        archiver.context.server.clone(),
+        archiver.context.metrics.clone(),
+    );
     let mut failures = 0_u32;
     loop {
+        while !server.shared.is_running() {
+            tokio::time::sleep(LEADER_POLL_INTERVAL).await;
+        }
+        let restorable_ms = metrics.view().restorable_ms;
         match archiver.round(false).await {
-            Ok(()) if failures > 0 => {
+            // A round on standby proves nothing about writing, unless another member has advanced the backup.
+            Ok(()) if failures > 0 && metrics.view().restorable_ms > restorable_ms => {
                 tracing::info!(failures, "the backup has recovered");
-                failures = 0;
+                (failures, metrics.progress().error) = (0, None);
             }
             Ok(()) => {}
             Err(error) => {
                 failures += 1;
-                archiver.metrics.failed();
+                metrics.failed();
                 // Log with decreasing frequency.
                 if failures.is_power_of_two() {
-                    tracing::warn!(failures, %error, "continuous backup failed and is falling behind; retrying");
+                    tracing::warn!(failures, %error, "continuous backup failed on this server; retrying");
                 }
+                metrics.progress().error = Some(error);
+                tokio::time::sleep(backoff(interval, failures)).await;
+                continue;
             }
         }
-        tokio::time::sleep(backoff(interval, failures)).await;
+        tokio::time::sleep(interval).await;
     }
+}
+
+/// Returns how long another member's round may take, or this member's log may lag.
+fn catch_up_ms(config: &BackupConfig) -> i64 {
+    (config
+        .interval_ms
+        .cast_signed()
+        .saturating_mul(LEASE_INTERVALS))
+    .max(MIN_CATCH_UP_MS)
 }
 
 fn backoff(interval: Duration, failures: u32) -> Duration {
@@ -204,32 +227,9 @@ fn name(config: &Config) -> String {
     }
 }
 
-/// Returns this member's position in the failover order.
-fn rank(config: &Config) -> usize {
-    let own = config.ensemble.as_ref().map(|member| member.sid);
-    let members = config.membership.iter().flat_map(|all| all.members.keys());
-    members.filter(|id| Some(**id) < own).count()
-}
-
-/// Whether a server with this configuration takes part in the backup.
+/// Whether a server with this configuration takes part in the backup. Each that has a location at least reports on it.
 pub fn participates(config: &Config) -> bool {
-    let Some(backup) = &config.backup else {
-        return false;
-    };
-    let Some(member) = &config.ensemble else {
-        return true;
-    };
-    // An observer without a log has nothing to store.
-    let observes = |all: &Membership| {
-        let own = all.members.get(&member.sid);
-        own.is_some_and(|own| own.role == Role::Observer)
-    };
-    let logs = member.observer_logs || !config.membership.as_ref().is_some_and(observes);
-    logs && [
-        BackupWriterChoice::Any,
-        BackupWriterChoice::Member(member.sid),
-    ]
-    .contains(&backup.archiver)
+    config.backup.is_some()
 }
 
 #[cfg(test)]

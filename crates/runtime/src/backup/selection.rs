@@ -1,19 +1,15 @@
-//! Finds the timeline of a backup that belongs to this ensemble.
+//! Decides whether a timeline of a backup belongs to this ensemble.
 
 use crate::state::Server;
-use zooid_backup::lineage::{Lineage, TxnFingerprint};
-use zooid_backup::{
-    BackupError, Catalog, Timeline, TimelineEntry, last_logged_before, restored_from,
-};
-use zooid_proto::zxid::epoch;
-use zooid_store::{DataDirs, OsFileSystem, StoreError};
+use zooid_backup::lineage::{Ancestry, HistoryPosition, Lineage};
+use zooid_backup::{BackupError, Timeline, TimelineEntry, last_logged_before, restored_from};
+use zooid_proto::internal::shares_epoch;
+use zooid_proto::timeline::Timeline as EpochHistory;
+use zooid_proto::zxid::{counter, epoch};
+use zooid_store::{DataDirs, OsFileSystem};
 
 /// A timeline whose checkpoint is younger than this has an active writer.
 const ACTIVE_WRITER_WINDOW_MS: i64 = 60_000;
-
-/// The minimum time for which a member that was synchronised by SNAP leaves the backup to members
-/// with a complete log.
-const SNAP_DEFERRAL_MS: i64 = 60_000;
 
 /// A timeline that a clone writes, although the local log may contain its last transaction.
 pub(super) struct ExcludedTimeline {
@@ -23,256 +19,192 @@ pub(super) struct ExcludedTimeline {
     pub(super) until_zxid: i64,
 }
 
-/// Compares the timelines of a backup with the local history.
-pub(super) struct TimelineSelector<'a> {
-    dirs: &'a DataDirs,
+/// This server's history, for comparison with the timelines of a backup.
+pub(super) struct LocalHistory {
+    dirs: DataDirs,
     lineage: Lineage,
-    committed: i64,
-    restored_from: Option<Timeline>,
-    excluded: &'a [ExcludedTimeline],
+    epochs: EpochHistory,
+    is_member: bool,
+    pub(super) committed: i64,
+    /// The first transaction in the log.
+    pub(super) first_logged: Option<i64>,
 }
 
-impl<'a> TimelineSelector<'a> {
-    pub(super) fn new(
-        server: &'a Server,
-        committed: i64,
-        excluded: &'a [ExcludedTimeline],
-    ) -> Result<TimelineSelector<'a>, BackupError> {
-        Ok(TimelineSelector {
+impl LocalHistory {
+    pub(super) fn read(server: &Server) -> Result<LocalHistory, BackupError> {
+        Ok(LocalHistory {
+            committed: zooid_node::feed::committed(&server.shared).unwrap_or(0),
+            first_logged: server.dirs.logs(&OsFileSystem)?.first().map(|log| log.zxid),
+            dirs: server.dirs.clone(),
             lineage: server.lineage()?,
-            dirs: &server.dirs,
-            committed,
-            restored_from: restored_from(server.dirs.data_dir()),
-            excluded,
+            epochs: server.epoch_history(),
+            is_member: server.member().is_some(),
         })
     }
 
-    /// Returns this ensemble's most advanced timeline.
-    pub(super) fn local_timeline<'c>(
-        &self,
-        catalog: &'c Catalog,
-    ) -> Result<Option<&'c TimelineEntry>, StoreError> {
-        let mut lines: Vec<&TimelineEntry> = catalog.timelines.iter().collect();
-        lines.sort_by_key(|line| last_zxid(line));
-        for line in lines.into_iter().rev() {
-            if !line.is_continued() && self.is_local(line)? {
-                return Ok(Some(line));
-            }
-        }
-        Ok(None)
+    /// Whether the log has the transactions after `zxid`.
+    pub(super) fn has_log_after(&self, zxid: i64) -> bool {
+        zxid >= self.committed || self.first_logged.is_some_and(|first| first <= zxid + 1)
     }
 
-    /// Returns a timeline of this ensemble that started before `own` and has an active writer.
-    pub(super) fn older<'c>(
+    /// Compares a position of the history `theirs` with the log or, where that was purged or replaced by a snapshot,
+    /// with the recorded epochs.
+    pub(super) fn check(
         &self,
-        catalog: &'c Catalog,
-        own: &TimelineEntry,
-        now_ms: i64,
-    ) -> Result<Option<&'c TimelineEntry>, StoreError> {
-        // An idle clone keeps renewing a timeline that ends before `own` starts.
-        let start = own.pieces.first().map(|segment| segment.upto());
-        for line in &catalog.timelines {
-            let overlaps = line.timeline < own.timeline && last_zxid(line) >= start;
-            if overlaps && is_active(line, now_ms) && self.is_local(line)? {
-                return Ok(Some(line));
-            }
+        position: &HistoryPosition,
+        theirs: &EpochHistory,
+    ) -> Result<Ancestry, BackupError> {
+        let ancestry = self.lineage.check(position, self.committed)?;
+        if ancestry != Ancestry::Unknown || !shares_epoch(&self.epochs, theirs, position.zxid) {
+            return Ok(ancestry);
         }
-        Ok(None)
-    }
-
-    /// Returns how long to wait for another member to continue a timeline that may belong to this
-    /// ensemble, before starting a new one.
-    pub(super) fn deferral_ms(
-        &self,
-        catalog: &Catalog,
-        catch_up_ms: i64,
-        now_ms: i64,
-    ) -> Result<i64, StoreError> {
-        let local = LocalRange {
-            first: self.dirs.logs(&OsFileSystem)?.first().map(|log| log.zxid),
-            logged: last_logged_before(self.dirs, self.committed + 1)?.unwrap_or(self.committed),
+        let is_proven = match self.is_member {
+            // An idle clone has a later epoch, but has not recorded yet where the shared one ended.
+            true => {
+                counter(self.committed) > 0
+                    || last_logged_before(&self.dirs, self.committed)? >= Some(position.zxid)
+            }
+            // Clones of a standalone server share its epoch, so only a gap may join their logs.
+            false => !self.has_log_after(position.zxid),
         };
-        let lines = catalog
-            .timelines
-            .iter()
-            .filter(|line| self.is_candidate(line));
-        let mut deferral_ms = 0;
-        for line in lines {
-            // The log may have reached the timeline's last transaction since `local_timeline` read it.
-            if !line.is_continued()
-                && (self.is_local(line)? || self.is_catching_up(line, local.logged)?)
-            {
-                return Ok(i64::MAX);
-            }
-            deferral_ms = deferral_ms.max(match local.compare(line, now_ms) {
-                TimelineRelation::Diverged => 0,
-                TimelineRelation::Ahead => catch_up_ms,
-                TimelineRelation::Skipped => catch_up_ms.max(SNAP_DEFERRAL_MS),
-                TimelineRelation::SkippedAndActive => i64::MAX,
-            });
-        }
-        Ok(deferral_ms)
+        Ok(if is_proven {
+            Ancestry::Ancestor
+        } else {
+            ancestry
+        })
     }
 
-    /// Whether the current leader wrote the timeline's last transaction, which has yet to reach the
-    /// local log. An epoch has one leader, so any shared transaction of that epoch proves it.
-    fn is_catching_up(&self, line: &TimelineEntry, logged: i64) -> Result<bool, StoreError> {
-        let is_current = |zxid| epoch(zxid) == epoch(self.committed);
-        if !last_zxid(line).is_some_and(|last| last > logged && is_current(last)) {
-            return Ok(false);
+    /// Compares the end of a timeline with this history. `Ancestor` includes a timeline that this member has yet to reach.
+    pub(super) fn check_timeline(
+        &self,
+        line: &TimelineEntry,
+        theirs: &EpochHistory,
+        excluded: &[ExcludedTimeline],
+    ) -> Result<Ancestry, BackupError> {
+        let end = end_of(line);
+        // Restored or recovered data never continues its source timeline, whose ensemble may still be running.
+        if line.is_continued()
+            || restored_from(self.dirs.data_dir()).as_ref() == Some(&line.timeline)
+            || self.lineage.has_forked_since(end.zxid, self.committed)
+            || (excluded.iter()).any(|it| it.timeline == line.timeline && end.zxid < it.until_zxid)
+            || !line.conflicts().is_empty()
+        {
+            return Ok(Ancestry::Diverged);
         }
-        let mut segments = line.pieces.iter();
-        let Some(segment) = segments.rfind(|it| it.upto() <= logged && is_current(it.upto()))
-        else {
-            return Ok(false);
-        };
-        let local = TxnFingerprint::find(self.dirs, segment.upto())?;
-        Ok(local.is_some_and(|local| local.time_ms == segment.time_ms()))
-    }
-
-    /// Whether the local log contains the timeline's last transaction.
-    fn is_local(&self, line: &TimelineEntry) -> Result<bool, StoreError> {
         let Some(last) = line.last_position() else {
-            return Ok(false);
+            return Ok(Ancestry::Unknown);
         };
-        Ok(self.is_candidate(line)
-            && last.zxid <= self.committed
-            && TxnFingerprint::find(self.dirs, last.zxid)? == last.fingerprint)
-    }
-
-    /// Restored or recovered data never continues its source timeline, whose ensemble may still be
-    /// running.
-    fn is_candidate(&self, line: &TimelineEntry) -> bool {
-        let last = last_zxid(line);
-        let excludes =
-            |one: &ExcludedTimeline| one.timeline == line.timeline && last < Some(one.until_zxid);
-        self.restored_from.as_ref() != Some(&line.timeline)
-            && !last.is_some_and(|last| {
-                self.lineage.is_abandoned(last)
-                    || self.lineage.has_forked_since(last, self.committed)
-            })
-            && !self.excluded.iter().any(excludes)
-            && line.conflicts().is_empty()
+        // An epoch has one leader, so the rest of the current one will arrive.
+        let is_current = self.is_member
+            && epoch(last.zxid) == epoch(self.committed)
+            && shares_epoch(&self.epochs, theirs, last.zxid);
+        Ok(match self.check(&last, theirs)? {
+            Ancestry::Ahead if is_current => Ancestry::Ancestor,
+            Ancestry::Ahead | Ancestry::Unknown if self.epochs.conflicts_with(theirs) => {
+                Ancestry::Diverged
+            }
+            ancestry => ancestry,
+        })
     }
 }
 
-fn last_zxid(line: &TimelineEntry) -> Option<i64> {
-    line.newest().map(|newest| newest.zxid)
+/// Returns the position after which a timeline continues.
+pub(super) fn end_of(line: &TimelineEntry) -> HistoryPosition {
+    let restorable = line.spans.last().map_or(0, |span| span.upto);
+    let last = line.last_position().filter(|last| last.zxid >= restorable);
+    last.unwrap_or(restorable.into())
 }
 
-fn is_active(line: &TimelineEntry, now_ms: i64) -> bool {
+pub(super) fn is_active(line: &TimelineEntry, now_ms: i64) -> bool {
     let mark = line.mark.as_ref();
     mark.is_some_and(|mark| now_ms - mark.time_ms < ACTIVE_WRITER_WINDOW_MS)
-}
-
-/// The range of history that a server has.
-struct LocalRange {
-    /// The first transaction in its log.
-    first: Option<i64>,
-    /// The last committed transaction in its log, which trails the commit point on a slow disk.
-    logged: i64,
-}
-
-/// Whether a timeline can belong to this ensemble although the local log lacks its last
-/// transaction.
-#[derive(Debug, PartialEq, Eq)]
-enum TimelineRelation {
-    /// No: the log covers that zxid and would contain the transaction.
-    Diverged,
-    /// Possibly: this server may be lagging.
-    Ahead,
-    /// Possibly: a snapshot from the leader skipped the transaction, and other members may have it.
-    Skipped,
-    /// As `Skipped`, but nothing has been committed since and another member is writing the
-    /// timeline.
-    SkippedAndActive,
-}
-
-impl LocalRange {
-    fn compare(&self, line: &TimelineEntry, now_ms: i64) -> TimelineRelation {
-        let Some(last) = last_zxid(line) else {
-            return TimelineRelation::Diverged;
-        };
-        match self.first {
-            _ if last > self.logged => TimelineRelation::Ahead,
-            Some(first) if first <= last => TimelineRelation::Diverged,
-            None if is_active(line, now_ms) => TimelineRelation::SkippedAndActive,
-            _ => TimelineRelation::Skipped,
-        }
-    }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use zooid_backup::{Archive, EncryptionKeys, LogSegment, TimelineCheckpoint};
+    use zooid_backup::{Archive, EncryptionKeys, LogSegment};
+    use zooid_proto::zxid::make;
     use zooid_store::log::TXN_HEADER_BYTES;
 
-    fn piece(last: i64) -> LogSegment {
-        let mut piece = LogSegment::new(0);
-        for zxid in 1..=last {
-            let mut payload = vec![0; TXN_HEADER_BYTES + 9];
-            payload[12..20].copy_from_slice(&i64::to_be_bytes(zxid));
-            piece.push(&payload).unwrap();
-        }
-        piece
-    }
-
     #[tokio::test]
-    async fn a_member_that_got_a_snapshot_leaves_the_timeline_to_others() {
+    async fn a_member_without_the_log_recognises_its_timeline_by_the_epochs() {
         let dir = tempfile::tempdir().unwrap();
-        let place = dir.path().to_string_lossy();
-        let archive = Archive::open(&place, EncryptionKeys::default()).unwrap();
-        let timeline = Timeline::begin(1);
-        archive.put_segment(&timeline, piece(9)).await.unwrap();
-        let mark = TimelineCheckpoint {
-            zxid: 9,
-            time_ms: 1000,
-            restorable_ms: 1000,
-            member: "1".to_owned(),
-        };
-        archive.write_checkpoint(&timeline, &mark).await.unwrap();
-        let catalog = archive.catalog().await.unwrap();
-        let compare = |first, logged, now_ms| {
-            let own = LocalRange { first, logged };
-            own.compare(&catalog.timelines[0], now_ms)
-        };
-        assert_eq!(compare(Some(1), 20, 1000), TimelineRelation::Diverged);
-        assert_eq!(compare(Some(1), 8, 1000), TimelineRelation::Ahead);
-        // The leader sent a snapshot, and more transactions followed.
-        assert_eq!(compare(Some(15), 20, 1000), TimelineRelation::Skipped);
-        assert_eq!(compare(None, 9, 1000), TimelineRelation::SkippedAndActive);
-        assert_eq!(
-            compare(None, 9, 1000 + ACTIVE_WRITER_WINDOW_MS),
-            TimelineRelation::Skipped
-        );
-    }
-
-    #[tokio::test]
-    async fn a_member_whose_log_trails_the_backup_starts_no_second_timeline() {
-        let dir = tempfile::tempdir().unwrap();
+        let archive =
+            Archive::open(&dir.path().to_string_lossy(), EncryptionKeys::default()).unwrap();
+        let (mut segment, mut payload) =
+            (LogSegment::new(make(1, 8)), vec![0; TXN_HEADER_BYTES + 9]);
+        payload[12..20].copy_from_slice(&make(1, 9).to_be_bytes());
+        segment.push(&payload).unwrap();
+        archive
+            .put_segment(&Timeline::begin(1), segment)
+            .await
+            .unwrap();
+        let line = archive.catalog().await.unwrap().timelines.remove(0);
         let dirs = DataDirs::new(dir.path(), None);
-        let place = dir.path().join("backup").display().to_string();
-        let archive = Archive::open(&place, EncryptionKeys::default()).unwrap();
-        let timeline = Timeline::begin(1);
-        let logged = archive.put_segment(&timeline, piece(5)).await.unwrap();
-        archive.put_segment(&timeline, piece(9)).await.unwrap();
-        let catalog = archive.catalog().await.unwrap();
         std::fs::create_dir(dirs.log_dir()).unwrap();
-        let mut log = std::fs::File::create(dirs.log_dir().join("log.1")).unwrap();
-        std::io::copy(&mut archive.read(&logged).unwrap(), &mut log).unwrap();
-        let deferral_ms = |committed| {
-            let selector = TimelineSelector {
-                dirs: &dirs,
-                lineage: Lineage::read(&dirs).unwrap(),
-                committed,
-                restored_from: None,
-                excluded: &[],
-            };
-            selector.deferral_ms(&catalog, 15_000, 0).unwrap()
+        let history = |first: &[u8], end: Option<i64>| {
+            let mut epochs = EpochHistory::default();
+            epochs.observe(0, make(1, 1), first);
+            if let Some(end) = end {
+                epochs.observe(end, make(2, 1), b"next");
+            }
+            epochs
         };
-        assert_eq!([5, 9].map(deferral_ms), [i64::MAX; 2]);
-        // Under a later leader, those transactions may never arrive.
-        assert_eq!(deferral_ms(1 << 32), 15_000);
+        for (case, epochs, committed, expected) in [
+            (
+                "after a snapshot",
+                history(b"a", None),
+                make(1, 20),
+                Ancestry::Ancestor,
+            ),
+            (
+                "lagging",
+                history(b"a", None),
+                make(1, 5),
+                Ancestry::Ancestor,
+            ),
+            (
+                "later epoch",
+                history(b"a", Some(make(1, 9))),
+                make(2, 1),
+                Ancestry::Ancestor,
+            ),
+            (
+                "clone",
+                history(b"a", Some(make(1, 8))),
+                make(2, 1),
+                Ancestry::Diverged,
+            ),
+            (
+                "idle clone",
+                history(b"a", None),
+                make(2, 0),
+                Ancestry::Unknown,
+            ),
+            (
+                "other ensemble",
+                history(b"b", None),
+                make(1, 20),
+                Ancestry::Diverged,
+            ),
+            (
+                "no record",
+                EpochHistory::default(),
+                make(1, 20),
+                Ancestry::Unknown,
+            ),
+        ] {
+            let local = LocalHistory {
+                dirs: dirs.clone(),
+                lineage: Lineage::new(&dirs, epochs.clone()).unwrap(),
+                epochs,
+                is_member: true,
+                committed,
+                first_logged: None,
+            };
+            let found = local.check_timeline(&line, &history(b"a", None), &[]);
+            assert_eq!(found.unwrap(), expected, "{case}");
+        }
     }
 }

@@ -1,13 +1,12 @@
 //! Archives snapshots in the background, so that a large one does not delay log segments.
 
+use super::archiver::{Context, Round};
 use crate::state::Server;
-use std::sync::Arc;
 use std::time::{Duration, UNIX_EPOCH};
-use tokio::runtime::Handle;
 use tokio::task::{JoinError, JoinHandle};
 use tokio::time::timeout;
 use zooid_backup::lineage::TxnFingerprint;
-use zooid_backup::{Archive, BackupError, BackupObject, Timeline, TimelineEntry};
+use zooid_backup::{BackupError, BackupObject, Timeline, TimelineEntry, last_logged_before};
 use zooid_node::{ClockReading, feed};
 use zooid_proto::zxid::counter;
 use zooid_store::layout::ZxidFile;
@@ -23,6 +22,8 @@ pub(super) struct SnapshotArchiver {
     newest_ms: i64,
     /// The archived log has no gap from this zxid onwards.
     log_from: i64,
+    /// The zxid and time of the newest snapshot with other keys.
+    replaced: (i64, i64),
     step: SnapshotPhase,
 }
 
@@ -35,17 +36,6 @@ enum SnapshotPhase {
     Storing(i64, JoinHandle<Result<BackupObject, BackupError>>),
 }
 
-/// The dependencies for taking and archiving snapshots.
-pub(super) struct SnapshotContext<'a> {
-    pub(super) server: &'a Arc<Server>,
-    pub(super) archive: &'a Archive,
-    pub(super) timeline: &'a Timeline,
-    /// The server's runtime. A snapshot repeatedly locks the tree, and a low-priority thread would
-    /// hold the lock longer.
-    pub(super) server_runtime: &'a Handle,
-    pub(super) interval_ms: u64,
-}
-
 impl SnapshotArchiver {
     /// Creates the state for a timeline that needs a snapshot and whose log starts at `zxid`.
     pub(super) fn after(zxid: i64) -> SnapshotArchiver {
@@ -53,6 +43,7 @@ impl SnapshotArchiver {
             newest: -1,
             newest_ms: 0,
             log_from: zxid,
+            replaced: (-1, 0),
             step: SnapshotPhase::Idle,
         }
     }
@@ -65,7 +56,7 @@ impl SnapshotArchiver {
                 newest: newest.zxid(),
                 newest_ms: newest.time_ms(),
                 log_from: span.from.min(newest.zxid()),
-                step: SnapshotPhase::Idle,
+                ..SnapshotArchiver::after(position)
             },
             _ => SnapshotArchiver::after(position),
         }
@@ -83,6 +74,12 @@ impl SnapshotArchiver {
         }
     }
 
+    /// Requires a new snapshot at or after `zxid`, because the keys have changed.
+    pub(super) fn require_from(&mut self, zxid: i64) {
+        self.replaced = (self.newest, self.newest_ms);
+        (self.newest, self.log_from) = (-1, zxid);
+    }
+
     /// Records a gap that ends at `upto`.
     pub(super) fn gap(&mut self, upto: i64) {
         self.log_from = upto;
@@ -97,14 +94,17 @@ impl SnapshotArchiver {
     /// later rounds. Returns the snapshot once it is archived.
     pub(super) async fn advance(
         &mut self,
-        source: SnapshotContext<'_>,
+        round: Round<'_>,
+        timeline: &Timeline,
         position: i64,
-        now: ClockReading,
     ) -> Result<Option<BackupObject>, BackupError> {
+        let (source, now) = (round.context, round.now);
         loop {
             self.step = match std::mem::replace(&mut self.step, SnapshotPhase::Idle) {
-                SnapshotPhase::Idle if self.is_due(position, source.interval_ms, now) => {
-                    self.take(&source)
+                SnapshotPhase::Idle
+                    if self.is_due(position, source.config.snapshot_interval_ms, now) =>
+                {
+                    self.take(source)
                 }
                 SnapshotPhase::Idle => return Ok(None),
                 SnapshotPhase::Taking(mut taking) => match timeout(STEP_TIMEOUT, &mut taking).await
@@ -118,18 +118,34 @@ impl SnapshotArchiver {
                         return Ok(None);
                     }
                 },
+                // The start of an epoch has the state of the last transaction, beyond which an idle log does not go.
+                SnapshotPhase::Taken(file)
+                    if file.zxid > position
+                        && counter(file.zxid) == 0
+                        && last_logged_before(&source.server.dirs, file.zxid)?
+                            == Some(position).filter(|it| counter(*it) > 0) =>
+                {
+                    SnapshotPhase::Taken(ZxidFile {
+                        zxid: position,
+                        ..file
+                    })
+                }
                 SnapshotPhase::Taken(file) if file.zxid > position => {
                     self.step = SnapshotPhase::Taken(file);
                     return Ok(None);
                 }
                 // The next round takes another snapshot.
-                SnapshotPhase::Taken(file) if !is_committed(source.server, file.zxid)? => {
+                SnapshotPhase::Taken(file) if !is_committed(&source.server, file.zxid)? => {
                     return Ok(None);
                 }
                 SnapshotPhase::Taken(file) => {
-                    let (archive, timeline) = (source.archive.clone(), source.timeline.clone());
+                    let (archive, timeline) = (source.archive.clone(), timeline.clone());
                     let zxid = file.zxid;
-                    let time_ms = modified_ms(&file).unwrap_or(now.wall_ms);
+                    let mut time_ms = modified_ms(&file).unwrap_or(now.wall_ms);
+                    if self.replaced.0 == zxid {
+                        // Of two snapshots of one state, a restore takes the later one.
+                        time_ms = time_ms.max(self.replaced.1 + 1);
+                    }
                     let put = async move { archive.put_snapshot(&timeline, &file, time_ms).await };
                     SnapshotPhase::Storing(zxid, tokio::spawn(put))
                 }
@@ -152,7 +168,7 @@ impl SnapshotArchiver {
         }
     }
 
-    fn take(&self, source: &SnapshotContext<'_>) -> SnapshotPhase {
+    fn take(&self, source: &Context) -> SnapshotPhase {
         let from = self.log_from.max(self.newest + 1);
         // After a gap, prefer the oldest snapshot, which makes the most history restorable.
         let wants_oldest = !self.are_complete();
@@ -192,7 +208,9 @@ fn choose(server: &Server, from: i64, wants_oldest: bool) -> Result<ZxidFile, St
 /// Whether a zxid that the archived log has passed was committed. A snapshot can contain a
 /// transaction that the next leader truncated.
 fn is_committed(server: &Server, zxid: i64) -> Result<bool, StoreError> {
-    Ok(counter(zxid) == 0 || TxnFingerprint::find(&server.dirs, zxid)?.is_some())
+    // A member that has just received a snapshot has no log.
+    let is_current = feed::committed(&server.shared) == Some(zxid);
+    Ok(counter(zxid) == 0 || is_current || TxnFingerprint::find(&server.dirs, zxid)?.is_some())
 }
 
 fn modified_ms(file: &ZxidFile) -> Option<i64> {

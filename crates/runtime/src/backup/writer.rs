@@ -1,17 +1,14 @@
 //! Uploads the log segments and checkpoints of the timeline that this server writes.
 
-use super::log_retention::LogRetentionHold;
-use super::metrics::BackupMetrics;
+use super::archiver::{Context, Round};
+use super::disk_space;
 use super::segment_reader::{self, SegmentReadResult};
 use super::snapshots::SnapshotArchiver;
-use super::writer_lease::WriterLease;
-use crate::state::Server;
+use super::writer_lease::RELEASED;
+use zooid_backup::internal::{CheckpointDetails, KeyHistory, read_checkpoint, write_checkpoint};
 use zooid_backup::lineage::{HistoryPosition, TxnFingerprint};
-use zooid_backup::{
-    Archive, BackupError, LogSegment, StoredCheckpoint, Timeline, TimelineCheckpoint,
-};
-use zooid_node::ClockReading;
-use zooid_proto::timeline::Timeline as EpochHistory;
+use zooid_backup::{BackupError, LogSegment, StoredCheckpoint, Timeline, TimelineCheckpoint};
+use zooid_node::feed;
 use zooid_proto::zxid::counter;
 use zooid_store::tail::LogPosition as LogCursor;
 
@@ -19,12 +16,17 @@ use zooid_store::tail::LogPosition as LogCursor;
 const MAX_MERGED_BYTES: usize = 8 << 20;
 /// The time span after which log segments are merged, which gives fewer than 200 per day.
 const MERGE_INTERVAL_MS: i64 = 10 * 60_000;
+/// The delay before the first retention pass.
+const FIRST_RETENTION_DELAY_MS: i64 = 60_000;
 
 /// The state of a timeline that this server writes.
 pub(super) struct TimelineWriter {
-    pub(super) timeline: Timeline,
+    timeline: Timeline,
     /// The last archived zxid. Earlier transactions are archived, except for gaps.
     pub(super) position: i64,
+    /// The zxid of the last checkpoint that this writer has stored.
+    pub(super) checkpointed: Option<i64>,
+    keys: KeyHistory,
     /// The fingerprint of `position`, unless a gap or the start of the timeline ends there.
     fingerprint: Option<TxnFingerprint>,
     cursor: Option<LogCursor>,
@@ -45,48 +47,100 @@ struct UnmergedSegments {
     since_ms: i64,
 }
 
-/// The destination of a round's uploads.
-pub(super) struct Destination<'a> {
-    pub(super) archive: &'a Archive,
-    pub(super) metrics: &'a BackupMetrics,
-    /// The start of the round, which precedes the read of the commit point.
-    pub(super) now: ClockReading,
-}
-
-impl Destination<'_> {
-    async fn put(&self, timeline: &Timeline, segment: LogSegment) -> Result<(), BackupError> {
-        let stored = self.archive.put_segment(timeline, segment).await?;
-        self.metrics.stored(stored.bytes, self.now.wall_ms);
+impl Round<'_> {
+    pub(super) async fn put(
+        self,
+        timeline: &Timeline,
+        segment: LogSegment,
+    ) -> Result<(), BackupError> {
+        let stored = self.context.archive.put_segment(timeline, segment).await?;
+        self.context.metrics.stored(stored.bytes, self.now.wall_ms);
         Ok(())
     }
 }
 
 impl TimelineWriter {
     pub(super) fn new(
+        round: Round<'_>,
         timeline: Timeline,
         position: HistoryPosition,
         snapshots: SnapshotArchiver,
-        retention_due_ms: i64,
+        keys: KeyHistory,
     ) -> TimelineWriter {
+        round.context.metrics.writes(true);
         TimelineWriter {
             timeline,
             position: position.zxid,
+            checkpointed: None,
             fingerprint: position.fingerprint,
             cursor: None,
             snapshots,
+            keys,
             unmerged: UnmergedSegments::default(),
-            retention_due_ms,
+            retention_due_ms: round.now.mono_ms + FIRST_RETENTION_DELAY_MS,
         }
     }
 
-    /// Archives the transactions up to `committed`.
-    pub(super) async fn upload_log(
-        &mut self,
-        server: &Server,
-        hold: &LogRetentionHold,
-        to: &Destination<'_>,
-        committed: i64,
-    ) -> Result<(), BackupError> {
+    /// Brings the archive up to date. A server that may no longer write then releases the lease.
+    pub(super) async fn advance(&mut self, round: Round<'_>) -> Result<(), BackupError> {
+        let Context {
+            server,
+            config,
+            metrics,
+            ..
+        } = round.context;
+        disk_space::check(&config.place, &server.dirs)?;
+        // Without a leader, the time of the checkpoint must not advance: the ensemble may commit without this member.
+        let is_current = server.member().is_none() || round.may_write && server.shared.is_running();
+        self.upload_log(round).await?;
+        let checkpointed = match is_current {
+            true => self.write_checkpoint(round).await,
+            false => Ok(()),
+        };
+        if !round.may_write {
+            return checkpointed.and(self.release(round.context).await);
+        }
+        // A restore needs snapshots but no checkpoint, so they are stored even if that write failed.
+        if let Some(stored) = self
+            .snapshots
+            .advance(round, &self.timeline, self.position)
+            .await?
+        {
+            metrics.stored(stored.bytes, round.now.wall_ms);
+            self.keys.add_snapshot(stored.upto());
+            if is_current && metrics.view().restorable_ms.is_none() {
+                self.write_checkpoint(round).await?;
+            }
+            tracing::info!(
+                zxid = format_args!("{:#x}", stored.zxid()),
+                bytes = stored.bytes,
+                "archived a snapshot"
+            );
+        }
+        checkpointed
+    }
+
+    async fn release(&self, context: &Context) -> Result<(), BackupError> {
+        let (checkpoint, details) = read_checkpoint(&context.archive, &self.timeline).await?;
+        let Some(mut own) = checkpoint.filter(|it| it.writer_id == Some(context.writer_id)) else {
+            return Ok(());
+        };
+        own.writer_id = Some(RELEASED);
+        // The successor recognises the last transactions by their epoch.
+        let history = context.server.epoch_history();
+        write_checkpoint(
+            &context.archive,
+            &self.timeline,
+            own,
+            CheckpointDetails { history, ..details },
+        )
+        .await
+    }
+
+    /// Archives the committed transactions.
+    async fn upload_log(&mut self, to: Round<'_>) -> Result<(), BackupError> {
+        let Context { server, hold, .. } = to.context;
+        let committed = feed::committed(&server.shared).unwrap_or(0);
         while self.position < committed {
             let before = self.cursor.clone();
             match segment_reader::next(server, self.position, committed, &mut self.cursor)? {
@@ -94,7 +148,7 @@ impl TimelineWriter {
                 SegmentReadResult::Segment(segment) if segment.is_empty() => break,
                 SegmentReadResult::Segment(segment) => {
                     if self.unmerged.bytes + segment.bytes() > MAX_MERGED_BYTES {
-                        self.merge(server, to).await?;
+                        self.merge(to).await?;
                     }
                     let (after, bytes) = (segment.after(), segment.bytes());
                     let last = (segment.last(), segment.last_fingerprint());
@@ -105,7 +159,7 @@ impl TimelineWriter {
             }
         }
         if self.unmerged.count > 0 && to.now.mono_ms - self.unmerged.since_ms >= MERGE_INTERVAL_MS {
-            self.merge(server, to).await?;
+            self.merge(to).await?;
         }
         let needed = match self.unmerged.count {
             0 => self.position,
@@ -121,7 +175,7 @@ impl TimelineWriter {
             tracing::warn!(
                 after = format_args!("0x{:x}", self.position),
                 upto = format_args!("0x{upto:x}"),
-                "transactions are missing from the local log: the backup has a gap until the next snapshot"
+                "transactions are missing from the local log: the backup has a gap unless another member has them"
             );
         }
         (self.position, self.fingerprint) = (upto, None);
@@ -131,7 +185,8 @@ impl TimelineWriter {
 
     /// Archives the recent small segments again as one. A later retention pass removes the
     /// originals.
-    async fn merge(&mut self, server: &Server, to: &Destination<'_>) -> Result<(), BackupError> {
+    async fn merge(&mut self, to: Round<'_>) -> Result<(), BackupError> {
+        let server = &to.context.server;
         let mut unmerged = std::mem::take(&mut self.unmerged);
         if unmerged.count < 2 {
             return Ok(());
@@ -147,27 +202,28 @@ impl TimelineWriter {
     }
 
     /// Writes the checkpoint, which also renews the writer lease.
-    pub(super) async fn write_checkpoint(
-        &self,
-        to: &Destination<'_>,
-        member: &str,
-        lease: &mut WriterLease,
-        history: EpochHistory,
-    ) -> Result<(), BackupError> {
-        let time_ms = to.now.wall_ms;
-        if self.snapshots.are_complete() {
-            to.metrics.restorable(time_ms);
-        }
+    async fn write_checkpoint(&mut self, round: Round<'_>) -> Result<(), BackupError> {
+        let (context, time_ms) = (round.context, round.now.wall_ms);
+        let restorable_ms = match self.snapshots.are_complete() {
+            true => time_ms,
+            false => context.metrics.view().restorable_ms.unwrap_or(0),
+        };
         let mark = TimelineCheckpoint {
             zxid: self.position,
             time_ms,
-            restorable_ms: to.metrics.view().restorable_ms.unwrap_or(0),
-            member: member.to_owned(),
+            restorable_ms,
+            member: context.name.clone(),
         };
-        let checkpoint = lease.sign(StoredCheckpoint::new(mark, self.fingerprint));
-        to.archive
-            .put_checkpoint_with(&self.timeline, checkpoint, history)
-            .await
+        let mut checkpoint = StoredCheckpoint::new(mark, self.fingerprint);
+        checkpoint.writer_id = Some(context.writer_id);
+        let details = CheckpointDetails {
+            history: context.server.epoch_history(),
+            keys: self.keys.clone(),
+        };
+        write_checkpoint(&context.archive, &self.timeline, checkpoint, details).await?;
+        self.checkpointed = Some(self.position);
+        context.metrics.restorable(restorable_ms);
+        Ok(())
     }
 }
 
