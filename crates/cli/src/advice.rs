@@ -30,13 +30,17 @@ pub(crate) fn for_attempt(attempt: &FailedAttempt) -> Option<&'static str> {
     })
 }
 
-/// Returns the lines to print after an error, each with a leading newline.
-pub(crate) fn for_error(error: &anyhow::Error) -> String {
-    let cause = error.chain().find_map(|cause| match cause.downcast_ref() {
+/// Returns the client error that has caused `error`.
+pub(crate) fn client_error(error: &anyhow::Error) -> Option<&Error> {
+    error.chain().find_map(|cause| match cause.downcast_ref() {
         Some(zooid_recipes::Error::Client(error)) => Some(error),
         _ => cause.downcast_ref(),
-    });
-    let mut lines = match cause {
+    })
+}
+
+/// Returns the lines to print after an error, each with a leading newline.
+pub(crate) fn for_error(error: &anyhow::Error) -> String {
+    let mut lines = match client_error(error) {
         Some(Error::Connect { attempts }) => attempts.iter().filter_map(for_attempt).collect(),
         Some(error) if error.code() == Some(ErrorCode::QuotaExceeded) => vec![
             "A capacity alarm, a hard quota or a watch limit refuses this. Check `zooid status` and \

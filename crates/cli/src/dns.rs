@@ -6,9 +6,8 @@ use std::time::Duration;
 
 use anyhow::Context as _;
 use clap::{Args, ValueEnum};
-use tokio::time::sleep;
 use tracing::Level;
-use zooid_client::{Client, Error, Options};
+use zooid_client::{Client, Options};
 use zooid_config::{LogFormat, MessagesConfig};
 use zooid_dns::{Name, Strategy, Zone, domain};
 use zooid_model::units;
@@ -17,12 +16,11 @@ use zooid_proto::path;
 use zooid_server::systemd;
 
 use crate::logging;
+use crate::retry::outlast;
 use crate::signals;
 
 /// A short timeout makes the client fail over sooner.
 const SESSION_TIMEOUT: Duration = Duration::from_secs(10);
-/// The delay between connection attempts at startup.
-const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Serve registered services over DNS.
 ///
@@ -121,24 +119,11 @@ impl DnsArgs {
 
 /// Connects, and retries without limit: this program may start before the servers.
 async fn connect(connection: &Connection) -> anyhow::Result<Client> {
-    let mut logged = String::new();
-    loop {
-        let options = Options {
-            session_timeout: SESSION_TIMEOUT,
-            ..Options::default()
-        };
-        match connection.connect(options).await {
-            Err(error) if matches!(error.downcast_ref(), Some(Error::Connect { .. })) => {
-                let text = error.to_string();
-                if text != logged {
-                    tracing::warn!(error = %text, "cannot connect, retrying");
-                    logged = text;
-                }
-                sleep(RETRY_INTERVAL).await;
-            }
-            result => return result,
-        }
-    }
+    let options = || Options {
+        session_timeout: SESSION_TIMEOUT,
+        ..Options::default()
+    };
+    outlast(None, async || connection.connect(options()).await).await
 }
 
 pub(crate) fn run(args: &DnsArgs) -> anyhow::Result<ExitCode> {

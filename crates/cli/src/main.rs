@@ -42,6 +42,7 @@ mod reload_args;
 mod repair_output;
 mod reset;
 mod restore;
+mod retry;
 mod self_docs;
 mod serve;
 mod server_args;

@@ -52,6 +52,9 @@ mod client;
 mod compat;
 mod driver;
 mod error;
+#[cfg(feature = "internal")]
+#[doc(hidden)]
+pub mod internal;
 #[doc = include_str!("examples.md")]
 pub mod examples {}
 mod connect;

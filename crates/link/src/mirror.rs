@@ -398,6 +398,10 @@ impl Target {
             if is_fenced && may_exempt {
                 self.exempt_from_fence(&failure.path).await?;
                 is_done = false;
+            } else if let CounterFailureCause::Rejected(error) = &failure.cause
+                && error.code() == Some(ErrorCode::QuotaExceeded)
+            {
+                return Err(error.clone().into());
             } else {
                 tracing::warn!(%failure, "sequence counter is behind the source's");
                 if self.stuck_counters.len() < MAX_CACHED_NODES {

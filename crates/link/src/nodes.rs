@@ -286,8 +286,15 @@ impl SourceNodeClient {
             match error.downcast_ref() {
                 // Another client created it first.
                 Some(RequestRejected(StatusCode::CONFLICT)) => return Ok(()),
-                // The scheme `auth` is invalid for an unauthenticated user.
-                Some(RequestRejected(StatusCode::BAD_REQUEST)) if !query.is_empty() => query = &[],
+                // The scheme `auth` is invalid for an unauthenticated user, and for an administrator, who needs no ACL entry.
+                Some(RequestRejected(StatusCode::BAD_REQUEST))
+                    if query == [("acl", PROTECTED_ACL)] =>
+                {
+                    query = match self.authorization {
+                        Some(_) => &[("acl", "world:anyone:r")],
+                        None => &[],
+                    };
+                }
                 _ => return Err(error),
             }
         }
@@ -337,7 +344,7 @@ impl SourceNodeClient {
             Ok(response) => {
                 let status = response.status();
                 let detail = problem_detail(response).await;
-                if !status.is_server_error() {
+                if !crate::stream::is_temporary(status, &detail) {
                     return Err(anyhow::Error::new(RequestRejected(status)).context(detail));
                 }
                 detail

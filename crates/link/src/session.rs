@@ -5,9 +5,8 @@ use std::time::{Duration, SystemTime};
 
 use anyhow::{Context as _, bail};
 use tokio::time::sleep;
-use zooid_client::{
-    Acl, Client, CreateMode, Error, ErrorCode, NoReplyReason, Options, Security, acl, perms,
-};
+use zooid_client::internal::is_temporary;
+use zooid_client::{Acl, Client, CreateMode, Error, ErrorCode, Options, Security, acl, perms};
 use zooid_model::link::LOCK;
 use zooid_proto::reserved::{ID, LINKS};
 
@@ -22,23 +21,21 @@ const SESSION_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Returns whether a retry may succeed.
 pub fn is_transient(error: &Error) -> bool {
-    match error {
-        Error::Connect { .. } => true,
-        Error::Lost { loss, .. } => {
-            matches!(loss, NoReplyReason::Connection | NoReplyReason::Expired)
-        }
-        _ => matches!(
-            error.code(),
-            Some(
-                ErrorCode::ConnectionLoss | ErrorCode::OperationTimeout | ErrorCode::RequestTimeout
-            )
-        ),
-    }
+    // An alarm lasts, so the supervisor retries after a pause.
+    is_temporary(error) && error.code() != Some(ErrorCode::QuotaExceeded)
 }
 
 /// Returns whether the cause of an error is a transient client error.
 pub(crate) fn has_transient_cause(error: &anyhow::Error) -> bool {
     error.downcast_ref().is_some_and(is_transient)
+}
+
+/// Returns whether the cause of an error can clear by itself, which includes an alarm.
+pub(crate) fn has_temporary_cause(error: &anyhow::Error) -> bool {
+    match error.downcast_ref() {
+        Some(zooid_recipes::Error::Client(error)) => is_temporary(error),
+        _ => error.downcast_ref().is_some_and(is_temporary),
+    }
 }
 
 /// Opens a session with the target, and retries while it is unreachable.
@@ -65,20 +62,19 @@ pub(crate) async fn connect_with_timeout(
             session_timeout: session_timeout.unwrap_or(SESSION_TIMEOUT),
             ..Options::default()
         };
-        let error = match Client::connect_secure(addresses, options, security).await {
-            Ok(client) => {
-                for (scheme, credentials) in auth {
-                    let added = client.add_auth(scheme, credentials).await;
-                    added
-                        .with_context(|| format!("the target rejects the {scheme} credentials"))?;
-                }
-                return Ok(client);
+        let attempt = async {
+            let client = Client::connect_secure(addresses, options, security).await;
+            let client = client.context("the target rejects the link's session")?;
+            for (scheme, credentials) in auth {
+                let added = client.add_auth(scheme, credentials).await;
+                added.with_context(|| format!("the target rejects the {scheme} credentials"))?;
             }
-            Err(error) => error,
+            Ok(client)
         };
-        if !is_transient(&error) {
-            return Err(error).context("the target rejects the link's session");
-        }
+        let error = match attempt.await {
+            Err(error) if has_transient_cause(&error) => error.root_cause().to_string(),
+            result => return result,
+        };
         if !std::mem::replace(&mut is_logged, true) {
             tracing::warn!(%error, "target unreachable, retrying");
         }

@@ -446,9 +446,16 @@ async fn rejection(response: Response) -> DisconnectReason {
     let reason = problem_detail(response).await;
     match status {
         StatusCode::GONE => DisconnectReason::TooOld(reason),
-        _ if status.is_server_error() => DisconnectReason::Unreachable(reason),
+        _ if is_temporary(status, &reason) => DisconnectReason::Unreachable(reason),
         _ => DisconnectReason::Refused(reason),
     }
+}
+
+/// Whether a refusal can clear by itself. A block may expire, and says nothing about the ACL of a node.
+pub(crate) fn is_temporary(status: StatusCode, detail: &str) -> bool {
+    status.is_server_error()
+        || status == StatusCode::TOO_MANY_REQUESTS
+        || detail == zooid_proto::internal::BLOCKED
 }
 
 /// Removes the advice for HTTP clients from the reason in [`StreamEndReason::TooOld`]. A link starts again by itself.

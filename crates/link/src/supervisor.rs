@@ -16,8 +16,8 @@ use crate::metrics::Metrics;
 use crate::mirror::{SupersededError, Target};
 use crate::options::TargetOptions;
 use crate::session::{
-    RETRY_INTERVAL, connect_with_timeout, ensemble_id, has_transient_cause, link_path,
-    renew_target_session,
+    RETRY_INTERVAL, connect_with_timeout, ensemble_id, has_temporary_cause, is_transient,
+    link_path, renew_target_session,
 };
 use crate::trust::TrustedIdentities;
 
@@ -25,6 +25,8 @@ use crate::trust::TrustedIdentities;
 pub const CHECKPOINT_INTERVAL: Duration = Duration::from_secs(5);
 /// The limit for each step of a shutdown. Exceeding it loses nothing: the checkpoint is in the target.
 const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(5);
+/// The additional delay before a retry while the target has no room.
+const REFUSAL_PAUSE: Duration = Duration::from_secs(3);
 
 /// A request to stop.
 #[derive(Debug, Clone)]
@@ -115,11 +117,16 @@ impl Supervisor {
             match result {
                 Ok(Some(exit)) => break Ok(exit),
                 Ok(None) => {}
-                Err(error) if error.is::<SupersededError>() || has_transient_cause(&error) => {
+                Err(error) if error.is::<SupersededError>() || has_temporary_cause(&error) => {
                     tracing::warn!(
                         error = format!("{error:#}"),
                         "replication interrupted, retrying"
                     );
+                    // Each attempt may scan the source again.
+                    if error.downcast_ref().is_some_and(|it| !is_transient(it)) {
+                        self.metrics.lock().is_retrying = true;
+                        let _ = timeout(REFUSAL_PAUSE, shutdown.requested()).await;
+                    }
                 }
                 Err(error) => break Err(error),
             }
@@ -203,7 +210,7 @@ impl Supervisor {
             let result = replicate(&mut target, &stop).await;
             if let Err(error) = &result
                 && !error.is::<SupersededError>()
-                && !has_transient_cause(error)
+                && !has_temporary_cause(error)
             {
                 let _ = timeout(SHUTDOWN_TIMEOUT, mark_failed(target.client(), &node)).await;
             }

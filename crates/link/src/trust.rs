@@ -88,11 +88,12 @@ async fn own_identities(client: &Client, parent: &str) -> anyhow::Result<Option<
         Err(error) if error.code() == Some(ErrorCode::InvalidAcl) => return Ok(None),
         // An earlier check of this session lost its connection.
         Err(error) if error.code() == Some(ErrorCode::NodeExists) => {}
-        created => drop(created.with_context(|| {
-            format!(
+        Err(error) if error.code() == Some(ErrorCode::NoAuth) => {
+            return Err(error).context(format!(
                 "cannot create a node below {parent}: authenticate as the link's user, or as super"
-            )
-        })?),
+            ));
+        }
+        created => drop(created?),
     }
     let (list, stat) = client.get_acl(&probe).await?;
     if stat.ephemeral_owner != session || stat.aversion != 0 {

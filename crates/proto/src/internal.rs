@@ -34,3 +34,6 @@ pub const POLICY_MAGIC: &[u8; 4] = crate::reserved::POLICY_MAGIC;
 pub fn is_policy(path: &str) -> bool {
     crate::reserved::is_within(path, POLICY)
 }
+
+/// The `detail` with which the data API of every release refuses a blocked caller.
+pub const BLOCKED: &str = "an administrator has blocked this address or user (zooid limit list)";

@@ -89,6 +89,8 @@ impl PersistentNode {
             replaces_existing: self.replaces_existing,
             expired_sessions: Vec::new(),
             written: None,
+            was_present: false,
+            last_refusal: None,
             desired: wanted.clone(),
             status,
         };
@@ -254,6 +256,8 @@ struct PersistentNodeTask {
     expired_sessions: Vec<i64>,
     /// The data that this process last wrote to the current node.
     written: Option<Vec<u8>>,
+    was_present: bool,
+    last_refusal: Option<Error>,
     desired: watch::Receiver<DesiredState>,
     status: watch::Sender<PersistentNodeStatus>,
 }
@@ -298,6 +302,11 @@ impl PersistentNodeTask {
                 self.client = client;
             }
             Err(error) => {
+                // The caller learns of a refusal before the first creation.
+                let is_new = self.last_refusal.replace(error.clone()).as_ref() != Some(&error);
+                if is_new && self.was_present {
+                    tracing::warn!(path = self.path, %error, "cannot maintain the node, retrying");
+                }
                 self.publish(PersistentNodeStatus::Refused(error));
                 sleep(RETRY_DELAY).await;
             }
@@ -352,7 +361,7 @@ impl PersistentNodeTask {
             }
             self.publish(PersistentNodeStatus::Taken { session: owner });
         } else if self.written.as_ref() == Some(&wanted) {
-            self.replaces_existing = false;
+            (self.replaces_existing, self.was_present, self.last_refusal) = (false, true, None);
             self.publish(PersistentNodeStatus::Present);
         } else {
             let (data, _) = with_retries(|| self.client.get(&self.path)).await?;

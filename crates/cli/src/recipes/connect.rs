@@ -4,22 +4,20 @@ use std::time::Duration;
 
 use clap::Args;
 use clap::builder::{PossibleValuesParser, TypedValueParser as _};
-use tokio::time::{Instant, sleep, timeout};
-use zooid_client::{Client, Error, Options};
+use tokio::time::{Instant, timeout};
+use zooid_client::{Client, Options};
 use zooid_model::units;
 use zooid_options::{Connection, ConnectionArgs};
 use zooid_recipes::{NamingConvention, RecipeOptions};
 
 use super::child::Termination;
 use super::signals::Signals;
-use crate::advice;
 use crate::executor::block_on;
 use crate::output::print_error;
+use crate::retry::outlast;
 
 /// The time limit for closing the session.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(5);
-/// The delay before a retry after an outage.
-pub(super) const RETRY_DELAY: Duration = Duration::from_secs(1);
 
 // Flatten this last, because it starts the "Connection" heading.
 #[derive(Args)]
@@ -97,30 +95,9 @@ async fn connect(
     lifetime: CommandLifetime,
     signals: &mut Signals,
 ) -> anyhow::Result<Client> {
-    let mut last_message = String::new();
-    loop {
-        let error = match signals
-            .interruptible(connection.connect(Options::default()))
-            .await?
-        {
-            Err(error)
-                if lifetime == CommandLifetime::Daemon
-                    && matches!(error.downcast_ref(), Some(Error::Connect { .. })) =>
-            {
-                error
-            }
-            result => return result,
-        };
-        let message = format!(
-            "zooid: {error:#}: trying again{}",
-            advice::for_error(&error)
-        );
-        if message != last_message {
-            print_error(&message);
-            last_message = message;
-        }
-        signals.interruptible(sleep(RETRY_DELAY)).await?;
-    }
+    let until = (lifetime == CommandLifetime::OneShot).then(Instant::now);
+    let connect = outlast(until, async || connection.connect(Options::default()).await);
+    signals.interruptible(connect).await?
 }
 
 /// Runs `work` with a session and then closes the session, so that its ephemeral nodes are deleted at once.

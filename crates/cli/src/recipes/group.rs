@@ -25,6 +25,7 @@ use super::connect::{self, CommandLifetime, RecipeConnectionArgs, host_name};
 use super::signals::Signals;
 use crate::logging;
 use crate::output::{print, print_error};
+use crate::retry::outlast;
 use crate::text::shown;
 
 /// Register a group member or a service instance.
@@ -148,20 +149,18 @@ pub(super) fn register(args: &RegisterArgs) -> anyhow::Result<Termination> {
         &args.server,
         CommandLifetime::Daemon,
         async |client, signals| {
-            let mut listing = pin!(args.list(client));
-            let listed = match signals
-                .interruptible(timeout(SLOW_REGISTRATION_THRESHOLD, &mut listing))
-                .await?
-            {
-                Ok(listed) => listed?,
-                Err(_) => {
-                    print_error(
-                        "zooid: not registered yet: waiting for another session with this ID to close or expire. Use \
-                     --id to choose a different ID",
-                    );
-                    signals.interruptible(listing).await??
+            let attempt = async || {
+                let mut listing = pin!(args.list(client));
+                if let Ok(listed) = timeout(SLOW_REGISTRATION_THRESHOLD, &mut listing).await {
+                    return listed;
                 }
+                print_error(
+                    "zooid: not registered yet: waiting for another session with this ID to close or expire. Use \
+                     --id to choose a different ID",
+                );
+                listing.await
             };
+            let listed = signals.interruptible(outlast(None, attempt)).await??;
             let ended = match args.command.is_empty() {
                 true => Err(signals
                     .interruptible(pending::<()>())

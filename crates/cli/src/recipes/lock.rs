@@ -12,9 +12,10 @@ use zooid_model::units::{self, MAX_DURATION};
 use zooid_recipes::{Error, Hold, LeaderLatch, LockParticipant, Mutex, ReadWriteLock, Semaphore};
 
 use super::child::{self, ChildCommand, HeldResource, Termination};
-use super::connect::{self, CommandLifetime, RETRY_DELAY, RecipeConnectionArgs, WaitTimeoutArgs};
+use super::connect::{self, CommandLifetime, RecipeConnectionArgs, WaitTimeoutArgs};
 use super::signals::Signals;
 use crate::output::{print, print_error, print_json};
+use crate::retry::outlast;
 use crate::text::shown;
 
 /// Run a command while holding a lock.
@@ -180,25 +181,14 @@ impl LockRequest<'_> {
         &self,
         client: &Client,
         until: Option<Instant>,
-    ) -> Result<Option<(Client, Hold)>, Error> {
-        loop {
+    ) -> anyhow::Result<Option<(Client, Hold)>> {
+        let attempt = async || {
             let limit = until.map(|until| until.saturating_duration_since(Instant::now()));
-            let got: Result<_, Error> = async {
-                let client = client.renew_session().await?;
-                let hold = self.take(&client, limit).await?;
-                Ok(hold.map(|hold| (client, hold)))
-            }
-            .await;
-            match got {
-                Err(error)
-                    if error.is_transient() && until.is_none_or(|until| Instant::now() < until) =>
-                {
-                    print_error(&format!("zooid: {error}: waiting again"));
-                }
-                done => return done,
-            }
-            sleep(RETRY_DELAY).await;
-        }
+            let client = client.renew_session().await?;
+            let hold = self.take(&client, limit).await?;
+            Ok::<_, Error>(hold.map(|hold| (client, hold)))
+        };
+        outlast(until, attempt).await
     }
 
     async fn show(&self, client: &Client, signals: &mut Signals) -> anyhow::Result<Termination> {

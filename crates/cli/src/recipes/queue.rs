@@ -13,10 +13,11 @@ use zooid_model::units;
 use zooid_recipes::{Error, Item, Queue};
 
 use super::child::{self, ChildCommand, HeldResource, Termination};
-use super::connect::{self, CommandLifetime, RETRY_DELAY, RecipeConnectionArgs, WaitTimeoutArgs};
+use super::connect::{self, CommandLifetime, RecipeConnectionArgs, WaitTimeoutArgs};
 use super::exec::ExecArgs;
 use super::signals::Signals;
 use crate::output::print_error;
+use crate::retry::{RETRY_DELAY, outlast};
 
 /// A worker retries its failed items after this many successful ones, even if other items are waiting.
 const RETRY_AFTER_ITEMS: usize = 100;
@@ -284,30 +285,19 @@ async fn next_item(
     queue: &Queue,
     until: Option<Instant>,
     failed: &mut Vec<String>,
-) -> Result<Option<Item>, Error> {
+) -> anyhow::Result<Option<Item>> {
     if !failed.is_empty() {
         if let Ok(Some(item)) = queue.try_take_except(failed).await {
             return Ok(Some(item));
         }
         failed.clear();
     }
-    loop {
-        let limit = until.map(|until| until.saturating_duration_since(Instant::now()));
-        let taken = match limit {
-            None => queue.take().await.map(Some),
-            Some(limit) if limit.is_zero() => queue.try_take().await,
-            Some(limit) => queue.take_within(limit).await,
-        };
-        match taken {
-            Err(error)
-                if error.is_transient() && until.is_none_or(|until| Instant::now() < until) =>
-            {
-                print_error(&format!("zooid: {error}: waiting again"));
-            }
-            taken => return taken,
-        }
-        sleep(RETRY_DELAY).await;
-    }
+    let attempt = async || match until.map(|it| it.saturating_duration_since(Instant::now())) {
+        None => queue.take().await.map(Some),
+        Some(limit) if limit.is_zero() => queue.try_take().await,
+        Some(limit) => queue.take_within(limit).await,
+    };
+    outlast(until, attempt).await
 }
 
 /// Returns whether an outage caused the error, so that the worker can continue with the next item.

@@ -18,6 +18,7 @@ use super::connect::{self, CommandLifetime, RecipeConnectionArgs};
 use super::exec::{ExecArgs, report_failure};
 use super::signals::Signals;
 use crate::output::print_error;
+use crate::retry::outlast;
 use zooid_model::terminal::escape_json;
 
 /// Related changes usually arrive within this interval, and are rendered together.
@@ -94,7 +95,7 @@ pub(super) fn run(args: &ConfigArgs) -> anyhow::Result<Termination> {
         let mut state = RenderState::default();
         let mut last_message = String::new();
         loop {
-            let done = step(args, client, &mut state, signals).await;
+            let done = step(args, client, &mut state, follows, signals).await;
             signals.check()?;
             match done {
                 Err(error) if follows => {
@@ -129,11 +130,15 @@ async fn step(
     args: &RenderArgs,
     client: &Client,
     state: &mut RenderState,
+    follows: bool,
     signals: &mut Signals,
 ) -> anyhow::Result<Termination> {
     let source = zooid_options::text::read(&args.template)?;
     let name = args.template.display().to_string();
-    let rendering = state.renderer.render(client, &name, &source);
+    let until = (!follows).then(tokio::time::Instant::now);
+    let rendering = outlast(until, async || {
+        state.renderer.render(client, &name, &source).await
+    });
     let RenderOutput { text, warnings } = signals.interruptible(rendering).await??;
     for warning in warnings.difference(&state.warnings) {
         print_error(&format!("zooid: warning: {}", escape_json(warning)));

@@ -8,8 +8,9 @@ use tokio::time::sleep;
 use zooid_recipes::{Barrier, Condition, DoubleBarrier};
 
 use super::child::{self, ChildCommand, Termination};
-use super::connect::{self, CommandLifetime, RETRY_DELAY, RecipeConnectionArgs, WaitTimeoutArgs};
+use super::connect::{self, CommandLifetime, RecipeConnectionArgs, WaitTimeoutArgs};
 use crate::output::print_error;
+use crate::retry::RETRY_DELAY;
 
 /// Wait until a node meets a condition.
 ///

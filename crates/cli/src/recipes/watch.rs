@@ -11,6 +11,7 @@ use zooid_subtree::display::json_line;
 use super::child::{ChildCommand, Termination};
 use super::connect::{self, CommandLifetime, RecipeConnectionArgs};
 use super::exec::{ExecArgs, each_time};
+use crate::retry::outlast;
 use crate::text::shown;
 
 /// Print each change to a node, or run a command for it.
@@ -49,7 +50,9 @@ pub(super) fn run(args: &WatchArgs) -> anyhow::Result<Termination> {
         async |client, signals| {
             let depth = if args.recursive { usize::MAX } else { 0 };
             let cache = TreeCache::to_depth(client, &args.path, depth);
-            signals.interruptible(cache.loaded()).await??;
+            signals
+                .interruptible(outlast(None, async || cache.loaded().await))
+                .await??;
             let all = cache.all().into_iter();
             let mut first: HashMap<String, i64> =
                 all.map(|(path, node)| (path, node.stat.czxid)).collect();

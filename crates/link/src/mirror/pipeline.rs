@@ -22,6 +22,8 @@ use crate::options::ConflictPolicy;
 use crate::session::{RETRY_INTERVAL, has_transient_cause, is_transient, renew_target_session};
 
 const MAX_IN_FLIGHT: usize = 32;
+const NO_ROOM: &str = "the target has a capacity alarm: run `zooid status` there";
+
 /// Other writers can make a multi fail a few times. More rejections than this are an error.
 const MAX_REJECTIONS: u32 = 20;
 const MAX_FENCE_REJECTIONS: u32 = 3;
@@ -281,7 +283,7 @@ impl Target {
             }
             // A capacity alarm refuses a multi at its first operation.
             Err(error) if error.code() == Some(ErrorCode::QuotaExceeded) => {
-                return Err(error).context("the target rejects the changes");
+                return Err(error).context(NO_ROOM);
             }
             // It failed on the state node's version, because an earlier multi had failed.
             Ok(()) | Err(Error::Multi { .. }) => return Ok(vec![batch]),
@@ -420,6 +422,7 @@ impl Target {
                     fenced += 1;
                     self.pass_fence(path, fenced).await?;
                 }
+                Some(ErrorCode::QuotaExceeded) => return Err(error).context(NO_ROOM),
                 _ if is_transient(&error) => _ = self.read().await?,
                 code if step == AclStep::BeforeData => {
                     let reason =

@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use tokio::sync::watch;
 use tokio::time::sleep;
+use zooid_client::internal::is_temporary;
 use zooid_client::{AddWatchMode, Client, Error, NoReplyReason, SessionState, WatchedEvent};
 
 /// The number of queued events above which the whole cache is invalidated instead.
@@ -59,21 +60,17 @@ pub(crate) async fn watch(
     current: watch::Sender<Option<Client>>,
     invalidations: InvalidationSender,
 ) -> Error {
+    let mut reported = None;
     loop {
         let Err(error) = watch_connection(&mut client, &root, &current, &invalidations).await;
         let was_connected = current.send_replace(None).is_some();
-        match error {
-            Error::Lost {
-                loss: NoReplyReason::Connection | NoReplyReason::Expired,
-                ..
-            }
-            | Error::Connect { .. }
-            | Error::WatchOverflow { .. } => {}
-            error => return error,
+        if !is_temporary(&error) {
+            return error;
         }
-        if was_connected {
+        if reported.replace(error.code()) != Some(error.code()) || was_connected {
             tracing::warn!(%error, "watch interrupted, restoring it");
-        } else {
+        }
+        if !was_connected {
             sleep(RETRY_INTERVAL).await;
         }
     }

@@ -222,7 +222,7 @@ impl ApiState {
             .limits
             .blocks(&ids, self.server.clock.now())
         {
-            let why = "an administrator has blocked this address or user (zooid limit list)";
+            let why = zooid_proto::internal::BLOCKED;
             return Err(Problem::new(StatusCode::FORBIDDEN, why));
         }
         let has = |scheme: &str| ids.iter().any(|id| id.scheme() == scheme);
