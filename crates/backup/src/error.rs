@@ -3,6 +3,9 @@
 use std::io;
 use zooid_store::StoreError;
 
+/// The error for an object that none of the secret keys decrypts.
+pub const OTHER_KEY: &str = "it is encrypted with another key, which is not in the key file: `zooid backup list` names the keys";
+
 /// An error from a backup operation.
 #[derive(Debug, thiserror::Error)]
 pub enum BackupError {

@@ -1,9 +1,14 @@
 //! Items for Zooid's own crates. They are not offered to other programs, and any release may change them.
 
 pub use crate::checkpoint::CheckpointDetails;
-pub use crate::key_history::{KeyHistory, KeyRange, OTHER_KEY, require_encryption};
+pub use crate::error::OTHER_KEY;
+pub use crate::key_history::{KeyHistory, KeyRange, require_encryption};
 
-use crate::{Archive, BackupError, StoredCheckpoint, Timeline};
+use crate::{Archive, BackupError, EncryptionKeys, StoredCheckpoint, Timeline};
+
+pub fn keys_of(archive: &Archive) -> &EncryptionKeys {
+    &archive.inner.keys
+}
 
 /// Reads a timeline's checkpoint. Without one, the details are empty.
 pub async fn read_checkpoint(

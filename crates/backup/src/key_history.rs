@@ -6,12 +6,9 @@ use std::collections::BTreeSet;
 use serde::{Deserialize, Serialize};
 use zooid_model::id::HexId;
 
-use crate::archive::Archive;
 use crate::catalog::TimelineEntry;
 use crate::error::BackupError;
-
-/// The error for an object that none of the secret keys decrypts.
-pub const OTHER_KEY: &str = "it is encrypted with another key, which is not in the key file: `zooid backup list` names the keys";
+use crate::keys::EncryptionKeys;
 
 /// Bounds the size of a checkpoint.
 const MAX_RANGES: usize = 32;
@@ -37,18 +34,18 @@ impl KeyHistory {
         self.0.is_empty()
     }
 
-    /// Whether the log after `zxid` is known to have the keys of `archive`.
-    pub fn matches(&self, archive: &Archive, line: &TimelineEntry, zxid: i64) -> bool {
-        let own = archive.inner.keys.names();
+    /// Whether the log after `zxid` is known to have these keys.
+    pub fn matches(&self, keys: &EncryptionKeys, line: &TimelineEntry, zxid: i64) -> bool {
+        let own = keys.names();
         match self.0.last() {
             Some(last) => last.recipients == own && last.after_zxid.0 <= zxid,
             None => own.is_empty() && !is_encrypted(line),
         }
     }
 
-    /// Records that `archive` writes the log after `zxid`.
-    pub fn continue_with(&mut self, archive: &Archive, zxid: i64) {
-        let recipients = archive.inner.keys.names();
+    /// Records that the log after `zxid` has these keys.
+    pub fn continue_with(&mut self, keys: &EncryptionKeys, zxid: i64) {
+        let recipients = keys.names();
         if !recipients.is_empty() && self.0.last().is_none_or(|it| it.recipients != recipients) {
             self.0.drain(..self.0.len().saturating_sub(MAX_RANGES - 1));
             self.0.push(KeyRange {
@@ -72,9 +69,12 @@ impl KeyHistory {
     }
 }
 
-/// Fails if `archive` would add plaintext to one of `lines`, or beside it.
-pub fn require_encryption(archive: &Archive, lines: &[TimelineEntry]) -> Result<(), BackupError> {
-    match !archive.inner.keys.encrypt() && lines.iter().any(is_encrypted) {
+/// Fails if a writer with these keys would add plaintext to one of `lines`, or beside it.
+pub fn require_encryption(
+    keys: &EncryptionKeys,
+    lines: &[TimelineEntry],
+) -> Result<(), BackupError> {
+    match !keys.encrypt() && lines.iter().any(is_encrypted) {
         true => Err(BackupError::Usage(
             "the backup is encrypted, so nothing is added without a key: specify the key file (--key-file or \
              backup.keyFile), or use a new location"

@@ -156,7 +156,7 @@ impl EncryptionKeys {
             Ok(plain) => Ok(Box::new(plain)),
             Err(DecryptError::NoMatchingKeys) => Err(io::Error::new(
                 io::ErrorKind::PermissionDenied,
-                crate::key_history::OTHER_KEY,
+                crate::error::OTHER_KEY,
             )),
             Err(DecryptError::Io(error)) => Err(error),
             Err(error) => Err(io::Error::new(

@@ -2,11 +2,12 @@
 
 use std::fmt;
 
-use serde::{Deserialize, Serialize};
+use serde::Serialize;
 
 use crate::ensemble::EnsembleView;
 use crate::finding::{Finding, Level};
 use crate::metrics::format_age;
+use crate::self_report::BackupReport;
 use crate::survey::Survey;
 
 /// The alert `ZooKeeperBackupIsOld` has the same threshold.
@@ -21,34 +22,6 @@ pub struct BackupHealth {
     pub restorable_age_seconds: i64,
     /// The member that writes the backup.
     pub writer: Option<String>,
-}
-
-/// What a member with a backup location tells the other members and `zooid status`.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(default)]
-pub struct BackupReport {
-    /// The ensemble's timeline, once the member has found it in the archive.
-    pub timeline: Option<String>,
-    /// Whether `backup.member` and its role allow it to write.
-    pub may_write: bool,
-    /// Whether `backup.member` names it.
-    pub is_named: bool,
-    /// Whether it is the writer.
-    pub writes: bool,
-    /// Whether it has recently completed a round.
-    pub is_ready: bool,
-    /// Whether its log has all transactions that are not archived yet.
-    pub has_log: bool,
-    /// Whether no transaction was ever committed.
-    pub is_empty: bool,
-    /// The age of the latest restorable point in time.
-    pub age_seconds: i64,
-    /// For how long it has known of no restorable point.
-    pub unknown_seconds: Option<i64>,
-    /// The time since the end of the timeline's newest gap.
-    pub gap_age_seconds: Option<i64>,
-    /// Its last failure since the backup last advanced.
-    pub error: Option<String>,
 }
 
 /// The `backup` of `zooid status`.

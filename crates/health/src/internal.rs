@@ -4,14 +4,14 @@ use crate::Survey;
 use crate::activity::Activity;
 use crate::ranking::Rankings;
 
-pub use crate::backup::{BackupReport, BackupStatus, backup_health};
+pub use crate::backup::{BackupStatus, backup_health};
 pub use crate::consistency::rolling_checks;
 pub use crate::elections::last_election;
 pub use crate::ensemble::EnsembleView;
 pub use crate::finding::merge;
 pub use crate::integrity::{explain_data_fault, unexplained_failure};
 pub use crate::observation::Observation;
-pub use crate::self_report::AccessReport;
+pub use crate::self_report::{AccessReport, BackupReport};
 pub use crate::survey::{SurveyBuilder, observations_mut};
 pub use crate::whitelist::refused_words;
 

@@ -47,7 +47,7 @@ pub struct SelfReport {
     pub(crate) access: Option<AccessReport>,
     /// `None` without a backup location, and from release 0.1.1.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub(crate) backup: Option<crate::backup::BackupReport>,
+    pub(crate) backup: Option<BackupReport>,
 }
 
 /// The access rules that a member enforces.
@@ -82,6 +82,34 @@ pub struct AccessReport {
     pub java_users: Vec<String>,
     /// For an administrator: the subjects that `zooid limit` blocks.
     pub blocked: Vec<String>,
+}
+
+/// What a member with a backup location tells the other members and `zooid status`.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct BackupReport {
+    /// The ensemble's timeline, once the member has found it in the archive.
+    pub timeline: Option<String>,
+    /// Whether `backup.member` and its role allow it to write.
+    pub may_write: bool,
+    /// Whether `backup.member` names it.
+    pub is_named: bool,
+    /// Whether it is the writer.
+    pub writes: bool,
+    /// Whether it has recently completed a round.
+    pub is_ready: bool,
+    /// Whether its log has all transactions that are not archived yet.
+    pub has_log: bool,
+    /// Whether no transaction was ever committed.
+    pub is_empty: bool,
+    /// The age of the latest restorable point in time.
+    pub age_seconds: i64,
+    /// For how long it has known of no restorable point.
+    pub unknown_seconds: Option<i64>,
+    /// The time since the end of the timeline's newest gap.
+    pub gap_age_seconds: Option<i64>,
+    /// Its last failure since the backup last advanced.
+    pub error: Option<String>,
 }
 
 impl SelfReport {

@@ -22,6 +22,7 @@ const CLI_SHARED: &[&str] = &[
     "progress",
     "reload_args",
     "repair_output",
+    "retry",
     "server_config",
     "signals",
     "text",

@@ -5,7 +5,7 @@
 
 use anyhow::bail;
 use zooid_backup::internal::{
-    CheckpointDetails, KeyHistory, read_checkpoint, require_encryption, write_checkpoint,
+    CheckpointDetails, KeyHistory, keys_of, read_checkpoint, require_encryption, write_checkpoint,
 };
 use zooid_backup::{Archive, Catalog, StoredCheckpoint, TOOL_WRITER, Timeline, TimelineEntry};
 use zooid_proto::timeline::Timeline as EpochHistory;
@@ -32,7 +32,7 @@ impl<'a> Destination<'a> {
         started_ms: i64,
     ) -> anyhow::Result<(Destination<'a>, CreatedBackup)> {
         require_encryption(
-            archive,
+            keys_of(archive),
             own.map_or(&catalog.timelines, std::slice::from_ref),
         )?;
         let mut created = CreatedBackup::new(Timeline::begin(started_ms));
@@ -41,7 +41,7 @@ impl<'a> Destination<'a> {
             superseded: None,
             keys: KeyHistory::default(),
         };
-        chosen.keys.continue_with(archive, 0);
+        chosen.keys.continue_with(keys_of(archive), 0);
         let Some(line) = own else {
             return Ok((chosen, created));
         };
@@ -49,7 +49,7 @@ impl<'a> Destination<'a> {
         let server = line.mark.as_ref().filter(|mark| {
             !mark.member.starts_with(TOOL_WRITER) && now_ms() - mark.time_ms < ACTIVE_WRITER_MS
         });
-        let is_same = keys.matches(archive, line, i64::MAX) && !keys.needs_snapshot();
+        let is_same = keys.matches(keys_of(archive), line, i64::MAX) && !keys.needs_snapshot();
         match server {
             _ if is_same => {}
             // Release 0.1.1 records no keys, and would go on writing a superseded timeline.

@@ -8,7 +8,7 @@ use crate::admin::metric_family::{Labels, MetricFamily, MetricType, Sample, hist
 use crate::admin::metrics::MetricsSnapshot;
 use crate::admin::ranking_metrics::{self as ranking, COST, DELAY, GROWTH};
 use crate::admin::sequences;
-use crate::backup::BackupMetricsSnapshot;
+use crate::backup::metrics::BackupMetricsSnapshot;
 #[doc(hidden)]
 pub use crate::compat::admin_own::*;
 use crate::descriptors;

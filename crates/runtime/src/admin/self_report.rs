@@ -120,7 +120,7 @@ fn describe(server: &Server, is_administrator: bool) -> SelfReport {
     let backup = server.backup.as_ref();
     set_backup(
         &mut own,
-        backup.map(|it| it.report(server, is_administrator)),
+        backup.map(|it| it.report(server.clock.now(), is_administrator)),
     );
     let shortage = *server.snapshots.shortage.lock();
     own.missing_bytes

@@ -1,13 +1,14 @@
 //! Lists the archive to learn what can be restored, fills its gaps from the local log, and applies retention.
 
-use super::archiver::{ABANDON, Context, Outcome, Round, TrackedTimeline};
 use super::disk_space;
+use super::round::{ABANDON, Context, Outcome, Round};
 use super::segment_reader::{self, SegmentReadResult};
-use super::selection::{LocalHistory, end_of, is_active};
+use super::selection::{LocalHistory, end_of, entry, is_active};
+use super::writer::TimelineWriter;
 use super::writer_lease::Lease;
-use zooid_backup::internal::{read_checkpoint, write_checkpoint};
+use zooid_backup::internal::{keys_of, read_checkpoint, write_checkpoint};
 use zooid_backup::lineage::Ancestry;
-use zooid_backup::{BackupError, Catalog, Retention, TimelineEntry, last_logged_before};
+use zooid_backup::{BackupError, Catalog, Retention, Timeline, TimelineEntry, last_logged_before};
 
 /// The most rounds between two listings.
 const MAX_AUDIT_ROUNDS: u32 = 60;
@@ -19,12 +20,14 @@ const DAY_MS: i64 = 86_400_000;
 
 /// Listing a bucket costs money, so the pause doubles for as long as nothing unusual happens.
 #[derive(Default)]
-pub(super) struct AuditSchedule {
+pub(super) struct Audit {
+    /// The latest restorable time, if the objects do not reach the checkpoint.
+    pub(super) restorable_limit_ms: Option<i64>,
     pause_rounds: u32,
     skipped_rounds: u32,
 }
 
-impl AuditSchedule {
+impl Audit {
     pub(super) fn reset(&mut self) {
         self.pause_rounds = 0;
     }
@@ -38,22 +41,26 @@ impl AuditSchedule {
         self.pause_rounds = (self.pause_rounds * 2).clamp(1, MAX_AUDIT_ROUNDS);
         self.skipped_rounds = 0;
     }
-}
 
-impl TrackedTimeline {
     /// Runs an audit if one is due.
-    pub(super) async fn audit(&mut self, round: Round<'_>) -> Result<Outcome, BackupError> {
+    pub(super) async fn run(
+        &mut self,
+        round: Round<'_>,
+        timeline: &Timeline,
+        writer: Option<&mut TimelineWriter>,
+    ) -> Result<Outcome, BackupError> {
         let Context {
             archive, metrics, ..
         } = round.context;
-        let retains =
-            (self.writer.as_ref()).is_some_and(|it| it.retention_due_ms <= round.now.mono_ms);
-        if !self.audit.is_due() && !retains {
+        let retains = writer
+            .as_ref()
+            .is_some_and(|it| it.retention_due_ms <= round.now.mono_ms);
+        if !self.is_due() && !retains {
             return Ok(Outcome::Keep);
         }
         let mut catalog = archive.catalog().await?;
-        self.audit.complete();
-        if let Some(line) = self.entry(&catalog) {
+        self.complete();
+        if let Some(line) = entry(&catalog, timeline) {
             if !line.conflicts().is_empty() {
                 return Ok(ABANDON);
             }
@@ -62,7 +69,7 @@ impl TrackedTimeline {
                 catalog = archive.catalog().await?;
             }
         }
-        let line = self.entry(&catalog);
+        let line = entry(&catalog, timeline);
         // Without a log, the snapshots are of an ensemble that has only held elections.
         let gap = line
             .filter(|it| !it.pieces.is_empty())
@@ -77,9 +84,9 @@ impl TrackedTimeline {
         };
         if let Some(limit_ms) = self.restorable_limit_ms {
             metrics.restorable(limit_ms.min(metrics.view().restorable_ms.unwrap_or(0)));
-            self.audit.reset();
+            self.reset();
         }
-        let Some(writer) = &mut self.writer else {
+        let Some(writer) = writer else {
             return Ok(line.map_or(Outcome::Search, |_| Outcome::Keep));
         };
         writer.snapshots.check(line, writer.position);
@@ -103,33 +110,37 @@ impl TrackedTimeline {
         }
         Ok(Outcome::Keep)
     }
+}
 
-    /// Uploads the log after the timeline's end. A member that stops may have the last copy, and may never return.
-    pub(super) async fn flush(&self, round: Round<'_>, lease: Lease) -> Result<(), BackupError> {
-        let Context {
-            server,
-            archive,
-            name,
-            writer_id,
-            ..
-        } = round.context;
-        let catalog = archive.catalog().await?;
-        let Some(line) = self.entry(&catalog).filter(|_| server.member().is_some()) else {
+/// Uploads the log after the timeline's end. A member that stops may have the last copy, and may never return.
+pub(super) async fn flush(
+    round: Round<'_>,
+    timeline: &Timeline,
+    lease: Lease,
+) -> Result<(), BackupError> {
+    let Context {
+        server,
+        archive,
+        name,
+        writer_id,
+        ..
+    } = round.context;
+    let catalog = archive.catalog().await?;
+    let Some(line) = entry(&catalog, timeline).filter(|_| server.member().is_some()) else {
+        return Ok(());
+    };
+    let end = end_of(line).zxid;
+    if !round.is_original(end) {
+        let (checkpoint, details) = read_checkpoint(archive, timeline).await?;
+        let has_more = last_logged_before(&server.dirs, i64::MAX)? > Some(end);
+        let Some(mut claim) = checkpoint.filter(|_| has_more && lease != Lease::Renewed) else {
             return Ok(());
         };
-        let end = end_of(line).zxid;
-        if !round.is_original(end) {
-            let (checkpoint, details) = read_checkpoint(archive, &self.timeline).await?;
-            let has_more = last_logged_before(&server.dirs, i64::MAX)? > Some(end);
-            let Some(mut claim) = checkpoint.filter(|_| has_more && lease != Lease::Renewed) else {
-                return Ok(());
-            };
-            // This may be a clone. The claim makes the original check the timeline before it appends again.
-            (claim.mark.member, claim.writer_id) = (name.clone(), Some(*writer_id));
-            write_checkpoint(archive, &self.timeline, claim, details).await?;
-        }
-        fill(round, line, vec![(end, i64::MAX)]).await.map(drop)
+        // This may be a clone. The claim makes the original check the timeline before it appends again.
+        (claim.mark.member, claim.writer_id) = (name.clone(), Some(*writer_id));
+        write_checkpoint(archive, timeline, claim, details).await?;
     }
+    fill(round, line, vec![(end, i64::MAX)]).await.map(drop)
 }
 
 /// Uploads the local transactions in the ranges `(after, upto]`, and returns whether there were any. All members have
@@ -151,7 +162,7 @@ async fn fill(
         return Ok(false);
     }
     let keys = read_checkpoint(archive, &line.timeline).await?.1.keys;
-    missing.retain(|(after, _)| keys.matches(archive, line, *after));
+    missing.retain(|(after, _)| keys.matches(keys_of(archive), line, *after));
     let mut has_uploaded = false;
     for (mut after, upto) in missing {
         let (upto, mut cursor) = (upto.min(local.committed), None);

@@ -1,11 +1,10 @@
 //! Collects the backup's metrics, and what a member reports about it.
 
-use super::{catch_up_ms, succession};
-use crate::state::Server;
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use zooid_backup::{BackupError, Timeline};
 use zooid_health::internal::BackupReport;
+use zooid_node::ClockReading;
 
 /// The backup's progress and its counters since startup.
 #[derive(Debug, Default)]
@@ -27,13 +26,15 @@ pub struct BackupMetrics {
 #[derive(Debug, Default)]
 pub(crate) struct Progress {
     pub(super) timeline: Option<Timeline>,
+    pub(super) may_write: Option<bool>,
+    pub(super) is_named: bool,
     pub(super) has_log: bool,
     pub(super) is_empty: bool,
     /// The end of the newest gap, in Unix milliseconds.
     pub(crate) gap_end_ms: Option<i64>,
-    /// When the round ended, in monotonic milliseconds.
-    pub(super) ended_ms: Option<i64>,
-    /// When the last round ended that knew of a restorable point, in monotonic milliseconds.
+    /// When the next round is overdue, in monotonic milliseconds. `None` without a leader.
+    pub(super) overdue_ms: Option<i64>,
+    /// When the backup started or last knew of a restorable point, in monotonic milliseconds.
     pub(super) known_ms: Option<i64>,
     pub(super) error: Option<BackupError>,
 }
@@ -78,21 +79,17 @@ impl BackupMetrics {
     }
 
     /// Only an administrator learns the names of files and buckets from an error.
-    pub(crate) fn report(&self, server: &Server, is_administrator: bool) -> BackupReport {
-        let (may_write, named) = (succession::may_write(server), succession::named(server));
-        let (seen, progress, now) = (self.view(), self.progress(), server.clock.now());
-        let config = server.config().backup.as_ref();
+    pub(crate) fn report(&self, now: ClockReading, is_administrator: bool) -> BackupReport {
+        let (seen, progress) = (self.view(), self.progress());
         let age = |unix_ms: i64| (now.wall_ms - unix_ms).max(0) / 1000;
-        let is_recent = |ms| now.mono_ms - ms < config.map_or(0, catch_up_ms);
-        let unknown_ms = now.mono_ms - progress.known_ms.unwrap_or(server.started.mono_ms);
+        let unknown_ms = progress.known_ms.map_or(0, |ms| now.mono_ms - ms);
         BackupReport {
             timeline: progress.timeline.as_ref().map(Timeline::to_string),
-            may_write,
-            is_named: may_write && named.is_some(),
+            // Until its first round, the others must reckon with this member.
+            may_write: progress.may_write.unwrap_or(true),
+            is_named: progress.is_named,
             writes: seen.writes,
-            is_ready: server.shared.is_running()
-                && progress.error.is_none()
-                && progress.ended_ms.is_some_and(is_recent),
+            is_ready: progress.error.is_none() && Some(now.mono_ms) < progress.overdue_ms,
             has_log: progress.has_log,
             is_empty: progress.is_empty,
             age_seconds: age(seen.restorable_ms.unwrap_or(0)),

@@ -1,7 +1,7 @@
 //! Continuously backs up committed transactions on a dedicated thread, so that slow or unreachable
 //! storage does not affect clients.
 //!
-//! [`archiver`] runs each round. It picks a timeline with [`selection`], learns from [`writer_lease`] whether that has a
+//! [`archiver`] runs each [`round`], and picks a timeline with [`selection`]. [`tracked`] learns from [`writer_lease`] whether that has a
 //! writer, and agrees on the next one with [`succession`]. It then either uploads ([`writer`], [`segment_reader`],
 //! [`snapshots`]) or verifies the other writer ([`monitor`]). Every member runs the [`audit`]. [`log_retention`] retains
 //! the unarchived log, and [`disk_space`] protects a disk shared with the data.
@@ -12,10 +12,12 @@ mod disk_space;
 mod log_retention;
 pub(crate) mod metrics;
 mod monitor;
+mod round;
 mod segment_reader;
 mod selection;
 mod snapshots;
 mod succession;
+mod tracked;
 mod writer;
 mod writer_lease;
 
@@ -24,14 +26,14 @@ pub use metrics::{BackupMetrics, BackupMetricsSnapshot};
 #[doc(hidden)]
 pub use crate::compat::backup::*;
 use crate::state::Server;
-use archiver::{Archiver, Context};
+use archiver::Archiver;
 use log_retention::LogRetentionHold;
+use round::Context;
 use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::runtime::{Builder, Handle, Runtime};
 use tokio::sync::oneshot;
-use writer_lease::LEASE_INTERVALS;
 use zooid_backup::lineage::Lineage;
 use zooid_backup::{Archive, BackupError, EncryptionKeys};
 use zooid_config::{BackupConfig, Config};
@@ -44,9 +46,6 @@ const MAX_BACKOFF: Duration = Duration::from_secs(60);
 
 /// How soon the rounds continue after an election.
 const LEADER_POLL_INTERVAL: Duration = Duration::from_millis(100);
-
-/// The minimum of [`catch_up_ms`], since storage can be slow.
-const MIN_CATCH_UP_MS: i64 = 15_000;
 
 /// How long shutdown waits for the last transactions to be archived.
 const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(2);
@@ -93,6 +92,7 @@ pub fn start(server: &Arc<Server>) -> Option<BackupHandle> {
     let (server, server_runtime) = (server.clone(), Handle::current());
     // The hold is dropped with the thread, which releases the log to the purge.
     let hold = Arc::new(LogRetentionHold::new(server.clone(), metrics.clone()));
+    metrics.progress().known_ms = Some(server.started.mono_ms);
     let (stop, mut stopped) = oneshot::channel();
     let (ending, ended) = oneshot::channel();
     let run = async move {
@@ -175,6 +175,7 @@ async fn run_rounds(archiver: &mut Archiver) {
     let mut failures = 0_u32;
     loop {
         while !server.shared.is_running() {
+            metrics.progress().overdue_ms = None;
             tokio::time::sleep(LEADER_POLL_INTERVAL).await;
         }
         let restorable_ms = metrics.view().restorable_ms;
@@ -199,15 +200,6 @@ async fn run_rounds(archiver: &mut Archiver) {
         }
         tokio::time::sleep(interval).await;
     }
-}
-
-/// Returns how long another member's round may take, or this member's log may lag.
-fn catch_up_ms(config: &BackupConfig) -> i64 {
-    (config
-        .interval_ms
-        .cast_signed()
-        .saturating_mul(LEASE_INTERVALS))
-    .max(MIN_CATCH_UP_MS)
 }
 
 fn backoff(interval: Duration, failures: u32) -> Duration {

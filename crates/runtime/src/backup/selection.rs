@@ -2,7 +2,9 @@
 
 use crate::state::Server;
 use zooid_backup::lineage::{Ancestry, HistoryPosition, Lineage};
-use zooid_backup::{BackupError, Timeline, TimelineEntry, last_logged_before, restored_from};
+use zooid_backup::{
+    BackupError, Catalog, Timeline, TimelineEntry, last_logged_before, restored_from,
+};
 use zooid_proto::internal::shares_epoch;
 use zooid_proto::timeline::Timeline as EpochHistory;
 use zooid_proto::zxid::{counter, epoch};
@@ -106,6 +108,10 @@ impl LocalHistory {
             ancestry => ancestry,
         })
     }
+}
+
+pub(super) fn entry<'c>(catalog: &'c Catalog, timeline: &Timeline) -> Option<&'c TimelineEntry> {
+    catalog.timelines.iter().find(|it| it.timeline == *timeline)
 }
 
 /// Returns the position after which a timeline continues.

@@ -1,6 +1,6 @@
 //! Archives snapshots in the background, so that a large one does not delay log segments.
 
-use super::archiver::{Context, Round};
+use super::round::{Context, Round};
 use crate::state::Server;
 use std::time::{Duration, UNIX_EPOCH};
 use tokio::task::{JoinError, JoinHandle};

@@ -11,7 +11,7 @@ use zooid_config::{BackupWriterChoice, Role};
 use zooid_health::internal::{BackupReport, EnsembleView, backup_of};
 use zooid_health::{ProbeFailure, ServerImplementation};
 
-/// The waits below are multiples of [`catch_up_ms`](super::catch_up_ms). This one is for a better candidate. It ends
+/// The waits below are multiples of [`catch_up_ms`](super::writer_lease::catch_up_ms). This one is for a better candidate. It ends
 /// only if that member uses a copy of the location.
 const CANDIDATE_WAITS: i64 = 12;
 /// For a member that does not report, but may have the log. Release 0.1.1 takes over within this time.

@@ -1,13 +1,13 @@
 //! Uploads the log segments and checkpoints of the timeline that this server writes.
 
-use super::archiver::{Context, Round};
 use super::disk_space;
+use super::round::{Context, Round};
 use super::segment_reader::{self, SegmentReadResult};
 use super::snapshots::SnapshotArchiver;
 use super::writer_lease::RELEASED;
 use zooid_backup::internal::{CheckpointDetails, KeyHistory, read_checkpoint, write_checkpoint};
 use zooid_backup::lineage::{HistoryPosition, TxnFingerprint};
-use zooid_backup::{BackupError, LogSegment, StoredCheckpoint, Timeline, TimelineCheckpoint};
+use zooid_backup::{BackupError, StoredCheckpoint, Timeline, TimelineCheckpoint};
 use zooid_node::feed;
 use zooid_proto::zxid::counter;
 use zooid_store::tail::LogPosition as LogCursor;
@@ -45,18 +45,6 @@ struct UnmergedSegments {
     after: i64,
     cursor: Option<LogCursor>,
     since_ms: i64,
-}
-
-impl Round<'_> {
-    pub(super) async fn put(
-        self,
-        timeline: &Timeline,
-        segment: LogSegment,
-    ) -> Result<(), BackupError> {
-        let stored = self.context.archive.put_segment(timeline, segment).await?;
-        self.context.metrics.stored(stored.bytes, self.now.wall_ms);
-        Ok(())
-    }
 }
 
 impl TimelineWriter {

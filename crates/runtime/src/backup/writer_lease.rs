@@ -3,9 +3,13 @@
 //! This covers the writers that a member cannot ask: a clone, release 0.1.1, or a member behind a firewall.
 
 use zooid_backup::{StoredCheckpoint, TOOL_WRITER};
+use zooid_config::BackupConfig;
 
 /// A writer is considered failed after its checkpoint is unchanged for this many intervals.
-pub(super) const LEASE_INTERVALS: i64 = 3;
+const LEASE_INTERVALS: i64 = 3;
+
+/// The minimum of [`catch_up_ms`], since storage can be slow.
+const MIN_CATCH_UP_MS: i64 = 15_000;
 
 /// The writer ID in the checkpoint of a writer that has stopped.
 pub(super) const RELEASED: i64 = 0;
@@ -69,6 +73,15 @@ impl WriterLease {
             _ => Lease::Taken,
         }
     }
+}
+
+/// Returns how long another member's round may take, or this member's log may lag.
+pub(super) fn catch_up_ms(config: &BackupConfig) -> i64 {
+    (config
+        .interval_ms
+        .cast_signed()
+        .saturating_mul(LEASE_INTERVALS))
+    .max(MIN_CATCH_UP_MS)
 }
 
 #[cfg(test)]

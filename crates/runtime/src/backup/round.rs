@@ -1,0 +1,86 @@
+//! Defines the inputs and the outcome of one round of the backup.
+
+use super::log_retention::LogRetentionHold;
+use super::metrics::BackupMetrics;
+use super::selection::{ExcludedTimeline, LocalHistory};
+use super::writer_lease::catch_up_ms;
+use crate::state::Server;
+use std::sync::Arc;
+use tokio::runtime::Handle;
+use zooid_backup::lineage::Ancestry;
+use zooid_backup::{Archive, BackupError, LogSegment, Timeline, TimelineEntry};
+use zooid_config::BackupConfig;
+use zooid_node::ClockReading;
+use zooid_proto::zxid::epoch;
+
+/// What does not change while the backup runs.
+pub(super) struct Context {
+    pub(super) server: Arc<Server>,
+    pub(super) config: BackupConfig,
+    pub(super) archive: Archive,
+    pub(super) hold: Arc<LogRetentionHold>,
+    pub(super) metrics: Arc<BackupMetrics>,
+    /// A snapshot repeatedly locks the tree, and a low-priority thread would hold the lock longer.
+    pub(super) server_runtime: Handle,
+    /// This server's name in the checkpoint.
+    pub(super) name: String,
+    pub(super) writer_id: i64,
+}
+
+/// What a round has learned about the tracked timeline.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Outcome {
+    Keep,
+    /// It was superseded or removed.
+    Search,
+    /// A clone writes it. See [`ExcludedTimeline::until_zxid`].
+    Abandon {
+        until_zxid: i64,
+    },
+}
+
+pub(super) const ABANDON: Outcome = Outcome::Abandon {
+    until_zxid: i64::MAX,
+};
+
+/// The inputs of one round.
+#[derive(Clone, Copy)]
+pub(super) struct Round<'a> {
+    pub(super) context: &'a Context,
+    pub(super) excluded: &'a [ExcludedTimeline],
+    /// The start of the round, which precedes every read of the commit point.
+    pub(super) now: ClockReading,
+    pub(super) may_write: bool,
+    /// Whether the server has stopped.
+    pub(super) is_last: bool,
+    pub(super) first_epoch: Option<i64>,
+}
+
+impl Round<'_> {
+    pub(super) async fn put(
+        self,
+        timeline: &Timeline,
+        segment: LogSegment,
+    ) -> Result<(), BackupError> {
+        let stored = self.context.archive.put_segment(timeline, segment).await?;
+        self.context.metrics.stored(stored.bytes, self.now.wall_ms);
+        Ok(())
+    }
+
+    pub(super) async fn ancestry(self, line: &TimelineEntry) -> Result<Ancestry, BackupError> {
+        let theirs = self.context.archive.epoch_history(&line.timeline).await?;
+        LocalHistory::read(&self.context.server)?.check_timeline(line, &theirs, self.excluded)
+    }
+
+    /// Whether a timeline of this history that has reached `zxid` cannot be a clone's. A clone must elect its own
+    /// leader, so it has served in no epoch of the original.
+    pub(super) fn is_original(self, zxid: i64) -> bool {
+        self.first_epoch.is_some_and(|first| first <= epoch(zxid))
+    }
+
+    /// Whether this member still waits for others, as it has since `since_ms`.
+    pub(super) fn defers(self, since_ms: &mut Option<i64>, waits: i64) -> bool {
+        let waited_ms = self.now.mono_ms - *since_ms.get_or_insert(self.now.mono_ms);
+        waited_ms < waits.saturating_mul(catch_up_ms(&self.context.config))
+    }
+}
