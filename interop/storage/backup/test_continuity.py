@@ -1,0 +1,194 @@
+"""The continuous backup stays whole, and reports the truth, when writers, disks and keys change.
+
+`ZOOID_RELEASED=BINARY interop/run backup -m slow -k release` shares a location with release 0.1.1."""
+
+import json
+import os
+import subprocess
+import tempfile
+from pathlib import Path
+
+import pytest
+from harness.ensemble import Ensemble
+from harness.expect import eventually
+from harness.server import ZOOID, Server
+
+from .tool import Place
+
+
+def zooid(*words):
+    return subprocess.run([ZOOID, *words], capture_output=True, text=True, timeout=60, check=False)
+
+
+def write(member, path):
+    client = member.client()
+    client.create(path)
+    zxid = client.read(path)[1]["czxid"]
+    client.close()
+    return zxid
+
+
+def status(*members):
+    return json.loads(zooid("status", ",".join(it.connect_string for it in members), "--json").stdout)
+
+
+def report(member):
+    return json.loads(member.word("srvr zooid").split("Report: ")[1].splitlines()[0])["backup"]
+
+
+class Backup(Place):
+    def __init__(self, folder):
+        super().__init__(f"{folder}/backup")
+        self.folder = folder
+        self.settings = {"backup.location": self.place, "backup.intervalInSeconds": 1}
+
+    def key(self, name):
+        Path(f"{self.folder}/{name}.pub").write_text(zooid("backup", "keygen", f"{self.folder}/{name}").stdout)
+        return f"{self.folder}/{name}"
+
+    def restores(self, at, key=None):
+        words = ["--at", at if isinstance(at, str) else hex(at), *(["--key-file", key] if key else [])]
+        return self.run("restore", "--data-dir", tempfile.mkdtemp(dir=self.folder), *words, code=None).code == 0
+
+    def reaches(self, at, key=None):
+        eventually(lambda: self.restores(at, key), lambda: f"{at} restores: {self.run('backup', 'list', code=None).said}")
+
+    def begin(self, *members):
+        write(members[0], "/first")
+        eventually(lambda: all(report(it)["timeline"] and report(it)["unknown_seconds"] is None for it in members), "all see a backup")
+
+    def require_whole(self):
+        assert [line["gaps"] for line in self.listed()] == [[]]
+
+
+@pytest.fixture
+def backup(folder):
+    return Backup(folder)
+
+
+def ensemble_with(folder, settings):
+    return Ensemble("zzz", f"{folder}/members", {"reconfigEnabled": "true", **settings})
+
+
+def test_a_writer_without_the_log_leaves_no_gap(backup, folder):
+    """Only the named member writes, so the others must add what its new disk does not have."""
+    with ensemble_with(folder, {**backup.settings, "backup.member": 1, "snapCount": 20, "commitLogCount": 0}) as ensemble:
+        one, two, _ = ensemble.members
+        backup.begin(*ensemble.members)
+        one.kill()
+        between, client = write(two, "/between"), two.client()
+        for _ in range(600):
+            client.set("/between", b"x")
+        one.wipe()
+        ensemble.start(one)
+        ensemble.wait_ready()
+        assert "SNAP from" in one.log()
+        backup.reaches(write(two, "/last"))
+        backup.reaches(between)
+        eventually(lambda: status(two)["backup"]["gap_age_seconds"] is None, "no member reports a gap")
+        backup.require_whole()
+        assert not any("will have a gap" in member.log() for member in ensemble.members)
+
+
+def test_the_role_outlives_the_named_member_and_a_stopping_member_saves_its_log(backup, folder):
+    with ensemble_with(folder, {**backup.settings, "backup.member": 1}) as ensemble:
+        one, two, three = ensemble.members
+        backup.begin(*ensemble.members)
+        assert "another member takes over the backup" in zooid("member", "remove", "1", "-c", two.config, "--dry-run").stdout
+        one.kill()
+        unarchived = write(two, "/unarchived")
+        two.stop()
+        assert backup.restores(unarchived)
+        two.start_as_configured()
+        ensemble.wait_ready()
+        assert zooid("member", "remove", "1", "-c", two.config).returncode == 0
+        backup.reaches(write(three, "/later"))
+        backup.require_whole()
+
+
+def test_a_backup_that_never_worked_is_unknown(backup, folder):
+    Path(backup.place).touch()
+    with ensemble_with(folder, backup.settings) as ensemble:
+        one = ensemble.members[0]
+        write(one, "/first")
+        eventually(lambda: all(report(it)["error"] for it in ensemble.members), "all members report the error")
+        told = status(one)
+        assert (told["state"], told["backup"]["state"], told["backup"]["writer"]) == ("warning", "unknown", None)
+        assert told["backup"]["restorable_age_seconds"] > 10**9 and folder not in told["backup"]["error"]
+        assert "Keep the data of server.1" in zooid("member", "remove", "1", "-c", one.config, "--dry-run").stdout
+        os.remove(backup.place)
+        eventually(lambda: status(one)["backup"]["state"] == "restorable", "the backup starts")
+        backup.require_whole()
+
+
+def test_a_gap_that_no_log_fills_is_reported_everywhere(backup, folder):
+    with Server(f"{folder}/server", settings={**backup.settings, "snapCount": 10}) as server:
+        backup.begin(server)
+        server.stop()
+        del server.settings["backup.location"]
+        server.start().wait_ready()
+        for number in range(30):
+            write(server, f"/lost-{number}")
+        server.stop()
+        server.purge()
+        server.settings.update(backup.settings)
+        server.start().wait_ready()
+        backup.reaches(write(server, "/last"))
+        eventually(lambda: any("gap" in it["text"] for it in status(server)["warnings"]), "status warns")
+        assert [len(line["gaps"]) for line in backup.listed()] == [1]
+        assert "the log is missing" in backup.run("backup", "verify", code=1).out
+
+
+def test_a_new_key_alone_restores_an_idle_ensemble(backup, folder):
+    old, new = backup.key("old"), backup.key("new")
+    with ensemble_with(folder, {**backup.settings, "backup.keyFile": f"{old}.pub"}) as ensemble:
+        backup.begin(*ensemble.members)
+        before = write(ensemble.members[0], "/before")
+        backup.reaches(before + 1, old)
+        for member in ensemble.members:
+            member.stop()
+            member.settings["backup.keyFile"] = f"{new}.pub"
+        ensemble.start()
+        backup.reaches("latest", new)
+        assert backup.restores(before, old)
+        listed = backup.run("backup", "list").out
+        assert f"key from zxid {before + 1:#x}: {Path(f'{new}.pub').read_text()}" in listed and Path(f"{old}.pub").read_text() in listed
+        assert "restorable up to" in backup.run("backup", "verify", "--key-file", new, code=1).out
+        for member in ensemble.members:
+            member.settings["backup.keyFile"] = None
+        leader = ensemble.restart_all()
+        write(leader, "/secret")
+        eventually(lambda: "is encrypted" in (status(leader)["backup"]["error"] or ""), "the members refuse plaintext")
+        for member in ensemble.members:
+            member.stop()
+        assert all(it.suffix == ".age" for it in Path(backup.place).glob("archive-1/*/[ls]*"))
+        backup.require_whole()
+
+
+def test_the_command_starts_a_full_backup_with_a_new_key(backup, folder):
+    old, new = backup.key("old"), backup.key("new")
+    with Server(f"{folder}/server") as server:
+        command = ("backup", "--data-dir", server.data)
+        for number, key in enumerate((old, new, new)):
+            zxid = write(server, f"/{number}")
+            backup.run(*command, "--key-file", f"{key}.pub")
+            assert backup.restores(zxid, key) and backup.restores("latest", key)
+        assert len(backup.listed()) == 2
+        assert "is encrypted" in backup.run(*command, code=1).err
+
+
+@pytest.mark.slow
+def test_a_location_is_shared_with_the_last_release(backup, folder):
+    key, zxids = backup.key("key"), []
+    ensemble = ensemble_with(folder, {**backup.settings, "backup.keyFile": f"{key}.pub"})
+    with ensemble:
+        backup.begin(*ensemble.members)
+        for binary in (os.environ["ZOOID_RELEASED"], ZOOID):
+            for member in ensemble.members:
+                member.stop()
+                member.binary = binary
+                member.start_as_configured()
+                zxids.append(write(ensemble.wait_ready(), f"/{len(zxids)}"))
+                backup.reaches(zxids[-1], key)
+        backup.require_whole()
+        backup.run("backup", "verify", "--key-file", key)
