@@ -291,7 +291,10 @@ impl SourceNodeClient {
                     if query == [("acl", PROTECTED_ACL)] =>
                 {
                     query = match self.authorization {
-                        Some(_) => &[("acl", "world:anyone:r")],
+                        Some(_) => &[(
+                            "acl",
+                            r#"[{"scheme":"world","id":"anyone","permissions":"r"}]"#,
+                        )],
                         None => &[],
                     };
                 }

@@ -6,6 +6,7 @@ use clap::Args;
 use clap::builder::{PossibleValuesParser, TypedValueParser as _};
 use tokio::time::{Instant, timeout};
 use zooid_client::{Client, Options};
+use zooid_config::{LogFormat, MessagesConfig};
 use zooid_model::units;
 use zooid_options::{Connection, ConnectionArgs};
 use zooid_recipes::{NamingConvention, RecipeOptions};
@@ -13,6 +14,7 @@ use zooid_recipes::{NamingConvention, RecipeOptions};
 use super::child::Termination;
 use super::signals::Signals;
 use crate::executor::block_on;
+use crate::logging;
 use crate::output::print_error;
 use crate::retry::outlast;
 
@@ -120,6 +122,15 @@ pub(super) fn run(
         let _ = timeout(CLOSE_TIMEOUT, close).await;
         result
     })?
+}
+
+/// Lets the tasks behind a registration or a cache say why they wait.
+pub(super) fn log_background_tasks() {
+    let messages = MessagesConfig {
+        level: None,
+        format: LogFormat::Text,
+    };
+    logging::start(None, &messages, None);
 }
 
 pub(super) fn host_name() -> String {

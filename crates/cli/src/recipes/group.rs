@@ -12,7 +12,6 @@ use serde::Serialize;
 use serde_json::Value;
 use tokio::time::timeout;
 use zooid_client::Client;
-use zooid_config::{LogFormat, MessagesConfig};
 use zooid_model::id::HexId;
 use zooid_recipes::{
     Discovery, Group, Instance, Member, Membership, NamingConvention, Registration,
@@ -23,7 +22,6 @@ use zooid_subtree::display::json_line;
 use super::child::{self, ChildCommand, Termination};
 use super::connect::{self, CommandLifetime, RecipeConnectionArgs, host_name};
 use super::signals::Signals;
-use crate::logging;
 use crate::output::{print, print_error};
 use crate::retry::outlast;
 use crate::text::shown;
@@ -140,11 +138,7 @@ impl RegisterArgs {
 
 pub(super) fn register(args: &RegisterArgs) -> anyhow::Result<Termination> {
     // A background task maintains the registration, and logs why it is absent.
-    let messages = MessagesConfig {
-        level: None,
-        format: LogFormat::Text,
-    };
-    logging::start(None, &messages, None);
+    connect::log_background_tasks();
     connect::run(
         &args.server,
         CommandLifetime::Daemon,
