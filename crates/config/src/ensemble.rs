@@ -12,7 +12,7 @@ use crate::quorum_sasl::MembersSasl;
 use crate::read::{at_least, at_least_one, if_set, part, path, port, positive};
 use crate::stored_membership::{
     MembershipChoice, choose_membership, list_as_observer, membership_file, read_stored_versions,
-    stored_membership_path,
+    stored_membership_path, void_versions,
 };
 use crate::tls::MembersTls;
 use crate::values::{Value, Values};
@@ -124,6 +124,14 @@ impl MembershipConfig {
         let (configured, choice) = choose(v, file, data_dir, v.bool(Key::ReconfigEnabled));
         let MembershipChoice::Stored(version) = choice else {
             self.membership = membership(v, self.dynamic_config_file.as_deref(), false)?;
+            let void = void_versions(&stored_membership_path(file, data_dir));
+            if let Some(edited) = self
+                .membership
+                .as_mut()
+                .filter(|it| void.contains(&it.version))
+            {
+                edited.version = 0;
+            }
             return Ok(());
         };
         let base = stored_membership_path(file, data_dir);
@@ -240,6 +248,9 @@ pub(crate) fn choose(
         configured.version = dynamic.as_deref().map_or(0, version_of);
     }
     let base = stored_membership_path(file, data_dir);
+    if void_versions(&base).contains(&configured.version) {
+        configured.version = 0;
+    }
     // Beside the configuration file, these may be the leftovers of a reconfiguration under Java.
     let is_beside = file.is_some_and(|file| os::is_same(file, &base)) && v.joins.is_none();
     let stored = read_stored_versions(&base);

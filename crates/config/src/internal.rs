@@ -10,7 +10,7 @@ pub use crate::reload::is_overridden;
 pub use crate::reloadable::with_override;
 pub use crate::stored_membership::{
     CARRIED_OVER, MembershipChoice, StoredVersions, choose_membership, list_as_observer,
-    membership_file, read_stored_versions,
+    membership_file, read_stored_versions, void_marker, void_versions,
 };
 use crate::{Config, Membership, SaslConfig, SaslCredentials, ensemble, load};
 

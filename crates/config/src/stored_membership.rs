@@ -116,12 +116,36 @@ pub fn membership_file(base: &Path, version: Option<i64>) -> PathBuf {
     path.into()
 }
 
-/// Reads the memberships beside `base`.
-pub fn read_stored_versions(base: &Path) -> StoredVersions {
+/// The name of an empty file, format 1, between `zoo.cfg.dynamic.` and a version.
+const VOID: &str = "void-1.";
+
+/// Returns the file which records that a reset has discarded `version`. The configuration may be read-only, and
+/// would otherwise keep a version from another history.
+pub fn void_marker(base: &Path, version: i64) -> PathBuf {
+    let mut path = base.as_os_str().to_owned();
+    path.push(format!(".dynamic.{VOID}{version:x}"));
+    path.into()
+}
+
+/// Returns the versions that have a [`void_marker`].
+pub fn void_versions(base: &Path) -> Vec<i64> {
+    versions_named(base, VOID)
+}
+
+fn versions_named(base: &Path, infix: &str) -> Vec<i64> {
     let name = base.file_name().unwrap_or_default().to_string_lossy();
-    let prefix = format!("{name}.dynamic.");
+    let prefix = format!("{name}.dynamic.{infix}");
     let names = os::names(base.parent().unwrap_or(base)).into_iter();
     let versions = names.filter_map(|it| i64::from_str_radix(it.strip_prefix(&prefix)?, 16).ok());
+    versions.collect()
+}
+
+/// Reads the memberships beside `base`.
+pub fn read_stored_versions(base: &Path) -> StoredVersions {
+    let void = void_versions(base);
+    let versions = versions_named(base, "")
+        .into_iter()
+        .filter(|it| !void.contains(it));
     let read = |version| {
         let bytes = os::read(&membership_file(base, Some(version))).ok()?;
         let membership = Membership::parse(&latin1(&bytes), true).ok()?;

@@ -5,12 +5,12 @@ use std::path::{Path, PathBuf};
 use anyhow::Context as _;
 use zooid_config::internal::{
     CARRIED_OVER, MembershipChoice, choose_membership, configured_membership, membership_file,
-    read_stored_versions,
+    read_stored_versions, void_marker,
 };
 use zooid_config::{Config, ConfigSources, Membership, examine, stored_membership_path};
-use zooid_runtime::config_files::ConfigFiles;
-use zooid_runtime::internal::{is_rewritable, retire_memberships, write_membership};
-use zooid_store::OsFileSystem;
+use zooid_runtime::internal::{retire_memberships, write_membership};
+
+use crate::files::write_atomically;
 
 /// The membership files in a data directory, and the configuration that they are compared with.
 pub(crate) struct KeptMembership {
@@ -86,20 +86,25 @@ impl KeptMembership {
         Ok(())
     }
 
-    /// Like [`KeptMembership::carry_over`], for the version that a server has written to its configuration.
-    pub(crate) fn carry_over_configured(&self, config: &Config, label: &str) -> anyhow::Result<()> {
-        let has_version = config.settings.reconfig && self.configured.version > CARRIED_OVER;
-        let file = config
-            .file
-            .as_deref()
-            .filter(|file| has_version && is_rewritable(file));
-        let (Some(file), Some(id), Ok(mut current)) = (file, config.my_id, self.current()) else {
+    /// Like [`KeptMembership::carry_over`], for the version in the name of the configured dynamic file.
+    /// Only a server with `reconfigEnabled=true` gets a new one from its leader.
+    pub(crate) fn carry_over_configured(
+        mut self,
+        config: &Config,
+        label: &str,
+    ) -> anyhow::Result<()> {
+        let named = self.configured.version;
+        let (true, Ok(current)) = (
+            config.settings.reconfig && named > CARRIED_OVER,
+            self.current(),
+        ) else {
             return Ok(());
         };
-        current.version = CARRIED_OVER;
-        let files = ConfigFiles::find(Some(file), &config.data_dir, id, &OsFileSystem);
-        files.commit(&OsFileSystem, &current.to_string())?;
-        retire_memberships(file, label, |_| false)?;
+        self.configured.version = 0;
+        self.store(current, CARRIED_OVER)?;
+        let marker = void_marker(&self.base, named);
+        write_atomically(&marker, "")
+            .with_context(|| format!("cannot write {}", marker.display()))?;
         Ok(retire_memberships(&self.base, label, |version| {
             version > CARRIED_OVER
         })?)

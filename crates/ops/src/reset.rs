@@ -118,7 +118,7 @@ impl Reset<'_> {
         Ok(copy)
     }
 
-    /// Completes a reset at the server's start. Only the server knows its configuration file, and may rewrite it.
+    /// Completes a reset at the server's start. Only the server knows its configuration file.
     pub(crate) fn finish_at_start(&self) -> anyhow::Result<()> {
         if reset_marker(&self.dirs).exists() && data_files(&self.dirs)?.is_empty() {
             KeptMembership::new(Some(self.config), self.dirs.data_dir())
@@ -199,7 +199,7 @@ mod tests {
             let (root, named) = (data.display(), dynamic.display());
             let text =
                 format!("dataDir={root}\nreconfigEnabled={reconfig}\ndynamicConfigFile={named}\n");
-            fs::write(&file, text).unwrap();
+            fs::write(&file, &text).unwrap();
             fs::write(data.join("myid"), "1").unwrap();
             for path in [
                 dynamic,
@@ -215,6 +215,15 @@ mod tests {
             let config = || examine(sources.clone()).config.unwrap();
             Reset::new(&config()).run().unwrap();
             Reset::new(&config()).finish_at_start().unwrap();
+            assert_eq!(
+                data.join("zoo.cfg.dynamic.void-1.300000000").exists(),
+                reconfig
+            );
+            // It may be read-only.
+            assert_eq!(
+                fs::read_to_string(dir.path().join("zoo.cfg")).unwrap(),
+                text
+            );
             let kept = config().membership.unwrap();
             assert_eq!((kept.members.len(), kept.version), (2, expected));
         }

@@ -3,7 +3,8 @@
 use std::io;
 use std::path::{Path, PathBuf};
 use zooid_config::internal::{
-    MembershipChoice, configured_membership, membership_file, read_stored_versions,
+    MembershipChoice, configured_membership, membership_file, read_stored_versions, void_marker,
+    void_versions,
 };
 use zooid_config::{Config, Membership, stored_membership_path, with_dynamic_file_for};
 use zooid_store::error::IoContext;
@@ -130,7 +131,17 @@ impl ConfigFiles {
             return Ok(());
         };
         self.store_origin(files, base)?;
-        write_membership(files, base, members)
+        write_membership(files, base, members)?;
+        // A version that the ensemble has reached cannot override the ensemble's.
+        for version in void_versions(base)
+            .into_iter()
+            .filter(|it| *it <= members.version)
+        {
+            let marker = void_marker(base, version);
+            files.remove(&marker).on("remove", &marker)?;
+            sync_parent(files, base)?;
+        }
+        Ok(())
     }
 
     /// Restores the versions that an edit has retired, if the ensemble still has the newest. The edit
@@ -246,7 +257,7 @@ impl ConfigFiles {
 }
 
 /// Whether this process can replace `file`.
-pub(crate) fn is_rewritable(files: &dyn FileSystem, file: &Path) -> bool {
+fn is_rewritable(files: &dyn FileSystem, file: &Path) -> bool {
     files.may_write(parent(file)).is_ok() && files.open_write(file).is_ok()
 }
 

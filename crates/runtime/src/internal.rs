@@ -67,10 +67,6 @@ pub fn retire_memberships(
     crate::config_files::retire(&OsFileSystem, base, label, None, is_selected)
 }
 
-pub fn is_rewritable(file: &Path) -> bool {
-    crate::config_files::is_rewritable(&OsFileSystem, file)
-}
-
 pub fn policy_plan(plan: &crate::reload::Plan) -> Option<&PolicyPlan> {
     plan.policy.as_ref()
 }
