@@ -124,16 +124,15 @@ impl Reload {
             && self.edits.settings.keys().all(|key| is_replicated(key))
     }
 
-    /// A member that can submit a change of the policy, unless one that runs would ignore it.
+    /// A member that can submit a change of the policy.
+    ///
+    /// No policy is created while a member runs release 0.1.1. An existing one must get the change, because that member
+    /// applies it again after its upgrade.
     fn submitter(&self) -> Option<&Member> {
-        let plans = self
-            .plans
-            .iter()
-            .map(|(member, plan)| Some((member, policy_plan(plan)?)));
-        let serving = plans
-            .collect::<Option<Vec<_>>>()?
-            .into_iter()
-            .filter(|it| it.1.is_serving);
+        let plans =
+            (self.plans.iter()).filter_map(|(member, plan)| Some((member, policy_plan(plan)?)));
+        let is_current = plans.clone().count() == self.plans.len();
+        let serving = plans.filter(|(_, it)| it.is_serving && (is_current || it.saved_version > 0));
         // In a reset, a member that has kept the last valid policy restores it.
         Some(serving.max_by_key(|it| it.1.saved_version)?.0)
     }
@@ -180,6 +179,12 @@ impl Reload {
         own.settings.retain(|key, _| !is_replicated(key));
         own.user = None;
         for (member, plan) in &self.plans {
+            if policy_plan(plan).is_none() {
+                let request = ApplyReload::new(&self.edits, plan, RandomState::new().hash_one(()));
+                let error = admin.call(member, &request).await.err();
+                failed.extend(error.map(|error| (member.clone(), error.to_string())));
+                continue;
+            }
             let is_edited =
                 |it: &Change| !own.is_exclusive && !self.edits.settings.contains_key(&it.key);
             let has_more = !own.settings.is_empty() || plan.changes.iter().any(is_edited);

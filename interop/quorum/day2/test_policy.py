@@ -132,6 +132,14 @@ def test_upgrade_from_and_rollback_to_the_release(deploy, read_only):
     with rules.enforced_by(members[2].ip):
         switch(members[2], True)
     assert admits(members[2].ip, ("later", "later")) and "ignores the replicated users" in status(d)
+    # Its files never get this user, so only the policy can tell it of the removal.
+    members[2].stop()
+    d.zooid("user", "add", "guest", input="guest")
+    members[2].start([released, "serve", "--config", CONFIG])
+    d.wait_ready()
+    d.zooid("user", "remove", "guest")
+    switch(members[2], False)
+    assert admits(members[2].ip, ("guest", "guest")) is False
 
 
 def test_a_local_change_is_reported_until_all_members_have_it(deploy):
