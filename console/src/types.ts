@@ -450,14 +450,25 @@ export interface RoleChange {
   without_leader_ms: number | null;
 }
 
+export interface ServerEvent {
+  kind: string;
+  subject: string;
+  time_ms: number;
+}
+
 export type ServerKind = "zooid" | "java";
 
 export interface ServerView {
   address: string | null;
+  disk_free_bytes?: number | null;
+  down_since_ms?: number | null;
+  events?: ServerEvent[];
   id: number | null;
   requests: number | null;
   role: string;
   settings: Record<string, string>;
+  tree_bytes?: number | null;
+  tree_limit_bytes?: number | null;
   voters: number[] | null;
 }
 

@@ -1,5 +1,9 @@
 //! Items for Zooid's own crates. They are not offered to other programs, and any release may change them.
 
+use std::collections::BTreeMap;
+
+use zooid_model::api::members::ServerEvent;
+
 use crate::Survey;
 use crate::activity::Activity;
 use crate::ranking::Rankings;
@@ -35,6 +39,14 @@ pub fn set_backup(report: &mut crate::SelfReport, backup: Option<BackupReport>) 
 
 pub fn access_of(report: &crate::SelfReport) -> Option<&AccessReport> {
     report.access.as_ref()
+}
+
+pub fn set_history(
+    report: &mut crate::SelfReport,
+    events: Vec<ServerEvent>,
+    contacts: BTreeMap<i64, Option<i64>>,
+) {
+    (report.events, report.contacts) = (events, contacts);
 }
 
 pub fn set_access(report: &mut crate::SelfReport, access: AccessReport) {

@@ -6,6 +6,7 @@ use crate::agreement::{join, voters};
 use crate::ensemble::{EnsembleView, MemberSample};
 use crate::quorum::{Presence, QuorumStatus};
 use crate::report::ProbeFailure;
+use crate::resources::per_directory;
 use crate::successors;
 use crate::survey::Survey;
 use crate::verdict::{MemberVerdict, NOT_A_MEMBER, Verdict};
@@ -81,19 +82,29 @@ impl Survey {
             if let Some(member) = entry.member {
                 view.address = Some(member.address.clone());
                 view.voters = self.membership_of(member).map(voters);
-                view.requests = member
-                    .report
-                    .as_ref()
-                    .ok()
-                    .and_then(|one| one.metric("packets_received"));
-                view.settings = self
-                    .report_of(member)
-                    .map(|own| own.settings.clone())
-                    .unwrap_or_default();
+                if let Ok(report) = &member.report {
+                    view.requests = report.metric("packets_received");
+                    view.tree_bytes = report.metric("tree_memory_bytes");
+                    view.tree_limit_bytes = report.metric("tree_memory_limit_bytes");
+                    let free = per_directory(report, "disk_free_bytes");
+                    view.disk_free_bytes = free.map(|(_, bytes)| bytes).min();
+                }
+                if let Some(own) = self.report_of(member) {
+                    (view.settings, view.events) = (own.settings.clone(), own.events.clone());
+                }
+            }
+            if view.role == "down" {
+                view.down_since_ms = entry.id.and_then(|id| self.contact_lost_ms(id));
             }
             view
         });
         views.collect()
+    }
+
+    /// Returns when the last server lost contact with `id`, unless one still has contact or none ever had.
+    fn contact_lost_ms(&self, id: i64) -> Option<i64> {
+        let ends = self.reports().filter_map(|(_, own)| own.contacts.get(&id));
+        ends.copied().collect::<Option<Vec<_>>>()?.into_iter().max()
     }
 
     /// Returns the verdict on stopping server `id`, as a sentence that names the voters which decide it.
@@ -191,6 +202,22 @@ mod tests {
             survey.add_response(&address, &response);
         }
         survey
+    }
+
+    #[test]
+    fn a_member_is_down_since_its_last_contact_with_any_other() {
+        for (ends, expected) in [
+            ([Some(Some(9)), Some(Some(5))], Some(9)),
+            ([None, Some(Some(5))], Some(5)),
+            ([Some(None), Some(Some(5))], None),
+            ([None, None], None),
+        ] {
+            let survey = survey(&[(2, THREE), (3, THREE)], |id, own| {
+                own.contacts
+                    .extend(ends[usize::from(id == 3)].map(|end| (1, end)));
+            });
+            assert_eq!(survey.contact_lost_ms(1), expected, "{ends:?}");
+        }
     }
 
     fn roles(survey: &Survey) -> String {

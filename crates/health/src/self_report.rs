@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
+use zooid_model::api::members::ServerEvent;
 use zooid_proto::members::{MemberAddress, Membership};
 
 const LINE_PREFIX: &str = "Report: ";
@@ -48,6 +49,9 @@ pub struct SelfReport {
     /// `None` without a backup location, and from release 0.1.1.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) backup: Option<BackupReport>,
+    pub(crate) events: Vec<ServerEvent>,
+    /// For each member that it has been in contact with: when that ended in Unix milliseconds, or `None` while it lasts.
+    pub(crate) contacts: BTreeMap<i64, Option<i64>>,
 }
 
 /// The access rules that a member enforces.

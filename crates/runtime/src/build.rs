@@ -158,6 +158,7 @@ pub fn build(
         filter: setup.filters.clients,
     });
     watch_certificates(&server);
+    tokio::spawn(crate::events::sample(Arc::downgrade(&server)));
     Ok(AssembledServer {
         server,
         clients: clients::ClientListeners {

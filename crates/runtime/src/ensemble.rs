@@ -51,7 +51,7 @@ use zooid_node::recover::CommittedLogTail;
 use zooid_node::transfer::{IncomingSnapshot, OutgoingSnapshot};
 use zooid_node::{ClockReading, ServerState, Settings};
 use zooid_store::epochs::Epochs;
-use zooid_zab::internal::{is_stranded, is_sync_awaiting_disk};
+use zooid_zab::internal::{is_stranded, is_suspected, is_sync_awaiting_disk};
 use zooid_zab::{
     ConnId, DataState, DiskOp, DiskOpId, Effect, Input, LearnerStatus, LogSyncPolicy, PeerSettings,
     Port, RecoveredPeerState, Role, Sid, SyncReport,
@@ -825,6 +825,12 @@ impl EnsembleEngine {
         if seen.status.config_version != status.config_version {
             self.status.record_membership(&self.member.peer().config());
         }
+        let peer = self.member.peer();
+        self.status.record_contacts(now.wall_ms, |sid| {
+            // An observer may have no election connection, and those of a frozen member stay open.
+            let is_learner = status.learners.iter().any(|it| it.sid == sid);
+            (is_learner || peer.is_connected(sid)) && !is_suspected(peer, sid)
+        });
         if status.role == Role::Looking && seen.status.role != Role::Looking {
             seen.elections += 1;
         }

@@ -42,6 +42,7 @@ pub mod disk;
 mod dry_run;
 pub mod ensemble;
 pub mod error;
+mod events;
 mod file_modes;
 mod file_stamp;
 pub mod inbox;

@@ -1,6 +1,7 @@
 //! Holds the private state of a running server. New server-wide state of the runtime goes here.
 
 use crate::ensemble::status::MemberStatus;
+use crate::events::EventLog;
 use crate::inbox::{CoreMessage, CoreSender};
 use crate::reload::Reloader;
 use crate::reload::summary::AccessSummary;
@@ -26,6 +27,7 @@ pub(crate) struct RuntimeState {
     pub extensions: RwLock<Arc<Extensions>>,
     /// A reconfiguration can move or close the TLS-only client port.
     pub tls_address: RwLock<Option<SocketAddr>>,
+    pub events: EventLog,
 }
 
 impl RuntimeState {
@@ -42,6 +44,7 @@ impl RuntimeState {
             access: RwLock::new(None),
             extensions: RwLock::new(extensions.into()),
             tls_address: RwLock::new(tls_address),
+            events: EventLog::default(),
         })
     }
 

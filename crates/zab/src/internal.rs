@@ -2,7 +2,7 @@
 
 use zooid_proto::members::Member;
 
-use crate::{ConnId, DiskOpId, Peer, PeerOptions};
+use crate::{ConnId, DiskOpId, Peer, PeerOptions, Sid};
 
 pub use crate::log_limiter::LogLimiter;
 pub use crate::own_hosts::{IsLocalFn, OwnHosts};
@@ -34,6 +34,10 @@ pub fn set_first_write(peer: &mut Peer, zxid: Option<i64>) {
 
 pub fn is_stranded(peer: &Peer) -> bool {
     peer.is_stranded()
+}
+
+pub fn is_suspected(peer: &Peer, sid: Sid) -> bool {
+    peer.is_suspected(sid)
 }
 
 pub fn abandon_install(peer: &mut Peer, token: DiskOpId) {

@@ -854,6 +854,10 @@ impl Peer {
     pub fn is_connected(&self, sid: Sid) -> bool {
         self.core.elections.is_connected(sid)
     }
+
+    pub(crate) fn is_suspected(&self, sid: Sid) -> bool {
+        self.core.elections.detector.is_suspected(sid)
+    }
 }
 
 fn not_leader_reason(learner: &Learner) -> String {

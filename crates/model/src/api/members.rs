@@ -58,6 +58,30 @@ pub struct ServerView {
     /// The number of requests that it has received; null if it reported none.
     #[schema(required)]
     pub requests: Option<i64>,
+    /// The estimated memory of its tree; null if it reported none.
+    pub tree_bytes: Option<i64>,
+    /// Its `maxTreeBytes`; null if it has no limit or reported none.
+    pub tree_limit_bytes: Option<i64>,
+    /// The free space for its snapshots or its log, whichever is less; null if it reported none.
+    pub disk_free_bytes: Option<i64>,
+    /// If it is down, when the last of the others lost contact with it, in Unix milliseconds; null if that is unknown.
+    pub down_since_ms: Option<i64>,
+    /// Its start and its most recent events; empty if it reported none.
+    #[serde(default)]
+    pub events: Vec<ServerEvent>,
+}
+
+/// A change that one server has made or applied.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[non_exhaustive]
+pub struct ServerEvent {
+    /// The time, in Unix milliseconds.
+    pub time_ms: i64,
+    /// `started`, `data_recovered`, `files_repaired`, `setting_changed`, `reload_reverted`, `member_added`,
+    /// `member_removed`, `member_promoted`, `member_demoted` or `member_address_changed`. Releases may add kinds.
+    pub kind: String,
+    /// The setting's key, `users` or `server.N`; empty for the other kinds.
+    pub subject: String,
 }
 
 /// The busiest clients, subtrees and paths of an ensemble.

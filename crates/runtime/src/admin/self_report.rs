@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::atomic::Ordering::Relaxed;
 
 use zooid_config::AdminHttps;
-use zooid_health::internal::{AccessReport, Observation, set_access, set_backup};
+use zooid_health::internal::{AccessReport, Observation, set_access, set_backup, set_history};
 use zooid_health::{
     FullReport, MemberSample, ProbeFailure, ReportRequest, SelfReport, ServerImplementation,
     ServerReport, Version,
@@ -16,6 +16,7 @@ use zooid_zab::Role;
 use crate::admin::ask::CommandContext;
 use crate::admin::metrics::MetricsSnapshot;
 use crate::admin::{data_metrics, health_metrics, member, prometheus, responses, sequences, text};
+use crate::events;
 use crate::state::Server;
 use crate::visibility::ReadPermissions;
 
@@ -122,6 +123,8 @@ fn describe(server: &Server, is_administrator: bool) -> SelfReport {
         &mut own,
         backup.map(|it| it.report(server.clock.now(), is_administrator)),
     );
+    let contacts = (server.member()).map(|it| it.membership.lock().contacts.clone());
+    set_history(&mut own, events::list(server), contacts.unwrap_or_default());
     let shortage = *server.snapshots.shortage.lock();
     own.missing_bytes
         .extend(shortage.map(|(setting, bytes)| (setting.to_owned(), bytes)));

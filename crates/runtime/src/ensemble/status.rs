@@ -4,7 +4,7 @@ use super::entrance::PeerHosts;
 use crate::leadership_request::LeadershipRequest;
 use crate::state::MemberState;
 use parking_lot::Mutex;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use tokio::sync::mpsc::Sender;
 use zooid_proto::members::Membership;
@@ -30,17 +30,35 @@ pub(crate) struct MembershipHistory {
     pub committed: Option<Membership>,
     /// The servers that have left the membership since startup.
     pub removed: BTreeSet<i64>,
+    /// For each member that has been in contact: when that ended in Unix milliseconds, or `None` while it lasts.
+    pub contacts: BTreeMap<i64, Option<i64>>,
 }
 
 impl MemberStatus {
     /// Records the text of the committed membership.
     pub(crate) fn record_membership(&self, text: &str) {
         let new = Membership::parse(text, true).unwrap_or_default();
-        let MembershipHistory { committed, removed } = &mut *self.membership.lock();
+        let MembershipHistory {
+            committed,
+            removed,
+            contacts,
+        } = &mut *self.membership.lock();
         // A joining server starts with a provisional membership of version 0, which lists itself.
         let old = committed.iter().filter(|old| old.version > 0);
         removed.extend(old.flat_map(|old| old.members.keys()));
         removed.retain(|id| !new.members.contains_key(id));
+        contacts.retain(|id, _| new.members.contains_key(id));
         *committed = Some(new);
+    }
+
+    pub(crate) fn record_contacts(&self, wall_ms: i64, is_in_contact: impl Fn(i64) -> bool) {
+        let history = &mut *self.membership.lock();
+        for &id in history.committed.iter().flat_map(|it| it.members.keys()) {
+            if is_in_contact(id) {
+                history.contacts.insert(id, None);
+            } else if let Some(end) = history.contacts.get_mut(&id) {
+                end.get_or_insert(wall_ms);
+            }
+        }
     }
 }

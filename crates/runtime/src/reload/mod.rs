@@ -199,7 +199,9 @@ impl Reloader {
         {
             member.hosts.invitations.pending().clear();
         }
+        let (events, now) = (&server.runtime().events, server.clock.now());
         for Change { key, old, new } in &plan.changes {
+            events.record(now.wall_ms, "setting_changed", key);
             tracing::info!(key, old, new, "setting changed");
         }
         for Change { key, .. } in &plan.needs_restart {
@@ -223,6 +225,7 @@ impl Reloader {
         };
         undo.files.restore()?;
         activate(server, undo.member, &undo.files)?;
+        (server.runtime().events).record(server.clock.now().wall_ms, "reload_reverted", "");
         tracing::warn!("reverted the last reload, because it failed on another member");
         Ok(true)
     }

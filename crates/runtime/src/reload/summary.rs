@@ -9,7 +9,7 @@ use zooid_config::internal::{ConfigTexts, MemberConfig, Policy, parse_extensions
 use zooid_health::internal::AccessReport;
 
 /// The key of all changed users in [`AccessReport::local_changes`].
-pub(super) const USERS: &str = "users";
+pub(crate) const USERS: &str = "users";
 
 /// New values of settings or users. `None` removes one.
 pub(super) type Changes = BTreeMap<String, Option<String>>;
