@@ -79,12 +79,23 @@ export async function request(path: string, init: RequestInit = {}, timeoutMs = 
   return answer;
 }
 
+/** The code of a refusal that an administrator's secret can lift. */
+export const ADMINISTRATOR_REQUIRED = 'AdministratorRequired';
+
+/** Those refusals, by the setting that the server's message suggests. */
+const RESTRICTIONS = [
+  ['api.access=all', 'This server restricts access from other machines (api.access).'],
+  ['admin.needClientAuth', "This server requires a client certificate or an administrator's secret."],
+] as const;
+
 async function problem(answer: Response): Promise<Problem> {
   const text = await answer.text().catch(() => '');
   try {
     const { detail, title, code } = JSON.parse(text);
     // The server's advice is about HTTP headers, which a console user does not set.
     if (code === 'NoAuth') return new Problem(answer.status, 'Permission denied by the ACL.', code);
+    const restriction = RESTRICTIONS.find(([setting]) => answer.status === 403 && !code && String(detail).includes(setting));
+    if (restriction && !login?.startsWith('Bearer')) return new Problem(403, restriction[1], ADMINISTRATOR_REQUIRED);
     return new Problem(answer.status, String(detail ?? title ?? text), code);
   } catch {
     return new Problem(answer.status, text.trim() || `The server returned HTTP ${answer.status}.`, undefined);

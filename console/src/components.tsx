@@ -2,7 +2,7 @@
 
 import type { ComponentChildren } from 'preact';
 import { useId, useLayoutEffect, useRef, useState } from 'preact/hooks';
-import { hasLogin, Problem, requestLogin } from './api';
+import { ADMINISTRATOR_REQUIRED, hasLogin, Problem, requestLogin } from './api';
 import { toNode } from './route';
 import { SafeText } from './text';
 
@@ -24,17 +24,19 @@ export const NodeLink = ({ path }: { path: string }) => (
   </a>
 );
 
-const ONLY_HERE = 'api.access';
+const ONLY_HERE = 'api.access=all';
 
 export function ErrorMessage({ problem }: { problem: Problem | undefined }) {
   if (!problem) return null;
-  if (problem.code === 'NoAuth' || problem.status === 401) {
+  const isClosed = problem.code === ADMINISTRATOR_REQUIRED || problem.status === 401;
+  if (problem.code === 'NoAuth' || isClosed) {
     return (
       <div class="notice" role="alert">
         <SafeText text={problem.status === 401 ? 'This server requires a login.' : problem.message} />{' '}
         <button type="button" onClick={requestLogin}>
           {hasLogin() ? 'Log in as another user' : 'Log in'}
         </button>
+        {isClosed && <SecretHelp />}
       </div>
     );
   }
@@ -45,6 +47,13 @@ export function ErrorMessage({ problem }: { problem: Problem | undefined }) {
     </div>
   );
 }
+
+export const SecretHelp = () => (
+  <p class="quiet-text">
+    An administrator's secret is in the file <code>admin.token</code> that <code>zooid init</code> wrote. For a new one, run{' '}
+    <code>zooid admin create NAME -c zoo.cfg</code> on a member's host.
+  </p>
+);
 
 /** Shows how to reach this page from another machine without changing the server. */
 export function Tunnel() {

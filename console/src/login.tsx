@@ -2,7 +2,7 @@
 
 import { useState } from 'preact/hooks';
 import { logIn, logInAsAdministrator, logOut, Problem, whoami } from './api';
-import { asProblem, Dialog, ErrorMessage, Tunnel } from './components';
+import { asProblem, Dialog, ErrorMessage, SecretHelp, Tunnel } from './components';
 import { SafeText } from './text';
 import type { WhoAmI } from './types';
 
@@ -14,14 +14,17 @@ export const nameOf = (identities: WhoAmI['identities']) =>
 
 interface LoginProps {
   close: () => void;
+  /** Whether a user name cannot give access. */
+  needsSecret: boolean;
   /** Receives the new identity; undefined after a logout. */
   known: (who: WhoAmI | undefined) => void;
 }
 
-export function Login({ close, known }: LoginProps) {
+export function Login({ close, needsSecret, known }: LoginProps) {
   const [problem, fail] = useState<Problem>();
   const [powerless, doubt] = useState<WhoAmI>();
-  const [usesSecret, choose] = useState(false);
+  const [prefersSecret, choose] = useState(false);
+  const usesSecret = needsSecret || prefersSecret;
   const submit = async (event: SubmitEvent) => {
     event.preventDefault();
     const form = new FormData(event.currentTarget as HTMLFormElement);
@@ -66,10 +69,8 @@ export function Login({ close, known }: LoginProps) {
               <span>Administrator secret</span>
               <input name="secret" type="password" required autocomplete="off" />
             </label>
-            <p class="quiet-text">
-              Paste the secret that <code>zooid init</code> or <code>zooid admin create</code> has saved. Closing or reloading the
-              page logs you out.
-            </p>
+            <SecretHelp />
+            <p class="quiet-text">Closing or reloading the page logs you out.</p>
           </>
         ) : (
           <>
@@ -87,11 +88,13 @@ export function Login({ close, known }: LoginProps) {
             </p>
           </>
         )}
-        <div class="buttons start">
-          <button type="button" onClick={() => choose(!usesSecret)}>
-            {usesSecret ? 'Use a user name' : 'Use an administrator secret'}
-          </button>
-        </div>
+        {!needsSecret && (
+          <div class="buttons start">
+            <button type="button" onClick={() => choose(!usesSecret)}>
+              {usesSecret ? 'Use a user name' : 'Use an administrator secret'}
+            </button>
+          </div>
+        )}
         {!isSecureContext && (
           <div class="warning">
             This connection is not encrypted, so the password is sent in clear text. Use HTTPS or a tunnel. <Tunnel />

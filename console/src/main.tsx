@@ -2,7 +2,7 @@
 
 import { render } from 'preact';
 import { useCallback, useEffect, useState } from 'preact/hooks';
-import { hasLogin, isLeaderless, LOGIN_REQUESTED, logOut, silence, whoami } from './api';
+import { ADMINISTRATOR_REQUIRED, hasLogin, isLeaderless, LOGIN_REQUESTED, logOut, silence, whoami } from './api';
 import { Confirm } from './components';
 import { Help, type Key, useKeys } from './keys';
 import { Login, nameOf, proved } from './login';
@@ -49,6 +49,7 @@ const PROBE_MS = 2000;
 function Page() {
   const route = useRoute();
   const [who, know] = useState<WhoAmI>();
+  const [needsSecret, requireSecret] = useState(false);
   const [window, open] = useState<Window>();
   const close = useCallback(() => open(undefined), []);
   // A change of identity remounts all views, because it changes what is visible.
@@ -67,7 +68,7 @@ function Page() {
   };
   useEffect(() => {
     // A client certificate is already a login. If the API is closed, the view reports it.
-    whoami().then(know, () => {});
+    whoami().then(know, (problem) => requireSecret(problem.code === ADMINISTRATOR_REQUIRED));
     const showLogin = () => open('login');
     addEventListener(LOGIN_REQUESTED, showLogin);
     return () => removeEventListener(LOGIN_REQUESTED, showLogin);
@@ -144,7 +145,7 @@ function Page() {
           <p class="pending">Page not found.</p>
         )}
       </main>
-      {window === 'login' && <Login close={close} known={learn} />}
+      {window === 'login' && <Login close={close} needsSecret={needsSecret} known={learn} />}
       {window === 'logout' && (
         <Confirm title="Log out?" yes="Log out" act={leave} close={close}>
           <p>Your unsaved edits will be lost.</p>

@@ -14,6 +14,7 @@ import type { HistoryChange } from './types';
 import { status } from './views/recipes';
 import { took } from './views/series';
 import { seek } from './views/sessions';
+import { merge } from './views/timeline';
 
 let failed = 0;
 
@@ -176,6 +177,18 @@ same(
     [95_000, ['b']],
   ],
   'the history fills only the pause',
+);
+
+const reloads = (...times: number[]) => times.map((time_ms) => ({ time_ms, kind: 'setting_changed', subject: 'maxCnxns' }));
+same(
+  merge([
+    { id: 1, events: reloads(0, 1000) },
+    { id: 2, events: reloads(10, 1010) },
+    { id: 3, events: reloads(9000) },
+    { id: 4 },
+  ]).map(({ ids }) => ids),
+  [[1, 2], [1, 2], [3]],
+  'a repeated or a late change is a separate event',
 );
 
 /** Mocks the server with a JSON response, or an error with a status and code. */

@@ -1,14 +1,17 @@
 /** Renders the tree as a virtualised list. */
 
 import { useEffect, useLayoutEffect, useMemo, useRef, useState } from 'preact/hooks';
+import { usePoll } from '../poll';
 import { go, toNode } from '../route';
-import { SafeText } from '../text';
-import { close, listen, open, parentOf, type Row, readAll, readOn, refresh, rows } from './store';
+import { count, many, SafeText } from '../text';
+import { close, listen, open, parentOf, type Row, readAll, readOn, recount, refresh, rows } from './store';
 
 const ROW_PX = 30;
 /** Rows rendered outside the viewport, so that fast scrolling shows no gaps. */
 const SPARE = 12;
 const REFRESH_MS = 5000;
+/** Rows that scroll past faster than this cost no request. */
+const DEBOUNCE_MS = 300;
 /** The maximum indentation depth, which leaves space for the names. */
 const MAX_INDENT = 12;
 
@@ -84,6 +87,11 @@ export function TreeList({ chosen }: { chosen: string }) {
   useEffect(() => {
     if (unread) readOn(unread);
   }, [unread, all]);
+  const readCounts = async (signal: AbortSignal) => {
+    await new Promise((done) => setTimeout(done, DEBOUNCE_MS));
+    await recount(seen, signal);
+  };
+  usePoll(`${first} ${all.length}`, readCounts, REFRESH_MS, { isExpensive: true });
 
   const scrolled = () => {
     follows.current = false;
@@ -193,21 +201,22 @@ function TreeRow({ row, index, isChosen }: { row: Row; index: number; isChosen: 
       aria-posinset={row.place}
       aria-setsize={row.total}
       aria-selected={isChosen}
-      aria-expanded={row.hasChildren === false ? undefined : row.isOpen}
+      aria-expanded={row.childCount === 0 ? undefined : row.isOpen}
       style={place}
       onClick={() => go(toNode(row.path))}
     >
-      <span
-        class={`turn${row.hasChildren === false ? ' leaf' : ''}${row.isOpen ? ' open' : ''}`}
-        aria-hidden="true"
-        onClick={turn}
-      />
+      <span class={`turn${row.childCount === 0 ? ' leaf' : ''}${row.isOpen ? ' open' : ''}`} aria-hidden="true" onClick={turn} />
       <span class="name">
         <SafeText text={row.name} />
       </span>
       {row.isEphemeral && (
         <span class="tag" title="Deleted when its session ends">
           ephemeral
+        </span>
+      )}
+      {row.childCount !== 0 && (
+        <span class="detail" title={row.childCount ? many(row.childCount, 'child', 'children') : 'Unknown number of children'}>
+          {row.childCount ? count(row.childCount) : '?'}
         </span>
       )}
     </div>

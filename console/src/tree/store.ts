@@ -30,7 +30,7 @@ export interface Row {
   total: number;
   isOpen: boolean;
   /** Undefined if unknown. */
-  hasChildren: boolean | undefined;
+  childCount: number | undefined;
   isEphemeral: boolean;
   /** A placeholder row for children that are not loaded yet or failed to load. */
   more?: string;
@@ -191,11 +191,32 @@ export function forget() {
   for (const path of paths) open(path);
 }
 
+/** Reads the stats of the rows on screen. A parent's list does not change with its children's counts, and later pages have none. */
+export async function recount(visible: Row[], signal: AbortSignal) {
+  const nodes = visible.filter(({ depth, more }) => depth > 0 && !more);
+  for (const parent of new Set(nodes.map(({ path }) => parentOf(path)))) {
+    const siblings = nodes.filter(({ path }) => parentOf(path) === parent);
+    const from = (siblings[0]?.place ?? 1) - 1;
+    const loaded = opened.get(parent)?.children ?? [];
+    const shown = loaded.slice(from, from + siblings.length);
+    if (signal.aborted || shown.length === 0) continue;
+    const { children } = await page(parent, shown.length, `&stat=true&after=${encodeURIComponent(loaded[from - 1]?.name ?? '')}`);
+    for (const child of shown) {
+      const stat = children.find(({ name }) => name === child.name)?.stat ?? null;
+      if (stat?.numChildren === child.stat?.numChildren) continue;
+      child.stat = stat;
+      changed();
+    }
+  }
+}
+
+const totalOf = (entry: Opened | undefined) => (entry && !entry.isReading && !entry.error ? entry.total : undefined);
+
 /** The rows of all expanded nodes. Includes `chosen` even if it is beyond the loaded children. */
 export function rows(chosen: string): Row[] {
   const root = opened.get('/');
   const out: Row[] = [
-    { path: '/', name: '/', depth: 0, place: 1, total: 1, isOpen: Boolean(root), hasChildren: true, isEphemeral: false },
+    { path: '/', name: '/', depth: 0, place: 1, total: 1, isOpen: Boolean(root), childCount: totalOf(root), isEphemeral: false },
   ];
   if (root) below('/', root, 1, chosen, out);
   return out;
@@ -207,7 +228,6 @@ function below(parent: string, entry: Opened, depth: number, chosen: string, out
   const push = (child: Child, place: number) => {
     const path = join(parent, child.name);
     const own = opened.get(path);
-    const count = own && !own.isReading ? own.total : child.stat?.numChildren;
     out.push({
       path,
       name: child.name,
@@ -215,7 +235,7 @@ function below(parent: string, entry: Opened, depth: number, chosen: string, out
       place,
       total,
       isOpen: own !== undefined,
-      hasChildren: count === undefined ? undefined : count > 0,
+      childCount: totalOf(own) ?? child.stat?.numChildren,
       isEphemeral: Number(child.stat?.ephemeralOwner ?? 0) !== 0,
     });
     if (own && own !== entry) below(path, own, depth + 1, chosen, out);
@@ -235,7 +255,7 @@ function below(parent: string, entry: Opened, depth: number, chosen: string, out
       place: total,
       total,
       isOpen: false,
-      hasChildren: false,
+      childCount: 0,
       isEphemeral: false,
       more,
       isUnread,

@@ -2,7 +2,7 @@
 
 import { useRef } from 'preact/hooks';
 import { Badge, type Level, Table } from '../components';
-import { count, SafeText, When } from '../text';
+import { bytes, count, duration, SafeText, time } from '../text';
 import type { EnsembleHealth, Member, MemberDataState, ServerView } from '../types';
 import { rounded } from './series';
 
@@ -82,8 +82,12 @@ export function MemberTable({ all }: { all: EnsembleHealth }) {
       <th scope="col" class="number">
         Requests/s
       </th>
-      <th scope="col">Role since</th>
-      <th scope="col">Version</th>
+      <th scope="col" class="number">
+        Tree memory
+      </th>
+      <th scope="col" class="number">
+        Free disk
+      </th>
     </>
   );
   return (
@@ -96,6 +100,8 @@ export function MemberTable({ all }: { all: EnsembleHealth }) {
 }
 
 const number = (value: number | null | undefined) => (typeof value === 'number' ? count(value) : '–');
+
+const size = (value: number | null | undefined) => (typeof value === 'number' ? bytes(value) : 'unknown');
 
 const NORMAL_STATES: MemberDataState[] = ['intact', 'founding'];
 
@@ -115,6 +121,8 @@ function Row({ server, rate, all }: { server: ServerView; rate: number | undefin
   // The state of the data is the better explanation of why a member does not serve.
   const trouble = !hasFault && member.trouble;
   const state = member.presence;
+  const since = server.down_since_ms ?? member.since_ms;
+  const { tree_bytes: used, tree_limit_bytes: limit } = server;
   const level = state === 'down' ? 'bad' : (LEVELS[server.role] ?? 'calm');
   return (
     <tr class={state}>
@@ -123,9 +131,19 @@ function Row({ server, rate, all }: { server: ServerView; rate: number | undefin
         {member.id === all.own && <span class="tag">this server</span>}
         {waiting_for.some((id) => id === member.id) && <span class="tag">awaited</span>}
         {group >= 0 && <span class="tag">ensemble {group + 1}</span>}
+        {member.version && (
+          <div class="detail">{member.zooid_version ? `Zooid ${member.zooid_version}` : `ZooKeeper ${member.version}`}</div>
+        )}
       </th>
       <td data-label="Role" class={trouble ? 'wide' : undefined}>
         <Badge level={level}>{server.role === data?.state ? 'waiting' : server.role}</Badge>
+        {since ? (
+          <time class="detail" dateTime={new Date(since).toISOString()} title={`Since ${time(since)}`}>
+            for {duration(all.time_ms - since)}
+          </time>
+        ) : (
+          server.role === 'down' && <div class="detail">since an unknown time</div>
+        )}
         {trouble && (
           <div class="why">
             <SafeText text={trouble} />
@@ -150,9 +168,14 @@ function Row({ server, rate, all }: { server: ServerView; rate: number | undefin
       <td data-label="Requests/s" class="number">
         {rate === undefined ? '–' : rounded(rate)}
       </td>
-      <td data-label="Role since">{typeof member.since_ms === 'number' ? <When ms={member.since_ms} /> : '–'}</td>
-      <td data-label="Version" class="version">
-        {member.zooid_version ? `Zooid ${member.zooid_version}` : member.version ? `ZooKeeper ${member.version}` : '–'}
+      <td data-label="Tree memory" class="number" title="The tree's estimated memory, and its share of maxTreeBytes">
+        {size(used)}
+        {typeof used === 'number' && (
+          <div class="detail">{limit ? `${Math.floor((100 * used) / limit)}% of ${bytes(limit)}` : 'no limit'}</div>
+        )}
+      </td>
+      <td data-label="Free disk" class="number">
+        {size(server.disk_free_bytes)}
       </td>
     </tr>
   );

@@ -1,4 +1,4 @@
-/** The members of the ensemble and the history of its leaders. */
+/** The members of the ensemble and its timeline. */
 
 import { get } from '../api';
 import { ErrorMessage, Pending } from '../components';
@@ -23,12 +23,16 @@ export function Members() {
           <ErrorMessage problem={problem} />
           <MemberTable all={data} />
           <Findings all={data} />
+          <h2>Timeline</h2>
+          {elections.data ? (
+            <Timeline elections={elections.data} all={data} />
+          ) : (
+            <Pending problem={elections.problem} what="the elections" />
+          )}
         </>
       ) : (
         <Pending problem={problem} what="the members" />
       )}
-      <h2>Elections</h2>
-      {elections.data ? <Timeline elections={elections.data} /> : <Pending problem={elections.problem} what="the elections" />}
     </>
   );
 }

@@ -1,7 +1,7 @@
 /** The start page: the ensemble's health and traffic, and this server's key metrics. */
 
 import type { ComponentChildren } from 'preact';
-import { get } from '../api';
+import { get, request } from '../api';
 import { Spark } from '../chart';
 import { ErrorMessage, type Level, Pending } from '../components';
 import { type Point, type Scrape, useMetrics, value } from '../metrics';
@@ -32,7 +32,7 @@ export function Overview() {
       ) : (
         <Pending problem={problem} what="the members" title="Overview" />
       )}
-      {data && <ErrorMessage problem={problem} />}
+      {data ? <ErrorMessage problem={problem} /> : problem && <Readiness />}
       <Tiles scrapes={scrapes} all={data} />
       {data && (
         <>
@@ -47,12 +47,21 @@ export function Overview() {
   );
 }
 
+/** The health that needs no login. The page's banner reports a server that is not ready. */
+function Readiness() {
+  const { data, problem } = usePoll('readyz', async (signal) => (await request('readyz', { signal })).text(), REFRESH_MS);
+  return data && !problem ? <p>This server {data.trim()}. The health of the other members is unknown.</p> : null;
+}
+
 /** Without access to the data API, only this server's public metrics remain. */
 function Traffic({ all, own }: { all: All | undefined; own: Scrape | undefined }) {
   const traffic = all?.traffic;
   const samples = (wanted: string) =>
     traffic?.rates.filter(({ metric }) => metric === wanted).map(({ labels, per_second }) => ({ labels, value: per_second })) ??
     own?.all.get(wanted);
+  // A server that withholds its traffic looks like an idle one.
+  const isKnown = traffic ? traffic.rates.length > 0 || traffic.missing.length === 0 : samples('hot_client_requests_per_second');
+  if (!traffic && !isKnown) return null;
   return (
     <>
       <h2>{traffic ? 'Traffic of all members' : 'Traffic of this server'}</h2>
@@ -61,7 +70,7 @@ function Traffic({ all, own }: { all: All | undefined; own: Scrape | undefined }
           The traffic of {traffic.missing.join(', ')} is not included. Run <code>zooid top</code> as an administrator to see it.
         </p>
       )}
-      <Busiest samples={samples} />
+      {isKnown && <Busiest samples={samples} />}
     </>
   );
 }
@@ -104,7 +113,10 @@ function Tiles({ scrapes, all }: { scrapes: Scrape[]; all: All | undefined }) {
   const disk = stage(scrapes, 'disk', 0.99);
   const reads = took(scrapes, 'read', 0.99);
   const clients = gauge(scrapes, 'num_alive_connections');
-  const free = now?.all.get('disk_free_bytes')?.map(({ value }) => value) ?? [];
+  const free =
+    all?.servers?.flatMap((server) => server.disk_free_bytes ?? []) ??
+    now?.all.get('disk_free_bytes')?.map(({ value }) => value) ??
+    [];
   const backup = value(now, 'backup_restorable_age_seconds');
   return (
     <section class="tiles" aria-label="Key metrics">
@@ -123,8 +135,8 @@ function Tiles({ scrapes, all }: { scrapes: Scrape[]; all: All | undefined }) {
       <Tile name="Znodes" value={known(value(now, 'znode_count'), count)} href={to('tree')}>
         {known(value(now, 'approximate_data_size'), bytes)}
       </Tile>
-      <Tile name="Free disk space" value={free.length ? bytes(Math.min(...free)) : '–'}>
-        {OWN}
+      <Tile name="Lowest free disk" value={free.length ? bytes(Math.min(...free)) : '–'}>
+        {scope(free)}
       </Tile>
       <Tile
         name="Last backup"

@@ -67,6 +67,11 @@ export class Ensemble {
     });
   }
 
+  /** Runs `zooid reload` as the local administrator of a member. */
+  reload({ config }, ...words) {
+    execFileSync(zooid, ['reload', '-c', config, ...words], { stdio: 'pipe' });
+  }
+
   /** A command of zooid that runs until it is ended. */
   run(command, ...words) {
     return launch([command, '--server', this.addresses, ...words]);

@@ -43,11 +43,12 @@ export async function shoot(ensemble, home, visit) {
   await take('overview', '#/', wide, ({ page }) => page.waitForTimeout(LOAD_MS));
   await take('charts', '#/charts', wide, ({ page }) => page.getByRole('img', { name: 'Read latency' }).waitFor());
   await end(load);
+  ensemble.reload(home, '--set', 'maxClientCnxns=200');
   await control('kill', await ensemble.leader());
   await ensemble.leader();
   const warned = ({ page }) => page.locator('tr.down').waitFor();
   await take('phone', '#/', { viewport: { width: 390, height: 720 }, colorScheme: 'dark' }, warned);
-  await take('members', '#/members', wide, warned);
+  await take('members', '#/members', { viewport: { width: 1200, height: 920 } }, warned);
 }
 
 /** Waits until a host stands in a line, so that the next one comes after. */

@@ -76,6 +76,9 @@ function plant(ensemble) {
   ]);
 }
 
+const memberRow = (page, { id }) => page.getByRole('row').filter({ hasText: `#${id} ` });
+const timelineEntry = (page, hasText) => page.getByRole('list', { name: 'Timeline' }).getByRole('listitem').filter({ hasText });
+
 const CHECKS = {
   'the overview reports a healthy ensemble': async ({ open, page }) => {
     await open('#/');
@@ -106,6 +109,84 @@ const CHECKS = {
     await field.fill(SERVERS.secret);
     await field.press('Enter');
     await page.locator('.identity').getByText('super user').waitFor();
+  },
+
+  'an operator without access sees how to log in': async ({ another, home }) => {
+    const tls = SERVERS.initialised;
+    await eventually(async () => (await fetch(`${tls.url}readyz`).catch(() => undefined))?.ok, 'the TLS ensemble serves');
+    for (const [server, extraHTTPHeaders, cause] of [
+      [tls, {}, 'requires a client certificate'],
+      [{ ...home, secret: SERVERS.secret }, { 'X-Forwarded-For': '192.0.2.1' }, 'other machines'],
+    ]) {
+      const { page, wrong } = await another(server, { extraHTTPHeaders, viewport: { width: 390, height: 800 } });
+      const notice = page.getByRole('alert').filter({ hasText: cause });
+      await notice.getByText('admin.token').waitFor();
+      await page.getByText('This server serves as').waitFor();
+      same(await page.locator('.error').count(), 0, 'errors');
+      await notice.getByRole('button', { name: 'Log in' }).click();
+      await page.getByLabel('Administrator secret').fill(server.secret);
+      await page.keyboard.press('Enter');
+      await page.getByRole('region', { name: 'Members' }).getByText('leader').waitFor();
+      if (server === tls) same(await page.getByText('No recent traffic').count(), 0, 'claims about hidden traffic');
+      await page.getByRole('button', { name: 'Log out' }).click();
+      await notice.waitFor();
+      same(wrong, [], 'what the page must not do');
+      await page.close();
+    }
+  },
+
+  'the overview has the headroom of each member': async ({ page, ensemble, leader, home }) => {
+    ensemble.reload(leader, '--local', '--set', 'maxTreeBytes=500000000');
+    ensemble.reload(home, '--local', '--set', 'maxTreeBytes=0');
+    await memberRow(page, leader).getByText('0% of 500 MB').waitFor();
+    await memberRow(page, home).getByText('no limit').waitFor();
+    same(
+      await page
+        .locator('[data-label="Free disk"]')
+        .getByText(/\d [MGT]B$/)
+        .count(),
+      3,
+      'known disks',
+    );
+  },
+
+  'the timeline has repairs, and changes of settings and members': async ({ open, page, ensemble, leader }) => {
+    const reported = (title, by = 'servers 1, 2, 3') =>
+      timelineEntry(page, title).getByText(`reported by ${by}`).first().waitFor();
+    const reconfig = (change) => ensemble.shell(['addauth digest super:secret', `reconfig ${change}`]);
+    await control('lose_file', leader);
+    ensemble.reload(leader, '--set', 'maxCnxns=5000');
+    ensemble.reload(leader, '--local', '--set', 'log.level=info');
+    reconfig(`-add server.4=${SERVERS.observer}`);
+    await open('#/members');
+    try {
+      await reported('member added: server.4', 'server');
+      await memberRow(page, { id: 4 }).getByText('since an unknown time').waitFor();
+      await page.getByText('The events of server 4 are unknown').waitFor();
+    } finally {
+      reconfig('-remove 4');
+    }
+    await reported('member removed: server.4', 'server');
+    await reported('setting changed: maxCnxns');
+    same(await timelineEntry(page, 'maxCnxns').count(), 1, 'entries for one change');
+    await reported('setting changed: log.level', `server ${leader.id}`);
+    await timelineEntry(page, `files repaired: server ${leader.id}`).waitFor();
+  },
+
+  'the tree has current child counts, also beyond its first page': async ({ open, page, ensemble }) => {
+    const nodes = Array.from({ length: 250 }, (_, at) => `/app/jobs/j${100 + at}`);
+    const body = JSON.stringify([...nodes, '/app/jobs/j348/a'].map((path) => ({ op: 'create', path })));
+    await page.evaluate((body) => fetch('v1/multi', { method: 'POST', body }), body);
+    const counted = (name, title) => page.getByRole('treeitem', { name }).getByTitle(title, { exact: true });
+    await open(address('app', 'motd'));
+    await counted('jobs', '250 children').waitFor();
+    await page.getByRole('treeitem', { name: 'jobs' }).locator('.turn').click();
+    await eventually(async () => {
+      await page.getByRole('tree').evaluate((tree) => tree.scrollTo(0, tree.scrollHeight));
+      return counted('j348', '1 child').count();
+    }, 'a count on the second page');
+    ensemble.shell(['create /app/jobs/j348/b']);
+    await counted('j348', '2 children').waitFor();
   },
 
   'nodes are found by mouse, by search and by address': async ({ open, page }) => {
@@ -495,6 +576,20 @@ const CHECKS = {
     same(found, [], 'violations');
   },
 
+  'a frozen follower is down since it fell silent': async ({ page, ensemble, home, leader }) => {
+    const frozen = ensemble.members.find((member) => member !== home && member !== leader);
+    await page.getByRole('heading', { name: 'Healthy' }).waitFor();
+    const before = Date.now();
+    await control('pause', frozen);
+    try {
+      const since = Date.parse(await page.locator('tr.down time').getAttribute('datetime'));
+      require_(before <= since && since <= Date.now(), `down since ${since}, but paused at ${before}`);
+      same(await memberRow(page, frozen).getByText('unknown', { exact: true }).count(), 2, 'its unknown memory and disk');
+    } finally {
+      await control('resume', frozen);
+    }
+  },
+
   'the leader dies, and the page shows it': async ({ open, page, ensemble, home, leader }) => {
     await open('#/');
     await page.getByRole('heading', { name: 'Healthy' }).waitFor();
@@ -507,7 +602,9 @@ const CHECKS = {
     await page.getByText(`leader: server ${next.id}`, { exact: true }).waitFor();
     const elections = page.getByText(/^election took \d+ ms, cause: (?!startup)/);
     await elections.first().waitFor();
+    await timelineEntry(page, `down: server ${leader.id}`).waitFor();
     await control('start', leader);
+    await timelineEntry(page, 'started').first().getByText(`server ${leader.id}`).waitFor();
     await open('#/');
     await page.getByRole('heading', { name: 'Healthy' }).waitFor();
     await control('kill', home);
@@ -539,7 +636,7 @@ const CHECKS = {
     await control('start_empty', home);
     await page.getByText(`no quorum, waiting for server.${leader.id}.`).waitFor();
     await page.locator('code', { hasText: `zooid recover -c zoo.cfg --lost ${leader.id}` }).waitFor();
-    const row = ({ id }) => page.getByRole('row').filter({ hasText: `#${id} ` });
+    const row = (member) => memberRow(page, member);
     await row(home).locator('[data-label=Data]').getByText('recovering').waitFor();
     await row(leader).getByText('awaited').waitFor();
     const status = async (probe) => (await fetch(`${home.url}${probe}`)).status;
@@ -548,6 +645,8 @@ const CHECKS = {
     await page.getByRole('heading', { name: 'Healthy' }).waitFor();
     await row(home).getByText('intact').waitFor();
     same(await page.locator('.findings li').allTextContents(), [], 'findings after the repair');
+    await open('#/members');
+    await timelineEntry(page, `data recovered: server ${home.id}`).waitFor();
   },
 };
 

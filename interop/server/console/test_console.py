@@ -4,6 +4,7 @@ import hashlib
 import json
 import os
 import re
+import subprocess
 import tempfile
 from pathlib import Path
 
@@ -12,7 +13,7 @@ from harness.control import Control
 from harness.ensemble import Ensemble
 from harness.expect import eventually, free_port
 from harness.process import Process
-from harness.server import REPO, Server
+from harness.server import REPO, ZOOID, Server
 
 SUPER = {"DigestAuthenticationProvider.superDigest": "super:lK75jTNcA+U9vtVEw5vB51mj/w4="}
 """The password is `secret`."""
@@ -21,7 +22,16 @@ PROXY_NAMES = ["zk.example.test", "unlisted.example.test"]
 """The host names of nginx. Its server accepts only the first."""
 
 
-class WipingControl(Control):
+class FaultControl(Control):
+    def do_pause(self, port):
+        self.servers[port].pause()
+
+    def do_resume(self, port):
+        self.servers[port].resume()
+
+    def do_lose_file(self, port):
+        Path(self.servers[port].data, "version-2", "currentEpoch").unlink()
+
     def do_start_empty(self, port):
         """Starts a member on a replaced disk, without waiting until it serves."""
         self.servers[port].wipe()
@@ -43,6 +53,20 @@ def start_guarded(folder):
     origin = f"https://127.0.0.1:{server.admin_port}"
     certificate = {"origin": origin, "certPath": operator.certificate, "keyPath": operator.key}
     return {"client": server.port, "url": f"{origin}/", "certificate": certificate}
+
+
+def start_initialised(folder):
+    """Starts the ensemble of `zooid init --tls`, on free ports."""
+    files = Path(folder, "initialised", "localhost")
+    directories = ["--dir", files.parent, "--config-dir", files / "conf", "--data-dir", files / "data"]
+    subprocess.run([ZOOID, "init", "localhost", "--tls", *directories], check=True, capture_output=True,
+                   env=os.environ | {"XDG_CONFIG_HOME": folder})
+    server = Server(str(files / "conf"), "z")
+    config, ports = Path(server.config), {"2281": server.port, "2888": server.quorum_port, "3888": server.election_port}
+    text = re.sub(rf"(?<=[:;=])({'|'.join(ports)})\b", lambda port: str(ports[port[0]]), config.read_text())
+    config.write_text(f"{text}admin.serverPort={server.admin_port}\n")
+    server.start_as_configured()
+    return {"url": f"http://127.0.0.1:{server.admin_port}/", "secret": (files.parent / "admin.token").read_text().strip()}
 
 
 def start_proxied(folder):
@@ -71,13 +95,16 @@ def start_proxied(folder):
 
 def test_console(folder, run_checks, program_args, sampled):
     settings = dict.fromkeys(["snapCount", "clientPort", "clientPortAddress"]) | SUPER
-    settings |= {"backup.place": f"{folder}/backup", "backup.intervalInSeconds": 1}
+    settings |= {"backup.place": f"{folder}/backup", "backup.intervalInSeconds": 1, "reconfigEnabled": "true"}
     settings["administrators"] = f"ops:{hashlib.sha256(ADMIN_SECRET.encode()).hexdigest()}"
     ensemble = Ensemble("zzz", folder, settings, admin=True)
     servers = {"guarded": start_guarded(folder), "proxied": start_proxied(folder), "members": [], "secret": ADMIN_SECRET}
+    servers["initialised"] = start_initialised(folder)
+    servers["observer"] = f"127.0.0.1:{free_port()}:{free_port()}:observer;127.0.0.1:{free_port()}"
     for member in ensemble.members:
         member.client_port_in_line = True
-        servers["members"].append({"id": member.sid, "client": member.port, "url": f"http://127.0.0.1:{member.admin_port}/"})
+        url = f"http://127.0.0.1:{member.admin_port}/"
+        servers["members"].append({"id": member.sid, "client": member.port, "url": url, "config": member.config})
     command = ["node", Path(__file__).with_name("suite.mjs"), *program_args]
-    with ensemble, WipingControl(*ensemble.members) as control:
+    with ensemble, FaultControl(*ensemble.members) as control:
         run_checks(command, control.env | {"SERVERS": json.dumps(servers), "INTEROP_SAMPLE": "1" if sampled else ""})
