@@ -140,7 +140,7 @@ function Tiles({ scrapes, all }: { scrapes: Scrape[]; all: All | undefined }) {
       </Tile>
       <Tile
         name="Last backup"
-        value={known(backup, (s) => `${duration(Math.max(1, Math.round(s)) * 1000)} ago`)}
+        value={known(backup, (s) => (s > UNKNOWN_AGE_S ? 'None known' : `${duration(Math.max(1, Math.round(s)) * 1000)} ago`))}
         href={to('backups')}
       >
         {now && backup === undefined && 'No backups configured'}
@@ -148,6 +148,9 @@ function Tiles({ scrapes, all }: { scrapes: Scrape[]; all: All | undefined }) {
     </section>
   );
 }
+
+/** Without a restorable point, the age of the backup counts from 1970. */
+const UNKNOWN_AGE_S = 1e9;
 
 interface TileProps {
   name: string;

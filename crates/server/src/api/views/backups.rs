@@ -72,13 +72,8 @@ pub(super) fn show(server: &Server, cache: &BackupListingCache, may_list: bool) 
         }
     };
     let seen = server.backup.as_ref().map(|metrics| metrics.view());
+    // The newest timeline in the listing may be a clone's, or need an earlier key.
     let restorable_ms = seen.as_ref().and_then(|seen| seen.restorable_ms);
-    let restorable_ms = restorable_ms.max(
-        listing
-            .timeline
-            .as_ref()
-            .and_then(|timeline| timeline.to_ms),
-    );
     let age_ms = restorable_ms.map(|ms| (server.clock.now().wall_ms - ms).max(0));
     let health = match (&listing.trouble, age_ms) {
         (Some(why), _) => format!("the backup location cannot be read: {why}"),
