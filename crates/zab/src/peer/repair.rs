@@ -122,7 +122,7 @@ impl Peer {
         }
         self.update_eligibility(&own);
         self.check_role(&own);
-        self.update_data_status(verdict);
+        self.update_data_status(verdict, own.is_serving);
         self.publish(own);
     }
 

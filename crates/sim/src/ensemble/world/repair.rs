@@ -113,13 +113,10 @@ impl Simulation {
         let is_justified = match state {
             DataState::Intact | DataState::Founding => true,
             DataState::Foreign => self.may_have_conflict(s),
-            // A removed server can miss the write that ends the episode of a diverged leader.
-            DataState::Disputed => {
-                matches!(
-                    fault,
-                    Some(StorageFault::DivergedLeader | StorageFault::DivergedFollower)
-                ) || !self.is_member(s) && self.histories.is_misstated(server.disk.said.chain)
-            }
+            DataState::Disputed => matches!(
+                fault,
+                Some(StorageFault::DivergedLeader | StorageFault::DivergedFollower)
+            ),
             _ => server.condition.may_alarm || server.awaits_first_sync,
         };
         let is_excluded = matches!(state, DataState::Recovering(_) | DataState::Foreign);

@@ -21,13 +21,15 @@ impl Peer {
         !matches!(state, DataState::Recovering(_) | DataState::Foreign)
     }
 
-    pub(super) fn update_data_status(&mut self, verdict: DigestVerdict) {
+    pub(super) fn update_data_status(&mut self, verdict: DigestVerdict, is_serving: bool) {
         let core = &self.core;
+        // Without a vote or a leader, a removed server would never see the write that settles a dispute.
+        let takes_part = is_serving || core.committed.is_voter(core.params.sid);
         let state = match core.recovery() {
             _ if self.is_foreign() => DataState::Foreign,
             Some(cause) => DataState::Recovering(cause),
             None if core.is_blank() => DataState::Founding,
-            None if verdict == DigestVerdict::Disputed => DataState::Disputed,
+            None if verdict == DigestVerdict::Disputed && takes_part => DataState::Disputed,
             None => DataState::Intact,
         };
         let members = core.elections.reports.reporting().map(|(sid, report)| {
