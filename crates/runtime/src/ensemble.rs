@@ -51,7 +51,7 @@ use zooid_node::recover::CommittedLogTail;
 use zooid_node::transfer::{IncomingSnapshot, OutgoingSnapshot};
 use zooid_node::{ClockReading, ServerState, Settings};
 use zooid_store::epochs::Epochs;
-use zooid_zab::internal::{is_stranded, is_suspected, is_sync_awaiting_disk};
+use zooid_zab::internal::{is_stranded, is_suspected, is_sync_awaiting_disk, last_contact_ms};
 use zooid_zab::{
     ConnId, DataState, DiskOp, DiskOpId, Effect, Input, LearnerStatus, LogSyncPolicy, PeerSettings,
     Port, RecoveredPeerState, Role, Sid, SyncReport,
@@ -241,6 +241,7 @@ impl EnsembleEngine {
             state,
             data: Mutex::new(Some(member.peer().data_status())),
             membership: Mutex::default(),
+            last_contact_ms: Mutex::default(),
             hosts: net.entrance.hosts.clone(),
             leadership,
         });
@@ -826,6 +827,7 @@ impl EnsembleEngine {
             self.status.record_membership(&self.member.peer().config());
         }
         let peer = self.member.peer();
+        *self.status.last_contact_ms.lock() = last_contact_ms(peer);
         self.status.record_contacts(now.wall_ms, |sid| {
             // An observer may have no election connection, and those of a frozen member stay open.
             let is_learner = status.learners.iter().any(|it| it.sid == sid);

@@ -40,6 +40,10 @@ pub fn is_suspected(peer: &Peer, sid: Sid) -> bool {
     peer.is_suspected(sid)
 }
 
+pub fn last_contact_ms(peer: &Peer) -> Option<u64> {
+    peer.last_contact_ms()
+}
+
 pub fn abandon_install(peer: &mut Peer, token: DiskOpId) {
     peer.abandon_install(token)
 }

@@ -6,6 +6,7 @@ import json
 import os
 import subprocess
 import tempfile
+import time
 from pathlib import Path
 
 import pytest
@@ -104,6 +105,15 @@ def test_the_role_outlives_the_named_member_and_a_stopping_member_saves_its_log(
         assert zooid("member", "remove", "1", "-c", two.config).returncode == 0
         backup.reaches(write(three, "/later"))
         backup.require_whole()
+
+
+def test_a_writer_that_does_not_hear_its_leader_claims_no_later_point(backup, folder):
+    with ensemble_with(folder, {**backup.settings, "backup.member": 1, "fastFailover": "false"}) as ensemble:
+        backup.begin(*ensemble.members)
+        ensemble.leader().pause()
+        paused, [mark] = time.time(), Path(backup.place).glob("archive-1/*/mark")
+        eventually(lambda: mark.stat().st_mtime > paused + 2, "the writer stores further checkpoints")
+        assert json.loads(mark.read_text())["time_ms"] / 1000 < paused + 1
 
 
 def test_a_backup_that_never_worked_is_unknown(backup, folder):

@@ -78,13 +78,15 @@ impl TimelineWriter {
             ..
         } = round.context;
         disk_space::check(&config.place, &server.dirs)?;
-        // Without a leader, the time of the checkpoint must not advance: the ensemble may commit without this member.
-        let is_current = server.member().is_none() || round.may_write && server.shared.is_running();
-        self.upload_log(round).await?;
-        let checkpointed = match is_current {
-            true => self.write_checkpoint(round).await,
-            false => Ok(()),
+        // The ensemble may have committed more since this member last heard it.
+        let contact_ms = match server.member() {
+            None => Some(round.now.mono_ms),
+            Some(_) if !round.may_write || !server.shared.is_running() => None,
+            Some(member) => member.last_contact_ms.lock().map(u64::cast_signed),
         };
+        let complete_ms = contact_ms.map(|ms| round.now.wall_ms - (round.now.mono_ms - ms).max(0));
+        self.upload_log(round).await?;
+        let checkpointed = self.write_checkpoint(round.context, complete_ms).await;
         if !round.may_write {
             return checkpointed.and(self.release(round.context).await);
         }
@@ -96,8 +98,8 @@ impl TimelineWriter {
         {
             metrics.stored(stored.bytes, round.now.wall_ms);
             self.keys.add_snapshot(stored.upto());
-            if is_current && metrics.view().restorable_ms.is_none() {
-                self.write_checkpoint(round).await?;
+            if metrics.view().restorable_ms.is_none() {
+                self.write_checkpoint(round.context, complete_ms).await?;
             }
             tracing::info!(
                 zxid = format_args!("{:#x}", stored.zxid()),
@@ -189,9 +191,15 @@ impl TimelineWriter {
         Ok(())
     }
 
-    /// Writes the checkpoint, which also renews the writer lease.
-    async fn write_checkpoint(&mut self, round: Round<'_>) -> Result<(), BackupError> {
-        let (context, time_ms) = (round.context, round.now.wall_ms);
+    /// Writes the checkpoint, which also renews the writer lease, if the log is known to be complete up to a Unix time.
+    async fn write_checkpoint(
+        &mut self,
+        context: &Context,
+        complete_ms: Option<i64>,
+    ) -> Result<(), BackupError> {
+        let Some(time_ms) = complete_ms else {
+            return Ok(());
+        };
         let restorable_ms = match self.snapshots.are_complete() {
             true => time_ms,
             false => context.metrics.view().restorable_ms.unwrap_or(0),

@@ -18,6 +18,8 @@ pub(crate) struct MemberStatus {
     /// The state of its data, once the engine has published it.
     pub data: Mutex<Option<DataStatus>>,
     pub membership: Mutex<MembershipHistory>,
+    /// When it last heard its leader or its quorum, in monotonic milliseconds.
+    pub last_contact_ms: Mutex<Option<u64>>,
     /// The hosts of the other members, also of those that the membership lists with a wildcard.
     pub hosts: Arc<PeerHosts>,
     /// Passes an operator's request to the engine.

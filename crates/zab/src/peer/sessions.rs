@@ -87,6 +87,14 @@ impl Peer {
         }
     }
 
+    /// The time (ms) at which a learner last heard its leader, or a leader its quorum.
+    pub(crate) fn last_contact_ms(&self) -> Option<u64> {
+        match &self.state {
+            State::Learning(learner) => learner.last_received(),
+            _ => self.quorum_contact_ms(),
+        }
+    }
+
     /// If suspicion ended the last serving role early, the time (ms) until which that role would have
     /// lasted without fast failover.
     pub fn sync_deadline_ms(&self) -> Option<u64> {
