@@ -150,7 +150,7 @@ mod tests {
 
     #[test]
     fn sample_with_keys_of_format_1_round_trips() {
-        let sample = r#"{"keys_1":[{"after_zxid":"0x0","from_zxid":"0x1","recipients":["age1a"]},{"after_zxid":"0x9","from_zxid":null,"recipients":["age1b"]}],"member":"1","restorable_ms":0,"time_ms":5,"writer_id":"0x0","zxid":"0x9"}"#;
+        let sample = r#"{"keys_1":[{"after_zxid":"0x0","from_zxid":"0x1","from_ms":3,"recipients":["age1a"]},{"after_zxid":"0x9","from_zxid":null,"from_ms":0,"recipients":["age1b"]}],"member":"1","restorable_ms":0,"time_ms":5,"writer_id":"0x0","zxid":"0x9"}"#;
         let (checkpoint, details) = StoredCheckpoint::decode(sample.as_bytes()).unwrap();
         assert!(details.keys.needs_snapshot());
         assert_eq!(checkpoint.encode(&details).trim_end(), sample);

@@ -9,6 +9,7 @@ use zooid_model::id::HexId;
 use crate::catalog::TimelineEntry;
 use crate::error::BackupError;
 use crate::keys::EncryptionKeys;
+use crate::names::BackupObject;
 
 /// Bounds the size of a checkpoint.
 const MAX_RANGES: usize = 32;
@@ -20,6 +21,8 @@ pub struct KeyRange {
     pub after_zxid: HexId,
     /// The first point that needs no earlier key. `None` until a snapshot with these keys is stored.
     pub from_zxid: Option<HexId>,
+    /// The time in the name of that snapshot. Another one of the same zxid may have earlier keys.
+    from_ms: i64,
     /// The public keys. The secret key of any one suffices.
     pub recipients: BTreeSet<String>,
 }
@@ -51,6 +54,7 @@ impl KeyHistory {
             self.0.push(KeyRange {
                 after_zxid: HexId(zxid),
                 from_zxid: None,
+                from_ms: 0,
                 recipients,
             });
         }
@@ -61,11 +65,24 @@ impl KeyHistory {
         self.0.last().is_some_and(|last| last.from_zxid.is_none())
     }
 
-    /// Records a snapshot with the newest keys, which restores the point `zxid`.
-    pub fn add_snapshot(&mut self, zxid: i64) {
-        if let Some(last) = self.0.last_mut() {
-            last.from_zxid.get_or_insert(HexId(zxid));
+    /// Records a snapshot with the newest keys.
+    pub fn add_snapshot(&mut self, snapshot: &BackupObject) {
+        if let Some(last) = self.0.last_mut().filter(|it| it.from_zxid.is_none()) {
+            (last.from_zxid, last.from_ms) = (Some(HexId(snapshot.upto())), snapshot.time_ms());
         }
+    }
+
+    /// Returns whether all snapshots with the newest keys have disappeared from `line`, and then requires a new one.
+    pub fn check_snapshots(&mut self, line: &TimelineEntry) -> bool {
+        let newest = line
+            .snapshots
+            .iter()
+            .map(|it| (it.upto(), it.time_ms()))
+            .max();
+        self.0.last_mut().is_some_and(|last| {
+            let is_gone = |from: &mut HexId| newest < Some((from.0, last.from_ms));
+            last.from_zxid.take_if(is_gone).is_some()
+        })
     }
 }
 

@@ -33,7 +33,7 @@ pub struct BackupStatus {
     error: Option<String>,
     gap_age_seconds: Option<i64>,
     #[serde(skip)]
-    unknown_seconds: i64,
+    is_overdue: bool,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
@@ -79,14 +79,17 @@ pub fn backup_health(survey: &Survey) -> Option<BackupStatus> {
         },
         state: match newest.unknown_seconds {
             Some(_) => BackupState::Unknown,
-            None if newest.is_empty => BackupState::Empty,
+            None if newest.timeline.is_none() && reports.iter().any(|(_, it)| it.is_empty) => {
+                BackupState::Empty
+            }
             None => BackupState::Restorable,
         },
         error: eligible.find_map(|(name, it)| Some(format!("{name}: {}", it.error.as_ref()?))),
         gap_age_seconds: gaps.filter_map(|(_, it)| it.gap_age_seconds).min(),
-        unknown_seconds: (reports.iter().filter_map(|(_, it)| it.unknown_seconds))
-            .max()
-            .unwrap_or(0),
+        is_overdue: reports
+            .iter()
+            .any(|(_, it)| it.unknown_seconds > Some(MAX_AGE_SECONDS))
+            || reports.iter().all(|(_, it)| !it.may_write),
     })
 }
 
@@ -96,7 +99,7 @@ impl BackupStatus {
         let age = self.health.restorable_age_seconds;
         let problem = match self.state {
             BackupState::Unknown => Some((
-                self.error.is_some() || self.unknown_seconds > MAX_AGE_SECONDS,
+                self.error.is_some() || self.is_overdue,
                 "no member knows of a restorable point".to_owned(),
             )),
             _ if age > MAX_AGE_SECONDS => Some((
@@ -112,7 +115,7 @@ impl BackupStatus {
             let advice = match &self.error {
                 Some(error) => format!("fix the error of {error}"),
                 None if is_risk => {
-                    "start the member that backup.member names, or search the server logs for \"backup\"".to_owned()
+                    "check that the member that backup.member names runs and has backup.location, or search the server logs for \"backup\"".to_owned()
                 }
                 None => "wait for the upload of a snapshot".to_owned(),
             };
@@ -123,7 +126,7 @@ impl BackupStatus {
                 level(age < RECENT_GAP_SECONDS),
                 "backup",
                 format!("the points in a gap that ended {} ago cannot be restored", format_age(age)),
-                "`zooid backup list` shows the gap; a member that still has that log fills it while it runs",
+                "`zooid backup list` shows the gap; if a stopped or removed member has that log, run `zooid backup --data-dir` on it",
             )
         });
         problem.into_iter().chain(gap).collect()

@@ -149,6 +149,27 @@ def test_a_gap_that_no_log_fills_is_reported_everywhere(backup, folder):
         assert "the log is missing" in backup.run("backup", "verify", code=1).out
 
 
+def test_the_command_fills_a_gap_from_a_stopped_member(backup, folder):
+    with ensemble_with(folder, {**backup.settings, "snapCount": 10}) as ensemble:
+        one, *others = ensemble.members
+        backup.begin(*ensemble.members)
+        os.rename(backup.place, f"{folder}/away")
+        Path(backup.place).touch()
+        zxids = [write(one, f"/{number}") for number in range(30)]
+        for member in ensemble.members:
+            member.stop()
+        os.remove(backup.place)
+        os.rename(f"{folder}/away", backup.place)
+        for member in others:
+            member.purge()
+        ensemble.start(*others)
+        backup.reaches(write(ensemble.wait_ready(), "/last"))
+        assert not backup.restores(zxids[0])
+        backup.run("backup", "--data-dir", one.data)
+        assert backup.restores(zxids[0])
+        backup.require_whole()
+
+
 def test_a_new_key_alone_restores_an_idle_ensemble(backup, folder):
     old, new = backup.key("old"), backup.key("new")
     with ensemble_with(folder, {**backup.settings, "backup.keyFile": f"{old}.pub"}) as ensemble:
@@ -161,6 +182,8 @@ def test_a_new_key_alone_restores_an_idle_ensemble(backup, folder):
         ensemble.start()
         backup.reaches("latest", new)
         assert backup.restores(before, old)
+        max(Path(backup.place).glob("archive-1/*/snapshot.*")).unlink()
+        backup.reaches("latest", new)
         listed = backup.run("backup", "list").out
         assert f"key from zxid {before + 1:#x}: {Path(f'{new}.pub').read_text()}" in listed and Path(f"{old}.pub").read_text() in listed
         assert "restorable up to" in backup.run("backup", "verify", "--key-file", new, code=1).out

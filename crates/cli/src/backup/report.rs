@@ -63,7 +63,7 @@ pub(super) fn listing(location: &str, all: &ListingWithKeys) -> String {
 fn keys(out: &mut String, ranges: &[KeyRange], first: i64) {
     let recorded = ranges.first().and_then(|range| range.from_zxid);
     if recorded.is_none_or(|from| from.0 > first) {
-        let _ = writeln!(out, "  key from zxid {first:#x}: not recorded");
+        let _ = writeln!(out, "  key from zxid {first:#x}: none, or not recorded");
     }
     for range in ranges {
         let names = Vec::from_iter(range.recipients.iter().map(|it| text::shown(it))).join(" or ");

@@ -7,7 +7,9 @@ use anyhow::bail;
 use zooid_backup::internal::{
     CheckpointDetails, KeyHistory, keys_of, read_checkpoint, require_encryption, write_checkpoint,
 };
-use zooid_backup::{Archive, Catalog, StoredCheckpoint, TOOL_WRITER, Timeline, TimelineEntry};
+use zooid_backup::{
+    Archive, Catalog, StoredCheckpoint, TOOL_WRITER, Timeline, TimelineCheckpoint, TimelineEntry,
+};
 use zooid_proto::timeline::Timeline as EpochHistory;
 
 use super::{CreatedBackup, now_ms};
@@ -15,6 +17,7 @@ use super::{CreatedBackup, now_ms};
 /// A server that has not renewed its checkpoint for this long no longer writes the timeline.
 const ACTIVE_WRITER_MS: i64 = 300_000;
 
+#[derive(Default)]
 pub(super) struct Destination<'a> {
     /// The timeline being continued, as it was before this backup.
     pub(super) previous: Option<&'a TimelineEntry>,
@@ -36,21 +39,18 @@ impl<'a> Destination<'a> {
             own.map_or(&catalog.timelines, std::slice::from_ref),
         )?;
         let mut created = CreatedBackup::new(Timeline::begin(started_ms));
-        let mut chosen = Destination {
-            previous: None,
-            superseded: None,
-            keys: KeyHistory::default(),
-        };
+        let mut chosen = Destination::default();
         chosen.keys.continue_with(keys_of(archive), 0);
         let Some(line) = own else {
+            created.notes.extend(catalog.timelines.iter().find_map(server_writing).map(|mark| {
+                format!("server {} writes another timeline here, so a restore now needs --timeline: use a separate location", mark.member)
+            }));
             return Ok((chosen, created));
         };
-        let keys = read_checkpoint(archive, &line.timeline).await?.1.keys;
-        let server = line.mark.as_ref().filter(|mark| {
-            !mark.member.starts_with(TOOL_WRITER) && now_ms() - mark.time_ms < ACTIVE_WRITER_MS
-        });
+        let mut keys = read_checkpoint(archive, &line.timeline).await?.1.keys;
+        keys.check_snapshots(line);
         let is_same = keys.matches(keys_of(archive), line, i64::MAX) && !keys.needs_snapshot();
-        match server {
+        match server_writing(line) {
             _ if is_same => {}
             // Release 0.1.1 records no keys, and would go on writing a superseded timeline.
             Some(mark) if keys.is_empty() && line.objects().all(|it| it.encrypted) => {
@@ -95,4 +95,10 @@ impl<'a> Destination<'a> {
         }
         Ok(())
     }
+}
+
+fn server_writing(line: &TimelineEntry) -> Option<&TimelineCheckpoint> {
+    let mark = line.mark.as_ref()?;
+    (!mark.member.starts_with(TOOL_WRITER) && now_ms() - mark.time_ms < ACTIVE_WRITER_MS)
+        .then_some(mark)
 }

@@ -4,6 +4,7 @@ use std::path::Path;
 use std::time::UNIX_EPOCH;
 
 use anyhow::{Context as _, bail};
+use zooid_backup::internal::{CheckpointDetails, keys_of, read_checkpoint};
 use zooid_backup::lineage::{Lineage, TxnFingerprint};
 use zooid_backup::{
     Archive, Catalog, LogSegment, StoredCheckpoint, TimelineCheckpoint, TimelineEntry,
@@ -12,6 +13,8 @@ use zooid_backup::{
 use zooid_model::id::HexId;
 use zooid_node::internal::with_verified_boundaries;
 use zooid_probe::{DEFAULT_TIMEOUT, four_letter_word};
+use zooid_proto::internal::shares_epoch;
+use zooid_proto::timeline::Timeline as EpochHistory;
 use zooid_proto::zxid::counter;
 use zooid_store::internal::has_gap;
 use zooid_store::layout::ZxidFile;
@@ -36,6 +39,8 @@ struct Upload<'a> {
     /// The server's commit point, if it was queried.
     committed: Option<i64>,
     to: Destination<'a>,
+    /// While a gap is filled: the local history, and the timeline's. Only transactions of both were committed.
+    histories: Option<(&'a EpochHistory, &'a EpochHistory)>,
     created: CreatedBackup,
 }
 
@@ -72,6 +77,12 @@ pub(super) async fn back_up(
     let catalog = archive.catalog().await?;
     let head = snapshots.first().map_or(0, |newest| newest.zxid);
     let own = local_timeline(&catalog, &dirs, head)?;
+    if let Some(filled) = fill_gaps(archive, &catalog, &dirs)
+        .await?
+        .filter(|_| own.is_none())
+    {
+        return Ok(filled);
+    }
     let (to, created) = Destination::choose(archive, &catalog, own, started_ms).await?;
     // A snapshot from before the end of a superseded timeline leaves no point between the two.
     if let Some(end) = to.superseded.and_then(TimelineEntry::newest) {
@@ -84,6 +95,7 @@ pub(super) async fn back_up(
         dirs: with_verified_boundaries(dirs),
         committed,
         to,
+        histories: None,
         created,
     };
     let snapshot = upload.store_snapshot(&snapshots).await?;
@@ -101,6 +113,50 @@ pub(super) async fn back_up(
         start = upload.start_at(snapshot)?;
     }
     upload.finish(started_ms).await
+}
+
+/// Adds the log of a member, which may have been removed since, to the gaps of its ensemble's timeline.
+async fn fill_gaps(
+    archive: &Archive,
+    catalog: &Catalog,
+    dirs: &DataDirs,
+) -> anyhow::Result<Option<CreatedBackup>> {
+    let (own, mut filled) = (Lineage::read(dirs)?.into_timeline(), None);
+    // Clones of a standalone server share their epoch.
+    let is_member = OsFileSystem
+        .stat(&dirs.snap_dir().join(epochs::CURRENT))?
+        .is_some();
+    for line in catalog
+        .timelines
+        .iter()
+        .filter(|it| is_member && !it.pieces.is_empty())
+    {
+        for gap in &line.gaps {
+            let CheckpointDetails { history, keys } =
+                read_checkpoint(archive, &line.timeline).await?.1;
+            if !keys.matches(keys_of(archive), line, gap.from) {
+                continue;
+            }
+            let mut upload = Upload {
+                archive,
+                dirs: with_verified_boundaries(dirs.clone()),
+                committed: Some(gap.upto),
+                to: Destination::default(),
+                histories: Some((&own, &history)),
+                created: filled
+                    .take()
+                    .unwrap_or_else(|| CreatedBackup::new(line.timeline.clone())),
+            };
+            // This log may have gaps of its own.
+            if TxnFingerprint::find(dirs, gap.from)?.is_some()
+                && let Err(error) = upload.store_log(gap.from).await
+            {
+                upload.created.notes.push(describe(&error.downcast()?));
+            }
+            filled = Some(upload.created).filter(|it| !it.stored.is_empty());
+        }
+    }
+    Ok(filled)
 }
 
 /// Returns the last zxid that a server has committed.
@@ -174,7 +230,7 @@ impl Upload<'_> {
             let stored = put.await?;
             self.created.add(&stored);
             self.created.time_ms = time_ms;
-            self.to.keys.add_snapshot(stored.upto());
+            self.to.keys.add_snapshot(&stored);
             return Ok(snapshot.zxid);
         }
         bail!(
@@ -224,6 +280,11 @@ impl Upload<'_> {
                     .committed
                     .is_some_and(|committed| entry.zxid > committed)
                 {
+                    break Ok(());
+                }
+                if self.histories.is_some_and(|(own, theirs)| {
+                    !shares_epoch(own, theirs, entry.zxid) || theirs.has_abandoned(entry.zxid)
+                }) {
                     break Ok(());
                 }
                 // The scan finds gaps only within an epoch.

@@ -101,7 +101,7 @@ pub(super) async fn back_up(
             .put_snapshot(&created.timeline, &snapshot, time_ms)
             .await?;
         created.add(&stored);
-        to.keys.add_snapshot(stored.upto());
+        to.keys.add_snapshot(&stored);
     }
     let mark = TimelineCheckpoint {
         zxid: snapshot.zxid,

@@ -97,7 +97,7 @@ impl ListingWithKeys {
                 let mut history = read_checkpoint(archive, &line.timeline).await?.1.keys;
                 let first = line.spans.first().map_or(0, |span| span.from);
                 let oldest_needed =
-                    (history.0.iter()).rposition(|it| it.from_zxid.is_some_and(|it| it.0 <= first));
+                    (history.0.iter()).rposition(|it| it.from_zxid.is_some_and(|it| it.0 < first));
                 history.0.drain(..oldest_needed.unwrap_or(0));
                 keys.insert(line.timeline.to_string(), history);
             }

@@ -158,8 +158,8 @@ impl Facts {
             .filter(|(other, _)| **other != id && self.membership.members.contains_key(other));
         if !self.backups.is_empty() && !others.any(|(_, it)| it.has_log) {
             return Some(format!(
-                "Warning: no other member is known to be able to continue the backup without a gap. Keep the data of \
-                 server.{id} until `zooid status` shows a current backup."
+                "Warning: no other member is known to be able to continue the backup. Keep the data of \
+                 server.{id} until `zooid status` shows a current backup without a gap; `zooid backup --data-dir` fills one."
             ));
         }
         (self.backups.get(&id)?.is_named && !stays).then(|| {

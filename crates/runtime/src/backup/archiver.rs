@@ -171,13 +171,17 @@ impl Round<'_> {
                 _ => undecided.push(line),
             }
         }
-        metrics.restorable(0);
-        metrics.progress().gap_end_ms = None;
         let local = LocalHistory::read(server)?;
+        // A leader's zxid does not show that.
+        let is_empty = counter(local.committed) == 0
+            && local.first_logged.is_none()
+            && peers.have_no_transaction();
+        metrics.restorable(if is_empty { self.now.wall_ms } else { 0 });
+        metrics.progress().gap_end_ms = None;
         // An undecided timeline may yet reach this member's log, or the log may reach it.
         let waits = peers.waits(None, undecided.is_empty()) + i64::from(!undecided.is_empty());
         if !self.may_write
-            || counter(local.committed) == 0 && peers.have_no_transaction()
+            || is_empty
             || self.defers(deferred_since_ms, waits)
             || local.first_logged.is_none()
                 && undecided.iter().any(|it| is_active(it, self.now.wall_ms))

@@ -93,6 +93,10 @@ impl Audit {
         let Some(line) = line else {
             return Ok(Outcome::Keep);
         };
+        if writer.keys.check_snapshots(line) {
+            writer.snapshots.require_from(writer.position);
+            metrics.restorable(0);
+        }
         if let Some((older, mark)) = older_twin(round, &catalog, line)
             .await?
             .zip(line.mark.as_ref())

@@ -152,6 +152,11 @@ impl TrackedTimeline {
                     restorable_ms,
                 } => {
                     hold.stored(zxid, zxid);
+                    // The command of release 0.1.1 may have used another key.
+                    let has_unknown_keys = checkpoint.mark.member.starts_with(TOOL_WRITER)
+                        && details.keys.is_empty()
+                        && keys_of(&round.context.archive).encrypt();
+                    let restorable_ms = if has_unknown_keys { 0 } else { restorable_ms };
                     metrics.restorable(
                         restorable_ms.min(self.audit.restorable_limit_ms.unwrap_or(i64::MAX)),
                     );
@@ -235,7 +240,7 @@ impl TrackedTimeline {
             // New keys are recorded before the first object that needs them.
             details.keys.continue_with(keys_of(archive), end.zxid);
         }
-        if details.keys.needs_snapshot() {
+        if details.keys.check_snapshots(line) || details.keys.needs_snapshot() {
             snapshots.require_from(end.zxid);
             claim.mark.restorable_ms = 0;
             metrics.restorable(0);

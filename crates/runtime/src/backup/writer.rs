@@ -26,7 +26,7 @@ pub(super) struct TimelineWriter {
     pub(super) position: i64,
     /// The zxid of the last checkpoint that this writer has stored.
     pub(super) checkpointed: Option<i64>,
-    keys: KeyHistory,
+    pub(super) keys: KeyHistory,
     /// The fingerprint of `position`, unless a gap or the start of the timeline ends there.
     fingerprint: Option<TxnFingerprint>,
     cursor: Option<LogCursor>,
@@ -97,7 +97,7 @@ impl TimelineWriter {
             .await?
         {
             metrics.stored(stored.bytes, round.now.wall_ms);
-            self.keys.add_snapshot(stored.upto());
+            self.keys.add_snapshot(&stored);
             if metrics.view().restorable_ms.is_none() {
                 self.write_checkpoint(round.context, complete_ms).await?;
             }
