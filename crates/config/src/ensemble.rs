@@ -122,9 +122,14 @@ impl MembershipConfig {
     /// Reads the membership that applies. The server and every tool use this function.
     fn read(&mut self, v: &mut Values, file: Option<&Path>, data_dir: &Path) -> Result<(), ()> {
         let (configured, choice) = choose(v, file, data_dir, v.bool(Key::ReconfigEnabled));
+        let void = void_versions(&stored_membership_path(file, data_dir));
+        if (self.dynamic_config_file.as_deref()).is_some_and(|it| void.contains(&version_of(it))) {
+            let text = "a reset has discarded the version of this file. If this warning outlasts a restart, correct \
+                        the line: Apache ZooKeeper and Zooid 0.1.1 would impose that membership on the ensemble";
+            v.warn_key(WarningSeverity::Warning, Key::DynamicConfigFile, text);
+        }
         let MembershipChoice::Stored(version) = choice else {
             self.membership = membership(v, self.dynamic_config_file.as_deref(), false)?;
-            let void = void_versions(&stored_membership_path(file, data_dir));
             if let Some(edited) = self
                 .membership
                 .as_mut()

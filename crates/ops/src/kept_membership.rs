@@ -105,6 +105,15 @@ impl KeptMembership {
         let marker = void_marker(&self.base, named);
         write_atomically(&marker, "")
             .with_context(|| format!("cannot write {}", marker.display()))?;
+        // Release 0.1.1 ignores the marker. The stored copy has the lines of the configured file, unless it is that file.
+        let copy = membership_file(&self.base, Some(named));
+        if copy
+            .canonicalize()
+            .is_ok_and(|it| named_dynamic_file(config).is_some_and(|named| named != it))
+        {
+            std::fs::remove_file(&copy)
+                .with_context(|| format!("cannot remove {}", copy.display()))?;
+        }
         Ok(retire_memberships(&self.base, label, |version| {
             version > CARRIED_OVER
         })?)
@@ -124,4 +133,12 @@ impl KeptMembership {
         };
         Ok(write_membership(&self.base, &membership)?)
     }
+}
+
+/// Returns the real path of the `dynamicConfigFile` in the configuration file.
+fn named_dynamic_file(config: &Config) -> Option<PathBuf> {
+    let entries =
+        zooid_config::properties::parse(&std::fs::read(config.file.as_ref()?).ok()?).ok()?;
+    let named = entries.iter().rfind(|it| it.key == "dynamicConfigFile")?;
+    Path::new(named.value.trim()).canonicalize().ok()
 }

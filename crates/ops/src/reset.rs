@@ -219,6 +219,7 @@ mod tests {
                 data.join("zoo.cfg.dynamic.void-1.300000000").exists(),
                 reconfig
             );
+            assert_eq!(data.join("zoo.cfg.dynamic.300000000").exists(), !reconfig);
             // It may be read-only.
             assert_eq!(
                 fs::read_to_string(dir.path().join("zoo.cfg")).unwrap(),
