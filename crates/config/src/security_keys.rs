@@ -58,11 +58,17 @@ fn has_stem(name: &str) -> bool {
     let lower = name.to_ascii_lowercase();
     name.char_indices()
         .filter(|&(at, c)| c.is_ascii_uppercase() || !name[..at].ends_with(char::is_alphabetic))
+        .filter(|&(at, _)| !lower[at..].starts_with("author") || lower[at..].starts_with("authori"))
         .any(|(at, _)| STEMS.split(' ').any(|stem| lower[at..].starts_with(stem)))
 }
 
 #[cfg(test)]
 mod tests {
+    #[test]
+    fn an_author_is_not_authorization() {
+        assert!(!super::has_stem("author") && super::has_stem("authorizer.class"));
+    }
+
     #[test]
     fn a_misspelt_key_that_leaves_a_port_open_is_a_security_key() {
         for name in ["clientPortAdress", "admin.enableSever"] {
