@@ -147,6 +147,17 @@ pub enum ProbeFailure {
     Unknown(String),
 }
 
+/// The only request that a client port answers while its server loads the data. It is plaintext on a TLS port too.
+pub const STARTING_QUERY: &str = "srvr starting\n";
+/// The response to [`STARTING_QUERY`], and the reason in that member's [`ProbeFailure::Unreachable`].
+pub const STARTING_REPLY: &str = "it is starting, and loading its data";
+
+impl ProbeFailure {
+    pub(crate) fn is_starting(&self) -> bool {
+        matches!(self, ProbeFailure::Unreachable(why) if why == STARTING_REPLY)
+    }
+}
+
 impl fmt::Display for ProbeFailure {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {

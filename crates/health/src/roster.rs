@@ -53,6 +53,7 @@ impl Survey {
             let role = match (outside, member.map(|one| &one.report), fault) {
                 (Some(state), ..) => state.to_uppercase(),
                 (_, Some(Ok(report)), _) => report.mode.clone(),
+                (_, Some(Err(failure)), _) if failure.is_starting() => "STARTING".to_owned(),
                 (_, _, Some(fault)) => fault.name().to_uppercase(),
                 (_, report, _) => match verdict.presence {
                     Presence::Up => own.map_or("up", |own| &own.state),

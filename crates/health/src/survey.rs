@@ -19,6 +19,7 @@ pub struct Survey {
     pub(crate) membership: Option<Membership>,
     pub(crate) in_quorum: BTreeSet<i64>,
     pub(crate) has_digests: bool,
+    pub(crate) strays: Vec<String>,
 }
 
 /// What a collector knows besides the members' reports.
@@ -32,6 +33,8 @@ pub struct SurveyBuilder {
     pub in_quorum: BTreeSet<i64>,
     /// Whether the sample is deep enough to compare digests.
     pub has_digests: bool,
+    /// The given addresses that do not answer, and belong to no member.
+    pub strays: Vec<String>,
 }
 
 impl SurveyBuilder {
@@ -49,6 +52,7 @@ impl SurveyBuilder {
             membership: self.membership,
             in_quorum: self.in_quorum,
             has_digests: self.has_digests,
+            strays: self.strays,
         };
         survey.identify_idle_members();
         survey

@@ -109,6 +109,14 @@ impl Survey {
             findings.extend(crate::access::findings(self));
             findings.extend(agreement::settings(self, Level::Note));
         }
+        findings.extend(self.strays.iter().map(|address| {
+            Finding::new(
+                Level::Note,
+                address,
+                "does not answer, and is not the address of a member",
+                "correct it, or remove it from the command or the context",
+            )
+        }));
         for check in resources::CHECKS {
             findings.extend(resources::run(self, check));
         }
@@ -225,6 +233,8 @@ fn describe_quorum(
             "this member does not serve, and the others were not queried."
         } else if survey.members.iter().any(Observation::is_running) {
             "servers are running but have no quorum."
+        } else if survey.members().any(|one| one.report.as_ref().is_err_and(ProbeFailure::is_starting)) {
+            "no server has finished starting."
         } else if is_unobserved(survey) {
             "no server could be queried."
         } else {
@@ -277,6 +287,15 @@ fn absent_members(
     let mut findings = Vec::new();
     let (located, unlocated) = members.split_at(survey.members.len());
     for (member, verdict) in survey.members.iter().zip(located) {
+        // A removed server never rejoins, and has a finding of its own.
+        if !quorum.is_split
+            && quorum.is_available
+            && member
+                .id
+                .is_some_and(|id| survey.outsiders().get(&id) == Some(&"removed"))
+        {
+            continue;
+        }
         if let Some(failure) = integrity::unexplained_failure(integrity, member) {
             findings.push(failed_member(
                 member.name(),
@@ -369,6 +388,11 @@ fn failed_member(
 ) -> Finding {
     const RESTART: &str = "restart it before you stop another member";
     let (level, text, advice) = match (failure, presence) {
+        _ if failure.is_starting() => (
+            Level::Blocker,
+            "is starting, and loading its data".to_owned(),
+            "wait until it serves; a restart would load the data again",
+        ),
         (ProbeFailure::Unknown(why), Presence::Up) => (
             Level::Note,
             format!("is in the quorum, but was not queried: {why}"),

@@ -4,7 +4,7 @@ use std::io;
 use std::time::Duration;
 
 use zooid_client::Security;
-use zooid_health::internal::Observation;
+use zooid_health::internal::{Observation, STARTING_QUERY, STARTING_REPLY};
 use zooid_health::{
     Clients, DiskUsage, FourLetterReply, FullReport, Metrics, ProbeFailure, ReportRequest,
     ServerImplementation, ServerReport, parse_conf, parse_digests,
@@ -114,7 +114,10 @@ impl MemberProbe {
 
     pub(crate) async fn srvr(&self) -> Observation {
         let (address, tls) = (&self.address, self.security.tls.as_ref());
-        let member = observe(address, tls, self.timeout).await;
+        let member = tokio::select! {
+            member = observe(address, tls, self.timeout) => member,
+            Some(member) = self.starting() => member,
+        };
         match &member.report {
             Err(ProbeFailure::Unexpected(_)) if tls.is_none() && speaks_tls(address).await => {
                 Observation::new(address, Err(ProbeFailure::Unknown(USE_TLS.to_owned())))
@@ -126,6 +129,17 @@ impl MemberProbe {
             }
             _ => member,
         }
+    }
+
+    /// Asks a member that is slow to respond whether it is loading its data.
+    async fn starting(&self) -> Option<Observation> {
+        tokio::time::sleep(self.timeout / 2).await;
+        let reply = four_letter_word(&self.address, STARTING_QUERY, None, self.timeout).await;
+        let reply = reply.ok().filter(|it| it == STARTING_REPLY)?;
+        Some(Observation::new(
+            &self.address,
+            Err(ProbeFailure::Unreachable(reply)),
+        ))
     }
 
     async fn optional<T>(

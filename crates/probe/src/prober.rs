@@ -327,21 +327,24 @@ impl Prober {
                 member.membership = self.views.get(address).map(|(_, view)| view.clone());
             }
         }
+        let mut strays = Vec::new();
         if self.is_best_effort
             && self.is_reconfigurable()
             && self.listed().all(|one| self.is_located(one.id))
         {
             // A context or a connect string can still name a member that was removed and stopped.
-            members.retain(|one| {
-                one.id.is_some()
-                    || !matches!(
+            let silent = members.extract_if(.., |one| {
+                one.id.is_none()
+                    && matches!(
                         one.report,
                         Err(ProbeFailure::Refused(_) | ProbeFailure::Unreachable(_))
                     )
             });
+            strays.extend(silent.map(|one| one.sample.address));
         }
         let builder = SurveyBuilder {
             shared: self.ambiguous_addresses(),
+            strays,
             membership: self.membership.clone(),
             has_digests: depth >= ProbeDepth::Digests,
             ..SurveyBuilder::default()

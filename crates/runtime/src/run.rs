@@ -102,8 +102,13 @@ async fn serve_audited<A: Future>(
         let ready = async {
             // Bind first: a server that is already running holds the ports, and its data must stay
             // untouched.
-            let ports = take_ports(&setup).await?;
-            Ok::<_, StartError>((open(&setup).await?, ports))
+            let mut ports = take_ports(&setup).await?;
+            let opened = tokio::select! {
+                opened = open(&setup) => opened?,
+                never = ports.clients.announce_start() => match never {},
+                never = ports.secure.announce_start() => match never {},
+            };
+            Ok::<_, StartError>((opened, ports))
         };
         let (opened, ports) = tokio::select! {
             () = &mut stop => {

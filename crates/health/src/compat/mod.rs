@@ -29,6 +29,7 @@ impl Survey {
             membership: sample.membership,
             in_quorum: sample.in_quorum,
             has_digests: sample.has_digests,
+            strays: Vec::new(),
         }
     }
 

@@ -3,6 +3,7 @@
 //! Binding and accepting are separate steps, so that startup can reserve its ports before it
 //! touches any data.
 
+use super::early::EarlyConnections;
 #[doc(hidden)]
 pub use crate::compat::net_listen::*;
 use socket2::{Domain, Protocol, SockRef, Socket, Type};
@@ -24,12 +25,12 @@ const DEFAULT_BACKLOG: i32 = 1024;
 /// The sockets already listen, because binding alone reserves nothing: of two sockets bound with
 /// `SO_REUSEADDR`, the first to listen gets the port.
 #[derive(Debug)]
-pub struct BoundPort(Vec<Socket>);
+pub struct BoundPort(Vec<Socket>, EarlyConnections);
 
 impl BoundPort {
     /// Creates an empty set of sockets, for a server that has no address yet.
     pub fn empty() -> BoundPort {
-        BoundPort(Vec::new())
+        BoundPort(Vec::new(), EarlyConnections::default())
     }
 
     /// Binds `port` at every address of `host`. Without a host, or with an unspecified address such as
@@ -45,7 +46,7 @@ impl BoundPort {
                 Err(error) if error.kind() != io::ErrorKind::AddrInUse => {
                     BoundPort::at(vec![(Ipv4Addr::UNSPECIFIED, port).into()])
                 }
-                bound => Ok(BoundPort(vec![bound?])),
+                bound => Ok(BoundPort(vec![bound?], EarlyConnections::default())),
             },
         }
     }
@@ -78,7 +79,12 @@ impl BoundPort {
         if sockets.is_empty() {
             return Err(last);
         }
-        Ok(BoundPort(sockets))
+        Ok(BoundPort(sockets, EarlyConnections::default()))
+    }
+
+    /// Tells `zooid status` that the server is starting, until this is cancelled. Other clients keep waiting.
+    pub(crate) async fn announce_start(&mut self) -> std::convert::Infallible {
+        self.1.hold(&self.0).await
     }
 
     /// Returns the listening sockets, for a caller with its own accept loop.
@@ -97,6 +103,7 @@ impl BoundPort {
         Ok(Listener {
             sockets: sockets.collect::<io::Result<_>>()?,
             next_socket: 0,
+            early: self.1,
         })
     }
 
@@ -194,11 +201,15 @@ pub struct Listener {
     sockets: Vec<TcpListener>,
     /// The socket to poll first. It rotates so that a busy address cannot starve the others.
     next_socket: usize,
+    early: EarlyConnections,
 }
 
 impl Listener {
     /// Accepts the next connection on any address.
     pub async fn accept(&mut self) -> io::Result<(TcpStream, SocketAddr)> {
+        if let Some(accepted) = self.early.pop() {
+            return accepted;
+        }
         poll_fn(|context| {
             let count = self.sockets.len();
             for next in (0..count).map(|step| (self.next_socket + step) % count) {

@@ -1,6 +1,7 @@
 //! Listeners, connections and client resource limits.
 
 pub mod clients;
+mod early;
 pub mod greet;
 pub mod handshakes;
 mod keeper_stream;
