@@ -4,7 +4,7 @@ use crate::ca::{CertificateAuthority, CertificateSubject, IssuedCertificate, Key
 use crate::directory::PrivateDirectory;
 use crate::ensemble::{Ensemble, Member};
 use anyhow::{Context, Result, bail};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::time::SystemTime;
 use zooid_proto::Secret;
 use zooid_tls::CertificateSummary;
@@ -212,8 +212,32 @@ fn known_member(directory: &PrivateDirectory) -> Option<String> {
     let mut others = names.filter(|name| name.ends_with(".pem") && name != CA_FILES[0]);
     others.find_map(|name| {
         let text = directory.read(&name).ok()??;
-        let chain = zooid_tls::stores::trusted(text.as_bytes(), &Secret::default()).ok()?;
-        let names = CertificateSummary::of(chain.first()?)?.names.into_iter();
+        let names = names_in(text.as_bytes())?;
         names.into_iter().find(|name| !name.contains('*'))
     })
+}
+
+/// Returns the names that a member's certificate in `dir` has besides `names`.
+///
+/// # Errors
+/// The certificate exists, but cannot be read.
+pub fn omitted_names(dir: &Path, names: &[String]) -> Result<Vec<String>> {
+    let path = dir.join(file_name(&CertificateSubject::Member(names.to_vec())) + ".pem");
+    let context = || {
+        format!(
+            "cannot read the names in {}: --replace-names ignores them",
+            path.display()
+        )
+    };
+    let mut old = match std::fs::read(&path) {
+        Err(error) if error.kind() == std::io::ErrorKind::NotFound => Vec::new(),
+        pem => names_in(&pem.with_context(context)?).with_context(context)?,
+    };
+    old.retain(|old| !names.iter().any(|name| name.eq_ignore_ascii_case(old)));
+    Ok(old)
+}
+
+fn names_in(pem: &[u8]) -> Option<Vec<String>> {
+    let chain = zooid_tls::stores::trusted(pem, &Secret::default()).ok()?;
+    Some(CertificateSummary::of(chain.first()?)?.names)
 }

@@ -1,5 +1,7 @@
 //! Issues certificates for an ensemble and diagnoses TLS failures.
 
+#![cfg_attr(not(feature = "internal"), allow(dead_code, unreachable_pub))]
+
 mod ca;
 pub mod check;
 mod check_config;
@@ -7,6 +9,9 @@ mod directory;
 mod ensemble;
 mod handshake;
 mod init;
+#[cfg(feature = "internal")]
+#[doc(hidden)]
+pub mod internal;
 pub mod names;
 mod report;
 

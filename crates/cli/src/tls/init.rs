@@ -38,15 +38,36 @@ pub(super) struct InitArgs {
     /// Generate RSA keys, for clients that do not support elliptic curves.
     #[arg(long)]
     rsa: bool,
-    /// Reissue existing certificates from the CA in --dir. The old files are kept with a numeric suffix.
+    /// Reissue existing certificates from the CA in --dir. They keep their names, and the old files get a numeric suffix.
     #[arg(long)]
     renew: bool,
+    /// With --renew, drop the names that --member omits.
+    #[arg(long, requires = "renew")]
+    replace_names: bool,
 }
 
 pub(super) fn run(args: &InitArgs) -> Result<ExitCode> {
+    let mut members = args.member.clone();
+    for member in members.iter_mut().filter(|_| args.renew) {
+        let CertificateSubject::Member(names) = member else {
+            continue;
+        };
+        match (
+            zooid_pki::internal::omitted_names(&args.dir, names),
+            args.replace_names,
+        ) {
+            (omitted, false) => names.extend(omitted?),
+            (Ok(omitted), true) if !omitted.is_empty() => crate::output::print_error(&format!(
+                "zooid: warning: the new certificate of {} drops {}",
+                names[0],
+                omitted.join(", ")
+            )),
+            _ => {}
+        }
+    }
     let outcome = zooid_pki::init(&InitOptions {
         dir: args.dir.clone(),
-        members: args.member.clone(),
+        members,
         clients: args.client.clone(),
         ensemble: args.ensemble.clone(),
         days: args.days,
