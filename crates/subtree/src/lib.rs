@@ -27,6 +27,7 @@ pub mod outline;
 pub mod path;
 pub mod quota;
 mod read;
+mod sample;
 pub mod sequence;
 mod set_acl;
 mod source;

@@ -90,19 +90,31 @@ impl Usage {
 
     /// Adds a node. Nodes outside the root are ignored.
     pub fn add(&mut self, path: &str, data_length: u64) {
+        if relative(path, &self.root).is_some() {
+            self.largest.offer(data_length, path);
+            self.add_size(
+                path,
+                Size {
+                    nodes: 1,
+                    bytes: data_length + path.len() as u64,
+                },
+            );
+        }
+    }
+
+    /// Adds to the subtree at `path` and to those that contain it.
+    pub(crate) fn add_size(&mut self, path: &str, Size { nodes, bytes }: Size) {
         let Some(rest) = relative(path, &self.root) else {
             return;
         };
-        let bytes = data_length + path.len() as u64;
-        self.total.nodes += 1;
+        self.total.nodes += nodes;
         self.total.bytes += bytes;
-        self.largest.offer(data_length, path);
         let prefix = path.len() - rest.len();
         let ends = rest.match_indices('/').skip(1).map(|(at, _)| at);
         let ends = ends.chain((!rest.is_empty()).then_some(rest.len()));
         for end in ends.take(self.depth) {
             let size = get_or_default(&mut self.subtrees, &path[..prefix + end]);
-            size.nodes += 1;
+            size.nodes += nodes;
             size.bytes += bytes;
         }
     }
@@ -114,7 +126,7 @@ impl Usage {
         }
     }
 
-    fn set_child_count(&mut self, path: &str, children: u64) {
+    pub(crate) fn set_child_count(&mut self, path: &str, children: u64) {
         self.widest.offer(children, path);
     }
 
