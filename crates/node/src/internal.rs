@@ -186,3 +186,7 @@ pub fn has_synchronised(shared: &ServerState) -> bool {
 pub fn is_local_token(credential: &Credential) -> bool {
     credential.name == LOCAL && !credential.is_stored
 }
+
+pub fn subject_matches(subject: &crate::limits::Subject, scheme: &str, name: &str) -> bool {
+    subject.matches(&[zooid_proto::records::Acl::new(0, scheme, name).id])
+}

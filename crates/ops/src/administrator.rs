@@ -1,6 +1,6 @@
 //! Gives an administrator a session and control requests on the members of an ensemble.
 
-mod member_tls;
+pub(crate) mod member_tls;
 
 use std::fmt;
 use std::pin::Pin;
@@ -312,6 +312,10 @@ impl Administrator {
                 result => result,
             }
         })
+    }
+
+    pub(crate) fn into_session_settings(self) -> (String, Security) {
+        (self.servers, self.security)
     }
 
     pub(crate) fn secure_port(&self) -> Option<u16> {

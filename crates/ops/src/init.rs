@@ -65,6 +65,10 @@ impl NewEnsemble {
                 !host.contains('*') && !ip.is_some_and(|ip| ip.is_unspecified()),
                 "{host} is a wildcard: use a name or address that the other members can connect to"
             );
+            ensure!(
+                host.parse::<u64>().is_err(),
+                "{host} is not a host name: list the hosts with spaces between them, as in `zooid init zk1 zk2 zk3`"
+            );
             let is_loopback = host == "localhost" || ip.is_some_and(|ip| ip.is_loopback());
             ensure!(
                 seen.insert(host.clone()) && (!is_loopback || hosts.len() == 1),

@@ -1,6 +1,8 @@
 //! Items for Zooid's own crates. They are not offered to other programs, and any release may change them.
 
+pub use crate::access_details::{add_access_details, known_users};
 pub use crate::backup::list::ListingWithKeys;
+pub use crate::limit_preview::{LimitPreview, canonical_subject};
 pub use crate::readable_secrets::check as check_readable_secrets;
 pub use crate::recover::choices::RecoveryChoices;
 pub use crate::restore::directory::RestoreChoices;
@@ -12,6 +14,41 @@ use zooid_health::{Finding, Survey};
 use crate::administrator::Administrator;
 use crate::recover::{Assessment, RecoverOptions, Recovery};
 use crate::restore::{BackupSource, DirectoryOptions, DirectoryRestoreResult, RestoreWarning};
+
+/// Finds the addresses of an ensemble.
+pub mod locate {
+    pub use crate::locate::{
+        current_addresses, first_serving, has_live_token, local_http, local_member, members,
+    };
+}
+
+/// The steps of a membership change that work on a roster.
+pub mod membership {
+    use crate::administrator::Administrator;
+    use crate::membership::{Change, PreparedChange, Roster};
+
+    pub fn addresses(roster: &Roster) -> &[(String, bool)] {
+        &roster.addresses
+    }
+
+    pub fn already_done(roster: &Roster, change: &Change) -> Option<String> {
+        roster.already_done(change)
+    }
+
+    pub async fn prepare(
+        admin: &Administrator,
+        roster: Roster,
+        change: &Change,
+        ca_dir: Option<&std::path::Path>,
+    ) -> anyhow::Result<PreparedChange> {
+        PreparedChange::with_roster(admin, roster, change, ca_dir).await
+    }
+}
+
+/// Whether the failures of a session list show that the ensemble has no quorum.
+pub fn lacks_quorum(failures: &[String]) -> bool {
+    failures.iter().any(|it| it == crate::sessions::NO_LEADER)
+}
 
 /// The steps of a migration that work on a [`Survey`].
 pub mod migrate {

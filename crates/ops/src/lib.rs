@@ -5,6 +5,7 @@
 
 #![cfg_attr(not(feature = "internal"), allow(dead_code, unreachable_pub))]
 
+mod access_details;
 pub mod accounts;
 pub mod administrator;
 pub mod backup;
@@ -25,7 +26,9 @@ pub mod internal;
 pub mod java_env;
 mod kept_membership;
 pub mod leadership;
+mod limit_preview;
 pub mod limits;
+mod locate;
 pub mod members;
 pub mod membership;
 pub mod migrate;

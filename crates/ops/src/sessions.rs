@@ -12,6 +12,9 @@ use zooid_runtime::control::sessions::{CloseSession, ListSessions, ListedSession
 
 use crate::administrator::{Administrator, Member};
 
+/// The last failure of a list that may be outdated.
+pub(crate) const NO_LEADER: &str = "recent changes: no member has a leader";
+
 /// Selects sessions by ID, client address or user.
 #[derive(Debug, Clone)]
 #[non_exhaustive]
@@ -79,7 +82,7 @@ pub async fn list(
         let stale = replies.extract_if(.., |(_, reply)| !reply.is_running);
         failures.extend(stale.map(|(member, _)| format!("{member}: it has no leader")));
     } else {
-        failures.push("recent changes: no member has a leader".to_owned());
+        failures.push(NO_LEADER.to_owned());
     }
     let since_ms = |one: &ListedSession| one.connection.as_ref().map(|it| it.since_ms);
     let mut by_id = BTreeMap::<i64, Session>::new();

@@ -24,9 +24,9 @@ use crate::{security, text};
 pub struct ConnectionArgs {
     /// Client addresses of the ensemble, with an optional chroot [env: ZOOID_SERVER] [default: localhost:2181].
     #[arg(long, value_name = "HOST:PORT,...")]
-    server: Option<String>,
+    pub(crate) server: Option<String>,
     #[command(flatten)]
-    session: SessionArgs,
+    pub(crate) session: SessionArgs,
 }
 
 /// The connection options without `--server`, for commands that name the servers with another flag.
@@ -173,6 +173,18 @@ impl SessionArgs {
     /// As for [`ConnectionArgs::resolve`].
     pub fn resolve(&self, servers: Option<&str>) -> anyhow::Result<Connection> {
         self.resolve_in(servers, &Environment::of_process())
+    }
+
+    /// Returns the servers that the context or the environment selects, without reading any credential.
+    pub(crate) fn selection(&self) -> Option<(String, crate::SettingOrigin)> {
+        let merged = layers::merge(
+            Profile::default(),
+            self.context.as_deref(),
+            &Environment::of_process(),
+        );
+        merged
+            .ok()
+            .map(|(profile, origin)| (profile.servers.unwrap_or_default(), origin))
     }
 
     fn resolve_in(

@@ -159,6 +159,30 @@ impl Context {
         servers
     }
 
+    /// Returns an administrator's context with other client addresses. Any other context may list a subset on purpose.
+    pub(crate) fn moved_to(&self, servers: &[String]) -> Option<Context> {
+        let old = zooid_client::servers(&self.server).ok()?;
+        if self.admin_file.is_none() || servers.is_empty() {
+            return None;
+        }
+        // The HTTP addresses follow only if they are one port on each of the old hosts.
+        let http_server = self.http_server.as_deref().and_then(|list| {
+            let scheme = list.find("://").map_or("", |at| &list[..at + 3]);
+            let port = list.rsplit(':').next()?.parse().ok()?;
+            let on = |servers: &[String]| {
+                let hosts = servers.iter().map(|it| zooid_probe::hosts::host_of(it));
+                Vec::from_iter(hosts.map(|host| format!("{scheme}{}", address::join(host, port))))
+                    .join(",")
+            };
+            (on(&old) == list).then(|| on(servers))
+        });
+        Some(Context {
+            server: servers.join(",") + crate::layers::chroot(&self.server).unwrap_or_default(),
+            http_server: http_server.or(self.http_server.clone()),
+            ..self.clone()
+        })
+    }
+
     /// Makes every path absolute, so that the context works from any directory.
     fn make_paths_absolute(&mut self) -> anyhow::Result<()> {
         let paths = [
@@ -371,10 +395,17 @@ impl ContextFile {
             .with_context(|| format!("context {name:?}"))?;
         context.make_paths_absolute()?;
         match self.contexts.iter_mut().find(|other| other.name == name) {
-            Some(existing) if replace => *existing = context,
+            Some(existing) if replace || *existing == context => *existing = context,
             Some(_) => bail!("context {name:?} already exists: use --force to replace it"),
             None => self.contexts.push(context),
         }
+        Ok(())
+    }
+
+    /// Unlike [`ContextFile::add`], this keeps paths that are relative to the file.
+    pub(crate) fn replace(&mut self, old: &Context, new: Context) -> anyhow::Result<()> {
+        let entry = self.contexts.iter_mut().find(|it| *it == old);
+        *entry.context("the context was changed meanwhile")? = new;
         Ok(())
     }
 

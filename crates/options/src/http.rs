@@ -74,6 +74,21 @@ impl HttpArgs {
         self.resolve_in(Environment::of_process())
     }
 
+    /// Selects a local member's HTTP port. Its token and CA apply unless a flag replaces them.
+    pub(crate) fn at_member(
+        &self,
+        server: String,
+        token: Option<PathBuf>,
+        ca: Option<PathBuf>,
+    ) -> HttpArgs {
+        HttpArgs {
+            server: vec![server],
+            admin_file: self.admin_file.clone().or(token),
+            tls_ca: self.tls_ca.clone().or(ca),
+            ..self.clone()
+        }
+    }
+
     pub(crate) fn resolve_in(
         &self,
         mut environment: Environment,

@@ -73,7 +73,7 @@ impl Subject {
         format!("{LIMITS}/{name}")
     }
 
-    pub(super) fn matches(&self, ids: &[Id<'_>]) -> bool {
+    pub(crate) fn matches(&self, ids: &[Id<'_>]) -> bool {
         let Some((scheme, name)) = self.0.split_once(':') else {
             return false;
         };

@@ -71,7 +71,7 @@ impl OtherHosts {
 }
 
 /// Returns the TLS settings of a local administrator. Other hosts are always verified.
-pub(super) fn for_all(
+pub(crate) fn for_all(
     config: &Config,
     own_host: String,
     given: Option<Tls>,

@@ -88,6 +88,8 @@ pub fn install(token: &JoinToken, file: &Path, data_dir: Option<&Path>) -> anyho
         check_data(config, file, &invitation)?;
     }
     check_host(own, &text)?;
+    adopt_new_disk(&config.data_dir, file)
+        .with_context(|| format!("cannot set the owner of {}", config.data_dir.display()))?;
     if keeps_settings {
         // Overrides and passwords can be in the data directory, and so be lost with the disk.
         let relocate = |path: &Path| {
@@ -142,6 +144,29 @@ pub fn install(token: &JoinToken, file: &Path, data_dir: Option<&Path>) -> anyho
     let installed = config.data_dir.join(INSTALLED_FILE);
     write(&installed, &token.id())?;
     share_with_server(&installed, &config.data_dir)
+}
+
+/// A new file system belongs to root. Gives it to the service's user, whose primary group owns the configuration `file`.
+fn adopt_new_disk(data_dir: &Path, file: &Path) -> std::io::Result<()> {
+    let (Ok(dir), Ok(file)) = (data_dir.metadata(), file.metadata()) else {
+        return Ok(());
+    };
+    if !rustix::process::geteuid().is_root() || dir.uid() != 0 || file.gid() == 0 {
+        return Ok(());
+    }
+    let is_empty = data_dir
+        .read_dir()?
+        .all(|it| it.is_ok_and(|it| it.file_name() == "lost+found"));
+    let accounts = std::fs::read_to_string("/etc/passwd").unwrap_or_default();
+    let users = accounts.lines().filter_map(|line| {
+        let mut ids = line.split(':').skip(2).map(|it| it.parse().ok());
+        ids.next()?.filter(|_| ids.next() == Some(Some(file.gid())))
+    });
+    if is_empty && let [user] = Vec::from_iter(users)[..] {
+        chown(data_dir, Some(user), Some(file.gid()))?;
+        std::fs::set_permissions(data_dir, Permissions::from_mode(0o750))?;
+    }
+    Ok(())
 }
 
 /// When root prepares the host for a service, gives a file in the data directory to that directory's

@@ -81,6 +81,8 @@ pub(super) struct Facts {
     pub(super) invited: BTreeMap<i64, Member>,
     /// The servers that replicate, including removed ones that still run.
     pub(super) learners: BTreeSet<i64>,
+    /// The servers whose removal a running member has seen.
+    pub(super) removed: BTreeSet<i64>,
     pub(super) standalone_enabled: bool,
     /// The reports of the members that have a backup location.
     pub(super) backups: BTreeMap<i64, BackupReport>,
@@ -165,6 +167,50 @@ impl Facts {
         (self.backups.get(&id)?.is_named && !stays).then(|| {
             format!("backup.member names server.{id}, so another member takes over the backup.")
         })
+    }
+
+    /// Describes the result of a change that an earlier command has finished. An ID that never existed is a mistake.
+    pub(super) fn already_done(&self, change: &Change) -> Option<String> {
+        let members = &self.membership.members;
+        let (newest, _) = members.last_key_value()?;
+        if self.membership.version == 0 || !is_quorum(&self.membership, &self.live) {
+            return None;
+        }
+        // Members forget a removal when they restart, but IDs are assigned in ascending order.
+        let has_left = |id: &i64| {
+            !members.contains_key(id)
+                && !self.invited.contains_key(id)
+                && (self.removed.contains(id) || (1..*newest).contains(id))
+        };
+        let live_at = |address: &str| {
+            members.values().find(|it| {
+                self.live.contains(&it.id) && at_address(it, address).is_ok_and(|new| new == **it)
+            })
+        };
+        let member = match change {
+            Change::Remove(id) if has_left(id) => {
+                return Some(format!("server.{id} is not a member"));
+            }
+            Change::ReplaceHost(id, address) if has_left(id) => live_at(address)?,
+            Change::ChangeAddress(id, address) => live_at(address).filter(|it| it.id == *id)?,
+            Change::Add {
+                address,
+                id,
+                observer,
+                group,
+            } => live_at(address).filter(|it| {
+                id.is_none_or(|id| id == it.id)
+                    && *observer == (it.role == Role::Observer)
+                    && group.is_none_or(|group| {
+                        self.membership
+                            .groups
+                            .get(&group)
+                            .is_some_and(|ids| ids.contains(&it.id))
+                    })
+            })?,
+            _ => return None,
+        };
+        Some(format!("server.{}={member} is already a member", member.id))
     }
 
     fn steps(&self, change: &Change) -> anyhow::Result<Plan> {

@@ -45,7 +45,15 @@ impl PreparedChange {
         change: &Change,
         ca_dir: Option<&Path>,
     ) -> anyhow::Result<PreparedChange> {
-        let roster = Roster::read(admin).await?;
+        PreparedChange::with_roster(admin, Roster::read(admin).await?, change, ca_dir).await
+    }
+
+    pub(crate) async fn with_roster(
+        admin: &Administrator,
+        roster: Roster,
+        change: &Change,
+        ca_dir: Option<&Path>,
+    ) -> anyhow::Result<PreparedChange> {
         let plan = roster.facts.plan(change, resolve)?;
         let mut prepared = PreparedChange {
             roster,

@@ -9,7 +9,7 @@ use zooid_health::internal::{EnsembleView, backup_of};
 use zooid_health::{Presence, ProbeFailure};
 use zooid_runtime::control::membership::{GetMembership, MembershipState};
 
-use super::plan::Facts;
+use super::plan::{Change, Facts};
 use crate::administrator::{self, Administrator, CallError};
 
 /// The members and the invited servers of an ensemble.
@@ -20,6 +20,7 @@ pub struct Roster {
     /// Why the other members do not.
     pub(super) failures: Vec<(administrator::Member, CallError)>,
     states: BTreeMap<i64, &'static str>,
+    pub(crate) addresses: Vec<(String, bool)>,
 }
 
 /// One row of `zooid member list`.
@@ -87,6 +88,10 @@ impl Roster {
             };
             states.extend(id.map(|id| (id, state)));
         }
+        facts.removed = survey
+            .reports()
+            .flat_map(|(_, own)| own.removed.clone())
+            .collect();
         facts.leader = survey.leader().and_then(|(member, _)| member.id);
 
         let (mut contacts, mut failures) = (BTreeMap::new(), Vec::new());
@@ -122,6 +127,7 @@ impl Roster {
             contacts,
             failures,
             states,
+            addresses: crate::locate::current_addresses(&survey),
         })
     }
 
@@ -144,6 +150,10 @@ impl Roster {
             address: member.to_string(),
         });
         rows.collect()
+    }
+
+    pub(crate) fn already_done(&self, change: &Change) -> Option<String> {
+        self.facts.already_done(change)
     }
 
     /// Explains why members do not accept control requests.
