@@ -23,7 +23,7 @@ use crate::text::{self, ColumnAlignment, table};
 /// On a member's host, the server's user and root are already administrators, with --config or --data-dir. Create the
 /// first credential there.
 #[derive(Args)]
-#[command(after_help = "Example:\n  zooid admin create alice --config zoo.cfg")]
+#[command(after_help = "Example:\n  zooid admin add alice --config zoo.cfg")]
 pub(crate) struct AdminCommandArgs {
     #[command(subcommand)]
     command: AdminCommand,
@@ -32,9 +32,10 @@ pub(crate) struct AdminCommandArgs {
 #[derive(Subcommand)]
 enum AdminCommand {
     /// Create an administrator, and write its secret to a file.
+    #[command(name = "add", visible_alias = "create")]
     #[command(after_help = "Examples:
-  zooid admin create alice -c zoo.cfg
-  zooid admin create oncall --for 12h --context prod")]
+  zooid admin add alice -c zoo.cfg
+  zooid admin add oncall --for 12h --context prod")]
     Create {
         /// Name of the administrator, as the audit log will show it.
         name: String,
@@ -49,6 +50,7 @@ enum AdminCommand {
     },
     /// List the administrators.
     #[command(after_help = "Example:\n  zooid admin list --context prod")]
+    #[command(visible_alias = "ls")]
     List {
         /// Print one JSON array instead of text.
         #[arg(long)]
@@ -57,13 +59,19 @@ enum AdminCommand {
         admin: AdminArgs,
     },
     /// Revoke an administrator, also in its open sessions.
-    #[command(after_help = "Example:\n  zooid admin rm alice -c zoo.cfg")]
-    Rm {
-        /// Name of the administrator.
-        name: String,
-        #[command(flatten)]
-        admin: AdminArgs,
-    },
+    #[command(after_help = "Example:\n  zooid admin remove alice -c zoo.cfg")]
+    Remove(RemoveArgs),
+    /// Like remove, but exits with 1 if there is no such administrator.
+    #[command(hide = true)]
+    Rm(RemoveArgs),
+}
+
+#[derive(Args)]
+struct RemoveArgs {
+    /// Name of the administrator.
+    name: String,
+    #[command(flatten)]
+    admin: AdminArgs,
 }
 
 fn lifetime(text: &str) -> Result<Duration, String> {
@@ -113,12 +121,30 @@ pub(crate) fn run(args: AdminCommandArgs) -> anyhow::Result<ExitCode> {
                 false => print(&list_text(all))?,
             }
         }
-        AdminCommand::Rm { name, admin } => {
-            warn_of_members(&admin.run(async |admin| accounts::revoke(admin, &name).await)?);
-            print(&format!("Revoked administrator {name}.\n"))?;
-        }
+        AdminCommand::Remove(args) => remove(&args, false)?,
+        AdminCommand::Rm(args) => remove(&args, true)?,
     }
     Ok(ExitCode::SUCCESS)
+}
+
+fn remove(RemoveArgs { name, admin }: &RemoveArgs, must_exist: bool) -> anyhow::Result<()> {
+    admin.run(async |admin| {
+        if !must_exist
+            && accounts::list(admin)
+                .await?
+                .0
+                .iter()
+                .all(|one| one.name != *name)
+        {
+            // Without a quorum, the list may be outdated.
+            admin.session().await?;
+            return Ok(print(&format!(
+                "Nothing to do: there is no administrator {name}.\n"
+            ))?);
+        }
+        warn_of_members(&accounts::revoke(admin, name).await?);
+        Ok(print(&format!("Revoked administrator {name}.\n"))?)
+    })
 }
 
 fn create(

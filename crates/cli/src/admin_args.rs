@@ -2,16 +2,15 @@
 
 use std::path::PathBuf;
 
-use anyhow::{anyhow, ensure};
+use anyhow::ensure;
 use clap::Args;
-use zooid_config::{Config, examine};
 use zooid_ops::administrator::Administrator;
+use zooid_options::internal::split;
 use zooid_options::{Connection, ConnectionArgs, SettingOrigin};
-use zooid_proto::defaults;
 
 use crate::executor::block_on;
 use crate::output::print_error;
-use crate::server_config::ServeArgs;
+use crate::target::{find_config, has_login, without_current_context};
 
 #[derive(Args)]
 pub(crate) struct AdminArgs {
@@ -64,32 +63,30 @@ impl AdminArgs {
         self.config.is_some() || self.data_dir.is_some()
     }
 
-    /// The current context does not apply to a local member, which may belong to another ensemble.
     pub(crate) fn connection(&self) -> anyhow::Result<Connection> {
-        let servers = self
-            .names_local_member()
-            .then(|| format!("{}/", defaults::SERVER));
-        self.connection.resolve_at(servers.as_deref())
+        match self.names_local_member() {
+            true => without_current_context(split(&self.connection).1),
+            false => self.connection.resolve(),
+        }
     }
 
     /// Returns the local administrator, unless the user has selected servers or a login.
     pub(crate) fn local(&self, connection: &Connection) -> Option<anyhow::Result<Administrator>> {
-        let has_login = !connection.auth.is_empty() || connection.security.login.is_some();
         let is_local = self.names_local_member()
-            || connection.servers_origin == SettingOrigin::Default && !has_login;
-        is_local
-            .then(|| Administrator::local(self.local_config()?, connection.security.tls.clone()))
+            || connection.servers_origin == SettingOrigin::Default && !has_login(connection);
+        is_local.then(|| {
+            Administrator::local(
+                find_config(self.config.clone(), self.data_dir.clone())?,
+                connection.security.tls.clone(),
+            )
+        })
     }
 
-    fn local_config(&self) -> anyhow::Result<Config> {
-        let server = ServeArgs {
-            config: self.config.clone(),
-            data_dir: self.data_dir.clone(),
-            ..ServeArgs::default()
-        };
-        let examined = examine(server.found().0);
-        let problems = Vec::from_iter(examined.problems.iter().map(ToString::to_string));
-        examined.config.ok_or_else(|| anyhow!(problems.join("; ")))
+    /// Updates the selected context with the members' addresses.
+    pub(crate) fn update_context(&self, members: &[(String, bool)]) {
+        if !self.names_local_member() {
+            crate::context_update::follow(&self.connection, members);
+        }
     }
 }
 

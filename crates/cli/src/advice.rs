@@ -3,6 +3,15 @@
 use zooid_client::{Error, ErrorCode, FailedAttempt};
 use zooid_proto::internal::connect_reason as reason;
 
+const UNRESOLVED: [&str; 2] = ["lookup", "name or service"];
+
+/// Whether a retry can help: no server accepted the connection, and some host name resolves.
+pub(crate) fn may_pass(error: &anyhow::Error) -> bool {
+    let resolves =
+        |attempt: &FailedAttempt| !UNRESOLVED.iter().any(|word| attempt.reason.contains(word));
+    matches!(error.downcast_ref(), Some(Error::Connect { attempts }) if attempts.iter().any(resolves))
+}
+
 /// Returns what to check after a failed connection attempt, unless its reason says so already.
 pub(crate) fn for_attempt(attempt: &FailedAttempt) -> Option<&'static str> {
     // Literals match the text of the operating system, or of any TLS filter.
@@ -18,7 +27,7 @@ pub(crate) fn for_attempt(attempt: &FailedAttempt) -> Option<&'static str> {
     } else if attempt.refused {
         "Nothing listens there. Check that the server is running (`zooid serve` starts one) and \
          that the port is its clientPort; --server HOST:PORT names another server."
-    } else if says(&["lookup", "name or service"]) {
+    } else if says(&UNRESOLVED) {
         "The host name does not resolve. Check its spelling, or use an IP address."
     } else if says(&[reason::CLOSED, "reset"]) {
         "The server closed the connection. Check in its log that it is serving, that the port is its \

@@ -1,6 +1,7 @@
 //! Rewrites the command line before parsing: script names, one-dash options and the data commands.
 
 use std::ffi::OsString;
+use std::io::{IsTerminal as _, stdout};
 use std::path::{Path, PathBuf};
 
 use zooid_options::ConnectionArgs;
@@ -37,10 +38,30 @@ pub(crate) fn normalize(mut words: Vec<OsString>) -> Vec<OsString> {
     words
 }
 
+/// Like [`ConnectionArgs::option`], and includes `-c` and `--config`.
+fn target_option(word: &str) -> Option<(String, bool)> {
+    match word {
+        "-c" | "--config" => Some(("--config".to_owned(), true)),
+        _ if word.starts_with("--config=") => Some((word.to_owned(), false)),
+        _ => ConnectionArgs::option(word),
+    }
+}
+
+/// `create -c` makes a container, unless an existing `.cfg` file follows that is not the node's path.
+fn creates_container(words: &[OsString], next: Option<&OsString>) -> bool {
+    let file = next
+        .map(Path::new)
+        .filter(|it| it.extension() == Some("cfg".as_ref()) && it.is_file());
+    let has_path = words[2..]
+        .iter()
+        .any(|it| Some(it) != next && Path::new(it).has_root());
+    words[1] == "create" && !(file.is_some() && has_path)
+}
+
 /// Moves connection options behind the command's name, so that `zooid --context X get /a` works as with kubectl.
 fn move_leading_options(words: &mut Vec<OsString>) {
     let (mut options, mut start) = (Vec::new(), 1);
-    let option_at = |index: usize| ConnectionArgs::option(words.get(index)?.to_str()?);
+    let option_at = |index: usize| target_option(words.get(index)?.to_str()?);
     while let Some((option, has_value)) = option_at(start) {
         options.push(option.into());
         options.extend(words.get(start + 1).filter(|_| has_value).cloned());
@@ -81,12 +102,17 @@ fn to_shell(words: Vec<OsString>) -> Vec<OsString> {
     let (program, name) = (words[0].clone(), words[1].clone());
     let mut options = vec![program.clone(), "cli".into()];
     let mut command = vec![name.clone()];
-    let mut words = words.into_iter().skip(2);
+    if name == "create" && !stdout().is_terminal() {
+        command.push("--print-path".into());
+    }
+    let (all, mut words) = (&words, words[2..].iter().cloned().peekable());
     while let Some(word) = words.next() {
         let text = word.to_str().unwrap_or_default();
         // Other words with one dash are the command's own options, or its data.
-        let is_candidate = text.starts_with("--") || text == "-server";
-        match ConnectionArgs::option(text).filter(|_| is_candidate) {
+        let is_candidate = text.starts_with("--")
+            || text == "-server"
+            || text == "-c" && !creates_container(all, words.peek());
+        match target_option(text).filter(|_| is_candidate) {
             Some((option, true)) => match words.next() {
                 Some(value) => options.extend([option.into(), value]),
                 // The shell reports the missing value.

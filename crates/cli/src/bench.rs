@@ -1,6 +1,7 @@
 //! `zooid bench`: generates load on a ZooKeeper server and reports throughput and latency.
 
 use crate::output;
+use crate::target::{Reach, Target};
 use anyhow::{Context as _, bail};
 use clap::{Args, ValueEnum};
 use std::io::{IsTerminal, Read};
@@ -8,6 +9,7 @@ use std::process::ExitCode;
 use std::time::Duration;
 use zooid_bench::{BenchConfig, BenchResult, Operation, report};
 use zooid_model::units;
+use zooid_ops::internal::locate::first_serving;
 use zooid_options::{Connection, SessionArgs, SettingOrigin};
 use zooid_probe::diagnose_port;
 
@@ -16,7 +18,7 @@ const DEFAULT_SESSION_TIMEOUT: Duration = Duration::from_secs(30);
 
 #[derive(Args)]
 pub(crate) struct BenchArgs {
-    /// The server to measure [env: ZOOID_SERVER] [default: 127.0.0.1:2181].
+    /// The server to measure. Of a context's or a file's members, it is the first that serves [env: ZOOID_SERVER] [default: 127.0.0.1:2181].
     #[arg(short, long, value_name = "HOST:PORT")]
     server: Option<String>,
     /// The requests to send.
@@ -89,6 +91,9 @@ pub(crate) struct BenchArgs {
     /// Print one line of JSON instead of a table.
     #[arg(long)]
     json: bool,
+    /// Find the ensemble and its TLS settings in a member's zoo.cfg.
+    #[arg(long, value_name = "FILE", help_heading = "Connection")]
+    config: Option<std::path::PathBuf>,
     #[command(flatten)]
     session: SessionArgs,
 }
@@ -192,7 +197,19 @@ impl BenchArgs {
 
 /// Runs the benchmark. The exit code is 1 if any request failed.
 pub(crate) fn run(args: BenchArgs) -> anyhow::Result<ExitCode> {
-    let connection = args.session.resolve(args.server.as_deref())?;
+    let target = Target {
+        config: args.config.as_deref(),
+        servers: args.server.as_deref(),
+        session: &args.session,
+    };
+    let mut connection = target.resolve(Reach::AllMembers)?;
+    if args.server.is_none() && connection.servers.contains(',') {
+        let member = crate::executor::block_on(first_serving(
+            &connection.servers,
+            connection.security.tls.as_ref(),
+        ))??;
+        connection.servers = member.sample.address + connection.chroot().unwrap_or_default();
+    }
     let plan = args.plan(&connection)?;
     let runtime = tokio::runtime::Builder::new_multi_thread()
         .enable_all()

@@ -7,9 +7,25 @@ use zooid_server::StartError;
 use zooid_store::StoreError;
 
 /// Prints the report. The exit code is the one that `zooid serve` would fail with, or 0.
-pub(crate) fn run(sources: ConfigSources) -> ExitCode {
+pub(crate) fn run(sources: ConfigSources, json: bool) -> ExitCode {
     let report = zooid_config::check_with(sources, inspect);
-    crate::output::printed(&report.text, ExitCode::from(report.exit_code))
+    let lines =
+        |prefix| Vec::from_iter(report.text.lines().filter_map(|it| it.strip_prefix(prefix)));
+    let text = match json {
+        false => report.text.clone(),
+        true => {
+            let object = serde_json::json!({
+                "valid": report.exit_code == 0,
+                "errors": lines("error: "),
+                "dangers": lines("DANGER: "),
+                "warnings": lines("warning: "),
+                "notes": lines("note: "),
+                "settings": lines("  "),
+            });
+            format!("{object:#}\n")
+        }
+    };
+    crate::output::printed(&text, ExitCode::from(report.exit_code))
 }
 
 /// Runs the checks that depend on the environment, such as directories and certificates.

@@ -26,6 +26,7 @@ pub(crate) struct ContextArgs {
 #[derive(Subcommand)]
 enum ContextCommand {
     /// Add a context. This does not make it the current one.
+    #[command(visible_alias = "create")]
     Add {
         #[command(flatten)]
         context: Box<Context>,
@@ -46,14 +47,14 @@ enum ContextCommand {
     #[command(alias = "show")]
     Current,
     /// List the contexts. An asterisk marks the current one.
-    #[command(alias = "ls")]
+    #[command(visible_alias = "ls")]
     List {
         /// Print a JSON array instead of a table.
         #[arg(long)]
         json: bool,
     },
     /// Remove a context.
-    #[command(alias = "rm")]
+    #[command(visible_alias = "rm")]
     Remove {
         /// Name of the context.
         name: String,

@@ -11,13 +11,14 @@ use zooid_client::{Client, Options};
 use zooid_config::{LogFormat, MessagesConfig};
 use zooid_dns::{Name, Strategy, Zone, domain};
 use zooid_model::units;
-use zooid_options::{Connection, ConnectionArgs};
+use zooid_options::Connection;
 use zooid_proto::path;
 use zooid_server::systemd;
 
 use crate::logging;
 use crate::retry::outlast;
 use crate::signals;
+use crate::target::{Reach, TargetArgs};
 
 /// A short timeout makes the client fail over sooner.
 const SESSION_TIMEOUT: Duration = Duration::from_secs(10);
@@ -72,7 +73,7 @@ pub(crate) struct DnsArgs {
     #[arg(long, value_name = "LEVEL")]
     log: Option<String>,
     #[command(flatten)]
-    connection: ConnectionArgs,
+    connection: TargetArgs,
 }
 
 #[derive(Debug, Clone, Copy, ValueEnum)]
@@ -140,7 +141,7 @@ pub(crate) fn run(args: &DnsArgs) -> anyhow::Result<ExitCode> {
     let metrics = args.metrics.as_deref();
     let metrics = metrics.map(|text| zooid_http::probe::address("--metrics", text));
     let metrics = metrics.transpose()?;
-    let connection = args.connection.resolve()?;
+    let connection = args.connection.resolve(Reach::AllMembers)?;
     let zone = args.zone();
     if zone.name_servers.is_empty() && zone.addresses.is_empty() {
         tracing::warn!(

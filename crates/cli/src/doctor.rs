@@ -32,7 +32,7 @@ use crate::server_config::Properties;
 /// Exit codes: 0, healthy; 1, at least one warning; 2, unavailable, unknown or invalid arguments.
 #[derive(Args)]
 #[command(after_help = "Examples:
-  zooid doctor zk1:2181                          check the ensemble that zk1 belongs to
+  zooid doctor --context prod                    check an ensemble
   zooid doctor -c zoo.cfg                        also validate the configuration file
   zooid doctor -c zoo.cfg --bundle zooid.tar.gz  write an archive for a bug report")]
 pub(crate) struct DoctorArgs {
@@ -61,14 +61,15 @@ fn doctor(args: &DoctorArgs) -> anyhow::Result<u8> {
             path.display()
         );
     }
-    let (mut prober, admin) = args.ensemble.prober_and_administrator()?;
+    let (mut prober, connection) = args.ensemble.prober()?;
+    let admin = args.ensemble.administrator(&connection);
     let config = args.ensemble.config.as_deref();
     let config_file = config.map(validate);
     let mut further = Vec::from_iter(certificate_files(&args.ensemble));
     let readable = (args.ensemble.local_config()).map(|config| check_readable_secrets(&config));
     further.extend(readable.into_iter().flatten().map(|it| ("exposure", it)));
     let (survey, plaintext, open) = block_on(async {
-        let survey = prober.survey().await;
+        let survey = args.ensemble.survey(&mut prober, &connection).await;
         let plaintext = check_exposure(&prober, &survey).await;
         let open = open_subtrees(&survey, admin, prober.security()).await;
         (survey, plaintext, open)

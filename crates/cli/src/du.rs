@@ -1,6 +1,7 @@
 //! `zooid du`: reports the largest subtrees, the widest nodes and the largest nodes.
 
 use std::fmt::Write as _;
+use std::net::{SocketAddr, ToSocketAddrs as _};
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::time::Duration;
@@ -11,29 +12,39 @@ use serde::Serialize;
 use zooid_client::Options;
 use zooid_config::ConfigSources;
 use zooid_node::recover::Recovery;
-use zooid_options::{Connection, ConnectionArgs};
+use zooid_options::Connection;
+use zooid_probe::DEFAULT_TIMEOUT;
+use zooid_probe::internal::observe;
 use zooid_proto::records::Acl;
 use zooid_store::recover::recover;
 use zooid_store::snapshot::{SnapshotNode, SnapshotSink, read_file};
 use zooid_store::{DataDirs, FileSystem as _, OsFileSystem};
 use zooid_subtree::Walker;
+use zooid_subtree::internal::estimate_usage;
 use zooid_subtree::usage::{Size, Usage};
 
 use crate::progress::ProgressBar;
+use crate::target::{Reach, TargetArgs};
 use crate::text::{self, ColumnAlignment, table};
 use crate::{executor, output, server_config};
 
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(5);
+/// Without `--max-nodes`, a larger subtree of a Zooid server is sampled. Reading this many takes five seconds.
+const MAX_EXACT_NODES: usize = 50_000;
+const SAMPLE_NODES: usize = 20_000;
+/// The default of `--max-nodes` for a server that cannot be sampled.
+const MAX_WALKED_NODES: usize = 1_000_000;
 /// The width of the tables.
 const WIDTH: usize = 80;
 
 /// Show the largest subtrees, the widest nodes and the largest nodes.
 ///
-/// From a server, it lists the children of each node but reads no data. With --file, it needs no server.
+/// From a server, it lists the children of each node but reads no data. If a Zooid server has more nodes than
+/// --max-nodes, it estimates the sizes from a sample of each directory. With --file, it is exact and needs no server.
 #[derive(Args)]
 #[command(after_help = "Examples:
-  zooid du                                    the server on this host
-  zooid du zk1:2181 /app --depth 2            two levels below /app
+  zooid du                                    the current context, or the server on this host
+  zooid du /app --depth 2 -c zoo.cfg          two levels below /app
   zooid du --file /var/lib/zookeeper          a data directory, even while its server runs
   zooid du --file snapshot.1200000003 --json | jq -r '.widest[0].path'")]
 pub(crate) struct DuArgs {
@@ -41,7 +52,7 @@ pub(crate) struct DuArgs {
     #[arg(value_name = "HOST:PORT,...|PATH")]
     targets: Vec<String>,
     /// Read a snapshot, or a data directory including its transaction log.
-    #[arg(short, long, value_name = "FILE", conflicts_with = "server")]
+    #[arg(short, long, value_name = "FILE", conflicts_with_all = ["server", "config"])]
     file: Option<PathBuf>,
     /// Directory of the transaction log (dataLogDir), if it is separate.
     #[arg(long, value_name = "DIR", requires = "file")]
@@ -55,9 +66,9 @@ pub(crate) struct DuArgs {
     /// Number of lines in each list.
     #[arg(short = 'n', long, value_name = "LINES", default_value_t = 10)]
     top: usize,
-    /// Maximum number of nodes to read from a server.
-    #[arg(long, value_name = "NODES", default_value_t = 1_000_000)]
-    max_nodes: usize,
+    /// Maximum number of nodes to read from a server [default: 50000, or 1000000 from Apache ZooKeeper].
+    #[arg(long, value_name = "NODES")]
+    max_nodes: Option<usize>,
     /// Maximum number of nodes to read per second from a server.
     #[arg(long, value_name = "PER_SECOND", default_value_t = 10_000, value_parser = clap::value_parser!(u32).range(1..))]
     rate: u32,
@@ -65,7 +76,7 @@ pub(crate) struct DuArgs {
     #[arg(long)]
     json: bool,
     #[command(flatten)]
-    connection: ConnectionArgs,
+    connection: TargetArgs,
 }
 
 pub(crate) fn run(mut args: DuArgs) -> anyhow::Result<ExitCode> {
@@ -85,10 +96,13 @@ pub(crate) fn run(mut args: DuArgs) -> anyhow::Result<ExitCode> {
     args.path = text::without_trailing_slash(&args.path).to_owned();
     zooid_proto::path::validate(&args.path).with_context(|| format!("--path {:?}", args.path))?;
     let mut usage = Usage::new(&args.path, args.depth, args.top);
-    let source = match &args.file {
-        Some(file) => from_file(file, &args, &mut usage)?,
+    let (source, is_estimate) = match &args.file {
+        Some(file) => (from_file(file, &args, &mut usage)?, false),
         None => {
-            let connection = args.connection.resolve_at(servers)?;
+            let connection = args
+                .connection
+                .target(servers)?
+                .resolve(Reach::LocalFirst)?;
             executor::block_on(from_server(&connection, &args, &mut usage))??
         }
     };
@@ -96,18 +110,19 @@ pub(crate) fn run(mut args: DuArgs) -> anyhow::Result<ExitCode> {
         bail!("{source} has no node {}", text::shown(&args.path));
     }
     match args.json {
-        true => output::print_json(&Report::new(&source, &args.path, &usage))?,
-        false => output::print(&format_report(&source, &args.path, &usage))?,
+        true => output::print_json(&Report::new(&source, &args.path, &usage, is_estimate))?,
+        false => output::print(&format_report(&source, &args.path, &usage, is_estimate))?,
     }
     Ok(ExitCode::SUCCESS)
 }
 
-/// Walks breadth-first, so that a truncated walk still covers the upper levels. Returns the server.
+/// Walks breadth-first, so that a truncated walk still covers the upper levels. Returns the server, and whether
+/// the sizes are estimates.
 async fn from_server(
     connection: &Connection,
     args: &DuArgs,
     usage: &mut Usage,
-) -> anyhow::Result<String> {
+) -> anyhow::Result<(String, bool)> {
     let options = Options {
         patience: Duration::ZERO,
         read_only: true,
@@ -115,13 +130,52 @@ async fn from_server(
     };
     let client = connection.connect(options).await?;
     let server = client.server().map(|address| address.to_string());
-    let walker = Walker::new(&client, &args.path)
-        .allow_missing_root()
-        .rate_limit(args.rate)
-        .breadth_first(args.max_nodes);
-    usage.add_walk(walker, &mut ProgressBar::start()).await?;
+    let sample = args.max_nodes.unwrap_or(SAMPLE_NODES);
+    let is_estimate = is_zooid(connection, client.server()).await
+        && client
+            .all_children_number(&args.path)
+            .await
+            .is_ok_and(|count| count as usize >= args.max_nodes.unwrap_or(MAX_EXACT_NODES));
+    let progress = &mut ProgressBar::start();
+    if is_estimate {
+        estimate_usage(
+            &client,
+            &args.path,
+            sample as u64,
+            args.rate,
+            usage,
+            progress,
+        )
+        .await?;
+    } else {
+        let walker = Walker::new(&client, &args.path)
+            .allow_missing_root()
+            .rate_limit(args.rate)
+            .breadth_first(args.max_nodes.unwrap_or(MAX_WALKED_NODES));
+        usage.add_walk(walker, progress).await?;
+    }
     let _ = tokio::time::timeout(CLOSE_TIMEOUT, client.close()).await;
-    Ok(server.unwrap_or_else(|| connection.servers.clone()))
+    Ok((
+        server.unwrap_or_else(|| connection.servers.clone()),
+        is_estimate,
+    ))
+}
+
+async fn is_zooid(connection: &Connection, server: Option<SocketAddr>) -> bool {
+    // TLS needs the server's name.
+    let mut names = zooid_client::servers(&connection.servers)
+        .into_iter()
+        .flatten();
+    let Some(name) = names.find(|name| {
+        name.to_socket_addrs()
+            .into_iter()
+            .flatten()
+            .any(|it| Some(it) == server)
+    }) else {
+        return false;
+    };
+    let member = observe(&name, connection.security.tls.as_ref(), DEFAULT_TIMEOUT).await;
+    member.report.as_ref().is_ok_and(|it| it.kind.is_zooid())
 }
 
 /// Streams a snapshot, or recovers a data directory without changing it. Returns the path that was read.
@@ -176,7 +230,7 @@ impl SnapshotSink for UsageSink<'_> {
     }
 }
 
-fn format_report(source: &str, root: &str, usage: &Usage) -> String {
+fn format_report(source: &str, root: &str, usage: &Usage, is_estimate: bool) -> String {
     let mut out = format!(
         "{}: {} nodes below {}, {} of data and paths\n",
         text::shown(source),
@@ -184,6 +238,13 @@ fn format_report(source: &str, root: &str, usage: &Usage) -> String {
         text::shown(root),
         text::bytes(usage.total.bytes)
     );
+    if is_estimate {
+        let read = usage.total.nodes - usage.unvisited;
+        let _ = writeln!(
+            out,
+            "Sizes are estimated from {read} nodes, and the lists may miss others.\nFor exact results, raise --max-nodes or use --file."
+        );
+    }
     let subtrees = usage.subtrees().into_iter();
     let subtrees: Vec<_> = subtrees
         .map(|(path, size)| {
@@ -223,7 +284,7 @@ fn format_report(source: &str, root: &str, usage: &Usage) -> String {
             usage.unreadable
         );
     }
-    if usage.unvisited > 0 {
+    if usage.unvisited > 0 && !is_estimate {
         let _ = writeln!(
             out,
             "\n! at least {} nodes were not read\n  -> raise --max-nodes, or select a subtree with --path",
@@ -237,6 +298,7 @@ fn format_report(source: &str, root: &str, usage: &Usage) -> String {
 #[derive(Serialize)]
 struct Report<'a> {
     bytes: u64,
+    estimated: bool,
     largest: Vec<RankingEntry<'a>>,
     nodes: u64,
     not_read: u64,
@@ -257,12 +319,13 @@ enum RankingEntry<'a> {
 }
 
 impl<'a> Report<'a> {
-    fn new(source: &'a str, path: &'a str, usage: &'a Usage) -> Report<'a> {
+    fn new(source: &'a str, path: &'a str, usage: &'a Usage, estimated: bool) -> Report<'a> {
         let subtree = |(path, Size { nodes, bytes })| RankingEntry::Subtree { bytes, nodes, path };
         let wide = |(children, path)| RankingEntry::Wide { children, path };
         let large = |(bytes, path)| RankingEntry::Large { bytes, path };
         Report {
             bytes: usage.total.bytes,
+            estimated,
             largest: usage.largest().into_iter().map(large).collect(),
             nodes: usage.total.nodes,
             not_read: usage.unvisited,

@@ -1,9 +1,10 @@
-//! Groups the commands in `zooid --help`, and gives each one a summary and an example.
+//! Groups the commands in `zooid help`, and gives each one a summary and an example.
 
 use std::fmt::Write as _;
 
 use clap::{Arg, ArgAction, Args as _, Command};
-use zooid_options::ConnectionArgs;
+
+use crate::target::TargetArgs;
 
 /// A heading, and the name and summary of each of its commands.
 type CommandGroup = (&'static str, &'static [(&'static str, &'static str)]);
@@ -24,7 +25,7 @@ const GROUPS: [CommandGroup; 8] = [
         ("leave", "Remove the server in this container from the ensemble"),
         ("member", "List, add, remove and replace the members of an ensemble"),
         ("transfer-leader", "Move leadership to another member"),
-        ("admin", "Create, list and revoke remote administrators"),
+        ("admin", "Add, list and revoke remote administrators"),
         ("session", "List and close client sessions on all members"),
         ("rebalance", "Spread client connections evenly over the members"),
         ("limit", "Throttle or block a client, or enforce quotas, at run time"),
@@ -92,6 +93,12 @@ const GROUPS: [CommandGroup; 8] = [
     ]),
 ];
 
+/// The commands in `zooid --help`, which fits 24 lines.
+#[rustfmt::skip]
+const EVERYDAY: [&str; 14] = [
+    "status", "doctor", "top", "ls", "get", "cli", "serve", "dev", "init", "context", "member", "user", "backup", "restore",
+];
+
 /// Examples for the commands that define none: the command, and its arguments.
 #[rustfmt::skip]
 const EXAMPLES: [(&str, &str); 38] = [
@@ -103,7 +110,7 @@ const EXAMPLES: [(&str, &str); 38] = [
     ("live", "--timeout 5"),
     ("ready", "--timeout 5"),
     ("leave", "--config zoo.cfg"),
-    ("ls", "/app --server zk1:2181"),
+    ("ls", "/app -c zoo.cfg"),
     ("get", "/app/config --context prod"),
     ("set", "/app/port 8080"),
     ("create", "-p /app/config --file app.json"),
@@ -162,6 +169,30 @@ pub(crate) fn decorate(root: Command) -> Command {
     ))
 }
 
+/// Replaces the help with one screen of everyday commands.
+pub(crate) fn overview(root: Command) -> Command {
+    let (header, literal) = (
+        *root.get_styles().get_header(),
+        *root.get_styles().get_literal(),
+    );
+    let mut list = String::new();
+    for command in EVERYDAY
+        .iter()
+        .filter_map(|name| root.find_subcommand(name))
+    {
+        let (name, summary) = (command.get_name(), command.get_about().unwrap_or_default());
+        let _ = writeln!(list, "  {literal}{name:<8}{literal:#}  {summary}");
+    }
+    let about = root.get_about().unwrap_or_default().to_string();
+    root.override_help(format!(
+        "{about}.\n\n\
+         {header}Usage:{header:#} zooid COMMAND [--config zoo.cfg | --context NAME | --server HOST:PORT]\n\n\
+         {header}Everyday commands:{header:#}\n{list}\n\
+         Without a command, zooid runs a server on port 2181 with its data in ./data.\n\
+         `zooid help` lists all commands, and `zooid help COMMAND` describes one."
+    ))
+}
+
 /// Describes a data command for help, manual pages and completion. The shell parses its arguments.
 fn data_command((name, usage): (&'static str, &'static str)) -> Command {
     let arguments = Arg::new("arguments").value_name("ARGUMENT").num_args(0..);
@@ -170,7 +201,12 @@ fn data_command((name, usage): (&'static str, &'static str)) -> Command {
         .override_usage(format!("zooid {name} [OPTIONS] {usage}"))
         .arg(arguments.help(format!("Described by `zooid cli help {name}`")))
         .arg(json.help("Print JSON instead of text"));
-    ConnectionArgs::augment_args(command)
+    let command = TargetArgs::augment_args(command);
+    match name {
+        // Its -c makes a container, as in zkCli.sh.
+        "create" => command.mut_arg("config", |arg| arg.short(None)),
+        _ => command,
+    }
 }
 
 /// Replaces the first paragraph of a command's description with its summary.
@@ -227,6 +263,10 @@ fn command_list(root: &Command) -> String {
 
 #[cfg(test)]
 mod tests {
+    use std::ffi::OsString;
+
+    use regex_lite::Regex;
+
     use super::*;
 
     /// They pass `--help` on to zooid-kafka.
@@ -280,17 +320,102 @@ mod tests {
     }
 
     #[test]
-    fn the_examples_parse() {
-        // The shell parses the arguments of the data commands.
-        let examples = EXAMPLES
-            .iter()
-            .filter(|(path, _)| DATA_COMMANDS.iter().all(|(name, _)| name != path));
-        let errors = examples.filter_map(|(path, arguments)| {
-            let line = format!("zooid {path} {arguments}");
-            let words = line.split_whitespace().take_while(|word| *word != ">");
-            let error = crate::command().try_get_matches_from(words).err()?;
-            Some(format!("{line}: {error}"))
+    fn the_overview_fits_one_screen() {
+        let text = overview(crate::command()).render_help().to_string();
+        assert!(
+            text.lines().count() < 24 && text.lines().all(|it| it.len() <= 80),
+            "{text}"
+        );
+        assert_eq!(text.matches("\n  ").count(), EVERYDAY.len());
+    }
+
+    fn all_commands(command: &Command) -> Vec<&Command> {
+        visible(command)
+            .flat_map(|child| [vec![child], all_commands(child)].concat())
+            .collect()
+    }
+
+    /// Returns the words of each `zooid` call in a command's examples.
+    fn examples(command: &Command) -> Vec<Vec<OsString>> {
+        let footer = command.get_after_help().or(command.get_after_long_help());
+        let footer = Regex::new(r"\\\n *")
+            .unwrap()
+            .replace_all(&footer.unwrap_or_default().to_string(), "")
+            .into_owned();
+        let word = r#"'[^']*'|"[^"]*"|\$\([^)]*\)|[^\s|&;<>)#'"]+"#;
+        let call = Regex::new(&format!(r"(?:  |[|&;] |\()(zooid(?: (?:{word})+)*)")).unwrap();
+        let word = Regex::new(&format!("(?:{word})+")).unwrap();
+        let calls = call.captures_iter(&footer);
+        calls
+            .map(|it| {
+                word.find_iter(&it[1])
+                    .map(|it| it.as_str().trim_matches(['\'', '"']).into())
+                    .collect()
+            })
+            .collect()
+    }
+
+    #[test]
+    fn every_example_is_accepted() {
+        let root = crate::command();
+        let all = Vec::from_iter(all_commands(&root).into_iter().flat_map(examples));
+        assert!(all.len() > 150, "{all:?}");
+        let errors = all.iter().filter_map(|words| {
+            let error = crate::parse(&crate::argv::normalize(words.clone())).err()?;
+            Some(format!("{words:?}: {error}"))
         });
         assert_eq!(errors.collect::<String>(), "");
+    }
+
+    #[test]
+    fn every_stated_value_and_bound_is_accepted() {
+        let stated = Regex::new(
+            r"(?i)(?:such as|at most|at least|up to|default:) ((?:\d[\w.:]*\b(?:, | or )?)+)",
+        )
+        .unwrap();
+        let (root, mut count, mut errors) = (crate::command(), 0, String::new());
+        for arg in all_commands(&root)
+            .into_iter()
+            .flat_map(Command::get_arguments)
+            .filter(|it| it.get_action().takes_values())
+        {
+            let help = arg
+                .get_long_help()
+                .or(arg.get_help())
+                .unwrap_or_default()
+                .to_string();
+            let alone = Command::new("zooid")
+                .arg(Arg::new("value").value_parser(arg.get_value_parser().clone()));
+            for values in stated.captures_iter(&help) {
+                for value in values[1]
+                    .split([',', ' '])
+                    .filter(|it| !["", "or"].contains(it))
+                {
+                    count += 1;
+                    if let Err(error) = alone.clone().try_get_matches_from(["zooid", value]) {
+                        errors += &format!("{help}: {error}");
+                    }
+                }
+            }
+        }
+        assert!(errors.is_empty() && count > 100, "{count}: {errors}");
+    }
+
+    #[test]
+    fn every_collection_has_the_same_verbs() {
+        let root = crate::command();
+        // Backups and sessions are not added by name.
+        for group in visible(&root).filter(|it| it.find_subcommand("list").is_some()) {
+            let verbs = match group.get_name() {
+                "backup" => "ls",
+                "session" => "ls remove rm",
+                _ => "ls add create remove rm",
+            };
+            for verb in verbs.split(' ') {
+                assert!(group.find_subcommand(verb).is_some(), "{group} {verb}");
+            }
+            let mut options = group.find_subcommand("list").unwrap().get_arguments();
+            assert!(options.any(|it| it.get_long() == Some("json")), "{group}");
+        }
     }
 }

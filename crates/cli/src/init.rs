@@ -71,6 +71,9 @@ pub(crate) fn run(args: &InitArgs) -> Result<ExitCode> {
     })?;
     print(&describe(args, &ensemble, dir))?;
     match args.hosts.len() {
+        1 if args.hosts[0].contains(',') => print_error(
+            "zooid: warning: this is one member with several names, and it tolerates no failure; separate hosts with spaces",
+        ),
         1 => print_error(
             "zooid: warning: one member tolerates no failure; `zooid member add` adds more",
         ),

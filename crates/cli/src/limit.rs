@@ -10,16 +10,17 @@ use jiff::Timestamp;
 use serde::Serialize;
 use zooid_model::units::seconds;
 use zooid_node::limits::{Action, Rule, Subject};
+use zooid_ops::internal::{LimitPreview, canonical_subject};
 use zooid_ops::limits;
 
-use crate::admin_args::AdminArgs;
-use crate::output::{print, print_json};
-use crate::text::{self, ColumnAlignment, table};
+use crate::admin_args::{AdminArgs, warn_of_members};
+use crate::output::{print, print_error, print_json};
+use crate::text::{self, ColumnAlignment, counted, table};
 
 /// Throttle or block a client on all members, or enforce hard quotas, without a restart.
 ///
 /// Only an administrator can change rules. On a member's host, that is the server's user or root, with --config or
-/// --data-dir; in the server's container, neither is needed. From other hosts, use a context from zooid admin create.
+/// --data-dir; in the server's container, neither is needed. From other hosts, use a context from zooid admin add.
 #[derive(Args)]
 #[command(
     after_help = "Example:\n  zooid limit set ip:10.0.0.7 --rate 100 --for 1h --config zoo.cfg"
@@ -36,23 +37,11 @@ enum LimitCommand {
   zooid limit set ip:10.0.0.7 --rate 100 --for 1h -c zoo.cfg
   zooid limit set sasl:billing --block -c zoo.cfg
   zooid limit set quotas -c zoo.cfg")]
-    Set {
-        /// ip:ADDRESS, ip:NETWORK/BITS, digest:USER, sasl:USER or x509:SUBJECT; or quotas, to enforce hard quotas.
-        subject: Subject,
-        /// Delay the subject's requests to this cost per second on each member, in the unit of zooid top.
-        #[arg(long, value_name = "COST", conflicts_with = "block")]
-        rate: Option<NonZeroU32>,
-        /// Close the subject's connections. Its sessions then expire.
-        #[arg(long)]
-        block: bool,
-        /// End the rule after this time, such as 30m or 1h [default: never].
-        #[arg(long = "for", value_name = "DURATION", value_parser = seconds)]
-        duration: Option<Duration>,
-        #[command(flatten)]
-        target: AdminArgs,
-    },
+    #[command(visible_aliases = ["add", "create"])]
+    Set(SetArgs),
     /// List the active rules.
-    #[command(after_help = "Example:\n  zooid limit list --server zk1:2181")]
+    #[command(after_help = "Example:\n  zooid limit list --context prod")]
+    #[command(visible_alias = "ls")]
     List {
         /// Print one JSON array instead of text.
         #[arg(long)]
@@ -61,13 +50,47 @@ enum LimitCommand {
         target: AdminArgs,
     },
     /// Remove the rule for a subject.
-    #[command(after_help = "Example:\n  zooid limit rm ip:10.0.0.7 -c zoo.cfg")]
-    Rm {
-        /// The subject, as zooid limit list shows it.
-        subject: Subject,
-        #[command(flatten)]
-        target: AdminArgs,
-    },
+    #[command(after_help = "Example:\n  zooid limit remove ip:10.0.0.7 -c zoo.cfg")]
+    Remove(RemoveArgs),
+    /// Like remove, but exits with 1 if there is no such rule.
+    #[command(hide = true)]
+    Rm(RemoveArgs),
+}
+
+#[derive(Args)]
+struct SetArgs {
+    /// ip:ADDRESS, ip:NETWORK/BITS, digest:USER, sasl:USER or x509:SUBJECT; or quotas, to enforce hard quotas.
+    subject: Subject,
+    /// Delay the subject's requests to this cost per second on each member, in the unit of zooid top; at least 1.
+    #[arg(long, value_name = "COST", conflicts_with = "block", value_parser = rate)]
+    rate: Option<NonZeroU32>,
+    /// Close the subject's connections. Its sessions then expire.
+    #[arg(long)]
+    block: bool,
+    /// End the rule after this time, such as 30m or 1h [default: never].
+    #[arg(long = "for", value_name = "DURATION", value_parser = seconds)]
+    duration: Option<Duration>,
+    /// Block a network even if it has connected clients, or is wider than /8.
+    #[arg(long)]
+    force: bool,
+    /// Show the sessions that the rule matches, without setting it.
+    #[arg(long)]
+    dry_run: bool,
+    #[command(flatten)]
+    target: AdminArgs,
+}
+
+#[derive(Args)]
+struct RemoveArgs {
+    /// The subject, as zooid limit list shows it.
+    subject: Subject,
+    #[command(flatten)]
+    target: AdminArgs,
+}
+
+fn rate(text: &str) -> Result<NonZeroU32, &'static str> {
+    text.parse()
+        .map_err(|_| "expected a whole number of at least 1; --block admits no requests")
 }
 
 #[derive(Serialize)]
@@ -92,31 +115,7 @@ impl From<Rule> for ListedRule {
 
 pub(crate) fn run(args: LimitArgs) -> anyhow::Result<ExitCode> {
     match args.command {
-        LimitCommand::Set {
-            subject,
-            rate,
-            block,
-            duration,
-            target,
-        } => {
-            ensure!(
-                duration != Some(Duration::ZERO),
-                "--for must be more than 0s: omit it for a rule that never ends"
-            );
-            let (action, done) = match (rate, block) {
-                (Some(rate), _) => (
-                    Action::Rate(rate),
-                    format!("Throttled {subject} to a cost of {rate} per second on each member."),
-                ),
-                (None, true) => (Action::Block, format!("Blocked {subject}.")),
-                (None, false) => (Action::Enforce, "Hard quotas are enforced.".to_owned()),
-            };
-            target.run(async |admin| {
-                limits::set(admin.session().await?, &subject, action, duration).await
-            })?;
-            let expiry = duration.map(|it| format!(" The rule ends in {} s.", it.as_secs_f64()));
-            print(&format!("{done}{}\n", expiry.unwrap_or_default()))?;
-        }
+        LimitCommand::Set(args) => set(&args)?,
         LimitCommand::List { json, target } => {
             let mut rules = target.run(async |admin| limits::list(admin.session().await?).await)?;
             rules.retain(|rule| rule.is_active(Timestamp::now().as_millisecond()));
@@ -126,14 +125,92 @@ pub(crate) fn run(args: LimitArgs) -> anyhow::Result<ExitCode> {
                 false => print(&list_text(rules))?,
             }
         }
-        LimitCommand::Rm { subject, target } => {
-            let existed =
-                target.run(async |admin| limits::remove(admin.session().await?, &subject).await)?;
-            ensure!(existed, "{subject} has no rule: see zooid limit list");
-            print(&format!("Removed the rule for {subject}.\n"))?;
-        }
+        LimitCommand::Remove(args) => remove(&args, false)?,
+        LimitCommand::Rm(args) => remove(&args, true)?,
     }
     Ok(ExitCode::SUCCESS)
+}
+
+fn set(args: &SetArgs) -> anyhow::Result<()> {
+    ensure!(
+        args.duration != Some(Duration::ZERO),
+        "--for must be more than 0s: omit it for a rule that never ends"
+    );
+    let action = match (args.rate, args.block) {
+        (Some(rate), _) => Action::Rate(rate),
+        (None, true) => Action::Block,
+        (None, false) => Action::Enforce,
+    };
+    Rule::encode(&args.subject, action, None).map_err(anyhow::Error::msg)?;
+    args.target.run(async |admin| {
+        let subject = match action {
+            Action::Enforce => args.subject.clone(),
+            _ => review(LimitPreview::new(admin, &args.subject, action).await?, args)?,
+        };
+        if args.dry_run {
+            return Ok(print("Dry run: nothing was changed.\n")?);
+        }
+        limits::set(admin.session().await?, &subject, action, args.duration).await?;
+        let done = match action {
+            Action::Rate(rate) => {
+                format!("Throttled {subject} to a cost of {rate} per second on each member.")
+            }
+            Action::Block => format!("Blocked {subject}."),
+            _ => "Hard quotas are enforced.".to_owned(),
+        };
+        let expiry = args
+            .duration
+            .map(|it| format!(" The rule ends in {} s.", it.as_secs_f64()));
+        Ok(print(&format!("{done}{}\n", expiry.unwrap_or_default()))?)
+    })
+}
+
+/// Prints whom a rule matches, and returns its subject unless it needs `--force`.
+fn review(preview: LimitPreview, args: &SetArgs) -> anyhow::Result<Subject> {
+    let LimitPreview {
+        subject,
+        sessions,
+        failures,
+        objection,
+    } = preview;
+    warn_of_members(&failures);
+    if sessions.is_empty() {
+        print_error(&format!(
+            "zooid: warning: {subject} matches no session in `zooid session list`"
+        ));
+    } else {
+        print(&format!(
+            "{subject} matches {}.\n",
+            counted(sessions.len(), "connected session")
+        ))?;
+        if args.block || args.dry_run {
+            print(&crate::session::list_text(&sessions))?;
+        }
+    }
+    match objection.filter(|_| !args.force) {
+        Some(why) => anyhow::bail!(
+            "nothing was changed: the network {subject} {why}. Check its prefix length, or add --force"
+        ),
+        None => Ok(subject),
+    }
+}
+
+fn remove(args: &RemoveArgs, must_exist: bool) -> anyhow::Result<()> {
+    args.target.run(async |admin| {
+        let session = admin.session().await?;
+        let rules = limits::list(session).await?;
+        let subject = match rules.iter().any(|it| it.subject == args.subject) {
+            true => args.subject.clone(),
+            false => {
+                canonical_subject(&args.subject, rules.iter().map(|it| it.subject.to_string()))
+            }
+        };
+        if limits::remove(session, &subject).await? {
+            return Ok(print(&format!("Removed the rule for {subject}.\n"))?);
+        }
+        ensure!(!must_exist, "{subject} has no rule: see zooid limit list");
+        Ok(print(&format!("Nothing to do: {subject} has no rule.\n"))?)
+    })
 }
 
 fn list_text(rules: Vec<ListedRule>) -> String {

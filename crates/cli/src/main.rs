@@ -15,6 +15,7 @@ mod changes;
 mod check_config;
 mod container;
 mod context;
+mod context_update;
 mod dev;
 mod dns;
 mod doctor;
@@ -51,6 +52,7 @@ mod session;
 mod shell;
 mod signals;
 mod status;
+mod target;
 mod text;
 mod tls;
 mod tools;
@@ -163,6 +165,9 @@ fn parse(words: &[OsString]) -> Result<Cli, clap::Error> {
         let text =
             format!("{name} is a shell command: run `zooid cli {name}` with the same arguments\n");
         return Err(clap::Error::raw(ErrorKind::InvalidSubcommand, text));
+    }
+    if matches!(words, [_, flag] if flag == "-h" || flag == "--help") {
+        return Cli::from_arg_matches(&help::overview(command()).try_get_matches_from(words)?);
     }
     let parse = |words: &[OsString]| Cli::from_arg_matches(&command().try_get_matches_from(words)?);
     parse(words).or_else(|error| parse(&argv::with_long_server(words).ok_or(error)?))

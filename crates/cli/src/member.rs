@@ -8,19 +8,20 @@ use std::time::Duration;
 use anyhow::ensure;
 use clap::{Args, Subcommand};
 use jiff::SignedDuration;
-use zooid_ops::internal::vacated;
-use zooid_ops::membership::{Change, MAX_INVITATION_TTL, PreparedChange, Roster};
-use zooid_options::context::ContextFile;
+use serde_json::json;
+use zooid_ops::internal::membership::{addresses, already_done, prepare};
+use zooid_ops::membership::{Change, MAX_INVITATION_TTL, Roster};
 
 use crate::admin_args::AdminArgs;
-use crate::ensemble::args::positive_seconds;
+use crate::context_update;
+use crate::ensemble::args::seconds_up_to;
 use crate::output::{print, print_error, print_json};
 use crate::text::{ColumnAlignment, table};
 
 /// List, add, remove and replace the members of a running ensemble.
 ///
 /// A change that would lose the quorum, duplicate an address or name an unknown server ID is refused. An interrupted
-/// command can be run again.
+/// or finished command can be run again.
 #[derive(Args)]
 #[command(after_help = "Example:\n  zooid member add zk4")]
 pub(crate) struct MemberArgs {
@@ -32,6 +33,7 @@ pub(crate) struct MemberArgs {
 enum MemberCommand {
     /// List the members and the invited servers.
     #[command(after_help = "Example:\n  zooid member list --context prod")]
+    #[command(visible_alias = "ls")]
     List {
         /// Print one JSON array instead of text.
         #[arg(long)]
@@ -43,6 +45,7 @@ enum MemberCommand {
     #[command(after_help = "Examples:
   zooid member add zk4
   zooid member add 'zk4:2889:3889;2182' --observer")]
+    #[command(visible_alias = "create")]
     Add {
         /// The new host, which gets the other members' ports, or HOST:QUORUM_PORT:ELECTION_PORT;CLIENT_PORT.
         address: String,
@@ -62,8 +65,10 @@ enum MemberCommand {
     },
     /// Remove a member, or withdraw an invitation.
     #[command(after_help = "Example:\n  zooid member remove 3 --dry-run")]
+    #[command(visible_alias = "rm")]
     Remove {
-        /// Server ID.
+        /// Server ID, as 3 or server.3.
+        #[arg(value_parser = server_id)]
         id: i64,
         #[command(flatten)]
         common: ChangeArgs,
@@ -74,7 +79,8 @@ enum MemberCommand {
   zooid member replace 2 zk4                 a new host
   zooid member replace 2 zk4 --keep-data     a new address")]
     Replace {
-        /// Server ID.
+        /// Server ID, as 3 or server.3.
+        #[arg(value_parser = server_id)]
         id: i64,
         /// The new host, or HOST:QUORUM_PORT:ELECTION_PORT;CLIENT_PORT [default: the current address].
         address: Option<String>,
@@ -94,7 +100,7 @@ struct InvitationArgs {
     #[arg(long, value_name = "DIR")]
     ca_dir: Option<PathBuf>,
     /// How long the printed command is valid, at most 24h.
-    #[arg(long, value_name = "DURATION", default_value = "1h", value_parser = positive_seconds)]
+    #[arg(long, value_name = "DURATION", default_value = "1h", value_parser = |text: &str| seconds_up_to(text, MAX_INVITATION_TTL))]
     ttl: Duration,
 }
 
@@ -106,8 +112,17 @@ struct ChangeArgs {
     /// If necessary, set reconfigEnabled=true on all members without asking.
     #[arg(long)]
     enable_reconfig: bool,
+    /// Print one JSON object instead of text.
+    #[arg(long)]
+    json: bool,
+
     #[command(flatten)]
     admin: AdminArgs,
+}
+
+fn server_id(text: &str) -> Result<i64, &'static str> {
+    let id = text.trim_start_matches("server.").parse();
+    id.map_err(|_| "expected a server ID from `zooid member list`, such as 3")
 }
 
 pub(crate) fn run(args: MemberArgs) -> anyhow::Result<ExitCode> {
@@ -140,7 +155,9 @@ pub(crate) fn run(args: MemberArgs) -> anyhow::Result<ExitCode> {
 }
 
 fn list(admin: AdminArgs, json: bool) -> anyhow::Result<()> {
-    let members = admin.run(Roster::read)?.list();
+    let roster = admin.run(Roster::read)?;
+    admin.update_context(addresses(&roster));
+    let members = roster.list();
     if json {
         return Ok(print_json(&members)?);
     }
@@ -160,11 +177,21 @@ fn list(admin: AdminArgs, json: bool) -> anyhow::Result<()> {
 
 fn apply(change: &Change, invitation: InvitationArgs, args: ChangeArgs) -> anyhow::Result<()> {
     let ttl = invitation.ttl;
-    ensure!(ttl <= MAX_INVITATION_TTL, "--ttl must be at most 24h");
     let ca_dir = invitation.ca_dir.or_else(|| args.admin.ca_dir());
+    let finish = |plan: &[String], changed: bool, command: Option<&str>, text: &str| match args.json
+    {
+        true => print_json(&json!({"plan": plan, "changed": changed, "command": command})),
+        false => print(text),
+    };
     args.admin.run(async |admin| {
-        let prepare = || PreparedChange::new(admin, change, ca_dir.as_deref());
-        let mut prepared = prepare().await?;
+        let roster = Roster::read(admin).await?;
+        if !args.dry_run {
+            args.admin.update_context(addresses(&roster));
+        }
+        if let Some(state) = already_done(&roster, change) {
+            return Ok(finish(&[], false, None, &format!("Nothing to do: {state}.\n"))?);
+        }
+        let mut prepared = prepare(admin, roster, change, ca_dir.as_deref()).await?;
         if prepared.enables_reconfig() && !args.enable_reconfig && !args.dry_run {
             ensure!(
                 tokio::task::spawn_blocking(confirm_reconfig).await?,
@@ -172,38 +199,28 @@ fn apply(change: &Change, invitation: InvitationArgs, args: ChangeArgs) -> anyho
                  without a restart"
             );
             // A member may have failed while the question was open.
-            prepared = prepare().await?;
+            prepared = prepare(admin, Roster::read(admin).await?, change, ca_dir.as_deref()).await?;
         }
-        print(&(prepared.describe().join("\n") + "\n"))?;
+        let plan = prepared.describe();
+        if !args.json {
+            print(&(plan.join("\n") + "\n"))?;
+        }
         if args.dry_run {
-            return Ok(print("Dry run: nothing was changed.\n")?);
+            return Ok(finish(&plan, false, None, "Dry run: nothing was changed.\n")?);
         }
         let (host, valid) = (prepared.host().to_owned(), SignedDuration::try_from(ttl)?);
-        let outdated = outdated_contexts(&prepared);
+        let outdated = context_update::outdated_by(&prepared);
         let command = prepared.apply(admin, ttl).await?;
-        outdated.iter().for_each(|warning| print_error(warning));
-        Ok(print(&match command {
+        for (context, vacated) in &outdated {
+            context_update::retire(context, vacated);
+        }
+        let text = match &command {
             Some(command) => format!("Run this on {host} within {valid:#}, as the server's user.\n\
-                 For a service, stop it, run this as root with --no-start, and start it:\n\n  {command}\n"),
+                 For a service, run it as root with --no-start, and restart the service:\n\n  {command}\n"),
             None => format!("Done. If the server on {host} is running, stop it.\n"),
-        })?)
+        };
+        Ok(finish(&plan, true, command.as_deref(), &text)?)
     })
-}
-
-/// Returns a warning for each of the user's contexts that lists an address which the change vacates.
-fn outdated_contexts(change: &PreparedChange) -> Vec<String> {
-    let file = zooid_options::context_file_path().and_then(|it| ContextFile::load_or_default(&it));
-    let file = file.unwrap_or_default();
-    let warnings = file.contexts().iter().filter_map(|context| {
-        let (name, vacated) = (&context.name, vacated(change, &context.server).join(", "));
-        (!vacated.is_empty()).then(|| {
-            format!(
-                "zooid: warning: the context {name} still lists {vacated}, where another program could receive its \
-                 credentials: update it with `zooid context add {name} --force`"
-            )
-        })
-    });
-    warnings.collect()
 }
 
 fn confirm_reconfig() -> bool {

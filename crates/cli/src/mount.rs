@@ -9,10 +9,10 @@ use zooid_client::Options;
 use zooid_config::{LogFormat, MessagesConfig};
 use zooid_model::units;
 use zooid_mount::Settings;
-use zooid_options::ConnectionArgs;
 use zooid_server::systemd;
 
 use crate::executor::block_on;
+use crate::target::{Reach, TargetArgs};
 use crate::{logging, signals};
 
 /// A short timeout makes the client fail over sooner.
@@ -45,7 +45,7 @@ pub(crate) struct MountArgs {
     #[arg(long, value_name = "DURATION", default_value = "30s", value_parser = units::seconds)]
     io_timeout: Duration,
     #[command(flatten)]
-    connection: ConnectionArgs,
+    connection: TargetArgs,
 }
 
 pub(crate) fn run(args: MountArgs) -> anyhow::Result<ExitCode> {
@@ -54,7 +54,7 @@ pub(crate) fn run(args: MountArgs) -> anyhow::Result<ExitCode> {
         format: LogFormat::Text,
     };
     logging::start(None, &messages, None);
-    let connection = args.connection.resolve()?;
+    let connection = args.connection.resolve(Reach::AllMembers)?;
     let settings = Settings {
         servers: connection.servers.clone(),
         path: args.path,

@@ -26,7 +26,7 @@ use zooid_store::AtomicFile;
 #[command(allow_missing_positional = true, mut_arg("password_file", |arg| arg.long("sasl-password-file")))]
 pub(crate) struct PasswdArgs {
     /// Password file to edit instead of the ensemble's users. It is created if necessary.
-    #[arg(conflicts_with_all = ["config", "data_dir", "server", "context", "force", "partial", "local"])]
+    #[arg(conflicts_with_all = ["config", "data_dir", "server", "context", "force", "partial", "local", "json"])]
     file: Option<PathBuf>,
     /// User name.
     name: String,
@@ -57,6 +57,7 @@ pub(crate) struct UserArgs {
 enum UserCommand {
     /// Add a user. Prompts for the password on a terminal, and otherwise reads it from standard input.
     #[command(after_help = "Example:\n  zooid user add billing -c zoo.cfg")]
+    #[command(visible_alias = "create")]
     Add(PasswordArgs),
     /// List the users, and where each is stored.
     #[command(
@@ -132,7 +133,7 @@ pub(crate) fn run_user(args: UserArgs) -> anyhow::Result<()> {
             new_password_file,
             options,
         },
-        Some(must_exist),
+        (!delete).then_some(must_exist),
     )
 }
 
@@ -162,7 +163,26 @@ pub(crate) fn run(args: &PasswdArgs) -> anyhow::Result<()> {
         args.file.is_some() || !(name.starts_with(['/', '.']) || Path::new(name).is_file()),
         "{name} looks like a file: add the user name after it, or use `zooid user`"
     );
+    if let Some(file) = args
+        .file
+        .as_deref()
+        .filter(|it| !it.exists() && args.new_password_file.is_none() && !is_file_name(it))
+    {
+        let file = file.display();
+        bail!(
+            "there is no password file {file}. To manage the ensemble's users, run `zooid user add NAME`, which asks \
+             for the password. To create that file, write ./{file}"
+        );
+    }
     edit(args, args.delete.then_some(true))
+}
+
+/// Tells a new file from the user in `passwd bob PASSWORD`, and from the verb in `passwd add bob`.
+fn is_file_name(file: &Path) -> bool {
+    const HINTS: &str =
+        "/ . users pass pw sasl scram digest cred secret auth account login shadow file";
+    let name = file.to_string_lossy().to_lowercase();
+    HINTS.split(' ').any(|hint| name.contains(hint))
 }
 
 /// `must_exist` is `None` if the user may be new or known.
@@ -244,7 +264,8 @@ fn edit_file(
 
 fn outcome(args: &PasswdArgs, exists: bool) -> &'static str {
     match (args.delete, exists) {
-        (true, _) => "Removed",
+        (true, true) => "Removed",
+        (true, false) => "Nothing to do: did not find",
         (false, true) => "Changed",
         (false, false) => "Added",
     }

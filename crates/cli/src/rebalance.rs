@@ -17,7 +17,7 @@ use crate::output::{print, print_error, print_json};
 #[command(after_help = "Example:\n  zooid rebalance --dry-run --context prod")]
 pub(crate) struct RebalanceArgs {
     /// Close at most this many connections per second.
-    #[arg(long, value_name = "COUNT", default_value = "20")]
+    #[arg(long, value_name = "COUNT", default_value = "20", value_parser = |text: &str| text.parse::<NonZeroU16>().map_err(|_| "expected a number from 1 to 65535"))]
     rate: NonZeroU16,
     /// Show how many clients would have to move, and disconnect none.
     #[arg(long)]

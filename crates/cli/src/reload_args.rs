@@ -2,12 +2,14 @@
 
 use anyhow::ensure;
 use clap::Args;
+use serde_json::json;
 use zooid_model::terminal::escape;
 use zooid_ops::internal::reload::{changes_policy, commit, policy_plan, reaches_skipped};
 use zooid_ops::reload::{Change, Edits, LockedOutClient, Plan, Reload, Scope};
 
 use crate::admin_args::AdminArgs;
-use crate::output::{print, print_error};
+use crate::output::{print, print_error, print_json};
+use crate::text::counted;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Mode {
@@ -27,6 +29,10 @@ pub(crate) struct ReloadOptions {
     /// Change only the member on this host. This needs no quorum.
     #[arg(long)]
     local: bool,
+    /// Print one JSON object instead of text.
+    #[arg(long)]
+    json: bool,
+
     #[command(flatten)]
     admin: AdminArgs,
 }
@@ -48,9 +54,20 @@ impl ReloadOptions {
             let shows_settings = edits.settings.is_empty() && edits.user.is_none();
             let reload = Reload::plan(admin, edits, scope).await?;
             let outcome = outcome(&reload)?;
-            print(&report(&reload, shows_settings))?;
+            let sections = sections(&reload, shows_settings);
+            let print_result = |applied: bool| {
+                let mut object = json!({"applied": applied, "members": reload.plans.len()});
+                sections.iter().for_each(|(key, _, lines)| object[key] = json!(lines));
+                print_json(&object)
+            };
+            let is_allowed = reload.locked_out() == 0 || self.force;
+            match self.json {
+                true if is_allowed => {}
+                true => print_result(false)?,
+                false => print(&report(&sections))?,
+            }
             ensure!(
-                reload.locked_out() == 0 || self.force,
+                is_allowed,
                 "nothing was changed: {} would be locked out. Give each a valid login, or add --force",
                 counted(reload.locked_out(), "client")
             );
@@ -60,12 +77,18 @@ impl ReloadOptions {
                      on any skipped member. It joins the policy once all members have it and run this release.",
                 );
             }
+            if self.json {
+                return Ok(print_result(mode != Mode::DryRun)?);
+            }
             Ok(print(&format!("{outcome} on {}.\n", counted(reload.plans.len(), "member")))?)
         })
     }
 }
 
-fn report(reload: &Reload, shows_settings: bool) -> String {
+/// The JSON key, the title and the lines of a part of the report.
+type Section = (&'static str, &'static str, Vec<String>);
+
+fn sections(reload: &Reload, shows_settings: bool) -> [Section; 6] {
     let skipped = reload
         .skipped
         .iter()
@@ -83,27 +106,37 @@ fn report(reload: &Reload, shows_settings: bool) -> String {
         true => "Skipped (a member with this release gets the change when it returns)",
         false => "Skipped (repeat the change there later)",
     };
-    let sections = [
+    [
         (
+            "settings",
             "Settings (the other reloadable ones have their defaults)",
             settings,
         ),
         (
+            "changes",
             "Changes",
             merged(reload, |plan| plan.changes.iter().map(change).collect()),
         ),
         (
+            "needs_restart",
             "Needs a restart",
             merged(reload, |plan| {
                 plan.needs_restart.iter().map(change).collect()
             }),
         ),
-        ("Warnings", [warnings, reload.disagreements()].concat()),
-        ("Locked out", merged(reload, locked_out)),
-        (skipped_title, skipped.collect()),
-    ];
+        (
+            "warnings",
+            "Warnings",
+            [warnings, reload.disagreements()].concat(),
+        ),
+        ("locked_out", "Locked out", merged(reload, locked_out)),
+        ("skipped", skipped_title, skipped.collect()),
+    ]
+}
+
+fn report(sections: &[Section]) -> String {
     let mut text = String::new();
-    for (title, lines) in sections.iter().filter(|(_, lines)| !lines.is_empty()) {
+    for (_, title, lines) in sections.iter().filter(|(.., lines)| !lines.is_empty()) {
         text += &format!("{title}:\n");
         text.extend(lines.iter().map(|line| format!("  {}\n", escape(line))));
     }
@@ -147,8 +180,4 @@ fn locked_out(plan: &Plan) -> Vec<String> {
     let unnamed = plan.locked_out_count.saturating_sub(plan.locked_out.len());
     let rest = (unnamed > 0).then(|| format!("and {unnamed} more"));
     plan.locked_out.iter().map(line).chain(rest).collect()
-}
-
-fn counted(number: usize, noun: &str) -> String {
-    format!("{number} {noun}{}", if number == 1 { "" } else { "s" })
 }

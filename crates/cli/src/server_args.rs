@@ -21,7 +21,9 @@ impl ServeArgs {
             return fail(&error);
         }
         if self.no_start {
-            return ExitCode::SUCCESS;
+            let next =
+                "Wrote the member's files. It joins at its next start: systemctl restart zooid\n";
+            return output::printed(next, ExitCode::SUCCESS);
         }
         let level = self.log.take();
         let peers = std::mem::take(&mut self.peers);
@@ -80,6 +82,13 @@ fn run_scripts(sources: &mut ConfigSources) -> Option<Mode> {
 pub(crate) struct CheckConfigArgs {
     /// The configuration file, usually zoo.cfg [default: what a server would find, such as a container's variables].
     file: Option<PathBuf>,
+    /// Alternative to the positional file.
+    #[arg(short, long, value_name = "FILE", conflicts_with = "file")]
+    config: Option<PathBuf>,
+    /// Print one JSON object instead of text.
+    #[arg(long)]
+    json: bool,
+
     #[command(flatten)]
     properties: Properties,
 }
@@ -87,13 +96,13 @@ pub(crate) struct CheckConfigArgs {
 impl CheckConfigArgs {
     pub(crate) fn run(self) -> ExitCode {
         let server = ServeArgs {
-            config: self.file,
+            config: self.file.or(self.config),
             properties: self.properties,
             ..ServeArgs::default()
         };
         let (mut sources, _) = server.found();
         run_scripts(&mut sources);
-        check_config::run(sources)
+        check_config::run(sources, self.json)
     }
 }
 
@@ -109,6 +118,9 @@ pub(crate) struct VerifyArgs {
     /// Transaction log directory (dataLogDir), if it is separate.
     #[arg(long, value_name = "DIR")]
     log_dir: Option<PathBuf>,
+    /// Print one JSON object instead of text.
+    #[arg(long)]
+    json: bool,
     /// The server's configuration file, for its directories and extendedTypesEnabled.
     #[arg(short, long, value_name = "FILE")]
     config: Option<PathBuf>,
@@ -123,6 +135,6 @@ impl VerifyArgs {
             data_dir: self.dir,
             ..sources
         };
-        verify::run(sources, self.log_dir)
+        verify::run(sources, self.log_dir, self.json)
     }
 }

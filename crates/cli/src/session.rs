@@ -24,6 +24,7 @@ pub(crate) struct SessionArgs {
 enum SessionCommand {
     /// List sessions with their request rates, the busiest first.
     #[command(after_help = "Example:\n  zooid session list ip:10.0.0.7 -c zoo.cfg")]
+    #[command(visible_alias = "ls")]
     List {
         /// A session ID, ip:ADDRESS, digest:USER, sasl:USER, x509:SUBJECT or admin:NAME [default: all].
         sessions: Option<Selector>,
@@ -39,6 +40,7 @@ enum SessionCommand {
     #[command(after_help = "Examples:
   zooid session close 0x200004c1a2b0003 -c zoo.cfg
   zooid session close sasl:billing --context prod")]
+    #[command(visible_aliases = ["remove", "rm"])]
     Close {
         /// A session ID, ip:ADDRESS, digest:USER, sasl:USER, x509:SUBJECT or admin:NAME.
         sessions: Selector,
@@ -57,10 +59,16 @@ pub(crate) fn run(args: SessionArgs) -> anyhow::Result<ExitCode> {
             let (all, failures) =
                 admin.run(async |admin| sessions::list(admin, sessions.as_ref()).await)?;
             warn_of_members(&failures);
+            let is_current = !zooid_ops::internal::lacks_quorum(&failures);
             match json {
+                _ if all.is_empty() && !is_current => {}
                 true => print_json(&all)?,
                 false => print(&list_text(&all))?,
             }
+            ensure!(
+                is_current,
+                "the sessions are unknown, because the ensemble has no quorum: see `zooid status`"
+            );
         }
         SessionCommand::Close { sessions, admin } => {
             admin.run(async |admin| close(admin, &sessions).await)?
@@ -83,7 +91,7 @@ async fn close(admin: &Administrator, selector: &Selector) -> anyhow::Result<()>
     Ok(())
 }
 
-fn list_text(all: &[Session]) -> String {
+pub(crate) fn list_text(all: &[Session]) -> String {
     if all.is_empty() {
         return "No sessions.\n".to_owned();
     }

@@ -112,6 +112,11 @@ fn short(number: f64, units: &[&str], between: &str) -> String {
     format!("{left:.digits$}{between}{}", units[at])
 }
 
+/// Returns the number with its noun, which must have a regular plural.
+pub(crate) fn counted(number: usize, noun: &str) -> String {
+    format!("{number} {noun}{}", if number == 1 { "" } else { "s" })
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

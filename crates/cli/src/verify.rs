@@ -3,14 +3,15 @@
 use std::path::PathBuf;
 use std::process::ExitCode;
 
+use serde_json::{Value, json};
 use zooid_config::ConfigSources;
 use zooid_ops::verify::{LogReport, RepairState, Report, StartupState, verify_with_repairs};
-use zooid_store::layout::LOCK_FILE;
+use zooid_store::layout::{LOCK_FILE, ZxidFile};
 use zooid_store::{DataDirs, OsFileSystem};
 
 /// Verifies the directories of a configuration; `log_dir` overrides its dataLogDir. Exits with 0
 /// only if a server would start with all its data.
-pub(crate) fn run(sources: ConfigSources, log_dir: Option<PathBuf>) -> ExitCode {
+pub(crate) fn run(sources: ConfigSources, log_dir: Option<PathBuf>, json: bool) -> ExitCode {
     let mut config = match crate::server_config::load(sources) {
         Ok(loaded) => loaded.config,
         Err(error) => {
@@ -22,10 +23,39 @@ pub(crate) fn run(sources: ConfigSources, log_dir: Option<PathBuf>) -> ExitCode 
     let dirs = DataDirs::new(&config.data_dir, Some(config.data_log_dir.clone()));
     let (report, repair) = verify_with_repairs(&OsFileSystem, &dirs, &config);
     let is_intact = report.outcome.is_ok() && repair.damage.is_none() && repair.recovery.is_none();
-    crate::output::printed(
-        &render(&report, &repair, &dirs),
-        ExitCode::from(u8::from(!is_intact)),
-    )
+    let text = match json {
+        true => format!("{:#}\n", to_json(&report, &repair, is_intact)),
+        false => render(&report, &repair, &dirs),
+    };
+    crate::output::printed(&text, ExitCode::from(u8::from(!is_intact)))
+}
+
+fn to_json(report: &Report, repair: &RepairState, is_intact: bool) -> Value {
+    let file = |file: &ZxidFile, defects: Vec<String>| json!({"path": file.path.to_string_lossy(), "bytes": file.len, "defects": defects});
+    let snapshots = report
+        .snapshots
+        .iter()
+        .map(|(it, contents)| file(it, texts(contents.as_ref().err())));
+    let logs = report
+        .logs
+        .iter()
+        .map(|log| file(&log.file, texts(&log.defects)));
+    let state = report.outcome.as_ref().ok();
+    let errors = [texts(report.outcome.as_ref().err()), texts(&repair.damage)].concat();
+    json!({
+        "intact": is_intact,
+        "errors": errors,
+        "warnings": texts(&report.warnings),
+        "recovering": repair.recovery.map(|cause| cause.name()),
+        "zxid": state.map(|it| format!("{:#x}", it.last_zxid)),
+        "nodes": state.map(|it| it.nodes),
+        "snapshots": Vec::from_iter(snapshots),
+        "logs": Vec::from_iter(logs),
+    })
+}
+
+fn texts(items: impl IntoIterator<Item = impl ToString>) -> Vec<String> {
+    items.into_iter().map(|it| it.to_string()).collect()
 }
 
 fn render(report: &Report, repair: &RepairState, dirs: &DataDirs) -> String {

@@ -56,7 +56,8 @@ def test_removed_member_and_lost_quorum(deploy):
     status = until(lambda: ask(first, "status"), lambda status: not status["serves"])
     same(roles(status), {1: "waiting", 2: "down", 3: "down"})
     assert "waiting" in d.zooid("member", "list").stdout
-    assert "no member has a leader" in d.zooid("session", "list", check=False).stderr
+    sessions = d.zooid("session", "list", check=False)
+    assert sessions.returncode == 1 and "no member has a leader" in sessions.stderr
     screen = top(first)
     for text in ("0 of 3 members up", "WAITING", "no quorum"):
         assert text in screen

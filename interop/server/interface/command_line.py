@@ -47,7 +47,7 @@ class Commands(Area):
         if command in self.FORWARDING:
             return
         program, *words = command.split()
-        text = output(ZOOID.with_name(program), *words, "--help").partition("\nExamples:")[0]
+        text = output(ZOOID.with_name(program), *words, "help" if command == "zooid" else "--help").partition("\nExamples:")[0]
         for listing in re.findall(r"^(?:C|[\w -]+ c)ommands:\n((?:  .*\n)+)", text, re.M):
             for name in set(re.findall(r"^  ([a-z][\w-]*)", listing, re.M)) - {"help"}:
                 yield from self._walk(f"{command} {name}")

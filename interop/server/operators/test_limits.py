@@ -73,7 +73,7 @@ def test_probes_and_operators_pass_a_connection_leak(folder, limit):
             says(zooid("doctor", server.connect_string, "--admin-port", 0).stdout, "client connections open")
         else:
             says(zooid("status", server.connect_string, "--admin-port", 0).stdout, "have reached maxClientCnxns: 1")
-        for words in (["set", "ip:0.0.0.0/0", "--block"], ["rm", "ip:0.0.0.0/0"]):
+        for words in (["set", "ip:0.0.0.0/0", "--block", "--force"], ["rm", "ip:0.0.0.0/0"]):
             succeeds("limit", *words, "--data-dir", server.data)
 
 

@@ -10,9 +10,12 @@ use clap::{Args, Subcommand};
 use serde::Serialize;
 use zooid_backup::{Archive, Catalog, EncryptionKeys, Retention};
 use zooid_ops::backup::{self, Server, Source};
+use zooid_ops::internal::locate::{first_serving, has_live_token, local_member};
 use zooid_options::SessionArgs;
+use zooid_store::DataDirs;
 
 use crate::progress::during;
+use crate::target::{Reach, Target, read_config, report_unselected, without_current_context};
 use crate::{executor, output, text};
 
 const DAY_MS: i64 = 86_400_000;
@@ -26,7 +29,8 @@ const DAY_MS: i64 = 86_400_000;
     args_conflicts_with_subcommands = true,
     subcommand_negates_reqs = true,
     after_help = "Examples:
-  zooid backup --backup /mnt/backup --data-dir /var/lib/zookeeper
+  zooid backup --backup /mnt/backup -c zoo.cfg
+  zooid backup --backup /mnt/backup --context prod
   zooid backup --backup s3://bucket/zk --key-file key.pub --data-dir /var/lib/zookeeper
   zooid backup --backup /mnt/backup zk1 --auth-file super.auth
   zooid backup list --backup s3://bucket/zk
@@ -44,6 +48,7 @@ pub(crate) struct BackupArgs {
 #[derive(Subcommand)]
 enum Command {
     /// Show a backup's restorable ranges, gaps and size.
+    #[command(visible_alias = "ls")]
     List(ArchiveArgs),
     /// Replay a whole backup and check it against the digests in the log.
     ///
@@ -74,21 +79,24 @@ struct CreateArgs {
     #[command(flatten)]
     archive: ArchiveArgs,
     /// Server to download a snapshot from, which requires all permissions on / (--auth; by default the client's IP address).
-    /// With --data-dir, the member that reports which transactions are committed.
-    #[arg(value_name = "HOST[:PORT]", required_unless_present_any = ["data_dir", "server", "context"])]
+    /// Of several, the first that serves. With --data-dir, the member that reports which transactions are committed.
+    #[arg(value_name = "HOST[:PORT]")]
     host: Option<String>,
     /// Alternative to the positional server address.
     #[arg(long, value_name = "HOST[:PORT]", conflicts_with = "host")]
     server: Option<String>,
+    /// zoo.cfg of a member on this host, for its directories. It may be running.
+    #[arg(short, long, value_name = "FILE", conflicts_with = "data_dir")]
+    config: Option<PathBuf>,
     /// Data directory (dataDir). Its server may be running.
     #[arg(long, value_name = "DIR")]
     data_dir: Option<PathBuf>,
     /// Transaction log directory (dataLogDir), if it differs.
     #[arg(long, value_name = "DIR", requires = "data_dir")]
     log_dir: Option<PathBuf>,
-    /// HTTP port of the server (admin.serverPort).
-    #[arg(long, value_name = "PORT", default_value_t = zooid_proto::defaults::HTTP_PORT)]
-    admin_port: u16,
+    /// HTTP port of the server (admin.serverPort) [default: 8080, or what the first of several servers reports].
+    #[arg(long, value_name = "PORT")]
+    admin_port: Option<u16>,
     /// Delete what is not needed to restore any point in the last DAYS days.
     #[arg(long, value_name = "DAYS")]
     retain_days: Option<u32>,
@@ -164,11 +172,50 @@ pub(crate) fn run(args: BackupArgs) -> anyhow::Result<ExitCode> {
 
 fn create(args: &CreateArgs) -> anyhow::Result<ExitCode> {
     let address = args.host.as_deref().or(args.server.as_deref());
-    // A server from the environment or a context need not be the data directory's own.
-    let is_online = address.is_some() || args.data_dir.is_none();
-    let connection = is_online
-        .then(|| args.connection.resolve(address))
+    let target = Target {
+        config: args.config.as_deref(),
+        servers: address,
+        session: &args.connection,
+    };
+    let dirs = target
+        .config
+        .map(zooid_ops::data_dir::from_config_file)
         .transpose()?;
+    let data_dir = dirs
+        .as_ref()
+        .map(DataDirs::data_dir)
+        .or(args.data_dir.as_deref());
+    let log_dir = dirs
+        .as_ref()
+        .map(DataDirs::data_log_dir)
+        .or(args.log_dir.as_deref());
+    if data_dir.is_none() && !target.is_selected() {
+        return Ok(report_unselected());
+    }
+    // A server from the environment or a context need not be the data directory's own.
+    let is_online = address.is_some() || data_dir.is_none();
+    let mut connection = is_online
+        .then(|| target.resolve(Reach::AllMembers))
+        .transpose()?;
+    if !is_online && let Some(config) = target.config.and_then(read_config).filter(has_live_token) {
+        let mut own = without_current_context(&args.connection)?;
+        (own.servers, own.security) = local_member(config, own.security.tls)?;
+        // Without a quorum, the member cannot tell what is committed, but its files can still be saved.
+        let serving = executor::block_on(first_serving(&own.servers, own.security.tls.as_ref()))?;
+        connection = serving.is_ok().then_some(own);
+    }
+    let mut admin_port = args.admin_port;
+    if data_dir.is_none()
+        && let Some(connection) = &mut connection
+        && connection.servers.contains(',')
+    {
+        let member = executor::block_on(first_serving(
+            &connection.servers,
+            connection.security.tls.as_ref(),
+        ))??;
+        admin_port = admin_port.or(member.own.and_then(|own| own.http_port));
+        connection.servers = member.sample.address;
+    }
     let server = connection.as_ref().map(|connection| Server {
         address: &connection.servers,
         tls: connection.security.tls.as_ref(),
@@ -179,15 +226,15 @@ fn create(args: &CreateArgs) -> anyhow::Result<ExitCode> {
             Some(secret) => vec![("Bearer".to_owned(), secret.reveal().into_bytes())],
             None => connection.auth.clone(),
         });
-    let source = match (&args.data_dir, server, auth.as_deref().unwrap_or_default()) {
+    let source = match (data_dir, server, auth.as_deref().unwrap_or_default()) {
         (Some(data_dir), ..) => Source::Directory {
             data_dir,
-            log_dir: args.log_dir.as_deref(),
+            log_dir,
             server,
         },
         (None, Some(server), auth @ ([] | [_])) => Source::Download {
             server,
-            admin_port: args.admin_port,
+            admin_port: admin_port.unwrap_or(zooid_proto::defaults::HTTP_PORT),
             auth: auth.first(),
         },
         _ => bail!("a snapshot request takes one credential, with all permissions on /"),

@@ -12,10 +12,13 @@ use zooid_link::{Event, SourceEndpoints, Stream, StreamEndReason, StreamOptions,
 use zooid_model::api::changes::Heartbeat;
 use zooid_model::id::{HexId, parse_id};
 use zooid_model::units;
+use zooid_ops::internal::locate::local_http;
+use zooid_options::internal::at_member;
 use zooid_options::{HttpArgs, HttpConnection};
 use zooid_subtree::path::relative;
 
 use crate::output::print_error;
+use crate::target::find_config;
 use crate::text::shown;
 use zooid_model::terminal::escape_json;
 
@@ -64,12 +67,21 @@ pub(crate) struct ChangesArgs {
     /// Fail if no member is reachable for this long, such as 500ms or 2m. A bare number is seconds.
     #[arg(long, value_name = "DURATION", default_value = "30s", value_parser = units::seconds)]
     timeout: Duration,
+    /// Read from the member on this host that has this zoo.cfg.
+    #[arg(short, long, value_name = "FILE", help_heading = "Connection", conflicts_with_all = ["server", "context"])]
+    config: Option<std::path::PathBuf>,
     #[command(flatten)]
     connection: HttpArgs,
 }
 
 pub(crate) fn run(args: &ChangesArgs) -> anyhow::Result<ExitCode> {
-    let (connection, chroot) = args.connection.resolve()?;
+    let (connection, chroot) = match &args.config {
+        None => args.connection.resolve()?,
+        file => {
+            let (server, token, ca) = local_http(&find_config(file.clone(), None)?)?;
+            at_member(&args.connection, server, token, ca).resolve()?
+        }
+    };
     let wants = StreamOptions {
         from: start(&args.from)?,
         prefixes: prefixes(&args.prefix, chroot.as_deref().unwrap_or("/"))?,

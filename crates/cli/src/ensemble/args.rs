@@ -5,15 +5,17 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use clap::Args;
-use zooid_config::{Config, examine};
-use zooid_health::HealthState;
+use zooid_config::Config;
+use zooid_health::{HealthState, Survey};
 use zooid_model::units::seconds;
 use zooid_ops::administrator::Administrator;
-use zooid_options::{Connection, ConnectionArgs, SettingOrigin};
+use zooid_ops::internal::add_access_details;
+use zooid_ops::internal::locate::current_addresses;
+use zooid_options::{Connection, ConnectionArgs};
 use zooid_probe::Prober;
 
 use crate::output::print_error;
-use crate::server_config::Properties;
+use crate::target::{Reach, Target, read_config};
 
 /// The exit code if the ensemble is unavailable or could not be examined.
 const EXIT_UNAVAILABLE: u8 = 2;
@@ -21,10 +23,10 @@ const EXIT_UNAVAILABLE: u8 = 2;
 // Flatten this last: `connection` opens a new help heading.
 #[derive(Args)]
 pub(crate) struct EnsembleArgs {
-    /// Client address of one or more members [default: localhost:2181].
+    /// Client address of one or more members [default: the current context, or localhost:2181].
     #[arg(value_name = "HOST:PORT,...")]
     members: Option<String>,
-    /// Read the members from this zoo.cfg.
+    /// Find the ensemble and its TLS settings in a member's zoo.cfg.
     #[arg(short, long, value_name = "FILE")]
     pub(crate) config: Option<PathBuf>,
     /// Time limit for connecting to a member, and for each response, such as 500ms or 5s.
@@ -39,47 +41,67 @@ pub(crate) struct EnsembleArgs {
 
 impl EnsembleArgs {
     /// Call this before starting the async runtime, because it may prompt for a password.
-    pub(crate) fn prober(&self) -> anyhow::Result<Prober> {
-        self.prober_for(self.connection.resolve_at(self.members.as_deref())?)
-    }
-
-    /// Also returns the local administrator, if `-c` selects the ensemble and the user can read that member's token.
-    pub(crate) fn prober_and_administrator(
-        &self,
-    ) -> anyhow::Result<(Prober, Option<Administrator>)> {
-        let connection = self.connection.resolve_at(self.members.as_deref())?;
-        let config = self
-            .local_config()
-            .filter(|_| connection.servers_origin != SettingOrigin::Flag);
-        let admin = config
-            .and_then(|config| Administrator::local(config, connection.security.tls.clone()).ok());
-        Ok((self.prober_for(connection)?, admin))
-    }
-
-    fn prober_for(&self, connection: Connection) -> anyhow::Result<Prober> {
-        let config = self.config.as_deref();
-        let is_named = config.is_none() || connection.servers_origin == SettingOrigin::Flag;
-        let servers = is_named.then_some(connection.servers.as_str());
-        let prober = Prober::new(servers, config, self.admin_port, connection.security);
-        Ok(prober
+    pub(crate) fn prober(&self) -> anyhow::Result<(Prober, Connection)> {
+        let connection = self.target()?.resolve(Reach::AllMembers)?;
+        let prober = Prober::new(
+            Some(&connection.servers),
+            self.config.as_deref(),
+            self.admin_port,
+            connection.security.clone(),
+        );
+        let prober = prober
             .map_err(anyhow::Error::msg)?
-            .with_auth(connection.auth)
-            .best_effort(self.timeout))
+            .with_auth(connection.auth.clone());
+        Ok((prober.best_effort(self.timeout), connection))
+    }
+
+    /// Returns the local administrator, if `-c` selects the ensemble and the user can read that member's token.
+    pub(crate) fn administrator(&self, connection: &Connection) -> Option<Administrator> {
+        self.target().ok()?.local_administrator(connection)
+    }
+
+    /// Samples all members, and updates the context that led to them.
+    pub(crate) async fn survey(&self, prober: &mut Prober, connection: &Connection) -> Survey {
+        let mut survey = prober.survey().await;
+        if let Some(admin) = self.administrator(connection) {
+            add_access_details(&mut survey, admin, false).await;
+        } else if self.config.is_none()
+            && self.members.is_none()
+            && connection.security.administrator().is_some()
+        {
+            crate::context_update::follow(&self.connection, &current_addresses(&survey));
+        }
+        survey
+    }
+
+    fn target(&self) -> anyhow::Result<Target<'_>> {
+        Target::of(
+            self.config.as_deref(),
+            self.members.as_deref(),
+            &self.connection,
+        )
     }
 
     /// Loads the file given with `-c`, if it is valid on this host.
     pub(crate) fn local_config(&self) -> Option<Config> {
-        let (sources, _umask) = Properties::default().sources(Some(self.config.clone()?));
-        examine(sources).config
+        read_config(self.config.as_ref()?)
     }
 }
 
 /// Parses a duration of at most an hour in which a bare number means seconds.
 pub(crate) fn positive_seconds(text: &str) -> Result<Duration, String> {
+    seconds_up_to(text, Duration::from_secs(3600))
+}
+
+/// Like [`positive_seconds`], with a limit of whole hours.
+pub(crate) fn seconds_up_to(text: &str, max: Duration) -> Result<Duration, String> {
     let duration = seconds(text).map_err(|error| error.to_string())?;
-    match !duration.is_zero() && duration <= Duration::from_secs(3600) {
+    match !duration.is_zero() && duration <= max {
         true => Ok(duration),
-        false => Err("expected more than 0s and at most 1h".to_owned()),
+        false => Err(format!(
+            "expected more than 0s and at most {}h",
+            max.as_secs() / 3600
+        )),
     }
 }
 

@@ -18,6 +18,7 @@ use super::PathFilter;
 use super::location::{HistoryLocation, LocationArgs};
 use super::patch::{PatchFormatter, kind_name};
 use crate::output::{print, print_error};
+use crate::target::{Reach, Target};
 use crate::text::shown;
 
 /// How long closing the session may take.
@@ -30,7 +31,8 @@ const MAX_ADVISED_COMMANDS: usize = 10;
 ///
 /// Nodes that it created are deleted, deleted nodes are created again, and data and ACLs are set back. The revert is
 /// atomic: if a later transaction changed one of the nodes, nothing is written and the exit code is 1. The old values
-/// come from the server's files. The new transaction is an ordinary write, which clients see and ACLs must allow.
+/// come from the server's files. The new transaction is an ordinary write, which clients see. ACLs must allow it,
+/// unless --config makes you an administrator.
 #[derive(Args)]
 #[command(after_help = "Examples:
   zooid log /app -r                              find the transaction
@@ -70,18 +72,8 @@ pub(super) fn run(args: &UndoArgs, location: &HistoryLocation) -> anyhow::Result
             "transaction {zxid:#x} changed no such node: `zooid show {zxid:#x}` prints what it did"
         );
     }
-    let mut connection = args.connection.resolve()?;
-    if let Some(file) = &location.config_file
-        && connection.servers_origin != SettingOrigin::Flag
-    {
-        let hosts = zooid_probe::hosts::from_file(file)
-            .map_err(anyhow::Error::msg)?
-            .hosts;
-        if !hosts.is_empty() {
-            connection.servers = hosts.join(",");
-            connection.servers_origin = SettingOrigin::Flag;
-        }
-    }
+    let target = Target::of(location.config_file.as_deref(), None, &args.connection)?;
+    let connection = target.resolve(Reach::LocalFirst)?;
     // The log is local, while the current context can be any ensemble.
     if connection.servers_origin == SettingOrigin::Context {
         bail!(
@@ -95,7 +87,11 @@ pub(super) fn run(args: &UndoArgs, location: &HistoryLocation) -> anyhow::Result
             "the log has absolute paths, so the chroot {chroot} cannot apply: use --server {servers}/"
         );
     }
-    let advice = restore_advice(&undo, &location.sources, &connection.servers);
+    let ensemble = match target.selecting_file() {
+        Some(file) => format!("--config {}", quoted(&file.to_string_lossy())),
+        None => format!("--into {}", quoted(&connection.servers)),
+    };
+    let advice = restore_advice(&undo, &location.sources, &ensemble);
     let failed = |error: UndoError| {
         let next = match error {
             UndoError::Client(error) => return error.into(),
@@ -209,7 +205,7 @@ fn report(undo: &UndoPlan, zxid: i64, reverted: Option<&UndoResult>) -> String {
 }
 
 /// A suffix with the `zooid restore` commands that bring the nodes back. It is empty if all were ephemeral.
-fn restore_advice(undo: &UndoPlan, sources: &Sources, servers: &str) -> String {
+fn restore_advice(undo: &UndoPlan, sources: &Sources, ensemble: &str) -> String {
     let scope = undo.restore_scope();
     if scope.roots.is_empty() {
         return String::new();
@@ -231,10 +227,10 @@ fn restore_advice(undo: &UndoPlan, sources: &Sources, servers: &str) -> String {
     let mut advice =
         ". To restore the persistent nodes, run this with the same connection options:".to_owned();
     for root in scope.roots.iter().take(MAX_ADVISED_COMMANDS) {
-        let (servers, at, root) = (quoted(servers), scope.zxid, quoted(root));
+        let (at, root) = (scope.zxid, quoted(root));
         let _ = write!(
             advice,
-            "\n  zooid restore --into {servers}{source} --at {at:#x} --path {root} --keep-new"
+            "\n  zooid restore {ensemble}{source} --at {at:#x} --path {root} --keep-new"
         );
     }
     if let Some(more @ 1..) = scope.roots.len().checked_sub(MAX_ADVISED_COMMANDS) {

@@ -16,6 +16,8 @@ use clap::{Args, Subcommand};
 use zooid_client::{Client, Options};
 use zooid_options::{Connection, SessionArgs};
 
+use crate::target::{ConfigArg, Reach, Target};
+
 /// The one-shot commands give up on an unreachable ensemble after this long.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 
@@ -61,15 +63,22 @@ pub(crate) fn run(args: &LinkArgs) -> anyhow::Result<ExitCode> {
 #[derive(Args)]
 struct TargetArgs {
     /// Client addresses of the target ensemble.
-    #[arg(long, value_name = "HOST:PORT,...")]
-    to: String,
+    #[arg(long, visible_alias = "server", value_name = "HOST:PORT,...", required_unless_present_any = ["context", "config"])]
+    to: Option<String>,
+    #[command(flatten)]
+    file: ConfigArg,
     #[command(flatten)]
     session: SessionArgs,
 }
 
 impl TargetArgs {
     fn resolve(&self) -> anyhow::Result<Connection> {
-        self.session.resolve(Some(&self.to))
+        let target = Target {
+            config: self.file.config.as_deref(),
+            servers: self.to.as_deref(),
+            session: &self.session,
+        };
+        target.resolve(Reach::AllMembers)
     }
 }
 

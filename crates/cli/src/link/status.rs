@@ -23,8 +23,9 @@ use crate::text::{ColumnAlignment, shown, table};
 ///
 /// Exit codes: 0, every link that is shown replicates all of its subtrees; 1, otherwise.
 #[derive(Args)]
+#[command(mut_arg("to", |arg| arg.required_unless_present(clap::builder::Resettable::Reset)))]
 #[command(after_help = "Examples:
-  zooid link status --to b1:2181
+  zooid link status --context prod
   zooid link status standby --to b1:2181 --json")]
 pub(super) struct StatusArgs {
     /// Show only this link.

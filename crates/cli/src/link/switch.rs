@@ -63,7 +63,7 @@ pub(super) fn run(args: &SwitchArgs) -> anyhow::Result<ExitCode> {
                 trust: &args.trust.resolve(),
                 progress: &|step| printer.print(step),
             };
-            switch(args, &switchover).await
+            switch(args, &to.servers, &switchover).await
         })
         .await
     }))??;
@@ -86,7 +86,11 @@ async fn requires_login(connection: &Connection) -> bool {
     is_refused
 }
 
-async fn switch(args: &SwitchArgs, switchover: &Switchover<'_>) -> anyhow::Result<String> {
+async fn switch(
+    args: &SwitchArgs,
+    to: &str,
+    switchover: &Switchover<'_>,
+) -> anyhow::Result<String> {
     if let Some(addresses) = &args.to_http {
         switchover.check_target_http(addresses).await?;
     }
@@ -96,7 +100,7 @@ async fn switch(args: &SwitchArgs, switchover: &Switchover<'_>) -> anyhow::Resul
             "The switchover is possible. It fences {} in the source, with an estimated write outage of {:.2} s.\n{}\n",
             plan.roots.join(", "),
             plan.estimated_outage.as_secs_f64(),
-            reverse_command(args, plan.reverse)
+            reverse_command(args, to, plan.reverse)
         ));
     }
     let outcome = switchover.run(signals::stop()?).await.map_err(explain)?;
@@ -106,9 +110,9 @@ async fn switch(args: &SwitchArgs, switchover: &Switchover<'_>) -> anyhow::Resul
         .map(|outage| format!(" The write outage lasted {:.2} s.", outage.as_secs_f64()));
     Ok(format!(
         "The target accepts writes: restart the clients with the address {}.{}\n{}\n",
-        args.target.to,
+        to,
         outage.unwrap_or_default(),
-        reverse_command(args, outcome.reverse)
+        reverse_command(args, to, outcome.reverse)
     ))
 }
 
@@ -119,7 +123,7 @@ fn explain(SwitchoverError { error, side }: SwitchoverError) -> anyhow::Error {
     anyhow!("{error:#}. {side}.")
 }
 
-fn reverse_command(args: &SwitchArgs, link: Result<ReverseLink, String>) -> String {
+fn reverse_command(args: &SwitchArgs, to: &str, link: Result<ReverseLink, String>) -> String {
     let link = match link {
         Ok(link) => link,
         Err(reason) => {
@@ -147,7 +151,7 @@ fn reverse_command(args: &SwitchArgs, link: Result<ReverseLink, String>) -> Stri
          zooid link switch {ends} --from-clients {} --to-http {}\n\
          To keep the old source up to date, start the reverse link. Add your TLS, authentication and --trust options to both commands:\n  \
          {command} --conflicts overwrite",
-        args.target.to,
+        to,
         quoted(&args.source.from.join(","))
     )
 }

@@ -26,6 +26,7 @@ use zooid_probe::Prober;
 
 use crate::ensemble::print::findings;
 use crate::output::{self, print_error};
+use crate::target::{self, Reach};
 use events::EventPrinter;
 
 /// The default of `--patience` with `--yes`.
@@ -176,14 +177,19 @@ impl CommonArgs {
             .unwrap_or(zooid_proto::defaults::HTTP_PORT)
     }
 
+    fn selection(&self) -> anyhow::Result<target::Target<'_>> {
+        target::Target::of(
+            self.config.as_deref(),
+            self.servers.as_deref(),
+            &self.connection,
+        )
+    }
+
     fn prober(&self, connection: &Connection) -> anyhow::Result<Prober> {
-        let servers = match (&connection.servers_origin, &self.config) {
-            (SettingOrigin::Default, None) => {
-                bail!("specify the members as HOST:PORT,..., or pass --config")
-            }
-            (SettingOrigin::Flag, _) | (_, None) => Some(connection.servers.as_str()),
-            (_, Some(_)) => None,
-        };
+        if connection.servers_origin == SettingOrigin::Default {
+            bail!("specify the members as HOST:PORT,..., or pass --config");
+        }
+        let servers = Some(connection.servers.as_str());
         let security = connection.security.clone();
         Prober::new(servers, self.config.as_deref(), self.admin_port(), security)
             .map(|prober| prober.with_auth(connection.auth.clone()))
@@ -212,7 +218,7 @@ fn dispatch(mode: &MigrateCommand) -> anyhow::Result<MigrateExitCode> {
     let (MigrateCommand::Plan(PlanArgs { common, .. })
     | MigrateCommand::Check(common)
     | MigrateCommand::Follow(FollowArgs { common, .. })) = mode;
-    let connection = common.connection.resolve_at(common.servers.as_deref())?;
+    let connection = common.selection()?.resolve(Reach::AllMembers)?;
     crate::executor::block_on(async {
         let prober = &mut common.prober(&connection)?;
         match mode {
@@ -238,6 +244,14 @@ async fn inspect(
     connection: &Connection,
 ) -> anyhow::Result<(Inspection, SettingsComparison)> {
     let mut inspection = Inspection::of(prober).await?;
+    if let Some(admin) = common.selection()?.local_administrator(connection) {
+        zooid_ops::internal::add_access_details(
+            &mut inspection.ensemble,
+            admin,
+            common.target() == Target::Java,
+        )
+        .await;
+    }
     let sources = common.sources();
     inspection.settings = sources.clone().map(migrate::check_settings);
     let mut settings = SettingsComparison::default();

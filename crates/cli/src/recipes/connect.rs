@@ -8,7 +8,7 @@ use tokio::time::{Instant, timeout};
 use zooid_client::{Client, Options};
 use zooid_config::{LogFormat, MessagesConfig};
 use zooid_model::units;
-use zooid_options::{Connection, ConnectionArgs};
+use zooid_options::Connection;
 use zooid_recipes::{NamingConvention, RecipeOptions};
 
 use super::child::Termination;
@@ -17,6 +17,7 @@ use crate::executor::block_on;
 use crate::logging;
 use crate::output::print_error;
 use crate::retry::outlast;
+use crate::target::{Reach, TargetArgs};
 
 /// The time limit for closing the session.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(5);
@@ -29,7 +30,7 @@ pub(super) struct RecipeConnectionArgs {
           value_parser = PossibleValuesParser::new(["curator", "kazoo", "both"]).try_map(|name| name.parse::<NamingConvention>()))]
     names: NamingConvention,
     #[command(flatten)]
-    connection: ConnectionArgs,
+    connection: TargetArgs,
     /// Older name of --session-timeout. It does not limit the time to wait [default: 30s].
     #[arg(long, value_name = "DURATION", value_parser = AmbiguousTimeout::parse, conflicts_with = "session_timeout")]
     timeout: Option<AmbiguousTimeout>,
@@ -59,7 +60,7 @@ impl AmbiguousTimeout {
 
 impl RecipeConnectionArgs {
     fn resolve(&self) -> anyhow::Result<Connection> {
-        let mut connection = self.connection.resolve()?;
+        let mut connection = self.connection.resolve(Reach::AllMembers)?;
         if let Some(AmbiguousTimeout {
             value,
             is_probable_mistake,

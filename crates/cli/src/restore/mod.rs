@@ -17,10 +17,12 @@ use zooid_ops::restore::{
 use zooid_options::SessionArgs;
 use zooid_store::DataDirs;
 
+use crate::advice;
 use crate::executor::block_on;
 use crate::output::{self, print_error};
 use crate::progress::{self, during};
 use crate::repair_output::{self, AboveZxidArg};
+use crate::target::{Reach, Target, report_unselected};
 use crate::text::shown;
 use print::Printer;
 
@@ -33,19 +35,20 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(60);
 /// client sessions. Never start restored data alongside members that kept theirs: the ensemble could roll back and
 /// lose the later writes.
 ///
-/// With --into, it writes the differences as ordinary transactions; see --path and --dry-run.
+/// With --path or --into, it writes the differences to a running ensemble as ordinary transactions; see --dry-run.
 ///
 /// Exit codes: 0, done; 1, failed, or some nodes were not restored; 2, invalid arguments.
 #[derive(Args)]
-#[command(mut_arg("above_zxid", |arg| arg.conflicts_with_all(["into", "exact"])))]
+#[command(group = clap::ArgGroup::new("live").args(["into", "path"]).multiple(true))]
+#[command(mut_arg("above_zxid", |arg| arg.conflicts_with_all(["live", "exact"])))]
 #[command(after_help = "Examples:
   zooid restore --backup s3://zk/prod --data-dir /var/lib/zookeeper              a standalone server lost its disk
   zooid restore --backup s3://zk/prod --at 0x1200000034 -c zoo.cfg               one member of an ensemble
-  zooid restore --backup s3://zk/prod --into zk1:2181 --path /app --at 14:03 --dry-run
+  zooid restore --backup s3://zk/prod --context prod --path /app --at 14:03 --dry-run
   zooid restore --data-dir /copy/of/zk2 --into zk1:2181 --path /app              from a server's data directory")]
 pub(crate) struct RestoreArgs {
     /// The backup: a directory, s3://BUCKET/PREFIX, gs://BUCKET/PREFIX or az://CONTAINER/PREFIX.
-    #[arg(long, value_name = "LOCATION", required_unless_present = "into")]
+    #[arg(long, value_name = "LOCATION", required_unless_present = "live")]
     backup: Option<String>,
     /// The timeline to restore from, as listed by `zooid backup list`.
     #[arg(long, value_name = "NAME", requires = "backup")]
@@ -62,43 +65,44 @@ pub(crate) struct RestoreArgs {
     )]
     at: PointInTime,
     /// Take the users, settings, administrators and limit rules from this point in time [default: latest].
-    #[arg(long, value_name = "POINT", allow_hyphen_values = true, conflicts_with_all = ["into", "exact"])]
+    #[arg(long, value_name = "POINT", allow_hyphen_values = true, conflicts_with_all = ["live", "exact"])]
     policy_at: Option<PointInTime>,
-    /// The data directory (dataDir) to fill. With --into, the one to read; its server may be running.
-    #[arg(long, value_name = "DIR", required_unless_present_any = ["into", "config"])]
+    /// The data directory (dataDir) to fill. With --path or --into, the one to read; its server may be running.
+    #[arg(long, value_name = "DIR", required_unless_present_any = ["live", "config"])]
     data_dir: Option<PathBuf>,
-    /// zoo.cfg of the new server, for its directories and the membership.
-    #[arg(short, long, value_name = "FILE", conflicts_with_all = ["data_dir", "into"])]
+    /// zoo.cfg of the new server, for its directories and the membership. With --path, that of a running member, whose
+    /// files are the default source.
+    #[arg(short, long, value_name = "FILE", conflicts_with = "into")]
     config: Option<PathBuf>,
     /// The transaction log directory (dataLogDir), if it is separate.
     #[arg(long, value_name = "DIR", requires = "data_dir")]
     log_dir: Option<PathBuf>,
     /// The server ID to write to the file myid.
-    #[arg(long, value_name = "ID", conflicts_with = "into", value_parser = clap::value_parser!(i64).range(0..))]
+    #[arg(long, value_name = "ID", conflicts_with = "live", value_parser = clap::value_parser!(i64).range(0..))]
     myid: Option<i64>,
     /// Keep the last zxid, the epochs and the sessions, for a copy to inspect. A server on that copy rejects clients that
     /// have seen a later zxid.
-    #[arg(long, conflicts_with = "into")]
+    #[arg(long, conflicts_with = "live")]
     exact: bool,
     #[command(flatten)]
     minimum: AboveZxidArg,
-    /// Print JSON: one object, or with --into one line per change and one for the totals.
+    /// Print JSON: one object, or for a running ensemble one line per change and one for the totals.
     #[arg(long)]
     json: bool,
     /// Restore into the running ensemble with these client addresses.
-    #[arg(long, value_name = "HOST:PORT,...")]
+    #[arg(long, visible_alias = "server", value_name = "HOST:PORT,...")]
     into: Option<String>,
-    /// Restore only this node and its descendants.
-    #[arg(long, value_name = "PATH", default_value = "/", requires = "into")]
-    path: String,
+    /// Restore this node and its descendants into the running ensemble [default with --into: /].
+    #[arg(long, value_name = "PATH")]
+    path: Option<String>,
     /// List what would be created, changed and removed, and change nothing.
-    #[arg(long, requires = "into")]
+    #[arg(long, requires = "live")]
     dry_run: bool,
     /// Keep nodes that are not in the backup.
-    #[arg(long, requires = "into")]
+    #[arg(long, requires = "live")]
     keep_new: bool,
     /// Delete up to N nodes even if that is more than half of those below --path.
-    #[arg(long, value_name = "N", requires = "into", conflicts_with = "keep_new")]
+    #[arg(long, value_name = "N", requires = "live", conflicts_with = "keep_new")]
     allow_deletes: Option<u64>,
     #[command(flatten)]
     session: SessionArgs,
@@ -110,9 +114,15 @@ pub(crate) fn run(args: &RestoreArgs) -> anyhow::Result<ExitCode> {
         key_file: args.key_file.clone(),
         timeline: args.timeline.clone(),
     });
-    match &args.into {
-        Some(servers) => into_ensemble(args, backup, servers),
-        None => to_directory(args, &backup.context("--backup is required")?),
+    match args.into.is_some() || args.path.is_some() {
+        true => into_ensemble(args, backup),
+        false if args.config.is_some() && args.data_dir.is_some() => {
+            print_error(
+                "zooid: --config cannot be used with --data-dir, because both name the directory to fill",
+            );
+            Ok(ExitCode::from(2))
+        }
+        false => to_directory(args, &backup.context("--backup is required")?),
     }
 }
 
@@ -121,21 +131,34 @@ fn warn(notice: RestoreWarning) {
     print_error(&format!("! {}", shown(&notice.to_string())));
 }
 
-fn into_ensemble(
-    args: &RestoreArgs,
-    backup: Option<BackupSource>,
-    servers: &str,
-) -> anyhow::Result<ExitCode> {
-    let source = match (backup, args.data_dir.clone()) {
-        (Some(backup), None) => Source::Backup(backup),
-        (None, Some(data_dir)) => Source::DataDir {
+fn into_ensemble(args: &RestoreArgs, backup: Option<BackupSource>) -> anyhow::Result<ExitCode> {
+    let ensemble = Target {
+        config: args.config.as_deref(),
+        servers: args.into.as_deref(),
+        session: &args.session,
+    };
+    if !ensemble.is_selected() {
+        return Ok(report_unselected());
+    }
+    let source = match (backup, args.data_dir.clone(), ensemble.config) {
+        (None, None, Some(file)) => {
+            let dirs = zooid_ops::data_dir::from_config_file(file)?;
+            Source::DataDir {
+                data_dir: dirs.data_dir().to_owned(),
+                log_dir: Some(dirs.data_log_dir().to_owned()),
+            }
+        }
+        (Some(backup), None, _) => Source::Backup(backup),
+        (None, Some(data_dir), _) => Source::DataDir {
             data_dir,
             log_dir: args.log_dir.clone(),
         },
-        _ => bail!("--into needs exactly one source: --backup or --data-dir"),
+        _ => bail!(
+            "a restore into a running ensemble needs exactly one source: --backup or --data-dir"
+        ),
     };
-    let connection = args.session.resolve(Some(servers))?;
-    let scope = Scope::new(&args.path)?;
+    let connection = ensemble.resolve(Reach::LocalFirst)?;
+    let scope = Scope::new(args.path.as_deref().unwrap_or("/"))?;
     let target = during("reading", || source.load(&args.at, scope, &mut warn))?;
     if !args.json {
         print_error(&format!("restore point: {}", target.point));
@@ -145,13 +168,22 @@ fn into_ensemble(
         keep_new: args.keep_new,
         allow_deletes: args.allow_deletes.unwrap_or(0),
     };
-    let connect = async || {
-        connection
-            .connect(Options {
-                patience: CONNECT_TIMEOUT,
-                ..Options::default()
-            })
-            .await
+    let attempt = |patience| {
+        connection.connect(Options {
+            patience,
+            ..Options::default()
+        })
+    };
+    let connect = async || match attempt(Duration::ZERO).await {
+        Err(error) if advice::may_pass(&error) => {
+            progress::clear();
+            print_error(&format!(
+                "zooid: {error:#}; retrying for {} s",
+                CONNECT_TIMEOUT.as_secs()
+            ));
+            attempt(CONNECT_TIMEOUT).await
+        }
+        result => result,
     };
     let mut printer = Printer::new(args.json, options);
     let summary = block_on(restore::into_ensemble(

@@ -38,6 +38,7 @@ const CLOSE_TIMEOUT: Duration = Duration::from_secs(2);
 #[command(after_help = "\
 Options, before the command:
   -server HOST:PORT[,HOST:PORT...][/CHROOT]  servers [env: ZOOID_SERVER] [default: localhost:2181]
+  -c FILE, --config FILE                     find the ensemble in a member's zoo.cfg
   --context NAME                             use the servers and credentials of a context
   -timeout DURATION                          session timeout, in ms without a unit [default: 30s]
   -r                                         accept a read-only server

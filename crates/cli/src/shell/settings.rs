@@ -6,12 +6,14 @@ use zooid_client::Options;
 use zooid_model::units::millis;
 use zooid_options::{Connection, ConnectionArgs};
 
+use crate::target::{Reach, TargetArgs};
+
 /// The session timeout of zkCli.sh.
 const DEFAULT_SESSION_TIMEOUT: Duration = Duration::from_secs(30);
 
 #[derive(Debug, Default)]
 pub(super) struct Settings {
-    connection: ConnectionArgs,
+    target: TargetArgs,
     timeout: Option<Duration>,
     read_only: bool,
     wait: bool,
@@ -39,6 +41,13 @@ impl Settings {
                         "option -timeout: {text} is not a duration such as 30000 or 30s"
                     ))?);
                 }
+                ("c" | "config", inline) => {
+                    settings.target.file.config = Some(
+                        inline
+                            .map_or_else(value, |text| Ok(text.to_owned()))?
+                            .into(),
+                    );
+                }
                 ("r", None) => settings.read_only = true,
                 ("waitforconnection", None) => settings.wait = true,
                 ("json", None) => settings.json = true,
@@ -53,13 +62,13 @@ impl Settings {
             }
         }
         settings.command = words.collect();
-        settings.connection = ConnectionArgs::parse(&connection)?;
+        settings.target.connection = ConnectionArgs::parse(&connection)?;
         Ok(settings)
     }
 
     /// Applies the environment and the context. Call this before starting threads.
     pub(super) fn resolve(&self) -> anyhow::Result<(Connection, Options)> {
-        let mut connection = self.connection.resolve()?;
+        let mut connection = self.target.resolve(Reach::LocalFirst)?;
         connection.session_timeout = self.timeout.or(connection.session_timeout);
         let timeout = connection
             .session_timeout

@@ -21,11 +21,11 @@ use crate::output::{print, print_json};
 /// With --may-stop: 0, yes; 1, no; 2, unknown.
 #[derive(Args)]
 #[command(after_help = "Examples:
-  zooid status                                 the ensemble of the server on this host
+  zooid status                                 the current context, or the server on this host
   zooid status zk1:2181                        the ensemble that zk1 belongs to
   zooid status -c zoo.cfg                      the members in a configuration file
-  zooid status zk1 --may-stop 2 && systemctl stop zooid
-  zooid status zk1 --json | jq -r '.warnings[].text'")]
+  zooid status --may-stop 2 && systemctl stop zooid
+  zooid status --json | jq -r '.warnings[].text'")]
 pub(crate) struct StatusArgs {
     /// Report whether this member (server ID or address) can stop now without losing quorum.
     #[arg(long, value_name = "MEMBER")]
@@ -50,8 +50,8 @@ pub(crate) fn run(args: StatusArgs) -> anyhow::Result<ExitCode> {
 }
 
 fn status(args: &StatusArgs) -> anyhow::Result<u8> {
-    let mut prober = args.ensemble.prober()?;
-    let survey = block_on(prober.survey())?;
+    let (mut prober, connection) = args.ensemble.prober()?;
+    let survey = block_on(args.ensemble.survey(&mut prober, &connection))?;
     let verdict = survey.evaluate();
     if let Some(member) = &args.may_stop {
         return may_stop(&survey, &verdict, member, args.json);

@@ -21,8 +21,11 @@ pub(super) struct CheckArgs {
     /// Servers (HOST:PORT) or files to check: a zoo.cfg, a key store or a trust store.
     ///
     /// If a zoo.cfg enables quorum TLS, the check also connects to the other members.
-    #[arg(required = true, value_name = "TARGET")]
+    #[arg(required_unless_present = "config", value_name = "TARGET")]
     targets: Vec<String>,
+    /// A zoo.cfg to check, as a further target.
+    #[arg(short, long, value_name = "FILE")]
+    config: Option<String>,
     #[command(flatten)]
     stores: TlsFileArgs,
     /// Use the certificates of a context [env: ZOOID_CONTEXT].
@@ -50,7 +53,7 @@ pub(super) fn run(args: &CheckArgs) -> Result<ExitCode> {
     let stores = args.stores.resolve(args.context.as_deref())?;
     let mut report = Report::new(args.days);
     let mut context = None;
-    for target in &args.targets {
+    for target in args.targets.iter().chain(&args.config) {
         let path = Path::new(target);
         if path.exists() {
             if is_configuration(path) {

@@ -33,8 +33,8 @@ const LIST_ENTRIES: usize = 10;
 /// Press q to quit. Without a terminal, it prints one screen after another.
 #[derive(Args)]
 #[command(after_help = "Examples:
-  zooid top zk1:2181                     refresh until q is pressed
-  zooid top zk1:2181 --once              show one interval
+  zooid top                              refresh until q is pressed
+  zooid top --once -c zoo.cfg            show one interval
   zooid top -i 10s --json >> load.jsonl  append a line every ten seconds")]
 pub(crate) struct TopArgs {
     /// Time between samples, such as 500ms or 10s.
@@ -61,18 +61,16 @@ struct JsonLine<'a> {
 }
 
 pub(crate) fn run(args: TopArgs) -> anyhow::Result<ExitCode> {
-    let result = args
-        .ensemble
-        .prober_and_administrator()
-        .and_then(|(prober, admin)| {
-            block_on(async {
-                let result = top(&args, prober, admin.as_ref()).await;
-                if let Some(admin) = admin {
-                    admin.close().await;
-                }
-                result
-            })?
-        });
+    let result = args.ensemble.prober().and_then(|(prober, connection)| {
+        let admin = args.ensemble.administrator(&connection);
+        block_on(async {
+            let result = top(&args, prober, admin.as_ref()).await;
+            if let Some(admin) = admin {
+                admin.close().await;
+            }
+            result
+        })?
+    });
     finish("top", result)
 }
 

@@ -11,6 +11,7 @@ use socket2::{Domain, Socket, Type};
 mod commands;
 mod conditions;
 mod memory;
+mod operations;
 mod text_files;
 mod tools;
 mod wrong_target;

@@ -242,7 +242,7 @@ fn a_bad_configuration_stops_the_start_with_its_line() {
 #[test]
 fn help_is_for_newcomers() {
     let dir = tempfile::tempdir().expect("a temporary directory");
-    let (code, said) = run(zooid(dir.path()).arg("--help"));
+    let (code, said) = run(zooid(dir.path()).arg("help"));
     assert_eq!(code, Some(0), "{said}");
     assert_says(
         &said,

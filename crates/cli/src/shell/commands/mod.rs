@@ -77,7 +77,7 @@ commands! {
         "Start a new session, on the same servers by default";
     "cp" "[-r] [-f] [-e] from to" ["r f e" "pd"] SESSION transfer::cp,
         "Copy a node and its ACL (-r recursively, -f overwrite, -e create ephemeral nodes in this session)";
-    "create" "[-s] [-e] [-c] [-t ttl] path [data] [acl]" ["s e c t: p file:" "d"] SESSION nodes::create,
+    "create" "[-s] [-e] [-c] [-t ttl] path [data] [acl]" ["s e c t: p file: print-path" "d"] SESSION nodes::create,
         "Create a node (-s sequential, -e ephemeral, -c container, -t TTL in ms or with a unit, -p create parents, --file FILE read the data from a file or - for standard input)";
     "delete" "[-v version] path" ["v:" "p"] SESSION nodes::delete,
         "Delete a node that has no children";

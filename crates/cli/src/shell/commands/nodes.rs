@@ -209,6 +209,9 @@ pub(super) async fn create(shell: &mut Shell, args: Args) -> ShellResult {
         Ok(created) => {
             // zkCli.sh prints this to standard error.
             print_error(&format!("Created {created}"));
+            if args.has("s") && args.has("print-path") {
+                shell.out.path(&created)?;
+            }
             return Ok(());
         }
         Err(error) => error,
@@ -324,6 +327,7 @@ pub(super) async fn set_acl(shell: &mut Shell, args: Args) -> ShellResult {
     let [path, text] = exactly(&args)?;
     let version = args.number("v")?;
     let acl = acl::parse(text).map_err(ShellError::Message)?;
+    warn_of_unknown_users(shell, &acl).await;
     if !args.has("R") {
         let stat = shell.client.set_acl(path, &acl, version).await?;
         return Ok(shell.out.stat(path, &stat, args.has("s"))?);
@@ -332,6 +336,26 @@ pub(super) async fn set_acl(shell: &mut Shell, args: Args) -> ShellResult {
     let print = |path: &str, stat: &_| shell.out.stat(path, stat, false);
     set_acl_recursive(&shell.client, path, &acl, version, &mut tracker, print).await?;
     check_problems(&tracker, "could not be listed or changed")
+}
+
+/// Only an administrator can list the users. Kerberos principals are not among them, so this is no error.
+async fn warn_of_unknown_users(shell: &Shell, acl: &[zooid_client::Acl<'_>]) {
+    let named = Vec::from_iter(
+        acl.iter()
+            .filter(|it| it.id.scheme() == "sasl")
+            .map(|it| it.id.name()),
+    );
+    let connection = &shell.connection;
+    if !named.is_empty()
+        && let Some(users) =
+            zooid_ops::internal::known_users(&connection.servers, &connection.security).await
+    {
+        for name in named.into_iter().filter(|name| !users.contains_key(*name)) {
+            print_error(&format!(
+                "zooid: warning: `zooid user list` has no user {name}, so sasl:{name} matches only a Kerberos principal"
+            ));
+        }
+    }
 }
 
 pub(super) async fn all_children_number(shell: &mut Shell, args: Args) -> ShellResult {

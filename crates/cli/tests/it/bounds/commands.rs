@@ -36,6 +36,13 @@ const JSON_RUNS: &[(&str, &str)] = &[
     ("limit list", "--server {}"),
     ("admin list", "--data-dir data"),
     ("user list", "--data-dir data"),
+    ("user add", "bob --password-file zoo.cfg -c zoo.cfg"),
+    ("user passwd", "bob --password-file zoo.cfg -c zoo.cfg"),
+    ("passwd", "bob --password-file zoo.cfg -c zoo.cfg"),
+    ("user remove", "bob -c zoo.cfg"),
+    ("reload", "-c zoo.cfg"),
+    ("check-config", "-c zoo.cfg"),
+    ("verify", "-c zoo.cfg"),
     ("session list", "--data-dir data"),
     ("rebalance", "--data-dir data"),
     ("status", "{} --admin-port {http}"),
@@ -67,7 +74,13 @@ const JSON_RUNS: &[(&str, &str)] = &[
 ];
 
 /// Their `--json` needs an ensemble, which the `operators` and `day2` suites have.
-const NEEDS_ENSEMBLE: [&str; 2] = ["transfer-leader", "member list"];
+const NEEDS_ENSEMBLE: [&str; 5] = [
+    "transfer-leader",
+    "member list",
+    "member add",
+    "member remove",
+    "member replace",
+];
 
 /// They print one JSON object per line until they are stopped.
 const STREAMS: [&str; 3] = ["watch", "top", "migrate follow"];
@@ -83,12 +96,12 @@ fn text(bytes: &[u8]) -> String {
     String::from_utf8_lossy(bytes).into_owned()
 }
 
-/// Returns the help of every command that `zooid --help` leads to.
+/// Returns the help of every command that `zooid help` leads to.
 fn all_commands() -> BTreeMap<String, String> {
     let mut commands = BTreeMap::new();
     let mut pending = vec![String::new()];
     while let Some(command) = pending.pop() {
-        let output = run(&format!("{command} --help"));
+        let output = run(&format!("help {command}"));
         assert!(
             output.status.success() && output.stderr.is_empty(),
             "{command}: {output:?}"
@@ -200,10 +213,12 @@ fn every_client_command_has_the_shared_options() {
         for option in [timeout, "--auth-file", "--tls-ca"] {
             assert!(help.contains(option), "{command} has no {option}");
         }
-        assert!(
-            help.contains("--context") || command == "context add",
-            "{command} has no --context"
-        );
+        for option in ["--context", "--config", "-server"] {
+            assert!(
+                help.contains(option) || command == "context add",
+                "{command} has no {option}"
+            );
+        }
     }
 }
 
