@@ -1,4 +1,5 @@
-"""Generates docs/reference/commands.md from the help of every command. `interop/run book reference` rewrites the page."""
+"""Generates the command reference from the help: a summary for docs/, which `interop/run book reference` rewrites, and all
+options for the site."""
 
 import re
 import subprocess
@@ -15,7 +16,7 @@ INTRODUCTION = """# Command reference
 
 <!-- Generated from the binary's help by `interop/run book reference`. Do not edit. -->
 
-`zooid COMMAND --help` prints the same text. Without a command, `zooid` runs `serve`. [The command line](cli.md) explains contexts, units and
+`zooid COMMAND --help` lists a command's options. Without a command, `zooid` runs `serve`. [The command line](cli.md) explains contexts, units and
 exit codes. The options of `zooid-kafka` are under [Kafka links](link-kafka.md)."""
 
 COMMAND_LIST = re.compile(r"^(?:([\w -]+) c|C)ommands:\n((?:  .*\n)+)", re.M)
@@ -23,6 +24,7 @@ COMMAND_NAME = re.compile(r"^  (?!help\b)([a-z][\w-]*)", re.M)
 OPTION_LIST = re.compile(r"^([A-Z][\w -]*):\n(?= {2,6}[-<\[])((?:(?: .*)?\n)+)", re.M)
 OPTION = re.compile(r"^ {2,6}([-<\[].*?)(?:  |$)(.*\n(?:(?: {7}.*)?\n)*)", re.M)
 INDENTED_LINES = re.compile(r"((?:^  .*\n)+)", re.M)
+EXAMPLES = re.compile(r"^Examples?:\n((?:  .*\n)+)", re.M)
 SHELL_REFERRAL = "Described by `zooid cli help"
 
 MAX_REPEATED_LENGTH = 60
@@ -125,9 +127,33 @@ def section(command: Command, connection: list[Option], first_use: dict[Option, 
             "\n".join(notes), *paragraphs(command.footer)]
 
 
+def command_groups(zooid: Path) -> dict[str, list[str]]:
+    groups = {title: COMMAND_NAME.findall(listing) for title, listing in COMMAND_LIST.findall(run(zooid, "help"))}
+    require(groups, "`zooid help` lists no commands: has its format changed?")
+    return groups
+
+
+def purpose(command: Command) -> str:
+    return escape(command.description.strip().partition("\n\n")[0].rstrip(".")) + "."
+
+
+def summary(command: Command, *children: Command) -> list[str]:
+    """Renders a top-level command's purpose, its subcommands and the examples of all."""
+    listings = (listing for one in (command, *children) for listing in EXAMPLES.findall(one.footer))
+    examples = "".join(dict.fromkeys(line for listing in listings for line in listing.splitlines(keepends=True)))
+    subcommands = "\n".join(f"- `{child.name}`: {purpose(child)}" for child in children)
+    return [f"### zooid {command.name}", purpose(command), subcommands, examples and code_block(examples)]
+
+
 def page(zooid: Path) -> str:
-    groups = {title: COMMAND_NAME.findall(listing) for title, listing in COMMAND_LIST.findall(run(zooid, "--help"))}
-    require(groups, "`zooid --help` lists no commands: has its format changed?")
+    blocks = [INTRODUCTION]
+    for title, names in command_groups(zooid).items():
+        blocks += [f"## {title} commands", *(block for name in names for block in summary(*walk(zooid, name)))]
+    return "\n\n".join(filter(None, blocks)) + "\n"
+
+
+def site_page(zooid: Path) -> str:
+    groups = command_groups(zooid)
     connection = list(parse_options(dict(OPTION_LIST.findall(run(zooid, "help", "ls")))["Connection"]))
     index = "\n".join(f"- **{title}:** {', '.join(map(command_link, names))}" for title, names in groups.items())
     blocks = [INTRODUCTION, index, "## Connection options", *table(connection)]

@@ -22,6 +22,7 @@ def pages() -> int:
     for stale in (OUT / "src", SITE):
         shutil.rmtree(stale, ignore_errors=True)
     pages = sources.assemble(OUT / "src")
+    (OUT / "src" / reference.PAGE.relative_to(server.REPO)).write_text(reference.site_page(ZOOID))
     (OUT / "book.toml").write_text(Path(__file__).with_name("book.toml").read_text() + redirects.config())
     done = subprocess.run([OUT / "conda/bin/mdbook", "build", OUT], capture_output=True, text=True, timeout=DEADLINE_S)
     require(done.returncode == 0, f"mdbook failed: {done.stderr}")
