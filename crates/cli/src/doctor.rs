@@ -61,15 +61,15 @@ fn doctor(args: &DoctorArgs) -> anyhow::Result<u8> {
             path.display()
         );
     }
-    let (mut prober, connection) = args.ensemble.prober()?;
-    let admin = args.ensemble.administrator(&connection);
+    let (mut prober, member) = args.ensemble.prober()?;
+    let admin = member.as_ref().and_then(|it| it.administrator());
     let config = args.ensemble.config.as_deref();
     let config_file = config.map(validate);
     let mut further = Vec::from_iter(certificate_files(&args.ensemble));
     let readable = (args.ensemble.local_config()).map(|config| check_readable_secrets(&config));
     further.extend(readable.into_iter().flatten().map(|it| ("exposure", it)));
     let (survey, plaintext, open) = block_on(async {
-        let survey = args.ensemble.survey(&mut prober, &connection).await;
+        let survey = args.ensemble.survey(&mut prober, member.as_ref()).await;
         let plaintext = check_exposure(&prober, &survey).await;
         let open = open_subtrees(&survey, admin, prober.security()).await;
         (survey, plaintext, open)

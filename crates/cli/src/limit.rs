@@ -198,14 +198,14 @@ fn review(preview: LimitPreview, args: &SetArgs) -> anyhow::Result<Subject> {
 fn remove(args: &RemoveArgs, must_exist: bool) -> anyhow::Result<()> {
     args.target.run(async |admin| {
         let session = admin.session().await?;
-        let rules = limits::list(session).await?;
-        let subject = match rules.iter().any(|it| it.subject == args.subject) {
-            true => args.subject.clone(),
-            false => {
-                canonical_subject(&args.subject, rules.iter().map(|it| it.subject.to_string()))
-            }
-        };
-        if limits::remove(session, &subject).await? {
+        let mut subject = args.subject.clone();
+        let mut existed = limits::remove(session, &subject).await?;
+        if !existed {
+            let rules = limits::list(session).await?;
+            subject = canonical_subject(&subject, rules.iter().map(|it| it.subject.to_string()));
+            existed = limits::remove(session, &subject).await?;
+        }
+        if existed {
             return Ok(print(&format!("Removed the rule for {subject}.\n"))?);
         }
         ensure!(!must_exist, "{subject} has no rule: see zooid limit list");

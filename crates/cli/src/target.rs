@@ -50,6 +50,19 @@ impl TargetArgs {
     }
 }
 
+/// The member that `--config` names, and the TLS settings that the user has given.
+pub(crate) struct LocalMember {
+    config: Config,
+    tls: Option<zooid_client::Tls>,
+}
+
+impl LocalMember {
+    /// Returns its administrator, if the user can read its token.
+    pub(crate) fn administrator(&self) -> Option<Administrator> {
+        Administrator::local(self.config.clone(), self.tls.clone()).ok()
+    }
+}
+
 /// The arguments that select an ensemble, under whichever flags a command has them.
 #[derive(Clone, Copy)]
 pub(crate) struct Target<'a> {
@@ -77,8 +90,16 @@ impl<'a> Target<'a> {
 
     /// Call this once, before starting threads, because it may prompt for a password.
     pub(crate) fn resolve(self, reach: Reach) -> anyhow::Result<Connection> {
+        Ok(self.resolve_with_member(reach)?.0)
+    }
+
+    /// Also returns the member whose file selects the ensemble, unless the connection is an administrator's.
+    pub(crate) fn resolve_with_member(
+        self,
+        reach: Reach,
+    ) -> anyhow::Result<(Connection, Option<LocalMember>)> {
         let Some(file) = self.selecting_file() else {
-            return self.session.resolve(self.servers);
+            return Ok((self.resolve_named()?, None));
         };
         let config = read_config(file);
         let local = config
@@ -88,6 +109,7 @@ impl<'a> Target<'a> {
             true => self.session.resolve(None)?,
             false => without_current_context(self.session)?,
         };
+        let tls = connection.security.tls.clone();
         match local.filter(|_| !has_login(&connection)) {
             Some(config) => {
                 (connection.servers, connection.security) =
@@ -99,15 +121,23 @@ impl<'a> Target<'a> {
             }
         }
         connection.servers_origin = SettingOrigin::Flag;
-        Ok(connection)
+        let config = config.filter(|_| connection.security.administrator().is_none());
+        Ok((connection, config.map(|config| LocalMember { config, tls })))
     }
 
-    /// Returns the administrator that `--config` makes this user, unless the connection is one already.
-    pub(crate) fn local_administrator(self, connection: &Connection) -> Option<Administrator> {
-        let file = self
-            .selecting_file()
-            .filter(|_| connection.security.administrator().is_none())?;
-        Administrator::local(read_config(file)?, connection.security.tls.clone()).ok()
+    /// The file supplies only the TLS settings here, and only for its own members.
+    fn resolve_named(self) -> anyhow::Result<Connection> {
+        let (mut connection, mut tls) = (self.session.resolve(self.servers)?, None);
+        if let Some(file) = self
+            .config
+            .filter(|it| it.is_file() && connection.security.tls.is_none())
+            && let Ok(members) = locate::members(file, read_config(file).as_ref(), &mut tls)
+            && hosts::parse(&connection.servers)
+                .is_ok_and(|all| all.iter().all(|one| members.split(',').any(|it| it == one)))
+        {
+            connection.security.tls = tls;
+        }
+        Ok(connection)
     }
 
     /// Whether any flag, variable or context names an ensemble.

@@ -36,15 +36,16 @@ def test_commands_follow_a_replaced_member(deploy):
     for operator, options in (d, []), (host, ["--config", CONFIG]):
         for command in COMMANDS:
             done = operator.zooid(*command.split(), *options, check=command != "doctor")
-            assert command not in ("status", "doctor") or "3 of 3 voters up" in done.stdout
+            assert command not in ("status", "doctor") or "3 of 3 voters up" in done.stdout and "not checked" not in done.stdout
     zxid = json.loads(host.zooid("log", "/app/a", "-n", 1, "--json", "-c", CONFIG).stdout)["zxid"]
     host.zooid("undo", zxid, "-c", CONFIG)
+    host.zooid("ls", "/", "-c", CONFIG, "--server", d.hosts[4].address)
     host.kill()
     assert host.zooid("get", "/app/a", "-c", CONFIG).stdout == "1\n"
 
 
 def test_a_members_file_shows_the_access_rules(deploy):
-    d = deploy()
+    d = deploy(secure=True)
     host = d.hosts[1]
     d.zooid("user", "add", "bob", input="secret")
     assert "user_bob" in host.zooid("migrate", "plan", "--to", "java", "-c", CONFIG, check=False).stdout

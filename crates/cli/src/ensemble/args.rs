@@ -8,14 +8,13 @@ use clap::Args;
 use zooid_config::Config;
 use zooid_health::{HealthState, Survey};
 use zooid_model::units::seconds;
-use zooid_ops::administrator::Administrator;
 use zooid_ops::internal::add_access_details;
 use zooid_ops::internal::locate::current_addresses;
-use zooid_options::{Connection, ConnectionArgs};
+use zooid_options::{ConnectionArgs, SettingOrigin};
 use zooid_probe::Prober;
 
 use crate::output::print_error;
-use crate::target::{Reach, Target, read_config};
+use crate::target::{LocalMember, Reach, Target, read_config};
 
 /// The exit code if the ensemble is unavailable or could not be examined.
 const EXIT_UNAVAILABLE: u8 = 2;
@@ -41,45 +40,36 @@ pub(crate) struct EnsembleArgs {
 
 impl EnsembleArgs {
     /// Call this before starting the async runtime, because it may prompt for a password.
-    pub(crate) fn prober(&self) -> anyhow::Result<(Prober, Connection)> {
-        let connection = self.target()?.resolve(Reach::AllMembers)?;
+    pub(crate) fn prober(&self) -> anyhow::Result<(Prober, Option<LocalMember>)> {
+        // A pipe can be read only once, which the prober does.
+        let file = self.config.as_deref().filter(|it| it.is_file());
+        let target = Target::of(file, self.members.as_deref(), &self.connection)?;
+        let (connection, member) = target.resolve_with_member(Reach::AllMembers)?;
+        let is_named = self.config.is_none() || connection.servers_origin == SettingOrigin::Flag;
         let prober = Prober::new(
-            Some(&connection.servers),
+            is_named.then_some(&connection.servers),
             self.config.as_deref(),
             self.admin_port,
-            connection.security.clone(),
+            connection.security,
         );
         let prober = prober
             .map_err(anyhow::Error::msg)?
-            .with_auth(connection.auth.clone());
-        Ok((prober.best_effort(self.timeout), connection))
-    }
-
-    /// Returns the local administrator, if `-c` selects the ensemble and the user can read that member's token.
-    pub(crate) fn administrator(&self, connection: &Connection) -> Option<Administrator> {
-        self.target().ok()?.local_administrator(connection)
+            .with_auth(connection.auth);
+        Ok((prober.best_effort(self.timeout), member))
     }
 
     /// Samples all members, and updates the context that led to them.
-    pub(crate) async fn survey(&self, prober: &mut Prober, connection: &Connection) -> Survey {
+    pub(crate) async fn survey(&self, prober: &mut Prober, member: Option<&LocalMember>) -> Survey {
         let mut survey = prober.survey().await;
-        if let Some(admin) = self.administrator(connection) {
+        if let Some(admin) = member.and_then(LocalMember::administrator) {
             add_access_details(&mut survey, admin, false).await;
         } else if self.config.is_none()
             && self.members.is_none()
-            && connection.security.administrator().is_some()
+            && prober.security().administrator().is_some()
         {
             crate::context_update::follow(&self.connection, &current_addresses(&survey));
         }
         survey
-    }
-
-    fn target(&self) -> anyhow::Result<Target<'_>> {
-        Target::of(
-            self.config.as_deref(),
-            self.members.as_deref(),
-            &self.connection,
-        )
     }
 
     /// Loads the file given with `-c`, if it is valid on this host.

@@ -218,19 +218,19 @@ fn dispatch(mode: &MigrateCommand) -> anyhow::Result<MigrateExitCode> {
     let (MigrateCommand::Plan(PlanArgs { common, .. })
     | MigrateCommand::Check(common)
     | MigrateCommand::Follow(FollowArgs { common, .. })) = mode;
-    let connection = common.selection()?.resolve(Reach::AllMembers)?;
+    let (connection, member) = common.selection()?.resolve_with_member(Reach::AllMembers)?;
     crate::executor::block_on(async {
         let prober = &mut common.prober(&connection)?;
         match mode {
             MigrateCommand::Check(_) => check(prober, common).await,
             MigrateCommand::Plan(args) => {
                 let (inspection, settings) =
-                    inspect(prober, common, &args.survey, &connection).await?;
+                    inspect(prober, common, &args.survey, &connection, member).await?;
                 plan(&inspection, &settings, common)
             }
             MigrateCommand::Follow(args) => {
                 let (inspection, settings) =
-                    inspect(prober, common, &args.survey, &connection).await?;
+                    inspect(prober, common, &args.survey, &connection, member).await?;
                 Ok(follow(prober, &inspection, &settings, args).await)
             }
         }
@@ -242,9 +242,10 @@ async fn inspect(
     common: &CommonArgs,
     survey: &SurveyArgs,
     connection: &Connection,
+    member: Option<target::LocalMember>,
 ) -> anyhow::Result<(Inspection, SettingsComparison)> {
     let mut inspection = Inspection::of(prober).await?;
-    if let Some(admin) = common.selection()?.local_administrator(connection) {
+    if let Some(admin) = member.and_then(|it| it.administrator()) {
         zooid_ops::internal::add_access_details(
             &mut inspection.ensemble,
             admin,

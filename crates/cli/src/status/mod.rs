@@ -50,8 +50,8 @@ pub(crate) fn run(args: StatusArgs) -> anyhow::Result<ExitCode> {
 }
 
 fn status(args: &StatusArgs) -> anyhow::Result<u8> {
-    let (mut prober, connection) = args.ensemble.prober()?;
-    let survey = block_on(args.ensemble.survey(&mut prober, &connection))?;
+    let (mut prober, member) = args.ensemble.prober()?;
+    let survey = block_on(args.ensemble.survey(&mut prober, member.as_ref()))?;
     let verdict = survey.evaluate();
     if let Some(member) = &args.may_stop {
         return may_stop(&survey, &verdict, member, args.json);

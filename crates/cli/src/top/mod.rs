@@ -61,8 +61,8 @@ struct JsonLine<'a> {
 }
 
 pub(crate) fn run(args: TopArgs) -> anyhow::Result<ExitCode> {
-    let result = args.ensemble.prober().and_then(|(prober, connection)| {
-        let admin = args.ensemble.administrator(&connection);
+    let result = args.ensemble.prober().and_then(|(prober, member)| {
+        let admin = member.as_ref().and_then(|it| it.administrator());
         block_on(async {
             let result = top(&args, prober, admin.as_ref()).await;
             if let Some(admin) = admin {
