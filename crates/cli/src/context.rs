@@ -73,7 +73,12 @@ pub(crate) fn run(args: ContextArgs) -> anyhow::Result<ExitCode> {
     match args.action {
         ContextCommand::Add { context, force } => {
             let (name, recipients) = (context.name.clone(), plaintext_recipients(&context));
-            ContextFile::update(&path, |file| file.add(*context, force))?;
+            ContextFile::update(&path, |file| {
+                let mut replaced = file.clone();
+                replaced.add(*context.clone(), true)?;
+                let is_repeated = replaced == *file;
+                file.add(*context, force || is_repeated)
+            })?;
             print(&format!(
                 "Added context {name}. To make it the current one: zooid context use {name}\n"
             ))?;

@@ -362,7 +362,8 @@ mod tests {
         assert!(all.len() > 150, "{all:?}");
         let errors = all.iter().filter_map(|words| {
             let error = crate::parse(&crate::argv::normalize(words.clone())).err()?;
-            Some(format!("{words:?}: {error}"))
+            // The parser reads the file of --auth-file.
+            Some(format!("{words:?}: {error}")).filter(|it| !it.contains("cannot read super.auth"))
         });
         assert_eq!(errors.collect::<String>(), "");
     }

@@ -395,7 +395,7 @@ impl ContextFile {
             .with_context(|| format!("context {name:?}"))?;
         context.make_paths_absolute()?;
         match self.contexts.iter_mut().find(|other| other.name == name) {
-            Some(existing) if replace || *existing == context => *existing = context,
+            Some(existing) if replace => *existing = context,
             Some(_) => bail!("context {name:?} already exists: use --force to replace it"),
             None => self.contexts.push(context),
         }
