@@ -184,7 +184,7 @@ fn review(preview: LimitPreview, args: &SetArgs) -> anyhow::Result<Subject> {
             counted(sessions.len(), "connected session")
         ))?;
         if args.block || args.dry_run {
-            print(&crate::session::list_text(&sessions))?;
+            print(&crate::ensemble::sessions::list_text(&sessions))?;
         }
     }
     match objection.filter(|_| !args.force) {

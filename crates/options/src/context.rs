@@ -177,7 +177,7 @@ impl Context {
             (on(&old) == list).then(|| on(servers))
         });
         Some(Context {
-            server: servers.join(",") + crate::layers::chroot(&self.server).unwrap_or_default(),
+            server: servers.join(",") + self.server.trim_start_matches(|c| c != '/'),
             http_server: http_server.or(self.http_server.clone()),
             ..self.clone()
         })

@@ -13,6 +13,7 @@ const CLI: &str = "crates/cli/src/";
 const CLI_SHARED: &[&str] = &[
     "admin_args",
     "advice",
+    "context_update",
     "ensemble",
     "executor",
     "help",
@@ -25,6 +26,7 @@ const CLI_SHARED: &[&str] = &[
     "retry",
     "server_config",
     "signals",
+    "target",
     "text",
 ];
 

@@ -2,3 +2,4 @@
 
 pub(crate) mod args;
 pub(crate) mod print;
+pub(crate) mod sessions;
