@@ -6,7 +6,7 @@ use crate::keys::{KEYS, Key, KeySpec, MANUAL_NAMES};
 use crate::registry::{SettingScope, SupportLevel, ValueType};
 use crate::reloadable::is_reloadable;
 
-/// The settings that open the page. Their own sections repeat them.
+/// The settings that the page names first.
 const COMMON: [Key; 20] = [
     Key::DataDir,
     Key::DataLogDir,
@@ -143,7 +143,8 @@ effect in Zooid either; a warning names the key that works.
 /// The page `docs/reference/configuration.md`.
 pub fn render_markdown() -> String {
     let mut page = INTRODUCTION.to_owned();
-    write_section(&mut page, "Common settings", &COMMON.map(Key::spec));
+    let common = COMMON.map(|key| names_cell(key.spec())).join(", ");
+    let _ = writeln!(page, "\nThe most common settings are {common}.");
     page.push_str(SOURCES_AND_SYNTAX);
 
     let effective: Vec<&KeySpec> = KEYS

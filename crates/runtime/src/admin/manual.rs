@@ -1,6 +1,6 @@
 //! Generates the metrics reference from the metric tables.
 
-use crate::admin::metrics::{METRICS, MetricSource};
+use crate::admin::metrics::METRICS;
 use crate::admin::own::OWN;
 use crate::admin::process::FIGURES;
 use std::fmt::Write as _;
@@ -30,19 +30,13 @@ metricsProvider.httpPort=7000
 - With this provider, `mntr` uses the Prometheus names, as in Apache ZooKeeper.
 - `?name[]=znode_count&name[]=uptime` selects metrics by name.
 - `metricsProvider.totalNames=true` selects the 3.10 names, where counters end in `_total`. Apache ZooKeeper ignores this setting.
-- If port 7000 is in use, the server logs that and starts anyway.
 - For TLS, replace `httpPort` with `metricsProvider.httpsPort`, and set `metricsProvider.ssl.keyStore.location` and
   `metricsProvider.ssl.trustStore.location`. Scrapers then need a certificate. The HTTP port has [its own TLS settings](admin.md#tls).
 - `srst` resets the counters, except for the new metrics. With the Prometheus provider, it resets only the latency, packet and size gauges.
 
 ## New metrics
 
-These metrics are specific to Zooid.
-
-**Labels expose paths and client addresses** to anyone who can read `/metrics`. `metricsProvider.hottest` sets how many are
-listed (default 10); 0 omits them, including `session_watches`. Node names are truncated to 256 bytes.
-A path ends at its first node that is missing or not world-readable. If clients must authenticate (`enforce.auth`,
-`sessionRequireClientSASLAuth`, or a certificate on every client port), these metrics are empty unless `metricsProvider.hottest` is set.
+**Labels expose [paths and client addresses](security.md#names-in-metrics).** Node names are truncated to 256 bytes.
 
 The busiest paths and clients are tracked in fixed-size tables. A client that sends more than 1 in 64 requests is always tracked;
 evenly spread load lists none. Busy connections are sampled, down to 1 request in 256, so their values are estimates.
@@ -65,7 +59,7 @@ Example queries:
 const JAVA: &str = "
 ## Metrics of Apache ZooKeeper
 
-Metrics are grouped by type, in `mntr` order. `mntr` prefixes each name with `zk_`. Gauges are absent while a member has no leader.
+`/metrics` gives the type and description of each. `mntr` prefixes each name with `zk_`. Gauges are absent while a member has no leader.
 
 | type | Prometheus | `mntr` |
 |---|---|---|
@@ -116,6 +110,11 @@ Each instance of `zooid dns` ([dns.md](../guides/dns.md)) serves these at `/metr
 | `dns_limited_total` | counter | | UDP queries over `--rate`, redirected to TCP. |
 ";
 
+fn name_list<'a>(names: impl Iterator<Item = &'a str>) -> String {
+    let names: Vec<_> = names.map(|name| format!("`{name}`")).collect();
+    names.join(",\n") + "\n"
+}
+
 /// Renders `docs/reference/metrics.md`.
 fn render_markdown() -> String {
     let mut page = INTRODUCTION.to_owned();
@@ -127,26 +126,15 @@ fn render_markdown() -> String {
     }
     page.push_str(QUERIES);
     page.push_str(JAVA);
-    page.push_str("| name | type | description |\n|---|---|---|\n");
-    for metric in METRICS {
-        let kind = match metric.source {
-            MetricSource::Gauge(_) => "gauge",
-            MetricSource::GaugeSet(_) => "gauge, set",
-            MetricSource::Counter(_) => "counter",
-            MetricSource::CounterSet(_) => "counter, set",
-            MetricSource::Summary(_) => "summary",
-            MetricSource::Quantiles(_) => "summary with percentiles",
-            MetricSource::SummarySet(_) => "summary, set",
-            MetricSource::QuantilesSet(_) => "summary with percentiles, set",
-        };
-        let _ = writeln!(page, "| `{}` | {kind} | {} |", metric.name, metric.help);
-    }
+    let (placeholders, measured): (Vec<_>, Vec<_>) = METRICS.iter().partition(|metric| {
+        let help = metric.help.to_lowercase();
+        help.contains("not applicable") || help.contains("not measured")
+    });
+    page.push_str(&name_list(measured.iter().map(|metric| metric.name)));
+    page.push_str("\nThese describe Java's internals, and are always 0:\n\n");
+    page.push_str(&name_list(placeholders.iter().map(|metric| metric.name)));
     page.push_str(PROCESS);
-    page.push_str("| name | type | description |\n|---|---|---|\n");
-    for metric in FIGURES {
-        let (name, kind, help) = (metric.name, metric.kind.word(), metric.help);
-        let _ = writeln!(page, "| `{name}` | {kind} | {help} |");
-    }
+    page.push_str(&name_list(FIGURES.iter().map(|metric| metric.name)));
     page.push_str(LINKS);
     page.push_str(DNS);
     page
