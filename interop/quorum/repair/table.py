@@ -1,4 +1,4 @@
-"""Prints the outcome of each storage fault on Zooid and Apache ZooKeeper, as the table of docs/reference/durability.md."""
+"""Prints the outcome of each storage fault on Zooid and Apache ZooKeeper, which docs/reference/durability.md summarises."""
 
 import argparse
 import tempfile

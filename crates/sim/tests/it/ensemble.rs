@@ -1,6 +1,6 @@
 //! Ensembles under faults, scenario by scenario of the protocol's specification, and what makes the
 //! simulator worth believing: the same seed is the same run, and a guard that is missing is found.
-//! `docs/internals/zab.md` has the list, with those that are tested elsewhere.
+//! `docs/internals/zab.md` lists those that are tested elsewhere.
 
 use std::path::Path;
 
@@ -151,33 +151,24 @@ fn named(row: &str) -> Option<(&str, &str)> {
 }
 
 #[test]
-fn every_scenario_is_in_the_list_with_its_test() {
+fn every_scenario_is_simulated_or_listed_with_its_test() {
     let repo = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..");
     let read = |path: &Path| std::fs::read_to_string(path).expect("a file of the repository");
     let page = read(&repo.join("docs/internals/zab.md"));
     let (_, list) = page.split_once("## Scenarios").expect("the list");
     let (list, _) = list.split_once("\n## ").expect("its end");
-    for number in 1..=31 {
+    let is_simulated = |number: &u8| SCENARIOS.iter().any(|it| it.number == *number);
+    for number in (1..=31).filter(|number| !is_simulated(number)) {
         let row = list
             .lines()
             .find(|row| row.starts_with(&format!("| {number} |")));
         let row = row.unwrap_or_else(|| panic!("scenario {number} is not in the list"));
         assert!(named(row).is_some(), "scenario {number} has no test");
     }
-    let rows: Vec<_> = list.lines().filter_map(named).collect();
-    assert!(rows.len() > 30);
-    for (test, file) in rows {
+    for (test, file) in list.lines().filter_map(named) {
         let source = read(&repo.join(file));
         let definition = format!("fn {test}(");
-        let by_number = source.lines().any(|line| {
-            let mut words = line.split_whitespace();
-            let number = words.next().is_some_and(|word| word.parse::<u8>().is_ok());
-            number && words.next() == Some(test)
-        });
-        assert!(
-            source.contains(&definition) || by_number,
-            "{file} has no {test}"
-        );
+        assert!(source.contains(&definition), "{file} has no {test}");
     }
 }
 
