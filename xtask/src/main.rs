@@ -40,7 +40,7 @@ cargo xtask test [PART...] [--list] [--full|--sample] [--against java] [--lanes 
 
 cargo xtask tidy [--update]
     checks the project's rules: dependencies between crates, sizes of files, links, wording, foreign hosts
-    --update          first regenerates crates/README.md
+    --update          first regenerates crates/README.md and the figures in README.md
 
 cargo xtask lines [REV]
     counts the code lines of the product, tests and tools, and those added and deleted since REV (default HEAD)

@@ -15,6 +15,7 @@ mod page;
 mod plot;
 mod results;
 mod scale;
+pub(crate) mod summary;
 mod tls;
 mod workloads;
 
@@ -48,6 +49,7 @@ pub(crate) fn compare(words: &[&str]) -> Result<bool> {
     }
     if options.is_complete() {
         page::publish(&results)?;
+        summary::update()?;
     }
     Ok(results.failures.is_empty())
 }

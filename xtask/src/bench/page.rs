@@ -8,11 +8,11 @@ use super::plot::{self, BarGroup};
 use super::results::{RATE, Results, Row, Sample, Spread, rounded};
 use crate::repo;
 
-const PAGE: &str = "docs/reference/benchmarks.md";
+pub(super) const PAGE: &str = "docs/reference/benchmarks.md";
 
 /// A generated block is `<!-- results: NAME -->`, its text, and `END`.
-const BEGIN: &str = "<!-- results: ";
-const END: &str = "<!-- end -->";
+pub(super) const BEGIN: &str = "<!-- results: ";
+pub(super) const END: &str = "<!-- end -->";
 
 /// The block that lists the conditions of the run. All others are tables.
 const CONDITIONS: &str = "conditions";
@@ -60,6 +60,11 @@ fn chart_link(table: &str) -> String {
 }
 
 fn fill(page: &str, results: &Results) -> Result<String> {
+    fill_blocks(page, |name| block(name, results))
+}
+
+/// Replaces the text of each generated block with what `render` returns for its name.
+pub(super) fn fill_blocks(page: &str, render: impl Fn(&str) -> Result<String>) -> Result<String> {
     let mut parts = page.split(BEGIN);
     let mut text = parts.next().unwrap_or_default().to_owned();
     for part in parts {
@@ -67,10 +72,7 @@ fn fill(page: &str, results: &Results) -> Result<String> {
         let (_, prose) = part
             .split_once(END)
             .with_context(|| format!("the block {name} has no {END}"))?;
-        text += &format!(
-            "{BEGIN}{name} -->\n\n{}\n{END}{prose}",
-            block(name, results)?
-        );
+        text += &format!("{BEGIN}{name} -->\n\n{}\n{END}{prose}", render(name)?);
     }
     Ok(text)
 }

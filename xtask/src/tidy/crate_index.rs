@@ -14,7 +14,7 @@ const PAGE: &str = "crates/README.md";
 const UPDATE: &str = "cargo xtask tidy --update";
 
 /// Rewrites the page.
-pub(crate) fn update() -> Result<()> {
+pub(super) fn update() -> Result<()> {
     std::fs::write(repo().join(PAGE), render(&arrows::metadata()?)?).context(PAGE)
 }
 

@@ -1,11 +1,11 @@
-//! Checks that the pages for users contain no material for contributors.
+//! Checks the manual's length, and that the pages for users contain no material for contributors.
 
 use super::text::{File, problems};
 
 const USER_DIRS: &[&str] = &["docs/guides", "docs/reference"];
 
-/// States the command behind each figure, which may be a suite's.
-const BENCHMARKS: &str = "docs/reference/benchmarks.md";
+/// The budget for all pages in `docs`. A word is a token with a letter or digit.
+const MAX_WORDS: usize = 60_000;
 
 /// Text that identifies a command, a file or a seed of Zooid's own tests.
 const TEST_MARKERS: &[&str] = &[
@@ -20,9 +20,9 @@ const TEST_MARKERS: &[&str] = &[
 
 /// Reports mentions of Zooid's own tests. An HTML comment may name the test that generates a page.
 pub(super) fn contributor_material(files: &[File]) -> Vec<String> {
-    let pages = files.iter().filter(|file| {
-        USER_DIRS.iter().any(|dir| file.path.starts_with(dir)) && !file.path.ends_with(BENCHMARKS)
-    });
+    let pages = files
+        .iter()
+        .filter(|file| USER_DIRS.iter().any(|dir| file.path.starts_with(dir)));
     if pages.clone().next().is_none() {
         return vec![format!("no pages in {}", USER_DIRS.join(" or "))];
     }
@@ -33,13 +33,43 @@ pub(super) fn contributor_material(files: &[File]) -> Vec<String> {
     })
 }
 
+/// Reports a manual that exceeds its budget.
+pub(super) fn length(files: &[File]) -> Vec<String> {
+    let words = files
+        .iter()
+        .filter(|file| file.path.starts_with("docs"))
+        .filter(|file| file.path.extension().is_some_and(|it| it == "md"))
+        .flat_map(|file| file.text.split_whitespace())
+        .filter(|token| token.contains(char::is_alphanumeric))
+        .count();
+    Vec::from_iter((words > MAX_WORDS).then(|| {
+        format!("docs: {words} words, more than {MAX_WORDS}; delete what another page already says")
+    }))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
 
     #[test]
+    fn the_budget_counts_only_the_words_of_pages() {
+        let files = [
+            ("docs/a.md", 1),
+            ("docs/guides/a.md", MAX_WORDS),
+            ("docs/a.svg", 1),
+            ("README.md", 1),
+        ]
+        .map(|(path, words)| File {
+            path: path.into(),
+            text: "| `a1` |\n".repeat(words),
+        });
+        assert_eq!(length(&files).len(), 1);
+        assert!(length(&files[1..]).is_empty());
+    }
+
+    #[test]
     fn test_commands_are_reported_only_on_user_pages() {
-        let files = ["docs/guides/a.md", "docs/internals/a.md", BENCHMARKS].map(|path| File {
+        let files = ["docs/guides/a.md", "docs/internals/a.md"].map(|path| File {
             path: path.into(),
             text: "<!-- interop/run book -->\nRun `interop/run dns`.".to_owned(),
         });

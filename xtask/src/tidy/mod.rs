@@ -11,8 +11,7 @@ mod text;
 
 use anyhow::Result;
 
-pub(crate) use crate_index::update;
-
+use crate::bench;
 use crate::fuzz;
 use crate::parts::{PARTS, suites_on_disk};
 use crate::summary::Tally;
@@ -51,6 +50,8 @@ pub(crate) fn check() -> Result<Report> {
         text::links(&files),
         text::named_paths(&files),
         manual::contributor_material(&files),
+        manual::length(&files),
+        bench::summary::stale()?,
         shared_build::feature_differences()?,
         suites()?,
         fuzz::differences()?,
@@ -65,6 +66,12 @@ pub(crate) fn check() -> Result<Report> {
         tally,
         problems: rules.into_iter().flatten().collect(),
     })
+}
+
+/// Rewrites the generated text that the rules compare.
+pub(crate) fn update() -> Result<()> {
+    crate_index::update()?;
+    bench::summary::update()
 }
 
 /// Checks all rules and prints what was found; true when all hold.
