@@ -37,7 +37,13 @@ fn fill(readme: &str, page: &str) -> Result<String> {
 }
 
 /// The README's label of each figure, and the table, measure and number of servers of its row.
-const FIGURES: [(&str, &str, &str, u8); 10] = [
+const FIGURES: [(&str, &str, &str, u8); 11] = [
+    (
+        "mixed workload, requests/s",
+        "applications",
+        "application mix (per second)",
+        1,
+    ),
     (
         "mixed workload, requests/s",
         "applications",
