@@ -142,7 +142,7 @@ def recover_the_quorum(site):
         guide.run("status", code=1, poll=True)
         for host in ("zk2", "zk3"):
             site.reinstall(host)
-        guide.run("systemctl start")
+        guide.run("systemctl restart")
         site.wait_for_voters("zk1", "zk2")
         site.join("zk3", site.run("zooid member add zk3"))
         guide.run("status", poll=True)
@@ -319,7 +319,7 @@ def back_up_and_restore(site):
     client.stop()
     with site.guide("guides/restore") as guide:
         guide.run("--dry-run")
-        guide.run("--into")
+        guide.run("--path")
         require_data(site, "/app/task", b"1")
         site.run("zooid set /app/task later")
         site.kill("zk2")

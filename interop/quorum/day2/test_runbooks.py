@@ -139,6 +139,7 @@ def test_link_and_dns(site, follow, folder):
 
     site.deploy()
     site.run("zooid create /app blue && zooid create /services && zooid create /services/web")
+    site.run("zooid context add standby --server zk4 && zooid reload --set api.access=all")
     start("zk4", "serve")
     start("zk1", "link run --name standby --from localhost:8080 --to zk4:2181 --map /app")
     site.run("zooid wait /app --server zk4")
