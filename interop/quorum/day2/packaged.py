@@ -78,7 +78,7 @@ class Site:
         network.command("mount", "-t", "tmpfs", "backup", "/srv/backup")
         self.disks: dict[str, Volume] = {}
         self.translates_to_tls = False
-        """Runs the guides as docs/guides/deploy.md says for an ensemble with TLS, and connects clients with it."""
+        """Maps the plaintext port in the guides to the TLS port, and connects clients with TLS."""
         self._clients = contextlib.ExitStack()
         self._env = {"HOME": str(self.home), "SITE": str(ROOT), "PATH": f"{PROGRAMS}:{HERE}/programs:{os.environ['PATH']}"}
         for host in HOSTS:
