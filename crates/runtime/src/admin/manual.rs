@@ -1,6 +1,6 @@
 //! Generates the metrics reference from the metric tables.
 
-use crate::admin::metrics::METRICS;
+use crate::admin::metrics::{METRICS, Metric};
 use crate::admin::own::OWN;
 use crate::admin::process::FIGURES;
 use std::fmt::Write as _;
@@ -126,10 +126,11 @@ fn render_markdown() -> String {
     }
     page.push_str(QUERIES);
     page.push_str(JAVA);
-    let (placeholders, measured): (Vec<_>, Vec<_>) = METRICS.iter().partition(|metric| {
-        let help = metric.help.to_lowercase();
-        help.contains("not applicable") || help.contains("not measured")
-    });
+    let (placeholders, measured): (Vec<&Metric>, Vec<&Metric>) =
+        METRICS.iter().partition(|metric| {
+            let help = metric.help.to_lowercase();
+            help.contains("not applicable") || help.contains("not measured")
+        });
     page.push_str(&name_list(measured.iter().map(|metric| metric.name)));
     page.push_str("\nThese describe Java's internals, and are always 0:\n\n");
     page.push_str(&name_list(placeholders.iter().map(|metric| metric.name)));
