@@ -166,7 +166,7 @@ pub(crate) fn run(args: &PasswdArgs) -> anyhow::Result<()> {
     if let Some(file) = args
         .file
         .as_deref()
-        .filter(|it| !it.exists() && args.new_password_file.is_none() && !is_file_name(it))
+        .filter(|it| !it.exists() && is_probable_mistake(it))
     {
         let file = file.display();
         bail!(
@@ -177,12 +177,11 @@ pub(crate) fn run(args: &PasswdArgs) -> anyhow::Result<()> {
     edit(args, args.delete.then_some(true))
 }
 
-/// Tells a new file from the user in `passwd bob PASSWORD`, and from the verb in `passwd add bob`.
-fn is_file_name(file: &Path) -> bool {
-    const HINTS: &str =
-        "/ . users pass pw sasl scram digest cred secret auth account login shadow file";
-    let name = file.to_string_lossy().to_lowercase();
-    HINTS.split(' ').any(|hint| name.contains(hint))
+/// Recognises `passwd add bob`, and a person who types `passwd bob PASSWORD`. A script may give a new file any other name.
+fn is_probable_mistake(file: &Path) -> bool {
+    let name = file.to_string_lossy();
+    ["add", "create", "set", "list", "remove", "rm", "delete"].contains(&&*name)
+        || !name.contains(['/', '.']) && std::io::stdin().is_terminal()
 }
 
 /// `must_exist` is `None` if the user may be new or known.

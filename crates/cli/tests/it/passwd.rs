@@ -119,7 +119,6 @@ fn rejected_input_changes_nothing() {
     refused(&run(&["zoo.cfg", "bob"], "pw\n"), "zoo.cfg");
     refused(&run(&["users", "bob"], "\n"), "the password is empty");
     refused(&run(&["users", "bob", "--delete"], ""), "users");
-    refused(&run(&["bob", "hunter2"], "pw\n"), "zooid user add");
     refused(&run(&["add", "bob"], "pw\n"), "zooid user add");
     refused(&run(&["users", "a:b"], "pw\n"), "no colon");
     refused(&run(&["users", "a@b@c"], "pw\n"), "not a principal");
