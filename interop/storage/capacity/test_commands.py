@@ -92,6 +92,7 @@ def test_a_block_ends_no_command(pair, start, folder):
         says(process, "trying")
     for side in pair:
         limit(side, "rm", "digest:app")
+    client = target.client()
     arrives(running, client, "/running/during")
     arrives(register, client, "/group/a")
     eventually(Path(folder, "rendered").exists, render.log_tail)
@@ -99,7 +100,7 @@ def test_a_block_ends_no_command(pair, start, folder):
 
 def test_a_link_accepts_the_id_that_it_creates_as_an_administrator(pair, start, folder):
     source, target = pair
-    secret = subprocess.run([ZOOID, "admin", "add", "link", "-c", source.config], capture_output=True, check=True).stdout
+    secret = subprocess.run([ZOOID, "admin", "add", "link", "--output", "-", "-c", source.config], capture_output=True, check=True).stdout
     Path(folder, "secret").write_bytes(secret)
     running = link(start, source, target, "copy", "--from-user", "zooid.admin", "--from-password-file", f"{folder}/secret")
     arrives(running, target.client(), "/copy")
