@@ -1,0 +1,229 @@
+"""Carries out the steps of a plan. Each action heals its own fault."""
+
+import contextlib
+import math
+import os
+import shutil
+import time
+from collections.abc import Callable, Iterator, Sequence
+from dataclasses import dataclass
+from pathlib import Path
+
+from harness.expect import DEADLINE_S, require, same
+from harness.network import BRIDGE_ADDRESS
+from harness.server import installed_library, java_command
+from quorum.repair.faults import ENTRY_HEADER, entries, flip_bit
+
+from . import membership, volume
+from .deployment import TOKEN, Deployment
+from .freezer import frozen
+from .host import CONFIG, Host
+from .journal import POLL_INTERVAL_S, within
+from .plan import COMMANDS, Step
+from .policy import Policy
+
+RELEASED = os.environ.get("ZOOID_RELEASED", "")
+PARTITION_EVIDENT_S = 12
+"""`syncLimit` and one more tick."""
+FULL_DISK_EVIDENT_S = 5
+ALARM_FREE_BYTES = 3 * volume.MIB
+"""Less than the smallest margin of the capacity alarm, and more than a server needs to keep running."""
+NO_SPACE = "No space left on device"
+
+
+@dataclass
+class Action:
+    site: Deployment
+    policy: Policy
+    step: Step
+    host: Host
+    bystanders: list[Host]
+    """The members that no step of this round acts on."""
+    concurrent: list[Step]
+
+    def run(self) -> None:
+        method: Callable[[], None] = getattr(self, self.step.action.replace("-", "_"))
+        method()
+
+    def _hold(self, kind: str, evident_after_s: float = math.inf) -> None:
+        with self.site.journal.fault(kind, self.host.name, evident_after_s):
+            time.sleep(self.step.duration_s)
+
+    def _crash(self) -> None:
+        require(self.host.alive(), f"{self.host} is not running")
+        self.host.kill()
+
+    def _stop_safely(self) -> int:
+        self.site.retry("status", "--may-stop", self.host.sid)
+        require(self.host.alive(), f"{self.host} is not running")
+        return self.host.stop()
+
+    @contextlib.contextmanager
+    def _losing_data(self) -> Iterator[None]:
+        self._crash()
+        self.site.journal.may_recover.add(self.host.name)
+        yield
+        self._hold("down", 0)
+
+    def kill(self) -> None:
+        self._crash()
+        self._hold("down", 0)
+        self.host.start()
+
+    def stop(self) -> None:
+        same(self._stop_safely(), 0, f"the exit code of {self.host}")
+        self._hold("down", 0)
+        self.host.start()
+
+    def freeze(self) -> None:
+        self.host.pause()
+        self._hold("frozen", 0)
+        self.host.resume()
+
+    def partition(self) -> None:
+        peers, evident_s = [host for host in self.site.hosts if host is not self.host], float(PARTITION_EVIDENT_S)
+        if self.step.variant == "one-peer":
+            peers = [host for host in peers if host in self.site.members]
+            peers, evident_s = [peers[self.step.choice % len(peers)]], math.inf
+        with contextlib.ExitStack() as stack:
+            for peer in peers if self.step.variant != "inbound" else []:
+                stack.enter_context(peer.dropping([self.host]))
+            stack.enter_context(self.host.dropping(peers))
+            self._hold(f"partition from {peers}", evident_s)
+
+    def stall(self) -> None:
+        with frozen(self.host.data):
+            self._hold("stalled disk")
+
+    def fill(self) -> None:
+        site, variant = self.site, self.step.variant
+        hosts = {"member": [self.host], "ensemble": [self.host, *self.bystanders], "standby": [site.standby]}[variant]
+        offsets = {host: host.log_size() for host in hosts}
+        with contextlib.ExitStack() as stack:
+            for host in hosts:
+                stack.callback(host.volume.free)
+            for host in hosts:
+                stack.enter_context(site.journal.fault("full", host.name, math.inf if host is site.standby else FULL_DISK_EVIDENT_S))
+            # Also takes the space that a server frees meanwhile.
+            for _ in range(math.ceil(self.step.duration_s / POLL_INTERVAL_S)):
+                for host in hosts:
+                    host.volume.fill(0 if variant == "member" else ALARM_FREE_BYTES)
+                time.sleep(POLL_INTERVAL_S)
+        if variant == "member" and within(1, lambda: NO_SPACE in self.host.log(offsets[self.host])) and within(3, self.host.ended):
+            with site.journal.fault("exit on a full disk", self.host.name):
+                require(self.host.child.returncode > 0, f"{self.host} exited with {self.host.child.returncode} on a full disk")
+                self.host.kill()
+                self.host.start()
+
+    def wipe(self) -> None:
+        with self._losing_data():
+            volume.clear(self.host.data if self.step.variant == "disk" else self.host.data / "version-2")
+        if self.step.variant == "disk":
+            membership.invite(self.site, self.host, "replace", self.host.sid)
+        else:
+            self.host.start()
+
+    def damage(self) -> None:
+        with self._losing_data():
+            file = damage_file(self.host.data / "version-2", self.step.variant, self.step.choice)
+            self.site.journal.note(f"{self.host}: damaged {file.name}")
+        self.host.start()
+
+    def old_image(self) -> None:
+        with self._losing_data():
+            volume.clear(self.host.data)
+            volume.copy(self.host.image, self.host.data)
+        # Only a reachable peer that has seen the later position detects an old image. The manual's precaution is a reset.
+        if any(step.action not in COMMANDS for step in self.concurrent):
+            self.site.zooid("reset", "--config", CONFIG, on=self.host)
+        self.host.start()
+
+    def add(self) -> None:
+        membership.add(self.site)
+
+    def remove(self) -> None:
+        membership.remove(self.site, self.host)
+
+    def replace(self) -> None:
+        if self.step.variant == "dead":
+            self._crash()
+            self._hold("down", 0)
+        membership.replace(self.site, self.host)
+
+    def transfer(self) -> None:
+        self.site.retry("transfer-leader")
+
+    def reload(self) -> None:
+        self.policy.change_setting()
+
+    def user(self) -> None:
+        if self.step.variant == "remove":
+            self.policy.remove_user()
+        else:
+            self.policy.change_password()
+
+    def limit(self) -> None:
+        if self.step.variant == "block":
+            self.policy.toggle_block()
+        else:
+            self.site.retry("limit", "set", f"ip:{BRIDGE_ADDRESS}", "--rate", 10)
+            time.sleep(self.step.duration_s)
+            self.policy.remove_rule(f"ip:{BRIDGE_ADDRESS}")
+
+    def java(self) -> None:
+        addresses = ",".join(host.address for host in self.site.members)
+        self.site.retry("migrate", "plan", "--to", "java", addresses, "--config", CONFIG, "--admin-file", TOKEN, on=self.host)
+        self._swap("Java", java_command(installed_library("j"), [], "org.apache.zookeeper.server.quorum.QuorumPeerMain"))
+
+    def release(self) -> None:
+        require(os.path.isfile(RELEASED), "set ZOOID_RELEASED to the absolute path of a released zooid binary")
+        self._swap("the last release", [RELEASED, "serve", "--config"])
+
+    def _swap(self, name: str, program: Sequence[str]) -> None:
+        host, journal = self.host, self.site.journal
+        self._stop_safely()
+        with journal.fault(f"start of {name}", host.name):
+            host.start(program)
+            require(within(DEADLINE_S, lambda: host.alive() and host.mode()), lambda: f"{name} does not join: {host.log_tail()}")
+        time.sleep(self.step.duration_s)
+        self._stop_safely()
+        with journal.fault(f"return from {name}", host.name):
+            host.start()
+
+
+def damage_file(folder: Path, variant: str, choice: int) -> Path:
+    """Damages the newest file of a kind, or the epoch if the member has no such file yet."""
+    kind = variant.partition("-")[0]
+    files = [file for file in folder.glob(f"{kind}.*") if len(file.suffixes) == 1 and (kind != "log" or any(entries(file)))]
+    if not files:
+        os.truncate(folder / "currentEpoch", 0)
+        return folder / "currentEpoch"
+    file = max(files, key=lambda file: int(file.suffix[1:], 16))
+    offsets = [offset + ENTRY_HEADER.size for offset, _ in entries(file)] if kind == "log" else [file.stat().st_size // 2]
+    if variant == "log-missing":
+        file.unlink()
+    elif variant == "log-cut":
+        os.truncate(file, offsets[choice % len(offsets)])
+    else:
+        flip_bit(file, offsets[choice % len(offsets)])
+    return file
+
+
+def take_image(host: Host) -> None:
+    """Takes a snapshot of the running member's volume, for a later `old-image`."""
+    shutil.rmtree(host.image, ignore_errors=True)
+    with frozen(host.data):
+        volume.copy(host.data, host.image)
+
+
+def assign(site: Deployment, policy: Policy, steps: list[Step]) -> list[Action]:
+    """Gives each step a member in its target role, or another one if an earlier step has taken that."""
+    roles = {host: {host.mode(), "writer" if host.metrics().get("backup_writes") else None} for host in site.members}
+    free, actions = list(site.members), []
+    for step in steps:
+        candidates = [host for host in free if step.target in roles[host]] or free or site.members
+        host = candidates[step.choice % len(candidates)]
+        if step.needs_member:
+            free.remove(host)
+        actions.append(Action(site, policy, step, host, free, [other for other in steps if other is not step]))
+    return actions

@@ -1,0 +1,81 @@
+"""Samples `zooid status` and the backup in the background, and measures how long the machine starves the run."""
+
+import random
+import re
+import threading
+import time
+from collections.abc import Callable
+from dataclasses import dataclass
+from typing import Any
+
+from harness.expect import describe, require
+
+from . import backup
+from .deployment import Deployment
+
+SAMPLE_INTERVAL_S = 1, 6
+WAKE_INTERVAL_S = 0.2
+SMALL_VOLUME = re.compile(r"has [2-6]\d MB free on the disk of ")
+"""`status` always warns of less than 1 GB. Only an unfilled small volume has this much room."""
+
+
+@dataclass
+class Sample:
+    start: float
+    end: float
+    status: dict[str, Any]
+    restorable: backup.Point
+    """Read after `status`, so it is at least what that could have seen."""
+
+    @property
+    def is_healthy(self) -> bool:
+        is_only_small = bool(self.status.get("warnings")) and not self.warnings
+        return self.status.get("state") == "healthy" or (self.status.get("state") == "warning" and is_only_small)
+
+    @property
+    def warnings(self) -> list[dict[str, str]]:
+        return [one for one in self.status.get("warnings", []) if not SMALL_VOLUME.match(one["text"])]
+
+    @property
+    def summary(self) -> str:
+        warnings = [f"{one['about']}: {one['text']} -> {one['advice']}" for one in self.warnings]
+        return " ! ".join([str(self.status.get("summary", self.status)), *warnings])
+
+
+class Monitor:
+    def __init__(self, site: Deployment) -> None:
+        self.site = site
+        self.status: Callable[[], dict[str, Any]] = lambda: site.report("status")
+        self.longest_delay_s = 0.0
+        """By how much a sleeping thread has overslept. It is reported with a failure, and excuses nothing."""
+        self._samples: list[Sample] = []
+        self._errors: list[str] = []
+        for loop in self._sample_forever, self._measure_delays:
+            threading.Thread(target=loop, daemon=True).start()
+
+    def sample(self) -> Sample:
+        start, status = time.time(), self.status()
+        sample = Sample(start, time.time(), status, backup.latest_point(self.site))
+        self._samples.append(sample)
+        self.site.journal.note(f"status: {sample.summary} backup={status.get('backup')} archived={sample.restorable.zxid:#x}")
+        return sample
+
+    def take(self) -> list[Sample]:
+        """The samples since the last call."""
+        require(not self._errors, f"sampling failed: {self._errors}")
+        samples, self._samples = self._samples, []
+        return samples
+
+    def _sample_forever(self) -> None:
+        while True:
+            time.sleep(random.uniform(*SAMPLE_INTERVAL_S))
+            try:
+                self.sample()
+            except Exception as error:
+                self._errors.append(describe(error))
+
+    def _measure_delays(self) -> None:
+        while True:
+            due = time.monotonic() + WAKE_INTERVAL_S
+            time.sleep(WAKE_INTERVAL_S)
+            self.longest_delay_s = max(self.longest_delay_s, time.monotonic() - due)
