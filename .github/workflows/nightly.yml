@@ -44,6 +44,20 @@ jobs:
       name: storage-faults
       script: cargo xtask sim storage --hours 1000 --seed "$((GITHUB_RUN_NUMBER * 1000000))"
 
+  soak:
+    uses: ./.github/workflows/test.yml
+    with:
+      name: soak
+      # .ci/run installs the system packages. Each run has its own range of seeds.
+      script: |
+        .ci/run soak
+        git fetch --depth 1 origin 965cb20fdac0e06a53d6eae6f115740aa3150422
+        git worktree add /tmp/released FETCH_HEAD
+        (cd /tmp/released && cargo build --locked --release --package zooid-cli)
+        cargo build --locked --release --package zooid-cli
+        export ZOOID_RELEASED=/tmp/released/target/release/zooid
+        interop/run soak seeds --minutes 60 --jobs 4 --seed "$((GITHUB_RUN_NUMBER * 1000000))" --logs target/soak
+
   previous-release:
     strategy:
       fail-fast: false
@@ -51,7 +65,7 @@ jobs:
         include:
           - release: 0.1.1
             commit: 965cb20fdac0e06a53d6eae6f115740aa3150422
-            suites: repair availability day2
+            suites: repair availability day2 soak
           # Later releases purge in time, so they cannot fill a disk.
           - release: 0.1.0
             commit: 457aac33c0597ccfaf340d384c60db2c7d20134d

@@ -83,3 +83,4 @@ jobs:
           path: |
             target/xtask/*.log
             target/xtask/unit/*.log
+            target/soak

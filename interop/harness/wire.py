@@ -19,6 +19,7 @@ PERSISTENT, EPHEMERAL, SEQUENTIAL, EPHEMERAL_SEQUENTIAL, AS_CONTAINER, WITH_TTL 
 
 OPEN = [(31, "world", "anyone")]
 
+Stat = tuple[int, ...]
 STAT = struct.Struct(">qqqqiiiqiiq")
 STAT_FIELDS = ("czxid", "mzxid", "ctime", "mtime", "version", "cversion", "aversion", "ephemeralOwner", "dataLength",
                "numChildren", "pzxid")
@@ -100,14 +101,14 @@ class Reply:
     def int(self):
         return struct.unpack(">i", self.take(4))[0]
 
-    def buffer(self):
+    def buffer(self) -> bytes | None:
         length = self.int()
         return None if length < 0 else self.take(length)
 
     def text(self):
         return self.buffer().decode()
 
-    def stat(self):
+    def stat(self) -> Stat:
         return STAT.unpack(self.take(STAT.size))
 
     def acl(self):
@@ -190,7 +191,7 @@ class Client:
             raise Refused(reply.code)
         return reply
 
-    def pipeline(self, requests, window=64):
+    def pipeline(self, requests: Iterable[tuple[int, bytes]], window=64) -> list[Reply]:
         """Replies of (op, body) pairs, with up to `window` of them under way."""
         requests = list(requests)
         replies, sent = [], 0

@@ -254,6 +254,8 @@ pub(crate) const PARTS: &[Part] = &[
         "partitions, packet loss, full disks and clock skew in network namespaces, with history checks"),
     suite(Parallel, "day2", &["ip", "nft", "unshare"],
         "zooid init and dev; routine operations on hosts in network namespaces, while a client writes"),
+    suite(Parallel, "soak", &["java", "mvn", "ip", "nft", "unshare"],
+        "one ensemble with a backup and a link, under overlapping faults and operator actions"),
     suite(Parallel, "wheel", &[],
         "the Python package: types, tests, and its wheel in an empty project").after_build(),
     suite(Parallel, "packages", &["apt-get", "unshare", "ip", "java", "mvn"],

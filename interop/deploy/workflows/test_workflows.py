@@ -91,6 +91,12 @@ def test_the_full_run_and_the_simulator_are_scheduled():
     assert "sim storage" in (storage := script(workflow["jobs"]["storage-faults"])) and "GITHUB_RUN_NUMBER" in storage
 
 
+def test_the_soak_gets_an_hour_of_new_seeds_and_the_last_release():
+    jobs = load("nightly.yml")["jobs"]
+    soak, last_release = script(jobs["soak"]), jobs["previous-release"]["strategy"]["matrix"]["include"][0]
+    assert "soak seeds --minutes 60" in soak and "GITHUB_RUN_NUMBER" in soak and last_release["commit"] in soak
+
+
 def test_every_suite_that_needs_a_release_is_scheduled():
     job = load("nightly.yml")["jobs"]["previous-release"]
     assert "ZOOID_RELEASED=" in script(job) and script(job).endswith(".ci/run ${{ matrix.suites }}\n")

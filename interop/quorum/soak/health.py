@@ -16,6 +16,7 @@ MAX_HANDOVER_AGE_S = 2 * backup.INTERVAL_S + 2
 GRACEFUL = {"stop", "add", "remove", "replace:running"}
 ALARM_METRICS = {
     "backup_dropped_log_bytes_total",
+    "backup_gap_end_timestamp_seconds",
     "capacity_alarm",
     "digest_mismatches_count",
     "policy_fault",
@@ -56,6 +57,8 @@ def slow_handovers(samples: list[Sample], steps: list[Step], profile: Profile) -
 def false_data_states(samples: list[Sample], journal: Journal) -> Iterator[str]:
     for sample in samples:
         integrity = sample.status.get("integrity") or {}
+        if (sample.status.get("backup") or {}).get("gap_age_seconds") is not None:
+            yield f"a gap in the backup at {timestamp(sample.start)}: {sample.summary}"
         if integrity.get("groups"):
             yield f"a split brain at {timestamp(sample.start)}: {sample.summary}"
         for member in integrity.get("members", []):

@@ -1,4 +1,4 @@
-"""Samples `zooid status` and the backup in the background, and measures how long the machine starves the run."""
+"""Samples `zooid status` and the backup in the background."""
 
 import random
 import re
@@ -14,7 +14,6 @@ from . import backup
 from .deployment import Deployment
 
 SAMPLE_INTERVAL_S = 1, 6
-WAKE_INTERVAL_S = 0.2
 SMALL_VOLUME = re.compile(r"has [2-6]\d MB free on the disk of ")
 """`status` always warns of less than 1 GB. Only an unfilled small volume has this much room."""
 
@@ -46,12 +45,9 @@ class Monitor:
     def __init__(self, site: Deployment) -> None:
         self.site = site
         self.status: Callable[[], dict[str, Any]] = lambda: site.report("status")
-        self.longest_delay_s = 0.0
-        """By how much a sleeping thread has overslept. It is reported with a failure, and excuses nothing."""
         self._samples: list[Sample] = []
         self._errors: list[str] = []
-        for loop in self._sample_forever, self._measure_delays:
-            threading.Thread(target=loop, daemon=True).start()
+        threading.Thread(target=self._sample_forever, daemon=True).start()
 
     def sample(self) -> Sample:
         start, status = time.time(), self.status()
@@ -73,9 +69,3 @@ class Monitor:
                 self.sample()
             except Exception as error:
                 self._errors.append(describe(error))
-
-    def _measure_delays(self) -> None:
-        while True:
-            due = time.monotonic() + WAKE_INTERVAL_S
-            time.sleep(WAKE_INTERVAL_S)
-            self.longest_delay_s = max(self.longest_delay_s, time.monotonic() - due)

@@ -27,16 +27,18 @@ from .ledger import OK
 from .plan import Plan, Step, profile_of, rounds_of
 from .planted import plant
 from .soak import Soak
+from .starvation import Starvation
 
 
 def run(site: Deployment, rounds: Iterable[list[Step]], seconds: float, continue_after: list[str]) -> bool:
     """Runs rounds until one fails or the time is over, and prints a line for each."""
     start, soak, played = time.monotonic(), Soak(site, plant), Plan(site.profile, [])
-    passed = True
+    passed, starvation = True, Starvation()
     for steps in rounds:
         played.rounds.append(steps)
         (site.logs / "plan.json").write_text(played.to_json())
         alone = Plan(dataclasses.replace(site.profile, voters=len(site.members)), [steps])
+        starvation.take()
         try:
             soak.run_round(steps)
         except Exception as error:
@@ -46,7 +48,7 @@ def run(site: Deployment, rounds: Iterable[list[Step]], seconds: float, continue
             print(f"violation of {check}: {text}")
         if soak.violations:
             passed = False
-            print(f"machine: load {os.getloadavg()[0]:.1f}, longest scheduling delay {soak.monitor.longest_delay_s:.2f} s")
+            print(f"machine: load {os.getloadavg()[0]:.1f}, {starvation.take()}")
             print(f"replay this round: interop/run soak one --plan '{alone.to_json()}'")
             print(f"replay all rounds: interop/run soak one --plan {site.logs}/plan.json")
         if any(check not in continue_after for check, _ in soak.violations) or time.monotonic() - start > seconds:

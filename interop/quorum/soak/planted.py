@@ -91,7 +91,7 @@ def damage_the_backup(soak: Soak) -> None:
 def cache_the_status(soak: Soak) -> None:
     def is_complete() -> bool:
         cached.update(soak.monitor.status())
-        return cached.get("state") == "healthy" and cached["backup"]["restorable_age_seconds"] is not None
+        return cached.get("state") == "healthy" and cached["backup"]["restorable_age_seconds"] <= backup.INTERVAL_S
 
     cached: dict[str, Any] = {}
     require(within(DEADLINE_S, is_complete), "the ensemble does not become healthy")

@@ -54,7 +54,6 @@ class Soak:
         log_offsets = {host: host.log_size() for host in [*site.hosts, site.standby]}
         journal.begin_round()
         self.violations = []
-        self.monitor.longest_delay_s = 0
         for host in site.members:
             if self.rounds % IMAGE_INTERVAL_ROUNDS == 0 or not host.image.exists():
                 actions.take_image(host)
