@@ -4,7 +4,7 @@ import json
 import random
 import shutil
 from collections.abc import Iterator
-from typing import NamedTuple
+from typing import Any, NamedTuple
 
 from .deployment import BACKUP, BACKUP_KEY, Deployment
 from .host import FILES
@@ -32,11 +32,14 @@ def latest_point(site: Deployment) -> Point:
 
 
 def completeness(site: Deployment, ledger: Ledger) -> Iterator[str]:
-    if not within(CATCH_UP_TIMEOUT_S, lambda: latest_point(site).zxid >= ledger.last_zxid, interval_s=1.5):
-        yield f"the backup ends at {latest_point(site).zxid:#x}, {CATCH_UP_TIMEOUT_S} s after the write {ledger.last_zxid:#x}"
-    timelines = site.report("backup", "list", *location(site))["timelines"]
-    if len(timelines) != 1 or timelines[0]["gaps"] or len(timelines[0]["restorable"]) != 1:
-        yield f"the backup is not one gapless timeline: {timelines}"
+    def is_complete() -> bool:
+        timelines[:] = site.report("backup", "list", *location(site))["timelines"]
+        ends = [int(one["to_zxid"], 16) for timeline in timelines for one in timeline["restorable"]]
+        return len(timelines) == len(ends) == 1 and not timelines[0]["gaps"] and ends[0] >= ledger.last_zxid
+
+    timelines: list[Any] = []
+    if not within(CATCH_UP_TIMEOUT_S, is_complete, interval_s=1.5):
+        yield f"after {CATCH_UP_TIMEOUT_S} s, the backup is not one gapless timeline up to {ledger.last_zxid:#x}: {timelines}"
     site.zooid("backup", "verify", *location(site))
 
 

@@ -23,6 +23,7 @@ SMALL_VOLUME_MIB, VOLUME_MIB = 64, 2048
 COMMAND_TIMEOUT_S = 30
 """How long a command may keep failing after the last heal."""
 RETRY_INTERVAL_S = 2
+STANDBY = "standby"
 WORKSTATION = ENVIRONMENT | {"HOME": str(FILES)}
 TOKEN, TLS = FILES / "ensemble/admin.token", FILES / "ensemble/tls"
 BACKUP, BACKUP_KEY = FILES / "backup", FILES / "backup.key"
@@ -41,7 +42,7 @@ class Deployment:
         self.hosts = [Host(logs, f"zk{number}", number, size) for number in range(1, MAX_VOTERS + 2)]
         self.members, self.spares = self.hosts[: profile.voters], self.hosts[profile.voters :]
         self.membership_changes = 0
-        self.standby = Host(logs, "standby", 100, VOLUME_MIB)
+        self.standby = Host(logs, STANDBY, 100, VOLUME_MIB)
         Volume(BACKUP, VOLUME_MIB)
         local = {name: ["127.0.0.1"] for name in ("localhost", os.uname().nodename)}
         network.set_hosts(local | {host.name: [host.ip] for host in [*self.hosts, self.standby]})

@@ -54,10 +54,12 @@ def slow_handovers(samples: list[Sample], steps: list[Step], profile: Profile) -
                 yield f"the backup was {age:.1f} s old at {timestamp(sample.end)}, although nothing had failed"
 
 
-def false_data_states(samples: list[Sample], journal: Journal) -> Iterator[str]:
+def false_data_states(samples: list[Sample], journal: Journal, profile: Profile) -> Iterator[str]:
+    # A named writer continues after log that it has missed or lost, and the others then fill the gap.
+    may_have_gap = profile.named_writer and journal.faults
     for sample in samples:
         integrity = sample.status.get("integrity") or {}
-        if (sample.status.get("backup") or {}).get("gap_age_seconds") is not None:
+        if (sample.status.get("backup") or {}).get("gap_age_seconds") is not None and not may_have_gap:
             yield f"a gap in the backup at {timestamp(sample.start)}: {sample.summary}"
         if integrity.get("groups"):
             yield f"a split brain at {timestamp(sample.start)}: {sample.summary}"

@@ -3,6 +3,7 @@
 import itertools
 from collections.abc import Iterator
 
+from .deployment import STANDBY
 from .journal import Journal, timestamp
 from .ledger import OK, Ledger
 from .workloads import ACCOUNTS, BAD_VERSION, COUNTER, FENCE, QUOTA_EXCEEDED, SESSION_ERRORS, Watch, Workloads
@@ -61,7 +62,7 @@ def watches(ledger: Ledger, connections: list[Watch]) -> Iterator[str]:
 
 def client_errors(workloads: Workloads, journal: Journal) -> Iterator[str]:
     yield from workloads.crashes
-    full = [fault for fault in journal.full_disks() if fault.host != workloads.site.standby.name]
+    full = [fault for fault in journal.full_disks() if fault.host != STANDBY]
     answers = [(write.answered_at, write.code) for write in workloads.ledger.writes if write.code]
     for at, code in [*answers, *workloads.refusals]:
         is_excused = code == QUOTA_EXCEEDED and any(fault.start <= at <= fault.end + SERVICE_TIMEOUT_S for fault in full)
@@ -72,7 +73,7 @@ def client_errors(workloads: Workloads, journal: Journal) -> Iterator[str]:
 def outages(ledger: Ledger, journal: Journal, end: float) -> Iterator[str]:
     """Finds the periods of this round that have neither a fault nor an acknowledged write."""
     covered = [(write.answered_at, write.answered_at) for write in ledger.writes if write.code == OK]
-    covered += [(fault.start, fault.end) for fault in journal.faults]
+    covered += [(fault.start, fault.end) for fault in journal.faults if fault.host != STANDBY]
     last = journal.round_start
     for start, stop in sorted([*covered, (end, end)]):
         if start - last > SERVICE_TIMEOUT_S:

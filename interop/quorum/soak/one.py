@@ -32,7 +32,12 @@ from .starvation import Starvation
 
 def run(site: Deployment, rounds: Iterable[list[Step]], seconds: float, continue_after: list[str]) -> bool:
     """Runs rounds until one fails or the time is over, and prints a line for each."""
-    start, soak, played = time.monotonic(), Soak(site, plant), Plan(site.profile, [])
+    start, played = time.monotonic(), Plan(site.profile, [])
+    try:
+        soak = Soak(site, plant)
+    except Exception as error:
+        print(f"violation of setup: {describe(error)}")
+        return False
     passed, starvation = True, Starvation()
     for steps in rounds:
         played.rounds.append(steps)
@@ -53,6 +58,7 @@ def run(site: Deployment, rounds: Iterable[list[Step]], seconds: float, continue
             print(f"replay all rounds: interop/run soak one --plan {site.logs}/plan.json")
         if any(check not in continue_after for check, _ in soak.violations) or time.monotonic() - start > seconds:
             break
+    # The CPU time includes only children that have ended.
     process.kill_all()
     codes = [write.code for write in soak.ledger.writes]
     totals = {"seconds": round(time.monotonic() - start), "cpu_seconds": round(sum(os.times()[:4])), "rounds": len(played.rounds)}
@@ -85,6 +91,7 @@ def main() -> int:
     print(f"{profile}\nlogs: {logs}")
     rounds = itertools.islice(rounds, options.rounds)
     passed = run(Deployment(profile, logs), rounds, 60 * options.minutes, options.continue_after.split(","))
+    process.kill_all()
     if passed and not options.keep:
         shutil.rmtree(logs)
     else:

@@ -5,7 +5,6 @@ import os
 from collections.abc import Iterator
 
 from harness import wire
-from harness.expect import DEADLINE_S
 from harness.process import Process
 from harness.server import ZOOID
 
@@ -58,11 +57,6 @@ class Link(Replica):
         command += ["--from", self.sources, "--from-user", "zooid.admin", "--from-password-file", str(TOKEN)]
         command += ["--from-tls-ca", str(TLS / "ca.pem"), "--from-cert", str(TLS / "admin.pem")] * site.profile.tls
         self.launch(command, env=WORKSTATION)
-        within(DEADLINE_S, lambda: self.ended() or self.has_copied(ROOT))
-        if self.ended() and "restrict it with `setAcl -R /zooid" in self.log():
-            site.retry("cli", "setAcl", "-R", "/zooid", "world:anyone:r")
-            self.kill()
-            self.launch(command, env=WORKSTATION)
 
     def has_copied(self, path: str) -> bool:
         with self.site.standby.session(None) as session:

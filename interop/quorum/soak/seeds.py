@@ -15,6 +15,8 @@ from collections import Counter
 from harness import process
 from harness.process import Process
 
+MAX_FAILURES = 10
+"""No further seed starts after this many, because each keeps its files."""
 OVERRUN_TIMEOUT_S = 600
 """How long a run may take to finish its last round."""
 
@@ -72,6 +74,8 @@ def main() -> int:
                 if run.ended() or time.monotonic() - run.started > 60 * options.minutes_per_seed + OVERRUN_TIMEOUT_S:
                     running.remove(run)
                     finish(run, totals)
+            if totals["failed"] >= MAX_FAILURES:
+                end = 0
     finally:
         process.kill_all()
         passed, failed = totals.pop("passed", 0), totals.pop("failed", 0)

@@ -75,7 +75,7 @@ class Soak:
         self._check("status", lambda: health.false_health(samples, journal))
         self._check("backup-age", lambda: health.false_backup_ages(samples, ledger))
         self._check("handover", lambda: health.slow_handovers(samples, steps, site.profile))
-        self._check("data-states", lambda: health.false_data_states(samples, journal))
+        self._check("data-states", lambda: health.false_data_states(samples, journal, site.profile))
         self._check("alarms", lambda: health.false_alarms(site, log_offsets))
         self._check("errors", lambda: invariants.client_errors(self.workloads, journal))
         self._check("exits", lambda: (f"{one} is not running" for one in self.processes if not one.alive()))
