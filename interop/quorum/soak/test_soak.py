@@ -16,7 +16,8 @@ from .seeds import Run
 
 pytestmark = pytest.mark.root
 
-SHORT_ROUNDS = 2
+SHORT_SEED, SHORT_ROUNDS = 2625, 2
+"""With TLS, required logins and a read-only zoo.cfg, it stalls and damages disks, and replaces the backup's writer."""
 CHEAP = "lost refused data counter transfers fencing watches stream restore status memory descriptors files".split()
 """These faults can share a round, and no check waits for a timeout because of them."""
 
@@ -43,9 +44,9 @@ def sabotaged(module_folder):
 
 # Both runs mostly wait, so they overlap.
 @pytest.mark.usefixtures("sabotaged")
-def test_a_short_seed_passes(folder, seed, rounds):
-    rounds = rounds or SHORT_ROUNDS
-    require_pass(Run(folder, "--seed", seed, "--rounds", rounds), rounds)
+def test_a_short_seed_passes(folder, pytestconfig, rounds):
+    seed, rounds = pytestconfig.getoption("seed"), rounds or SHORT_ROUNDS
+    require_pass(Run(folder, "--seed", SHORT_SEED if seed is None else seed, "--rounds", rounds), rounds)
 
 
 @pytest.mark.parametrize("check", CHEAP)

@@ -18,6 +18,7 @@ from .ledger import CONNECTION_LOSS, ENTRIES, OK, OPERATION_TIMEOUT, ROOT, Chang
 COUNTER, FENCE, LOCK = f"{ROOT}/counter", f"{ROOT}/fence", "/lock"
 ACCOUNTS = [f"{ROOT}/account-{number}" for number in range(4)]
 MEAN_INTERVAL_S = 1
+RECONNECT_INTERVAL_S = 0.2
 ADD_WATCH, PERSISTENT_RECURSIVE, NODE_CREATED = 106, 1, 1
 BAD_VERSION, SESSION_EXPIRED, SESSION_MOVED, QUOTA_EXCEEDED = -103, -112, -118, -125
 SESSION_ERRORS = {CONNECTION_LOSS, OPERATION_TIMEOUT, SESSION_EXPIRED, SESSION_MOVED}
@@ -85,7 +86,9 @@ class Workloads:
                 except Exception as error:
                     self.crashes.append(f"{step.__name__}: {describe(error)}")
                     return
-            time.sleep(random.uniform(0, 2 * MEAN_INTERVAL_S))
+            # One client reconnects promptly, so that the ledger shows when an outage has ended.
+            is_probing = not session and step == self.append
+            time.sleep(RECONNECT_INTERVAL_S if is_probing else random.uniform(0, 2 * MEAN_INTERVAL_S))
 
     def append(self, session: wire.Session) -> None:
         for _ in range(random.randint(1, 3)):
