@@ -20,7 +20,8 @@ def start_guard() -> None:
     """Call it before entering the namespaces. The guard exits after this process."""
     if GUARD_FD not in os.environ:
         ours, theirs = socket.socketpair(type=socket.SOCK_SEQPACKET)
-        subprocess.Popen([sys.executable, "-m", __name__], stdin=theirs.fileno(), start_new_session=True)
+        # This process becomes `unshare`, whose children `kill_pid_namespace` kills, so the guard must not remain one.
+        subprocess.run(["setsid", "--fork", sys.executable, "-m", __name__], stdin=theirs.fileno(), check=True)
         ours.set_inheritable(True)
         os.environ[GUARD_FD] = str(ours.detach())
 

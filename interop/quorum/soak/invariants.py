@@ -4,11 +4,14 @@ import itertools
 from collections.abc import Iterator
 
 from .deployment import STANDBY
-from .journal import Journal, timestamp
+from .host import SESSION_TIMEOUT_MS
+from .journal import Journal, timestamp, within
 from .ledger import OK, Ledger
 from .workloads import ACCOUNTS, BAD_VERSION, COUNTER, FENCE, QUOTA_EXCEEDED, SESSION_ERRORS, Watch, Workloads
 
 SERVICE_TIMEOUT_S = 10
+PROGRESS_TIMEOUT_S = 2 * SESSION_TIMEOUT_MS // 1000
+"""An abandoned session holds the lock until it expires."""
 
 
 def lost_writes(ledger: Ledger) -> Iterator[str]:
@@ -58,6 +61,20 @@ def watches(ledger: Ledger, connections: list[Watch]) -> Iterator[str]:
         due = {write.entry for write in ledger.history if seen[0] <= write.zxid < seen[-1]} if seen else set()
         if missed := due - set(watch.created):
             yield f"a persistent watch missed {len(missed)} entries, such as {min(missed)}"
+
+
+def stuck_workloads(workloads: Workloads, since: float) -> Iterator[str]:
+    """A workload that does nothing would pass its own check."""
+
+    def stuck() -> list[str]:
+        recent = [write for write in workloads.ledger.writes if write.code == OK and write.answered_at >= since]
+        paths = {change.path for write in recent for change in write.changes}
+        watched = [path for watch in workloads.watches for path in watch.created]
+        needed = {"counter": [COUNTER], "transfers": ACCOUNTS, "lock": [FENCE], "watches": watched}
+        return [name for name, nodes in needed.items() if paths.isdisjoint(nodes)]
+
+    if not within(PROGRESS_TIMEOUT_S, lambda: not stuck()):
+        yield f"no progress since {timestamp(since)}: {stuck()}"
 
 
 def client_errors(workloads: Workloads, journal: Journal) -> Iterator[str]:

@@ -22,7 +22,7 @@ from .journal import within
 from .ledger import ROOT, Change
 from .policy import USER
 from .soak import Soak
-from .workloads import ACCOUNTS, COUNTER, FENCE, QUOTA_EXCEEDED
+from .workloads import ACCOUNTS, COUNTER, FENCE, LOCK, QUOTA_EXCEEDED
 
 
 def client(soak: Soak) -> AbstractContextManager[wire.Session]:
@@ -53,6 +53,11 @@ def overwrite(path: str) -> Callable[[Soak], None]:
             soak.ledger.write(session, [Change("set", path, "-1000000")])
 
     return write
+
+
+def never_release_the_lock(soak: Soak) -> None:
+    with soak.workloads.paused(), client(soak) as session:
+        session.create(f"{LOCK}/0")
 
 
 def drop_a_watch_event(soak: Soak) -> None:
@@ -155,9 +160,10 @@ def leak_memory(soak: Soak) -> None:
 
 def leak_descriptors(soak: Soak) -> None:
     """Unlike idle connections, change streams stay open."""
+    request = f"GET /v1/changes?prefix=/none HTTP/1.1\r\nHost: zk1\r\nAuthorization: Bearer {TOKEN.read_text().strip()}\r\n\r\n"
     for _ in range(2 * resources.DESCRIPTOR_ALLOWANCE):
         stream = socket.create_connection((soak.site.members[0].ip, HTTP_PORT))
-        stream.sendall(f"GET /v1/changes?prefix=/none HTTP/1.1\r\nHost: zk1\r\nAuthorization: Bearer {TOKEN.read_text().strip()}\r\n\r\n".encode())
+        stream.sendall(request.encode())
         stream.detach()
 
 
@@ -173,6 +179,7 @@ PLANTED: dict[str, tuple[Callable[[Soak], None], str]] = {
     "counter": (overwrite(COUNTER), "to -1000000"),
     "transfers": (overwrite(ACCOUNTS[0]), "add up to"),
     "fencing": (overwrite(FENCE), "the holder of token"),
+    "progress": (never_release_the_lock, "['lock']"),
     "watches": (drop_a_watch_event, "a persistent watch skipped"),
     "stream": (drop_a_stream_event, "where the ledger has"),
     "standby": (write_to_the_standby, "/soak/stray"),
@@ -180,7 +187,7 @@ PLANTED: dict[str, tuple[Callable[[Soak], None], str]] = {
     "access": (change_one_members_password, "zk1 refuses the login"),
     "healthy": (change_one_members_password, "Degraded"),
     "service": (freeze_all_members, "no write succeeded"),
-    "backup": (damage_the_backup, "backup"),
+    "backup": (damage_the_backup, "zooid backup verify"),
     "restore": (write_past_the_ledger, "in the restore of"),
     "status": (hide_a_frozen_member, "into 'frozen'"),
     "backup-age": (hide_a_stalled_backup, "but lacked"),

@@ -63,6 +63,7 @@ class Soak:
             with contextlib.suppress(wire.Gone), site.members[0].session(site.login) as session:
                 ledger.prune(session)
         self._act(steps)
+        healed = time.time()
         self._check("service", self._service)
         self._check("healthy", self._healthy)
         with self.workloads.paused():
@@ -71,6 +72,7 @@ class Soak:
         self._check("access", lambda: (found for host in site.members for found in self.policy.violations(host)))
         self._check("backup", lambda: backup.completeness(site, ledger))
         self._check("restore", lambda: backup.restores(site, ledger, random.Random(repr(steps))))
+        self._check("progress", lambda: invariants.stuck_workloads(self.workloads, healed))
         samples = self.monitor.take()
         self._check("status", lambda: health.false_health(samples, journal))
         self._check("backup-age", lambda: health.false_backup_ages(samples, ledger))
@@ -125,7 +127,8 @@ class Soak:
     def _check_data(self) -> None:
         ledger = self.ledger
         self._check("data", self._trees)
-        if ledger.history and self._resolved_round == self.rounds:
+        # Without a tree from this round, all of its writes would seem lost.
+        if self._resolved_round == self.rounds:
             self._check("lost", lambda: invariants.lost_writes(ledger))
             self._check("refused", lambda: invariants.applied_refusals(ledger))
             self._check("counter", lambda: invariants.counter(ledger))

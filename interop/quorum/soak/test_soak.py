@@ -8,7 +8,8 @@ from pathlib import Path
 
 import pytest
 
-from harness.expect import DEADLINE_S, require, same
+from harness.expect import DEADLINE_S, eventually, require, same
+from harness.process import kill_pid_namespace
 
 from .plan import Plan, Profile, Step
 from .planted import PLANTED
@@ -70,6 +71,19 @@ def test_the_printed_plan_replays_the_failure(sabotaged, folder):
     require_violation(sabotaged, "lost")
     [plan] = sabotaged.lines("replay this round: interop/run soak one --plan ")
     require_violation(Run(folder, "--plan", plan.strip("'")), "lost")
+
+
+@pytest.mark.full
+def test_a_run_can_be_killed_while_a_disk_is_stalled(folder):
+    def has_stalled():
+        journal = "".join(file.read_text() for file in Path(folder).glob("*/journal.log"))
+        return "step transfer" in journal.partition("stalled disk begins")[2]
+
+    steps = [Step("stall", duration_s=10 * DEADLINE_S), Step("transfer", start_s=3)]
+    run = Run(folder, "--plan", Plan(Profile(), [steps]).to_json())
+    eventually(lambda: run.alive() and has_stalled(), run.log)
+    # This fails if the blocked server does not exit.
+    kill_pid_namespace(run.child.pid)
 
 
 @pytest.mark.parametrize(
