@@ -14,7 +14,7 @@ from .host import Host
 from .volume import MIB
 
 MEMORY_ALLOWANCE = 16 * MIB
-CACHE_BYTES_PER_WRITE, MAX_CACHE_BYTES = 2048, 96 * MIB
+CACHE_BYTES_PER_CHANGE, MAX_CACHE_BYTES = 2048, 96 * MIB
 """The change stream's buffer and the learners' cache grow up to the sizes in docs/reference/limits.md."""
 DESCRIPTOR_ALLOWANCE = 32
 """Covers the leader's role, two more peers, and all clients on one member."""
@@ -42,9 +42,9 @@ class Baseline:
         self._memory = {program(one): memory(one) for one in sorted(processes, key=memory)}
         self._descriptors = {program(one): descriptors(one) for one in sorted(processes, key=descriptors)}
 
-    def memory_creep(self, processes: list[Process], writes: int) -> Iterator[str]:
+    def memory_creep(self, processes: list[Process], changes: int) -> Iterator[str]:
         for process in processes:
-            caches = min(writes * CACHE_BYTES_PER_WRITE, MAX_CACHE_BYTES) if isinstance(process, Host) else 0
+            caches = min(changes * CACHE_BYTES_PER_CHANGE, MAX_CACHE_BYTES) if isinstance(process, Host) else 0
             if (used := memory(process)) > (first := self._memory[program(process)]) + MEMORY_ALLOWANCE + caches:
                 yield f"{process} uses {used // MIB} MiB, up from {first // MIB}"
 

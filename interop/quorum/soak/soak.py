@@ -82,7 +82,7 @@ class Soak:
         self._check("errors", lambda: invariants.client_errors(self.workloads, journal))
         self._check("exits", lambda: (f"{one} is not running" for one in self.processes if not one.alive()))
         running = [one for one in self.processes if one.process and not one.ended()]
-        self._check("memory", lambda: self.baseline.memory_creep(running, len(ledger.writes)))
+        self._check("memory", lambda: self.baseline.memory_creep(running, sum(len(write.changes) for write in ledger.history)))
         self._check("descriptors", lambda: self.baseline.descriptor_creep(running))
         self._check("files", lambda: resources.file_creep(site))
         journal.note(f"KiB and descriptors: { {one: (resources.memory(one) >> 10, resources.descriptors(one)) for one in running} }")
