@@ -107,6 +107,7 @@ def test_the_role_outlives_the_named_member_and_a_stopping_member_saves_its_log(
         backup.require_whole()
 
 
+@pytest.mark.full
 def test_a_writer_that_does_not_hear_its_leader_claims_no_later_point(backup, folder):
     with ensemble_with(folder, {**backup.settings, "backup.member": 1, "fastFailover": "false"}) as ensemble:
         backup.begin(*ensemble.members)
@@ -114,6 +115,18 @@ def test_a_writer_that_does_not_hear_its_leader_claims_no_later_point(backup, fo
         paused, [mark] = time.time(), Path(backup.place).glob("archive-1/*/mark")
         eventually(lambda: mark.stat().st_mtime > paused + 2, "the writer stores further checkpoints")
         assert json.loads(mark.read_text())["time_ms"] / 1000 < paused + 1
+
+
+def test_followers_recognise_a_backup_that_an_idle_leader_starts(backup, folder):
+    with ensemble_with(folder, {"reconfigEnabled": None}) as ensemble:
+        write(ensemble.members[0], "/first")
+        ensemble.wait_in_sync()
+        for member in ensemble.members:
+            member.kill()
+            member.settings.update({**backup.settings, "backup.member": 3})
+        ensemble.start(*ensemble.members[1:])
+        ensemble.wait_ready()
+        eventually(lambda: report(ensemble.members[1])["unknown_seconds"] is None, "the follower sees the backup", 30)
 
 
 def test_a_backup_that_never_worked_is_unknown(backup, folder):
@@ -149,6 +162,7 @@ def test_a_gap_that_no_log_fills_is_reported_everywhere(backup, folder):
         assert "the log is missing" in backup.run("backup", "verify", code=1).out
 
 
+@pytest.mark.full
 def test_the_command_fills_a_gap_from_a_stopped_member(backup, folder):
     with ensemble_with(folder, {**backup.settings, "snapCount": 10}) as ensemble:
         one, *others = ensemble.members

@@ -95,6 +95,7 @@ impl ListingWithKeys {
         for line in &catalog.timelines {
             if line.objects().any(|object| object.encrypted) {
                 let mut history = read_checkpoint(archive, &line.timeline).await?.1.keys;
+                history.check_snapshots(line);
                 let first = line.spans.first().map_or(0, |span| span.from);
                 let oldest_needed =
                     (history.0.iter()).rposition(|it| it.from_zxid.is_some_and(|it| it.0 < first));

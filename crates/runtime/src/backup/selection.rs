@@ -7,7 +7,7 @@ use zooid_backup::{
 };
 use zooid_proto::internal::shares_epoch;
 use zooid_proto::timeline::Timeline as EpochHistory;
-use zooid_proto::zxid::{counter, epoch};
+use zooid_proto::zxid::{counter, epoch, make};
 use zooid_store::{DataDirs, OsFileSystem};
 
 /// A timeline whose checkpoint is younger than this has an active writer.
@@ -27,6 +27,8 @@ pub(super) struct LocalHistory {
     lineage: Lineage,
     epochs: EpochHistory,
     is_member: bool,
+    /// The first zxid of the current epoch. Until the next transaction, only the leader reports it as committed.
+    epoch_start: i64,
     pub(super) committed: i64,
     /// The first transaction in the log.
     pub(super) first_logged: Option<i64>,
@@ -41,6 +43,9 @@ impl LocalHistory {
             lineage: server.lineage()?,
             epochs: server.epoch_history(),
             is_member: server.member().is_some(),
+            epoch_start: server
+                .member_state()
+                .map_or(0, |it| make(it.status.current_epoch, 0)),
         })
     }
 
@@ -56,6 +61,9 @@ impl LocalHistory {
         position: &HistoryPosition,
         theirs: &EpochHistory,
     ) -> Result<Ancestry, BackupError> {
+        if self.is_member && position.zxid == self.epoch_start {
+            return Ok(Ancestry::Ancestor);
+        }
         let ancestry = self.lineage.check(position, self.committed)?;
         if ancestry != Ancestry::Unknown || !shares_epoch(&self.epochs, theirs, position.zxid) {
             return Ok(ancestry);
@@ -130,7 +138,6 @@ pub(super) fn is_active(line: &TimelineEntry, now_ms: i64) -> bool {
 mod tests {
     use super::*;
     use zooid_backup::{Archive, EncryptionKeys, LogSegment};
-    use zooid_proto::zxid::make;
     use zooid_store::log::TXN_HEADER_BYTES;
 
     #[tokio::test]
@@ -206,6 +213,7 @@ mod tests {
                 lineage: Lineage::new(&dirs, epochs.clone()).unwrap(),
                 epochs,
                 is_member: true,
+                epoch_start: 0,
                 committed,
                 first_logged: None,
             };
