@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf, absolute};
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
+use zooid_backup::EncryptionKeys;
 use zooid_config::{Config, OVERRIDES_FILE, is_key};
 
 use super::operation::{Caller, Operation};
@@ -63,6 +64,20 @@ fn export(config: &Config) -> Result<SettingsTemplate, String> {
     shared.push(config.data_dir.join(OVERRIDES_FILE));
     shared.extend(config.sasl.login_config.clone());
     shared.extend(config.sasl.password_file.clone());
+    // If a copy in the data directory has replaced it, the configured file applies again on an empty disk.
+    let entries = zooid_config::properties::parse(&text).unwrap_or_default();
+    let configured = entries
+        .iter()
+        .filter(|it| it.key.ends_with("sasl.passwordFile"));
+    shared.extend(configured.map(|it| PathBuf::from(it.value.trim())));
+    let is_public = |file: &PathBuf| EncryptionKeys::read(Some(file)).is_ok_and(|it| !it.decrypt());
+    shared.extend(
+        config
+            .backup
+            .as_ref()
+            .and_then(|it| it.key_file.clone())
+            .filter(is_public),
+    );
     let mut stores = BTreeMap::new();
     let members = config.ensemble.iter().flat_map(|it| &it.tls);
     for tls in (members.map(|it| &it.tls)).chain(config.clients_tls.iter().map(|it| &it.tls)) {
