@@ -124,8 +124,8 @@ impl MembershipConfig {
         let (configured, choice) = choose(v, file, data_dir, v.bool(Key::ReconfigEnabled));
         let void = void_versions(&stored_membership_path(file, data_dir));
         if (self.dynamic_config_file.as_deref()).is_some_and(|it| void.contains(&version_of(it))) {
-            let text = "a reset has discarded the version of this file. If this warning outlasts a restart, correct \
-                        the line: Apache ZooKeeper and Zooid 0.1.1 would impose that membership on the ensemble";
+            let text = "a reset has discarded the version of this file. If this warning outlasts a restart, name \
+                        the newest zoo.cfg.dynamic.VERSION in dataDir: Apache ZooKeeper and Zooid 0.1.1 would impose that membership on the ensemble";
             v.warn_key(WarningSeverity::Warning, Key::DynamicConfigFile, text);
         }
         let MembershipChoice::Stored(version) = choice else {

@@ -16,7 +16,7 @@ pub(crate) fn findings(survey: &Survey) -> Vec<Finding> {
             Level::Note,
             "limits",
             text,
-            "zooid limit list --server HOST:PORT shows them",
+            "zooid limit list shows them",
         ));
     }
     for (member, report) in survey.serving() {

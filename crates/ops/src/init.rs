@@ -251,7 +251,7 @@ pub(crate) fn write_member(
          # Empty members found an ensemble only if the file `initialize` is in dataLogDir, or else in dataDir.\n\
          db.autocreate=false\n\
          \n\
-         # Authentication is optional for clients. `zooid passwd` adds users.\n\
+         # Authentication is optional for clients. `zooid user add` adds users.\n\
          authProvider.1=org.apache.zookeeper.server.auth.SASLAuthenticationProvider\n\
          sasl.passwordFile={}\n\
          {settings}",
