@@ -167,7 +167,8 @@ impl Round<'_> {
                     tracked.archived = Some(end_of(line).zxid);
                     return Ok(Some(tracked));
                 }
-                _ if server.member().is_none() || line.pieces.is_empty() => {}
+                _ if server.member().is_none() => {}
+                _ if line.pieces.is_empty() && !is_active(line, self.now.wall_ms) => {}
                 _ => undecided.push(line),
             }
         }

@@ -32,11 +32,17 @@ impl Peers {
         let survey = cluster::survey(server, |_| true).await;
         let members = cluster::membership(server).members;
         let mut reports = BTreeMap::from_iter(members.into_keys().map(|id| (id, None)));
+        let is_in_contact = |id| {
+            (server.member())
+                .is_some_and(|it| it.membership.lock().contacts.get(&id) == Some(&None))
+        };
         for member in survey.members() {
             let is_absent = match &member.report {
                 Ok(it) if it.kind == ServerImplementation::Java => true,
                 Ok(it) => it.has_metrics() && it.metric("backup_writes").is_none(),
-                Err(failure) => matches!(failure, ProbeFailure::Refused(_)),
+                // A firewall refuses too, and so does a client port that was only assumed.
+                Err(ProbeFailure::Refused(_)) => !member.id.is_some_and(is_in_contact),
+                Err(_) => false,
             };
             reports.retain(|id, _| !is_absent || member.id != Some(*id));
         }
