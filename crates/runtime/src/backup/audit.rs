@@ -13,6 +13,9 @@ use zooid_backup::{BackupError, Catalog, Retention, Timeline, TimelineEntry, las
 /// The most rounds between two listings.
 const MAX_AUDIT_ROUNDS: u32 = 60;
 
+/// How many rounds the other members have to fill a gap before it is reported.
+const GAP_GRACE_ROUNDS: u32 = 3;
+
 /// The interval between retention passes.
 const RETENTION_INTERVAL_MS: i64 = 3_600_000;
 
@@ -23,6 +26,9 @@ const DAY_MS: i64 = 86_400_000;
 pub(super) struct Audit {
     /// The latest restorable time, if the objects do not reach the checkpoint.
     pub(super) restorable_limit_ms: Option<i64>,
+    /// The zxid before the newest gap, and how many audits have found it.
+    gap_start: Option<i64>,
+    gap_sightings: u32,
     pause_rounds: u32,
     skipped_rounds: u32,
 }
@@ -74,7 +80,16 @@ impl Audit {
         let gap = line
             .filter(|it| !it.pieces.is_empty())
             .and_then(|it| it.gaps.last());
-        metrics.progress().gap_end_ms = gap.map(|gap| gap.upto_ms);
+        let start = gap.map(|gap| gap.from);
+        if std::mem::replace(&mut self.gap_start, start) != start {
+            self.gap_sightings = 0;
+        }
+        if gap.is_some() && self.gap_sightings < GAP_GRACE_ROUNDS {
+            self.gap_sightings += 1;
+            self.reset();
+        } else {
+            metrics.progress().gap_end_ms = gap.map(|gap| gap.upto_ms);
+        }
         let claimed = line
             .and_then(|it| it.mark.as_ref())
             .map_or(0, |mark| mark.zxid);
