@@ -313,7 +313,7 @@ def back_up_and_restore(site):
     client.create("/app", b"one")
     client.create("/app/task", b"1")
     with site.guide("guides/backup") as guide:
-        guide.run("--data-dir", varies=AMOUNT)
+        guide.run("zoo.cfg", varies=AMOUNT)
         guide.run("verify", varies=NUMBER)
     client.delete("/app", recursive=True)
     client.stop()

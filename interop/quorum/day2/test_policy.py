@@ -142,6 +142,16 @@ def test_upgrade_from_and_rollback_to_the_release(deploy, read_only):
     assert admits(members[2].ip, ("guest", "guest")) is False
 
 
+@full
+def test_a_new_member_gets_the_password_file_that_a_copy_has_replaced(deploy):
+    """Its configuration names that file, and needs it on an empty disk."""
+    d = deploy(spares=1, login=APP, read_only=True)
+    d.zooid("user", "add", "bob", input="secret")
+    d.hosts[4].start(d.zooid("member", "add", "zk4").stdout.splitlines()[-1].strip())
+    d.wait_ready()
+    assert (d.hosts[4].conf / "users").exists()
+
+
 def test_a_local_change_is_reported_until_all_members_have_it(deploy):
     d = deploy(login=APP, read_only=True)
     local = ("--local", "-c", CONFIG, "--force")
