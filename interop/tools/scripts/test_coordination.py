@@ -194,7 +194,7 @@ def test_a_barrier_is_waited_for_through_an_outage(tool: Tool) -> None:
     before = tool.children("/meeting")
     tool.server.stop()
     assert first.stderr
-    require(b"trying again" in first.stderr.readline(), "it says that it waits")
+    require(b"waiting again" in first.stderr.readline(), "it says that it waits")
     tool.server.start().wait_ready()
     # The server still knows the session from before.
     eventually(lambda: "," not in (now := tool.children("/meeting")) and now not in (before, "[]"), "it stands there again, once")
