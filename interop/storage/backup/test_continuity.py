@@ -153,7 +153,9 @@ def test_a_gap_that_no_log_fills_is_reported_everywhere(backup, folder):
         for number in range(30):
             write(server, f"/lost-{number}")
         server.stop()
-        server.purge()
+        # The snapshots stay: without those that it has recorded, a server takes its data for restored.
+        for log in sorted(Path(server.data).glob("version-2/log.*"), key=lambda it: int(it.suffix[1:], 16))[:2]:
+            log.unlink()
         server.settings.update(backup.settings)
         server.start().wait_ready()
         backup.reaches(write(server, "/last"))
