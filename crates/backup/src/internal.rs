@@ -1,7 +1,7 @@
 //! Items for Zooid's own crates. They are not offered to other programs, and any release may change them.
 
 pub use crate::checkpoint::CheckpointDetails;
-pub use crate::error::OTHER_KEY;
+pub use crate::error::needs_other_key;
 pub use crate::key_history::{KeyHistory, KeyRange, require_encryption};
 
 use crate::{Archive, BackupError, EncryptionKeys, StoredCheckpoint, Timeline};

@@ -226,6 +226,18 @@ def test_the_command_starts_a_full_backup_with_a_new_key(backup, folder):
         assert "is encrypted" in backup.run(*command, code=1).err
 
 
+def test_a_late_upload_with_the_earlier_key_does_not_prevent_a_restore(backup, folder):
+    old, new, late = backup.key("old"), backup.key("new"), Place(f"{folder}/late")
+    with Server(f"{folder}/server") as server:
+        for number in range(3):
+            write(server, f"/{number}")
+            backup.run("backup", "--data-dir", server.data, "--key-file", f"{new}.pub")
+        late.run("backup", "--data-dir", server.data, "--key-file", f"{old}.pub")
+    [timeline], [segment] = Path(backup.place).glob("archive-1/*"), Path(late.place).glob("archive-1/*/log*")
+    segment.rename(timeline / segment.name)
+    assert backup.restores("latest", new) and not backup.restores("latest", old)
+
+
 @pytest.mark.slow
 def test_a_location_is_shared_with_the_last_release(backup, folder):
     key, zxids = backup.key("key"), []

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, HashSet, VecDeque};
 
 use serde::Serialize;
-use zooid_backup::internal::OTHER_KEY;
+use zooid_backup::internal::needs_other_key;
 use zooid_backup::{
     Archive, BackupError, BackupObject, Catalog, PointInTime, RestoreChain, TimelineEntry,
 };
@@ -222,7 +222,7 @@ impl Verifier<'_> {
         error: BackupError,
         stored: &BackupObject,
     ) -> Result<(), BackupError> {
-        if error.to_string().ends_with(OTHER_KEY) {
+        if needs_other_key(&error) {
             self.undecryptable.insert(stored.name(), error);
             return Ok(());
         }

@@ -5,6 +5,7 @@ use std::path::PathBuf;
 
 use anyhow::bail;
 use serde::Serialize;
+use zooid_backup::internal::needs_other_key;
 use zooid_backup::{
     Archive, BackupError, BackupObject, BackupObjectKind, Catalog, EncryptionKeys, PointInTime,
     RestoreChain, Timeline, TimelineEntry,
@@ -234,8 +235,11 @@ impl SelectedObjects {
         let mut names = std::iter::once(&self.chain.snapshot)
             .chain(&self.chain.pieces)
             .map(BackupObject::name);
+        // A writer that stalled during a change of keys can add a copy with the earlier key.
+        let needs_key = needs_other_key(&error);
         let damaged = match &error {
             BackupError::Damaged { name, .. } => names.find(|own| name.ends_with(own)),
+            BackupError::Io { name, .. } if needs_key => names.find(|own| name.ends_with(own)),
             _ => None,
         };
         let Some(damaged) = damaged else {
@@ -247,7 +251,9 @@ impl SelectedObjects {
         let chain = catalog.chain(&at, Some(timeline)).ok();
         if let Some(chain) = chain.filter(|chain| at != PointInTime::Latest || end_of(chain) >= end)
         {
-            notify(RestoreWarning::Damaged(error.to_string()));
+            if !needs_key {
+                notify(RestoreWarning::Damaged(error.to_string()));
+            }
             *self = SelectedObjects {
                 catalog,
                 chain,
@@ -263,6 +269,7 @@ impl SelectedObjects {
             .flat_map(|line| &line.spans)
             .filter(|span| span.upto < end);
         match earlier.max_by_key(|span| span.upto) {
+            _ if needs_key => Err(error.into()),
             Some(span) => bail!(
                 "{error}; the last point before it is {}: restore that with --timeline {timeline} --at {:#x}",
                 PointInTime::Time(span.upto_ms),
