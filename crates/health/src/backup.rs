@@ -49,22 +49,21 @@ pub fn backup_health(survey: &Survey) -> Option<BackupStatus> {
     let reported = survey.reports();
     let mut reports =
         Vec::from_iter(reported.filter_map(|(one, own)| Some((one.name(), own.backup.clone()?))));
-    // Release 0.1.1 has only metrics, and reports its uptime as the age of an unknown point.
-    let has_reports = !reports.is_empty();
-    for (member, metrics) in survey.serving() {
-        let writes = metrics.metric("backup_writes") == Some(1);
-        if let Some(age_seconds) = metrics.metric("backup_restorable_age_seconds")
-            && (writes || !has_reports)
-            && !reports.iter().any(|(name, _)| *name == member.name())
-        {
-            let report = BackupReport {
-                writes,
-                age_seconds,
-                ..BackupReport::default()
-            };
-            reports.push((member.name(), report));
-        }
+    // Release 0.1.1 has only metrics, and reports its uptime as the age of an unknown point. That age counts only
+    // if no member reads the archive.
+    let mut released = Vec::from_iter(survey.serving().filter_map(|(member, metrics)| {
+        let report = BackupReport {
+            writes: metrics.metric("backup_writes") == Some(1),
+            age_seconds: metrics.metric("backup_restorable_age_seconds")?,
+            ..BackupReport::default()
+        };
+        Some((member.name(), report))
+    }));
+    released.retain(|(name, _)| reports.iter().all(|(other, _)| other != name));
+    if reports.is_empty() {
+        reports.append(&mut released);
     }
+    let released_writer = released.iter().find(|(_, it)| it.writes);
     reports.sort_by_key(|(_, it)| (it.age_seconds, !it.writes));
     let (_, newest) = reports.first()?;
     let writer = (reports.iter())
@@ -75,7 +74,7 @@ pub fn backup_health(survey: &Survey) -> Option<BackupStatus> {
     Some(BackupStatus {
         health: BackupHealth {
             restorable_age_seconds: newest.age_seconds,
-            writer: writer.map(|(name, _)| name.clone()),
+            writer: writer.or(released_writer).map(|(name, _)| name.clone()),
         },
         state: match newest.unknown_seconds {
             Some(_) => BackupState::Unknown,
@@ -86,10 +85,14 @@ pub fn backup_health(survey: &Survey) -> Option<BackupStatus> {
         },
         error: eligible.find_map(|(name, it)| Some(format!("{name}: {}", it.error.as_ref()?))),
         gap_age_seconds: gaps.filter_map(|(_, it)| it.gap_age_seconds).min(),
-        is_overdue: reports
-            .iter()
-            .any(|(_, it)| it.unknown_seconds > Some(MAX_AGE_SECONDS))
-            || reports.iter().all(|(_, it)| !it.may_write),
+        is_overdue: match released_writer {
+            // The location may be a directory on that member's host.
+            Some((_, it)) => it.age_seconds > MAX_AGE_SECONDS,
+            None => {
+                (reports.iter()).any(|(_, it)| it.unknown_seconds > Some(MAX_AGE_SECONDS))
+                    || reports.iter().all(|(_, it)| !it.may_write)
+            }
+        },
     })
 }
 
@@ -187,5 +190,18 @@ mod tests {
             "Last backup: 3 s ago, written by server.2 (host2:2181)"
         );
         assert!(findings(&sample).is_empty());
+
+        // A member that reads the archive finds nothing, so the 3 s are the writer's uptime.
+        let mut survey = Survey::new(sample);
+        let backup = Some(BackupReport {
+            age_seconds: 1_800_000_000,
+            unknown_seconds: Some(3),
+            ..BackupReport::default()
+        });
+        crate::internal::observations_mut(&mut survey)[2].own = Some(crate::SelfReport {
+            backup,
+            ..crate::SelfReport::default()
+        });
+        assert_eq!(backup_health(&survey).unwrap().state, BackupState::Unknown);
     }
 }
