@@ -145,7 +145,7 @@ def test_a_backup_that_never_worked_is_unknown(backup, folder):
 
 
 def test_a_gap_that_no_log_fills_is_reported_everywhere(backup, folder):
-    with Server(f"{folder}/server", settings={**backup.settings, "snapCount": 10}) as server:
+    with Server(f"{folder}/server", settings={**backup.settings, "snapCount": 10}, admin=True) as server:
         backup.begin(server)
         server.stop()
         del server.settings["backup.location"]
@@ -160,6 +160,7 @@ def test_a_gap_that_no_log_fills_is_reported_everywhere(backup, folder):
         server.start().wait_ready()
         backup.reaches(write(server, "/last"))
         eventually(lambda: any("gap" in it["text"] for it in status(server)["warnings"]), "status warns")
+        assert "gap" in json.loads(server.request("GET", "/v1/backups").body)["health"]
         assert [len(line["gaps"]) for line in backup.listed()] == [1]
         assert "the log is missing" in backup.run("backup", "verify", code=1).out
 

@@ -19,9 +19,6 @@ use zooid_model::id::HexId;
 /// How long a listing is reused. Listing an object store costs time and money.
 const LISTING_TTL: Duration = Duration::from_secs(10);
 
-/// An older backup is reported as a problem, as in `zooid status`.
-const MAX_AGE_MS: i64 = 300_000;
-
 /// The number of snapshots that are listed, newest first.
 const MAX_POINTS: usize = 100;
 
@@ -47,8 +44,13 @@ impl BackupListingCache {
 }
 
 /// Describes the backup's contents and age, and whether this server writes it. Without `may_list`, a cached listing
-/// is used regardless of its age.
-pub(super) fn show(server: &Server, cache: &BackupListingCache, may_list: bool) -> wire::Backups {
+/// is used regardless of its age. `finding` is what `zooid status` says about the backup.
+pub(super) fn show(
+    server: &Server,
+    cache: &BackupListingCache,
+    may_list: bool,
+    finding: Option<String>,
+) -> wire::Backups {
     let Some(config) = &server.config().backup else {
         return wire::Backups {
             health: "no backup is configured: set backup.location".to_owned(),
@@ -78,10 +80,7 @@ pub(super) fn show(server: &Server, cache: &BackupListingCache, may_list: bool) 
     let health = match (&listing.trouble, age_ms) {
         (Some(why), _) => format!("the backup location cannot be read: {why}"),
         (_, None) => "nothing can be restored yet".to_owned(),
-        (_, Some(age_ms)) if age_ms > MAX_AGE_MS => {
-            "recent writes are not backed up: see the members' logs".to_owned()
-        }
-        _ => "well".to_owned(),
+        _ => finding.unwrap_or_else(|| "well".to_owned()),
     };
     wire::Backups {
         place: Some(config.place.clone()),

@@ -292,6 +292,10 @@ async fn list_backups(
         }
     };
     let Some(at) = at else {
+        let members = state.members.show(&context.api.server, false).await.ensemble;
+        let mut findings = members.warnings.into_iter().chain(members.notes);
+        let finding = findings.find(|it| it.about == "backup");
+        let finding = finding.map(|it| format!("{}: {}", it.text, it.advice));
         // A preview can hold the permit for minutes; meanwhile, serve the cached listing.
         let permit = match state.files.clone().try_acquire_owned() {
             Err(_) if state.backups.is_listed() => None,
@@ -299,7 +303,12 @@ async fn list_backups(
             Ok(permit) => Some(permit),
         };
         return respond(context, move |server, _| {
-            Ok(backups::show(server, &state.backups, permit.is_some()))
+            Ok(backups::show(
+                server,
+                &state.backups,
+                permit.is_some(),
+                finding,
+            ))
         })
         .await;
     };
