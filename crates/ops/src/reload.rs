@@ -168,9 +168,18 @@ impl Reload {
         }
         ensure!(
             !is_reset,
-            "nothing was changed: --reset-policy needs a quorum, and this release on all running members"
+            "nothing was changed: --reset-policy needs a quorum, and a leader that runs this release"
         );
-        self.edit_files(admin).await.map(|()| false)
+        self.edit_files(admin).await?;
+        // After its upgrade, a rolled-back member applies the policy entries that its files have missed.
+        let mut plans = self.plans.iter().map(|(_, plan)| policy_plan(plan));
+        let has_policy = plans.clone().flatten().any(|it| it.saved_version > 0);
+        ensure!(
+            !(self.changes_policy() && has_policy && plans.any(|it| it.is_none())),
+            "the change applies now, but is not in the policy, so a member that runs 0.1.1 may undo it at its upgrade. \
+             Make a member with this release the leader (`zooid transfer-leader ID`), and repeat the change"
+        );
+        Ok(false)
     }
 
     /// Waits until the members have the policy, and applies the changes of their own.

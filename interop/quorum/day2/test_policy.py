@@ -137,6 +137,13 @@ def test_upgrade_from_and_rollback_to_the_release(deploy, read_only):
     d.zooid("user", "add", "guest", input="guest")
     members[2].start([released, "serve", "--config", CONFIG])
     d.wait_ready()
+    d.zooid("transfer-leader", members[2].sid)
+    d.wait_ready()
+    unfinished = d.zooid("user", "remove", "guest", check=False)
+    assert unfinished.returncode == 1 and "zooid transfer-leader" in unfinished.stderr
+    assert admits(members[0].ip, ("guest", "guest")) is False
+    d.zooid("transfer-leader", members[0].sid)
+    d.wait_ready()
     d.zooid("user", "remove", "guest")
     switch(members[2], False)
     assert admits(members[2].ip, ("guest", "guest")) is False

@@ -40,7 +40,7 @@ class Policy:
     def remove_user(self) -> None:
         if not self.has_user:
             self.change_password()
-        self.site.retry("user", "remove", USER, is_done=lambda: self._is_unlisted("user", USER))
+        self.site.retry("user", "remove", USER)
         self.has_user = False
 
     def toggle_block(self) -> None:
