@@ -166,11 +166,19 @@ fn row(link: &LinkStatus) -> [String; 7] {
         .map(|(kind, count)| format!("{count} {kind}"))
         .collect();
     let more = if lag.is_lower_bound { "+" } else { "" };
+    // Only a running link updates these figures.
+    let current = |text| {
+        if link.is_running() {
+            text
+        } else {
+            "-".to_owned()
+        }
+    };
     [
         shown(&link.name),
         link.condition().word().to_owned(),
-        format!("{:.1} s", lag.ms as f64 / 1000.0),
-        format!("{}{more}", lag.transactions),
+        current(format!("{:.1} s", lag.ms as f64 / 1000.0)),
+        current(format!("{}{more}", lag.transactions)),
         state.applied.to_string(),
         match conflicts.is_empty() {
             true => "none".to_owned(),
@@ -187,6 +195,10 @@ fn notes(link: &LinkStatus) -> Vec<String> {
             "no contact with the source since {}. The last replicated change was made at {}; later ones may be missing.",
             timestamp(link.state.source_heard),
             timestamp(link.state.time)
+        )),
+        LinkCondition::Stopped => notes.push(format!(
+            "nothing was written since {}. The link is not running, or waits because the target refuses it: see its log.",
+            timestamp(link.written_ms)
         )),
         LinkCondition::Failed => notes.push("the link exited with an error. See its log.".to_owned()),
         LinkCondition::Switching => notes.push(
