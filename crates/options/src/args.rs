@@ -167,6 +167,19 @@ impl ConnectionArgs {
 }
 
 impl SessionArgs {
+    pub(crate) fn context_flag(&self) -> Option<&str> {
+        self.context.as_deref()
+    }
+
+    /// Resolves the context of a link's source.
+    pub(crate) fn resolve_source(name: &str, servers: Option<&str>) -> anyhow::Result<Connection> {
+        let args = SessionArgs {
+            context: Some(name.to_owned()),
+            ..SessionArgs::default()
+        };
+        args.resolve_in(servers, &Environment::of_source())
+    }
+
     /// Like [`ConnectionArgs::resolve`]. `servers` is the value of the command's own flag.
     ///
     /// # Errors

@@ -31,7 +31,7 @@ pub struct Context {
     /// Client addresses of the ensemble, with an optional chroot.
     #[arg(long, value_name = "HOST:PORT,...")]
     pub server: String,
-    /// HTTP addresses of the ensemble, which `zooid changes` needs.
+    /// HTTP addresses of the ensemble, which `zooid changes` and the source of a link need.
     #[arg(long, value_name = "HOST:PORT,...")]
     #[serde(default, skip_serializing_if = "Option::is_none")]
     http_server: Option<String>,

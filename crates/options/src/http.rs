@@ -4,7 +4,7 @@ use std::ffi::OsStr;
 use std::fmt;
 use std::path::{Path, PathBuf};
 
-use anyhow::{Context as _, bail};
+use anyhow::{Context as _, bail, ensure};
 use clap::Args;
 use zooid_proto::admin::HTTP_USER;
 use zooid_proto::{Secret, defaults};
@@ -24,6 +24,25 @@ pub struct HttpConnection {
     pub tls_ca: Option<Vec<u8>>,
     /// The client certificate and its key (PEM).
     pub cert: Option<Vec<u8>>,
+}
+
+impl HttpConnection {
+    /// `user` replaces the profile's login.
+    fn of(
+        profile: &Profile,
+        servers: Vec<String>,
+        user: Option<(String, Secret)>,
+    ) -> anyhow::Result<HttpConnection> {
+        Ok(HttpConnection {
+            user: match user {
+                None => administrator(profile, &servers)?.or(digest_user(profile)?),
+                user => user,
+            },
+            servers,
+            tls_ca: profile.tls_ca.as_deref().map(read).transpose()?,
+            cert: (profile.certificate.as_ref().map(read_certificate)).transpose()?,
+        })
+    }
 }
 
 impl fmt::Debug for HttpConnection {
@@ -120,24 +139,15 @@ impl HttpArgs {
                 };
                 Some((user.clone(), password))
             }
-            None => administrator(&profile, &servers)?.or(digest_user(&profile)?),
+            None => None,
         };
-        let connection = HttpConnection {
-            servers,
-            user,
-            tls_ca: profile.tls_ca.as_deref().map(read).transpose()?,
-            cert: profile
-                .certificate
-                .as_ref()
-                .map(read_certificate)
-                .transpose()?,
-        };
+        let connection = HttpConnection::of(&profile, servers, user)?;
         Ok((connection, chroot.map(str::to_owned)))
     }
 }
 
-/// The connection options for the source ensemble of a link. The environment and the context describe the target, so
-/// they do not apply here.
+/// The connection options for the source ensemble of a link. The environment and the current context describe the
+/// target, so they do not apply here.
 #[derive(Debug, Clone, Default, Args)]
 #[command(about = None, long_about = None)]
 pub struct SourceArgs {
@@ -146,9 +156,12 @@ pub struct SourceArgs {
         long,
         value_name = "HOST:PORT,...",
         value_delimiter = ',',
-        required = true
+        required_unless_present = "from_context"
     )]
     pub from: Vec<String>,
+    /// Use the addresses and credentials of a context for the source.
+    #[arg(long, value_name = "NAME")]
+    pub(crate) from_context: Option<String>,
     /// Authenticate to the source as this user of the digest scheme. Only super can read the hashes in ACLs.
     #[arg(long, value_name = "USER")]
     pub from_user: Option<String>,
@@ -167,19 +180,35 @@ impl SourceArgs {
     /// Reads the files and prompts for a missing password.
     ///
     /// # Errors
-    /// A file is unreadable, or the password is missing and there is no terminal.
+    /// The context is unusable, a file is unreadable, or the password is missing and there is no terminal.
     pub fn resolve(&self) -> anyhow::Result<HttpConnection> {
+        let mut profile = Profile {
+            http_servers: (!self.from.is_empty()).then(|| self.from.join(",")),
+            tls_ca: self.from_tls_ca.clone(),
+            certificate: (self.from_cert.clone()).map(|cert| Certificate { cert, key: None }),
+            ..Profile::default()
+        };
+        let mut servers = self.from.clone();
+        if let Some(name) = &self.from_context {
+            profile = layers::merge_http(profile, Some(name), &Environment::of_source())?;
+            ensure!(
+                profile.http_servers.is_some(),
+                "the context {name} has no HTTP addresses: pass --from as well, or add the context with --http-server"
+            );
+            if let Some(chroot) = profile.servers.as_deref().and_then(layers::chroot) {
+                bail!(
+                    "the context {name} has the chroot {chroot}, but a link reads absolute paths: use a context without one"
+                );
+            }
+            servers = http_servers(&profile)?;
+        }
         let with_password = |user: &String| {
             let file = self.from_password_file.as_deref();
             password::resolve(user, file, "--from-password-file", "ZOOID_FROM_PASSWORD")
                 .map(|password| (user.clone(), password))
         };
-        Ok(HttpConnection {
-            servers: self.from.clone(),
-            user: self.from_user.as_ref().map(with_password).transpose()?,
-            tls_ca: self.from_tls_ca.as_deref().map(read).transpose()?,
-            cert: self.from_cert.as_deref().map(read).transpose()?,
-        })
+        let user = self.from_user.as_ref().map(with_password).transpose()?;
+        HttpConnection::of(&profile, servers, user)
     }
 }
 

@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 
 use crate::context::Context;
-use crate::{ConnectionArgs, HttpArgs, SessionArgs, SettingOrigin};
+use crate::{Connection, ConnectionArgs, HttpArgs, SessionArgs, SettingOrigin, SourceArgs};
 
 pub fn plaintext_recipients(context: &Context) -> Vec<String> {
     context.plaintext_recipients()
@@ -20,6 +20,18 @@ pub fn split(args: &ConnectionArgs) -> (Option<&str>, &SessionArgs) {
 
 pub fn selection(args: &SessionArgs) -> Option<(String, SettingOrigin)> {
     args.selection()
+}
+
+pub fn context_flag(args: &SessionArgs) -> Option<&str> {
+    args.context_flag()
+}
+
+pub fn source_context(args: &SourceArgs) -> Option<&str> {
+    args.from_context.as_deref()
+}
+
+pub fn resolve_source(context: &str, servers: Option<&str>) -> anyhow::Result<Connection> {
+    SessionArgs::resolve_source(context, servers)
 }
 
 pub fn at_member(

@@ -52,6 +52,15 @@ impl Environment {
         Environment(std::env::vars_os().collect())
     }
 
+    /// The variables that apply to the source of a link. The others describe its target.
+    pub(crate) fn of_source() -> Environment {
+        let mut all = Environment::of_process();
+        all.0.retain(|name, _| {
+            name == "ZOOID_CONTEXT_FILE" || VARIABLES.iter().all(|it| name != it)
+        });
+        all
+    }
+
     /// Returns a path variable. An empty variable counts as unset.
     fn path(&self, name: &str) -> Option<PathBuf> {
         let value = self.0.get(&OsString::from(name));

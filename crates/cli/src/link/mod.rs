@@ -24,9 +24,9 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 /// Replicate subtrees to another ensemble, Zooid or Apache ZooKeeper, and switch over to it.
 #[derive(Args)]
 #[command(after_help = "Examples:
-  zooid link run --name standby --from a1:8080,a2:8080 --to b1:2181,b2:2181 --map /app
-  zooid link status --to b1:2181
-  zooid link verify --name standby --from a1:8080 --to b1:2181")]
+  zooid link run --name standby --from-context prod --context standby --map /app
+  zooid link status --context standby
+  zooid link verify --name standby --from-context prod --context standby")]
 pub(crate) struct LinkArgs {
     #[command(subcommand)]
     command: Command,

@@ -23,9 +23,9 @@ use crate::{executor, logging, signals};
 /// Exit codes: 0, stopped by a signal or ended by `switch` or `promote`; 1, failed.
 #[derive(Args)]
 #[command(after_help = "Examples:
-  zooid link run --name standby --from a1:8080,a2:8080 --to b1:2181,b2:2181 --map /app
-  zooid link run --name analysts --from a1:8080 --to c1:2181 --map /app=/copies/app --acl world:anyone:r
-  zooid link run --name west --from a1:8080 --from-user super --to b1:2181 --sasl link --map /app --listen :9142")]
+  zooid link run --name standby --from-context prod --context standby --map /app --listen :9142
+  zooid link run --name copy --from a1:8080 --to c1:2181 --map /app=/copy --acl world:anyone:r
+  zooid link run --name west --from a1:8080,a2:8080 --from-user super --to b1:2181 --map /app")]
 pub(super) struct RunArgs {
     /// Name of the link. Use one name for each pair of ensembles and direction.
     #[arg(long, value_name = "NAME")]

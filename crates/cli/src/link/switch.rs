@@ -6,6 +6,7 @@ use anyhow::anyhow;
 use clap::Args;
 use zooid_link::EphemeralPolicy;
 use zooid_link::switchover::{ReverseLink, Switchover, SwitchoverError, TreeMismatchError};
+use zooid_options::internal::{context_flag, resolve_source, source_context};
 use zooid_options::link::TrustArgs;
 use zooid_options::{Connection, SourceArgs};
 
@@ -21,7 +22,8 @@ use crate::{executor, signals};
 /// link continues. If the command is killed, run it again.
 #[derive(Args)]
 #[command(after_help = "Examples:
-  zooid link switch --name standby --from a1:8080 --from-clients a1:2181 --to b1:2181 --to-http b1:8080 --dry-run")]
+  zooid link switch --name standby --from-context prod --context standby --dry-run
+  zooid link switch --name standby --from a1:8080 --from-clients a1:2181 --to b1:2181")]
 pub(super) struct SwitchArgs {
     /// Name of the link.
     #[arg(long, value_name = "NAME")]
@@ -31,9 +33,13 @@ pub(super) struct SwitchArgs {
     dry_run: bool,
     #[command(flatten)]
     source: SourceArgs,
-    /// Client addresses of the source. The connection options apply to both sides.
-    #[arg(long, value_name = "HOST:PORT,...")]
-    from_clients: String,
+    /// Client addresses of the source. Without --from-context, the connection options apply to both sides.
+    #[arg(
+        long,
+        value_name = "HOST:PORT,...",
+        required_unless_present = "from_context"
+    )]
+    from_clients: Option<String>,
     /// HTTP addresses of the target, for the printed commands.
     #[arg(long, value_name = "HOST:PORT,...")]
     to_http: Option<String>,
@@ -44,11 +50,25 @@ pub(super) struct SwitchArgs {
 }
 
 pub(super) fn run(args: &SwitchArgs) -> anyhow::Result<ExitCode> {
-    let (members, to) = (args.source.resolve()?.into(), args.target.resolve()?);
-    let from = Connection {
-        servers: args.from_clients.clone(),
-        ..to.clone()
+    let (http, to) = (args.source.resolve()?, args.target.resolve()?);
+    let from = match source_context(&args.source) {
+        Some(name) => {
+            let mut from = resolve_source(name, args.from_clients.as_deref())?;
+            let user = http.user.iter().filter(|_| args.source.from_user.is_some());
+            from.auth.extend(user.map(|(name, password)| {
+                (
+                    "digest".to_owned(),
+                    format!("{name}:{}", password.reveal()).into_bytes(),
+                )
+            }));
+            from
+        }
+        None => Connection {
+            servers: args.from_clients.clone().unwrap_or_default(),
+            ..to.clone()
+        },
     };
+    let members = http.into();
     let text = executor::block_on(with_session("target", &to, async |target| {
         with_session("source", &from, async |source| {
             if requires_login(&from).await && !requires_login(&to).await {
@@ -130,12 +150,25 @@ fn reverse_command(args: &SwitchArgs, to: &str, link: Result<ReverseLink, String
             return format!("A reverse link would change the old source's ACLs: {reason}.");
         }
     };
-    let http = args.to_http.as_deref().unwrap_or("HOST:8080");
-    let mut ends = format!("--name {} --from {http}", quoted(&link.name));
+    let mut ends = format!("--name {}", quoted(&link.name));
+    let mut switch_options = String::new();
+    let source = source_context(&args.source);
+    let target = context_flag(&args.target.session).filter(|_| source.is_some());
+    match target {
+        Some(name) => ends += &format!(" --from-context {}", quoted(name)),
+        None => switch_options += &format!(" --from-clients {to}"),
+    }
+    if target.is_none() || args.to_http.is_some() {
+        ends += &format!(" --from {}", args.to_http.as_deref().unwrap_or("HOST:8080"));
+    }
     if let Some(user) = &args.source.from_user {
         ends += &format!(" --from-user {}", quoted(user));
     }
-    ends += &format!(" --to {}", args.from_clients);
+    ends.extend(source.map(|name| format!(" --context {}", quoted(name))));
+    ends.extend(args.from_clients.iter().map(|it| format!(" --to {it}")));
+    if !args.source.from.is_empty() {
+        switch_options += &format!(" --to-http {}", quoted(&args.source.from.join(",")));
+    }
     let mut command = format!("zooid link run {ends}");
     for pair in &link.map {
         command += &format!(" --map {}", quoted(pair));
@@ -148,11 +181,9 @@ fn reverse_command(args: &SwitchArgs, to: &str, link: Result<ReverseLink, String
     }
     format!(
         "To switch back later, run this command while the reverse link is running:\n  \
-         zooid link switch {ends} --from-clients {} --to-http {}\n\
+         zooid link switch {ends}{switch_options}\n\
          To keep the old source up to date, start the reverse link. Add your TLS, authentication and --trust options to both commands:\n  \
-         {command} --conflicts overwrite",
-        to,
-        quoted(&args.source.from.join(","))
+         {command} --conflicts overwrite"
     )
 }
 
