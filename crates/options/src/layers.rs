@@ -5,6 +5,7 @@ use std::ffi::OsString;
 use std::path::PathBuf;
 
 use anyhow::{Context as _, anyhow, bail};
+use zooid_probe::hosts::host_of;
 use zooid_proto::Secret;
 
 use crate::context::{self, ContextFile};
@@ -223,10 +224,28 @@ fn merge_layers(
             .filter(|servers| !servers.contains('/'))
             .for_each(|servers| *servers += &chroot);
     }
+    // Nor must a bare host name leave the context's TLS port.
+    if let Some((named, [(context, _), ..])) = layers.split_at_mut_checked(context_index)
+        && let Some(listed) = context.servers.as_deref().filter(|_| context.uses_tls())
+    {
+        for servers in named.iter_mut().filter_map(|it| it.0.servers.as_mut()) {
+            *servers = with_ports(servers, &zooid_client::servers(listed)?);
+        }
+    }
     let with_servers = layers.iter().find(|(layer, _)| layer.servers.is_some());
     let origin = with_servers.map_or(SettingOrigin::Default, |(_, origin)| *origin);
     let profiles = layers.into_iter().map(|(profile, _)| profile);
     Ok((profiles.fold(Profile::default(), Profile::or), origin))
+}
+
+/// Replaces each bare host name with its address in `listed`.
+fn with_ports(servers: &str, listed: &[String]) -> String {
+    let (hosts, chroot) = servers.split_at(servers.find('/').unwrap_or(servers.len()));
+    let addresses = hosts.split(',').map(|host| {
+        let found = listed.iter().find(|it| host_of(it) == host);
+        found.map_or(host, String::as_str)
+    });
+    Vec::from_iter(addresses).join(",") + chroot
 }
 
 /// Returns the chroot of a connect string, unless it is the root.

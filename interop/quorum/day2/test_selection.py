@@ -37,6 +37,9 @@ def test_commands_follow_a_replaced_member(deploy):
         for command in COMMANDS:
             done = operator.zooid(*command.split(), *options, check=command != "doctor")
             assert command not in ("status", "doctor") or "3 of 3 voters up" in done.stdout and "not checked" not in done.stdout
+    assert "Mode: " in host.zooid("mode", "-c", CONFIG).stdout
+    assert d.hosts[4].address in d.zooid("tls", "check", "--context", "ensemble").stdout
+    d.zooid("ls", "/", "--context", "ensemble", "--server", "zk4")
     zxid = json.loads(host.zooid("log", "/app/a", "-n", 1, "--json", "-c", CONFIG).stdout)["zxid"]
     host.zooid("undo", zxid, "-c", CONFIG)
     host.zooid("ls", "/", "-c", CONFIG, "--server", d.hosts[4].address)

@@ -9,7 +9,8 @@ use zooid_proto::Secret;
 use zooid_tls::{ClientAuth, Context, Settings, StoreFile, read_password};
 
 use crate::server_config::Properties;
-use zooid_options::TlsFileArgs;
+use zooid_options::context::ContextFile;
+use zooid_options::{TlsFileArgs, context_file_path};
 use zooid_pki::Report;
 use zooid_pki::check::{address, file, is_configuration, server};
 
@@ -21,14 +22,14 @@ pub(super) struct CheckArgs {
     /// Servers (HOST:PORT) or files to check: a zoo.cfg, a key store or a trust store.
     ///
     /// If a zoo.cfg enables quorum TLS, the check also connects to the other members.
-    #[arg(required_unless_present = "config", value_name = "TARGET")]
+    #[arg(required_unless_present_any = ["config", "context"], value_name = "TARGET")]
     targets: Vec<String>,
     /// A zoo.cfg to check, as a further target.
     #[arg(short, long, value_name = "FILE")]
     config: Option<String>,
     #[command(flatten)]
     stores: TlsFileArgs,
-    /// Use the certificates of a context [env: ZOOID_CONTEXT].
+    /// Use the certificates of a context, and by default check its servers [env: ZOOID_CONTEXT].
     #[arg(long, value_name = "NAME")]
     context: Option<String>,
     /// Read the password of the stores from the first line of this file.
@@ -53,7 +54,12 @@ pub(super) fn run(args: &CheckArgs) -> Result<ExitCode> {
     let stores = args.stores.resolve(args.context.as_deref())?;
     let mut report = Report::new(args.days);
     let mut context = None;
-    for target in args.targets.iter().chain(&args.config) {
+    let mut targets = Vec::from_iter(args.targets.iter().chain(&args.config).cloned());
+    if let Some(name) = args.context.as_deref().filter(|_| targets.is_empty()) {
+        let file = ContextFile::load_or_default(&context_file_path()?)?;
+        targets = zooid_client::servers(&file.get(name)?.server)?;
+    }
+    for target in &targets {
         let path = Path::new(target);
         if path.exists() {
             if is_configuration(path) {

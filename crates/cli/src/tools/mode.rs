@@ -5,18 +5,19 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 
 use clap::Args;
-use zooid_config::examine;
+use zooid_config::{Config, examine};
 
 use super::stdout;
 use crate::output::print_error;
 use crate::server_config::Properties;
 use zooid_ops::endpoint::ClientEndpoint;
+use zooid_ops::internal::locate;
 use zooid_options::SecurityArgs;
 use zooid_probe::{DEFAULT_TIMEOUT, four_letter_word};
 
 /// Print the role of a server (zkServer.sh status).
 ///
-/// If the server has only a TLS port, set the certificates in CLIENT_JVMFLAGS, as for zkCli.sh. Exit codes: 0 if the
+/// If the server has only a TLS port, run this as its user, or set certificates in CLIENT_JVMFLAGS. Exit codes: 0 if the
 /// server is serving requests; 1 if it is unreachable or not serving.
 #[derive(Args)]
 pub(crate) struct ModeArgs {
@@ -62,7 +63,7 @@ pub(super) fn run(args: ModeArgs) -> anyhow::Result<ExitCode> {
         "Client port found: {number}. Client address: {host}. Client SSL: {secure}."
     )?;
     out.flush()?;
-    let why = match srvr(&port) {
+    let why = match srvr(&port, config) {
         Ok(answer) => match zooid_health::srvr_mode(&answer) {
             Some(mode) => {
                 writeln!(out, "Mode: {mode}")?;
@@ -85,15 +86,20 @@ pub(super) fn run(args: ModeArgs) -> anyhow::Result<ExitCode> {
     Ok(ExitCode::FAILURE)
 }
 
-fn srvr(port: &ClientEndpoint) -> anyhow::Result<String> {
-    let mut tls = None;
-    if port.secure {
-        let mut words = zooid_options::client_jvm_flags();
+fn srvr(port: &ClientEndpoint, config: Config) -> anyhow::Result<String> {
+    let (mut address, mut tls) = (port.address(), None);
+    let mut words = zooid_options::client_jvm_flags();
+    let has_stores = words.iter().any(|it| it.contains(".ssl."));
+    if port.secure
+        && !has_stores
+        && let Ok((own, security)) = locate::local_member(config, None)
+    {
+        (address, tls) = (own, security.tls);
+    } else if port.secure {
         words.push("-Dzookeeper.client.secure=true".to_owned());
         let access = SecurityArgs::parse(&words).map_err(anyhow::Error::msg)?;
         tls = access.security()?.tls;
     }
-    let address = port.address();
     let srvr = four_letter_word(&address, "srvr", tls.as_ref(), DEFAULT_TIMEOUT);
     Ok(crate::executor::block_on(srvr)??)
 }
