@@ -154,6 +154,7 @@ def test_a_new_member_gets_the_password_file_that_a_copy_has_replaced(deploy):
     """Its configuration names that file, and needs it on an empty disk."""
     d = deploy(spares=1, login=APP, read_only=True)
     d.zooid("user", "add", "bob", input="secret")
+    assert "has no effect" in d.zooid("reload").stdout and "Warnings" not in d.zooid("reload", "--set", "maxClientCnxns=99").stdout
     d.hosts[4].start(d.zooid("member", "add", "zk4").stdout.splitlines()[-1].strip())
     d.wait_ready()
     assert (d.hosts[4].conf / "users").exists()

@@ -317,6 +317,19 @@ impl Reloader {
                 ..policy_plan(&policy, edits, [&on_disk, &member.texts], &next.values)
             }),
         };
+        // A command that changes one thing does not repeat the warnings about an unchanged file.
+        if (edits.user.is_some() || !edits.settings.is_empty())
+            && on_disk.config == member.texts.config
+            && let Ok(mut before) =
+                (member.values).reload(running, on_disk.config.clone(), &on_disk.overrides)
+        {
+            (before.warnings).retain(|it| {
+                it.key
+                    .as_ref()
+                    .is_none_or(|key| !edits.settings.contains_key(key))
+            });
+            (plan.warnings).retain(|text| before.warnings.iter().all(|it| it.to_string() != *text));
+        }
         let slot = server.shared.live_config.reserve(&next.live);
         slot.ok_or("this server has loaded too many different configurations: restart it")?;
         if edits.user.is_none() && !removed_users.is_empty() {
