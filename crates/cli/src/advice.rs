@@ -3,6 +3,9 @@
 use zooid_client::{Error, ErrorCode, FailedAttempt};
 use zooid_proto::internal::connect_reason as reason;
 
+pub(crate) const LOG_IN: &str =
+    "The ensemble requires a login: pass --sasl USER, --kerberos or an administrator's --context.";
+
 const UNRESOLVED: [&str; 2] = ["lookup", "name or service"];
 
 /// Whether a retry can help: no server accepted the connection, and some host name resolves.
@@ -55,6 +58,9 @@ pub(crate) fn for_error(error: &anyhow::Error) -> String {
             "A capacity alarm, a hard quota or a watch limit refuses this. Check `zooid status` and \
              `zooid cli listquota PATH`.",
         ],
+        Some(error) if error.code() == Some(ErrorCode::SessionClosedRequireSaslAuth) => {
+            vec![LOG_IN]
+        }
         _ => Vec::new(),
     };
     lines.sort_unstable();

@@ -33,6 +33,8 @@ def test_switchover_and_back_with_contexts(deploy):
 
     d = deploy(spares=1, secure=True, login=("app", "secret"))
     d.zooid("reload", "--set", "sessionRequireClientSASLAuth=true")
+    certificate = "--tls-ca", d.dir / "tls/ca.pem", "--cert", d.dir / "tls/app.pem"
+    assert "--sasl USER" in d.zooid("ls", "/", "--server", d.hosts[1].address, *certificate, check=False).stderr
     standby = d.hosts[4]
     d.zooid("init", standby.name, "--name", "standby", "--tls", "--config-dir", CONF, "--data-dir", DATA)
     shutil.copytree(d.folder / "standby" / standby.name, standby.folder, dirs_exist_ok=True)

@@ -166,6 +166,13 @@ fn rejection(error: &Error, path: &str) -> String {
             .to_owned(),
         Some(ErrorCode::ReconfigDisabled) => "KeeperErrorCode = Reconfig is disabled".to_owned(),
         Some(ErrorCode::NoWatcher) => format!("KeeperErrorCode = No such watcher for {path}"),
+        Some(code @ ErrorCode::SessionClosedRequireSaslAuth) if !path.is_empty() => {
+            format!(
+                "KeeperErrorCode = {} for {path}\n{}",
+                code.name(),
+                advice::LOG_IN
+            )
+        }
         Some(code) if path.is_empty() => format!("KeeperErrorCode = {}", code.name()),
         Some(code) => format!("KeeperErrorCode = {} for {path}", code.name()),
         None => error.to_string(),
