@@ -285,10 +285,10 @@ impl FileSystem for OsFileSystem {
     }
 
     #[cfg(target_os = "linux")]
-    fn evict(&self, path: &Path, len: u64) {
+    fn evict(&self, path: &Path, _len: u64) {
         if let Ok(file) = fs::File::open(path) {
-            let len = std::num::NonZeroU64::new(len);
-            let _ = rustix::fs::fadvise(file, 0, len, rustix::fs::Advice::DontNeed);
+            // Linux keeps a page, or a larger folio, that the range covers only in part.
+            let _ = rustix::fs::fadvise(file, 0, None, rustix::fs::Advice::DontNeed);
         }
     }
 
