@@ -51,6 +51,24 @@ mod tests {
     use super::*;
 
     #[test]
+    fn trimmed_slots_are_vacant_and_are_reused() {
+        let mut slab = Slab::default();
+        (0..16_384).for_each(|n| assert_eq!(slab.insert(n), n));
+        let removed = Vec::from_iter((0..16_384).filter(|&id| id != 5_000));
+        removed
+            .iter()
+            .for_each(|&id| assert_eq!(slab.remove(id), id));
+        slab.trim();
+        assert_eq!(
+            (slab.len(), slab.end(), slab[7], slab[5_000]),
+            (1, 16_384, 0, 5_000)
+        );
+        let mut reused = Vec::from_iter(removed.iter().map(|_| slab.insert(1)));
+        reused.sort_unstable();
+        assert_eq!((reused, slab.len(), slab[7]), (removed, 16_384, 1));
+    }
+
+    #[test]
     fn slabs_reuse_ids_and_keep_the_others() {
         let mut slab = Slab::default();
         let ids: Vec<u32> = (0..10_000u64).map(|n| slab.insert(n)).collect();

@@ -14,3 +14,14 @@ pub fn holders(watches: &Watches) -> impl Iterator<Item = (ConnId, usize, usize,
 pub fn stored_data<'t>(node: &crate::NodeRef<'t>) -> &'t [u8] {
     node.stored_data().unwrap_or_default()
 }
+
+/// Frees the blocks of slots that deleted nodes have left empty.
+pub fn trim_tree(tree: &mut crate::Tree) {
+    tree.nodes.trim();
+    tree.exts.trim();
+}
+
+/// Frees the blocks of slots that removed watches have left empty.
+pub fn trim_watches(watches: &mut Watches) {
+    watches.trim();
+}

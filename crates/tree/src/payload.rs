@@ -1,4 +1,4 @@
-//! Packs node names and data into contiguous slots, with size classes four bytes apart.
+//! Packs node names and data into contiguous slots, in size classes.
 //!
 //! A general-purpose allocator rounds 135 bytes up to 160, an overhead as large as the nodes'
 //! entries in the index. This storage also compacts itself when values change size or nodes are
@@ -26,9 +26,12 @@ impl Payload {
 /// A first byte below this value is the entire prefix. Otherwise a four-byte name length follows.
 const LONG_NAME: u8 = 0xFE;
 
-/// Longer payloads are allocated individually; allocator rounding then costs less than a tenth of
-/// the node's size.
-const MAX_PACKED_LEN: usize = 508;
+/// Up to this length, size classes are [`STEP`] apart. Above it they are the allocator's, so that
+/// few chunks are partly filled.
+const MAX_SMALL_LEN: usize = 508;
+
+/// Longer payloads are allocated individually. They get whole pages, which any size can reuse.
+const MAX_PACKED_LEN: usize = 14 << 10;
 
 /// Each slot starts with its node's ID, to update the node when the slot moves, and with the node's
 /// digest, so that a change need not checksum the old state again.
@@ -47,7 +50,6 @@ pub(crate) struct PayloadStore {
     /// The chunks of each size class, indexed by slot size divided by `STEP`.
     size_classes: Vec<Vec<Vec<u8>>>,
     large: Slab<LargePayload>,
-    scratch: Vec<u8>,
     /// The sum of [`stored_bytes`] over all payloads.
     pub(crate) used_bytes: usize,
 }
@@ -130,22 +132,21 @@ impl PayloadStore {
         let slot = slot_len(payload.len as usize);
         let chunks = &mut self.size_classes[slot / STEP];
         let (number, start) = locate(payload.at, slot);
-        let last = chunks.last_mut().expect("the slot is in one of them");
+        let (last, others) = chunks.split_last_mut().expect("the slot is in one of them");
         let end = last.len() - slot;
-        self.scratch.clear();
-        self.scratch.extend_from_slice(&last[end..]);
+        let owner = *last[end..].first_chunk().expect("a slot has an owner");
+        let was_last = number == others.len() && start == end;
+        match others.get_mut(number) {
+            Some(chunk) => chunk[start..start + slot].copy_from_slice(&last[end..]),
+            None if was_last => {}
+            None => last.copy_within(end.., start),
+        }
         last.truncate(end);
-        let was_last = number == chunks.len() - 1 && start == end;
         if end == 0 {
             chunks.pop();
         }
-        if was_last {
-            return None;
-        }
-        chunks[number][start..start + slot].copy_from_slice(&self.scratch);
-        let owner = self.scratch.first_chunk().expect("a slot has an owner");
-        Some(RelocatedPayload {
-            owner: NodeId::from_le_bytes(*owner),
+        (!was_last).then_some(RelocatedPayload {
+            owner: NodeId::from_le_bytes(owner),
             at: payload.at,
         })
     }
@@ -289,8 +290,12 @@ pub(crate) fn stored_bytes(payload: usize) -> usize {
 }
 
 /// Returns the slot size for a payload of the given length.
+#[inline]
 fn slot_len(payload: usize) -> usize {
-    HEADER + ((payload + STEP - 1) & !(STEP - 1))
+    match payload > MAX_SMALL_LEN {
+        true => HEADER + allocated(payload),
+        false => HEADER + ((payload + STEP - 1) & !(STEP - 1)),
+    }
 }
 
 /// Returns whether two payload lengths have the same slot size.
@@ -317,7 +322,7 @@ mod tests {
 
     #[test]
     fn payloads_keep_null_and_empty_apart_for_names_of_any_length() {
-        for len in [0usize, 1, 126, 127, 128, 300, 507, 508, 70_000] {
+        for len in [0usize, 1, 126, 127, 128, 300, 503, 508, 14_330, 70_000] {
             let name = vec![b'n'; len];
             for data in [None, Some(&b""[..]), Some(b"d"), Some(b"data")] {
                 let mut payloads = PayloadStore::default();
@@ -349,7 +354,7 @@ mod tests {
     fn compaction_updates_the_owners_of_moved_slots() {
         let mut payloads = PayloadStore::default();
         let data =
-            |owner: u32, round: usize| vec![owner as u8; owner as usize * 7 % 600 / (round + 1)];
+            |owner: u32, round: usize| vec![owner as u8; owner as usize * 7 % 16_000 / (round + 1)];
         let name = |owner: u32| format!("n{owner}").into_bytes();
         let mut nodes: Vec<Payload> = (0..5000)
             .map(|owner| payloads.add(owner, &name(owner), Some(&data(owner, 0))))

@@ -11,19 +11,13 @@ pub(crate) const NONE: u32 = u32::MAX;
 pub(crate) type NodeId = u32;
 
 /// Stores values under stable 32-bit IDs, in chunks that never move.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(crate) struct Slab<T> {
     chunks: Vec<Vec<T>>,
     free: Vec<u32>,
-}
-
-impl<T> Default for Slab<T> {
-    fn default() -> Self {
-        Slab {
-            chunks: Vec::new(),
-            free: Vec::new(),
-        }
-    }
+    /// The chunks that [`Slab::trim`] has emptied. Their slots read as `vacant`, and are not in `free`.
+    released: Vec<usize>,
+    vacant: T,
 }
 
 impl<T: Default> Slab<T> {
@@ -37,11 +31,15 @@ impl<T: Default> Slab<T> {
 
     /// Returns the number of values.
     pub(crate) fn len(&self) -> usize {
-        self.end() as usize - self.free.len()
+        self.end() as usize - self.free.len() - self.released.len() * CHUNK
     }
 
     pub(crate) fn insert(&mut self, value: T) -> u32 {
-        if let Some(id) = self.free.pop() {
+        if let Some(id) = self
+            .free
+            .pop()
+            .or_else(|| self.released.pop().map(|it| self.restore(it)))
+        {
             self[id] = value;
             return id;
         }
@@ -62,12 +60,44 @@ impl<T: Default> Slab<T> {
         self.free.push(id);
         std::mem::take(&mut self[id])
     }
+
+    /// Frees the chunks that hold no value, except the last, which defines [`Slab::end`].
+    pub(crate) fn trim(&mut self) {
+        let mut vacancies = vec![0; self.chunks.len()];
+        self.free
+            .iter()
+            .for_each(|&id| vacancies[id as usize / CHUNK] += 1);
+        vacancies.pop();
+        if !vacancies.contains(&CHUNK) {
+            return;
+        }
+        for number in (0..vacancies.len()).filter(|&it| vacancies[it] == CHUNK) {
+            self.chunks[number] = Vec::new();
+            self.released.push(number);
+        }
+        self.free
+            .retain(|&id| !self.chunks[id as usize / CHUNK].is_empty());
+        self.free.shrink_to_fit();
+    }
+
+    /// Allocates a released chunk again, and takes its first slot.
+    #[cold]
+    fn restore(&mut self, number: usize) -> u32 {
+        self.chunks[number].resize_with(CHUNK, T::default);
+        let first = (number * CHUNK) as u32;
+        self.free.extend((first + 1..first + CHUNK as u32).rev());
+        first
+    }
 }
 
 impl<T> Index<u32> for Slab<T> {
     type Output = T;
     fn index(&self, id: u32) -> &T {
-        &self.chunks[id as usize / CHUNK][id as usize % CHUNK]
+        let chunk = &self.chunks[id as usize / CHUNK];
+        chunk.get(id as usize % CHUNK).unwrap_or_else(|| {
+            assert!(chunk.is_empty(), "the ID was never allocated");
+            &self.vacant
+        })
     }
 }
 

@@ -2,8 +2,8 @@
 //!
 //! Unlike Java's fuzzy snapshots, the result is exactly the tree as it was when the walk began. The
 //! walk is copy-on-write: before a transaction changes a node that has not been written yet, it
-//! serialises the old state of that node, and of any unwritten ancestors, into a buffer that the
-//! next step emits. One bit per node records what remains to be written.
+//! serialises the old state of that node, and of any unwritten ancestors, into buffers that the
+//! next steps emit. One bit per node records what remains to be written.
 //!
 //! As a result, IDs freed or allocated during the walk are harmless, every ACL written is in the
 //! table copied at the start, and the digest taken at the start matches the nodes.
@@ -13,6 +13,7 @@ mod capture;
 use crate::arena::NodeId;
 #[doc(hidden)]
 pub use crate::compat::walk::*;
+use std::collections::VecDeque;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use zooid_proto::records::{Acl, StatPersisted};
 use zooid_proto::{Jute, jute};
@@ -50,8 +51,9 @@ struct WalkState {
     end: usize,
     /// A stack of nodes to write next, with ancestors on top.
     chain: Vec<NodeId>,
-    /// Old node records saved by transactions, which the next step emits.
-    saved: Vec<u8>,
+    /// Old node records saved by transactions, in order. One growing buffer would need twice their
+    /// size while it moves, and would stay allocated for the rest of the walk.
+    saved: VecDeque<Vec<u8>>,
     finished: bool,
 }
 

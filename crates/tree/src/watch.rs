@@ -597,6 +597,11 @@ impl Watches {
         }
     }
 
+    pub(crate) fn trim(&mut self) {
+        self.paths.trim();
+        self.watch_lists.trim();
+    }
+
     /// Removes a path's watches that have no flags left, in one pass.
     fn drop_flagless(&mut self, id: u32) {
         let list = match self.paths[id].watchers {

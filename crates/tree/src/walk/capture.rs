@@ -20,7 +20,7 @@ impl Tree {
             cursor: 0,
             end,
             chain: Vec::new(),
-            saved: Vec::new(),
+            saved: Default::default(),
             finished: false,
         }));
         // The tree is borrowed, so no transaction can run between the registration and the copies
@@ -46,8 +46,7 @@ impl Tree {
     /// Returns `false` once nothing was left to write, so the caller can flush and clear `out` in a
     /// `while` loop. A step may append nothing and still return `true`.
     ///
-    /// Records saved by transactions do not count towards `nodes`. Their number is bounded by the
-    /// changes since the previous step.
+    /// Records saved by transactions do not count towards `nodes`.
     ///
     /// # Panics
     /// Panics if the walk was begun on a different tree and this one has fewer nodes.
@@ -58,10 +57,9 @@ impl Tree {
         }
         let before = out.len();
         // Emit saved records first: they may be the parents of nodes that this step writes.
-        if out.is_empty() {
-            std::mem::swap(out, &mut state.saved);
-        } else {
-            out.append(&mut state.saved);
+        out.append(&mut state.saved.pop_front().unwrap_or_default());
+        if !state.saved.is_empty() {
+            return true;
         }
         let mut scan_budget = nodes.saturating_mul(SLOTS_PER_NODE);
         let mut written = 0;
@@ -111,13 +109,19 @@ impl Tree {
             // and its ancestors are saved. The step skips any that were written here.
             let interrupted = std::mem::take(&mut state.chain);
             self.push_chain(id, &mut state);
-            let mut saved = std::mem::take(&mut state.saved);
+            let mut saved = match state.saved.back() {
+                Some(last) if last.len() < STEP_BYTES => state.saved.pop_back().unwrap_or_default(),
+                _ => Vec::new(),
+            };
             while let Some(id) = state.chain.pop() {
                 if state.take(id) {
                     self.write_record(id, &mut saved);
                 }
             }
-            state.saved = saved;
+            if saved.len() >= STEP_BYTES {
+                saved.shrink_to_fit();
+            }
+            state.saved.push_back(saved);
             state.chain = interrupted;
         }
         *self.walks.active() = walks;
