@@ -120,7 +120,7 @@ fn missing_space(survey: &Survey) -> impl Iterator<Item = Finding> {
     survey.reports().flat_map(|(member, report)| {
         report.missing_bytes.iter().map(|(setting, bytes)| {
             let (level, purpose) = match member.report {
-                Ok(_) => (Level::Risk, "repair its files"),
+                Ok(_) => (Level::Risk, "repair or extend its files"),
                 Err(_) => (Level::Blocker, "synchronise"),
             };
             let megabytes = bytes.div_ceil(1_000_000);

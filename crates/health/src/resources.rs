@@ -1,4 +1,4 @@
-//! Checks the resources of one server against fixed thresholds.
+//! Checks the resources of one server.
 
 use crate::ensemble::EnsembleView;
 use crate::finding::{Finding, Level};
@@ -8,8 +8,10 @@ use crate::survey::Survey;
 /// A backlog of this size indicates a slow disk, a slow follower or too few CPUs.
 const MAX_OUTSTANDING_REQUESTS: i64 = 1000;
 const MAX_DESCRIPTOR_PERCENT: i64 = 85;
-/// Space for a snapshot and a new log segment.
-const MIN_FREE_BYTES: i64 = 1_000_000_000;
+/// Only for release 0.1.0, which reports no disk level.
+const LEGACY_MIN_FREE_BYTES: i64 = 1_000_000_000;
+/// Fewer inodes are named as a possible cause of a low disk.
+const FEW_INODES: i64 = 1000;
 const MAX_CLIENT_LIMIT_PERCENT: i64 = 80;
 const MIN_CERTIFICATE_DAYS: i64 = 14;
 
@@ -113,11 +115,20 @@ pub(crate) fn disk_space(report: &ServerReport) -> Vec<Problem> {
     });
     let directories = || per_directory(report, "disk_free_bytes");
     let least = directories().map(|(_, free)| free).min();
-    let least = least.filter(|_| is_set(report, "capacity_level", "disk"));
-    let low = directories().filter(|(_, free)| *free < MIN_FREE_BYTES || Some(*free) == least);
-    let low = low.map(|(setting, free)| {
-        format!("has {} MB free on the disk of {setting}", free / 1_000_000)
-    });
+    let is_low = match report.metric("capacity_level{resource=\"disk\"}") {
+        Some(level) => level > 0,
+        None => least < Some(LEGACY_MIN_FREE_BYTES),
+    };
+    // Two directories on one volume are measured at different moments.
+    let bytes = directories().filter(|(_, free)| Some(free.saturating_sub(1_000_000)) <= least);
+    let bytes = bytes.map(|(setting, free)| (setting, free / 1_000_000, "MB"));
+    let inodes = per_directory(report, "disk_free_inodes").filter(|(_, free)| *free < FEW_INODES);
+    let low = inodes
+        .map(|(setting, free)| (setting, free, "inodes"))
+        .chain(bytes)
+        .filter(|_| is_low);
+    let low =
+        low.map(|(setting, free, unit)| format!("has {free} {unit} free on the disk of {setting}"));
     Vec::from_iter(alarm.into_iter().chain(low).map(|text| (text, ADVICE)))
 }
 

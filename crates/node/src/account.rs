@@ -81,10 +81,13 @@ impl ClientUsage {
             && waiting as u64 > limits.max_queued_bytes(waiting as u64, free)
         {
             reached("waitingBytes.session", limits.session_bytes.get())
-        } else if more <= 0 || waiting <= GUARANTEED_UNSENT_BYTES {
+        } else if more <= 0
+            || waiting <= MIN_GUARANTEED_UNSENT_BYTES
+            || waiting <= GUARANTEED_UNSENT_BYTES && !limits.is_memory_exhausted()
+        {
             None
         } else if free < 0 {
-            reached("waitingBytes.all", limits.all_bytes.get())
+            reached("waitingBytes.all", limits.output_bytes())
         } else if of_address.unsigned_abs() > limits.address_bytes.get() && of_address > 0 {
             reached("waitingBytes.address", limits.address_bytes.get())
         } else {
@@ -115,3 +118,6 @@ impl Default for ClientUsage {
 /// The unsent bytes that a connection may have regardless of other connections. A client that keeps
 /// reading stays below this.
 pub const GUARANTEED_UNSENT_BYTES: usize = 256 << 10;
+
+/// That allowance while the process's memory is exhausted.
+const MIN_GUARANTEED_UNSENT_BYTES: usize = 16 << 10;

@@ -2,7 +2,8 @@
 //!
 //! Under either alarm, the server that prepares a transaction refuses it if it enlarges the tree.
 //! That refusal is logged like any error. Under the disk alarm, the server that receives a request
-//! refuses most writes before that, without a transaction, so that retries take no space.
+//! refuses most writes before that, without a transaction, so that retries take no space. So does a
+//! server whose memory is exhausted, because even an overwrite takes memory in queues and snapshots.
 //!
 //! Every member follows the alarms from its own tree and the headroom that its leader reports, so a
 //! new leader continues where the last one stopped.
@@ -38,6 +39,8 @@ pub(crate) struct Alarms {
     pub(crate) headroom: Headroom,
     /// The tree's level within that headroom.
     memory: Level,
+    /// Whether this server's own memory is exhausted.
+    is_exhausted: bool,
     /// `Some` during an alarm.
     reserve: Option<Reserve>,
 }
@@ -76,6 +79,7 @@ impl Alarms {
             shared,
             headroom: Headroom::default(),
             memory: Level::Normal,
+            is_exhausted: false,
             reserve: None,
         }
     }
@@ -104,7 +108,9 @@ impl Alarms {
             self.log_level(before, level, tree_bytes, wall_ms);
         }
         self.memory = self.memory.next(tree_bytes, self.headroom.max_tree_bytes);
-        let (memory, disk) = (self.memory == Level::Full, self.headroom.is_disk_full);
+        self.is_exhausted = self.shared.client_limits.is_memory_exhausted();
+        let memory = self.memory == Level::Full || self.is_exhausted;
+        let disk = self.headroom.is_disk_full;
         for (resource, is_raised) in [(Resource::Memory, memory), (Resource::Disk, disk)] {
             if is_raised != self.shared.capacity.has_alarm(resource) {
                 self.switch(resource, is_raised);
@@ -193,7 +199,8 @@ impl Alarms {
     /// Whether to refuse a write before it is forwarded or prepared. The caller must hold no lock.
     #[inline]
     pub(crate) fn refuses_request(&self, author: Author<'_>, op: OpCode, body: &[u8]) -> bool {
-        self.headroom.is_disk_full && self.refuse_unless(self.may_log(author, op, body))
+        (self.headroom.is_disk_full || self.is_exhausted)
+            && self.refuse_unless(self.may_log(author, op, body))
     }
 
     fn refuse_unless(&self, is_allowed: bool) -> bool {

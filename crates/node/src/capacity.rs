@@ -98,6 +98,8 @@ impl Level {
 #[derive(Debug)]
 pub struct Capacity {
     max_tree_bytes: AtomicU64,
+    /// The largest tree that fits in the measured memory.
+    pub(crate) measured_tree_bytes: AtomicU64,
     pub(crate) tree_bytes: AtomicU64,
     levels: [AtomicU8; Resource::ALL.len()],
     alarms: [AtomicBool; Resource::ALL.len()],
@@ -109,6 +111,7 @@ impl Capacity {
     pub(crate) fn new(tree_bytes: u64) -> Capacity {
         Capacity {
             max_tree_bytes: AtomicU64::new(u64::MAX),
+            measured_tree_bytes: AtomicU64::new(u64::MAX),
             tree_bytes: AtomicU64::new(tree_bytes),
             levels: Default::default(),
             alarms: Default::default(),
@@ -123,9 +126,9 @@ impl Capacity {
             .store(limit.unwrap_or(u64::MAX), Relaxed);
     }
 
-    /// See [`Capacity::set_max_tree_bytes`].
+    /// See [`Capacity::set_max_tree_bytes`]. It is lower while the process has no memory for that much.
     pub fn max_tree_bytes(&self) -> Option<u64> {
-        Some(self.max_tree_bytes.load(Relaxed)).filter(|&limit| limit != u64::MAX)
+        Some(self.headroom().max_tree_bytes).filter(|&limit| limit != u64::MAX)
     }
 
     /// Sets the level of this server's disks. The caller applies hysteresis.
@@ -190,7 +193,7 @@ impl Capacity {
     #[inline]
     pub(crate) fn headroom(&self) -> Headroom {
         Headroom::new(
-            self.max_tree_bytes.load(Relaxed),
+            (self.max_tree_bytes.load(Relaxed)).min(self.measured_tree_bytes.load(Relaxed)),
             self.disk() == Level::Full,
         )
     }

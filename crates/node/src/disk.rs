@@ -356,7 +356,7 @@ impl Disk {
     /// snapshots therefore add no files, and one that succeeds makes room for the next restart.
     fn complete_batch(&mut self) -> Result<bool, StoreError> {
         let (backlog, is_serving) = (&self.shared.backlog, self.shared.is_running());
-        let may_roll = backlog.spare_logs() > 1;
+        let may_roll = self.may_roll();
         let mut is_due = self.log.complete_batch(is_serving, may_roll)?;
         if self.has_extra_log && is_serving && !backlog.is_snapshot_in_progress() {
             self.has_extra_log = false;

@@ -25,6 +25,7 @@ use crate::sessions::Session;
 use crate::transfer::IncomingSnapshot;
 use crate::{ClockReading, Conn, ConnHandle, ReceiveResult, ServerCore, ServerState};
 use std::any::Any;
+use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Arc, OnceLock};
 use zooid_zab::{ConnId, DiskOp, DiskOpId};
 
@@ -189,4 +190,22 @@ pub fn is_local_token(credential: &Credential) -> bool {
 
 pub fn subject_matches(subject: &crate::limits::Subject, scheme: &str, name: &str) -> bool {
     subject.matches(&[zooid_proto::records::Acl::new(0, scheme, name).id])
+}
+
+/// Limits the tree and the watches to what fits in the measured memory. The caller must hold no lock.
+pub fn set_measured_memory(
+    shared: &ServerState,
+    tree_bytes: u64,
+    watch_bytes: u64,
+    is_exhausted: bool,
+) {
+    let (capacity, limits) = (&shared.capacity, &shared.client_limits);
+    capacity.measured_tree_bytes.store(tree_bytes, Relaxed);
+    limits.measured_watch_bytes.set(watch_bytes);
+    limits.is_memory_exhausted.store(is_exhausted, Relaxed);
+    crate::account::watches::evict_watchers(shared, capacity.tree_bytes.load(Relaxed));
+}
+
+pub fn queued_writes(disk: &Disk) -> impl Iterator<Item = Option<u64>> {
+    disk.queued_writes()
 }

@@ -16,7 +16,7 @@ use crate::net::handshakes::TlsHandshakeTracker;
 use crate::net::listen::BoundPort;
 use crate::net::room::MemoryBudget;
 use crate::open::{OpenedStorage, StartupContext, config_files, snapshot_format};
-use crate::reclaim::SpaceReclaimer;
+use crate::reclaim::{SpaceReclaimer, evict_preserved};
 use crate::runtime_state::RuntimeState;
 use crate::snapshots::Snapshotter;
 use crate::state::Server;
@@ -33,6 +33,7 @@ use zooid_backup::lineage::Lineage;
 use zooid_config::internal::configured_membership;
 use zooid_config::internal::parse_extensions;
 use zooid_config::{ClientAddress, EnsembleConfig, Extensions, MetricsProvider};
+use zooid_node::capacity::Level;
 use zooid_node::disk::{Disk, load_epochs};
 use zooid_node::log::{Log, SnapshotPolicy};
 use zooid_node::member::Member;
@@ -189,7 +190,13 @@ fn spawn_maintenance_tasks(
 ) {
     let (config, dirs, files) = (&setup.config, &setup.dirs, &setup.files);
     space::hold_reserve(dirs);
-    tokio::spawn(space::watch(dirs.clone(), files.clone()));
+    let shared = Arc::downgrade(&snapshots.shared);
+    let is_low = move || {
+        shared
+            .upgrade()
+            .is_some_and(|it| it.capacity.disk() > Level::Normal)
+    };
+    tokio::spawn(evict_preserved(dirs.clone(), files.clone(), is_low));
     if config.ensemble.is_some() {
         let (files, dirs, member) = (files.clone(), dirs.clone(), inbox.clone());
         tokio::spawn(purge::watch(files, dirs, member, purge::LOG_CHECK_INTERVAL));

@@ -219,9 +219,25 @@ pub(crate) mod snapshots {
 }
 
 pub(crate) mod space {
+    use crate::reclaim::{evict_preserved, has_room};
     pub use crate::space::{
         FreeSpace as Free, is_out_of_space as is_no_room, release_reserve as give_up_reserve,
     };
+    use std::sync::Arc;
+    use zooid_store::{DataDirs, FileSystem};
+
+    /// The fixed warning threshold of earlier releases, in free bytes.
+    pub const LOW_BYTES: u64 = 256 << 20;
+
+    /// Warns while disk space is low. Runs until shutdown.
+    pub async fn watch(dirs: DataDirs, files: Arc<dyn FileSystem>) {
+        evict_preserved(dirs.clone(), files.clone(), move || {
+            let snapshots = dirs.snapshots(&*files).unwrap_or_default();
+            let bytes = snapshots.first().map_or(0, |file| file.len);
+            !has_room(dirs.data_dir(), bytes) || !has_room(dirs.data_log_dir(), 0)
+        })
+        .await;
+    }
 }
 
 pub(crate) mod state {

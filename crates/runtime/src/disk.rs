@@ -334,6 +334,17 @@ impl Worker {
                     self.take(job);
                 }
                 let start = Instant::now();
+                if self.flushing.is_none()
+                    && let Some(reclaimer) = &mut self.reclaimer
+                    && reclaimer.must_pause(&self.parts.disk, start)
+                {
+                    // Nothing in the queue is acknowledged, so a stop may drop it, as a crash would.
+                    if self.is_closing {
+                        return Ok(());
+                    }
+                    self.is_repair_due = false;
+                    break;
+                }
                 let Some(step) = self.parts.disk.step()? else {
                     break;
                 };

@@ -55,6 +55,7 @@ pub mod link;
 pub mod log_level;
 pub mod logins;
 pub mod memory;
+mod memory_monitor;
 mod nested_database;
 pub mod net;
 pub mod open;

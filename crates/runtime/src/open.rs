@@ -135,7 +135,7 @@ pub async fn open(setup: &StartupContext) -> Result<OpenedStorage, StartError> {
 /// Whether an uncompressed snapshot leaves room for the log, which is written at the same time.
 fn fits_snapshot(dirs: &DataDirs, shared: &ServerState) -> bool {
     let wanted = reclaim::node_bytes(&shared.tree.read()) + space::FULL_BYTES;
-    !space::writable_bytes(&dirs.snap_dir()).is_ok_and(|free| free < wanted)
+    !space::writable(&dirs.snap_dir()).is_ok_and(|free| free.bytes < wanted)
 }
 
 /// Checks that a server could use the files in this configuration, without starting it.

@@ -4,15 +4,20 @@
 //! the purge and the measurement of a separate `dataDir` run on other threads.
 
 mod large_writes;
+mod log_gate;
 mod policy;
+mod preserved;
 mod volumes;
 
 pub(crate) use large_writes::RoomMaker;
 pub(crate) use policy::AMPLE_BYTES;
+pub(crate) use preserved::evict_preserved;
+pub(crate) use volumes::has_room;
 
 use crate::inbox::MemberInput;
-use crate::purge;
 use crate::snapshots::Snapshotter;
+use crate::{purge, space};
+use log_gate::{LogGate, PAUSE_INTERVAL};
 use policy::{Remedy, Usage, estimate_snapshot};
 use std::io;
 use std::sync::Arc;
@@ -56,6 +61,7 @@ pub(crate) struct SpaceReclaimer {
     snapshots: Arc<Snapshotter>,
     dirs: DataDirs,
     pub(crate) room: Arc<RoomMaker>,
+    gate: LogGate,
     compact_remedy: String,
     /// `None` if the snapshots are on the log's volume.
     snapshot_volume: Option<SnapshotVolumeMonitor>,
@@ -103,6 +109,7 @@ impl SpaceReclaimer {
                 retain: purge::retain_range(config, extensions),
                 state: Default::default(),
             }),
+            gate: LogGate::new(dirs.clone()),
             compact_remedy: format!(
                 "add space, or stop the server and run `{}`",
                 purge::compact_command(config)
@@ -130,7 +137,9 @@ impl SpaceReclaimer {
     /// Publishes the first level, before any client can write. It starts no snapshot, because a
     /// member's tree may include transactions that are not committed.
     pub(crate) fn start(&mut self, disk: &Disk) -> io::Result<()> {
-        if !volumes::are_shared(&self.dirs) {
+        if self.dirs.data_dir() != self.dirs.data_log_dir()
+            && !space::is_shared(&self.dirs.snap_dir(), &self.dirs.log_dir())
+        {
             let monitor = SnapshotVolumeMonitor::start(disk.files().clone(), self.dirs.clone());
             self.snapshot_volume = Some(monitor?);
         }
@@ -145,6 +154,20 @@ impl SpaceReclaimer {
     /// When [`SpaceReclaimer::poll`] is due if nothing is logged.
     pub(crate) fn next_check(&self) -> Instant {
         self.next_check
+    }
+
+    /// Whether the log has no room for its next step. Call it between batches, and again after
+    /// [`SpaceReclaimer::next_check`].
+    pub(crate) fn must_pause(&mut self, disk: &Disk, now: Instant) -> bool {
+        let was_short = self.gate.is_short();
+        let is_paused = self
+            .gate
+            .must_pause(disk, self.shared.backlog.logged_bytes(), now);
+        self.room.set_log_paused(is_paused);
+        if self.gate.is_short() != was_short {
+            self.next_check = now;
+        }
+        is_paused
     }
 
     /// Checks the disks if enough bytes or time have passed. Call it between batches.
@@ -169,6 +192,8 @@ impl SpaceReclaimer {
         self.next_check = Instant::now()
             + if is_busy {
                 BUSY_INTERVAL
+            } else if self.room.is_waiting() {
+                PAUSE_INTERVAL
             } else {
                 IDLE_INTERVAL
             };
@@ -229,6 +254,15 @@ impl SpaceReclaimer {
         let mut decision = usage.decide(snapshot, purge);
         if decision.level > usage.level && Instant::now() < self.release_deadline {
             decision = usage.decide(snapshot, Remedy::Running);
+        }
+        if self.room.is_waiting() {
+            decision.level = Level::Full;
+        } else if self.snapshots.shortage.lock().is_some() {
+            decision.level = decision.level.max(Level::Low);
+        } else if usage.log_volume.free >= space::RESERVE_FREE_FACTOR * space::RESERVE_BYTES
+            && decision.level == Level::Normal
+        {
+            self.gate.restore_reserve();
         }
         self.publish(usage, decision.level);
         self.shared
@@ -373,7 +407,7 @@ impl SpaceReclaimer {
         self.shared.capacity.set_disk(level);
         let log_threshold = usage.log_threshold(level, level);
         let (dir, free_bytes, wanted_bytes) = match usage.snapshot_volume {
-            Some(volume) if level == Level::Low && usage.log_volume.free >= log_threshold => (
+            Some(volume) if level == Level::Low && !usage.log_volume.is_low(0, level) => (
                 self.dirs.data_dir(),
                 volume.free,
                 usage.snapshot_threshold(),
@@ -397,7 +431,10 @@ impl SpaceReclaimer {
     }
 
     fn remedy(&self, usage: &Usage) -> &str {
+        let mut volumes = usage.snapshot_volume.into_iter().chain([usage.log_volume]);
+        let lacks_inodes = volumes.any(|it| it.lacks_inodes(Level::Low, usage.level));
         match &self.room.retain {
+            _ if lacks_inodes => "remove other files, because the volume has too few free inodes",
             _ if !usage.fits_snapshot() => &self.compact_remedy,
             None => "add space, run `zooid purge`, or remove autopurge.purgeInterval=0",
             Some(retain) if *retain.start() > 1 => {

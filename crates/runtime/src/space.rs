@@ -1,22 +1,13 @@
-//! Monitors disk space: warns when it is low, keeps a reserve for restarting on a full disk and
-//! explains disk-full errors.
+//! Measures disk space, keeps a reserve for a full disk and explains disk-full errors.
 
 #[doc(hidden)]
 pub use crate::compat::space::*;
 use crate::error::StartError;
+use crate::platform;
 use rustix::fs::{FallocateFlags, fallocate, statvfs};
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
-use std::time::Duration;
-use zooid_store::{DataDirs, FileSystem, StoreError, kept};
-use zooid_zab::internal::LogLimiter;
-
-/// The minimum warning threshold, in free bytes. It grows with the newest snapshot, because the
-/// next one is written alongside it.
-pub const LOW_BYTES: u64 = 256 << 20;
-
-/// The warning threshold as a multiple of the newest snapshot's size.
-const LOW_SPACE_SNAPSHOT_FACTOR: u64 = 3;
+use zooid_store::{DataDirs, StoreError};
 
 /// A disk with fewer free bytes is full: a server cannot start a log on it.
 pub const FULL_BYTES: u64 = 1 << 20;
@@ -24,27 +15,24 @@ pub const FULL_BYTES: u64 = 1 << 20;
 /// With this much free space, startup skips the write probe, which costs a few milliseconds.
 const SKIP_PROBE_FREE_BYTES: u64 = 64 << 20;
 
-/// The space reserved for the first start after the disk fills up. It fits the lock file, log and
+/// The space reserved for when the disk fills up. It fits the lock file, log and
 /// snapshot of a small server, so that the operator can start it and delete nodes and files.
 pub const RESERVE_BYTES: u64 = 8 << 20;
 
 /// The reserve is allocated only if this multiple of its size is free.
-const RESERVE_FREE_FACTOR: u64 = 4;
+pub(crate) const RESERVE_FREE_FACTOR: u64 = 4;
 
 /// ext4 withholds up to this much free space even from root.
 const METADATA_RESERVE_BYTES: u64 = 16 << 20;
+
+/// How much other writers may change the free space of one volume between two measurements.
+const SHARED_TOLERANCE_BYTES: u64 = 4 << 20;
 
 /// The reserve's file name. It is next to the lock file, where Java reads no files.
 pub const RESERVE_FILE: &str = "zooid.reserve";
 
 /// The name of the temporary file that probes for free space.
 const PROBE_FILE: &str = "zooid.room";
-
-/// How often free space is checked.
-const POLL_INTERVAL: Duration = Duration::from_secs(10);
-
-/// How often the warning is repeated.
-const WARNING_INTERVAL_MS: i64 = 3_600_000;
 
 /// The free space of a file system.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -75,25 +63,41 @@ pub fn free(path: &Path) -> io::Result<FreeSpace> {
     })
 }
 
-/// Returns how many bytes this process can write to `dir`.
+/// Returns what this process can write to `dir`.
 ///
-/// A file system with reserved blocks reports none while root can still write, so a write probe
-/// decides whether they count.
-pub(crate) fn writable_bytes(dir: &Path) -> io::Result<u64> {
-    let bytes = free(dir)?.bytes;
-    if bytes > 0 {
-        return Ok(bytes);
+/// A file system with reserved blocks reports none while root can still write, and some report no
+/// free inodes because they do not count them. A write probe decides.
+pub(crate) fn writable(dir: &Path) -> io::Result<FreeSpace> {
+    let mut free = free(dir)?;
+    if free.files == Some(0) && try_to_write(dir).is_ok() {
+        free.files = None;
     }
-    let stat = statvfs(dir)?;
-    let reserved = stat
-        .f_bfree
-        .saturating_mul(stat.f_frsize)
-        .saturating_sub(METADATA_RESERVE_BYTES);
-    Ok(if reserved > 0 && try_to_write(dir).is_ok() {
-        reserved
-    } else {
-        0
-    })
+    if free.bytes == 0 {
+        let stat = statvfs(dir)?;
+        let reserved = stat
+            .f_bfree
+            .saturating_mul(stat.f_frsize)
+            .saturating_sub(METADATA_RESERVE_BYTES);
+        if reserved > 0 && try_to_write(dir).is_ok() {
+            free.bytes = reserved;
+        }
+    }
+    Ok(free)
+}
+
+/// Whether two directories use the same space. They do unless something shows that they are separate.
+pub(crate) fn is_shared(one: &Path, other: &Path) -> bool {
+    let (Ok(a), Ok(b)) = (statvfs(one), statvfs(other)) else {
+        return true;
+    };
+    match (platform::storage_id(one), platform::storage_id(other)) {
+        // A directory with a quota has its own size.
+        (Some(one), Some(other)) => one == other && a.f_blocks == b.f_blocks,
+        _ => {
+            let [a, b] = [a, b].map(|it| it.f_bavail.saturating_mul(it.f_frsize));
+            a.abs_diff(b) <= SHARED_TOLERANCE_BYTES
+        }
+    }
 }
 
 /// If a disk is full, returns a message with the directory, the free space and the remedy.
@@ -184,7 +188,7 @@ pub fn hold_reserve(dirs: &DataDirs) {
     }
 }
 
-/// Releases the reserve, so that startup can use its space.
+/// Releases the reserve, so that the log or a start can use its space.
 pub fn release_reserve(dirs: &DataDirs) {
     let _ = std::fs::remove_file(reserve_file(dirs));
 }
@@ -203,71 +207,6 @@ fn allocate(path: &Path) -> io::Result<()> {
     let file = std::fs::File::create(path)?;
     fallocate(&file, FallocateFlags::empty(), 0, RESERVE_BYTES)?;
     Ok(())
-}
-
-/// Warns while disk space is low. Runs until shutdown.
-pub async fn watch(dirs: DataDirs, files: std::sync::Arc<dyn FileSystem>) {
-    let mut ticks = tokio::time::interval(POLL_INTERVAL);
-    let start = tokio::time::Instant::now();
-    let mut limiter = LogLimiter::<WARNING_INTERVAL_MS>::default();
-    loop {
-        let now_ms = (ticks.tick().await - start).as_millis() as i64;
-        let (dirs, files) = (dirs.clone(), files.clone());
-        let low = tokio::task::spawn_blocking(move || reclaim(&dirs, &*files)).await;
-        match low {
-            Ok(Some(low)) if limiter.record(&(), now_ms).is_some() => {
-                tracing::warn!(
-                    dir = %low.dir.display(),
-                    free_bytes = low.free,
-                    wanted_bytes = low.required,
-                    "disk space is low: the server stops if it cannot write its transaction log"
-                );
-            }
-            Ok(Some(_)) => {}
-            _ => limiter = LogLimiter::default(),
-        }
-    }
-}
-
-/// Removes preserved copies, except the most important one, while space is low. Returns the
-/// directory that is still low.
-fn reclaim(dirs: &DataDirs, files: &dyn FileSystem) -> Option<LowDiskSpace> {
-    loop {
-        let low = low(dirs, files)?;
-        let Ok(Some(path)) = kept::evict_one(files, dirs) else {
-            return Some(low);
-        };
-        tracing::warn!(path = %path.display(), "removed preserved data because disk space is low");
-    }
-}
-
-/// A directory whose disk is getting full.
-pub(crate) struct LowDiskSpace {
-    pub(crate) dir: PathBuf,
-    pub(crate) free: u64,
-    pub(crate) required: u64,
-}
-
-/// Returns the first data directory that is low on space.
-pub(crate) fn low(dirs: &DataDirs, files: &dyn FileSystem) -> Option<LowDiskSpace> {
-    let newest = dirs.snapshots(files).ok()?.first().map_or(0, |s| s.len);
-    for (dir, required) in [
-        (dirs.data_log_dir(), LOW_BYTES),
-        (
-            dirs.data_dir(),
-            LOW_BYTES.max(newest.saturating_mul(LOW_SPACE_SNAPSHOT_FACTOR)),
-        ),
-    ] {
-        let free = free(dir).ok()?.bytes;
-        if free < required {
-            return Some(LowDiskSpace {
-                dir: dir.to_path_buf(),
-                free,
-                required,
-            });
-        }
-    }
-    None
 }
 
 #[cfg(test)]

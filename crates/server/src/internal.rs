@@ -4,7 +4,8 @@ use zooid_config::{ActiveValues, Config};
 use zooid_runtime::StartError;
 use zooid_runtime::net::wire::Filters;
 
-/// Like [`serve`](crate::serve), for a server that can reload. `config` was loaded together with `values`.
+/// Like [`serve`](crate::serve), for a server that can reload and has the process to itself.
+/// `config` was loaded together with `values`.
 pub async fn serve(
     config: Config,
     values: ActiveValues,
@@ -12,6 +13,7 @@ pub async fn serve(
 ) -> Result<(), StartError> {
     let application = |server: std::sync::Arc<_>| async move {
         zooid_runtime::internal::enable_reload(&server, values);
+        zooid_runtime::internal::monitor_memory(&server);
         crate::admin::http::start(&server).await
     };
     zooid_runtime::run::serve(config, Filters::default(), stop, application).await

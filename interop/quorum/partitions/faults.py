@@ -4,6 +4,7 @@ saw is judged afterwards."""
 import functools
 import signal
 import time
+from pathlib import Path
 
 from harness.expect import eventually, note, require
 from harness.server import AGAINST_JAVA
@@ -256,16 +257,23 @@ def majority_paused(scene):
 
 
 def full_disk(scene, victim):
-    """It ends by itself, or is of no use; the others go on. With room again, and started, it is back."""
+    """The others continue. With room again, and restarted, the member is back."""
+    since = victim.log_size()
+    # Without its reserve, the member has no room at once.
+    Path(victim.data, "zooid.reserve").unlink(missing_ok=True)
     fill_disk(victim)
     if AGAINST_JAVA:
         # Its process stays, and serves no more or answers with errors.
         scene.go_on(*scene.others(victim))
     else:
-        eventually(victim.ended, "%r ends" % victim)
-        code = victim.process.returncode
-        require(code > 0 and code != 101, "%r ended with %d: %s" % (victim, code, victim.log_tail()))
-        require("No space left" in victim.log(), "%r does not say why it ended: %s" % (victim, victim.log_tail()))
+        eventually(lambda: victim.ended() or "the log is paused" in victim.log(since), "%r stops writing" % victim)
+        # A write that is under way when the disk fills still fails.
+        if victim.ended():
+            code = victim.process.returncode
+            require(code > 0 and code != 101, "%r ended with %d: %s" % (victim, code, victim.log_tail()))
+            require("No space left" in victim.log(), "%r does not say why it ended: %s" % (victim, victim.log_tail()))
+        else:
+            scene.go_on(*scene.others(victim))
         victim.kill()
         scene.new_leader(scene.others(victim))
         scene.go_on(*scene.others(victim))

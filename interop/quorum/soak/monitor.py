@@ -1,7 +1,6 @@
 """Samples `zooid status` and the backup in the background."""
 
 import random
-import re
 import threading
 import time
 from collections.abc import Callable
@@ -14,8 +13,6 @@ from . import backup
 from .deployment import Deployment
 
 SAMPLE_INTERVAL_S = 1, 6
-SMALL_VOLUME = re.compile(r"has [2-6]\d MB free on the disk of ")
-"""`status` always warns of less than 1 GB. Only an unfilled small volume has this much room."""
 
 
 @dataclass
@@ -28,12 +25,11 @@ class Sample:
 
     @property
     def is_healthy(self) -> bool:
-        is_only_small = bool(self.status.get("warnings")) and not self.warnings
-        return self.status.get("state") == "healthy" or (self.status.get("state") == "warning" and is_only_small)
+        return self.status.get("state") == "healthy"
 
     @property
     def warnings(self) -> list[dict[str, str]]:
-        return [one for one in self.status.get("warnings", []) if not SMALL_VOLUME.match(one["text"])]
+        return list(self.status.get("warnings", []))
 
     @property
     def summary(self) -> str:

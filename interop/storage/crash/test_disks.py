@@ -73,7 +73,6 @@ def test_full_disk(folder):
         data = os.path.join(disk.at, "data")
         server = launch(folder, *settings, "snapCount=1000000", data=data)
         server.wait_ready()
-        eventually(lambda: "disk space is low" in server.log(), "a warning below the bound of free space")
         reserve = os.path.join(data, "zooid.reserve")
         same(os.stat(reserve).st_blocks * 512 >= 8 * MIB, True, "the reserve is allocated")
 
@@ -101,14 +100,12 @@ def test_full_disk(folder):
         eventually(lambda: not glob.glob(data + "/version-2/zooid-unfinished.snapshot*"), "no snapshot holds space")
         disk.fill()
         is_filled.set()
-        code = exit_code(server)
+        eventually(lambda: not os.path.exists(reserve), "the log continues in the reserve")
+        wire.Client(server.port).close()
+        same(signal_server(server, signal.SIGTERM), 0, "exit code of an orderly stop")
         for thread in threads:
             thread.join(timeout=DEADLINE_S)
             require(not thread.is_alive(), "a client hangs behind the end of its server")
-        require(code == 1, "exit code %d on a full disk" % code)
-        contains(server.log(), "No space left on device", os.path.join(data, "version-2", "log."), "is full",
-                 "bytes are free")
-        require(not os.path.exists(reserve), "the reserve is not given up")
         require(min(acked) > 0, "nothing was acknowledged before the disk was full")
 
         # Nothing but the reserve is free, and a start has to do with it: the operator gets in.
@@ -153,7 +150,7 @@ def test_file_system_without_space_accounting(folder):
         server = launch(folder, data=os.path.join(place, "data"))
         server.wait_ready()
         wire.Client(server.port).create("/a", b"1")
-        require("disk space is low" not in server.log(), server.log())
+        require("the disk has no room" not in server.log(), server.log())
         same(signal_server(server, signal.SIGTERM), 0, "exit code")
     finally:
         kill_servers()

@@ -23,7 +23,7 @@ impl Limit {
         self.0.load(Relaxed)
     }
 
-    fn set(&self, value: u64) {
+    pub(crate) fn set(&self, value: u64) {
         self.0.store(value, Relaxed);
     }
 }
@@ -34,6 +34,8 @@ pub struct ActiveLimits {
     pub(crate) session_bytes: Limit,
     pub(crate) address_bytes: Limit,
     pub(crate) all_bytes: Limit,
+    /// The part of `all_bytes` for which the process has no memory.
+    pub withheld_bytes: AtomicI64,
     pub(crate) identities: Limit,
     pub(super) session_watches: Limit,
     pub(super) address_watches: Limit,
@@ -41,6 +43,10 @@ pub struct ActiveLimits {
     min_watch_bytes: Limit,
     /// The memory that the tree and the watches share; 0 if `watches.bytes` is configured.
     shared_bytes: Limit,
+    /// The watches that fit in the measured memory.
+    pub(crate) measured_watch_bytes: Limit,
+    /// Set while the process is about to exceed its memory. The allowances of each connection shrink.
+    pub(crate) is_memory_exhausted: AtomicBool,
     is_session_bytes_default: AtomicBool,
     /// The largest reply since the current interval began.
     largest_reply: AtomicU64,
@@ -54,6 +60,7 @@ impl ActiveLimits {
     pub(crate) fn new(limits: &ClientLimits) -> ActiveLimits {
         let active = ActiveLimits::default();
         active.store(limits);
+        active.measured_watch_bytes.set(u64::MAX);
         active.identities.set(MAX_IDENTITIES as u64);
         active
     }
@@ -87,10 +94,17 @@ impl ActiveLimits {
         self.min_watch_bytes.set(limits.watch_bytes);
     }
 
+    /// Returns the server-wide budget for unsent output that is in effect.
+    pub(super) fn output_bytes(&self) -> u64 {
+        self.all_bytes
+            .get()
+            .saturating_add_signed(-self.withheld_bytes.load(Relaxed))
+    }
+
     /// Returns the limit on the unsent output of a connection that has `waiting` such bytes, while
     /// `free` bytes of the server-wide budget remain.
     pub(super) fn max_queued_bytes(&self, waiting: u64, free: i64) -> u64 {
-        let all = self.all_bytes.get();
+        let all = self.output_bytes();
         let others = all.saturating_add_signed(-free).saturating_sub(waiting);
         let spare = match self.is_session_bytes_default.load(Relaxed) {
             true => (all / QUEUED_BYTES_DIVISOR).saturating_sub(others),
@@ -103,6 +117,21 @@ impl ActiveLimits {
     pub(super) fn watch_bytes(&self, tree_bytes: u64) -> u64 {
         let unused = self.shared_bytes.get().saturating_sub(tree_bytes);
         self.min_watch_bytes.get().max(unused)
+    }
+
+    /// Returns the watch memory above which the largest watchers are disconnected.
+    pub(super) fn retained_watch_bytes(&self, tree_bytes: u64) -> u64 {
+        let least = if self.is_memory_exhausted() {
+            0
+        } else {
+            self.min_watch_bytes.get()
+        };
+        (self.measured_watch_bytes.get().max(least)).min(self.watch_bytes(tree_bytes))
+    }
+
+    #[inline]
+    pub(crate) fn is_memory_exhausted(&self) -> bool {
+        self.is_memory_exhausted.load(Relaxed)
     }
 
     /// Whether the memory for watches shrinks as the tree grows.

@@ -50,7 +50,7 @@ pub fn demands(shared: &ServerState, now_ms: i64) -> Vec<Demand> {
         address_queued = address_queued.max(link.account().bytes.load(Relaxed).max(0) as u64);
         identities = identities.max(link.identity_usage());
     }
-    let (all, free) = (limits.all_bytes.get(), shared.waiting_room.load(Relaxed));
+    let (all, free) = (limits.output_bytes(), shared.waiting_room.load(Relaxed));
     let reply = limits.recent_reply_bytes(now_ms);
     let max_reply = shared.settings().multi_read_max_bytes as u64;
 

@@ -4,7 +4,7 @@
 //! Nothing is refused while most of it is free, and a client that leaks always leaves some to the
 //! next one.
 
-use super::{ClientUsage, ExceededLimit};
+use super::{ActiveLimits, ClientUsage, ExceededLimit};
 use crate::ServerState;
 use crate::link::{CloseMode, ConnId};
 use std::cmp::Reverse;
@@ -15,6 +15,9 @@ use zooid_tree::{Tree, Watches};
 /// longer than `MAX_GUARANTEED_PATH_BYTES` bytes.
 const GUARANTEED_WATCHES: usize = 1000;
 const MAX_GUARANTEED_PATH_BYTES: usize = 1024;
+
+/// The allowance while the process's memory is exhausted, which still serves locks.
+const MIN_GUARANTEED_WATCHES: usize = 16;
 
 /// The capacity of a connection's list in [`Watches`].
 const MAX_SESSION_WATCHES: u64 = (1 << 28) - 1;
@@ -34,6 +37,13 @@ fn required_on_reconnect(all: u64, own: u64, of_address: u64) -> u64 {
     // A path that several connections watch is stored only once.
     let free = (own / CONNECTION_SHARE).max(of_address.min(all) / ADDRESS_SHARE);
     all.saturating_add(free)
+}
+
+fn guaranteed_watches(limits: &ActiveLimits) -> usize {
+    match limits.is_memory_exhausted() {
+        true => MIN_GUARANTEED_WATCHES,
+        false => GUARANTEED_WATCHES,
+    }
 }
 
 impl ClientUsage {
@@ -58,7 +68,7 @@ impl ClientUsage {
             paths
         };
         let memory = || {
-            if own <= GUARANTEED_WATCHES && length <= MAX_GUARANTEED_PATH_BYTES {
+            if own <= guaranteed_watches(limits) && length <= MAX_GUARANTEED_PATH_BYTES {
                 return None;
             }
             let required = match is_reconnect {
@@ -72,6 +82,7 @@ impl ClientUsage {
                 limits.watch_bytes(tree.memory_bytes()),
                 required,
             )
+            .or_else(|| check("watches.bytes", limits.measured_watch_bytes.get(), all))
         };
         check("watches.session", limits.session_watches.get(), own as u64)
             .or_else(|| check("watches.session", MAX_SESSION_WATCHES, own as u64))
@@ -84,15 +95,15 @@ impl ClientUsage {
 /// watches against the tree instead would let one client stop all writes. The caller must hold no lock.
 #[cold]
 pub(crate) fn evict_watchers(shared: &ServerState, tree_bytes: u64) {
-    let limit = shared.client_limits.watch_bytes(tree_bytes);
+    let limit = shared.client_limits.retained_watch_bytes(tree_bytes);
     let watches = shared.watches.lock();
     let mut excess = (watches.bytes() as u64).saturating_sub(limit);
     if excess == 0 || !shared.client_limits.shares_memory() {
         return;
     }
-    let is_evictable = |paths, bytes| {
-        paths > GUARANTEED_WATCHES || bytes > 2 * GUARANTEED_WATCHES * MAX_GUARANTEED_PATH_BYTES
-    };
+    let guaranteed = guaranteed_watches(&shared.client_limits);
+    let is_evictable =
+        |paths, bytes| paths > guaranteed || bytes > 2 * guaranteed * MAX_GUARANTEED_PATH_BYTES;
     let holders = holders(&watches).filter(|it| is_evictable(it.1, it.2));
     let mut holders = Vec::from_iter(holders.map(|(conn, _, bytes, _)| (Reverse(bytes), conn)));
     drop(watches);

@@ -41,7 +41,7 @@ impl Disk {
     /// after a batch, the file stays open if there is no room for another one.
     pub fn roll_for_snapshot(&mut self) -> Result<i64, StoreError> {
         assert!(self.written.is_none(), "the log rolls between batches");
-        if self.log_file().is_some() && self.shared.backlog.spare_logs() > 1 {
+        if self.log_file().is_some() && self.may_roll() {
             self.log.restart_after(self.last_logged())?;
             self.record_closed_logs();
         }
@@ -53,6 +53,20 @@ impl Disk {
         self.queue
             .iter()
             .all(|(_, job)| matches!(job, QueuedJob::Append(_)))
+    }
+
+    /// The operations that the next step may begin: the length of each transaction, and `None` for others.
+    pub(crate) fn queued_writes(&self) -> impl Iterator<Item = Option<u64>> {
+        let queue = self.queue.iter().take_while(|_| self.events.is_empty());
+        queue.map(|(_, job)| match job {
+            QueuedJob::Append(append) => Some(append.payload.len() as u64),
+            QueuedJob::Other(..) => None,
+        })
+    }
+
+    /// An exhausted disk may have no inode for the next file.
+    pub(super) fn may_roll(&self) -> bool {
+        self.shared.backlog.spare_logs() > 1 && !self.shared.capacity.is_disk_exhausted()
     }
 
     fn is_needed(&self, log: &LogExtent, base: Option<&ZxidFile>) -> bool {

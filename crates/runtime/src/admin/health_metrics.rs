@@ -21,7 +21,7 @@ const JAVA_METRICS: [&str; 8] = [
     "max_file_descriptor_count",
 ];
 
-const ZOOID_GAUGES: [&str; 10] = [
+const ZOOID_GAUGES: [&str; 11] = [
     "max_buffer_bytes",
     "leader_id",
     "leader_epoch",
@@ -30,6 +30,7 @@ const ZOOID_GAUGES: [&str; 10] = [
     "last_election_duration_seconds",
     "last_election_age_seconds",
     "disk_free_bytes",
+    "disk_free_inodes",
     "backup_restorable_age_seconds",
     "backup_writes",
 ];

@@ -1,9 +1,9 @@
 //! Answers ClickHouse Keeper's four-letter words. Keeper's log indexes are zxids here, and its
 //! terms are epochs.
 
-use crate::space;
 use crate::state::{LeadershipRequest, Server};
 use std::fmt::Write as _;
+use zooid_node::capacity::Level;
 use zooid_proto::keeper::{CURRENT_API_VERSION, Feature};
 use zooid_proto::zxid::epoch;
 use zooid_store::{OsFileSystem, StoreError};
@@ -80,7 +80,7 @@ fn start_snapshot(server: &Server) -> Result<String, String> {
     if !server.shared.is_running() {
         return Err("this server has no leader".into());
     }
-    if space::low(&server.dirs, &OsFileSystem).is_some() {
+    if server.shared.capacity.disk() > Level::Normal {
         return Err("the data directory is low on space".into());
     }
     match server.snapshots.try_start_in_background() {

@@ -76,7 +76,7 @@ own! {
     Gauge max_buffer_bytes { "" }, max_buffer, "The value of jute.maxbuffer, which must be the same on all members.";
     Gauge sequence_numbers_left { "path" }, sequence_numbers, "Children that can still be created below a parent before its sequential creates fail. Only parents that have used three quarters of their 2^31 numbers are listed.";
     Gauge tree_memory_bytes { "" }, capacity::tree_bytes, "Estimated memory of the nodes, ACLs, sessions and their indexes.";
-    Gauge tree_memory_limit_bytes { "" }, capacity::tree_limit, "This server's maxTreeBytes. Absent without a limit.";
+    Gauge tree_memory_limit_bytes { "" }, capacity::tree_limit, "This server's maxTreeBytes, or less if its measured memory requires that. Absent without a limit.";
     Gauge capacity_level { "resource" }, capacity::levels, "0 if this server has room, 1 if it is running low, 2 if it is full. resource is memory or disk.";
     Gauge capacity_alarm { "resource" }, capacity::alarms, "1 while writes are refused because no quorum has room.";
     Counter capacity_refused_writes_total { "" }, capacity::refused_writes, "Writes that this server refused because of a capacity alarm.";
@@ -104,7 +104,8 @@ own! {
     Counter scrub_passes_total { "" }, data::scrub_passes, "Completed checksum passes over the files that a restart needs.";
     Gauge preserved_data_bytes { "copy, reason" }, data::preserved, "Size of each copy that this server has kept of removed data. reason is replaced, damaged, or uncommitted after an ordinary election or power failure.";
     Gauge log_since_snapshot_bytes { "" }, log_backlog, "Log written since the last complete snapshot, which a restart would replay.";
-    Gauge disk_free_bytes { "dir" }, free, "Disk space available to this server. dir is data (snapshots) or log.";
+    Gauge disk_free_bytes { "dir" }, |at| free(at, |it| Some(it.bytes)), "Disk space available to this server. dir is data (snapshots) or log.";
+    Gauge disk_free_inodes { "dir" }, |at| free(at, |it| it.files), "Files that this server can still create. Absent without a limit.";
     Counter audit_lines_total { "result" }, audit, "Audit log lines, if auditing is enabled. result is written or lost.";
     Gauge backup_restorable_age_seconds { "" }, |at| backup(at, restorable_age), "Age of the latest restorable point in time known to this member. If it knows none, the age counts from 1970. \
          Requires `backup.location`.";
@@ -360,7 +361,7 @@ fn log_backlog(at: &MetricsSnapshot<'_>) -> Vec<Sample> {
     vec![Sample::new("", Vec::new(), bytes as f64)]
 }
 
-fn free(at: &MetricsSnapshot<'_>) -> Vec<Sample> {
+fn free(at: &MetricsSnapshot<'_>, value: fn(space::FreeSpace) -> Option<u64>) -> Vec<Sample> {
     let dirs = &at.server.dirs;
     let dirs = [("data", dirs.data_dir()), ("log", dirs.data_log_dir())];
     let samples = dirs.into_iter().filter_map(|(name, dir)| {
@@ -369,7 +370,7 @@ fn free(at: &MetricsSnapshot<'_>) -> Vec<Sample> {
         Some(Sample::new(
             "",
             vec![("dir", name.into())],
-            free.bytes as f64,
+            value(free)? as f64,
         ))
     });
     samples.collect()

@@ -189,7 +189,7 @@ async fn fill(
             segment_reader::next(server, after, upto, &mut cursor)?
             && !segment.is_empty()
         {
-            disk_space::check(&config.place, &server.dirs)?;
+            disk_space::check(&config.place, server)?;
             (after, has_uploaded) = (segment.last(), true);
             round.put(&line.timeline, segment).await?;
             tracing::info!(

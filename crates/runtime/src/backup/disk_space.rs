@@ -1,28 +1,31 @@
-//! Stops a backup directory from filling a disk that it shares with the data, because the server
-//! stops when it cannot write its log.
+//! Stops a backup directory from filling a disk that it shares with the data.
 
-use crate::space;
-use std::fs;
-use std::os::unix::fs::MetadataExt;
+use crate::state::Server;
+use crate::{reclaim, space};
 use std::path::{Path, PathBuf};
 use zooid_backup::BackupError;
+use zooid_node::capacity::Level;
 use zooid_store::{DataDirs, OsFileSystem};
 
-/// Fails if the backup shares a disk with the data and space is low.
-pub(super) fn check(place: &str, dirs: &DataDirs) -> Result<(), BackupError> {
-    let Some(dir) = on_data_disk(place, dirs) else {
+/// About the largest log segment that the backup writes.
+const SEGMENT_BYTES: u64 = 32 << 20;
+
+/// Fails if the backup shares a disk with the data that is low, or that its next objects would make low.
+pub(super) fn check(place: &str, server: &Server) -> Result<(), BackupError> {
+    let Some(dir) = on_data_disk(place, &server.dirs) else {
         return Ok(());
     };
-    match space::low(dirs, &OsFileSystem) {
-        Some(low) => Err(BackupError::Usage(format!(
-            "{} shares the data disk, which has {} bytes free and needs {}: move the backup to another disk, or \
-             lower backup.retainDays",
-            dir.display(),
-            low.free,
-            low.required
-        ))),
-        None => Ok(()),
+    let snapshots = server.dirs.snapshots(&OsFileSystem).unwrap_or_default();
+    // The server's next snapshot, and the backup's copy of one.
+    let bytes = 2 * snapshots.first().map_or(0, |file| file.len) + SEGMENT_BYTES;
+    if server.shared.capacity.disk() == Level::Normal && reclaim::has_room(&dir, bytes) {
+        return Ok(());
     }
+    Err(BackupError::Usage(format!(
+        "{} shares the data disk, which cannot spare {bytes} bytes: move the backup to another disk, or \
+         lower backup.retainDays",
+        dir.display(),
+    )))
 }
 
 /// Returns the backup directory if it is on the same disk as a data directory.
@@ -31,16 +34,10 @@ pub(super) fn on_data_disk(place: &str, dirs: &DataDirs) -> Option<PathBuf> {
     if place.contains("://") && !place.starts_with("file://") {
         return None;
     }
-    let disk = disk_of(dir);
+    let existing = dir.ancestors().find(|dir| dir.exists())?;
     let own = [dirs.data_dir(), dirs.data_log_dir()];
-    let is_shared = disk.is_some() && own.into_iter().any(|own| disk_of(own) == disk);
+    let is_shared = own.into_iter().any(|own| space::is_shared(own, existing));
     is_shared.then(|| dir.to_path_buf())
-}
-
-/// Returns the device of a directory or of its nearest existing ancestor.
-fn disk_of(dir: &Path) -> Option<u64> {
-    let found = dir.ancestors().find_map(|dir| fs::metadata(dir).ok());
-    found.map(|found| found.dev())
 }
 
 #[cfg(test)]

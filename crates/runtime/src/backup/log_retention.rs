@@ -8,6 +8,7 @@ use parking_lot::Mutex;
 use std::os::unix::fs::MetadataExt;
 use std::sync::Arc;
 use std::time::Duration;
+use zooid_node::capacity::Level;
 use zooid_store::layout::ZxidFile;
 use zooid_store::{FileSystem, OsFileSystem};
 
@@ -108,7 +109,11 @@ impl LogRetentionHold {
         let set = set.and_then(|config| config.max_log_bytes);
         let headroom = self.server.shared.backlog.snapshot_bytes() + reclaim::AMPLE_BYTES;
         let Some(needed) = first_within_limit(&logs, stored, |unarchived_bytes| {
-            limit(set, unarchived_bytes, free.bytes, headroom)
+            match self.server.shared.capacity.disk() {
+                // This overrides the setting, because a full disk stops writes.
+                Level::Full => 0,
+                _ => limit(set, unarchived_bytes, free.bytes, headroom),
+            }
         }) else {
             return;
         };
@@ -202,13 +207,11 @@ fn first_within_limit(
 fn limit(set: Option<u64>, unarchived_bytes: u64, free: u64, headroom: u64) -> u64 {
     let all = unarchived_bytes.saturating_add(free);
     let share = all / FREE_SPACE_DIVISOR;
-    let max = match set {
+    match set {
         None => DEFAULT_MAX_BYTES.min(share),
         // A backup outage must not raise the capacity alarm, so a high setting leaves `headroom`.
         Some(set) => set.min(all.saturating_sub(headroom).max(share)),
-    };
-    // This cap overrides the setting, because a full disk stops the server.
-    max.min(all.saturating_sub(space::LOW_BYTES))
+    }
 }
 
 #[cfg(test)]
@@ -259,7 +262,6 @@ mod tests {
         assert_eq!(limit(None, 0, 1 << 40), 4 << 30);
         assert_eq!(limit(None, 1000 * MB, 3000 * MB), 1000 * MB);
         assert_eq!(limit(Some(9 << 30), 0, 1 << 40), 9 << 30);
-        assert_eq!(limit(Some(9 << 30), 300 * MB, 100 * MB), 144 * MB);
-        assert_eq!(limit(None, 100 * MB, 0), 0);
+        assert_eq!(limit(None, 100 * MB, 0), 25 * MB);
     }
 }

@@ -77,7 +77,7 @@ impl TimelineWriter {
             metrics,
             ..
         } = round.context;
-        disk_space::check(&config.place, &server.dirs)?;
+        disk_space::check(&config.place, server)?;
         // The ensemble may have committed more since this member last heard it.
         let contact_ms = match server.member() {
             None => Some(round.now.mono_ms),

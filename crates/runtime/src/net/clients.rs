@@ -570,6 +570,7 @@ async fn send(
             () = tokio::time::sleep_until(deadline), if closing => {
                 return Err(io::ErrorKind::TimedOut.into());
             }
+            () = held.evicted(&pace) => return Ok(Some(DisconnectReason::Slow(TAKES))),
             () = tokio::time::sleep_until(pace.end(budget)) => {
                 // Events queued after this output count toward the client's memory.
                 if held.is_read_too_slowly(&mut pace, flow.conn().link().waiting()) {

@@ -17,7 +17,7 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
 use std::time::Duration;
-use tokio::sync::{Mutex, MutexGuard, Semaphore, SemaphorePermit};
+use tokio::sync::{Mutex, MutexGuard, Notify, Semaphore, SemaphorePermit};
 use tokio::time::{Instant, Sleep, sleep_until};
 use zooid_config::internal::parse_extensions;
 use zooid_config::{ClientLimits, Config, Extensions};
@@ -35,6 +35,9 @@ const STALL_EXEMPT_BYTES: usize = 4 << 10;
 /// stalled clients cannot block the queue for long.
 const MAX_STALL_TIMEOUT: Duration = Duration::from_secs(5);
 const MIN_STALL_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// How long a client may stall while the process's memory is exhausted.
+const EXHAUSTED_STALL_TIMEOUT: Duration = Duration::from_millis(100);
 
 /// The number of bytes that counts as progress.
 const MIN_PROGRESS_BYTES: usize = 16 << 10;
@@ -59,6 +62,8 @@ pub fn limits(config: &Config) -> ClientLimits {
 pub struct MemoryBudget {
     shared: Arc<ServerState>,
     bytes: AtomicI64,
+    /// Notified at each measurement that finds both this budget and the process's memory exhausted.
+    exhausted: Notify,
     /// The holder of this lock produces the next large reply.
     reply_queue: Mutex<()>,
     requests: Semaphore,
@@ -104,6 +109,7 @@ impl MemoryBudget {
         let budget = MemoryBudget {
             shared,
             bytes: AtomicI64::new(0),
+            exhausted: Notify::new(),
             reply_queue: Mutex::new(()),
             requests: Semaphore::new(0),
             permits: parking_lot::Mutex::default(),
@@ -120,16 +126,33 @@ impl MemoryBudget {
         client_limits(&self.shared).configure((config, extensions), &scaled, tree_memory);
         let bytes = i64::try_from(scaled.all_bytes).unwrap_or(i64::MAX);
         let mut permits = self.permits.lock();
-        let before = self.bytes.swap(bytes, Ordering::Relaxed);
+        let before =
+            self.bytes.swap(bytes, Ordering::Relaxed) - self.withheld().swap(0, Ordering::Relaxed);
         self.free().fetch_add(bytes - before, Ordering::Relaxed);
         let units = scaled.all_bytes / REQUEST_BUDGET_DIVISOR / BYTES_PER_PERMIT;
         permits.limit = u32::try_from(units).unwrap_or(u32::MAX);
         permits.resize(&self.requests);
     }
 
+    /// Limits replies and events to the `bytes` that fit in the measured memory.
+    pub(crate) fn set_measured(&self, bytes: i64, is_exhausted: bool) {
+        let _permits = self.permits.lock();
+        let withheld = (self.bytes.load(Ordering::Relaxed) - bytes).max(0);
+        let before = self.withheld().swap(withheld, Ordering::Relaxed);
+        self.free().fetch_add(before - withheld, Ordering::Relaxed);
+        if is_exhausted && self.is_full() {
+            self.exhausted.notify_waiters();
+        }
+    }
+
     /// Whether the budget is exhausted, so that large replies must queue.
     pub fn is_full(&self) -> bool {
         self.free().load(Ordering::Relaxed) < 0
+    }
+
+    /// It changes under the lock of `permits`, as `bytes` does.
+    fn withheld(&self) -> &AtomicI64 {
+        &client_limits(&self.shared).withheld_bytes
     }
 
     fn free(&self) -> &AtomicI64 {
@@ -143,7 +166,7 @@ impl MemoryBudget {
         let requests = permits.total as i64 * unit;
         let free = self.requests.available_permits() as i64 * unit;
         let left = self.free().load(Ordering::Relaxed);
-        let bytes = self.bytes.load(Ordering::Relaxed);
+        let bytes = self.bytes.load(Ordering::Relaxed) - self.withheld().load(Ordering::Relaxed);
         [(bytes - left, bytes), (requests - free, requests)]
     }
 
@@ -321,6 +344,18 @@ pub struct ChargedOutput<'r> {
 }
 
 impl ChargedOutput<'_> {
+    /// Completes if the client stalls while the process cannot afford to wait for it.
+    pub(super) async fn evicted(&self, pace: &TransferProgress) {
+        loop {
+            self.budget.exhausted.notified().await;
+            if self.bytes > STALL_EXEMPT_BYTES as i64
+                && pace.since.elapsed() >= EXHAUSTED_STALL_TIMEOUT
+            {
+                return;
+            }
+        }
+    }
+
     /// Whether to disconnect the client, checked at [`TransferProgress::end`]. `more` bytes are queued after
     /// this output.
     pub fn is_read_too_slowly(&self, pace: &mut TransferProgress, more: usize) -> bool {

@@ -15,6 +15,7 @@ use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::thread;
 use std::time::{Duration, Instant};
 use tokio::sync::mpsc::UnboundedSender;
+use zooid_node::capacity::Level;
 use zooid_node::internal::{LargeWrite, SpaceProvider};
 use zooid_store::purge::{Retention, verify};
 use zooid_store::{DataDirs, FileSystem, StoreError};
@@ -52,6 +53,30 @@ impl RoomMaker {
     /// Whether the log thread is waiting for space.
     pub(crate) fn is_waiting(&self) -> bool {
         self.state.is_waiting.load(Relaxed)
+    }
+
+    /// Publishes that the log has begun or ceased to wait for space.
+    pub(super) fn set_log_paused(&self, is_paused: bool) {
+        if self.state.is_waiting.swap(is_paused, Relaxed) == is_paused {
+            return;
+        }
+        let dir = self.dirs.data_log_dir();
+        *self.snapshots.shortage.lock() =
+            is_paused.then(|| (self.setting_of(dir), OPERATING_BYTES));
+        let dir = dir.display();
+        match is_paused {
+            true => {
+                tracing::error!(%dir, remedy = "add space", "the log is paused because its disk is full")
+            }
+            false => tracing::info!(%dir, "the log continues"),
+        }
+    }
+
+    fn setting_of(&self, dir: &Path) -> &'static str {
+        match dir == self.dirs.data_dir() {
+            true => "dataDir",
+            false => "dataLogDir",
+        }
     }
 
     /// Makes a waiting write, and every later one, fail instead.
@@ -117,11 +142,7 @@ impl RoomMaker {
         let free_bytes = free(dir);
         let wanted_bytes = bytes.max(free_bytes).saturating_add(OPERATING_BYTES);
         let missing_bytes = wanted_bytes - free_bytes;
-        let setting = match dir == self.dirs.data_dir() {
-            true => "dataDir",
-            false => "dataLogDir",
-        };
-        let shortage = (setting, missing_bytes);
+        let shortage = (self.setting_of(dir), missing_bytes);
         if self.snapshots.shortage.lock().replace(shortage) != Some(shortage) {
             let remedy = match &self.retain {
                 None => "add space, or remove autopurge.purgeInterval=0",
@@ -144,6 +165,8 @@ impl RoomMaker {
     /// Waits for `wanted_bytes` of free space. Returns `false` if the server stops.
     fn wait(&self, dir: &Path, wanted_bytes: u64) -> bool {
         let (start, state) = (Instant::now(), &self.state);
+        let capacity = &self.snapshots.shared.capacity;
+        capacity.set_disk(capacity.disk().max(Level::Low));
         state.is_waiting.store(true, Relaxed);
         while !state.is_stopping.load(Relaxed) && start.elapsed() < RETRY_INTERVAL {
             thread::sleep(POLL_INTERVAL);
@@ -214,7 +237,10 @@ impl SpaceProvider for RoomMaker {
 
 /// A volume that cannot be measured causes no purge, and its write is simply tried.
 fn free(dir: &Path) -> u64 {
-    space::writable_bytes(dir)
-        .unwrap_or(u64::MAX)
+    space::writable(dir)
+        .map_or(
+            u64::MAX,
+            |free| if free.files == Some(0) { 0 } else { free.bytes },
+        )
         .min(u64::MAX / 2)
 }

@@ -20,19 +20,34 @@ const EXHAUSTED_BYTES: u64 = MIN_MARGIN_BYTES / 2;
 /// With this much space beside the next snapshot, no volume is under pressure.
 pub(crate) const AMPLE_BYTES: u64 = MAX_MARGIN_BYTES * 5 / 2;
 
+/// The margin in inodes. A snapshot, a log, the epochs and the record each need one at a time.
+pub(super) const MARGIN_INODES: u64 = 16;
+
 /// The number of checks while the log grows by one margin.
 const CHECKS_PER_MARGIN: u64 = 16;
 
-/// The space on one file system, in bytes.
+/// The space on one file system.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Volume {
     /// Free space, including what the snapshot in progress has taken.
     pub(super) free: u64,
+    /// The files that can still be created.
+    pub(super) inodes: u64,
     /// Snapshots and logs.
     pub(super) own: u64,
 }
 
 impl Volume {
+    /// The one rule for a low disk: it lacks room for its next large write and two margins.
+    pub(super) fn is_low(self, write_bytes: u64, current: Level) -> bool {
+        self.free < self.threshold(write_bytes, Level::Low, current)
+            || self.lacks_inodes(Level::Low, current)
+    }
+
+    pub(super) fn lacks_inodes(self, level: Level, current: Level) -> bool {
+        self.inodes < margins(MARGIN_INODES, level, current)
+    }
+
     fn share(self) -> u64 {
         (self.free.saturating_add(self.own) / SHARE_DIVISOR).max(MIN_MARGIN_BYTES)
     }
@@ -41,16 +56,16 @@ impl Volume {
         self.share().min(MAX_MARGIN_BYTES)
     }
 
-    /// The free space below which `level` applies. Leaving a level takes half a margin more.
+    /// The free space below which `level` applies.
     fn threshold(self, snapshot_bytes: u64, level: Level, current: Level) -> u64 {
-        let margins = if level == Level::Full { 1 } else { 2 };
-        let hysteresis = if current >= level {
-            self.margin() / 2
-        } else {
-            0
-        };
-        snapshot_bytes + margins * self.margin() + hysteresis
+        snapshot_bytes + margins(self.margin(), level, current)
     }
+}
+
+/// What must stay free to avoid `level`. Leaving a level takes half a margin more.
+fn margins(margin: u64, level: Level, current: Level) -> u64 {
+    let count = if level == Level::Full { 1 } else { 2 };
+    count * margin + if current >= level { margin / 2 } else { 0 }
 }
 
 /// One measurement of a server's disks.
@@ -96,13 +111,17 @@ impl Usage {
     /// Whether nothing is to be done, whatever the size of the server's own files.
     pub(super) fn is_ample(&self) -> bool {
         let free = self.log_volume.free.min(self.snapshot_volume().free);
-        free >= self.snapshot_bytes + AMPLE_BYTES && !self.is_log_long()
+        free >= self.snapshot_bytes + AMPLE_BYTES
+            && !self.is_log_long()
+            && !self.is_under_pressure()
     }
 
     /// Whether either volume is low enough to give up history.
     pub(super) fn is_under_pressure(&self) -> bool {
-        self.log_volume.free < self.log_threshold(Level::Low, self.level)
-            || self.snapshot_volume().free < self.snapshot_threshold()
+        self.log_volume.is_low(0, self.level)
+            || self
+                .snapshot_volume()
+                .is_low(self.snapshot_bytes, self.level)
     }
 
     /// The free space that the log's volume needs to stay out of, or to leave, `level`.
@@ -119,6 +138,7 @@ impl Usage {
 
     pub(super) fn fits_snapshot(&self) -> bool {
         self.snapshot_volume().free >= self.snapshot_bytes + FULL_BYTES
+            && self.snapshot_volume().inodes >= MARGIN_INODES / 2
     }
 
     /// How much may be logged before the next measurement.
@@ -145,7 +165,9 @@ impl Usage {
             true => self.log_volume.margin(),
             false => self.log_threshold(Level::Full, self.level),
         };
-        let level = if self.log_volume.free < full {
+        let level = if self.log_volume.free < full
+            || self.log_volume.lacks_inodes(Level::Full, self.level)
+        {
             Level::Full
         } else if is_reclaiming {
             self.level
@@ -160,7 +182,8 @@ impl Usage {
             starts_snapshot,
             starts_purge,
             delays_log: is_reclaiming && is_nearly_full,
-            is_exhausted: !is_reclaiming && self.log_volume.free < EXHAUSTED_BYTES,
+            is_exhausted: !is_reclaiming && self.log_volume.free < EXHAUSTED_BYTES
+                || self.log_volume.inodes < MARGIN_INODES / 2,
         }
     }
 
@@ -196,6 +219,7 @@ mod tests {
         Usage {
             log_volume: Volume {
                 free: free << 20,
+                inodes: u64::MAX,
                 own: own << 20,
             },
             snapshot_volume: None,
@@ -277,9 +301,26 @@ mod tests {
             let mut usage = usage(sizes, Normal);
             usage.snapshot_volume = Some(Volume {
                 free: free << 20,
+                inodes: u64::MAX,
                 own: 900 << 20,
             });
             assert_eq!(outcome(usage, Ready, purge), expected, "{name}");
+        }
+    }
+
+    #[test]
+    fn inodes_have_margins_too() {
+        for (inodes, level, purge, expected) in [
+            (32, Normal, Ready, "Normal"),
+            (31, Normal, Ready, "Normal purge"),
+            (31, Normal, Unavailable, "Low"),
+            (15, Low, Unavailable, "Full"),
+            (23, Full, Unavailable, "Full"),
+            (40, Full, Unavailable, "Normal"),
+        ] {
+            let mut usage = usage([5000, 10, 1, 1], level);
+            usage.log_volume.inodes = inodes;
+            assert_eq!(outcome(usage, Ready, purge), expected, "{inodes}");
         }
     }
 

@@ -7,6 +7,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::mpsc::{Receiver, Sender, channel};
 use std::{fs, io, thread};
+use zooid_node::capacity::Level;
 use zooid_store::files::UNFINISHED;
 use zooid_store::layout::{SNAPSHOT, ZxidFile};
 use zooid_store::{DataDirs, FileSystem};
@@ -14,21 +15,18 @@ use zooid_store::{DataDirs, FileSystem};
 /// The unit of `st_blocks`.
 const BLOCK_BYTES: u64 = 512;
 
-/// Whether the snapshots and the logs use the same space. A directory with a quota has the device
-/// of its file system, but its own size.
-pub(super) fn are_shared(dirs: &DataDirs) -> bool {
-    let identify = |dir: &Path| {
-        let blocks = rustix::fs::statvfs(dir).ok()?.f_blocks;
-        Some((fs::metadata(dir).ok()?.dev(), blocks))
-    };
-    dirs.data_dir() == dirs.data_log_dir()
-        || identify(&dirs.snap_dir()) == identify(&dirs.log_dir())
+/// Whether the volume of `dir` would not be low after a write of `bytes`. One that cannot be measured
+/// has no room.
+pub(crate) fn has_room(dir: &Path, bytes: u64) -> bool {
+    measure(dir, &[]).is_ok_and(|volume| !volume.is_low(bytes, Level::Normal))
 }
 
 /// Measures the volume of `dir`, and the server's files in the `listed` directories on it.
 pub(super) fn measure(dir: &Path, listed: &[PathBuf]) -> io::Result<Volume> {
+    let free = space::writable(dir)?;
     let mut volume = Volume {
-        free: space::writable_bytes(dir)?,
+        free: free.bytes,
+        inodes: free.files.unwrap_or(u64::MAX),
         own: 0,
     };
     let unfinished_snapshot = format!("{UNFINISHED}{SNAPSHOT}");
@@ -140,7 +138,14 @@ mod tests {
         answer.send(1).unwrap();
         let mut monitor = SnapshotVolumeMonitor::start_with(move |_| {
             let free = answers.recv().map_err(io::Error::other)?;
-            let (volume, snapshots) = (Volume { free, own: 0 }, None);
+            let (volume, snapshots) = (
+                Volume {
+                    free,
+                    inodes: 0,
+                    own: 0,
+                },
+                None,
+            );
             Ok(SnapshotVolume { volume, snapshots })
         })
         .unwrap();

@@ -11,6 +11,13 @@ use rustix::fs::{MemfdFlags, memfd_create};
 use super::lease;
 use super::processes::other_processes;
 
+const BTRFS: u32 = 0x9123_683e;
+const EXT4: u32 = 0xef53;
+const OVERLAYFS: u32 = 0x794c_7630;
+const RAMFS: u32 = 0x8584_58f6;
+const TMPFS: u32 = 0x0102_1994;
+const XFS: u32 = 0x5846_5342;
+
 /// Returns for each file whether any process has it open for writing, or `None` if that is unknown.
 pub fn are_written(files: &[&Path]) -> Vec<Option<bool>> {
     // A missing or unreadable file is reported by whichever step needs it.
@@ -55,9 +62,6 @@ fn writes(pid: u32, fd: &str) -> bool {
 
 /// Whether a directory is in memory or in a container's writable layer.
 pub fn is_volatile(dir: &Path) -> Option<bool> {
-    const TMPFS: u32 = 0x0102_1994;
-    const RAMFS: u32 = 0x8584_58f6;
-    const OVERLAYFS: u32 = 0x794c_7630;
     let magic = rustix::fs::statfs(dir).ok()?.f_type as u32;
     Some(matches!(magic, TMPFS | RAMFS | OVERLAYFS))
 }
@@ -65,9 +69,18 @@ pub fn is_volatile(dir: &Path) -> Option<bool> {
 /// Whether a directory's file system is known to overwrite a file's blocks in place. Copy-on-write
 /// file systems, such as Btrfs and ZFS, allocate new blocks for every write.
 pub fn overwrites_in_place(dir: &Path) -> bool {
-    const EXT4: u32 = 0xef53;
-    const XFS: u32 = 0x5846_5342;
     rustix::fs::statfs(dir).is_ok_and(|stat| matches!(stat.f_type as u32, EXT4 | XFS))
+}
+
+/// Identifies the storage that a directory takes its space from. Returns `None` for a file system
+/// that may share it with others, such as ZFS, NFS or an overlay.
+pub(crate) fn storage_id(dir: &Path) -> Option<(u32, u64)> {
+    match rustix::fs::statfs(dir).ok()?.f_type as u32 {
+        kind @ (EXT4 | XFS | TMPFS) => Some((kind, fs::metadata(dir).ok()?.dev())),
+        // Each subvolume has its own device number, but changes only the upper half of this ID.
+        BTRFS => Some((BTRFS, rustix::fs::statvfs(dir).ok()?.f_fsid & 0xffff_ffff)),
+        _ => None,
+    }
 }
 
 /// Stores `text` in an in-memory file that lives as long as this process, and returns its path.

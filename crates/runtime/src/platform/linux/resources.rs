@@ -1,6 +1,7 @@
 //! Reads resource limits and usage from `/proc` and the cgroup file system.
 
 use std::fs;
+use std::os::unix::fs::FileExt;
 use std::path::Path;
 
 use rustix::process::Rlimit;
@@ -24,28 +25,43 @@ fn limit(root: &Path) -> Option<u64> {
         let (Some(controllers), Some(group)) = (fields.next(), fields.next()) else {
             continue;
         };
-        let (base, file) = match controllers {
-            "" => ("sys/fs/cgroup", "memory.max"),
+        let (base, files) = match controllers {
+            "" => ("sys/fs/cgroup", [("memory.max", ""), ("memory.high", "")]),
             _ if controllers.split(',').any(|name| name == "memory") => {
-                ("sys/fs/cgroup/memory", "memory.limit_in_bytes")
+                // Only the statistics show the limit of a parent that is hidden, as on ECS.
+                let inherited = ("memory.stat", "hierarchical_memory_limit ");
+                (
+                    "sys/fs/cgroup/memory",
+                    [("memory.limit_in_bytes", ""), inherited],
+                )
             }
             _ => continue,
         };
         // The limits of ancestor cgroups also apply. A container may see only the root of the path.
         // An unlimited cgroup reports `max` or a number larger than physical memory.
         for group in Path::new(group.trim_start_matches('/')).ancestors() {
-            let path = Path::new(base).join(group).join(file);
-            let text = fs::read_to_string(root.join(path)).unwrap_or_default();
-            limits.extend(text.trim().parse::<u64>());
+            for (file, key) in files {
+                let text = read(&format!("{base}/{}/{file}", group.display()));
+                let value = text.lines().find_map(|line| line.strip_prefix(key));
+                limits.extend(value.and_then(|value| value.trim().parse::<u64>().ok()));
+            }
         }
     }
-    let total = read("proc/meminfo");
-    let total = total
-        .lines()
-        .find_map(|line| line.strip_prefix("MemTotal:"));
-    let total = total.and_then(|total| total.trim().strip_suffix("kB")?.trim().parse().ok());
-    limits.extend(total.map(|kib: u64| kib * 1024));
+    limits.extend(find_memory(&read("proc/meminfo"), "MemTotal:"));
     limits.into_iter().min()
+}
+
+/// Returns a function that measures the memory of this process that the kernel cannot drop. It keeps
+/// its file open, so it also works when no descriptor is free.
+pub(crate) fn memory_gauge() -> Option<impl Fn() -> Option<u64>> {
+    let file = fs::File::open("/proc/self/status").ok()?;
+    let gauge = move || {
+        let mut text = [0; 16 << 10];
+        let len = file.read_at(&mut text, 0).ok()?;
+        let text = String::from_utf8_lossy(&text[..len]);
+        Some(find_memory(&text, "RssAnon:")? + find_memory(&text, "VmPTE:").unwrap_or(0))
+    };
+    gauge().map(|_| gauge)
 }
 
 /// Returns the machine's available and total memory in bytes.
@@ -127,10 +143,17 @@ mod tests {
         assert_eq!(limit_with(&[machine]), Some(2 << 20));
         assert_eq!(limit_with(&[machine, inside, none]), Some(2 << 20));
         assert_eq!(limit_with(&[machine, inside, none, around]), Some(4096));
+        let high = ("sys/fs/cgroup/pods/memory.high", "2048\n");
+        assert_eq!(limit_with(&[machine, inside, around, high]), Some(2048));
         // cgroup v1, as seen from a container.
         let inside = ("proc/self/cgroup", "5:cpu:/\n4:memory:/docker/one\n");
         let own = ("sys/fs/cgroup/memory/memory.limit_in_bytes", "8192\n");
         assert_eq!(limit_with(&[machine, inside, own]), Some(8192));
+        let parent = (
+            "sys/fs/cgroup/memory/memory.stat",
+            "rss 1\nhierarchical_memory_limit 4096\n",
+        );
+        assert_eq!(limit_with(&[machine, inside, own, parent]), Some(4096));
     }
 
     #[test]

@@ -64,6 +64,11 @@ pub fn is_volatile(_dir: &Path) -> Option<bool> {
     None
 }
 
+/// Returns `None`, because the volumes of an APFS container share their space.
+pub(crate) fn storage_id(_dir: &Path) -> Option<(u32, u64)> {
+    None
+}
+
 /// Returns `false`, because APFS is a copy-on-write file system.
 pub fn overwrites_in_place(_dir: &Path) -> bool {
     false
@@ -215,6 +220,11 @@ pub fn memory_limit() -> Option<u64> {
 /// Returns the machine's available memory, which is unknown, and its total memory in bytes.
 pub fn machine_memory() -> (Option<u64>, Option<u64>) {
     (None, memory_limit())
+}
+
+/// Returns `None`, because each measurement would have to run `ps`.
+pub(crate) fn memory_gauge() -> Option<fn() -> Option<u64>> {
+    None
 }
 
 /// Returns no values, because each metrics sample would have to run `ps`.
