@@ -105,7 +105,7 @@ const EXAMPLES: [(&str, &str); 38] = [
     ("serve", "--config zoo.cfg"),
     ("check-config", "/etc/zookeeper/zoo.cfg"),
     ("tls init", "--member zk1 zk2 zk3 --client app"),
-    ("tls check", "zk1:2281 --tls-ca tls/ca.pem"),
+    ("tls check", "zk1:2281 --tls-ca tls/ca.pem --cert tls/app.pem"),
     ("passwd", "bob --config zoo.cfg"),
     ("live", "--timeout 5"),
     ("ready", "--timeout 5"),

@@ -35,10 +35,10 @@ const MAX_ADVISED_COMMANDS: usize = 10;
 /// unless --config makes you an administrator.
 #[derive(Args)]
 #[command(after_help = "Examples:
-  zooid log /app -r                              find the transaction
-  zooid undo 0x100000005 --dry-run               preview the revert
-  zooid undo 0x100000005                         revert all of it
-  zooid undo 0x100000005 --path /app/config      revert a part of it")]
+  zooid log /app -r -c zoo.cfg                           find the transaction
+  zooid undo 0x100000005 --dry-run -c zoo.cfg            preview the revert
+  zooid undo 0x100000005 -c zoo.cfg                      revert all of it
+  zooid undo 0x100000005 --path /app/config -c zoo.cfg   revert a part of it")]
 pub(crate) struct UndoArgs {
     /// The transaction, as zooid log prints it.
     #[arg(value_name = "ZXID")]

@@ -24,7 +24,7 @@ use crate::{executor, logging, signals};
 #[derive(Args)]
 #[command(after_help = "Examples:
   zooid link run --name standby --from-context prod --context standby --map /app --listen :9142
-  zooid link run --name copy --from a1:8080 --to c1:2181 --map /app=/copy --acl world:anyone:r
+  zooid link run --name copy --from-context prod --context dev --map /app=/copy --acl world:anyone:r
   zooid link run --name west --from a1:8080,a2:8080 --from-user super --to b1:2181 --map /app")]
 pub(super) struct RunArgs {
     /// Name of the link. Use one name for each pair of ensembles and direction.

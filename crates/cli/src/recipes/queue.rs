@@ -74,9 +74,9 @@ struct PutArgs {
 #[derive(Args)]
 #[command(after_help = super::help("\
   item=$(zooid queue take /jobs)
-  zooid queue take /jobs --exec cat > job.bin                the exact bytes
-  zooid queue take --repeat /jobs --exec worker.sh           process items indefinitely
-  zooid queue take --repeat --no-wait /jobs --exec worker.sh drain the queue"))]
+  zooid queue take /jobs --exec cat > job.bin                 the exact bytes
+  zooid queue take --repeat /jobs --exec worker.sh            process items indefinitely
+  zooid queue take --repeat --no-wait /jobs --exec worker.sh  drain the queue"))]
 struct TakeArgs {
     /// Path of the queue.
     path: String,
