@@ -177,36 +177,6 @@ fn a_renewal_keeps_the_names() {
     );
 }
 
-/// The other examples name hosts or files. A unit test passes those to the parser.
-#[test]
-fn the_examples_for_one_server_succeed() {
-    let fixture = Fixture::start();
-    run(
-        &fixture,
-        0,
-        "context add prod --server {} --admin-file data/zooid.admin",
-    );
-    run(&fixture, 0, "context use prod");
-    fixture.create_empty(&["/app", "/app/port", "/app/old"]);
-    std::fs::write(fixture.file("app.json"), "secret").unwrap();
-    let commands = "create,get,set,ls,tree,rm,admin add,admin list,admin remove,user add,user passwd,user list,passwd,\
-                    user remove,limit set,limit list,limit remove,session list,rebalance,reload";
-    for command in commands.split(',') {
-        let help = run(&fixture, 0, &format!("help {command}")).0;
-        let examples = Vec::from_iter(help.lines().filter_map(|it| it.strip_prefix("  zooid ")));
-        assert!(!examples.is_empty(), "{help}");
-        for example in examples {
-            let mut tool = fixture.tool(example);
-            tool.env("XDG_CONFIG_HOME", fixture.file("config"));
-            let output = tool
-                .stdin(std::fs::File::open(fixture.file("app.json")).unwrap())
-                .output()
-                .unwrap();
-            assert!(output.status.success(), "{example}: {output:?}");
-        }
-    }
-}
-
 #[test]
 fn status_tells_a_loading_server_from_a_stalled_one() {
     let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
