@@ -166,6 +166,28 @@ def test_a_gap_that_no_log_fills_is_reported_everywhere(backup, folder):
 
 
 @pytest.mark.full
+def test_no_log_is_dropped_before_the_archive_is_read(backup, folder):
+    """Without a quorum, a member cannot learn how much of its log the backup has."""
+    with ensemble_with(folder, {**backup.settings, "snapCount": 4}) as ensemble:
+        one, two, _ = ensemble.members
+        backup.begin(*ensemble.members)
+        client = one.client()
+        for _ in range(40):
+            client.set("/first", bytes(200_000))
+        backup.reaches(write(one, "/last"))
+        for member in ensemble.members:
+            member.stop()
+        one.settings.update({"backup.maxLogInMb": 1, "autopurge.purgeInterval": 1})
+        offset, logs = one.log_size(), list(Path(one.data).glob("version-2/log.*"))
+        ensemble.start(one)
+        eventually(lambda: "cannot connect to the election port" in one.log(offset), "it has waited for a quorum")
+        assert all(log.exists() for log in logs)
+        ensemble.start(two)
+        backup.reaches(write(ensemble.wait_ready(), "/later"))
+        assert "will have a gap" not in one.log()
+
+
+@pytest.mark.full
 def test_the_command_fills_a_gap_from_a_stopped_member(backup, folder):
     with ensemble_with(folder, {**backup.settings, "snapCount": 10}) as ensemble:
         one, *others = ensemble.members

@@ -7,7 +7,7 @@ use crate::{purge, reclaim, space};
 use parking_lot::Mutex;
 use std::os::unix::fs::MetadataExt;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 use zooid_node::capacity::Level;
 use zooid_store::layout::ZxidFile;
 use zooid_store::{FileSystem, OsFileSystem};
@@ -25,11 +25,15 @@ const DEFAULT_MAX_BYTES: u64 = 4 << 30;
 /// it.
 const FREE_SPACE_DIVISOR: u64 = 4;
 
+/// A backup without an error counts as working for this long after its start or its last progress.
+const PROGRESS_TIMEOUT: Duration = Duration::from_secs(30);
+
 /// The retention hold that the backup places on the log.
 pub(super) struct LogRetentionHold {
     server: Arc<Server>,
     metrics: Arc<BackupMetrics>,
     state: Mutex<RetentionHoldState>,
+    progressed_at: Mutex<Instant>,
 }
 
 #[derive(Default)]
@@ -60,6 +64,7 @@ impl LogRetentionHold {
             server,
             metrics,
             state: Mutex::default(),
+            progressed_at: Mutex::new(Instant::now()),
         }
     }
 
@@ -67,6 +72,7 @@ impl LogRetentionHold {
     /// because they will be read again.
     pub(super) fn stored(&self, zxid: i64, needed: i64) {
         self.state.lock().stored = zxid;
+        *self.progressed_at.lock() = Instant::now();
         self.retain_after(needed);
     }
 
@@ -108,8 +114,15 @@ impl LogRetentionHold {
         let set = self.server.config().backup.as_ref();
         let set = set.and_then(|config| config.max_log_bytes);
         let headroom = self.server.shared.backlog.snapshot_bytes() + reclaim::AMPLE_BYTES;
+        let has_error = self.metrics.progress().error.is_some();
+        let is_working = !has_error && self.progressed_at.lock().elapsed() < PROGRESS_TIMEOUT;
+        let disk = self.server.shared.capacity.disk();
+        // The next round releases the log without a gap. Before the first, archived files would count as lost.
+        if is_working && (stored == 0 || disk != Level::Normal) {
+            return;
+        }
         let Some(needed) = first_within_limit(&logs, stored, |unarchived_bytes| {
-            match self.server.shared.capacity.disk() {
+            match disk {
                 // This overrides the setting, because a full disk stops writes.
                 Level::Full => 0,
                 _ => limit(set, unarchived_bytes, free.bytes, headroom),
