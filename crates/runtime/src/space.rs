@@ -82,6 +82,7 @@ pub(crate) fn writable(dir: &Path) -> io::Result<FreeSpace> {
             free.bytes = reserved;
         }
     }
+    free.bytes = platform::usable_bytes(dir, free.bytes);
     Ok(free)
 }
 

@@ -83,6 +83,15 @@ pub(crate) fn storage_id(dir: &Path) -> Option<(u32, u64)> {
     }
 }
 
+/// Corrects the free bytes that a file system reports. Btrfs fails writes with about 2 MiB left.
+pub(crate) fn usable_bytes(dir: &Path, reported: u64) -> u64 {
+    const BTRFS_UNUSABLE_BYTES: u64 = 4 << 20;
+    // With more space, the difference is not worth a system call.
+    let is_affected = reported < 16 * BTRFS_UNUSABLE_BYTES
+        && rustix::fs::statfs(dir).is_ok_and(|stat| stat.f_type as u32 == BTRFS);
+    reported.saturating_sub(if is_affected { BTRFS_UNUSABLE_BYTES } else { 0 })
+}
+
 /// Stores `text` in an in-memory file that lives as long as this process, and returns its path.
 pub fn memory_file(text: &str) -> io::Result<String> {
     let mut file = File::from(memfd_create("logins", MemfdFlags::CLOEXEC)?);

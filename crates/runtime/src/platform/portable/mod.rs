@@ -69,6 +69,11 @@ pub(crate) fn storage_id(_dir: &Path) -> Option<(u32, u64)> {
     None
 }
 
+/// Returns the reported free bytes, for which no correction is known.
+pub(crate) fn usable_bytes(_dir: &Path, reported: u64) -> u64 {
+    reported
+}
+
 /// Returns `false`, because APFS is a copy-on-write file system.
 pub fn overwrites_in_place(_dir: &Path) -> bool {
     false
