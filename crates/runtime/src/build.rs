@@ -280,6 +280,9 @@ impl CoreDependencies<'_> {
             reachability: (member.reachability_ms).map(|ms| Duration::from_millis(u64::from(ms))),
             several: Arc::default(),
         };
+        if let Some(own) = config.joins.as_ref().and_then(|it| it.addresses.first()) {
+            let _ = net.entrance.hosts.own_pod.set(own.host.clone());
+        }
         let client = ClientAddress {
             host: (config.client_port_address.clone()).unwrap_or_else(|| "0.0.0.0".to_owned()),
             port: config.client_port.unwrap_or_default(),

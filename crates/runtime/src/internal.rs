@@ -4,6 +4,7 @@ pub use crate::control::policy::{CommitPolicy, FinishReload, ListUsers};
 pub use crate::file_modes::{is_in_private_directory, readable_secrets};
 pub use crate::memory_monitor::monitor_memory;
 pub use crate::reload::messages::PolicyPlan;
+pub use crate::stateful_set::StatefulSet;
 pub use crate::used_invitation::record as record_used_invitation;
 
 use crate::admin_token::AdminToken;

@@ -1,15 +1,20 @@
 //! Adds a member that was invited or used `--peers` to the membership once it is in sync, and removes it
-//! when the file [`LEAVE`] appears. It sends ordinary reconfig requests with operator permissions:
-//! any server that may follow the leader may do this.
+//! when the file [`LEAVE`] appears or its StatefulSet shrinks. It sends ordinary reconfig requests with operator
+//! permissions: any server that may follow the leader may do this.
 
+use crate::admin::cluster;
 use crate::admin::member::in_force;
-use crate::admission::{ADMISSION_FILE, Admission};
+use crate::admission::{ADMISSION_FILE, Admission, remove_member};
 use crate::operator::submit_request;
 use crate::state::Server;
+use crate::stateful_set::StatefulSet;
+use std::io::ErrorKind;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 use zooid_config::{Member, Membership, Role};
+use zooid_health::Version;
+use zooid_health::internal::EnsembleView;
 use zooid_proto::OpCode;
 use zooid_proto::client::ReconfigRequest;
 use zooid_zab::ZabState;
@@ -28,12 +33,11 @@ const POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// The timeout after which a reconfiguration is retried.
 const RECONFIG_TIMEOUT: Duration = Duration::from_secs(20);
 
-/// The reconfiguration to request.
-#[derive(Debug, PartialEq, Eq)]
-enum MembershipChange {
-    Join,
-    Leave,
-}
+/// How often a leader looks for surplus members and client ports in the membership.
+const PRUNE_INTERVAL: Duration = Duration::from_secs(5);
+
+/// How long a scale-down may delay a shutdown. The chart's default grace period leaves this much time.
+const SCALE_DOWN_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Keeps this server in the membership if it discovered the ensemble, and removes it when the leave
 /// file appears. Runs until shutdown.
@@ -52,6 +56,7 @@ pub async fn watch(server: Arc<Server>) {
     let Some(own) = config.joins.clone().or(listed) else {
         return;
     };
+    let set = stateful_set(&server);
     // A statically configured member never adds itself.
     let mut has_left = config.joins.is_none();
     let mut said = None;
@@ -67,34 +72,127 @@ pub async fn watch(server: Arc<Server>) {
         if !is_in_sync(&server) {
             continue;
         }
-        let members = in_force(&server);
-        let mut member = &own;
+        let mut members = in_force(&server);
         if let Some((id, file)) = leaving {
-            let Some(listed) = members.members.get(&id) else {
+            if !members.members.contains_key(&id) {
                 has_left |= id == own.id;
                 forget(file);
                 continue;
-            };
-            member = listed;
-        }
-        let change = change(&members, member, leaving.is_some(), has_left);
-        let Some(change) = change else {
+            }
+            remove_member(&mut members, id);
+        } else if !must_join(&members, &own) {
             continue;
-        };
-        let (id, line) = (
-            member.id.to_string(),
-            format!("server.{}={member}", member.id),
-        );
-        let request = ReconfigRequest {
-            joining: (change == MembershipChange::Join).then(|| line.as_str().into()),
-            leaving: (change == MembershipChange::Leave).then(|| id.as_str().into()),
-            members: None,
-            config_id: -1,
-        };
-        if reconfigure(&server, &request, &mut said).await {
-            tracing::info!(member = line, ?change, "changed the membership");
+        } else if let Some(set) = &set
+            && (set.scale().await).is_ok_and(|(replicas, _)| set.is_surplus(&own, replicas))
+        {
+            continue;
+        } else {
+            let line = Member {
+                client: None,
+                ..own.clone()
+            };
+            members.members.insert(own.id, line);
+        }
+        reconfigure(&server, &members, &mut said).await;
+    }
+}
+
+/// While this server leads an ensemble that uses `--peers`, removes surplus members, which may be down, and the
+/// client ports that earlier releases listed. Runs until shutdown.
+pub(crate) async fn prune(server: Arc<Server>) {
+    let Some(own) = &server.config().joins else {
+        return;
+    };
+    let (set, mut said, mut was_readable) = (stateful_set(&server), None, true);
+    loop {
+        tokio::time::sleep(PRUNE_INTERVAL).await;
+        let leader = server.member_state().and_then(|seen| seen.status.leader);
+        if leader != Some(own.id) || !is_in_sync(&server) {
+            continue;
+        }
+        let current = in_force(&server);
+        let mut next = current.clone();
+        // Curator replaces its connect string by the listed client addresses, so all must go at once.
+        if next.members.values().any(|it| it.client.is_some()) && are_upgraded(&server, &next).await
+        {
+            next.members.values_mut().for_each(|it| it.client = None);
+        }
+        if let Some(set) = &set {
+            let scale = set.scale().await;
+            match &scale {
+                // A removed leader may be unable to serve its clients, so it stays until it stops.
+                Ok((replicas, _)) if !set.is_surplus(own, *replicas) => {
+                    next.members.retain(|_, it| !set.is_surplus(it, *replicas));
+                }
+                Err(error) if was_readable => tracing::warn!(
+                    %error,
+                    "cannot read the StatefulSet, so scaling down would remove no member: allow access to the Kubernetes API"
+                ),
+                _ => {}
+            }
+            was_readable = scale.is_ok();
+        }
+        if next != current {
+            reconfigure(&server, &next, &mut said).await;
         }
     }
+}
+
+/// Whether no member runs a release that would list its client port again.
+async fn are_upgraded(server: &Server, members: &Membership) -> bool {
+    let survey = cluster::survey(server, |_| true).await;
+    let versions = survey
+        .serving()
+        .filter_map(|(_, it)| it.kind.zooid_version());
+    versions
+        .filter(|it| Version::parse(it) > Version(0, 1, 1))
+        .count()
+        == members.members.len()
+}
+
+/// Removes the surplus members before this server stops, because that may need its vote.
+///
+/// Kubernetes stops all surplus pods at once, and may restart another one at the same time.
+pub(crate) async fn finish_scale_down(server: &Arc<Server>) {
+    let Some(set) = stateful_set(server) else {
+        return;
+    };
+    let mut failure = None;
+    let removal = async {
+        loop {
+            // The membership is read first, so that its version protects a member that joins after a later scale-up.
+            let mut next = cluster::membership(server);
+            match set.scale().await {
+                Ok((replicas, _))
+                    if next.members.values().any(|it| set.is_surplus(it, replicas)) =>
+                {
+                    next.members.retain(|_, it| !set.is_surplus(it, replicas));
+                    if is_in_sync(server) {
+                        reconfigure(server, &next, &mut failure).await;
+                    }
+                }
+                Err(error) if error.kind() != ErrorKind::PermissionDenied => {
+                    failure = Some(error.to_string())
+                }
+                _ => return,
+            }
+            tokio::time::sleep(POLL_INTERVAL).await;
+        }
+    };
+    if tokio::time::timeout(SCALE_DOWN_TIMEOUT, removal)
+        .await
+        .is_err()
+    {
+        tracing::warn!(
+            stateful_set = set.name,
+            failure,
+            "stopping without removing surplus members: if the quorum is lost, scale back to the previous number of replicas"
+        );
+    }
+}
+
+fn stateful_set(server: &Server) -> Option<StatefulSet> {
+    StatefulSet::of(server.config().joins.as_ref()?)
 }
 
 /// Carries out a pending [`Admission`]. It is then deleted, so that a later removal is final.
@@ -119,14 +217,11 @@ async fn request_admission(
         {
             break;
         }
-        let members = admission.apply(&current)?.dynamic_file(false);
-        let request = ReconfigRequest {
-            joining: None,
-            leaving: None,
-            members: Some(members.replace('\n', ",").into()),
-            config_id: current.version,
+        let next = Membership {
+            version: current.version,
+            ..admission.apply(&current)?
         };
-        if reconfigure(server, &request, &mut said).await {
+        if reconfigure(server, &next, &mut said).await {
             break;
         }
     }
@@ -138,43 +233,42 @@ pub(crate) fn is_in_sync(server: &Server) -> bool {
     (server.member_state()).is_some_and(|seen| seen.status.progress == ZabState::Broadcast)
 }
 
-/// Returns whether the request has succeeded. A failure is logged unless it repeats the last one.
+/// Replaces the membership that has the version of `next`, and returns whether that has succeeded. A failure is
+/// logged unless it repeats the last one.
 async fn reconfigure(
     server: &Arc<Server>,
-    request: &ReconfigRequest<'_>,
+    next: &Membership,
     last_failure: &mut Option<String>,
 ) -> bool {
-    let submitted = submit_request(server, OpCode::Reconfig, request);
+    // As in Java, an incremental request cannot add a line without a client port.
+    let members = next.dynamic_file(false).replace('\n', ",");
+    let request = ReconfigRequest {
+        joining: None,
+        leaving: None,
+        members: Some(members.as_str().into()),
+        config_id: next.version,
+    };
+    let submitted = submit_request(server, OpCode::Reconfig, &request);
     let result = tokio::time::timeout(RECONFIG_TIMEOUT, submitted).await;
     let failure = result.unwrap_or_else(|_| Err("no answer".to_owned())).err();
-    // A concurrent reconfiguration and a lost quorum are both transient.
-    if failure.is_some() && failure != *last_failure {
+    if failure.is_none() {
+        tracing::info!(members, "changed the membership");
+    } else if failure != *last_failure {
+        // A concurrent reconfiguration and a lost quorum are both transient.
         tracing::info!(failure, "cannot change the membership yet; retrying");
     }
     *last_failure = failure;
     last_failure.is_none()
 }
 
-fn change(
-    members: &Membership,
-    own: &Member,
-    wants_to_leave: bool,
-    has_left: bool,
-) -> Option<MembershipChange> {
-    let listed = members.members.get(&own.id);
-    match listed {
-        _ if members.members.is_empty() => None,
-        Some(_) if wants_to_leave => Some(MembershipChange::Leave),
-        _ if wants_to_leave || has_left => None,
-        Some(listed)
-            if listed.role == Role::Participant
-                && listed.has_addresses_of(own)
-                && client_port(listed) == client_port(own) =>
-        {
-            None
-        }
-        _ => Some(MembershipChange::Join),
-    }
+/// Whether the membership is known, and lacks a correct line for `own`.
+fn must_join(members: &Membership, own: &Member) -> bool {
+    let is_listed = members.members.get(&own.id).is_some_and(|listed| {
+        listed.role == Role::Participant
+            && listed.has_addresses_of(own)
+            && (listed.client.is_none() || client_port(listed) == client_port(own))
+    });
+    !is_listed && !members.members.is_empty()
 }
 
 fn client_port(member: &Member) -> Option<u16> {
@@ -196,45 +290,22 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_member_joins_once_and_leaves_when_it_is_told() {
+    fn a_member_joins_unless_its_line_is_correct() {
         let own = Member::parse(3, "c:1:2:participant;3", false).unwrap();
         let list = |text: &str| Membership::parse(text, false).unwrap();
         let others = "server.1=a:1:2;3\nserver.2=b:1:2;3\n";
         let with = |line: &str| list(&format!("{others}server.3={line}"));
-        for (members, wants_to_leave, has_left, expected) in [
+        for (members, expected) in [
             // The member has not received the membership yet.
-            (Membership::default(), false, false, None),
-            (list(others), false, false, Some(MembershipChange::Join)),
-            (
-                with("c:1:2:observer;3"),
-                false,
-                false,
-                Some(MembershipChange::Join),
-            ),
-            (with("c:1:2:participant;3"), false, false, None),
-            (
-                with("c:1:2:participant"),
-                false,
-                false,
-                Some(MembershipChange::Join),
-            ),
-            (
-                with("old:1:2:participant;3"),
-                false,
-                false,
-                Some(MembershipChange::Join),
-            ),
-            (
-                with("c:1:2:participant;3"),
-                true,
-                false,
-                Some(MembershipChange::Leave),
-            ),
-            (list(others), true, false, None),
-            (list(others), false, true, None),
+            (Membership::default(), false),
+            (list(others), true),
+            (with("c:1:2:observer;3"), true),
+            (with("c:1:2:participant;3"), false),
+            (with("c:1:2:participant"), false),
+            (with("c:1:2:participant;4"), true),
+            (with("old:1:2:participant;3"), true),
         ] {
-            let got = change(&members, &own, wants_to_leave, has_left);
-            assert_eq!(got, expected, "{members}");
+            assert_eq!(must_join(&members, &own), expected, "{members}");
         }
     }
 }

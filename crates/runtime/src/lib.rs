@@ -74,6 +74,7 @@ pub mod security;
 pub mod snapshots;
 pub mod space;
 pub mod state;
+mod stateful_set;
 pub mod strangers;
 pub mod systemd;
 mod task;

@@ -257,6 +257,7 @@ async fn run<A: Future>(
     let _metrics = admin::scrape::serve(&server).await;
     if server.member().is_some() && server.config().settings.reconfig {
         tokio::spawn(joining::watch(server.clone()));
+        tokio::spawn(joining::prune(server.clone()));
     }
     if server.member().is_some() {
         tokio::spawn(crate::used_invitation::report(Arc::downgrade(&server)));
@@ -270,6 +271,10 @@ async fn run<A: Future>(
     let backup = backup::start(&server);
     let accepting = spawn_accept(clients, server.clone());
     systemd::ready(server.member_state().map(|seen| seen.status.role));
+    let stop = async {
+        stop.await;
+        joining::finish_scale_down(&server).await;
+    };
     tokio::pin!(stop, running);
     let ended = tokio::select! {
         () = &mut stop => {

@@ -45,7 +45,9 @@ class StatefulSet:
         client = self.client()
         text = client.get("/zookeeper/config").decode()
         client.close()
-        found = re.findall(r"^server\.(\d+)=zk-\d+\.zk\.test:2888:3888:(\w+);", text, re.MULTILINE)
+        # Curator would replace its connect string by client addresses.
+        assert ";" not in text
+        found = re.findall(r"^server\.(\d+)=zk-\d+\.zk\.test:2888:3888:(\w+)$", text, re.MULTILINE)
         return {int(sid): role for sid, role in found}
 
 

@@ -7,6 +7,7 @@
 //!   once it has synchronised.
 //! - If all initial members are empty, they form a new ensemble. Each waits until it has seen all
 //!   the others waiting, so empty members never outvote an unreachable one that may have data.
+//!   In Kubernetes, every replica and every retained volume counts as an initial member.
 
 mod discovery;
 mod negotiation;
@@ -26,7 +27,7 @@ use zooid_config::internal::read_stored_versions;
 use zooid_config::{ConfigSources, Member, Membership, Role, examine, stored_membership_path};
 use zooid_proto::defaults::CLIENT_PORT;
 use zooid_proto::zxid;
-use zooid_runtime::internal::has_data;
+use zooid_runtime::internal::{StatefulSet, has_data};
 use zooid_runtime::internal::{explain_nested_database, retire_memberships, write_membership};
 use zooid_runtime::joining::{LEAVE, LEAVE_ID};
 use zooid_store::layout::INITIALIZE;
@@ -36,8 +37,8 @@ use crate::recover::last_recovery_epoch;
 pub use discovery::is_waiting;
 use discovery::{ClientPort, POLL_INTERVAL, answer_queries, probe_peers};
 use negotiation::{Decision, Negotiation};
-use peer_set::PeerSet;
 pub use peer_set::{HeadlessService, PeerOptions};
+use peer_set::{MAX_MEMBERS, PeerSet};
 
 /// How often an unchanged waiting state is reported.
 const REPORT_INTERVAL: Duration = Duration::from_secs(15);
@@ -82,11 +83,11 @@ pub fn prepare(
         (Some(tls), None) if tls.port.is_some() => None,
         (_, port) => Some(port.unwrap_or(CLIENT_PORT)),
     };
-    let this_member = |role| peers.member(peers.ordinal, id, role, port);
-    let voter = |ordinal| peers.member(ordinal, peers.id(ordinal), Role::Participant, port);
-    let initial_members = || (0..peers.options.initial_members).map(voter);
+    // Curator replaces its connect string by the client addresses in the membership, so that lists none.
+    let this_member = |role| peers.member(peers.ordinal, id, role, None);
+    let voter = |ordinal| peers.member(ordinal, peers.id(ordinal), Role::Participant, None);
     sources.my_id = Some(id);
-    sources.joins = Some(this_member(Role::Participant));
+    sources.joins = Some(peers.member(peers.ordinal, id, Role::Participant, port));
 
     let base = stored_membership_path(sources.file.as_deref(), &config.data_dir);
     let newest = || read_stored_versions(&base).into_keys().next_back();
@@ -111,7 +112,11 @@ pub fn prepare(
     if has_data(&config)? {
         // The data comes from a chart with a static membership, which this list reproduces.
         let extra = (!peers.is_initial_member()).then(|| this_member(Role::Participant));
-        write_list(&base, 0, initial_members().chain(extra))?;
+        write_list(
+            &base,
+            0,
+            (0..peers.options.initial_members).map(voter).chain(extra),
+        )?;
         return Ok(BootstrapOutcome::Ready);
     }
 
@@ -120,8 +125,9 @@ pub fn prepare(
         let _ = zooid_runtime::use_kerberos_config(kerberos);
     }
     let clients = ClientPort::new(&config)?;
-    let commit = || {
-        write_list(&base, 0, initial_members())?;
+    let set = sources.joins.as_ref().and_then(StatefulSet::of);
+    let commit = |count| {
+        write_list(&base, 0, (0..count).map(voter))?;
         write_atomically(&config.data_log_dir.join(INITIALIZE), "")
     };
     let runtime = tokio::runtime::Builder::new_current_thread()
@@ -131,7 +137,7 @@ pub fn prepare(
         tokio::select! {
             biased;
             cancelled = cancel => cancelled.map(|()| None).map_err(anyhow::Error::from),
-            decision = negotiate(&peers, &clients, commit, on_waiting) => decision.map(Some),
+            decision = negotiate(peers.clone(), set, &clients, commit, on_waiting) => decision.map(Some),
         }
     })?;
     match decision {
@@ -164,9 +170,10 @@ fn write_list(base: &Path, version: i64, members: impl Iterator<Item = Member>) 
 /// `commit` persists the decision to bootstrap. It runs before any peer can see this member as
 /// ready, so a ready member takes part in the bootstrap even after a crash.
 async fn negotiate(
-    peers: &PeerSet,
+    mut peers: PeerSet,
+    set: Option<StatefulSet>,
     clients: &ClientPort,
-    commit: impl Fn() -> io::Result<()>,
+    commit: impl Fn(usize) -> io::Result<()>,
     mut on_waiting: impl FnMut(&[String]),
 ) -> anyhow::Result<Decision> {
     let is_committed = Arc::new(AtomicBool::new(false));
@@ -180,15 +187,26 @@ async fn negotiate(
     let responder = tokio::spawn(answer_queries(listener, is_committed.clone()));
     let mut negotiation = Negotiation::default();
     let mut reported: Option<(Instant, Vec<String>)> = None;
+    let configured = peers.options.initial_members;
     let decision = loop {
-        let states = probe_peers(peers, clients).await;
-        let decision = negotiation.decide(peers, &states);
+        let mut missing = Vec::new();
+        if let Some(set) = set.as_ref().filter(|_| !negotiation.is_ready) {
+            match set.ordinals_in_use().await {
+                Ok(count) => peers.options.initial_members = count.clamp(configured, MAX_MEMBERS),
+                Err(error) => missing.push(format!(
+                    "the Kubernetes API ({error}; allow access, or set kubernetesApi.enabled=false in the chart)"
+                )),
+            }
+        }
+        let states = probe_peers(&peers, clients).await;
+        negotiation.is_size_unknown = !missing.is_empty();
+        let decision = negotiation.decide(&peers, &states);
         if matches!(decision, Decision::Join(_)) {
             break decision;
         }
         let commits_now = negotiation.is_ready && !is_committed.load(Ordering::Relaxed);
         if commits_now {
-            commit().context("cannot write the membership file")?;
+            commit(peers.options.initial_members).context("cannot write the membership file")?;
             is_committed.store(true, Ordering::Relaxed);
         }
         if decision == Decision::Bootstrap {
@@ -197,10 +215,16 @@ async fn negotiate(
         if commits_now {
             continue;
         }
-        let missing = peers
+        let absent = peers
             .other_initial_members()
             .filter(|ordinal| !states.contains_key(ordinal));
-        let missing: Vec<String> = missing.map(|ordinal| peers.host(ordinal)).collect();
+        missing.extend(absent.map(|ordinal| match ordinal < configured {
+            true => peers.host(ordinal),
+            false => {
+                peers.host(ordinal)
+                    + " (its volume may have data: start that pod, or delete its claim)"
+            }
+        }));
         if reported
             .as_ref()
             .is_none_or(|(at, last)| at.elapsed() > REPORT_INTERVAL || *last != missing)

@@ -32,6 +32,8 @@ pub(super) struct Negotiation {
     were_empty: BTreeSet<usize>,
     /// Set once all initial members were seen empty and reachable in one round.
     pub(super) is_ready: bool,
+    /// Set while there may be further initial members. This member can then only join.
+    pub(super) is_size_unknown: bool,
 }
 
 impl Negotiation {
@@ -49,7 +51,7 @@ impl Negotiation {
         {
             return Decision::Join(running);
         }
-        if !set.is_initial_member() {
+        if !set.is_initial_member() || self.is_size_unknown {
             return Decision::Wait;
         }
         let mut initial = set.other_initial_members();

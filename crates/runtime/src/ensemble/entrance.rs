@@ -13,8 +13,8 @@ use parking_lot::RwLock;
 use std::collections::{BTreeMap, VecDeque};
 use std::net::IpAddr;
 use std::panic::AssertUnwindSafe;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 use tokio::net::TcpStream;
 use tokio::task::AbortHandle;
@@ -44,6 +44,8 @@ pub struct PeerHosts {
     pub(crate) invitations: Invitations,
     /// Set while only a host that is not listed here can bring this member the current membership.
     pub(crate) is_stranded: AtomicBool,
+    /// This server's host, if it uses `--peers`. A new pod is not listed yet, but shares its certificate.
+    pub(crate) own_pod: OnceLock<String>,
     /// The members' TLS settings. The wrapper keeps this released type unwind-safe.
     tls: AssertUnwindSafe<Option<Context>>,
 }
@@ -110,6 +112,7 @@ impl PeerHosts {
     /// Returns the hosts that may connect.
     fn admitted(&self) -> Vec<String> {
         let mut hosts = self.all();
+        hosts.extend(self.own_pod.get().cloned());
         for invitation in self.invitations.pending().values() {
             hosts.extend(invitation.member.addresses.iter().map(|it| it.host.clone()));
         }
