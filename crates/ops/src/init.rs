@@ -197,13 +197,16 @@ impl NewEnsemble {
                      quorum.auth.learnerRequireSasl=true\n\
                      quorum.auth.serverRequireSasl=true\n";
         }
+        // Curator would replace its connect string by the client addresses in the `server.N` lines.
+        let key = if self.tls {
+            "secureClientPort"
+        } else {
+            "clientPort"
+        };
+        writeln!(text, "\n{key}={}", self.client_port())?;
         text += "\n# After the first start, change the members only with `zooid member`.\n";
-        let (separator, port) = (if self.tls { ";;" } else { ";" }, self.client_port());
         for (id, address) in (1..).zip(self.addresses(QUORUM_PORT)) {
-            writeln!(
-                text,
-                "server.{id}={address}:{ELECTION_PORT}{separator}{port}"
-            )?;
+            writeln!(text, "server.{id}={address}:{ELECTION_PORT}")?;
         }
         Ok(text)
     }

@@ -184,7 +184,7 @@ class Site:
     def _shell_with_tls(self, command: str, host: str | None, input: str) -> subprocess.CompletedProcess[str]:
         ca, certificate = ("/etc/zooid/ca.pem", "/etc/zooid/member.pem") if host else ("prod/tls/ca.pem", "prod/tls/app.pem")
         done = self.shell(command.replace(":2181", f":2281 --tls-ca {ca} --cert {certificate}"), host, input)
-        done.stdout = done.stdout.replace(";;", ";").replace(":2281", ":2181")
+        done.stdout = done.stdout.replace(":2281", ":2181")
         return done
 
     def status(self) -> str:

@@ -134,6 +134,13 @@ impl PreparedChange {
         let Some(template) = &self.template else {
             return lines;
         };
+        let mut members = self.roster.facts.membership.members.values();
+        if self.plan.member.plaintext_client().is_some() && members.all(|it| it.client.is_none()) {
+            lines.push(format!(
+                "Curator clients will use only {host}, because no other line has a client port: omit the port, or set \
+                 ensembleTracker(false) in them."
+            ));
+        }
         for (setting, (path, _)) in &template.stores {
             if !self
                 .issuer
