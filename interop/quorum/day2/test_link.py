@@ -41,6 +41,7 @@ def test_switchover_and_back_with_contexts(deploy):
     standby.start()
     eventually(lambda: d.zooid("ls", "/", "--context", "standby", check=False).returncode == 0, "the standby serves")
     d.zooid("create", "/app")
+    assert "/app" in d.zooid("changes", "--from", "2h", "--no-follow").stdout
     run, switch = commands(Path(REPO, "docs/guides/link.md").read_text().replace(" prod ", " ensemble ").replace(" --dry-run", ""))
     switch, run = replicate(run, switch, "ensemble", "standby")
     replicate(run, switch, "standby", "ensemble")

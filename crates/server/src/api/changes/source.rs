@@ -381,8 +381,8 @@ impl BaseIndex {
                 .map_err(|error| unreadable(storage, 0, error))?
             {
                 TimeSeekResult::Within(after) => load(after, true),
-                TimeSeekResult::Empty | TimeSeekResult::BeforeOldest(0) => load(0, true),
-                TimeSeekResult::BeforeOldest(_) => Err(missing(storage, 0, None)),
+                // An ensemble's first zxid is not 1, so only reading shows whether anything is missing.
+                TimeSeekResult::Empty | TimeSeekResult::BeforeOldest(_) => load(0, true),
             },
             SourceStart::Now => load(i64::MAX, false),
             SourceStart::Recent => {
