@@ -252,7 +252,7 @@ pub(crate) const PARTS: &[Part] = &[
         "zooid cli"),
     suite(Parallel, "partitions", &["go", "ip", "nft", "faketime", "unshare"],
         "partitions, packet loss, full disks and clock skew in network namespaces, with history checks"),
-    suite(Parallel, "day2", &["ip", "nft", "unshare"],
+    suite(Parallel, "day2", &["ip", "nft", "unshare", "jq", "dig", "faketime"],
         "zooid init and dev; routine operations on hosts in network namespaces, while a client writes"),
     suite(Parallel, "soak", &["java", "mvn", "ip", "nft", "unshare"],
         "one ensemble with a backup and a link, under overlapping faults and operator actions"),

@@ -163,6 +163,11 @@ const TOOLS: &[Tool] = &[
         source: Source::Debian("nftables"),
     },
     Tool {
+        name: "jq",
+        check: &["jq", "--version"],
+        source: Source::Debian("jq"),
+    },
+    Tool {
         name: "faketime",
         check: &["faketime", "--version"],
         source: Source::Debian("faketime"),
