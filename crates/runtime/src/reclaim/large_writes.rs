@@ -118,6 +118,7 @@ impl RoomMaker {
             let first = purge::log_start(dirs, files).unwrap_or(oldest + 1);
             let _ = member.send(MemberInput::LogStartsAt(first));
         }
+        crate::platform::settle_free_space(dirs.data_log_dir());
         oldest.is_some()
     }
 

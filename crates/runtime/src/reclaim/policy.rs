@@ -165,11 +165,16 @@ impl Usage {
             true => self.log_volume.margin(),
             false => self.log_threshold(Level::Full, self.level),
         };
+        // Btrfs counts a new file late, so the snapshot's blocks may be counted as free twice.
+        let may_be_inflated = snapshot == Remedy::Running
+            && self.snapshot_volume.is_none()
+            && !self.is_under_pressure()
+            && !self.is_ample();
         let level = if self.log_volume.free < full
             || self.log_volume.lacks_inodes(Level::Full, self.level)
         {
             Level::Full
-        } else if is_reclaiming {
+        } else if is_reclaiming || may_be_inflated {
             self.level
         } else if self.is_under_pressure() {
             Level::Low
@@ -268,6 +273,7 @@ mod tests {
             ("no room for a snapshot", [50, 750, 50, 700], Normal, Ready, Unavailable, "Full"),
             ("a start on the reserve", [8, 792, 1, 790], Normal, Ready, Unavailable, "Full snapshot delay"),
             ("the alarm holds", [199, 601, 50, 0], Full, Ready, Unavailable, "Full"),
+            ("not during a snapshot", [400, 400, 50, 0], Full, Running, Unavailable, "Full"),
             ("the alarm clears", [200, 600, 50, 0], Full, Ready, Unavailable, "Low"),
             ("the warning holds", [299, 501, 50, 0], Low, Ready, Unavailable, "Low"),
             ("the warning clears", [300, 500, 50, 0], Low, Ready, Ready, "Normal"),

@@ -87,9 +87,21 @@ pub(crate) fn storage_id(dir: &Path) -> Option<(u32, u64)> {
 pub(crate) fn usable_bytes(dir: &Path, reported: u64) -> u64 {
     const BTRFS_UNUSABLE_BYTES: u64 = 4 << 20;
     // With more space, the difference is not worth a system call.
-    let is_affected = reported < 16 * BTRFS_UNUSABLE_BYTES
-        && rustix::fs::statfs(dir).is_ok_and(|stat| stat.f_type as u32 == BTRFS);
+    let is_affected = reported < 16 * BTRFS_UNUSABLE_BYTES && is_btrfs(dir);
     reported.saturating_sub(if is_affected { BTRFS_UNUSABLE_BYTES } else { 0 })
+}
+
+/// Brings the reported free space up to date. Btrfs does that only with a commit, every 30 seconds.
+pub(crate) fn settle_free_space(dir: &Path) {
+    if is_btrfs(dir)
+        && let Ok(dir) = File::open(dir)
+    {
+        let _ = rustix::fs::syncfs(dir);
+    }
+}
+
+fn is_btrfs(dir: &Path) -> bool {
+    rustix::fs::statfs(dir).is_ok_and(|stat| stat.f_type as u32 == BTRFS)
 }
 
 /// Stores `text` in an in-memory file that lives as long as this process, and returns its path.

@@ -74,6 +74,9 @@ pub(crate) fn usable_bytes(_dir: &Path, reported: u64) -> u64 {
     reported
 }
 
+/// Does nothing, because no file system here is known to report its free space late.
+pub(crate) fn settle_free_space(_dir: &Path) {}
+
 /// Returns `false`, because APFS is a copy-on-write file system.
 pub fn overwrites_in_place(_dir: &Path) -> bool {
     false
