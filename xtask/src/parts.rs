@@ -266,7 +266,7 @@ pub(crate) const PARTS: &[Part] = &[
         "backups to S3 with storage faults and killed members; Apache ZooKeeper on restored files"),
     suite(Parallel, "repair", JAVA,
         "damaged, wiped, foreign and diverged members; growth from one server; upgrades without false alarms"),
-    suite(Parallel, "capacity", &["apt-get", "ip", "unshare"],
+    suite(Parallel, "capacity", &["apt-get", "ip", "mkfs.btrfs", "mkfs.xfs", "unshare"],
         "small disks and memory limits, up to the capacity alarm and back"),
     suite(Parallel, "crash", &["gcc"],
         "killed servers, full disks and malformed input"),

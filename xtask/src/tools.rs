@@ -183,6 +183,16 @@ const TOOLS: &[Tool] = &[
         source: Source::Debian("dnsmasq-base"),
     },
     Tool {
+        name: "mkfs.btrfs",
+        check: &["mkfs.btrfs", "-V"],
+        source: Source::Debian("btrfs-progs"),
+    },
+    Tool {
+        name: "mkfs.xfs",
+        check: &["mkfs.xfs", "-V"],
+        source: Source::Debian("xfsprogs"),
+    },
+    Tool {
         name: "unshare",
         check: &["unshare", "--mount", "--net", "--pid", "--fork", "true"],
         source: Source::System(

@@ -18,7 +18,7 @@ LOOP_CONFIG = struct.Struct("=I56xI240x")
 """The backing file's descriptor and the flags in `struct loop_config`."""
 
 
-def mount_image(image: Path, path: Path) -> None:
+def mount_image(image: Path, path: Path, kind: str = "ext4", options: str = "noatime,noinit_itable,discard") -> None:
     """Unlike `mount -o loop`, this also works in a container, whose /dev does not show new loop devices."""
     node = image.with_suffix(".device")
     with open("/dev/loop-control", "rb", 0) as control, image.open("r+b") as backing:
@@ -27,7 +27,7 @@ def mount_image(image: Path, path: Path) -> None:
             try:
                 with node.open("r+b", 0) as device:
                     fcntl.ioctl(device, LOOP_CONFIGURE, LOOP_CONFIG.pack(backing.fileno(), LO_FLAGS_AUTOCLEAR))
-                    command("mount", "-t", "ext4", "-o", "noatime,noinit_itable,discard", str(node), str(path))
+                    command("mount", "-t", kind, "-o", options, str(node), str(path))
             except OSError as error:
                 # A parallel run may take the device first.
                 if error.errno != errno.EBUSY:

@@ -104,19 +104,19 @@ def test_client_of_a_java_follower_is_refused(folder):
         assert "more than its maxTreeBytes" in text, text
 
 
-def cap_memory(server):
+def cap_memory(server, mib=CAP_MIB):
     """Shows the server a cgroup limit in a mount namespace of its own. Nothing enforces it."""
     files = "memory.max memory/memory.limit_in_bytes"
-    mock = f"cd /sys/fs/cgroup && mkdir memory && echo {CAP_MIB * MIB} | tee {files} >/dev/null"
+    mock = f"cd /sys/fs/cgroup && mkdir memory && echo {mib * MIB} | tee {files} >/dev/null"
     server.prefix = ["unshare", "-m", "sh", "-c", f'mount -t tmpfs none /sys/fs/cgroup && ({mock}) && exec "$@"', "sh"]
 
 
-def require_peak_below_cap(server):
+def require_peak_below_cap(server, mib=CAP_MIB):
     """The program's own pages do not count, because the kernel can drop them."""
     kib = dict(re.findall(r"(\w+):\s+(\d+) kB", Path(f"/proc/{server.child.pid}/status").read_text()))
     peak = (int(kib["VmHWM"]) - int(kib["RssFile"])) >> 10
     note(f"{server!r}: tree {metric(server, 'tree_memory_bytes') >> 20} MiB, peak {peak} MiB")
-    assert CAP_MIB // 2 < peak < CAP_MIB
+    assert mib // 2 < peak < mib
 
 
 @pytest.mark.full

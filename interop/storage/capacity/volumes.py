@@ -6,6 +6,7 @@ import os
 from pathlib import Path
 
 from harness.network import command
+from quorum.soak.volume import mount_image
 
 MIB = 1 << 20
 
@@ -39,3 +40,29 @@ class Volume:
 
     def unmount(self) -> None:
         command("umount", "--lazy", str(self.path))
+
+
+class Image(Volume):
+    """A file system on a loop device. XFS needs at least 300 MiB."""
+
+    def __init__(self, path: str, kind: str, mib: int = 300) -> None:
+        self.path, self.device = Path(path), Path(f"{path}.image")
+        self.path.mkdir(parents=True)
+        self.device.touch()
+        os.truncate(self.device, mib * MIB)
+        options = {"ext4": ["-m0", "-b4096", "-N256"], "xfs": [], "btrfs": ["--mixed"]}
+        command(f"mkfs.{kind}", "-q", *options[kind], str(self.device))
+        mount_image(self.device, self.path, kind, "noatime")
+
+    def free(self) -> int:
+        # btrfs counts an allocation only once it is committed.
+        command("sync", "-f", str(self.path))
+        return super().free()
+
+    def fill(self, leave_mib: int = 0) -> None:
+        super().fill(leave_mib)
+        command("sync", "-f", str(self.path))
+
+    def unfill(self) -> None:
+        super().unfill()
+        command("sync", "-f", str(self.path))
