@@ -1,7 +1,15 @@
 # See docs/guides/kubernetes.md. Value names match those of common ZooKeeper charts where the meaning is the same.
 
-# 3 members tolerate one failure, 5 tolerate two.
+# 3 members tolerate one failure, 5 tolerate two. 0 stops the ensemble, and keeps its data.
 replicaCount: 3
+
+# Members read their number of replicas and their volume claims from the Kubernetes API. If disabled, you must run
+# `zooid leave` in the surplus pods before a scale-down, and delete their claims afterwards.
+kubernetesApi:
+  enabled: true
+rbac:
+  # If disabled, give the service account the permissions in templates/rbac.yaml.
+  create: true
 
 # Lets the upgrade to this revision restart members although that loses the quorum. A refused upgrade prints the number.
 # Unlike a switch, it has no effect on later upgrades with --reuse-values.
@@ -42,6 +50,13 @@ persistence:
   # Reuses the existing volumes of another chart: bitnami, cloudpirates or confluent.
   claimsOf: zooid
 
+# Retain or Delete.
+persistentVolumeClaimRetentionPolicy:
+  # After `helm uninstall`.
+  whenDeleted: Retain
+  # Delete also applies if the members could not be removed, and `kubectl scale --replicas=0` then deletes all data.
+  whenScaled: Retain
+
 # Secrets that contain ca.crt and one file with the certificate and its key (cert-manager's CombinedPEM format).
 tls:
   # Served on port 2281.
@@ -53,6 +68,13 @@ tls:
   members:
     secretName: ""
     file: tls-combined.pem
+
+# Has cert-manager 1.15 or later create the secrets that tls names.
+certificate:
+  # For example {kind: Issuer, name: zookeeper}. The issuer must provide ca.crt.
+  issuerRef: {}
+  # Names under which clients outside the cluster connect.
+  extraDnsNames: []
 
 # A secret that contains a JAAS file with users and passwords.
 sasl:
@@ -144,3 +166,8 @@ topologySpreadConstraints: []
 extraEnvVars: []
 extraVolumes: []
 extraVolumeMounts: []
+
+# Further containers of each member's pod. A proxy that members need until they stop belongs in initContainers, with
+# restartPolicy: Always.
+initContainers: []
+sidecars: []

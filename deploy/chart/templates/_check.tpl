@@ -6,7 +6,7 @@
 {{- if lt (int .Values.terminationGracePeriodSeconds) $needed }}
 {{- fail (printf "terminationGracePeriodSeconds: %d is too short: a leader needs 10 seconds to hand over after preStopSeconds; expected at least %d" (int .Values.terminationGracePeriodSeconds) $needed) }}
 {{- end }}
-{{- if and .Values.pdb.create .Values.pdb.maxUnavailable (gt (int .Values.pdb.maxUnavailable) (max $spare 1 | int)) }}
+{{- if and $members .Values.pdb.create .Values.pdb.maxUnavailable (gt (int .Values.pdb.maxUnavailable) (max $spare 1 | int)) }}
 {{- fail (printf "pdb.maxUnavailable: %d members serve nobody while %d are away; expected at most %d" $members (int .Values.pdb.maxUnavailable) (max $spare 1 | int)) }}
 {{- end }}
 {{- if and .Values.tls.clients.only (not .Values.tls.clients.secretName) }}
@@ -21,6 +21,12 @@
 {{- if and .Values.backup.publicKeys (not .Values.backup.place) }}
 {{- fail "backup.publicKeys: there is no backup to encrypt; expected a place in backup.place" }}
 {{- end }}
+{{- if and (.Values.certificate).issuerRef (not (or .Values.tls.clients.secretName .Values.tls.members.secretName)) }}
+{{- fail "certificate.issuerRef: TLS is not enabled; expected the name of the secret to create in tls.clients.secretName or tls.members.secretName" }}
+{{- end }}
+{{- if and (not $members) (or (not .Values.persistence.enabled) (eq ((.Values.persistentVolumeClaimRetentionPolicy).whenScaled | toString) "Delete")) }}
+{{- fail "replicaCount: 0 would delete all data; expected persistence.enabled, and Retain in persistentVolumeClaimRetentionPolicy.whenScaled" }}
+{{- end }}
 {{- $own := "^(dataDir|dataLogDir|clientPort|secureClientPort|dynamicConfigFile|reconfigEnabled|standaloneEnabled|admin.serverPort|ssl.(quorum.)?(keyStore|trustStore).location|backup.(place|keyFile)|server.[0-9]+)$" }}
 {{- range $key, $_ := .Values.config }}
 {{- if regexMatch $own $key }}
@@ -32,6 +38,36 @@
 {{- if eq (toString .name) "JVMFLAGS" }}
 {{- fail "extraEnvVars: the chart sets JVMFLAGS for sasl.secretName; expected SERVER_JVMFLAGS, which has the same effect" }}
 {{- end }}
+{{- end }}
+{{- end }}
+{{- end }}
+
+{{- /* Converts a quantity, because the API server stores 1.5Gi as 1536Mi. */}}
+{{- define "zooid.bytes" -}}
+{{- $unit := regexFind "[A-Za-z]*$" . }}
+{{- $bytes := divf (trimSuffix $unit .) (ternary 1000 1 (eq $unit "m")) }}
+{{- range until (get (dict "k" 1 "K" 1 "M" 2 "G" 3 "T" 4 "P" 5 "E" 6) (trimSuffix "i" $unit) | int) }}
+{{- $bytes = mulf $bytes (ternary 1024 1000 (hasSuffix "i" $unit)) }}
+{{- end }}
+{{- int64 $bytes }}
+{{- end }}
+
+{{- /* Explains a change of a claim template's size, which is immutable. Takes the root context, the name and the size. */}}
+{{- define "zooid.checkSize" -}}
+{{- $root := first . }}
+{{- $claim := index . 1 }}
+{{- $size := last . }}
+{{- $name := include "zooid.name" $root }}
+{{- $running := lookup "apps/v1" "StatefulSet" $root.Release.Namespace $name }}
+{{- range dig "spec" "volumeClaimTemplates" list $running }}
+{{- $had := .spec.resources.requests.storage }}
+{{- $growth := sub (include "zooid.bytes" $size) (include "zooid.bytes" $had) }}
+{{- if and (eq .metadata.name $claim) (lt $growth 0) }}
+{{- fail (printf "persistence: the %s volumes cannot shrink to %s; expected at least %s" $claim $size $had) }}
+{{- else if and (eq .metadata.name $claim) (gt $growth 0) }}
+{{- $kubectl := printf "kubectl --namespace %s" $root.Release.Namespace }}
+{{- $patch := dict "spec" (dict "resources" (dict "requests" (dict "storage" $size))) | toJson }}
+{{- fail (printf "persistence: a StatefulSet cannot change its %s volumes from %s to %s. Enlarge them with `%s get pvc -o name | grep -E '/%s-%s-[0-9]+$' | xargs %s patch -p '%s'`, run `%s delete statefulset %s --cascade=orphan`, which keeps the pods, and repeat this upgrade. See docs/guides/kubernetes.md#enlarge-the-volumes" $claim $had $size $kubectl $claim $name $kubectl $patch $kubectl $name) }}
 {{- end }}
 {{- end }}
 {{- end }}

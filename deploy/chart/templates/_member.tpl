@@ -37,6 +37,9 @@ spec:
         matchLabels: {{- include "zooid.members" $ | nindent 10 }}
     {{- end }}
     {{- end }}
+  {{- with .Values.initContainers }}
+  initContainers: {{- toYaml . | nindent 4 }}
+  {{- end }}
   containers:
     - name: zooid
       {{- include "zooid.container" . | nindent 6 }}
@@ -56,6 +59,10 @@ spec:
         # SERVER_JVMFLAGS is left to extraEnvVars.
         - name: JVMFLAGS
           value: -Djava.security.auth.login.config=/sasl/{{ .Values.sasl.file }}
+        {{- end }}
+        {{- if include "zooid.readsApi" . }}
+        - name: ZOOID_SERVICE_ACCOUNT_DIR
+          value: /var/run/secrets/zooid
         {{- end }}
         {{- with .Values.extraEnvVars }}
         {{- toYaml . | nindent 8 }}
@@ -106,9 +113,15 @@ spec:
         {{- range $path, $_ := $secrets }}
         - {name: {{ $path | replace "/" "-" }}, mountPath: /{{ $path }}, readOnly: true}
         {{- end }}
+        {{- if include "zooid.readsApi" . }}
+        - {name: zooid-service-account, mountPath: /var/run/secrets/zooid, readOnly: true}
+        {{- end }}
         {{- with .Values.extraVolumeMounts }}
         {{- toYaml . | nindent 8 }}
         {{- end }}
+    {{- with .Values.sidecars }}
+    {{- toYaml . | nindent 4 }}
+    {{- end }}
   volumes:
     - name: conf
       configMap:
@@ -127,6 +140,14 @@ spec:
     {{- if $volumes.hasLog }}
     - {name: {{ $volumes.log }}, emptyDir: {}}
     {{- end }}
+    {{- end }}
+    {{- if include "zooid.readsApi" . }}
+    - name: zooid-service-account
+      projected:
+        sources:
+          - serviceAccountToken: {path: token}
+          - configMap: {name: kube-root-ca.crt, items: [{key: ca.crt, path: ca.crt}]}
+          - downwardAPI: {items: [{path: namespace, fieldRef: {apiVersion: v1, fieldPath: metadata.namespace}}]}
     {{- end }}
     {{- with .Values.extraVolumes }}
     {{- toYaml . | nindent 4 }}

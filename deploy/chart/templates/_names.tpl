@@ -36,6 +36,11 @@ app.kubernetes.io/component: member
 {{ .Values.serviceAccount.name | default (include "zooid.name" .) }}
 {{- end }}
 
+{{- /* Values that were added after 0.1.1 need a default in the templates, because --reuse-values omits them. */}}
+{{- define "zooid.readsApi" -}}
+{{ if dig "kubernetesApi" "enabled" true .Values.AsMap }}true{{ end }}
+{{- end }}
+
 {{- /* OpenShift assigns user and group IDs from the range of the project, and rejects the default of this chart. */}}
 {{- define "zooid.podSecurityContext" -}}
 {{- $context := deepCopy (.Values.podSecurityContext | default dict) }}

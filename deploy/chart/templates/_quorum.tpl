@@ -32,3 +32,31 @@ Before it stops a pod, it waits for the higher ordinals to be ready, but not for
 {{- end }}
 {{- end }}
 {{- end }}
+
+{{- /* Rejects a scale-down that the running members cannot carry out. */}}
+{{- define "zooid.checkScaleDown" -}}
+{{- $name := include "zooid.name" . }}
+{{- $members := int .Values.replicaCount }}
+{{- $had := lookup "apps/v1" "StatefulSet" .Release.Namespace $name | dig "spec" "replicas" 0 | int }}
+{{- if and $members (lt $members $had) }}
+{{- $serves := false }}
+{{- $down := list }}
+{{- range $number := until $had }}
+{{- $pod := printf "%s-%d" $name $number }}
+{{- if include "zooid.isReady" (list $ $number) }}
+{{- $serves = true }}
+{{- range (lookup "v1" "Pod" $.Release.Namespace $pod).spec.containers }}
+{{- $readsApi := and (include "zooid.readsApi" $) (toJson .env | contains "ZOOID_SERVICE_ACCOUNT_DIR") }}
+{{- if and (eq .name "zooid") (or (not $readsApi) (regexMatch ":0\\.1\\.[01](@|$)" .image)) }}
+{{- fail (printf "replicaCount: %s cannot remove members, which needs Zooid 0.1.2 and kubernetesApi.enabled: upgrade to those first. Or run `kubectl exec %s-%d -- zooid leave` for each surplus pod, then `kubectl scale statefulset %s --replicas=%d`, and upgrade again" $pod $name (sub $had 1) $name $members) }}
+{{- end }}
+{{- end }}
+{{- else if lt $number $members }}
+{{- $down = append $down $pod }}
+{{- end }}
+{{- end }}
+{{- if and $serves (ge (mul (len $down) 2) $members) }}
+{{- fail (printf "replicaCount: %d would lose the quorum, because these pods are not ready: %s. Repair them first" $members (join ", " $down)) }}
+{{- end }}
+{{- end }}
+{{- end }}

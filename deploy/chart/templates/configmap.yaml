@@ -5,7 +5,7 @@ metadata:
   labels: {{- include "zooid.labels" . | nindent 4 }}
 data:
   # Pods read this only at startup, so changing the number restarts no pod.
-  members: {{ .Values.replicaCount | quote }}
+  members: {{ .Values.replicaCount | default 3 | quote }}
   zoo.cfg: |
     {{- include "zooid.zoo.cfg" . | nindent 4 }}
   {{- with .Values.backup.publicKeys }}

@@ -1,5 +1,6 @@
 {{- include "zooid.check" . }}
 {{- include "zooid.checkQuorum" . }}
+{{- include "zooid.checkScaleDown" . }}
 {{- $volumes := include "zooid.volumes" . | fromYaml }}
 apiVersion: apps/v1
 kind: StatefulSet
@@ -16,12 +17,16 @@ spec:
     matchLabels: {{- include "zooid.members" . | nindent 6 }}
   template: {{- include "zooid.member" . | nindent 4 }}
   {{- if .Values.persistence.enabled }}
+  {{- with .Values.persistentVolumeClaimRetentionPolicy }}
+  persistentVolumeClaimRetentionPolicy: {{- toYaml . | nindent 4 }}
+  {{- end }}
   volumeClaimTemplates:
     {{- $sizes := dict $volumes.data .Values.persistence.size }}
     {{- if $volumes.hasLog }}
     {{- $_ := set $sizes $volumes.log .Values.persistence.log.size }}
     {{- end }}
     {{- range $name, $size := $sizes }}
+    {{- include "zooid.checkSize" (list $ $name $size) }}
     - apiVersion: v1
       kind: PersistentVolumeClaim
       metadata:

@@ -4,7 +4,6 @@ import json
 import os
 import re
 import subprocess
-import threading
 from typing import Any
 
 import pytest
@@ -64,6 +63,16 @@ MADE: list[tuple[str, Object, dict[str, Any]]] = [
         POD + " securityContext fsGroup": 1000680000,
         "Pod zk-test spec securityContext runAsUser": None}),
     ("one member", {"replicaCount": 1}, {"PodDisruptionBudget zk": None, "ConfigMap zk data members": "1"}),
+    ("stopped", {"replicaCount": 0}, {"StatefulSet zk spec replicas": 0, "ConfigMap zk data members": "3"}),
+    ("no API access", {"kubernetesApi": {"enabled": False}}, {"Role zk-member": None, SERVER + " env 2": None, POD + " volumes 1": None}),
+    ("an existing account", {"serviceAccount": {"name": "own"}}, {
+        "RoleBinding zk-member subjects 0 name": "own", "Role zk-member rules 0 resourceNames": ["zk"]}),
+    ("cert-manager", {"certificate": {"issuerRef": {"name": "ca"}, "extraDnsNames": ["zk.example"]},
+                      "tls": {"clients": {"secretName": "a"}, "members": {"secretName": "b"}}}, {
+        "Certificate a spec dnsNames 5": "zk.example",
+        "Certificate b spec secretName": "b",
+        "Certificate b spec issuerRef": {"name": "ca"},
+        "Certificate b spec additionalOutputFormats": [{"type": "CombinedPEM"}]}),
     ("one of four", {"replicaCount": 4}, {"PodDisruptionBudget zk spec maxUnavailable": 1}),
     ("two of five", {"replicaCount": 5}, {"PodDisruptionBudget zk spec maxUnavailable": 2}),
     ("one of five", {"replicaCount": 5, "pdb": {"maxUnavailable": 1}}, {
@@ -88,8 +97,8 @@ MADE: list[tuple[str, Object, dict[str, Any]]] = [
     ("passwords, and a super user out of a secret", {
         "sasl": {"secretName": "logins", "clients": True}, "extraEnvVars": [SUPER]}, {
         SERVER + " env 2": {"name": "JVMFLAGS", "value": "-Djava.security.auth.login.config=/sasl/jaas.conf"},
-        SERVER + " env 3": SUPER,
-        SERVER + " env 4": None}),
+        SERVER + " env 4": SUPER,
+        SERVER + " env 5": None}),
     ("a password in a file", {"config": {"ssl.keyStore.passwordPath": "/tls/clients/password"}}, {
         CFG: re.compile("^ssl.keyStore.passwordPath=/tls/clients/password$", re.M)}),
     ("volumes of Bitnami's chart", {"persistence": {"claimsOf": "bitnami"}}, {
@@ -112,7 +121,9 @@ MADE: list[tuple[str, Object, dict[str, Any]]] = [
 ]
 
 REFUSED: list[tuple[Object, str]] = [
-    ({"replicaCount": 0}, "'/replicaCount': minimum: got 0, want 1"),
+    ({"replicaCount": 0, "persistence": {"enabled": False}}, "would delete all data"),
+    ({"replicaCount": 0, "persistentVolumeClaimRetentionPolicy": {"whenScaled": "Delete"}}, "would delete all data"),
+    ({"certificate": {"issuerRef": {"name": "ca"}}}, "TLS is not enabled"),
     ({"replicas": 3}, "'replicas' not allowed"),
     ({"pdb": {"maxUnavailable": 0}}, "'/pdb/maxUnavailable': minimum: got 0, want 1"),
     ({"pdb": {"minAvailable": 3}}, "'minAvailable' not allowed"),
@@ -268,42 +279,6 @@ def test_api_server_accepts_all_objects(cluster: Cluster) -> None:
             cluster.call("POST", path, one)
 
 
-@pytest.mark.full
-def test_scaling_down_removes_members_first(cluster: Cluster) -> None:
-    """Before the number goes down, those that go leave the list, the last one first."""
-    path = "/apis/apps/v1/namespaces/default/statefulsets/zk"
-    cluster.helm("install", "zk", CHART, "--set=replicaCount=5")
-    before = cluster.call("GET", path)
-    told: list[tuple[str, str, int]] = []
-    done = threading.Event()
-
-    def run_jobs() -> None:
-        """In the place of controllers and nodes."""
-        all_jobs = "/apis/batch/v1/namespaces/default/jobs"
-        while not done.wait(0.1):
-            for job in cluster.call("GET", all_jobs)["items"]:
-                if job.get("status", {}).get("succeeded"):
-                    continue
-                pod = job["spec"]["template"]["spec"]
-                claim = pod["volumes"][0]["persistentVolumeClaim"]["claimName"]
-                replicas = cluster.call("GET", path)["spec"]["replicas"]
-                told.append((" ".join(pod["containers"][0]["command"]), claim, replicas))
-                now = "2026-01-01T00:00:00Z"
-                ends = [{"type": kind, "status": "True"} for kind in ("SuccessCriteriaMet", "Complete")]
-                cluster.status("%s/%s" % (all_jobs, job["metadata"]["name"]), {
-                    "startTime": now, "completionTime": now, "succeeded": 1, "conditions": ends})
-    stand_in = threading.Thread(target=run_jobs, daemon=True)
-    stand_in.start()
-    cluster.helm("upgrade", "zk", CHART, "--set=replicaCount=3")
-    done.set()
-    stand_in.join()
-    command = "zooid leave --data-dir=/data --timeout=60"
-    same(told, [(command, "data-zk-4", 5), (command, "data-zk-3", 5)], "jobs, their volumes and the number of members")
-    after = cluster.call("GET", path)
-    same(after["spec"]["replicas"], 3, "replicas")
-    same(after["spec"]["template"], before["spec"]["template"], "pods, none of which restarts")
-
-
 RESTART = "--set=logLevel=debug"
 UPGRADES: list[tuple[str, list[str], str | None]] = [
     # One letter for each pod: ready, unready, or missing. Then the flags, and the refusal.
@@ -320,6 +295,8 @@ UPGRADES: list[tuple[str, list[str], str | None]] = [
     ("urrrr", [RESTART, "--set=replicaCount=3"], "restarting"),
     ("urrrr", ["--set=replicaCount=3"], None),
     ("uurrr", ["--set=replicaCount=3"], "replicaCount: 3 would lose the quorum"),
+    ("rrr", ["--set=replicaCount=1,kubernetesApi.enabled=false"], "cannot remove members"),
+    ("urr", ["--set=replicaCount=0"], None),
     ("rur", ["--set=replicaCount=2"], "replicaCount: 2 would lose the quorum"),
 ]
 
@@ -331,7 +308,7 @@ def test_upgrade_keeps_the_quorum(cluster: Cluster, pods: str, flags: list[str],
     cluster.helm("install", name, CHART, f"--set=replicaCount={len(pods)}")
     for number, state in enumerate(pods):
         if state != "-":
-            spec = {"serviceAccountName": name, "containers": [{"name": "zooid", "image": "zooid"}]}
+            spec = {"serviceAccountName": name, "containers": [{"name": "zooid", "image": "zooid", "env": [{"name": "ZOOID_SERVICE_ACCOUNT_DIR"}]}]}
             cluster.call("POST", path, {"metadata": {"name": f"{name}-{number}"}, "spec": spec})
             cluster.status(f"{path}/{name}-{number}", {"conditions": [{"type": "Ready", "status": str(state == "r")}]})
     upgrade = ["upgrade", name, CHART, "--reuse-values", "--no-hooks", *flags]

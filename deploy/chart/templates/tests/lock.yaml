@@ -11,7 +11,7 @@
 {{- $access = append $access (printf "-Djava.security.auth.login.config=/sasl/%s" .Values.sasl.file) }}
 {{- end }}
 {{- $lock := dict }}
-{{- range $who, $member := dict "first" 0 "last" (sub .Values.replicaCount 1) }}
+{{- range $who, $member := dict "first" 0 "last" (sub .Values.replicaCount 1 | max 0) }}
 {{- $server := printf "--server=%s-%d.%s:%d" (include "zooid.name" $) (int $member) (include "zooid.domain" $) $port }}
 {{- $_ := set $lock $who (concat (list "zooid" "lock" $server) $access) }}
 {{- end }}
