@@ -58,6 +58,20 @@ jobs:
         export ZOOID_RELEASED=/tmp/released/target/release/zooid
         interop/run soak seeds --minutes 60 --jobs 4 --seed "$((GITHUB_RUN_NUMBER * 1000000))" --logs target/soak
 
+  kubelet:
+    uses: ./.github/workflows/test.yml
+    with:
+      name: kubelet
+      script: |
+        git fetch --depth 1 origin 965cb20fdac0e06a53d6eae6f115740aa3150422
+        git worktree add /tmp/released FETCH_HEAD
+        (cd /tmp/released && cargo build --locked --release --package zooid-cli)
+        # Only a cgroup without processes can delegate its controllers. Processes that have exited cannot be moved.
+        mkdir /sys/fs/cgroup/job
+        xargs -n 1 </sys/fs/cgroup/cgroup.procs >/sys/fs/cgroup/job/cgroup.procs || true
+        echo +cpu +cpuset +io +memory +pids +hugetlb >/sys/fs/cgroup/cgroup.subtree_control
+        ZOOID_RELEASED=/tmp/released/target/release/zooid .ci/run kubelet
+
   previous-release:
     strategy:
       fail-fast: false

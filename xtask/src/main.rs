@@ -67,6 +67,7 @@ cargo xtask dist [--machine amd64|arm64]... [--out DIR]
     builds all release artifacts reproducibly: static binaries, images, Debian packages, wheels,
     manual pages, completions, SBOMs, checksums, in target/dist
     --binary FILE     packages this native binary instead of building one; omits the Python package
+    --only image      omits all other artifacts
     --build DIR       cargo's target directory, for comparing two builds
 
 cargo xtask demo kafka

@@ -81,6 +81,8 @@ impl Part {
     pub(crate) fn timeout_s(&self) -> u64 {
         match self.stage {
             Build | Background => LONG_TIMEOUT_S,
+            // It waits for dozens of rollouts, with the chart's own delays.
+            _ if self.name == "kubelet" => LONG_TIMEOUT_S,
             _ => TIMEOUT_S,
         }
     }
@@ -239,6 +241,8 @@ pub(crate) const PARTS: &[Part] = &[
         "HTTP commands, metrics, audit log and tools of Zooid and Java, in every role"),
     suite(Heavy, "recipes", JAVA,
         "Curator, kazoo and Zooid's recipes contending for the same locks under faults").after_build(),
+    suite(Heavy, "kubelet", &["java", "mvn", "go", "gcc", "ip", "nft", "unshare", "apt-get", "micromamba"],
+        "only by name: the image and the chart on a real kubelet, and their publication").only_by_name(),
     suite(Heavy, "spark", ISOLATED_JAVA,
         "only by name: Spark's standalone master failover during migration and leader kills").only_by_name(),
     suite(Heavy, "hadoop", ISOLATED_JAVA,

@@ -386,7 +386,14 @@ mod tests {
         omitted.retain(|name| !names(&[]).contains(name));
         assert_eq!(
             omitted,
-            ["spark", "hadoop", "solr", "clickhouse-replicas", "quick"]
+            [
+                "kubelet",
+                "spark",
+                "hadoop",
+                "solr",
+                "clickhouse-replicas",
+                "quick"
+            ]
         );
         assert!(names(&["solr"]).contains(&"solr"));
     }

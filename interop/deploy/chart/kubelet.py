@@ -1,13 +1,10 @@
 """What runs the pods of a cluster without nodes: it gives each an address, a name, volumes and a root of its own, asks
 whether it is ready, and ends it as its grace period says. It asks more often than the probes want it."""
 
-import base64
 import os
 import re
-import shutil
 import signal
 import subprocess
-import tempfile
 import threading
 import time
 import traceback
@@ -21,13 +18,10 @@ from .cluster import Cluster, Object
 
 PODS = "/api/v1/namespaces/default/pods"
 CLAIMS = "/api/v1/namespaces/default/persistentvolumeclaims"
-SECRETS = "/api/v1/namespaces/default/secrets"
 LOOK_EVERY_S = 0.2
 MOST_MISSED = 100
 """Answers in a row that a member may owe its liveness probe: less time than the chart gives it."""
 NODES = ["node-%d" % number for number in range(6)]
-NOWHERE = "nowhere"
-"""The tag of an image that no registry has."""
 
 ROOT = """
 set -e
@@ -59,9 +53,6 @@ class Pod(Container):
         spec = described["spec"]
         if "subdomain" in spec:
             NAMES["%s.%s.default.svc.cluster.local" % (spec["hostname"], spec["subdomain"])] = self.ip
-        self.left: list[Object] = [*spec.get("initContainers", []), *spec["containers"]]
-        self.files: dict[str, dict[str, bytes]] = {}
-        """What is in the volumes that show objects of the cluster."""
         self.mounts = self.volumes()
         self.ready = False
         self.missed = 0
@@ -83,46 +74,16 @@ class Pod(Container):
             os.makedirs(path, exist_ok=True)
             if "configMap" in volume:
                 data = self.kubelet.settings(volume["configMap"]["name"])
-                self.show(path, {item["path"]: data[item["key"]].encode() for item in volume["configMap"]["items"]})
-            if "secret" in volume:
-                self.show(path, self.kubelet.secret(volume["secret"]["secretName"]))
+                for item in volume["configMap"]["items"]:
+                    with open(os.path.join(path, item["path"]), "w") as file:
+                        file.write(data[item["key"]])
             os.chown(path, 1000, 1000)
             found[volume["name"]] = path
         return found
 
-    def show(self, path: str, files: dict[str, bytes]) -> None:
-        """As a kubelet does it: files are links through a link to a directory, and that link is replaced."""
-        if self.files.get(path) == files:
-            return
-        made = tempfile.mkdtemp(dir=path, prefix="..made_")
-        os.chmod(made, 0o755)
-        for name, content in files.items():
-            with open(os.path.join(made, name), "wb") as file:
-                file.write(content)
-        os.symlink(os.path.basename(made), os.path.join(path, "..data_tmp"))
-        before = os.path.join(path, "..data")
-        old = os.path.realpath(before) if os.path.exists(before) else None
-        os.rename(os.path.join(path, "..data_tmp"), before)
-        if old:
-            shutil.rmtree(old)
-        for name in files:
-            if not os.path.lexists(os.path.join(path, name)):
-                os.symlink(os.path.join("..data", name), os.path.join(path, name))
-        self.files[path] = files
-
-    def renew(self) -> None:
-        """Secrets that have changed. Settings do not, in the chart: pods restart for those."""
-        for volume in self.described["spec"].get("volumes", []):
-            if "secret" in volume:
-                self.show(self.mounts[volume["name"]], self.kubelet.secret(volume["secret"]["secretName"]))
-
     def begin(self) -> None:
-        """Its next container."""
-        container = self.left.pop(0)
+        container, = self.described["spec"]["containers"]
         variables = {"PATH": "/image"}
-        for source in container.get("envFrom", []):
-            secret = self.kubelet.secret(source["secretRef"]["name"])
-            variables.update({name: value.decode() for name, value in secret.items()})
         for one in container.get("env", []):
             source = one.get("valueFrom", {}).get("configMapKeyRef")
             value = self.kubelet.settings(source["name"])[source["key"]] if source else one.get("value", "")
@@ -151,25 +112,16 @@ class Pod(Container):
     def look(self) -> None:
         """What a kubelet finds and says."""
         now = "2026-01-01T00:00:00Z"
-        phase = "Running"
-        self.renew()
         if self.process is None:
             self.begin()
-        elif self.ended() and self.described["spec"]["restartPolicy"] == "Never":
-            code = self.process.returncode
-            self.kill()
-            if code == 0 and self.left:
-                self.begin()
-            else:
-                phase = "Failed" if code else "Succeeded"
         elif self.ended():
             require(False, lambda: "%r ended: %s" % (self, self.log_tail()))
         probe = self.described["spec"]["containers"][0].get("readinessProbe")
-        self.ready = phase == "Running" and (probe is None or self.inside(*probe["exec"]["command"]).returncode == 0)
+        self.ready = self.inside(*probe["exec"]["command"]).returncode == 0
         self.live()
         conditions = [{"type": kind, "status": str(self.ready), "lastTransitionTime": now} for kind in (
             "Ready", "ContainersReady")]
-        said = {"phase": phase, "podIP": self.ip, "podIPs": [{"ip": self.ip}], "startTime": now,
+        said = {"phase": "Running", "podIP": self.ip, "podIPs": [{"ip": self.ip}], "startTime": now,
                 "conditions": conditions}
         if said != self.last_said:
             self.kubelet.cluster.status(f"{PODS}/{self.name}", said)
@@ -213,8 +165,6 @@ class Kubelet(threading.Thread):
         self.pods: dict[str, Pod] = {}
         self.wrong: list[str] = []
         """What no pod may do."""
-        self.fewest = 99
-        """How many members were ready at the worst moment since somebody set this."""
         self.done = threading.Event()
         self.lost: set[str] = set()
         """Nodes that are off. Nobody has told the cluster."""
@@ -238,10 +188,6 @@ class Kubelet(threading.Thread):
     def settings(self, name: str) -> dict[str, str]:
         data: dict[str, str] = self.cluster.call("GET", "/api/v1/namespaces/default/configmaps/" + name)["data"]
         return data
-
-    def secret(self, name: str) -> dict[str, bytes]:
-        data = self.cluster.call("GET", f"{SECRETS}/{name}")["data"]
-        return {key: base64.b64decode(value) for key, value in data.items()}
 
     def run(self) -> None:
         while not self.done.wait(LOOK_EVERY_S):
@@ -276,12 +222,9 @@ class Kubelet(threading.Thread):
                     "apiVersion": "v1", "kind": "Binding", "metadata": {"name": name},
                     "target": {"kind": "Node", "name": node}})
             elif pod["status"]["phase"] not in ("Succeeded", "Failed"):
-                if pod["spec"]["containers"][0]["image"].endswith(":" + NOWHERE):
-                    continue
                 if uid not in self.pods:
                     self.pods[uid] = Pod(self, pod)
                 self.pods[uid].look()
-        self.fewest = min(self.fewest, len(self.ready()))
 
     def ready(self) -> dict[str, Pod]:
         """Members that serve."""

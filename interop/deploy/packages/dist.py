@@ -27,14 +27,17 @@ def build_xtask() -> None:
 
 def pack(config: pytest.Config, name: str) -> str:
     """Runs `xtask dist --binary` once for each `name`, and returns the output directory."""
-    folder = session_folder(config)
+    return pack_binary(ZOOID, session_folder(config), name)
+
+
+def pack_binary(source: str, folder: str, name: str, image_only: bool = False) -> str:
     binary, out = os.path.join(folder, "zooid"), os.path.join(folder, name)
     if not os.path.exists(os.path.join(out, "SHA256SUMS")):
         build_xtask()
-        for suffix in ("", "-kafka"):
+        for suffix in ("",) if image_only else ("", "-kafka"):
             if not os.path.exists(binary + suffix):
-                subprocess.run(["strip", "-o", binary + suffix, ZOOID + suffix], check=True)
-        command = [XTASK, "dist", "--binary", binary, "--out", out]
+                subprocess.run(["strip", "-o", binary + suffix, source + suffix], check=True)
+        command = [XTASK, "dist", "--binary", binary, "--out", out, *["--only", "image"] * image_only]
         done = subprocess.run(command, env=os.environ | XTASK_ENVIRONMENT, capture_output=True, text=True)
         require(done.returncode == 0, f"xtask dist: {done.stdout}{done.stderr}")
     return out

@@ -81,6 +81,7 @@ struct Plan {
     machines: Vec<Machine>,
     /// An existing binary to package instead of building one.
     binary: Option<PathBuf>,
+    is_image_only: bool,
     version: String,
     out: PathBuf,
     /// Cargo's target directory.
@@ -92,6 +93,7 @@ impl Plan {
         let mut plan = Plan {
             machines: Vec::new(),
             binary: None,
+            is_image_only: false,
             version: own_version()?,
             out: target().join("dist"),
             build: target().join("xtask/dist"),
@@ -104,6 +106,8 @@ impl Plan {
             match *word {
                 "--machine" => plan.machines.push(Machine::named(value)?),
                 "--binary" => plan.binary = Some(std::path::absolute(value)?),
+                "--only" if *value == "image" => plan.is_image_only = true,
+                "--only" => bail!("--only {value}: expected image"),
                 "--out" => plan.out = std::path::absolute(value)?,
                 "--build" => plan.build = std::path::absolute(value)?,
                 _ => bail!("dist: there is no option {word}"),
@@ -236,8 +240,11 @@ fn make(plan: &Plan, work: &Path, time: u64) -> Result<Vec<String>> {
             effort: if plan.binary.is_some() { "-1" } else { "-9" },
         };
         fs::create_dir_all(&pack.work)?;
-        made.push(archive::make(&pack, &fixed)?);
         made.push(image::make(&pack, &fixed)?);
+        if plan.is_image_only {
+            continue;
+        }
+        made.push(archive::make(&pack, &fixed)?);
         made.push(package::make(&pack, &linked)?);
         made.push(wheel::binaries(&pack, &fixed)?);
         if plan.binary.is_none() {
