@@ -65,20 +65,52 @@ jobs:
         export PYTEST_ADDOPTS=--deselect=storage/crash/test_disk_errors.py
         ZOOID=shipped/bin/zooid .ci/run crash differential ensemble
 
-  # Only this job can write to the repository, and it runs none of the project's code or dependencies.
+  # Only this job can write to the repository and the registry, and it runs none of the project's code or dependencies.
   publish:
     needs: [test-dynamic, test-static]
     runs-on: ubuntu-24.04
     timeout-minutes: 15
     permissions:
       contents: write
+      packages: write
+    env:
+      REGISTRY: ghcr.io
+    defaults:
+      run:
+        working-directory: dist
     steps:
+      - uses: actions/checkout@v5
+        with:
+          persist-credentials: false
+          sparse-checkout: deploy
       - uses: actions/download-artifact@v5
         with:
           name: dist
+          path: dist
       - run: sha256sum --check --strict SHA256SUMS
+      - name: Log in to the registry
+        env:
+          GH_TOKEN: ${{ github.token }}
+        run: |
+          buildah login --username "$GITHUB_ACTOR" --password-stdin "$REGISTRY" <<<"$GH_TOKEN"
+          helm registry login --username "$GITHUB_ACTOR" --password-stdin "$REGISTRY" <<<"$GH_TOKEN"
+      - name: Push the image and the chart
+        run: |
+          # A registry accepts only lowercase names.
+          owner=$REGISTRY/${GITHUB_REPOSITORY_OWNER,,} version=${GITHUB_REF_NAME#v}
+          sed -i "s|^  repository: zooid$|  repository: $owner/zooid|" ../deploy/chart/values.yaml
+          helm package ../deploy/chart
+          sha256sum "zooid-$version.tgz" >>SHA256SUMS
+          buildah manifest create release
+          for machine in amd64 arm64; do
+            buildah manifest add release "oci-archive:$PWD/zooid-$version-$machine-image.tar"
+          done
+          buildah manifest push --all release "docker://$owner/zooid:$version"
+          helm push "zooid-$version.tgz" "oci://$owner/charts"
+          printf '    %s\n' "docker pull $owner/zooid:$version" \
+            "helm install zk oci://$owner/charts/zooid --version $version" >../notes.md
       - name: Create a draft release
         env:
           GH_TOKEN: ${{ github.token }}
           GH_REPO: ${{ github.repository }}
-        run: gh release create "$GITHUB_REF_NAME" --draft --verify-tag --title "Zooid ${GITHUB_REF_NAME#v}" ./*
+        run: gh release create "$GITHUB_REF_NAME" --draft --verify-tag --title "Zooid ${GITHUB_REF_NAME#v}" --notes-file ../notes.md ./*

@@ -54,7 +54,7 @@ def test_only_the_publishing_job_can_write():
             permissions = job.get("permissions", workflow.get("permissions"))
             assert isinstance(permissions, dict), f"{file.name}: {name} does not list its permissions"
             writers += [(file.name, name, scope) for scope, access in permissions.items() if access == "write"]
-    assert writers == [("release.yml", "publish", "contents")]
+    assert writers == [("release.yml", "publish", "contents"), ("release.yml", "publish", "packages")]
 
 
 def load(name):
@@ -102,4 +102,5 @@ def test_every_suite_that_needs_a_release_is_scheduled():
     assert "ZOOID_RELEASED=" in script(job) and script(job).endswith(".ci/run ${{ matrix.suites }}\n")
     needed = {file.parent.name for file in Path(REPO).glob("interop/*/*/*.py") if "ZOOID_RELEASED" in file.read_text()}
     scheduled = {suite.replace("-", "_") for row in job["strategy"]["matrix"]["include"] for suite in row["suites"].split()}
-    assert scheduled == needed - {"workflows"}
+    assert re.search(r"ZOOID_RELEASED=\S+ \.ci/run kubelet$", script(load("nightly.yml")["jobs"]["kubelet"]))
+    assert scheduled | {"kubelet"} == needed - {"workflows"}
