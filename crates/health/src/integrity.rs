@@ -8,7 +8,7 @@ use zooid_model::id::HexId;
 use crate::ensemble::{MemberSample, member_name};
 use crate::finding::{Finding, Level};
 use crate::metrics::Metrics;
-use crate::observation::parse_data;
+use crate::observation::{Observation, parse_data};
 use crate::report::ProbeFailure;
 use crate::split_brain;
 use crate::survey::Survey;
@@ -31,6 +31,10 @@ impl Survey {
                 data.get_or_insert_default().state = state;
             }
             if let Some(mut data) = data {
+                if data.state == MemberDataState::Founding && self.must_join(member) {
+                    (data.state, data.cause) =
+                        (MemberDataState::Recovering, Some("empty".to_owned()));
+                }
                 (data.id, data.address) = (member.id, Some(member.address.clone()));
                 integrity.members.push(data);
             }
@@ -49,6 +53,13 @@ impl Survey {
             |group: &Vec<&MemberSample>| group.iter().map(|one| one.address.clone()).collect();
         integrity.groups = split_brain::groups(self).iter().map(addresses).collect();
         integrity
+    }
+
+    /// Whether an empty member depends on the data of others. It learns that itself only once it reaches them.
+    fn must_join(&self, member: &Observation) -> bool {
+        let is_uninitialised = member.own.as_ref().is_some_and(|it| it.is_uninitialised);
+        let mut zxids = self.members.iter().map(|one| one.zxid);
+        zxids.any(|zxid| zxid.map_or(is_uninitialised, |zxid| zxid > 0))
     }
 
     /// Returns the members that cannot take over from `id` even if they serve, each with the reason.
@@ -378,6 +389,21 @@ mod tests {
             (data.outcome, &data.findings),
             (CheckOutcome::Warning, &verdict.findings)
         );
+    }
+
+    #[test]
+    fn a_wiped_member_is_not_shown_as_founding() {
+        for (sample, is_uninitialised, expected) in [
+            (ensemble(), false, MemberDataState::Recovering),
+            (without_quorum(), true, MemberDataState::Recovering),
+            (without_quorum(), false, MemberDataState::Founding),
+        ] {
+            let mut survey = with_idle(sample, "founding", &[]);
+            let empty = &mut crate::survey::observations_mut(&mut survey)[0];
+            empty.zxid = Some(0);
+            empty.own.get_or_insert_default().is_uninitialised = is_uninitialised;
+            assert_eq!(survey.integrity().members[0].state, expected);
+        }
     }
 
     #[test]

@@ -34,6 +34,10 @@ pub fn backup_of(report: &crate::SelfReport) -> Option<&BackupReport> {
     report.backup.as_ref()
 }
 
+pub fn set_uninitialised(report: &mut crate::SelfReport, is_uninitialised: bool) {
+    report.is_uninitialised = is_uninitialised;
+}
+
 pub fn set_backup(report: &mut crate::SelfReport, backup: Option<BackupReport>) {
     report.backup = backup;
 }

@@ -49,6 +49,9 @@ pub struct SelfReport {
     /// `None` without a backup location, and from release 0.1.1.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) backup: Option<BackupReport>,
+    /// It is empty, and `db.autocreate=false` keeps it from founding an ensemble.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) is_uninitialised: bool,
     pub(crate) events: Vec<ServerEvent>,
     /// For each member that it has been in contact with: when that ended in Unix milliseconds, or `None` while it lasts.
     pub(crate) contacts: BTreeMap<i64, Option<i64>>,

@@ -4,13 +4,16 @@ use std::collections::BTreeMap;
 use std::sync::atomic::Ordering::Relaxed;
 
 use zooid_config::AdminHttps;
-use zooid_health::internal::{AccessReport, Observation, set_access, set_backup, set_history};
+use zooid_health::internal::{
+    AccessReport, Observation, set_access, set_backup, set_history, set_uninitialised,
+};
 use zooid_health::{
     FullReport, MemberSample, ProbeFailure, ReportRequest, SelfReport, ServerImplementation,
     ServerReport, Version,
 };
 use zooid_node::internal::{blocked_subjects, policy_state};
 use zooid_proto::path::CONFIG;
+use zooid_store::OsFileSystem;
 use zooid_zab::Role;
 
 use crate::admin::ask::CommandContext;
@@ -118,6 +121,10 @@ fn describe(server: &Server, is_administrator: bool) -> SelfReport {
     own.hides_traffic = !is_administrator && config.metrics.hottest > 0 && !config.shows_hottest();
     own.has_rejected_certificate = !server.security.rejected_reloads().is_empty();
     set_access(&mut own, access(server, is_administrator));
+    // A new database begins with an empty snapshot.
+    let is_uninitialised = seen.as_ref().is_some_and(|it| it.status.current_epoch == 0)
+        && (server.dirs.snapshots(&OsFileSystem)).is_ok_and(|all| all.is_empty());
+    set_uninitialised(&mut own, is_uninitialised);
     let backup = server.backup.as_ref();
     set_backup(
         &mut own,
