@@ -145,13 +145,15 @@ impl<G: Fn() -> Option<u64>> MemoryMonitor<G> {
         }
         // A member that synchronises holds a tree or a log that no estimate includes yet.
         if was_running && server.shared.is_running() {
-            let is_exhausted = usage.is_exhausted();
-            server.room.set_measured(usage.output_limit(), is_exhausted);
+            // Stalled readers go before any write is refused for their sake.
+            server
+                .room
+                .set_measured(usage.output_limit(), usage.free() < 0);
             set_measured_memory(
                 &server.shared,
                 usage.tree_limit(),
                 usage.watch_limit(),
-                is_exhausted,
+                usage.is_exhausted(),
             );
         }
         Some(usage.free())
@@ -176,7 +178,10 @@ impl<G: Fn() -> Option<u64>> MemoryMonitor<G> {
         self.min_overhead = self.min_overhead.min(usage.overhead());
         let tolerance = (usage.free_for_clients() / 4).max(MIN_PURGED_BYTES);
         let has_grown = usage.overhead() - self.min_overhead >= tolerance;
-        self.is_trim_due |= has_grown;
+        // Overhead that has been freed since does not shrink by itself, and must not hold an alarm.
+        let is_short = usage.free_for_clients() < usage.tree / 3;
+        let is_due = has_grown || is_short && self.purged_at.elapsed() >= PURGE_INTERVAL;
+        self.is_trim_due |= is_due;
         let trims = self.is_trim_due && Instant::now() >= self.next_trim;
         if trims {
             let start = Instant::now();
@@ -185,9 +190,7 @@ impl<G: Fn() -> Option<u64>> MemoryMonitor<G> {
             self.next_trim = start + start.elapsed() * TRIM_BACKOFF_FACTOR;
             self.is_trim_due = false;
         }
-        // Overhead that has been freed since does not shrink by itself, and must not hold an alarm.
-        let is_short = usage.free_for_clients() < usage.tree / 3;
-        let purges = has_grown || trims || is_short && self.purged_at.elapsed() >= PURGE_INTERVAL;
+        let purges = is_due || trims;
         if purges && let Some(release) = MEMORY_RELEASE.get() {
             release();
             self.purged_at = Instant::now();
