@@ -50,11 +50,10 @@ persistence:
   # Reuses the existing volumes of another chart: bitnami, cloudpirates or confluent.
   claimsOf: zooid
 
-# Retain or Delete.
 persistentVolumeClaimRetentionPolicy:
-  # After `helm uninstall`.
+  # With Delete, `helm uninstall` deletes the volumes of the current replicas.
   whenDeleted: Retain
-  # Delete also applies if the members could not be removed, and `kubectl scale --replicas=0` then deletes all data.
+  # Delete is refused: Kubernetes would also delete the volumes of members that could not leave.
   whenScaled: Retain
 
 # Secrets that contain ca.crt and one file with the certificate and its key (cert-manager's CombinedPEM format).

@@ -24,8 +24,11 @@
 {{- if and (.Values.certificate).issuerRef (not (or .Values.tls.clients.secretName .Values.tls.members.secretName)) }}
 {{- fail "certificate.issuerRef: TLS is not enabled; expected the name of the secret to create in tls.clients.secretName or tls.members.secretName" }}
 {{- end }}
-{{- if and (not $members) (or (not .Values.persistence.enabled) (eq ((.Values.persistentVolumeClaimRetentionPolicy).whenScaled | toString) "Delete")) }}
-{{- fail "replicaCount: 0 would delete all data; expected persistence.enabled, and Retain in persistentVolumeClaimRetentionPolicy.whenScaled" }}
+{{- if not (or $members .Values.persistence.enabled) }}
+{{- fail "replicaCount: 0 would delete all data; expected persistence.enabled" }}
+{{- end }}
+{{- if eq ((.Values.persistentVolumeClaimRetentionPolicy).whenScaled | toString) "Delete" }}
+{{- fail "persistentVolumeClaimRetentionPolicy.whenScaled: Delete loses data if members cannot leave, or at 0 replicas; expected Retain. Delete surplus claims with `kubectl delete pvc` once `zooid status` is Healthy" }}
 {{- end }}
 {{- $own := "^(dataDir|dataLogDir|clientPort|secureClientPort|dynamicConfigFile|reconfigEnabled|standaloneEnabled|admin.serverPort|ssl.(quorum.)?(keyStore|trustStore).location|backup.(place|keyFile)|server.[0-9]+)$" }}
 {{- range $key, $_ := .Values.config }}

@@ -122,7 +122,7 @@ MADE: list[tuple[str, Object, dict[str, Any]]] = [
 
 REFUSED: list[tuple[Object, str]] = [
     ({"replicaCount": 0, "persistence": {"enabled": False}}, "would delete all data"),
-    ({"replicaCount": 0, "persistentVolumeClaimRetentionPolicy": {"whenScaled": "Delete"}}, "would delete all data"),
+    ({"persistentVolumeClaimRetentionPolicy": {"whenScaled": "Delete"}}, "Delete loses data"),
     ({"certificate": {"issuerRef": {"name": "ca"}}}, "TLS is not enabled"),
     ({"replicas": 3}, "'replicas' not allowed"),
     ({"pdb": {"maxUnavailable": 0}}, "'/pdb/maxUnavailable': minimum: got 0, want 1"),
