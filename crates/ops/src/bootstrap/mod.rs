@@ -194,7 +194,7 @@ async fn negotiate(
             match set.ordinals_in_use().await {
                 Ok(count) => peers.options.initial_members = count.clamp(configured, MAX_MEMBERS),
                 Err(error) => missing.push(format!(
-                    "the Kubernetes API ({error}; allow access, or set kubernetesApi.enabled=false in the chart)"
+                    "the Kubernetes API ({error}; allow access, or reinstall the chart with kubernetesApi.enabled=false)"
                 )),
             }
         }
