@@ -129,6 +129,22 @@ def test_followers_recognise_a_backup_that_an_idle_leader_starts(backup, folder)
         eventually(lambda: report(ensemble.members[1])["unknown_seconds"] is None, "the follower sees the backup", 30)
 
 
+@pytest.mark.full
+def test_an_emptied_location_gets_no_second_timeline(backup, folder):
+    ensemble = ensemble_with(folder, backup.settings)
+    one, *others = ensemble.members
+    # The others notice the loss before the writer does.
+    one.settings["backup.intervalInSeconds"] = 3
+    with ensemble:
+        backup.begin(*ensemble.members)
+        [mark] = Path(backup.place).glob("archive-1/*/mark")
+        written = mark.stat().st_mtime
+        eventually(lambda: mark.stat().st_mtime > written, "the writer ends a round")
+        os.rename(backup.place, f"{folder}/away")
+        backup.reaches(write(others[0], "/later"))
+        assert [line["timeline"] for line in backup.listed()] == [mark.parent.name]
+
+
 def test_a_backup_that_never_worked_is_unknown(backup, folder):
     Path(backup.place).touch()
     with ensemble_with(folder, backup.settings) as ensemble:

@@ -1,7 +1,7 @@
 //! Runs the rounds of the backup, and finds or starts the ensemble's timeline.
 
 use super::round::{Context, Outcome, Round};
-use super::selection::{ExcludedTimeline, LocalHistory, end_of, is_active};
+use super::selection::{ExcludedTimeline, LocalHistory, end_of, entry, is_active};
 use super::snapshots::SnapshotArchiver;
 use super::succession::{Peers, may_write, named};
 use super::tracked::TrackedTimeline;
@@ -17,6 +17,8 @@ pub(super) struct Archiver {
     pub(super) context: Context,
     /// `None` while this server searches for its ensemble's timeline.
     tracked: Option<TrackedTimeline>,
+    /// The timeline that was last superseded or removed.
+    previous: Option<Timeline>,
     excluded: Vec<ExcludedTimeline>,
     /// Since when it has left the start of a timeline to other members, in monotonic milliseconds.
     deferred_since_ms: Option<i64>,
@@ -31,6 +33,7 @@ impl Archiver {
         Archiver {
             context,
             tracked: None,
+            previous: None,
             excluded: Vec::new(),
             deferred_since_ms: None,
             first_epoch: None,
@@ -103,7 +106,9 @@ impl Archiver {
             first_epoch: self.first_epoch,
         };
         if self.tracked.is_none() {
-            self.tracked = round.search(&mut self.deferred_since_ms).await?;
+            self.tracked = round
+                .search(self.previous.as_ref(), &mut self.deferred_since_ms)
+                .await?;
         }
         let Some(tracked) = &mut self.tracked else {
             return Ok(());
@@ -111,7 +116,7 @@ impl Archiver {
         self.deferred_since_ms = None;
         match tracked.advance(round).await? {
             Outcome::Keep => return Ok(()),
-            Outcome::Search => {}
+            Outcome::Search => self.previous = Some(tracked.timeline.clone()),
             Outcome::Abandon { until_zxid } => {
                 let timeline = tracked.timeline.clone();
                 tracing::warn!(
@@ -135,6 +140,7 @@ impl Round<'_> {
     /// Finds this ensemble's timeline, or starts one if that is this member's turn.
     async fn search(
         self,
+        previous: Option<&Timeline>,
         deferred_since_ms: &mut Option<i64>,
     ) -> Result<Option<TrackedTimeline>, BackupError> {
         let Context {
@@ -179,8 +185,12 @@ impl Round<'_> {
             && peers.have_no_transaction();
         metrics.restorable(if is_empty { self.now.wall_ms } else { 0 });
         metrics.progress().gap_end_ms = None;
+        // After the location was emptied, the writer stores its timeline again.
+        let may_return =
+            previous.is_some_and(|it| entry(&catalog, it).is_none() && peers.vouch_for(it));
         // An undecided timeline may yet reach this member's log, or the log may reach it.
-        let waits = peers.waits(None, undecided.is_empty()) + i64::from(!undecided.is_empty());
+        let waits = peers.waits(None, undecided.is_empty())
+            + i64::from(may_return || !undecided.is_empty());
         if !self.may_write
             || is_empty
             || self.defers(deferred_since_ms, waits)
