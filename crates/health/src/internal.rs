@@ -16,6 +16,7 @@ pub use crate::finding::merge;
 pub use crate::integrity::{explain_data_fault, unexplained_failure};
 pub use crate::observation::Observation;
 pub use crate::report::{STARTING_QUERY, STARTING_REPLY};
+pub use crate::resources::has_capacity_alarm;
 pub use crate::self_report::{AccessReport, BackupReport};
 pub use crate::survey::{SurveyBuilder, observations_mut};
 pub use crate::whitelist::refused_words;

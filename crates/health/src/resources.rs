@@ -139,6 +139,13 @@ pub(crate) fn tree_usage(report: &ServerReport) -> Option<(i64, i64)> {
     Some((used.saturating_mul(100).checked_div(limit)?, limit))
 }
 
+/// Whether the server refuses writes for lack of memory or disk space.
+pub fn has_capacity_alarm(report: &ServerReport) -> bool {
+    ["memory", "disk"]
+        .iter()
+        .any(|it| is_set(report, "capacity_alarm", it))
+}
+
 pub(crate) fn memory(report: &ServerReport) -> Vec<Problem> {
     const ADVICE: &str = "find the data with zooid top or zooid du, then delete nodes or add memory (docs/guides/capacity.md)";
     let alarm = is_set(report, "capacity_alarm", "memory")

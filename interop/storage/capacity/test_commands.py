@@ -51,6 +51,17 @@ def limit(server, *words):
     assert code == 0, said
 
 
+@pytest.mark.full
+def test_link_status_names_the_targets_alarm(pair, start):
+    source, target = pair
+    arrives(link(start, source, target, "running"), target.client(), "/running")
+    leak(target.client())
+    source.client().create("/app/during")
+    command = "link", "status", "--to", target.connect_string
+    eventually(lambda: "the target has a capacity alarm" in zooid(*command)[1], "the status names the alarm")
+    assert zooid(*command)[0] == 1
+
+
 def test_an_alarm_ends_no_command(pair, start, folder):
     source, target = pair
     client, server = target.client(), ("--server", target.connect_string)

@@ -6,15 +6,18 @@ use std::process::ExitCode;
 use clap::Args;
 use serde::Serialize;
 use serde_json::Value;
+use zooid_health::internal::has_capacity_alarm;
 use zooid_link::status::{self, LinkCondition, LinkStatus, WriteFence};
 use zooid_model::id::HexId;
 use zooid_model::link::Problems;
+use zooid_ops::internal::locate::first_serving;
+use zooid_options::Connection;
 use zooid_subtree::display::json_line;
 
 use super::print::timestamp;
 use super::{TargetArgs, exit_code, with_session};
 use crate::executor;
-use crate::output::print;
+use crate::output::{print, print_error};
 use crate::text::{ColumnAlignment, shown, table};
 
 /// Show the state, lag and conflicts of the links to a target.
@@ -97,7 +100,24 @@ pub(super) fn run(args: &StatusArgs) -> anyhow::Result<ExitCode> {
     } else {
         print(&(text(&links) + &fences.iter().map(fence_line).collect::<String>()))?;
     }
-    Ok(exit_code(links.iter().all(LinkStatus::is_healthy)))
+    let is_behind =
+        |it: &LinkStatus| !it.has_ended && (!it.is_healthy() || it.state.lag().transactions > 0);
+    let is_refused = links.iter().any(is_behind) && executor::block_on(has_alarm(&connection))?;
+    if is_refused {
+        print_error(
+            "zooid: the target has a capacity alarm, so its links wait and their state may be outdated: run `zooid status` there",
+        );
+    }
+    Ok(exit_code(
+        !is_refused && links.iter().all(LinkStatus::is_healthy),
+    ))
+}
+
+/// A link cannot record an alarm, because that write is refused too.
+async fn has_alarm(target: &Connection) -> bool {
+    let member = first_serving(&target.servers, target.security.tls.as_ref()).await;
+    let report = member.ok().and_then(|it| it.sample.report.ok());
+    report.is_some_and(|it| has_capacity_alarm(&it))
 }
 
 fn json(link: &LinkStatus) -> LinkJson<'_> {
