@@ -142,7 +142,7 @@ impl Target {
         let id = ensemble_id(&client).await?;
         if id == options.from {
             bail!(
-                "source and target have the same ID ({id}): if the target was restored from a backup of the source, delete /zooid/id in the target so that it gets a new one"
+                "source and target have the same ID ({id}): check that the options name two different ensembles. Only if the target was restored from a backup of the source, delete /zooid/id in the target so that it gets a new one"
             );
         }
         let node = trust.prepare(&client, &options.name).await?;

@@ -95,7 +95,9 @@ fn explain(error: zooid_client::Error, change: &Reconfig<'_>) -> ShellError {
             )
         }
         (Some(ErrorCode::BadArguments), Some(Member { id, .. })) => {
-            format!("server.{id} has no client port: end its line with one, such as ;2181")
+            format!(
+                "server.{id} has no client port: end its line with one, such as ;2181. If the other lines have none, use -members or `zooid member add`"
+            )
         }
         _ => return error.into(),
     };
