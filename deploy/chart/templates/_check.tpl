@@ -28,7 +28,7 @@
 {{- fail "replicaCount: 0 would delete all data; expected persistence.enabled" }}
 {{- end }}
 {{- if eq ((.Values.persistentVolumeClaimRetentionPolicy).whenScaled | toString) "Delete" }}
-{{- fail "persistentVolumeClaimRetentionPolicy.whenScaled: Delete loses data if members cannot leave, or at 0 replicas; expected Retain. Delete surplus claims with `kubectl delete pvc` once `zooid status` is Healthy" }}
+{{- fail "persistentVolumeClaimRetentionPolicy.whenScaled: Delete loses data if members cannot leave, or at 0 replicas; expected Retain. Delete surplus claims with `kubectl delete pvc` once `zooid status` no longer lists their members" }}
 {{- end }}
 {{- $own := "^(dataDir|dataLogDir|clientPort|secureClientPort|dynamicConfigFile|reconfigEnabled|standaloneEnabled|admin.serverPort|ssl.(quorum.)?(keyStore|trustStore).location|backup.(place|keyFile)|server.[0-9]+)$" }}
 {{- range $key, $_ := .Values.config }}

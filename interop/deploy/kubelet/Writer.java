@@ -16,7 +16,8 @@ public class Writer {
     private static final int WRITE_INTERVAL_MS = 100;
 
     public static void main(String[] args) throws Exception {
-        CuratorFramework client = CuratorFrameworkFactory.newClient(args[0], new RetryForever(WRITE_INTERVAL_MS));
+        CuratorFramework client = CuratorFrameworkFactory.builder().connectString(args[0])
+                .retryPolicy(new RetryForever(WRITE_INTERVAL_MS)).ensembleTracker(Boolean.getBoolean("ensembleTracker")).build();
         client.getConnectionStateListenable().addListener((ignored, state) -> require(state != ConnectionState.LOST, "lost the session"));
         client.start();
         String root = client.create().withMode(CreateMode.PERSISTENT_SEQUENTIAL).forPath("/writer-");

@@ -29,8 +29,8 @@ def test_upgrade_from_the_last_release(release, folder, fails):
     release.install(chart=f"{folder}/deploy/chart")
     release.await_members(3)
     assert RELEASED_VERSION in zooid("zk-0", "--version")
-    # That release sends Curator to the pods' names.
-    with release.writing(outside=False):
+    # That release lists the pods' client addresses, so the chart reference requires this setting.
+    with release.writing(tracks_ensemble=False):
         with pytest.raises(Failure, match="cannot remove members"):
             release.scale(1, "helm")
         if fails:
@@ -55,6 +55,18 @@ def test_upgrade_from_the_last_release(release, folder, fails):
             assert versions() == [RELEASED_VERSION] * 3
 
 
+def guide_commands(marker):
+    blocks = re.findall(r"```sh\n(.*?)```", Path(REPO, "docs/guides/kubernetes.md").read_text(), re.S)
+    return next(block for block in blocks if marker in block)
+
+
+def test_recovery_from_one_volume(zk):
+    zooid("zk-1", "create", "/kept", "data")
+    run("sh", "-ec", guide_commands("run recover").replace("IMAGE", f"zooid:{zk.node.version}"))
+    zk.await_members(3)
+    assert zk.read("zk-0", "/kept") == b"data"
+
+
 def test_deleted_volume_eviction_and_restart_of_all_pods(zk):
     def evict(pod):
         eviction = '{"apiVersion": "policy/v1", "kind": "Eviction", "metadata": {"name": "%s"}}' % pod
@@ -64,8 +76,7 @@ def test_deleted_volume_eviction_and_restart_of_all_pods(zk):
     with zk.writing():
         run("helm", "test", "zk")
         volume = zk.volume("zk-1")
-        guide = Path(REPO, "docs/guides/kubernetes.md").read_text()
-        run("sh", "-ec", re.search(r"## A lost volume\s+```sh\n(.*?)```", guide, re.S)[1])
+        run("sh", "-ec", guide_commands("data-zk-1 --wait"))
         zk.await_members(3)
         assert zk.volume("zk-1") != volume and zk.read("zk-1", "/kept") == b"data"
         poll(lambda: get("pdb", "zk")["status"]["disruptionsAllowed"], "the budget allows a drain")
@@ -122,7 +133,7 @@ def test_further_containers_and_volume_retention(release):
     with release.writing():
         release.scale(1)
         release.await_members(1)
-        assert zooid("zk-0", "status").startswith("Healthy")
+        assert zooid("zk-0", "member", "list", "-c", "/conf/zoo.cfg").count(":3888") == 1
         run("kubectl", "delete", "pvc", "data-zk-1", "data-zk-2")
         release.scale(3)
         release.await_members(3)
