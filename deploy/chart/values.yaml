@@ -51,7 +51,7 @@ persistence:
   claimsOf: zooid
 
 persistentVolumeClaimRetentionPolicy:
-  # With Delete, `helm uninstall` deletes the volumes of the current replicas.
+  # With Delete, `helm uninstall` deletes the volumes.
   whenDeleted: Retain
   # Delete is refused: Kubernetes would also delete the volumes of members that could not leave.
   whenScaled: Retain

@@ -70,7 +70,7 @@
 {{- else if and (eq .metadata.name $claim) (gt $growth 0) }}
 {{- $kubectl := printf "kubectl --namespace %s" $root.Release.Namespace }}
 {{- $patch := dict "spec" (dict "resources" (dict "requests" (dict "storage" $size))) | toJson }}
-{{- fail (printf "persistence: a StatefulSet cannot change its %s volumes from %s to %s. Enlarge them with `%s get pvc -o name | grep -E '/%s-%s-[0-9]+$' | xargs %s patch -p '%s'`, run `%s delete statefulset %s --cascade=orphan`, which keeps the pods, and repeat this upgrade. See docs/guides/kubernetes.md#enlarge-the-volumes" $claim $had $size $kubectl $claim $name $kubectl $patch $kubectl $name) }}
+{{- fail (printf "persistence: a StatefulSet cannot change its %s volumes from %s to %s. Enlarge them with `%s get pvc -o name | grep -E '/%s-%s-[0-9]+$' | xargs %s patch -p '%s'`, run `%s delete statefulset %s --cascade=orphan`, which keeps the pods, and repeat this upgrade with --set replicaCount=%d. See docs/guides/kubernetes.md#enlarge-the-volumes" $claim $had $size $kubectl $claim $name $kubectl $patch $kubectl $name (int $running.spec.replicas)) }}
 {{- end }}
 {{- end }}
 {{- end }}

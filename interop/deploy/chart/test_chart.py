@@ -124,6 +124,7 @@ REFUSED: list[tuple[Object, str]] = [
     ({"replicaCount": 0, "persistence": {"enabled": False}}, "would delete all data"),
     ({"persistentVolumeClaimRetentionPolicy": {"whenScaled": "Delete"}}, "Delete loses data"),
     ({"certificate": {"issuerRef": {"name": "ca"}}}, "TLS is not enabled"),
+    ({"replicaCount": None}, "replicaCount"),
     ({"replicas": 3}, "'replicas' not allowed"),
     ({"pdb": {"maxUnavailable": 0}}, "'/pdb/maxUnavailable': minimum: got 0, want 1"),
     ({"pdb": {"minAvailable": 3}}, "'minAvailable' not allowed"),
