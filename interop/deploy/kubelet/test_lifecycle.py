@@ -60,8 +60,22 @@ def guide_commands(marker):
     return next(block for block in blocks if marker in block)
 
 
-def test_recovery_from_one_volume(zk):
+def test_outdated_volume_serves_only_after_a_recovery(zk):
     zooid("zk-1", "create", "/kept", "data")
+    # zk-1 misses its removal, and its volume then looks like the last one of three voters.
+    volume = zk.volume("zk-1")
+    (volume / "myid").write_text("invalid")
+    run("kubectl", "delete", "pod", "zk-1")
+    zk.scale(1)
+    zk.await_members(1)
+    (volume / "myid").write_text("2")
+    run("kubectl", "delete", "pvc/data-zk-0", "pvc/data-zk-2", "pod/zk-0")
+    zk.scale(3)
+    await_log("zk-2", "membership is active")
+    await_log("zk-0", r"(?m)may be outdated.*lost-volume\)$")
+    for pod in names("pods"):
+        with pytest.raises(Failure):
+            zooid(pod, "ready")
     run("sh", "-ec", guide_commands("run recover").replace("IMAGE", f"zooid:{zk.node.version}"))
     zk.await_members(3)
     assert zk.read("zk-0", "/kept") == b"data"
@@ -196,7 +210,7 @@ def bitnami_stateful_set():
                  "ZOO_SYNC_LIMIT": "5", "ZOO_SERVERS": servers, "ZOO_ENABLE_AUTH": "no", "ZOO_HEAP_SIZE": "1024",
                  "ALLOW_ANONYMOUS_LOGIN": "yes"}
     container = {
-        "name": "zookeeper", "image": "replaced", "command": ["/scripts/setup.sh"],
+        "name": "zookeeper", "image": "replaced", "imagePullPolicy": "Never", "command": ["/scripts/setup.sh"],
         "livenessProbe": {"exec": {"command": ["bash", "-ec", "healthcheck.sh"]}, "periodSeconds": 10},
         "readinessProbe": {"exec": {"command": ["bash", "-ec", "healthcheck.sh"]}, "periodSeconds": 10},
         "env": [{"name": key, "value": value} for key, value in variables.items()],

@@ -1,6 +1,8 @@
 """Runs the steps of the release workflow's `publish` job against a registry on loopback, and installs the result."""
 
+import base64
 import hashlib
+import http.client
 import json
 import os
 import shutil
@@ -51,6 +53,7 @@ def test_published_release_installs(release, folder):
         "GITHUB_REPOSITORY_OWNER": "Owner", "GITHUB_REF_NAME": f"v{version}",
         "CONTAINERS_STORAGE_CONF": f"{folder}/storage.conf", "REGISTRY_AUTH_FILE": f"{folder}/auth.json"}
 
+    Path(folder, "auth.json").write_text("{}")
     dist.mkdir()
     shutil.copy(release.node.images[version], dist)
     # The other architecture's image is empty, so a node that pulls the wrong one fails.
@@ -69,7 +72,10 @@ def test_published_release_installs(release, folder):
     sums = {f"{hashlib.sha256((dist / name).read_bytes()).hexdigest()}  {name}" for name in attached - {"SHA256SUMS"}}
     assert sums == set((dist / "SHA256SUMS").read_text().splitlines())
     pull, install = (line.split() for line in Path(folder, "notes.md").read_text().splitlines())
-    index = json.loads(run("buildah", "manifest", "inspect", pull[-1], env=env))
+    registry, login = http.client.HTTPSConnection(REGISTRY, timeout=60), base64.b64encode(f"{USER}:{PASSWORD}".encode())
+    accepted = "application/vnd.oci.image.index.v1+json, application/vnd.docker.distribution.manifest.list.v2+json"
+    registry.request("GET", f"/v2/owner/zooid/manifests/{version}", headers={"Authorization": b"Basic " + login, "Accept": accepted})
+    index = json.load(registry.getresponse())
     assert [image["platform"]["architecture"] for image in index["manifests"]] == ["amd64", "arm64"]
 
     run("kubectl", "create", "secret", "docker-registry", "registry", f"--from-file=.dockerconfigjson={folder}/auth.json")

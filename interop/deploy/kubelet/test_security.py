@@ -59,8 +59,8 @@ def test_secured_ensemble_scales_and_rotates_its_secrets(release):
             release.scale(count)
             release.await_members(count)
             if count == 3:
-                # The next step then removes the leader.
-                run("kubectl", "delete", "pod", "zk-0")
+                # The next step then removes the leader. The empty pod must recognise a quorum through TLS.
+                run("kubectl", "delete", "pvc/data-zk-0", "pod/zk-0")
                 release.await_members(count)
     before = uids()
     set_secret("zk-logins", logins("second"))
