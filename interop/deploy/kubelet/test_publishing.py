@@ -1,4 +1,4 @@
-"""Runs the steps of the release workflow's `publish` job against a registry on loopback, and installs the result."""
+"""Runs the steps of the release workflow's `publish` job against a local registry, and installs the result."""
 
 import base64
 import hashlib
@@ -16,11 +16,12 @@ from harness.expect import eventually
 from harness.process import Process
 from harness.server import REPO
 
-from .node import get, run
+from .node import ADDRESS, get, run
 
 pytestmark = [pytest.mark.namespaces, pytest.mark.java]
 
-REGISTRY = "127.0.0.1:5000"
+# containerd would not use TLS with 127.0.0.1.
+REGISTRY = f"{ADDRESS}:5000"
 USER, PASSWORD, PASSWORD_HASH = "actor", "token", "$2b$04$sYISXXiCBMLrvr8.r5nwOOtTb.lC9J3xRDnBJArUzvOPrISX8/Yie"
 
 
