@@ -292,7 +292,11 @@ async fn list_backups(
         }
     };
     let Some(at) = at else {
-        let members = state.members.show(&context.api.server, false).await.ensemble;
+        let members = state
+            .members
+            .show(&context.api.server, false)
+            .await
+            .ensemble;
         let mut findings = members.warnings.into_iter().chain(members.notes);
         let finding = findings.find(|it| it.about == "backup");
         let finding = finding.map(|it| format!("{}: {}", it.text, it.advice));
