@@ -29,8 +29,7 @@ def test_upgrade_from_the_last_release(release, folder, fails):
     release.install(chart=f"{folder}/deploy/chart")
     release.await_members(3)
     assert RELEASED_VERSION in zooid("zk-0", "--version")
-    # That release lists the pods' client addresses, so the chart reference requires this setting.
-    with release.writing(tracks_ensemble=False):
+    with release.writing():
         with pytest.raises(Failure, match="cannot remove members"):
             release.scale(1, "helm")
         if fails:
@@ -46,6 +45,8 @@ def test_upgrade_from_the_last_release(release, folder, fails):
         release.await_members(3)
         poll(lambda: ";" not in release.membership(), "the client ports leave the membership")
         assert release.node.version in zooid("zk-0", "--version")
+    # After a rollback, the members list the pods' client addresses again, so the chart reference requires this setting.
+    with release.writing(tracks_ensemble=fails):
         if fails:
             release.scale(1)
             release.await_members(1)
