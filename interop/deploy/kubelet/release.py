@@ -149,14 +149,16 @@ class Release:
         return {"ca.crt": (folder / "ca.pem").read_text(), "tls-combined.pem": (folder / f"{SERVICE}.pem").read_text()}
 
     @contextlib.contextmanager
-    def writing(self, tls: bool = False, login: tuple[str, str] | None = None, tracks_ensemble: bool = True) -> Iterator[None]:
+    def writing(
+        self, tls: bool = False, login: tuple[str, str] | None = None, tracks_ensemble: bool = True, outside: bool = True
+    ) -> Iterator[None]:
         """Runs Curator against the service, and fails if it loses a write or its session.
 
-        Like a client outside the cluster, it resolves only the service's name."""
+        A client `outside` the cluster resolves only the service's name."""
         writer = Process(tempfile.mkdtemp(dir=self.folder, prefix="writer-"))
         hosts, jaas = Path(writer.folder, "hosts"), Path(writer.folder, "jaas.conf")
         hosts.write_text(f"{get('service', 'zk')['spec']['clusterIP']} {SERVICE}\n127.0.0.1 localhost\n")
-        flags = [f"-Djdk.net.hosts.file={hosts}", f"-DensembleTracker={tracks_ensemble}"]
+        flags = [f"-Djdk.net.hosts.file={hosts}"] * outside + [f"-DensembleTracker={tracks_ensemble}"]
         if tls:
             flags += ["-Dzookeeper.client.secure=true", "-Dzookeeper.clientCnxnSocket=org.apache.zookeeper.ClientCnxnSocketNetty",
                       f"-Dzookeeper.ssl.keyStore.location={self.folder}/ca/app.pem",
@@ -176,5 +178,6 @@ class Release:
         await_write()
         writer.child.communicate(b"\n", timeout=ROLLOUT_TIMEOUT_S)
         require(writer.child.returncode == 0, writer.log_tail)
-        same(set(re.findall(r"wrote \d+ to (\S+)", writer.log())), {server}, "Curator's connect strings")
+        if outside:
+            same(set(re.findall(r"wrote \d+ to (\S+)", writer.log())), {server}, "Curator's connect strings")
         note(re.findall(r"verified \d+ writes", writer.log())[0])

@@ -29,7 +29,8 @@ def test_upgrade_from_the_last_release(release, folder, fails):
     release.install(chart=f"{folder}/deploy/chart")
     release.await_members(3)
     assert RELEASED_VERSION in zooid("zk-0", "--version")
-    with release.writing():
+    # That release sends Curator to the pods' names.
+    with release.writing(outside=False):
         with pytest.raises(Failure, match="cannot remove members"):
             release.scale(1, "helm")
         if fails:
