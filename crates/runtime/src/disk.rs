@@ -4,6 +4,7 @@
 #[doc(hidden)]
 pub use crate::compat::disk::*;
 use crate::inbox::{CoreMessage, CoreSender, MemberInput};
+use crate::memory::MEMORY_RELEASE;
 use crate::platform;
 use crate::reclaim::{RoomMaker, SpaceReclaimer};
 use crate::scrub::Scrubber;
@@ -30,8 +31,6 @@ const REPAIR_BACKOFF_FACTOR: u32 = 10;
 
 /// The workers finish a longer batch, because applying it on the log thread would delay the next sync.
 const MAX_INLINE_BYTES: u64 = 64 << 10;
-
-pub(crate) static MEMORY_RELEASE: OnceLock<fn()> = OnceLock::new();
 
 /// Registers the global allocator's function for [`Disk::set_memory_release`]. Call it before a
 /// server starts.

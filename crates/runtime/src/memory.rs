@@ -2,9 +2,12 @@
 //! limit, so buffers for slow readers must stay well below it.
 
 use crate::platform;
-use std::sync::LazyLock;
+use std::sync::{LazyLock, OnceLock};
 use zooid_config::Extensions;
 use zooid_node::capacity::default_max_tree_bytes;
+
+/// The allocator's function that returns freed memory to the system.
+pub(crate) static MEMORY_RELEASE: OnceLock<fn()> = OnceLock::new();
 
 /// Returns `wanted` bytes, capped at `1 / parts` of the memory limit.
 pub fn at_most(wanted: usize, parts: u64) -> usize {
@@ -25,7 +28,7 @@ const MIN_RELEASED_BYTES: usize = 8 << 20;
 /// memory to the tree and to other clients, whose threads could not reuse it.
 pub(crate) fn release_freed(bytes: usize) {
     if bytes >= MIN_RELEASED_BYTES
-        && let Some(&release) = crate::disk::MEMORY_RELEASE.get()
+        && let Some(&release) = MEMORY_RELEASE.get()
     {
         tokio::task::spawn_blocking(release);
     }

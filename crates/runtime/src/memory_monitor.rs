@@ -3,7 +3,7 @@
 //! Their estimates bound them between two measurements. Each measurement corrects for everything that
 //! the estimates omit, such as fragmentation, caches and connections.
 
-use crate::disk::MEMORY_RELEASE;
+use crate::memory::MEMORY_RELEASE;
 use crate::platform;
 use crate::state::Server;
 use std::sync::Arc;

@@ -13,6 +13,7 @@ const CLI: &str = "crates/cli/src/";
 const CLI_SHARED: &[&str] = &[
     "admin_args",
     "advice",
+    "allocator",
     "context_update",
     "ensemble",
     "executor",
