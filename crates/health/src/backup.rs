@@ -198,10 +198,8 @@ mod tests {
             unknown_seconds: Some(3),
             ..BackupReport::default()
         });
-        crate::internal::observations_mut(&mut survey)[2].own = Some(crate::SelfReport {
-            backup,
-            ..crate::SelfReport::default()
-        });
+        let reader = &mut crate::survey::observations_mut(&mut survey)[2];
+        reader.own.get_or_insert_default().backup = backup;
         assert_eq!(backup_health(&survey).unwrap().state, BackupState::Unknown);
     }
 }
