@@ -296,6 +296,8 @@ def test_history(site, shell):
     server = start_standalone(shell, variables=f"LD_PRELOAD='{library}' FAKETIME=-3d FAKETIME_DONT_FAKE_MONOTONIC=1")
     shell.run("zooid create -p /app/config blue && ln -s /var/lib/zooid data")
     server.stop()
+    # As in Java, two snapshot requests must otherwise be 0.3 s apart.
+    shell.run("echo admin.rateLimiterIntervalInMS=1 >> /etc/zooid/zoo.cfg")
     server = serve(shell)
     client = site.kazoo("zk1")
     for selector in ("undo .* --dry-run", "undo .* --path", "undo"):
