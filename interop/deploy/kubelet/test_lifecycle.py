@@ -62,12 +62,19 @@ def guide_commands(marker):
     return next(block for block in blocks if marker in block)
 
 
-def test_outdated_volume_serves_only_after_a_recovery(zk):
+@pytest.mark.parametrize("reads_api", [True, False])
+def test_outdated_volume_serves_only_after_a_recovery(release, reads_api):
+    zk = release
+    zk.install(kubernetesApi={"enabled": reads_api})
+    zk.await_members(3)
     zooid("zk-1", "create", "/kept", "data")
     # zk-1 misses its removal, and its volume then looks like the last one of three voters.
     volume = zk.volume("zk-1")
     (volume / "myid").write_text("invalid")
     run("kubectl", "delete", "pod", "zk-1")
+    if not reads_api:
+        zooid("zk-0", "leave", "--id", "2")
+        zooid("zk-2", "leave")
     zk.scale(1)
     zk.await_members(1)
     (volume / "myid").write_text("2")

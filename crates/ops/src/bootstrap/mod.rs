@@ -208,9 +208,11 @@ async fn negotiate(
         if let Decision::Join(running) = &decision {
             // A member that was removed while it was down still counts itself a voter. Empty members would elect
             // it once all of its voters are present, and those always include the first pod. With two pods, a removal
-            // needs both.
-            let is_pair = peers.options.initial_members <= 2 && !negotiation.is_size_unknown;
-            let needs_quorum = set.is_some() && peers.ordinal == 0 && !is_pair;
+            // needs both, but only the API shows that there were no more.
+            let is_pair =
+                set.is_some() && peers.options.initial_members <= 2 && !negotiation.is_size_unknown;
+            let is_pod = std::env::var_os("KUBERNETES_SERVICE_HOST").is_some();
+            let needs_quorum = is_pod && peers.ordinal == 0 && !is_pair;
             if !needs_quorum || is_any_serving(&peers, running, config).await {
                 break decision;
             }
