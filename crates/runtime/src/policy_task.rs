@@ -1,4 +1,4 @@
-//! Follows the policy in the background, and adds the changes to it that every member has made by itself.
+//! Follows the policy in the background, and adds the changes to it that the members have made by themselves.
 //!
 //! Those come from release 0.1.1, from edited files, and from commands that found no quorum.
 
@@ -6,6 +6,7 @@ use crate::admin::cluster;
 use crate::file_modes::restrict_data;
 use crate::operator::Waker;
 use crate::reload::commit::{Commit, PolicyChange};
+use crate::reload::summary::REMOVED_USER;
 use crate::reload::{run_step, with_reloader};
 use crate::security::leave_no_core_dumps;
 use crate::state::Server;
@@ -80,14 +81,10 @@ async fn run(server: Weak<Server>, changed: Arc<Notify>) {
             tokio::task::spawn_blocking(move || restrict_data(&dirs));
         }
         (version, fault) = (policy.version, now);
-        let leads = server.shared.is_running() && !server.shared.is_learning();
-        // A leader with `leaderServes=no` cannot submit a request.
-        let adopts = if server.shared.settings().leader_serves {
-            leads
-        } else {
-            server.shared.is_serving()
-        };
-        if run_step(&server, |_, _| Ok(())).await.is_ok() && adopts && fault.is_none() {
+        if run_step(&server, |_, _| Ok(())).await.is_ok()
+            && server.shared.is_serving()
+            && fault.is_none()
+        {
             adopt_common_changes(&server).await;
         }
         drop(server);
@@ -98,7 +95,14 @@ async fn run(server: Weak<Server>, changed: Arc<Notify>) {
 async fn adopt_common_changes(server: &Server) {
     let summary = server.runtime().access.read().clone().unwrap_or_default();
     let own = &summary.report;
-    if own.local_changes.is_empty() {
+    // Others step in if the leader cannot submit a request, or may not have the change.
+    let adopts = server.shared.is_running() && !server.shared.is_learning()
+        || !server.shared.settings().leader_serves
+        || own
+            .local_changes
+            .keys()
+            .any(|key| key.starts_with(REMOVED_USER));
+    if own.local_changes.is_empty() || !adopts {
         return;
     }
     let (mut common, survey) = (
@@ -106,15 +110,21 @@ async fn adopt_common_changes(server: &Server) {
         cluster::survey(server, |_| true).await,
     );
     let members = server.member().map(|_| cluster::membership(server).members);
-    for id in members.unwrap_or_default().into_keys() {
-        let report = survey
-            .reports()
-            .find(|(_, it)| it.id == Some(id))
-            .and_then(|it| access_of(it.1));
-        let report = report.filter(|it| it.version == own.version);
-        common
-            .retain(|key, value| report.is_some_and(|it| it.local_changes.get(key) == Some(value)));
-    }
+    let reports = Vec::from_iter(members.unwrap_or_default().into_keys().map(|id| {
+        let report = survey.reports().find(|(_, it)| it.id == Some(id));
+        report
+            .and_then(|it| access_of(it.1))
+            .filter(|it| it.version == own.version)
+    }));
+    common.retain(|key, value| {
+        let agreeing = reports
+            .iter()
+            .flatten()
+            .filter(|it| it.local_changes.get(key) == Some(value))
+            .count();
+        // Release 0.1.1 leaves no trace of a removal on a member whose files have missed that user.
+        agreeing == reports.len() || key.starts_with(REMOVED_USER) && 2 * agreeing > reports.len()
+    });
     if common.is_empty() {
         return;
     }

@@ -147,6 +147,29 @@ def test_upgrade_from_and_rollback_to_the_release(deploy, read_only):
     d.zooid("user", "remove", "guest")
     switch(members[2], False)
     assert admits(members[2].ip, ("guest", "guest")) is False
+    # The released command changes only files.
+    members[2].stop()
+    d.zooid("user", "add", "guest", input="guest")
+    members[2].start([released, "serve", "--config", CONFIG])
+    d.wait_ready()
+    before = [host.log().count("common changes") for host in members[:2]]
+    old_zooid("passwd", "--delete", "guest")
+    eventually(lambda: [host.log().count("common changes") for host in members[:2]] != before, "the policy has the removal")
+    switch(members[2], False)
+    assert admits(members[2].ip, ("guest", "guest")) is False
+
+
+def test_a_user_that_most_members_have_removed_is_removed_on_all(deploy):
+    d, guest = deploy(login=APP), ("guest", "guest")
+    d.zooid("user", "add", "guest", input="guest")
+    first, second, third = d.running()
+    d.zooid("transfer-leader", third.sid, check=False)
+    d.wait_ready()
+    first.zooid("user", "remove", "guest", "--local", "-c", CONFIG)
+    assert "Degraded" in status(d) and admits(third.ip, guest)
+    second.zooid("user", "remove", "guest", "--local", "-c", CONFIG)
+    wait_for_agreement(d)
+    assert admits(third.ip, guest) is False
 
 
 @full

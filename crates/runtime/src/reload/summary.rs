@@ -11,6 +11,9 @@ use zooid_health::internal::AccessReport;
 /// The key of all changed users in [`AccessReport::local_changes`].
 pub(crate) const USERS: &str = "users";
 
+/// How the key of each removed user begins.
+pub(crate) const REMOVED_USER: &str = "removed user";
+
 /// New values of settings or users. `None` removes one.
 pub(super) type Changes = BTreeMap<String, Option<String>>;
 
@@ -22,6 +25,8 @@ pub(crate) struct AccessSummary {
     /// What this member has changed outside the policy.
     pub(super) local_settings: Changes,
     pub(super) local_users: Changes,
+    /// The policy's users that it has removed, by their key in the report.
+    pub(super) removed_users: BTreeMap<String, String>,
 }
 
 impl AccessSummary {
@@ -66,6 +71,16 @@ impl AccessSummary {
             .map(|(name, value)| (name.clone(), conceal(policy, value)));
         let changed_users =
             (!local_users.is_empty()).then(|| (USERS.to_owned(), conceal(policy, &hashes)));
+        let removed = local_users
+            .iter()
+            .filter(|(name, it)| it.is_none() && policy.users.contains_key(*name));
+        let removed_users = BTreeMap::from_iter(removed.map(|(name, _)| {
+            (
+                format!("{REMOVED_USER} {:08x}", fingerprint(policy, name)),
+                name.clone(),
+            )
+        }));
+        let changes = changes.chain(removed_users.keys().map(|key| (key.clone(), 1)));
         // The next server reads the file as it is now.
         let file = member
             .values
@@ -86,6 +101,7 @@ impl AccessSummary {
             users,
             local_settings,
             local_users,
+            removed_users,
         }
     }
 }
