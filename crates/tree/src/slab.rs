@@ -1,5 +1,7 @@
 //! A vector with stable indices whose free slots are reused.
 
+use std::cmp::Reverse;
+use std::collections::BinaryHeap;
 use std::ops::{Index, IndexMut};
 
 const CHUNK: usize = 4096;
@@ -14,7 +16,8 @@ pub(crate) type NodeId = u32;
 #[derive(Debug, Default)]
 pub(crate) struct Slab<T> {
     chunks: Vec<Vec<T>>,
-    free: Vec<u32>,
+    /// The lowest is reused first, so that a few new values do not keep every chunk allocated.
+    free: BinaryHeap<Reverse<u32>>,
     /// The chunks that [`Slab::trim`] has emptied. Their slots read as `vacant`, and are not in `free`.
     released: Vec<usize>,
     vacant: T,
@@ -38,6 +41,7 @@ impl<T: Default> Slab<T> {
         if let Some(id) = self
             .free
             .pop()
+            .map(|it| it.0)
             .or_else(|| self.released.pop().map(|it| self.restore(it)))
         {
             self[id] = value;
@@ -57,7 +61,7 @@ impl<T: Default> Slab<T> {
     }
 
     pub(crate) fn remove(&mut self, id: u32) -> T {
-        self.free.push(id);
+        self.free.push(Reverse(id));
         std::mem::take(&mut self[id])
     }
 
@@ -66,7 +70,7 @@ impl<T: Default> Slab<T> {
         let mut vacancies = vec![0; self.chunks.len()];
         self.free
             .iter()
-            .for_each(|&id| vacancies[id as usize / CHUNK] += 1);
+            .for_each(|&Reverse(id)| vacancies[id as usize / CHUNK] += 1);
         vacancies.pop();
         if !vacancies.contains(&CHUNK) {
             return;
@@ -76,7 +80,7 @@ impl<T: Default> Slab<T> {
             self.released.push(number);
         }
         self.free
-            .retain(|&id| !self.chunks[id as usize / CHUNK].is_empty());
+            .retain(|&Reverse(id)| !self.chunks[id as usize / CHUNK].is_empty());
         self.free.shrink_to_fit();
     }
 
@@ -85,7 +89,8 @@ impl<T: Default> Slab<T> {
     fn restore(&mut self, number: usize) -> u32 {
         self.chunks[number].resize_with(CHUNK, T::default);
         let first = (number * CHUNK) as u32;
-        self.free.extend((first + 1..first + CHUNK as u32).rev());
+        self.free
+            .extend((first + 1..first + CHUNK as u32).map(Reverse));
         first
     }
 }
