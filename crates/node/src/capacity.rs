@@ -192,10 +192,13 @@ impl Capacity {
 
     #[inline]
     pub(crate) fn headroom(&self) -> Headroom {
-        Headroom::new(
-            (self.max_tree_bytes.load(Relaxed)).min(self.measured_tree_bytes.load(Relaxed)),
+        let measured = self.measured_tree_bytes.load(Relaxed);
+        let mut headroom = Headroom::new(
+            self.max_tree_bytes.load(Relaxed).min(measured),
             self.disk() == Level::Full,
-        )
+        );
+        headroom.measured_tree_bytes = measured;
+        headroom
     }
 }
 

@@ -10,6 +10,8 @@ pub struct Headroom {
     pub max_tree_bytes: u64,
     /// Whether only the disk's reserve is left.
     pub is_disk_full: bool,
+    /// The size of the tree beyond which the member would run out of memory, whatever is configured.
+    pub measured_tree_bytes: u64,
 }
 
 impl Default for Headroom {
@@ -19,17 +21,18 @@ impl Default for Headroom {
 }
 
 impl Headroom {
-    /// Creates a value from its fields.
+    /// Creates a value without a measurement.
     #[inline]
     pub fn new(max_tree_bytes: u64, is_disk_full: bool) -> Headroom {
         Headroom {
             max_tree_bytes,
             is_disk_full,
+            measured_tree_bytes: u64::MAX,
         }
     }
 }
 
-/// The end of a member's data report.
+/// A part of a member's data report.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(crate) struct HeadroomReport {
     pub(crate) own: Headroom,

@@ -61,6 +61,11 @@ impl Peer {
         let limit = limits
             .max()
             .expect("all voters have room for the lowest limit");
+        // A voter with a full disk can wait for space, but one without memory is killed.
+        let limit = voters
+            .values()
+            .map(|it| it.measured_tree_bytes)
+            .fold(limit, u64::min);
         Headroom::new(limit, !suffices(&|it| !it.is_disk_full))
     }
 }

@@ -230,6 +230,7 @@ impl DataReport {
         to.i64(self.first_write.unwrap_or(0));
         to.buf(self.proposal.as_deref().map(str::as_bytes));
         to.i64(self.unused_detour.unwrap_or(0));
+        to.i64(self.headroom.own.measured_tree_bytes.cast_signed());
         let length = frame.len() as u32 - 4;
         frame[..4].copy_from_slice(&length.to_be_bytes());
     }
@@ -257,6 +258,8 @@ impl DataReport {
             report.first_write = Some(from.i64()?).filter(|&zxid| zxid > 0);
             report.proposal = from.buf()?.map(|it| String::from_utf8_lossy(&it).into());
             report.unused_detour = Some(from.i64()?).filter(|&ms| ms != 0);
+            report.headroom.own.measured_tree_bytes =
+                from.i64().map_or(u64::MAX, i64::cast_unsigned);
         } else if report.provenance.is_unreplicated() && !report.is_empty() {
             // Version 0.1.1 ends its report here. No other member shares such a history yet.
             report.first_write = Some(report.provenance.committed.zxid.max(1));
@@ -274,22 +277,30 @@ mod tests {
     use super::*;
 
     #[test]
-    fn trailer_1_follows_the_report_of_0_1_1() {
+    fn trailers_1_and_2_follow_the_report_of_0_1_1() {
         let trailer =
             b"\0\0\0\x02\0\0\0\0\0\0\0\x01\0\0\0\0\0\0\0\x07\0\0\0\x01\0\0\0\x02\0\0\0\x01m\0\0\0\0\0\0\0\x09";
-        let report = DataReport {
+        let second = b"\0\0\0\0\0\0\x01\0";
+        let mut report = DataReport {
             electorate: [1, 7].into(),
             first_write: Some(0x1_0000_0002),
             proposal: Some("m".into()),
             unused_detour: Some(9),
             ..DataReport::default()
         };
+        report.headroom.own.measured_tree_bytes = 256;
         let mut frame = vec![0; 4];
         report.append_to(&mut frame);
-        let released = frame[4..].strip_suffix(trailer).unwrap();
+        let released = frame[4..]
+            .strip_suffix(second)
+            .unwrap()
+            .strip_suffix(trailer)
+            .unwrap();
         let first_write = DataReport::decode(released).unwrap().first_write;
         assert_eq!(first_write, Some(UNKNOWN_WRITE));
-        let later = [released, trailer, b"more"].concat();
+        let later = [released, trailer, second, b"more"].concat();
         assert_eq!(DataReport::decode(&later).unwrap(), report);
+        let earlier = DataReport::decode(&[released, trailer].concat()).unwrap();
+        assert_eq!(earlier.headroom.own.measured_tree_bytes, u64::MAX);
     }
 }
