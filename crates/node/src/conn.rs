@@ -357,8 +357,8 @@ impl Conn {
         self.defer_large_replies = defer_large_replies;
     }
 
-    /// Like [`Conn::set_defer_large_replies`], for the replies to ClickHouse that exceed
-    /// `multiRead.maxResponseBytes`. Each may take the whole memory budget, so a driver allows them
+    /// Like [`Conn::set_defer_large_replies`], for replies that need much of the free memory, and those to
+    /// ClickHouse that exceed `multiRead.maxResponseBytes`. Each may take the whole memory budget, so a driver allows them
     /// for one connection at a time.
     pub(crate) fn set_defer_bulk_replies(&mut self, defer_bulk_replies: bool) {
         self.defer_bulk_replies = defer_bulk_replies;

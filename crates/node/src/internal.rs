@@ -192,16 +192,18 @@ pub fn subject_matches(subject: &crate::limits::Subject, scheme: &str, name: &st
     subject.matches(&[zooid_proto::records::Acl::new(0, scheme, name).id])
 }
 
-/// Limits the tree and the watches to what fits in the measured memory. The caller must hold no lock.
+/// Limits the tree, the watches and one reply to what fits in the measured memory. The caller must hold no lock.
 pub fn set_measured_memory(
     shared: &ServerState,
     tree_bytes: u64,
     watch_bytes: u64,
+    reply_bytes: u64,
     is_exhausted: bool,
 ) {
     let (capacity, limits) = (&shared.capacity, &shared.client_limits);
     capacity.measured_tree_bytes.store(tree_bytes, Relaxed);
     limits.measured_watch_bytes.set(watch_bytes);
+    limits.measured_reply_bytes.set(reply_bytes);
     limits.is_memory_exhausted.store(is_exhausted, Relaxed);
     crate::account::watches::evict_watchers(shared, capacity.tree_bytes.load(Relaxed));
 }

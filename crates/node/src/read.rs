@@ -3,6 +3,9 @@
 
 mod keeper;
 mod page;
+mod reply_memory;
+
+pub(crate) use reply_memory::ReplyMemory;
 
 use crate::Settings;
 use crate::account::ExceededLimit;
@@ -40,6 +43,7 @@ pub(crate) struct ReadContext<'r> {
     pub extra_cost: Cell<Cost>,
     /// Set if the reply may be discarded.
     pub added_watches: Option<&'r AddedWatches>,
+    pub memory: ReplyMemory,
 }
 
 /// The watches that one read has added to its connection.
@@ -282,6 +286,12 @@ impl ReadContext<'_> {
     ) -> Result<NodeRef<'_>, ErrorCode> {
         let path = path.ok_or(ErrorCode::MarshallingError)?;
         let node = self.readable(&path)?;
+        // No listing is larger than the tree.
+        if self.tree.memory_bytes() > self.memory.available_bytes as u64 {
+            let bytes = zooid_tree::internal::listing_bytes(&node);
+            self.memory.claim(bytes)?;
+            out.reserve(bytes + STAT_AND_LENGTH);
+        }
         if watch {
             self.watch(&path, Mode::StdChild)?;
         }
@@ -322,6 +332,9 @@ impl ReadContext<'_> {
             self.charge(Cost::NODE + Cost::of_bytes(path.len()));
             if all || path.starts_with(prefix) {
                 self.spend_recorded(&mut budget, LENGTH_BYTES + path.len())?;
+                // The paths are copied into a buffer that grows by doubling.
+                self.memory
+                    .claim(3 * self.reply_budget().saturating_sub(budget))?;
                 paths.push(Some(Cow::Owned(path)));
             }
         }
@@ -402,7 +415,8 @@ impl ReadContext<'_> {
                 Err(_) => {}
             }
         }
-        Ok(self.reply_budget().saturating_sub(budget))
+        let bytes = self.reply_budget().saturating_sub(budget);
+        self.memory.claim(bytes).map(|()| bytes)
     }
 
     /// Deducts `bytes` from what remains of the [`ReadContext::reply_budget`], and records the size

@@ -78,6 +78,11 @@ impl MemoryUsage {
         (self.watches + self.free_for_clients()).max(promised) as u64
     }
 
+    /// One reply at a time may exceed the `budget` for output, and use half of the reserve.
+    fn reply_limit(&self, budget: i64) -> u64 {
+        (self.output + self.free() + self.reserve() / 2 - budget).max(self.reserve() / 8) as u64
+    }
+
     /// A buffer can take twice the length of its contents.
     fn output_limit(&self) -> i64 {
         (self.output + self.free_for_clients() / 2).max(self.limit / 64)
@@ -129,7 +134,7 @@ impl<G: Fn() -> Option<u64>> MemoryMonitor<G> {
     /// Updates the limits, and returns the free memory. Without a measurement they keep their values.
     fn check(&mut self, server: &Server) -> Option<i64> {
         if server.extensions().max_tree_bytes == Some(0) {
-            set_measured_memory(&server.shared, u64::MAX, u64::MAX, false);
+            set_measured_memory(&server.shared, u64::MAX, u64::MAX, u64::MAX, false);
             server.room.set_measured(i64::MAX, false);
             return Some(i64::MAX);
         }
@@ -149,10 +154,14 @@ impl<G: Fn() -> Option<u64>> MemoryMonitor<G> {
             server
                 .room
                 .set_measured(usage.output_limit(), usage.free() < 0);
+            let [(_, budget), _] = server.room.sums();
+            // TLS encrypts a copy.
+            let copies = 1 + u64::from(server.config().clients_tls.is_some());
             set_measured_memory(
                 &server.shared,
                 usage.tree_limit(),
                 usage.watch_limit(),
+                usage.reply_limit(budget) / copies,
                 usage.is_exhausted(),
             );
         }

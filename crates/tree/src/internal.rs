@@ -25,3 +25,11 @@ pub fn trim_tree(tree: &mut crate::Tree) {
 pub fn trim_watches(watches: &mut Watches) {
     watches.trim();
 }
+
+pub fn listing_bytes(node: &crate::NodeRef<'_>) -> usize {
+    node.listing_bytes()
+}
+
+pub fn max_watchers(watches: &Watches, path: &str) -> usize {
+    watches.max_watchers(path)
+}

@@ -64,6 +64,19 @@ impl NodeRef<'_> {
         }
     }
 
+    /// The size of the encoded names.
+    pub(crate) fn listing_bytes(&self) -> usize {
+        if self.child_count() >= MIN_CACHED_CHILDREN
+            && let Ok(Some((id, names))) = self.tree.listings.cached.lock().as_deref()
+            && *id == self.id
+        {
+            return names.len();
+        }
+        self.children_bytes()
+            .map(|name| LENGTH_BYTES + name.len())
+            .sum()
+    }
+
     #[inline]
     fn write_names(&self, to: &mut Writer<'_>) {
         self.children_bytes().for_each(|name| to.buf(Some(name)));

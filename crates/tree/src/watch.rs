@@ -434,6 +434,15 @@ impl Watches {
         }
     }
 
+    /// Returns an upper bound on the connections that learn of a change of `path`, without those that list its parent.
+    pub(crate) fn max_watchers(&self, path: &str) -> usize {
+        let paths = watched_ancestors(&self.recursive, path).chain([path]);
+        paths
+            .filter_map(|it| self.find(it))
+            .map(|id| self.paths[id].data_watches as usize)
+            .sum()
+    }
+
     /// Returns the number of data and child watches. A persistent watch counts as both.
     pub fn watch_count(&self) -> usize {
         self.data.watches + self.child_watches

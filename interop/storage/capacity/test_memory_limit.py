@@ -134,6 +134,36 @@ def test_freed_memory_holds_values_of_another_size(size, share, folder):
         require_peak_below_cap(server, 128 if size == 0 else 100)
 
 
+@pytest.mark.root
+def test_a_voter_with_less_memory_raises_the_alarm(folder):
+    def limit(server):
+        cap_memory(server, 96 if server.sid == 1 else 256)
+
+    with Ensemble("zzz", folder, DEFAULTS, setup=limit) as ensemble:
+        workload = Workload(ensemble.members[1:], 96, 1)
+        workload.grow(20_000)
+        require_peak_below_cap(ensemble.members[0], 96)
+        ensemble.members[0].stop()
+        eventually(lambda: not metric(ensemble.members[1], ALARM), "the others have room")
+
+
+@pytest.mark.root
+def test_a_listing_that_does_not_fit_is_refused(folder):
+    server = Server(folder, "z", {"maxSessionTimeout": 600_000})
+    cap_memory(server, 128)
+    with server:
+        workload = Workload([server], 128, 1)
+        for parent, count in ("/wide", 50_000), ("/narrow", 2000):
+            workload.client.create(parent)
+            for start in range(0, count, 500):
+                assert workload.multi(wire.CREATE, (wire.create(f"{parent}/{start + n:01000}") for n in range(500)))
+        assert len(workload.client.children("/narrow")) == 2000
+        with pytest.raises(wire.Refused):
+            workload.client.children("/wide")
+        eventually(lambda: "does not fit in memory" in server.log(), "the log names the cause")
+        require_peak_below_cap(server, 128)
+
+
 def test_an_empty_server_is_small_with_64_workers_and_huge_pages(folder):
     server = Server(folder, "z")
     server.environment |= {"TOKIO_WORKER_THREADS": "64", "_RJEM_MALLOC_CONF": "narenas:256,thp:always"}

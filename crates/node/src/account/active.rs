@@ -45,6 +45,8 @@ pub struct ActiveLimits {
     shared_bytes: Limit,
     /// The watches that fit in the measured memory.
     pub(crate) measured_watch_bytes: Limit,
+    /// The largest reply that fits in the measured memory, beside all other output.
+    pub(crate) measured_reply_bytes: Limit,
     /// Set while the process is about to exceed its memory. The allowances of each connection shrink.
     pub(crate) is_memory_exhausted: AtomicBool,
     is_session_bytes_default: AtomicBool,
@@ -61,6 +63,7 @@ impl ActiveLimits {
         let active = ActiveLimits::default();
         active.store(limits);
         active.measured_watch_bytes.set(u64::MAX);
+        active.measured_reply_bytes.set(u64::MAX);
         active.identities.set(MAX_IDENTITIES as u64);
         active
     }

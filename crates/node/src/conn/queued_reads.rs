@@ -10,7 +10,7 @@ use crate::account::GUARANTEED_UNSENT_BYTES;
 use crate::keeper;
 use zooid_proto::client::RequestHeader;
 use zooid_proto::{Jute, OpClass, OpCode, Reader};
-use zooid_tree::NodeRef;
+use zooid_tree::internal::listing_bytes;
 
 /// The maximum number of queued reads per connection.
 const MAX_QUEUED_READS: usize = 15;
@@ -101,11 +101,6 @@ impl Conn {
         // A write adds no more to a node's data or child names than its own size.
         stored_bytes as u64 + self.in_flight_bytes <= MAX_EXPECTED_REPLY_BYTES as u64
     }
-}
-
-fn listing_bytes(node: &NodeRef<'_>) -> usize {
-    let names = node.children_bytes();
-    names.map(|name| LENGTH_BYTES + name.len()).sum()
 }
 
 /// Looks for a write after at most `max_reads` queueable reads at the start of `input`.

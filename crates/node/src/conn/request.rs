@@ -14,7 +14,7 @@ use crate::auth::meets_requirement;
 use crate::cost::Cost;
 use crate::keeper::Dialect;
 use crate::link::{CompletedRequest, ConnHandle};
-use crate::read::{AddedWatches, ReadContext};
+use crate::read::{AddedWatches, ReadContext, ReplyMemory};
 use crate::refusal::Refusal;
 use crate::reply;
 use crate::service::ServingMode;
@@ -244,6 +244,7 @@ impl Conn {
             exceeded_limit: Cell::new(None),
             extra_cost: Cell::default(),
             added_watches: added_watches.as_deref(),
+            memory: ReplyMemory::new(self.link.account().limits(), self.defer_bulk_replies),
         };
         let xid = if op == OpCode::Ping {
             xid::PING
@@ -267,6 +268,19 @@ impl Conn {
             let ids = (xid, tree.last_processed_zxid());
             if self.answer_virtual_node(ids, body, before, batch.out) == Some(true) {
                 self.dialect = Dialect::Extended;
+            }
+        }
+        if let Some((bytes, limit)) = reading.memory.denial() {
+            if reading.memory.must_wait() {
+                return self.defer_reply(before, batch);
+            }
+            if shared.may_log_rejection(batch.now) {
+                tracing::warn!(
+                    peer = %self.link.peer,
+                    bytes,
+                    limit,
+                    "read rejected: its reply does not fit in memory; add memory, or use `zooid cli`, which lists in pages"
+                );
             }
         }
         let reply_bytes = batch.out.len() - before;

@@ -136,6 +136,7 @@ impl ReadContext<'_> {
         if let Output::Measure { bytes, .. } = first {
             self.charge(Cost::of_bytes(bytes));
             result?;
+            self.memory.claim(bytes)?;
             // Growing by doubling would take up to three times the reply.
             out.reserve(bytes);
         }

@@ -10,7 +10,7 @@ use crate::account::ExceededLimit;
 use crate::conn::{SampledRead, SlowRead, SlowReadCause, first_path, log_refused_watch};
 use crate::hottest::Sampler;
 use crate::link::ConnHandle;
-use crate::read::ReadContext;
+use crate::read::{ReadContext, ReplyMemory};
 use crate::shared::ServerState;
 use crate::time::ClockReading;
 use std::cell::Cell;
@@ -98,6 +98,7 @@ impl Pipeline {
             exceeded_limit: Cell::new(None),
             extra_cost: Cell::default(),
             added_watches: None,
+            memory: ReplyMemory::new(link.account().limits(), false),
         };
         let mut reply = std::mem::take(&mut self.queued_reads.reply);
         reading.answer(request.op, request.xid, &request.body, &mut reply);
