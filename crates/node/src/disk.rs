@@ -288,7 +288,7 @@ impl Disk {
         } = &*self.shared;
         self.withdraw(|inventory| inventory.stopped_at.take().is_some())?;
         (storage.recorder.get()).map_or(Ok(()), |recorder| {
-            recorder.commit_urgent(storage, provenance)
+            self.replace_small_file(|| recorder.commit_urgent(storage, provenance))
         })
     }
 
@@ -297,7 +297,7 @@ impl Disk {
     fn withdraw(&self, lower: impl FnOnce(&mut Inventory) -> bool) -> Result<(), StoreError> {
         let is_lowered = lower(&mut self.shared.storage.inventory.lock());
         if is_lowered && RepairSafeguard::RecordLoweredFirst.applies() {
-            self.shared.write_record(true)?;
+            self.replace_small_file(|| self.shared.write_record(true))?;
         }
         Ok(())
     }
@@ -327,7 +327,9 @@ impl Disk {
                 .filter(|known| **known > epoch);
             higher.map(|known| *known = epoch).is_some()
         })?;
-        epochs::write(&*self.files, &self.dirs.snap_dir(), name, epoch)?;
+        self.replace_small_file(|| {
+            epochs::write(&*self.files, &self.dirs.snap_dir(), name, epoch)
+        })?;
         if let Some(known) = &mut self.shared.storage.inventory.lock().epochs {
             *field(known) = epoch;
         }
@@ -583,6 +585,22 @@ impl Disk {
         let mut written = None;
         space.run(kind, &mut || write().map(|value| written = Some(value)))?;
         Ok(written.expect("only a write that succeeded counts"))
+    }
+
+    /// Waits for space if `write` finds none. It must write a new file each time.
+    fn replace_small_file(
+        &self,
+        write: impl Fn() -> Result<(), StoreError>,
+    ) -> Result<(), StoreError> {
+        use std::io::ErrorKind::{QuotaExceeded, StorageFull};
+        match write() {
+            Err(StoreError::Io { source, .. })
+                if self.space.is_some() && matches!(source.kind(), StorageFull | QuotaExceeded) =>
+            {
+                self.with_room(LargeWrite::Copy(0), write)
+            }
+            result => result,
+        }
     }
 
     /// Removes all logs, and all snapshots except `snapshot`.

@@ -224,7 +224,9 @@ impl Recorder {
     ) -> Result<(), StoreError> {
         let is_urgent = slot.take_urgent();
         if is_urgent || self.is_committing.load(SeqCst) {
-            self.write(storage, slot, is_urgent)?;
+            // A repeated call must not skip the write.
+            self.write(storage, slot, is_urgent)
+                .inspect_err(|_| self.is_committing.store(true, SeqCst))?;
         }
         Ok(())
     }

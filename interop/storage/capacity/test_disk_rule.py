@@ -8,6 +8,7 @@ from pathlib import Path
 
 import pytest
 from harness import network, wire
+from harness.ensemble import Ensemble
 from harness.expect import eventually
 from harness.plugin import full
 from harness.server import Server
@@ -123,6 +124,28 @@ def test_a_lone_full_member_stays_up(role, folder, mount):
         member.volume.unfill()
         eventually(lambda: member.mode() and metric(member, LEVEL) == 0, "the member has room")
         assert member.read(f"/n{number}") == VALUE
+
+
+def test_a_member_with_a_full_separate_data_directory_outlasts_an_election(folder, mount):
+    volume = mount("snapshots")
+
+    def separate(server):
+        if server.sid == 1:
+            server.settings = server.settings | {"dataDir": volume.path, "dataLogDir": server.data}
+            (volume.path / "myid").write_text("1")
+
+    with Ensemble("zzz", folder, setup=separate) as ensemble:
+        member, *others = ensemble.members
+        member.client().create("/a", VALUE)
+        volume.fill(leave_mib=0)
+        for other in others:
+            other.kill()
+        for other in others:
+            ensemble.start(other)
+        eventually(lambda: member.alive() and "has no room" in member.log(), "the member waits for space")
+        volume.unfill()
+        ensemble.wait_ready()
+        assert member.read("/a") == VALUE
 
 
 @pytest.mark.full
