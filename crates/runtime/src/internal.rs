@@ -76,3 +76,8 @@ pub fn policy_plan(plan: &crate::reload::Plan) -> Option<&PolicyPlan> {
 pub fn awaits_data(server: &Server) -> bool {
     server.awaits_data()
 }
+
+/// Whether the volume of `dir` can take `bytes` without becoming low.
+pub fn has_room(dir: &std::path::Path, bytes: u64) -> bool {
+    crate::reclaim::has_room(dir, bytes)
+}

@@ -38,7 +38,7 @@ def server_on(image, kind, folder):
     data, logs = f"{image.path}/data", f"{image.path}/logs"
     for path in (data, logs):
         network.command(*(["btrfs", "subvolume", "create"] if kind == "btrfs" else ["mkdir"]), path)
-    return Server(folder, settings={"dataLogDir": logs, "4lw.commands.whitelist": "*, csnp"}, data=data)
+    return Server(folder, settings={"dataLogDir": logs, "4lw.commands.whitelist": "*, csnp"}, data=data, admin=True)
 
 
 def require_agreement(server, is_low):
@@ -46,6 +46,8 @@ def require_agreement(server, is_low):
     server.client().close()
     said = {name: "free on the disk" in zooid(name, server.connect_string)[1] for name in ("status", "doctor")}
     said["csnp"] = "low on space" in server.word("csnp")
+    if is_low:
+        said["snapshot"] = server.request("GET", "/commands/snapshot", Authorization="digest a:b").status == 507
     said["log"] = any(line in server.log() for line in (LOW, FULL, "disk space is low"))
     assert set(said.values()) == {is_low}, said
 

@@ -24,6 +24,7 @@ use tokio::task::spawn_blocking;
 use zooid_config::AdminConfig;
 use zooid_http::{FileBody, axum, save};
 use zooid_node::auth::SUPER;
+use zooid_node::capacity::Level;
 use zooid_node::transfer::IncomingSnapshot;
 use zooid_proto::internal::POLICY;
 use zooid_proto::records::Acl;
@@ -32,15 +33,8 @@ use zooid_runtime::internal;
 use zooid_store::files::unfinished;
 use zooid_store::snapshot::{SnapshotNode, SnapshotSink, read_any};
 
-/// Divides the free space to give a snapshot's size limit. An upload is written a second time, and
-/// a downloaded snapshot stays on disk.
+/// Divides the free space to give an upload's size limit, because it is written a second time.
 const FREE_SPACE_DIVISOR: u64 = 3;
-
-/// The free bytes reserved for the transaction log, equal to the size of one log file.
-const RESERVED_FREE_BYTES: u64 = 64 << 20;
-
-/// The size of a node in a snapshot, excluding its path and data.
-const NODE_BYTES: u64 = 76;
 
 const NEEDS_ADMINISTRATOR: &str = "only an administrator can restore credentials or limit rules, or restore a server that \
                                    stores credentials: send Authorization: Bearer SECRET";
@@ -119,15 +113,12 @@ pub(super) async fn snapshot(
     let working = admin.transfers.working.clone().lock_owned().await;
     let taken = spawn_blocking(move || {
         let _working = working;
-        let length = {
-            let tree = shared.tree.read();
-            tree.approximate_data_size() as u64 + tree.len() as u64 * NODE_BYTES
-        };
-        check_free_space(space::free(&dir)?.bytes, length)?;
+        require_room(shared.capacity.disk() == Level::Normal)?;
         let mut taken = snapshots.take_next().map_err(io::Error::other)?;
         // Open before a purge can remove it.
         let mut file = File::open(&taken.path)?;
         if hides_hashes && shared.tree.read().get(POLICY).is_some() {
+            require_room(internal::has_room(&dir, taken.len))?;
             (file, taken.len) = redacted_copy(file, &dir)?;
         }
         Ok::<_, io::Error>((taken, file))
@@ -179,19 +170,11 @@ pub(super) async fn snapshot(
     reply
 }
 
-/// Checks that a snapshot of about `length` bytes fits, because a full disk stops the server.
-fn check_free_space(free: u64, length: u64) -> io::Result<()> {
-    let wanted = length
-        .saturating_mul(FREE_SPACE_DIVISOR)
-        .max(RESERVED_FREE_BYTES);
-    if free >= wanted {
-        return Ok(());
-    }
-    let why = format!(
-        "the disk has {free} free bytes, but the requested snapshot needs {wanted}: remove old snapshots, which \
-         are kept until a purge (autopurge.*)"
-    );
-    Err(io::Error::new(io::ErrorKind::StorageFull, why))
+fn require_room(has_room: bool) -> io::Result<()> {
+    let why = "the disk is nearly full: delete nodes or add space (docs/guides/capacity.md)";
+    has_room
+        .then_some(())
+        .ok_or_else(|| io::Error::new(io::ErrorKind::StorageFull, why))
 }
 
 /// Replaces the server's state with an uploaded snapshot.
@@ -449,15 +432,6 @@ mod tests {
         // An authorized request fails later, because this server has no data directory.
         assert_eq!(restored().await, StatusCode::INTERNAL_SERVER_ERROR);
         assert_eq!(restored().await, StatusCode::TOO_MANY_REQUESTS);
-    }
-
-    #[test]
-    fn a_snapshot_leaves_room() {
-        assert!(check_free_space(RESERVED_FREE_BYTES, 1000).is_ok());
-        assert!(check_free_space(RESERVED_FREE_BYTES - 1, 1000).is_err());
-        assert!(check_free_space(3 << 30, 1 << 30).is_ok());
-        let refused = check_free_space((3 << 30) - 1, 1 << 30).unwrap_err();
-        assert!(space::is_out_of_space(&refused), "{refused}");
     }
 
     #[test]
