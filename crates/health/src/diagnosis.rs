@@ -188,17 +188,28 @@ fn per_member<T>(
     describe: impl FnOnce(Vec<T>) -> String,
     check: resources::Check,
 ) -> Check {
+    Check::new(
+        name,
+        describe_members(survey, read, describe),
+        resources::run(survey, check).collect(),
+    )
+}
+
+fn describe_members<T>(
+    survey: &Survey,
+    read: impl Fn(&ServerReport) -> Option<T>,
+    describe: impl FnOnce(Vec<T>) -> String,
+) -> Result<String, &'static str> {
     let values: Vec<T> = survey.serving().filter_map(|(_, one)| read(one)).collect();
     let (reporting, members) = (values.len(), survey.members.len() + survey.unknown.len());
-    let examined = match reporting {
+    match reporting {
         0 => Err("no member reports it"),
         _ if reporting == members => Ok(describe(values)),
         _ => Ok(format!(
             "{} (on {reporting} of {members} members)",
             describe(values)
         )),
-    };
-    Check::new(name, examined, resources::run(survey, check).collect())
+    }
 }
 
 fn lowest(values: Vec<i64>) -> i64 {
@@ -333,8 +344,18 @@ fn disk_space(survey: &Survey) -> Check {
             .map(|(_, free)| free)
             .min()
     };
-    let describe = |free| format!("at least {:.1} GB free", lowest(free) as f64 / 1e9);
-    per_member("disk space", survey, free, describe, resources::disk_space)
+    let describe = |free| match lowest(free) {
+        bytes @ ..1_000_000_000 => format!("at least {} MB free", bytes / 1_000_000),
+        bytes => format!("at least {:.1} GB free", bytes as f64 / 1e9),
+    };
+    // A member that waits for space may serve no metrics.
+    let findings = resources::run(survey, resources::disk_space)
+        .chain(crate::integrity::missing_space(survey));
+    Check::new(
+        "disk space",
+        describe_members(survey, free, describe),
+        findings.collect(),
+    )
 }
 
 fn mean_sync_ms(report: &ServerReport) -> Option<f64> {

@@ -127,10 +127,11 @@ pub fn unexplained_failure<'m>(
 }
 
 /// Returns a finding for each disk that has no room to synchronise or repair a member's data.
-fn missing_space(survey: &Survey) -> impl Iterator<Item = Finding> {
+pub(crate) fn missing_space(survey: &Survey) -> impl Iterator<Item = Finding> {
     survey.reports().flat_map(|(member, report)| {
         report.missing_bytes.iter().map(|(setting, bytes)| {
             let (level, purpose) = match member.report {
+                Ok(_) if member.report.as_ref().is_ok_and(crate::resources::has_capacity_alarm) => (Level::Blocker, "extend its files, so even deletes and new sessions may wait"),
                 Ok(_) => (Level::Risk, "repair or extend its files"),
                 Err(_) => (Level::Blocker, "synchronise"),
             };
@@ -139,7 +140,8 @@ fn missing_space(survey: &Survey) -> impl Iterator<Item = Finding> {
                 level,
                 member.name(),
                 format!("needs {megabytes} MB more on the disk of {setting} to {purpose}"),
-                "free that space or enlarge the volume; the server then continues without a restart",
+                "free that space or enlarge the volume; the server then continues without a restart. Otherwise stop it, \
+                 and run `zooid purge --compact` (docs/guides/capacity.md)",
             )
         })
     })

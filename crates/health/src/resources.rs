@@ -10,8 +10,8 @@ const MAX_OUTSTANDING_REQUESTS: i64 = 1000;
 const MAX_DESCRIPTOR_PERCENT: i64 = 85;
 /// Only for release 0.1.0, which reports no disk level.
 const LEGACY_MIN_FREE_BYTES: i64 = 1_000_000_000;
-/// Fewer inodes are named as a possible cause of a low disk.
-const FEW_INODES: i64 = 1000;
+/// Fewer inodes are named as the cause of a low disk.
+const FEW_INODES: i64 = 64;
 const MAX_CLIENT_LIMIT_PERCENT: i64 = 80;
 const MIN_CERTIFICATE_DAYS: i64 = 14;
 
@@ -121,15 +121,36 @@ pub(crate) fn disk_space(report: &ServerReport) -> Vec<Problem> {
     };
     // Two directories on one volume are measured at different moments.
     let bytes = directories().filter(|(_, free)| Some(free.saturating_sub(1_000_000)) <= least);
-    let bytes = bytes.map(|(setting, free)| (setting, free / 1_000_000, "MB"));
     let inodes = per_directory(report, "disk_free_inodes").filter(|(_, free)| *free < FEW_INODES);
-    let low = inodes
-        .map(|(setting, free)| (setting, free, "inodes"))
-        .chain(bytes)
-        .filter(|_| is_low);
-    let low =
-        low.map(|(setting, free, unit)| format!("has {free} {unit} free on the disk of {setting}"));
-    Vec::from_iter(alarm.into_iter().chain(low).map(|text| (text, ADVICE)))
+    let inodes = Vec::from_iter(inodes);
+    let (low, unit, advice) = match inodes.is_empty() {
+        true => (
+            Vec::from_iter(bytes.map(|(setting, free)| (setting, free / 1_000_000))),
+            "MB",
+            ADVICE,
+        ),
+        false => (
+            inodes,
+            "inodes",
+            "remove other files from the volume; du --inodes finds them",
+        ),
+    };
+    let settings = Vec::from_iter(low.iter().map(|it| it.0)).join(" and ");
+    let low = low
+        .first()
+        .filter(|_| is_low)
+        .map(|(_, free)| format!("has {free} {unit} free on the disk of {settings}"));
+    let is_full = report.metric("capacity_level{resource=\"disk\"}") > Some(1);
+    let full = is_full.then(|| {
+        "its disk is full, so stopping another member can raise the disk alarm".to_owned()
+    });
+    Vec::from_iter(
+        alarm
+            .or(full)
+            .into_iter()
+            .chain(low)
+            .map(|text| (text, advice)),
+    )
 }
 
 /// Returns the share of `maxTreeBytes` that the tree uses, in percent, and that limit.

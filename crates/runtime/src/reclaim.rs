@@ -111,7 +111,7 @@ impl SpaceReclaimer {
             }),
             gate: LogGate::new(dirs.clone()),
             compact_remedy: format!(
-                "add space, or stop the server and run `{}`",
+                "add space, or delete nodes; if the alarm remains, stop the server and run `{}`",
                 purge::compact_command(config)
             ),
             snapshot_volume: None,

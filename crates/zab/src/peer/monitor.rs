@@ -303,7 +303,7 @@ impl Monitor {
             self.next_disk_hand_over = now + DISK_HAND_OVER_INTERVAL_MS;
             warn!(
                 sid = core.params.sid,
-                successor, disk_ms, "handing over leadership because the disk is slow"
+                successor, disk_ms, "handing over leadership because the disk is slow or full"
             );
         }
     }
