@@ -74,7 +74,7 @@ cargo xtask demo kafka
     downloads Apache Kafka, runs it on Zooid and reports each step
 
 cargo xtask bench-compare [--only ROW]... [--rounds COUNT] [--seconds SECONDS] [--warm-up SECONDS]
-    compares one and three servers of Zooid, Apache ZooKeeper and etcd, in about 20 minutes; saves the raw results
+    compares one and three servers of Zooid, Apache ZooKeeper and etcd, in about 30 minutes; saves the raw results
     in target/bench, and rewrites the figures of docs/reference/benchmarks.md
     --only ROW        measures and prints some rows, and leaves the page; `bench-compare rows` lists them
     --quick           the same for the basic rows, in one round

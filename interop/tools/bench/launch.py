@@ -13,9 +13,11 @@ import time
 from dataclasses import dataclass
 from pathlib import Path
 
-from harness.expect import require
+from harness.expect import free_ports, require
 from harness.process import children, kill_all
 from harness.server import Server, Settings
+
+from .delays import SetDelay, delaying, slow_volume
 
 SETTINGS: Settings = {"maxSessionTimeout": 600_000, "clientPortListenBacklog": 4096}
 """Sessions survive pauses on a saturated machine. The backlog absorbs a connection storm, which Java's default of 50 would not."""
@@ -41,10 +43,17 @@ class Spec:
     """Additional lines of zoo.cfg."""
     flags: list[str]
     """The options of the JVM or of `limit`."""
+    delays: list[str]
+    """What `Cluster.do_delay` can slow down: `disk`, and the `link` between members."""
+    delay_program: str
 
 
 class Cluster:
-    def __init__(self, spec: Spec) -> None:
+    def __init__(self, spec: Spec, stack: contextlib.ExitStack) -> None:
+        self.delays: dict[str, SetDelay] = {}
+        if "disk" in spec.delays:
+            self.delays["disk"] = stack.enter_context(slow_volume(spec.delay_program, spec.folder))
+        stack.callback(kill_all)
         self.spec, self.is_zookeeper = spec, spec.product in ("zooid", "java")
         has_quorum = self.is_zookeeper and spec.size > 1
         settings = {**SETTINGS, **(QUORUM_SETTINGS if has_quorum else {}), **dict(line.split("=", 1) for line in spec.lines)}
@@ -53,11 +62,17 @@ class Cluster:
             Server(f"{spec.folder}/{sid}", kind, settings, sid=sid if has_quorum else None, flags=spec.flags)
             for sid in range(1, spec.size + 1)
         ]
+        lines = {member: member.line() for member in self.members if has_quorum}
+        if "link" in spec.delays:
+            proxies = dict(zip(self.members, free_ports(spec.size)))
+            pairs = (f"{port}:{one.quorum_port}" for one, port in proxies.items())
+            self.delays["link"] = stack.enter_context(delaying(spec.delay_program, "link", *pairs))
+            lines = {one: one.line().replace(f":{one.quorum_port}:", f":{port}:") for one, port in proxies.items()}
         for member in self.members:
             member.binary = member.library = spec.binary
             member.tuned_for_startup, member.word_timeout_s = False, PROBE_TIMEOUT_S
             if self.is_zookeeper:
-                member.configure(self.members if has_quorum else ())
+                member.configure([one.line() if one is member else line for one, line in lines.items()])
 
     def start(self) -> float:
         """Returns the time from process start to the last member's first reply, in ms."""
@@ -115,6 +130,11 @@ class Cluster:
         require(found, f"no member in {self.spec.folder} is a follower")
         return found[0].connect_string
 
+    def do_delay(self, sync_ms: str, round_trip_ms: str) -> None:
+        for name, ms in ("disk", float(sync_ms)), ("link", float(round_trip_ms) / 2):
+            if ms:
+                self.delays[name](ms)
+
     def do_pids(self) -> str:
         pids = [member.child.pid for member in self.members if member.process]
         return ",".join(map(str, pids + children(pids[0])))
@@ -145,10 +165,8 @@ class Cluster:
 
 
 if __name__ == "__main__":
-    try:
-        cluster = Cluster(Spec(**json.loads(sys.argv[1])))
+    with contextlib.ExitStack() as resources:
+        cluster = Cluster(Spec(**json.loads(sys.argv[1])), resources)
         print(json.dumps([cluster.start(), ",".join(member.connect_string for member in cluster.members)]), flush=True)
         for verb, *arguments in map(str.split, sys.stdin):
             print(json.dumps(getattr(cluster, "do_" + verb)(*arguments)), flush=True)
-    finally:
-        kill_all()

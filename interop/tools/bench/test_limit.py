@@ -17,7 +17,7 @@ def is_listening(port):
 
 
 # Some file systems refuse direct I/O, so only the benchmark uses it.
-@pytest.mark.parametrize("design, replicas", [("", 1), ("", 3), ("--hand-back", 3), ("--finish", 3)])
+@pytest.mark.parametrize("design, replicas", [("", 1), ("", 3), ("--hand-back", 3), ("--finish", 3), ("--finish --wait", 3), ("--finish --overlap", 3)])
 def test_a_reply_follows_the_logs_of_a_majority(folder, design, replicas):
     ports = free_ports(replicas)
     with subprocess.Popen([f"{INTEROP_OUT}/bench/limit", "--buffered", *design.split(), folder, *map(str, ports)]) as server:

@@ -59,6 +59,34 @@ impl Product {
     }
 }
 
+/// The latency that is added for every product.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Delay {
+    pub(crate) sync_ms: u8,
+    /// Between members.
+    pub(crate) round_trip_ms: u8,
+}
+
+impl Delay {
+    pub(crate) const NONE: Delay = Delay::sync(0);
+
+    pub(crate) const fn sync(sync_ms: u8) -> Delay {
+        Delay {
+            sync_ms,
+            round_trip_ms: 0,
+        }
+    }
+
+    /// The beginning of a row's label.
+    pub(crate) fn label(self) -> String {
+        match (self.sync_ms, self.round_trip_ms) {
+            (0, 0) => String::new(),
+            (sync, 0) => format!("{sync} ms sync: "),
+            (sync, round_trip) => format!("{sync} ms sync, {round_trip} ms RTT: "),
+        }
+    }
+}
+
 /// Serving members. Dropping the cluster kills them.
 pub(crate) struct Cluster {
     pub(crate) product: Product,
@@ -75,19 +103,21 @@ pub(crate) struct Cluster {
 }
 
 impl Cluster {
-    /// Starts `size` members with empty, temporary data directories.
+    /// Starts `size` members with empty, temporary data directories. [`Cluster::set_delay`] can then slow down what
+    /// `delay` names.
     pub(crate) fn start(
         product: Product,
         size: usize,
         java: &[&str],
         tls: Option<&Identity>,
+        delay: Delay,
     ) -> Result<Cluster> {
         static STARTED: AtomicUsize = AtomicUsize::new(0);
         let number = STARTED.fetch_add(1, Ordering::Relaxed);
         let dir = fresh(&format!("clusters/{number}"))?;
         let lines = tls.map(Identity::settings).unwrap_or_default();
         let lines: Vec<&str> = lines.iter().map(String::as_str).collect();
-        let mut cluster = Cluster::launch(product, size, &dir, &lines, java)?;
+        let mut cluster = Cluster::launch_with(product, size, &dir, &lines, java, delay)?;
         cluster.certificate = tls.map(|it| it.certificate.clone());
         cluster.temporary = (1..=size).map(|id| data_dir(&dir, id)).collect();
         Ok(cluster)
@@ -101,6 +131,19 @@ impl Cluster {
         lines: &[&str],
         java: &[&str],
     ) -> Result<Cluster> {
+        Cluster::launch_with(product, size, dir, lines, java, Delay::NONE)
+    }
+
+    fn launch_with(
+        product: Product,
+        size: usize,
+        dir: &Path,
+        lines: &[&str],
+        java: &[&str],
+        delay: Delay,
+    ) -> Result<Cluster> {
+        let delays = [("disk", delay.sync_ms), ("link", delay.round_trip_ms)];
+        let delays = Vec::from_iter(delays.iter().filter(|it| it.1 > 0).map(|it| it.0));
         let (name, binary, flags) = match product {
             Product::Zooid | Product::Baseline => ("zooid", product.zooid_binary(), vec![]),
             Product::Java => ("java", java_library(), java.to_vec()),
@@ -110,6 +153,7 @@ impl Cluster {
         };
         let spec = json!({
             "product": name, "binary": binary, "folder": dir, "size": size, "lines": lines, "flags": flags,
+            "delays": delays, "delay_program": example("delay"),
         });
         let mut command = interop("bench launch");
         command.stdin(Stdio::piped()).stdout(Stdio::piped());
@@ -124,6 +168,14 @@ impl Cluster {
         };
         (cluster.startup_ms, cluster.addresses) = from_value(cluster.exchange("")?)?;
         Ok(cluster)
+    }
+
+    pub(crate) fn set_delay(&self, delay: Delay) -> Result<()> {
+        self.exchange(&format!(
+            "delay {} {}\n",
+            delay.sync_ms, delay.round_trip_ms
+        ))
+        .map(drop)
     }
 
     /// The client address of a follower, or of the only member.

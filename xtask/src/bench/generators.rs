@@ -20,6 +20,7 @@ const PERF_EVENTS: [&str; 2] = ["raw_syscalls:sys_enter", "context-switches"];
 pub(crate) fn generate(load: Load, cluster: &Cluster, seconds: f64) -> Result<Measurements> {
     let measurements = match load {
         Load::Requests(words) => measure(compare(cluster, words, seconds)?, words),
+        Load::Waiting(clients) => compare_with_lone_writes(cluster, clients, seconds),
         Load::Counted => count_events(cluster, seconds),
         Load::JavaClient => measure(java_client(cluster, seconds), "Java client"),
         Load::Bench(words) => {
@@ -58,6 +59,21 @@ fn compare(cluster: &Cluster, words: &str, seconds: f64) -> Result<Command> {
         command.arg("keep");
     }
     Ok(command)
+}
+
+/// The limit is the rate at which every client has the latency of a lone one.
+fn compare_with_lone_writes(
+    cluster: &Cluster,
+    clients: usize,
+    seconds: f64,
+) -> Result<Measurements> {
+    let run = |words: &str, seconds| measure(compare(cluster, words, seconds)?, words);
+    let lone_us = run("set 1 1 warm-up=0.05", seconds / 4.0)?.get("latency_us/p50")?;
+    let mut output = run(&format!("set {clients} 1"), seconds)?;
+    let limit = clients as f64 * 1e6 / lone_us;
+    output.0["percent_of_limit"] = (output.get("rate")? / limit * 100.0).into();
+    output.0["lone_us"] = lone_us.into();
+    Ok(output)
 }
 
 /// Counts the events of all threads of all members, per write. The counts include about ten writes of setup.

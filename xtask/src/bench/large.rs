@@ -210,7 +210,7 @@ fn large_tree_writes(millions: usize, seconds: usize, recorder: &Recorder) -> Re
 fn rate_over_snapshot_cycles(large: Cluster, seconds: usize) -> Result<(f64, f64)> {
     const MIN_SLICES: u32 = 8;
     const MAX_SLICES: u32 = 300;
-    let empty = Cluster::start(Product::Zooid, 1, &[], None)?;
+    let empty = Cluster::start(Product::Zooid, 1, &[], None, super::cluster::Delay::NONE)?;
     let rate = |server: &Cluster, seconds: usize| {
         bench(server, &format!("set --warm-up 0.1 --seconds {seconds}"))?.get("rate")
     };

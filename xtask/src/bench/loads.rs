@@ -4,7 +4,7 @@ use std::cell::OnceCell;
 
 use anyhow::{Context, Result};
 
-use super::cluster::{Cluster, Product};
+use super::cluster::{Cluster, Delay, Product};
 use super::generators::generate;
 use super::results::{Recorder, Row, rounded};
 use super::tls::Identity;
@@ -16,13 +16,24 @@ const JAVA_HEAP: [&str; 2] = ["-Xms3g", "-Xmx3g"];
 
 const COLLECTORS: [&str; 3] = ["-XX:+UseSerialGC", "-XX:+UseParallelGC", "-XX:+UseG1GC"];
 
+const FACTORIES: [(&str, &str); 2] = [
+    (
+        "NIO",
+        "-Dzookeeper.serverCnxnFactory=org.apache.zookeeper.server.NIOServerCnxnFactory",
+    ),
+    (
+        "Netty",
+        "-Dzookeeper.serverCnxnFactory=org.apache.zookeeper.server.NettyServerCnxnFactory",
+    ),
+];
+
 const TRIAL_ROUNDS: usize = 2;
 
 pub(crate) struct LoadRunner<'a> {
     options: &'a Options,
     recorder: &'a Recorder,
     /// Selected when Java is first needed.
-    collector: OnceCell<&'a str>,
+    java_flags: OnceCell<[&'a str; 4]>,
 }
 
 impl<'a> LoadRunner<'a> {
@@ -30,10 +41,7 @@ impl<'a> LoadRunner<'a> {
         LoadRunner {
             options,
             recorder,
-            collector: options
-                .collector
-                .as_deref()
-                .map_or_else(OnceCell::new, OnceCell::from),
+            java_flags: OnceCell::new(),
         }
     }
 
@@ -51,7 +59,7 @@ impl<'a> LoadRunner<'a> {
             let step = format!("the start of {size} x {}", product.column());
             clusters.extend(
                 self.recorder
-                    .attempt(&step, self.start(*product, size, tls))?,
+                    .attempt(&step, self.start(*product, size, tls, groups[0].delay))?,
             );
         }
         for (group, workload) in selected {
@@ -62,7 +70,7 @@ impl<'a> LoadRunner<'a> {
             for _ in 0..self.options.rounds {
                 // A product that fails leaves this workload, because each attempt may last a whole timeout.
                 for cluster in std::mem::take(&mut clusters) {
-                    if self.measure(group.table, workload, cluster, size)? {
+                    if self.measure(group, workload, cluster, size)? {
                         clusters.push(cluster);
                     }
                 }
@@ -74,14 +82,17 @@ impl<'a> LoadRunner<'a> {
     /// Records one sample of each metric. Returns whether the load succeeded.
     fn measure(
         &self,
-        table: &str,
+        group: &Group,
         workload: &Workload,
         cluster: &Cluster,
         size: usize,
     ) -> Result<bool> {
         let Workload(_, label, load, metrics) = workload;
         let column = cluster.product.column();
-        let values = generate(*load, cluster, self.options.seconds).and_then(|output| {
+        let label = group.delay.label() + label;
+        let output = (cluster.set_delay(group.delay))
+            .and_then(|()| generate(*load, cluster, self.options.seconds));
+        let values = output.and_then(|output| {
             metrics
                 .iter()
                 .map(|(_, path, _)| output.get(path))
@@ -91,18 +102,24 @@ impl<'a> LoadRunner<'a> {
             .recorder
             .attempt(&format!("{label} on {size} x {column}"), values)?;
         for (index, (suffix, _, unit)) in metrics.iter().enumerate() {
-            let row = Row::new(table, &format!("{label}{suffix}"), size, unit);
+            let row = Row::new(group.table, &format!("{label}{suffix}"), size, unit);
             self.recorder
                 .sample(&row, column, values.as_ref().map(|values| values[index]))?;
         }
         Ok(values.is_some())
     }
 
-    fn start(&self, product: Product, size: usize, tls: Option<&Identity>) -> Result<Cluster> {
+    fn start(
+        &self,
+        product: Product,
+        size: usize,
+        tls: Option<&Identity>,
+        delay: Delay,
+    ) -> Result<Cluster> {
         if product != Product::Java {
-            return Cluster::start(product, size, &[], tls);
+            return Cluster::start(product, size, &[], tls, delay);
         }
-        let cluster = Cluster::start(product, size, &java_flags(self.collector()?), tls)?;
+        let cluster = Cluster::start(product, size, self.java_flags()?, tls, delay)?;
         let loads = if tls.is_some() {
             workloads::TLS_WARM_UP
         } else {
@@ -113,48 +130,48 @@ impl<'a> LoadRunner<'a> {
         Ok(cluster)
     }
 
-    /// Returns the garbage collector with the highest throughput on one server.
-    fn collector(&self) -> Result<&'a str> {
-        if let Some(collector) = self.collector.get() {
-            return Ok(collector);
+    /// Returns the options with the connection factory and the collector that are fastest on one server.
+    fn java_flags(&self) -> Result<&[&'a str; 4]> {
+        if let Some(flags) = self.java_flags.get() {
+            return Ok(flags);
         }
+        let collectors =
+            (self.options.collector.as_deref()).map_or(COLLECTORS.to_vec(), |it| vec![it]);
         let mut trials = Vec::new();
-        for collector in COLLECTORS {
-            let cluster = Cluster::start(Product::Java, 1, &java_flags(collector), None)?;
-            warm_up(
-                &cluster,
-                &[COLLECTOR_TRIAL],
-                self.options.warm_up_seconds / 2.0,
-            )?;
-            trials.push((collector, cluster, 0.0));
+        for (factory_name, factory) in FACTORIES {
+            for collector in &collectors {
+                let flags = [JAVA_HEAP[0], JAVA_HEAP[1], collector, factory];
+                let cluster = Cluster::start(Product::Java, 1, &flags, None, Delay::NONE)?;
+                warm_up(
+                    &cluster,
+                    &[COLLECTOR_TRIAL],
+                    self.options.warm_up_seconds / 2.0,
+                )?;
+                let name = format!(
+                    "{factory_name} with {}",
+                    collector.trim_start_matches("-XX:+Use")
+                );
+                trials.push((name, flags, cluster, 0.0));
+            }
         }
         for _ in 0..TRIAL_ROUNDS {
-            for (_, cluster, mean_rate) in &mut trials {
+            for (.., cluster, mean_rate) in &mut trials {
                 let output = generate(COLLECTOR_TRIAL, cluster, self.options.seconds)?;
                 *mean_rate += output.get("rate")? / TRIAL_ROUNDS as f64;
             }
         }
-        let (fastest, ..) = trials
+        trials.sort_by(|a, b| f64::total_cmp(&b.3, &a.3));
+        let (fastest, flags, ..) = trials.first().context("no options were tried")?;
+        let rates = trials
             .iter()
-            .max_by(|a, b| a.2.total_cmp(&b.2))
-            .context("no collector was tried")?;
-        let rates: Vec<String> = trials
-            .iter()
-            .map(|(flag, _, rate)| {
-                format!("{} {}", flag.trim_start_matches("-XX:+Use"), rounded(*rate))
-            })
-            .collect();
-        let (flags, rates) = (java_flags(fastest).join(" "), rates.join(", "));
+            .map(|(name, .., rate)| format!("{name} {}", rounded(*rate)));
+        let (heap, rates) = (JAVA_HEAP.join(" "), Vec::from_iter(rates).join(", "));
         self.recorder.fact(
             "JVM options",
-            &format!("`{flags}` (requests/s in the collector trial: {rates})"),
+            &format!("`{heap}`, {fastest} (requests/s in the trial: {rates})"),
         )?;
-        Ok(self.collector.get_or_init(|| fastest))
+        Ok(self.java_flags.get_or_init(|| *flags))
     }
-}
-
-fn java_flags(collector: &str) -> Vec<&str> {
-    [&JAVA_HEAP[..], &[collector]].concat()
 }
 
 fn warm_up(cluster: &Cluster, loads: &[Load], seconds: f64) -> Result<()> {

@@ -56,7 +56,7 @@ pub(crate) fn compare(words: &[&str]) -> Result<bool> {
 
 /// Returns the path of the raw results.
 fn measure(options: &Options) -> Result<PathBuf> {
-    prepare(&["compare", "echo", "limit"])?;
+    prepare(&["compare", "delay", "echo", "limit"])?;
     if options.wants("java-client") {
         generators::compile_java_client()?;
     }
@@ -70,8 +70,9 @@ fn measure(options: &Options) -> Result<PathBuf> {
     environment::record(options, &recorder)?;
     let loads = LoadRunner::new(options, &recorder);
     for size in [1, 3] {
-        loads.run(workloads::PLAINTEXT, size, None)?;
-        loads.run(workloads::DESIGNS, size, None)?;
+        for groups in workloads::ON_ONE_CLUSTER {
+            loads.run(groups, size, None)?;
+        }
     }
     recorder.attempt("memory and startup", large::footprint(options, &recorder))?;
     failover::run(options, &recorder)?;

@@ -23,6 +23,8 @@ const ROWS: &[(&str, Scope, &str)] = &[
     ("set", Quick, "setData, 32 x 16"),
     ("create", Quick, "create, 32 x 16"),
     ("sync", Quick, "1 to 100 clients, each with one request in flight"),
+    ("typical", Published, "three members with 1 ms syncs and 1 ms between them; needs root"),
+    ("slow-disk", Published, "writes with 1 ms and 4 ms syncs; needs root"),
     ("counts", Published, "system calls and context switches per write"),
     ("application", Published, "a mix of requests from 1,000 sessions"),
     ("java-client", Published, "setData from Apache ZooKeeper's client"),
@@ -37,10 +39,11 @@ const ROWS: &[(&str, Scope, &str)] = &[
     ("start", Published, "the same as memory"),
     ("failover", Published, "write downtime after the leader is killed or frozen"),
     ("tls-failover", OnRequest, "a killed leader, with quorum and client TLS"),
-    ("mixed", OnRequest, "getData with 10% and 50% setData, 32 x 16"),
+    ("mixed", Published, "getData with 10% and 50% setData, 32 x 16"),
     ("snapshot", OnRequest, "latency while a snapshot of a million nodes is written"),
     ("snapshot-5m", OnRequest, "the same with five million nodes"),
     ("designs", OnRequest, "writes on each design of the minimal server"),
+    ("sync-designs", OnRequest, "its designs of group commit, with 1 ms syncs; needs root"),
 ];
 
 /// The rows that `--targets` selects.
@@ -54,7 +57,7 @@ pub(crate) struct Options {
     pub(crate) seconds: f64,
     /// The duration of Java's warm-up, per member.
     pub(crate) warm_up_seconds: f64,
-    /// The JVM option of a garbage collector, which replaces the trial.
+    /// The JVM option of the only garbage collector to try.
     pub(crate) collector: Option<String>,
     /// Tree sizes in millions of nodes.
     pub(crate) large_trees: Vec<usize>,

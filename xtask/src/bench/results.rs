@@ -7,8 +7,9 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context, Result};
 use serde_json::{Value, json};
 
-/// The unit of rates. For all other units, lower is better.
+/// For all units but these two, lower is better.
 pub(crate) const RATE: &str = "/s";
+pub(crate) const OF_LIMIT_UNIT: &str = "% of the limit";
 
 /// Identifies a row of a table.
 #[derive(Debug, Clone, PartialEq)]

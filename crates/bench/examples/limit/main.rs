@@ -2,8 +2,8 @@
 //! sessions or checksums, so it shows what a machine allows, and what each design of the write path
 //! costs.
 //!
-//! `limit [--buffered] [--hand-back | --finish] DIR PORT...` runs one process per
-//! loopback port. The last one leads. Only `zooid bench set` and `create` get meaningful replies.
+//! `limit [--buffered] [--hand-back | --finish] [--wait | --overlap] DIR PORT...` runs one
+//! process per loopback port. The last one leads. Only `zooid bench set` and `create` get meaningful replies.
 
 #[cfg(target_os = "linux")]
 mod log;

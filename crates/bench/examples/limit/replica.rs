@@ -26,7 +26,10 @@ pub(crate) struct Replica {
     /// The client's replica, for each uncommitted write.
     origins: VecDeque<u64>,
     unlogged: Vec<u8>,
-    is_syncing: bool,
+    /// The count of each sync in flight, and whether it has ended.
+    syncs: BTreeMap<u64, bool>,
+    /// No sync begins before this count of writes.
+    pub(crate) awaited: u64,
     synced: u64,
     committed: u64,
     pub(crate) output: BTreeMap<usize, Vec<u8>>,
@@ -75,21 +78,33 @@ impl Replica {
         }
     }
 
-    /// Takes the next batch, unless one is being synced, and the count for [`Replica::end_sync`].
+    fn received(&self) -> u64 {
+        self.committed + self.origins.len() as u64
+    }
+
+    /// Takes the next batch, and the count for [`Replica::end_sync`].
     pub(crate) fn begin_sync(&mut self) -> Option<(Vec<u8>, u64)> {
-        if self.is_syncing || self.unlogged.is_empty() {
+        let count = self.received();
+        if self.unlogged.is_empty() || count < self.awaited {
             return None;
         }
-        self.is_syncing = true;
-        let count = self.committed + self.origins.len() as u64;
+        self.syncs.insert(count, false);
         Some((std::mem::take(&mut self.unlogged), count))
     }
 
+    /// Expects another write for each one of the sync that is about to end.
+    pub(crate) fn await_writers(&mut self, count: u64) {
+        self.awaited = self.received() + count - self.synced;
+    }
+
     pub(crate) fn end_sync(&mut self, count: u64) {
-        (self.is_syncing, self.synced) = (false, count);
+        self.syncs.insert(count, true);
+        while let Some(first) = self.syncs.first_entry().filter(|it| *it.get()) {
+            self.synced = first.remove_entry().0;
+        }
         match self.is_leader {
             true => self.commit_quorum(),
-            false => self.send_to_peers(ACK, count, &[]),
+            false => self.send_to_peers(ACK, self.synced, &[]),
         }
     }
 

@@ -12,8 +12,14 @@ use std::os::fd::{AsFd, OwnedFd};
 use std::path::Path;
 use std::process::Command;
 use std::sync::{Arc, Mutex, mpsc};
+use std::thread::Thread;
+use std::time::Instant;
 
-const USAGE: &str = "usage: limit [--buffered] [--hand-back | --finish] DIR PORT...";
+const USAGE: &str =
+    "usage: limit [--buffered] [--hand-back | --finish] [--wait | --overlap] DIR PORT...";
+
+/// The log threads of `--overlap`. Each has its own file, so they never share a block as in a real log.
+const OVERLAPPING_SYNCS: usize = 4;
 
 /// The event tokens that are not connection numbers.
 const LISTENER: usize = usize::MAX;
@@ -32,15 +38,21 @@ enum Design {
 
 pub(crate) fn main() -> anyhow::Result<()> {
     let (mut design, mut is_direct, mut follower) = (Design::Inline, true, None);
+    let (mut waits, mut threads) = (false, 1);
     let mut args = std::env::args().skip(1).peekable();
     while let Some(flag) = args.next_if(|arg| arg.starts_with('-')) {
         match flag.as_str() {
             "--buffered" => is_direct = false,
             "--hand-back" => design = Design::HandBack,
             "--finish" => design = Design::Finish,
+            "--wait" => waits = true,
+            "--overlap" => threads = OVERLAPPING_SYNCS,
             "--follower" => follower = Some(args.next().context(USAGE)?.parse()?),
             _ => bail!(USAGE),
         }
+    }
+    if design == Design::Inline && (waits || threads > 1) || waits && threads > 1 {
+        bail!(USAGE);
     }
     let dir = args.next().context(USAGE)?;
     let ports: Vec<u16> = args.map(|port| port.parse()).collect::<Result<_, _>>()?;
@@ -52,18 +64,22 @@ pub(crate) fn main() -> anyhow::Result<()> {
         set_parent_process_death_signal(Some(Signal::KILL))?;
         vec![io::stdin().as_fd().try_clone_to_owned()?.into()]
     };
-    let path = Path::new(&dir).join(format!("limit-log.{id}"));
-    let log = Log::create(&path, is_direct);
-    let log = log.with_context(|| format!("cannot create {}", path.display()))?;
+    let logs = (0..threads).map(|thread| {
+        let path = Path::new(&dir).join(format!("limit-log.{id}.{thread}"));
+        Log::create(&path, is_direct).with_context(|| format!("cannot create {}", path.display()))
+    });
+    let logs = logs.collect::<anyhow::Result<_>>()?;
     let mut server = Server {
         replica: Replica::new(id, id == leader, peers.len()),
         connections: BTreeMap::new(),
         accepted: 0,
+        idle_threads: (0..threads).collect(),
+        waits,
         epoll: Arc::new(epoll::create(epoll::CreateFlags::CLOEXEC)?),
     };
     peers.into_iter().try_for_each(|peer| server.add(peer))?;
     let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, ports[id]))?;
-    run(server, &listener, log, design)
+    run(server, &listener, logs, design)
 }
 
 /// Starts a follower, whose standard input is its TCP connection to this process.
@@ -81,7 +97,12 @@ fn spawn_follower(id: usize) -> io::Result<TcpStream> {
 /// Ends the event loop's turn: sends the output, and has the new writes synced.
 type EndTurn = Box<dyn FnMut(&mut Server) -> io::Result<()>>;
 
-fn run(server: Server, listener: &TcpListener, mut log: Log, design: Design) -> anyhow::Result<()> {
+fn run(
+    server: Server,
+    listener: &TcpListener,
+    mut logs: Vec<Log>,
+    design: Design,
+) -> anyhow::Result<()> {
     let epoll = server.epoll.clone();
     watch(&epoll, listener, LISTENER)?;
     let server = Arc::new(Mutex::new(server));
@@ -89,13 +110,13 @@ fn run(server: Server, listener: &TcpListener, mut log: Log, design: Design) -> 
         Design::Inline => Box::new(move |server| {
             server.flush();
             if let Some((batch, count)) = server.replica.begin_sync() {
-                log.append(&batch)?;
+                logs[0].append(&batch)?;
                 server.replica.end_sync(count);
                 server.flush();
             }
             Ok(())
         }),
-        Design::HandBack | Design::Finish => with_log_thread(server.clone(), &epoll, log, design)?,
+        Design::HandBack | Design::Finish => with_log_threads(&server, &epoll, logs, design)?,
     };
     let (mut events, mut buffer) = (Vec::with_capacity(256), vec![0; 1 << 20]);
     loop {
@@ -114,43 +135,78 @@ fn run(server: Server, listener: &TcpListener, mut log: Log, design: Design) -> 
     }
 }
 
-fn with_log_thread(
-    server: Arc<Mutex<Server>>,
+fn with_log_threads(
+    server: &Arc<Mutex<Server>>,
     epoll: &OwnedFd,
-    mut log: Log,
+    logs: Vec<Log>,
     design: Design,
 ) -> io::Result<EndTurn> {
-    let synced = eventfd(0, EventfdFlags::CLOEXEC)?;
-    watch(epoll, &synced, SYNCED)?;
-    let (batches, inbox) = mpsc::channel::<(Vec<u8>, u64)>();
-    let thread = std::thread::spawn(move || {
-        let mut next = None;
-        loop {
-            // Parking takes one system call. A blocking `recv` first spins and yields.
-            let Some((batch, count)) = next.take().or_else(|| inbox.try_recv().ok()) else {
-                std::thread::park();
-                continue;
-            };
-            log.append(&batch).expect("the log is writable");
-            let mut server = server.lock().expect("no thread has panicked");
-            server.replica.end_sync(count);
-            next = server.replica.begin_sync();
-            if design == Design::Finish {
-                server.flush();
-            } else {
-                drop(server);
-                rustix::io::write(&synced, &1_u64.to_ne_bytes()).expect("an eventfd is writable");
-            }
-        }
-    });
+    let mut threads = Vec::new();
+    for log in logs {
+        let synced = eventfd(0, EventfdFlags::CLOEXEC)?;
+        watch(epoll, &synced, SYNCED)?;
+        let synced = (design == Design::HandBack).then_some(synced);
+        threads.push(spawn_log_thread(threads.len(), server.clone(), log, synced));
+    }
     Ok(Box::new(move |server| {
-        if let Some(batch) = server.replica.begin_sync() {
+        if !server.idle_threads.is_empty()
+            && let Some(batch) = server.replica.begin_sync()
+        {
+            let (batches, thread) = &threads[server.idle_threads.remove(0)];
             batches.send(batch).map_err(io::Error::other)?;
-            thread.thread().unpark();
+            thread.unpark();
         }
         server.flush();
         Ok(())
     }))
+}
+
+/// After each sync, the thread signals `synced`, or else sends the output itself.
+fn spawn_log_thread(
+    number: usize,
+    server: Arc<Mutex<Server>>,
+    mut log: Log,
+    synced: Option<OwnedFd>,
+) -> (mpsc::Sender<(Vec<u8>, u64)>, Thread) {
+    let (batches, inbox) = mpsc::channel::<(Vec<u8>, u64)>();
+    let thread = std::thread::spawn(move || {
+        let lock = || server.lock().expect("no thread has panicked");
+        let (mut next, mut deadline) = (None, None::<Instant>);
+        loop {
+            // Parking takes one system call. A blocking `recv` first spins and yields.
+            let Some((batch, count)) = next.take().or_else(|| inbox.try_recv().ok()) else {
+                match deadline.map(|it| it - Instant::now()) {
+                    None => std::thread::park(),
+                    Some(left) if !left.is_zero() => std::thread::park_timeout(left),
+                    Some(_) => {
+                        let mut server = lock();
+                        (server.replica.awaited, deadline) = (0, None);
+                        next = server
+                            .idle_threads
+                            .pop()
+                            .and_then(|_| server.next_batch(number));
+                    }
+                }
+                continue;
+            };
+            let start = Instant::now();
+            log.append(&batch).expect("the log is writable");
+            let mut server = lock();
+            if server.waits {
+                server.replica.await_writers(count);
+                deadline = Some(Instant::now() + start.elapsed() / 2);
+            }
+            server.replica.end_sync(count);
+            next = server.next_batch(number);
+            if let Some(synced) = &synced {
+                drop(server);
+                rustix::io::write(synced, &1_u64.to_ne_bytes()).expect("an eventfd is writable");
+            } else {
+                server.flush();
+            }
+        }
+    });
+    (batches, thread.thread().clone())
 }
 
 fn watch(epoll: &OwnedFd, source: impl AsFd, token: usize) -> io::Result<()> {
@@ -169,6 +225,9 @@ struct Server {
     replica: Replica,
     connections: BTreeMap<usize, Connection>,
     accepted: usize,
+    idle_threads: Vec<usize>,
+    /// Whether a log thread waits up to half a sync for the clients that it has just answered.
+    waits: bool,
     epoll: Arc<OwnedFd>,
 }
 
@@ -180,6 +239,13 @@ struct Connection {
 }
 
 impl Server {
+    /// Returns the next batch for a log thread, which otherwise becomes idle.
+    fn next_batch(&mut self, thread: usize) -> Option<(Vec<u8>, u64)> {
+        let batch = self.replica.begin_sync();
+        self.idle_threads.extend(batch.is_none().then_some(thread));
+        batch
+    }
+
     fn add(&mut self, socket: TcpStream) -> io::Result<()> {
         socket.set_nodelay(true)?;
         watch(&self.epoll, &socket, self.accepted)?;
