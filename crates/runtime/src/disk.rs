@@ -1,5 +1,7 @@
-//! Runs the log thread, which drives [`zooid_node::disk::Disk`]. Group commit follows from the next
-//! batch accumulating during each sync.
+//! Runs the log thread, which drives [`zooid_node::disk::Disk`]. The next batch accumulates during each
+//! sync, and for as long afterwards as `group_commit` decides.
+
+mod group_commit;
 
 #[doc(hidden)]
 pub use crate::compat::disk::*;
@@ -10,6 +12,7 @@ use crate::reclaim::{RoomMaker, SpaceReclaimer};
 use crate::scrub::Scrubber;
 use crate::snapshots::Snapshotter;
 use crate::task;
+use group_commit::GroupCommit;
 use std::collections::VecDeque;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, channel};
@@ -107,6 +110,8 @@ pub struct DiskThreadContext {
 pub struct DiskStats {
     /// Transactions submitted since startup.
     queued: AtomicU64,
+    /// While the thread waits for more transactions, the value of `queued` at which to unpark it. Otherwise 0.
+    awaited: AtomicU64,
     /// Transactions submitted since the last reset.
     pub transactions: AtomicU64,
     /// The queue length in transactions, sampled for each batch.
@@ -196,6 +201,8 @@ impl DiskThread {
                     core,
                     waiting: VecDeque::new(),
                     flushing: None,
+                    group: GroupCommit::default(),
+                    received_count: 0,
                     written_count: 0,
                     batch_offset: 0,
                     member,
@@ -280,6 +287,10 @@ impl DiskThread {
         // If the thread has exited, it has already reported the error to the core.
         let jobs = self.jobs.as_ref().expect("open until stop");
         let _ = jobs.send(Job { work, queued });
+        let submitted = self.stats.queued.load(Ordering::Relaxed);
+        if (1..=submitted).contains(&self.stats.awaited.load(Ordering::SeqCst)) {
+            self.thread.iter().for_each(|it| it.thread().unpark());
+        }
     }
 
     /// Waits for all submitted operations to complete and joins the thread.
@@ -302,6 +313,9 @@ struct Worker {
     waiting: VecDeque<(Instant, u64)>,
     /// The start time and size of the batch being synced.
     flushing: Option<(Instant, u64)>,
+    group: GroupCommit,
+    /// Transactions taken from the channel since the start.
+    received_count: u64,
     /// Transactions written since the start.
     written_count: u64,
     /// The bytes logged before the latest batch.
@@ -332,6 +346,7 @@ impl Worker {
                 {
                     self.take(job);
                 }
+                self.await_writers(inbox);
                 let start = Instant::now();
                 if self.flushing.is_none()
                     && let Some(reclaimer) = &mut self.reclaimer
@@ -373,6 +388,25 @@ impl Worker {
         inbox.recv_timeout(timeout).map(|job| self.take(job)) != Err(RecvTimeoutError::Disconnected)
     }
 
+    /// Delays the next batch while more sessions are about to join it.
+    fn await_writers(&mut self, inbox: &Receiver<Job>) {
+        while let Some((sessions, deadline)) = self.group.awaited()
+            && let Some(left) = deadline.checked_duration_since(Instant::now())
+            && !self.waiting.is_empty()
+            && !self.is_repair_due
+        {
+            // Waiting on the channel would wake this thread for each session.
+            let count = self.received_count + u64::from(sessions);
+            self.parts.stats.awaited.store(count, Ordering::SeqCst);
+            match inbox.try_recv() {
+                Ok(job) => self.take(job),
+                Err(_) => std::thread::park_timeout(left),
+            }
+            self.parts.stats.awaited.store(0, Ordering::Relaxed);
+            inbox.try_iter().for_each(|job| self.take(job));
+        }
+    }
+
     fn finish_purge(&mut self) {
         if let Some(reclaimer) = &mut self.reclaimer {
             reclaimer.finish_purge();
@@ -409,6 +443,7 @@ impl Worker {
             let waited = ms(queued.elapsed());
             self.parts.stats.queue_ms.add_many(waited, count);
             self.waiting.push_back((queued, count));
+            self.received_count += count;
         }
         if let DiskJobKind::Job(DiskJob { op, .. }, _) = &work
             && matches!(
@@ -420,11 +455,18 @@ impl Worker {
         }
         match work {
             DiskJobKind::Appends(appends) => {
+                let sessions = appends.iter().filter_map(|it| session_of(&it.payload));
+                self.group.record_writes(sessions, queued);
                 for append in appends {
                     self.parts.disk.append(append.zxid.cast_unsigned(), append);
                 }
             }
             DiskJobKind::Proposals(proposals) => {
+                let sessions = proposals.iter().filter_map(|job| match &job.op {
+                    DiskOp::Append(proposal) => session_of(&proposal.bytes),
+                    _ => None,
+                });
+                self.group.record_writes(sessions, queued);
                 for job in proposals {
                     self.parts.disk.submit(job, None);
                 }
@@ -473,6 +515,7 @@ impl Worker {
                 self.written_count += entries;
                 self.batch_offset = self.parts.shared.backlog.logged_bytes();
                 self.flushing = Some((start, entries));
+                self.group.begin_sync();
                 return Ok(true);
             }
             DiskStepResult::Done(token) => {
@@ -518,6 +561,7 @@ impl Worker {
     /// Records the latencies of a batch whose write began at `written` and whose sync ran from
     /// `synced` to `end`.
     fn measure(&mut self, written: Instant, synced: Instant, end: Instant, entries: u64) {
+        self.group.end_sync(synced, end);
         let took = end - synced;
         let stats = &self.parts.stats;
         let disk = self.parts.shared.stats.stages.of(Stage::Disk);
@@ -546,6 +590,11 @@ impl Worker {
             );
         }
     }
+}
+
+/// A transaction's header begins with its session.
+fn session_of(txn: &[u8]) -> Option<i64> {
+    txn.first_chunk().copied().map(i64::from_be_bytes)
 }
 
 fn ms(took: Duration) -> i64 {
