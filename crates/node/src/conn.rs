@@ -547,7 +547,8 @@ impl Conn {
         if mailbox.refused {
             self.refuse_session(out);
         }
-        if out.is_empty() {
+        // The driver's buffer is in the CPU's cache, and has room for the reads that follow.
+        if out.is_empty() && out.capacity() < mailbox.frames.len() {
             *out = mailbox.frames;
         } else {
             out.extend_from_slice(&mailbox.frames);

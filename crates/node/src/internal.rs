@@ -211,3 +211,12 @@ pub fn set_measured_memory(
 pub fn queued_writes(disk: &Disk) -> impl Iterator<Item = Option<u64>> {
     disk.queued_writes()
 }
+
+#[inline]
+pub fn has_writes_in_flight(member: &Member) -> bool {
+    member.has_writes_in_flight()
+}
+
+pub fn pending_events(link: &crate::ConnHandle) -> u64 {
+    link.peek(|mailbox| mailbox.events)
+}

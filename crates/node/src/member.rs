@@ -144,6 +144,11 @@ impl Member {
         self.core.in_flight()
     }
 
+    /// Whether a write waits for its commit, here or at the leader.
+    pub(crate) fn has_writes_in_flight(&self) -> bool {
+        self.in_flight() > 0 || self.core.has_forwarded_requests()
+    }
+
     /// The ZAB peer, for status reports.
     pub fn peer(&self) -> &Peer {
         &self.peer

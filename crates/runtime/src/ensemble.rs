@@ -579,7 +579,7 @@ impl StateMachine for EnsembleEngine {
     }
 
     fn has_writes_in_flight(&self) -> bool {
-        self.member.in_flight() > 0
+        zooid_node::internal::has_writes_in_flight(&self.member)
     }
 
     fn next_turn_ms(&self, now: ClockReading) -> i64 {
