@@ -44,12 +44,18 @@ use zooid_zab::Peer;
 /// A transaction is never split.
 const COST_PER_LOCK: Cost = Cost::REQUEST.times(256);
 
+/// Sessions expire in slices of this size and interval, so that other clients' writes commit in between.
+const EXPIRY_SLICE: usize = 128;
+const EXPIRY_SLICE_INTERVAL_MS: i64 = 3;
+
 /// The write pipeline of a server. After each call, the driver collects the outputs with
 /// [`ServerCore::take_appends`] and [`ServerCore::take_woken`].
 pub struct ServerCore {
     role: Role,
     pipeline: Pipeline,
     expiry: SessionExpiryQueue,
+    /// When the next slice expires, if the last one was full, monotonic ms.
+    next_expiry_ms: Option<i64>,
     recent_holds: hold::RecentHolds,
     sweeps: sweep::SweepSchedule,
     next_counter_check_ms: i64,
@@ -67,6 +73,7 @@ impl ServerCore {
             role: Role::Standalone(Proposer::new(&mut pipeline, false)),
             pipeline,
             expiry: SessionExpiryQueue::default(),
+            next_expiry_ms: None,
             recent_holds: hold::RecentHolds::default(),
             sweeps: sweep::SweepSchedule::new(interval, now),
             next_counter_check_ms: now.mono_ms,
@@ -219,6 +226,7 @@ impl ServerCore {
         }
         self.update_alarms();
         self.warn_of_high_counters(now);
+        self.next_expiry_ms = None;
         let pipeline = &mut self.pipeline;
         self.ephemeral_warnings.tick(&pipeline.shared, now);
         self.listing_warnings.tick(&pipeline.shared.tree, now);
@@ -232,7 +240,12 @@ impl ServerCore {
             // Sessions do not expire without a quorum. The next leader decides which survive.
             _ => return,
         };
-        for session in self.expiry.due(&pipeline.shared.sessions, now) {
+        let expired = self
+            .expiry
+            .due_slice(&pipeline.shared.sessions, now, EXPIRY_SLICE);
+        self.next_expiry_ms =
+            (expired.len() == EXPIRY_SLICE).then_some(now.mono_ms + EXPIRY_SLICE_INTERVAL_MS);
+        for session in expired {
             pipeline.record_expiry(&session);
             match &mut proposer {
                 Some(proposer) if !session.is_local() => {
@@ -254,6 +267,7 @@ impl ServerCore {
         let next_sweep_ms = self.sweeps.due_ms().filter(|_| sweeps);
         let due = next_sweep_ms
             .into_iter()
+            .chain(self.next_expiry_ms)
             .chain(self.role.leases().and_then(LeaseRenewals::next_timeout_ms));
         (due.min()).map_or(boundary, |due| due.clamp(now.mono_ms, boundary))
     }

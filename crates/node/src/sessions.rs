@@ -480,6 +480,16 @@ impl SessionExpiryQueue {
 
     /// Marks the expired sessions as closing and returns them.
     pub fn due(&mut self, sessions: &Sessions, now: ClockReading) -> Vec<Arc<Session>> {
+        self.due_slice(sessions, now, usize::MAX)
+    }
+
+    /// Like [`SessionExpiryQueue::due`], for up to `max` sessions. The others remain due.
+    pub(crate) fn due_slice(
+        &mut self,
+        sessions: &Sessions,
+        now: ClockReading,
+        max: usize,
+    ) -> Vec<Arc<Session>> {
         let only_local = self.only_local;
         let concerns = |session: &Session| !only_local || session.is_local();
         for session in std::mem::take(&mut *sessions.fresh.lock()) {
@@ -497,10 +507,14 @@ impl SessionExpiryQueue {
         while let Some(bucket) = self
             .buckets
             .first_entry()
-            .filter(|b| *b.key() <= now.mono_ms)
+            .filter(|b| *b.key() <= now.mono_ms && due.len() < max)
         {
-            let at = *bucket.key();
-            for session in bucket.remove() {
+            let (at, mut slice) = bucket.remove_entry();
+            if slice.len() > max - due.len() {
+                let last = slice.split_off(slice.len() - (max - due.len()));
+                self.buckets.insert(at, std::mem::replace(&mut slice, last));
+            }
+            for session in slice {
                 // Entries are never removed from a bucket early. This one is stale if the session
                 // has since moved to another bucket or been upgraded to a global one.
                 if session.bucket_ms.load(Ordering::Relaxed) != at || !concerns(&session) {

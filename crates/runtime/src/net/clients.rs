@@ -149,13 +149,13 @@ async fn accept_at(
             FilteredSocket::with(stream, None).reset();
             continue;
         };
-        let server = server.clone();
+        let (server, places) = (server.clone(), places.clone());
         tokio::spawn(SharedTask::new(async move {
             let timeout_ms = place.handshake_timeout_ms(&server);
             if let Some(wire) = greeting.end_within(stream, timeout_ms).await {
                 // The permit lives in this task, so it covers the handshake and is released on
                 // every exit.
-                serve(wire, peer, door, &place, is_local, &server).await;
+                serve(wire, peer, door, (&places, place), is_local, &server).await;
             }
         }));
     }
@@ -244,7 +244,7 @@ async fn serve(
     mut wire: FilteredSocket,
     peer: SocketAddr,
     door: PortSecurity,
-    admission: &Admission,
+    (places, admission): (&ConnectionLimiter, Admission),
     is_local: bool,
     server: &Arc<Server>,
 ) {
@@ -277,6 +277,8 @@ async fn serve(
         tokio::task::yield_now().await;
     }
     crate::memory::release_freed(watch_bytes);
+    let has_left =
+        flow.conn().has_session() && matches!(ended, Ok(DisconnectReason::Closed) | Err(_));
     match ended {
         Ok(DisconnectReason::Closed) => {}
         Ok(DisconnectReason::Control) => {
@@ -317,7 +319,11 @@ async fn serve(
         }
     }
     drop(flow);
-    wire.end().await;
+    match has_left {
+        // Boxed, like the control request.
+        true => Box::pin(places.close(admission, wire)).await,
+        false => wire.end().await,
+    }
 }
 
 /// The context in which a connection runs.

@@ -4,13 +4,14 @@
 pub use crate::compat::net_places::*;
 use crate::descriptors::{self, RESERVED_CONNECTIONS};
 pub use crate::net::refusals::RejectionLogLimiter;
+use crate::net::wire::FilteredSocket;
 use crate::state::Server;
 use parking_lot::Mutex;
 use std::collections::HashMap;
 use std::net::IpAddr;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use zooid_config::ClientLimits;
 use zooid_node::account::ClientUsage;
@@ -31,8 +32,34 @@ pub struct ConnectionLimiter {
 struct ConnectionCounts {
     by_address: HashMap<IpAddr, AddressUsage>,
     all: u32,
+    /// The sockets that wait for their close, and the time of the last one's turn.
+    closing: u64,
+    last_close: Option<Instant>,
     /// The number of clients that the open file limit allowed when it was last read.
     limit: u64,
+}
+
+/// Closes keep this interval once they are `CLOSE_BURST` ahead of it.
+const CLOSE_INTERVAL: Duration = Duration::from_micros(250);
+const CLOSE_BURST: Duration = Duration::from_millis(50);
+
+const MAX_CLOSING: u64 = 8192;
+
+impl ConnectionCounts {
+    /// Returns the turn of a socket, unless it is to be closed at once.
+    fn defer_close(&mut self, now: Instant) -> Option<Instant> {
+        // Every client must still be able to reconnect.
+        if self.closing >= MAX_CLOSING || u64::from(self.all) + self.closing > self.limit / 2 {
+            return None;
+        }
+        let turn = self
+            .last_close
+            .map_or(now, |last| now.max(last + CLOSE_INTERVAL));
+        self.last_close = Some(turn);
+        let is_deferred = turn > now + CLOSE_BURST;
+        self.closing += u64::from(is_deferred);
+        is_deferred.then_some(turn)
+    }
 }
 
 /// The connections from one address.
@@ -143,10 +170,11 @@ impl ConnectionLimiter {
             return self.refuse(server, address, limit.into(), why);
         }
         // The open file limit can be raised at run time, so it is read again before refusing.
-        if u64::from(all) >= taken.limit {
+        let open = u64::from(all) + taken.closing;
+        if open >= taken.limit {
             taken.limit = descriptors::for_clients();
         }
-        if u64::from(all) >= taken.limit {
+        if open >= taken.limit {
             let why = "too many connections: the open file limit (ulimit -n) is reached";
             return self.refuse(server, address, taken.limit, why);
         }
@@ -195,6 +223,18 @@ impl ConnectionLimiter {
         })
     }
 
+    /// Closes a socket that its client has closed. Thousands of closes at once would delay the other clients, so they
+    /// take turns, during which they count only toward the open file limit.
+    pub(super) async fn close(&self, admission: Admission, wire: FilteredSocket) {
+        let Some(turn) = self.counts.lock().defer_close(Instant::now()) else {
+            return wire.end().await;
+        };
+        drop(admission);
+        tokio::time::sleep_until(turn.into()).await;
+        wire.end().await;
+        self.counts.lock().closing -= 1;
+    }
+
     fn new_account(&self, server: &Server) -> Arc<ClientUsage> {
         let fixed = self.limits.clone().map(ClientUsage::new);
         Arc::new(fixed.unwrap_or_else(|| client_usage(&server.shared)))
@@ -225,6 +265,27 @@ impl Drop for ConnectionPermit {
             if here.at == [0; 3] {
                 taken.by_address.remove(&self.address);
             }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_burst_of_closes_waits_and_only_with_descriptors_to_spare() {
+        for (limit, deferred) in [(1000, 0), (4000, 1001), (100_000, MAX_CLOSING)] {
+            let now = Instant::now();
+            let mut counts = ConnectionCounts {
+                all: 1000,
+                limit,
+                ..ConnectionCounts::default()
+            };
+            assert!((0..200).all(|_| counts.defer_close(now).is_none()));
+            let turns = Vec::from_iter((0..10_000).filter_map(|_| counts.defer_close(now)));
+            assert_eq!((turns.len() as u64, counts.closing), (deferred, deferred));
+            assert!(turns.windows(2).all(|it| it[1] - it[0] == CLOSE_INTERVAL));
         }
     }
 }
