@@ -165,14 +165,12 @@ impl ServerCore {
         let mut tree = shared.tree.write();
         self.pipeline.prefetch(&tree);
         let mut cost = Cost::ZERO;
-        while cost < COST_PER_LOCK {
+        while cost < COST_PER_LOCK && self.is_ready() {
             let item = self.pipeline.queue.pop_front();
             cost += self.finish(&mut tree, item.expect("the queue has a ready item"));
-            if !self.is_ready() {
-                return false;
-            }
         }
-        true
+        self.pipeline.end_run();
+        self.is_ready()
     }
 
     /// Completes the entry at the head of the queue. Every transaction passes through here exactly

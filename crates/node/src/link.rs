@@ -515,7 +515,11 @@ impl ConnHandle {
 
     /// Whether the mailbox holds no reply and no close.
     pub fn has_only_events(&self) -> bool {
-        self.peek(|mailbox| mailbox.close.is_none() && mailbox.frames.len() == mailbox.event_bytes)
+        self.peek(|mailbox| {
+            mailbox.close.is_none()
+                && mailbox.answered.first.is_none()
+                && mailbox.frames.len() == mailbox.event_bytes
+        })
     }
 
     /// The number of replies in the mailbox.

@@ -7,7 +7,7 @@ use crate::disk::DiskThread;
 use crate::error::StartError;
 use crate::inbox::{CoreMessage, RestoreRequest};
 use crate::task;
-use crate::wake::wake_all;
+use crate::wake::WakeQueue;
 use std::future::{Future, pending};
 use std::pin::pin;
 use std::time::{Duration, Instant};
@@ -158,6 +158,7 @@ async fn gather_requests<R>(
 pub struct StandaloneEngine {
     pub(crate) core: ServerCore,
     disk: DiskThread,
+    woken: WakeQueue,
     next_tick_ms: i64,
     stopping: bool,
     /// Signalled when the restore in progress completes.
@@ -174,6 +175,7 @@ impl StandaloneEngine {
             next_tick_ms: core.next_tick_ms(now),
             core,
             disk,
+            woken: WakeQueue::default(),
             stopping: false,
             restoring: None,
         }
@@ -232,7 +234,7 @@ impl StateMachine for StandaloneEngine {
             let more = self.core.advance();
             // Wake after each batch, outside the tree lock, so early replies do not wait for the
             // rest.
-            wake_all(self.core.take_woken());
+            self.woken.wake_all(self.core.take_woken());
             if !more {
                 break;
             }

@@ -26,7 +26,7 @@ use crate::link::{PeerConnHandle, PeerConnInfo};
 use crate::memory;
 use crate::state::{LeadershipRequest, MemberState, ObserverConnection, PacketCounts};
 use crate::systemd;
-use crate::wake::wake_all;
+use crate::wake::WakeQueue;
 use elections::ElectionLog;
 use members::MemberListeners;
 use net::PeerNetwork;
@@ -185,6 +185,7 @@ pub struct EnsembleEngine {
     disk: DiskThread,
     /// Transactions of the current turn that the log thread has yet to receive.
     pending_appends: Vec<DiskJob>,
+    woken: WakeQueue,
     ports: MemberListeners,
     clock: Clock,
     events: UnboundedReceiver<MemberInput>,
@@ -257,6 +258,7 @@ impl EnsembleEngine {
             net,
             disk,
             pending_appends: Vec::new(),
+            woken: WakeQueue::default(),
             ports,
             clock,
             events,
@@ -517,7 +519,7 @@ impl EnsembleEngine {
                 other => unreachable!("{other:?} is the member's own"),
             }
         }
-        wake_all(self.member.take_woken());
+        self.woken.wake_all(self.member.take_woken());
         Ok(())
     }
 }

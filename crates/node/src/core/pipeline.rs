@@ -3,6 +3,7 @@
 
 mod apply;
 mod connections;
+mod event_run;
 mod local_sessions;
 mod queued_reads;
 mod replies;
@@ -57,6 +58,7 @@ pub(super) struct Pipeline {
     /// When the current batch of transactions became ready to apply, µs.
     ready_us: u64,
     fired: Vec<TriggeredEvent>,
+    run: event_run::EventRun,
     pub wall_ms: i64,
     sampler: Sampler,
     /// Replies not yet added to the per-operation statistics.
@@ -105,6 +107,7 @@ impl Pipeline {
             measured: 0,
             ready_us: 0,
             fired: Vec::new(),
+            run: event_run::EventRun::default(),
             wall_ms: 0,
             replies: TrafficAccumulator::default(),
             applied_ms: SampleRun::default(),

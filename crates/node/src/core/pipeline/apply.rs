@@ -1,5 +1,6 @@
 //! Applies transactions to the tree and delivers the resulting watch events and replies.
 
+use super::event_run::EventRun;
 use super::replies::ReplyTarget;
 use super::{LogAppend, Pipeline};
 use crate::acl;
@@ -87,6 +88,7 @@ impl Pipeline {
         }
         if let Some(fanout) = fanout {
             events += fanout.events.iter().map(|it| it.watchers).sum::<usize>();
+            self.end_run();
             self.deliver_shared(tree, append.zxid, *fanout);
         }
         // Still under the tree's write lock, so a feed reader cannot register between the change
@@ -100,6 +102,15 @@ impl Pipeline {
             && let ReplyTarget::Write { request, .. } = &reply
         {
             request.link.meter.charge_fan_out(fan_out);
+        }
+        let may_reach_watcher = match &reply {
+            ReplyTarget::Write { request, .. } => self.run.watchers.contains(&request.link.id),
+            // A connection has no watches before its handshake is answered.
+            ReplyTarget::NoClient | ReplyTarget::Open { .. } => false,
+        };
+        // An error transaction can be a session's move, which also closes a connection.
+        if may_reach_watcher || ends_session || matches!(entry.txn, Txn::Error { .. }) {
+            self.end_run();
         }
         self.reply(reply, append, entry, &applied);
         if ends_session {
@@ -160,6 +171,13 @@ impl Pipeline {
     /// Posts the fired watch events to the watchers that have READ permission on the node.
     #[inline(never)]
     fn deliver(&mut self, tree: &Tree, zxid: i64) {
+        let suits_run = EventRun::suits(&self.fired, tree, self.shared.settings());
+        if !suits_run || !self.run.has_watchers_of(&self.fired) {
+            self.end_run();
+        }
+        if suits_run {
+            return self.run.push(&mut self.fired, zxid);
+        }
         let links = self.shared.links.read();
         let settings = self.shared.settings();
         // All watchers of a node receive the same frame, so it is encoded once and copied.
@@ -192,6 +210,20 @@ impl Pipeline {
             let wake = post_frames(link, 1, &frame, &self.shared.stats.events);
             self.woken.extend(wake.then(|| link.clone()));
         }
+    }
+
+    /// Posts the events of the current [`EventRun`].
+    pub(crate) fn end_run(&mut self) {
+        let events = std::mem::take(&mut self.run.events);
+        if events == 0 {
+            return;
+        }
+        let links = self.shared.links.read();
+        for link in self.run.watchers.drain(..).filter_map(|id| links.get(&id)) {
+            let wake = post_frames(link, events, &self.run.frames, &self.shared.stats.events);
+            self.woken.extend(wake.then(|| link.clone()));
+        }
+        self.run.frames.clear();
     }
 
     /// Like [`Pipeline::deliver`], without a copy of each event for each watcher.

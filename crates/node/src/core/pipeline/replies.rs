@@ -220,6 +220,7 @@ impl Pipeline {
     /// Sends a reply that has no transaction.
     #[inline(never)]
     pub(crate) fn answer(&mut self, tree: &Tree, answer: UnloggedReply) {
+        self.end_run();
         let zxid = tree.last_processed_zxid();
         match answer {
             UnloggedReply::Read(request) => self.answer_queued_read(tree, request),
@@ -260,7 +261,7 @@ impl Pipeline {
     /// Unblocks the reads that wait for a barrier.
     fn end_read_barrier(&mut self, request: PendingReply, zxid: i64) {
         let request = request.finish();
-        let wake = request.link.post(|mailbox| {
+        request.link.post(|mailbox| {
             mailbox.answered.push(CompletedRequest {
                 op: READ_BARRIER,
                 xid: request.xid,
@@ -270,7 +271,7 @@ impl Pipeline {
                 is_measured: false,
             });
         });
-        self.woken.extend(wake.then_some(request.link));
+        self.woken.push(request.link);
     }
 
     /// Posts a reply to the client's mailbox. `write` encodes it, given the request's xid.
@@ -295,9 +296,10 @@ impl Pipeline {
             bytes,
             is_measured: request.is_measured,
         };
-        let mut reply_bytes = 0;
+        let (mut reply_bytes, mut is_first) = (0, false);
         let wake = request.link.post(|mailbox| {
             let before = mailbox.frames.len();
+            is_first = before == mailbox.event_bytes;
             if before == 0 {
                 // Every collection takes the buffers, which would then grow from zero by doubling.
                 let in_flight = request.link.counters.outstanding.load(Ordering::Relaxed);
@@ -314,7 +316,8 @@ impl Pipeline {
         });
         let operations = &self.shared.stats.operations;
         self.replies.add_reply(operations, request.op, reply_bytes);
-        if wake {
+        // A driver may have postponed the wake-up for earlier events.
+        if wake || is_first {
             self.woken.push(request.link);
         }
     }
