@@ -618,7 +618,8 @@ impl Conn {
     fn admit(&mut self, bytes: u32, size: RequestSize, window_share: Cost) -> Permit {
         let (permit, is_alone) = self.admission.acquire(size, window_share);
         if is_alone && self.unanswered == 0 {
-            self.pacing.record_idle_member(bytes);
+            self.pacing
+                .record_idle_member(bytes, self.shared.scheduler.write_tickets());
         }
         self.unanswered += 1;
         self.in_flight_bytes += u64::from(bytes);

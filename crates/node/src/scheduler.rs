@@ -9,7 +9,7 @@ use crate::cost::Cost;
 use crate::link::ConnHandle;
 use fair_queue::FairQueue;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicI64, AtomicUsize, Ordering::Relaxed};
+use std::sync::atomic::{AtomicI64, AtomicU64, AtomicUsize, Ordering::Relaxed};
 
 /// The reads that a connection answers before it releases the tree and its thread.
 pub(crate) const READ_SLICE: Cost = Cost::REQUEST.times(256);
@@ -35,6 +35,7 @@ pub struct Scheduler {
     reads: Arc<FairQueue>,
     read_threads: AtomicUsize,
     writes: Arc<FairQueue>,
+    write_tickets: AtomicU64,
     /// The latency of a write that does not queue.
     base_latency_ms: AtomicI64,
     /// Writes that were admitted before this time may have waited for an election.
@@ -47,6 +48,7 @@ impl Scheduler {
             reads: Arc::default(),
             read_threads: AtomicUsize::new(0),
             writes: Arc::default(),
+            write_tickets: AtomicU64::new(0),
             base_latency_ms: AtomicI64::new(UNKNOWN_MS),
             term_start_ms: AtomicI64::new(i64::MIN),
         }
@@ -83,7 +85,14 @@ impl Scheduler {
 
     /// Queues for a share of the write window.
     pub(crate) fn request_write(&self, link: &Arc<ConnHandle>, share: Cost) -> Ticket {
+        self.write_tickets.fetch_add(1, Relaxed);
         self.writes.request(link, share, share, self.write_window())
+    }
+
+    /// How often a share of the window has been requested.
+    #[inline]
+    pub(crate) fn write_tickets(&self) -> u64 {
+        self.write_tickets.load(Relaxed)
     }
 
     /// Returns what a finished write has [spent](Ticket::spend).

@@ -23,7 +23,7 @@ const MIN_IDLE_CHANGES: usize = 1 << 20;
 /// A listing's size is estimated whenever the child count reaches a multiple of this.
 const ESTIMATE_INTERVAL: usize = 128;
 /// A cached directory must be large enough for [`Tree::track_child`] to see its changes.
-const MIN_CACHED_CHILDREN: usize = 64 * ESTIMATE_INTERVAL;
+const MIN_CACHED_CHILDREN: usize = 4 * ESTIMATE_INTERVAL;
 /// Bounds the cached listing, which `maxTreeBytes` does not count.
 const MAX_CACHED_BYTES: usize = 8 << 20;
 

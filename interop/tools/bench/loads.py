@@ -239,20 +239,44 @@ async def expiries(clients: Clients) -> Work:
     return [expire()]
 
 
-async def herd(clients: Clients) -> Work:
-    watchers, writer = await clients.many(clients.scaled(3000), spread=True), await clients.connect()
-    read, write = Batch([watch("/app")]), Batch([put(100)])
+def herd(request: Request, change: Request, nodes: int = 0) -> Preparation:
+    """After each change, 3,000 clients repeat the request that sets their watch."""
 
-    async def rewatch(watcher: Connection, events: int) -> None:
-        await watcher.until(lambda: watcher.events >= events)
-        await watcher.run([read])
+    async def prepare(clients: Clients) -> Work:
+        writer, watchers = await clients.fill(nodes), await clients.many(clients.scaled(3000), spread=True)
+        read, write = Batch([request]), Batch([change])
 
-    async def rounds() -> None:
-        for events in itertools.count():
-            await asyncio.gather(*(rewatch(one, events) for one in watchers))
-            await writer.run([write])
+        async def rewatch(watcher: Connection, events: int) -> None:
+            await watcher.until(lambda: watcher.events >= events)
+            await watcher.run([read])
 
-    return [rounds()]
+        async def rounds() -> None:
+            for events in itertools.count():
+                await asyncio.gather(*(rewatch(one, events) for one in watchers))
+                await writer.run([write])
+
+        return [rounds()]
+
+    return prepare
+
+
+async def busy_subtree(clients: Clients) -> Work:
+    subscribe = Batch([watch_subtree("/app")])
+    work = await repeat(put(100, item(0)), per_batch=250, depth=4, nodes=1)(clients)
+    await asyncio.gather(*(one.run([subscribe]) for one in await clients.many(clients.scaled(1000), spread=True)))
+    return work
+
+
+async def recursive_delete(clients: Clients) -> Work:
+    """Like `deleteall` in zkCli, it lists the nodes, and keeps ten multis of 1,000 deletes in flight."""
+    connection, count = await clients.fill(300_000), clients.scaled(300_000)
+    requests = list(batches([LIST, *map(multi, chunks(map(delete, range(count)), 1000))], 1))
+
+    async def delete_all() -> None:
+        await connection.run(requests, depth=10)
+        clients.done = count
+
+    return [delete_all()]
 
 
 async def stalled_readers(clients: Clients) -> Work:
@@ -290,6 +314,7 @@ def delete(number: int) -> Request:
 MB = 1_000_000
 GET: Request = wire.GET, wire.reading("/app")
 LIST: Request = wire.CHILDREN, wire.reading("/app")
+LIST_AND_WATCH: Request = wire.CHILDREN, wire.buffer("/app") + b"\1"
 COUNT: Request = COUNT_DESCENDANTS, wire.buffer("/app")
 LEAK = create("/app/leak-", bytes(1000), wire.SEQUENTIAL)
 
@@ -316,7 +341,10 @@ LOADS = {
     "sets": Load("pipelined 100-byte sets", repeat(put(100), per_batch=250, depth=4)),
     "reconnects": Load("10,000 sessions reconnect", reconnects, "sessions", True),
     "expiries": Load("10,000 sessions expire", expiries, "sessions", True),
-    "herd": Load("3,000 clients watch one changing node", herd, "events"),
+    "herd": Load("3,000 clients watch one changing node", herd(watch("/app"), put(100)), "events"),
+    "herd-list": Load("3,000 watchers list 1,000 children after each change", herd(LIST_AND_WATCH, LEAK, 1000), "events"),
+    "recursive": Load("1,000 recursive watchers of a busy subtree", busy_subtree, "events"),
+    "deleteall": Load("a recursive delete of 300,000 nodes", recursive_delete, "nodes", True),
     "stalled": Load("500 clients do not read their 1 MB replies", stalled_readers, unit=""),
     "deletes": Load("300,000 pipelined deletes", each(delete, 300_000, nodes=300_000), is_finite=True),
     "acls": Load("300,000 creates with distinct ACLs", each(with_own_acl, 300_000), is_finite=True),

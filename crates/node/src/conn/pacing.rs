@@ -11,7 +11,7 @@ use crate::link::{CompletedRequest, SESSION_OPENED};
 use crate::scheduler::{READ_SLICE, Ticket};
 use crate::time::ClockReading;
 use std::sync::Arc;
-use zooid_proto::client::RequestHeader;
+use zooid_proto::client::{MultiHeader, RequestHeader};
 use zooid_proto::{Jute, OpClass, OpCode, Reader};
 use zooid_tree::NodeRef;
 
@@ -22,8 +22,17 @@ const WRITE_ALLOWANCE: Cost = Cost::REQUEST.times(20);
 /// Pipelined writes take up to this share of the window in one turn, so that they stay batched.
 const WRITE_QUANTUM: Cost = Cost::REQUEST.times(64);
 
+/// Events count this many times in the window, because the other members have watchers too.
+const FAN_OUT_WEIGHT: usize = 3;
+
+/// A pipeline looks up the watchers of one in this many writes.
+const FAN_OUT_CHECK_INTERVAL: usize = 20;
+
 /// The expected cost of each child in a listing.
 const LISTED_CHILD: Cost = Cost::of_bytes(20);
+
+/// A listing of this many children needs a permit.
+const MIN_PERMIT_CHILDREN: usize = 512;
 
 /// The longest delay of one request is the session timeout divided by this.
 const DELAYS_PER_TIMEOUT: i64 = 3;
@@ -44,8 +53,8 @@ pub(super) struct Pacing {
     fan_out_per_write: Cost,
     /// The meter's fan-out at the last reply.
     fan_out_seen: Cost,
-    /// Whether the oldest unanswered request is small and found the member idle.
-    found_idle: bool,
+    /// If the oldest unanswered request is small and found the member idle, the count of write tickets at that time.
+    found_idle: Option<u64>,
     rate_limits: Vec<Arc<RateLimit>>,
     /// When the rate limits allow the next request, monotonic ms.
     throttled_until_ms: Option<i64>,
@@ -74,8 +83,9 @@ impl Pacing {
         (self.delay_recorded_ms.zip(self.read_ahead_ms)).is_some_and(|(now_ms, ms)| now_ms >= ms)
     }
 
-    pub(super) fn record_idle_member(&mut self, request_bytes: u32) {
-        self.found_idle = Cost::of_request(request_bytes as usize) <= WRITE_ALLOWANCE;
+    pub(super) fn record_idle_member(&mut self, request_bytes: u32, write_tickets: u64) {
+        self.found_idle =
+            (Cost::of_request(request_bytes as usize) <= WRITE_ALLOWANCE).then_some(write_tickets);
     }
 }
 
@@ -161,6 +171,9 @@ impl Conn {
         if code == OpCode::GetChildren.code() || code == OpCode::GetChildren2.code() {
             let children = target(body, batch).map_or(0, |node| node.child_count());
             expected = expected.max(LISTED_CHILD.times(children));
+            if children >= MIN_PERMIT_CHILDREN {
+                expected = expected.max(READ_SLICE);
+            }
         } else if code == OpCode::GetData.code() && batch.read_cost == Cost::ZERO {
             // Pipelined reads are spared the second lookup.
             let bytes = target(body, batch).map_or(0, |node| node.data_len());
@@ -218,7 +231,13 @@ impl Conn {
     ) -> Option<Cost> {
         if (self.pacing.write_ticket.as_mut()).is_none_or(Ticket::is_granted) {
             let cost = Cost::of_write(op, body);
-            let share = cost + self.pacing.fan_out_per_write;
+            if self.unanswered % FAN_OUT_CHECK_INTERVAL == FAN_OUT_CHECK_INTERVAL - 1 {
+                self.predict_fan_out(op, body);
+            }
+            let weight = 1 + usize::from(
+                op == OpCode::Multi && cost >= READ_SLICE && creates_or_deletes(body),
+            );
+            let share = cost.times(weight) + self.pacing.fan_out_per_write.times(FAN_OUT_WEIGHT);
             let in_flight =
                 share.times(self.unanswered + 1) + Cost::of_bytes(self.in_flight_bytes as usize);
             let is_exempt = in_flight <= WRITE_ALLOWANCE;
@@ -236,6 +255,19 @@ impl Conn {
         }
         self.delay(batch);
         None
+    }
+
+    /// Replies show the fan-out only after a whole window of writes has fired its events.
+    #[cold]
+    fn predict_fan_out(&mut self, op: OpCode, body: &[u8]) {
+        let path = super::first_path(op, body);
+        let watchers = path.map_or(0, |it| {
+            zooid_tree::internal::max_watchers(&self.shared.watches.lock(), &it)
+        });
+        self.pacing.fan_out_per_write = self
+            .pacing
+            .fan_out_per_write
+            .max(Cost::EVENT.times(watchers));
     }
 
     fn enter_window(&mut self, share: Cost, body_bytes: usize, batch: &ReceiveContext<'_>) -> bool {
@@ -261,7 +293,12 @@ impl Conn {
         count: usize,
         now: ClockReading,
     ) {
-        let found_idle = std::mem::take(&mut self.pacing.found_idle);
+        // A member is also idle between two batches of a pipeline, but the write then waits for the second.
+        let found_idle = self
+            .pacing
+            .found_idle
+            .take()
+            .is_some_and(|it| it == self.shared.scheduler.write_tickets());
         // A failed write has no opcode here. It, a `sync` or a local session may need no commit.
         let is_commit = match OpCode::from_i32(first.op) {
             _ if first.op == SESSION_OPENED => !self.shared.settings().local_sessions,
@@ -335,6 +372,17 @@ impl Conn {
             self.end_delay(batch.now);
         }
     }
+}
+
+/// Judges a multi by its first operation. These take twice as long as their cost says.
+fn creates_or_deletes(multi: &[u8]) -> bool {
+    let first = MultiHeader::read(&mut Reader::of_request(multi));
+    first.is_ok_and(|it| {
+        matches!(
+            OpCode::from_i32(it.op),
+            Some(OpCode::Create | OpCode::Create2 | OpCode::Delete)
+        )
+    })
 }
 
 /// The node that a request names.
