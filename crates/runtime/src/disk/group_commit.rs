@@ -17,7 +17,7 @@ const MAX_SCORE: u8 = 2 * AWAITED_SCORE;
 /// A session is forgotten after this many syncs without a write.
 const MAX_IDLE_SYNCS: u64 = 2;
 
-/// Learns which sessions write *promptly*: after their last write is durable, but within the time of one sync.
+/// Learns which sessions write *promptly*: after their last write is durable, but well within the time of one sync.
 #[derive(Default)]
 pub(super) struct GroupCommit {
     /// A low estimate, so that neither a stall nor a large batch lengthens the wait.
@@ -30,6 +30,7 @@ pub(super) struct GroupCommit {
     /// The prompt sessions of the last sync, and how many of them have not written since.
     expected: u32,
     awaited: u32,
+    longest_pause: Duration,
     /// The other sessions that have a write for the next sync.
     others: u32,
 }
@@ -40,6 +41,8 @@ struct Writer {
     sync: u64,
     /// When that write became durable.
     synced_at: Option<Instant>,
+    /// The time from a sync to its next write, when that was last prompt.
+    pause: Duration,
     score: u8,
 }
 
@@ -58,11 +61,14 @@ impl GroupCommit {
                 true => self.awaited -= 1,
                 false => self.others += 1,
             }
-            let is_prompt = writer
+            // The margin keeps the wait from timing out, which would cost a late session two syncs.
+            let pause = writer
                 .synced_at
                 .take()
-                .is_some_and(|it| (it..it + self.sync_time).contains(&at));
-            writer.score = match is_prompt {
+                .and_then(|it| at.checked_duration_since(it));
+            let pause = pause.filter(|&it| it < self.sync_time * 7 / 8);
+            writer.pause = pause.unwrap_or(writer.pause);
+            writer.score = match pause.is_some() {
                 true => (writer.score + 1).min(MAX_SCORE),
                 false => writer.score.saturating_sub(AWAITED_SCORE),
             };
@@ -78,11 +84,15 @@ impl GroupCommit {
     pub(super) fn end_sync(&mut self, start: Instant, end: Instant) {
         let raised = self.sync_time + self.sync_time.max(MIN_SYNC_TIME) / 8;
         (self.sync_time, self.synced_at) = (raised.min(end - start), Some(end));
+        self.longest_pause = Duration::ZERO;
         self.sessions.retain(|_, writer| {
             if writer.sync == self.syncs {
                 writer.synced_at = Some(end);
             }
-            self.awaited += u32::from(writer.is_awaited(self.syncs));
+            if writer.is_awaited(self.syncs) {
+                self.awaited += 1;
+                self.longest_pause = self.longest_pause.max(writer.pause);
+            }
             writer.sync + MAX_IDLE_SYNCS >= self.syncs
         });
         // Each sync visits the whole table.
@@ -93,9 +103,9 @@ impl GroupCommit {
     /// The number of sessions that the next sync waits for, and until when.
     pub(super) fn awaited(&self) -> Option<(u32, Instant)> {
         let synced_at = self.synced_at.filter(|_| self.awaited > 0)?;
-        // A few prompt sessions must not delay many others.
-        let wait = self.sync_time * self.expected / (self.expected + self.others / 2);
-        Some((self.awaited, synced_at + wait))
+        // A few prompt sessions must not delay many others. A shortened wait would help none of them.
+        let affordable = self.sync_time * 2 * self.expected / (2 * self.expected + self.others);
+        (self.longest_pause <= affordable).then(|| (self.awaited, synced_at + self.sync_time))
     }
 }
 
@@ -145,8 +155,16 @@ mod tests {
         log.write(Duration::ZERO, 0..5);
         assert_eq!(log.0.awaited(), Some((3, end + SYNC)));
         log.write(Duration::ZERO, 100..148);
-        assert_eq!(log.0.awaited(), Some((3, end + SYNC / 4)));
+        assert_eq!(log.0.awaited(), Some((3, end + SYNC)));
         log.write(SYNC / 16, 5..8);
+        assert_eq!(log.0.awaited(), None);
+    }
+
+    #[test]
+    fn a_wait_that_costs_the_others_too_much_does_not_begin() {
+        let mut log = Log::trained(SYNC, SYNC * 4 / 5);
+        assert!(log.0.awaited().is_some());
+        log.write(Duration::ZERO, 100..108);
         assert_eq!(log.0.awaited(), None);
     }
 
