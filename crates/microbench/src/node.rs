@@ -99,7 +99,9 @@ impl ServerFixture {
         let durable = self.log.sync().expect("memory is durable");
         self.core.durable(durable.expect("something was written"));
         assert!(!self.core.advance(), "one call applies so few");
-        assert_eq!(self.core.take_woken().len(), 1);
+        // An event and the reply each wake the connection.
+        let has_event = zooid_node::internal::pending_events(self.conn.link()) > 0;
+        assert_eq!(self.core.take_woken().len(), 1 + usize::from(has_event));
         self.receive(&[]);
         assert_eq!(black_box(&self.out).len(), expected);
     }
