@@ -1,7 +1,8 @@
 """Measures what well-behaved clients see beside a heavy one, on a new ensemble of three members for each row.
 
 A victim on each member holds a lock in a 4 s session and writes every 5 ms. The table shows the p99 of the worst victim,
-weighted by time, and the largest growth of a member's resident memory. Run it on an idle Linux machine with a release build.
+weighted by time, and the largest growth of a member's resident memory. Servers take turns over several rounds: latency and
+throughput are medians, and counts are maxima. Run it on an idle Linux machine with a release build.
 """
 
 import argparse
@@ -10,10 +11,12 @@ import contextlib
 import os
 import re
 import resource
+import statistics
 import sys
 import tempfile
 import time
 from collections.abc import Awaitable
+from dataclasses import dataclass
 from pathlib import Path
 
 from harness.ensemble import Ensemble
@@ -35,6 +38,31 @@ SETTLE_S = 1
 """Victims run for this long after a finite load, because followers finish after the leader."""
 SAMPLE_INTERVAL_S = 0.05
 PREPARE_TIMEOUT_S = 180
+
+
+@dataclass(frozen=True)
+class Round:
+    p99_ms: float
+    incidents: tuple[int, ...]
+    """Elections, victim disconnects, victim errors and exits."""
+    rate: float
+    remarks: dict[str, int]
+    growth_mb: int
+
+
+def summarise(rounds: list[Round], unit: str) -> list[object]:
+    def median(values: list[float], form: str) -> str:
+        spread = f" ({min(values):{form}} to {max(values):{form}})" if len(values) > 1 else ""
+        return f"{statistics.median(values):{form}}{spread}"
+
+    remarks = {what: max(one.remarks[what] for one in rounds) for what in rounds[0].remarks}
+    rate = f"{median([one.rate for one in rounds], ',.0f')} {unit}/s" if unit else "-"
+    return [
+        median([one.p99_ms for one in rounds], ",.1f"),
+        *map(max, zip(*(one.incidents for one in rounds))),
+        "; ".join([rate, *(f"{count:,} {what}" for what, count in remarks.items() if count)]),
+        max(one.growth_mb for one in rounds),
+    ]
 
 
 def configure(member: Server, name: str, binary: str | None) -> None:
@@ -104,7 +132,7 @@ async def is_disconnected(work: Awaitable[object]) -> bool:
     return False
 
 
-async def measure(name: str, clients: Clients, victims: dict[Server, Victim], options: argparse.Namespace) -> list[object]:
+async def measure(name: str, clients: Clients, victims: dict[Server, Victim], options: argparse.Namespace) -> Round:
     load = LOADS[name]
     async with asyncio.timeout(PREPARE_TIMEOUT_S):
         first = await clients.prepare([create("/app", bytes(100))])
@@ -128,23 +156,20 @@ async def measure(name: str, clients: Clients, victims: dict[Server, Victim], op
         "disconnected": sum(task.result() for task in tasks if task.done()),
         "unfinished": sum(load.is_finite and not task.done() for task in tasks),
     }
-    heavy = [f"{rate:,.0f} {load.unit}/s" if load.unit else "-"] + [f"{count:,} {what}" for what, count in remarks.items() if count]
     await asyncio.sleep(SETTLE_S if load.is_finite else 0)
     seen = await asyncio.gather(*(asyncio.to_thread(victims[member].end) for member in members))
     sampling.cancel()
     monitor.sample()
-    return [
-        f"{max(weighted_p99(one.latencies_s) for one in seen) * 1000:,.1f}",
+    incidents = (
         monitor.elections,
         sum(one.disconnects for one in seen),
         sum(one.errors for one in seen),
         sum(member.child.poll() is not None for member in clients.ensemble.running()),
-        "; ".join(heavy),
-        monitor.growth_mb,
-    ]
+    )
+    return Round(max(weighted_p99(one.latencies_s) for one in seen) * 1000, incidents, rate, remarks, monitor.growth_mb)
 
 
-async def run(name: str, binary: str | None, options: argparse.Namespace) -> list[object]:
+async def run(name: str, binary: str | None, options: argparse.Namespace) -> Round:
     """Measures one load on Zooid or, without a binary, on Apache ZooKeeper."""
     with tempfile.TemporaryDirectory(prefix="zooid-neighbours-") as folder, contextlib.ExitStack() as stack:
         ensemble = Ensemble("zzz" if binary else "jjj", folder, PRODUCTION, setup=lambda one: configure(one, name, binary))
@@ -161,6 +186,23 @@ def print_row(*cells: object) -> None:
     print("| " + " | ".join(map(str, cells)) + " |", flush=True)
 
 
+def compare(name: str, servers: dict[str, str | None], options: argparse.Namespace) -> bool:
+    """Prints the rows of one load, and returns whether all rounds have succeeded."""
+    rounds: dict[str, list[Round]] = {server: [] for server in servers}
+    for number in range(options.rounds):
+        for server in reversed(servers) if number % 2 else servers:
+            # The previous round's deleted files must not delay this one's syncs.
+            os.sync()
+            try:
+                rounds[server].append(asyncio.run(run(name, servers[server], options)))
+            except (Failure, OSError, EOFError) as error:
+                note(f"{name} on {server}: {describe(error)}")
+    for server, results in rounds.items():
+        cells = summarise(results, LOADS[name].unit) if len(results) == options.rounds else ["not measured"]
+        print_row(f"`{name}`: {LOADS[name].title}" if server == "Zooid" else "", server, *cells)
+    return all(len(results) == options.rounds for results in rounds.values())
+
+
 def main() -> int:
     parser = argparse.ArgumentParser(
         "interop/run bench neighbours",
@@ -171,12 +213,15 @@ def main() -> int:
     parser.add_argument("loads", nargs="*", metavar="LOAD", help="the loads to run (default: all)")
     parser.add_argument("--baseline", metavar="BINARY", type=os.path.abspath, help="also measure this Zooid binary")
     parser.add_argument("--no-java", action="store_true", help="omit Apache ZooKeeper")
+    parser.add_argument("--rounds", type=int, default=3, help="how often each server runs each load (default: 3)")
     parser.add_argument("--seconds", type=float, default=4, help="the duration of a continuous load (default: 4)")
     parser.add_argument("--timeout", type=float, default=20, help="the seconds that a finite load may take (default: 20)")
     parser.add_argument("--scale", type=float, default=1, help="a factor for the numbers of nodes, watches and sessions")
     options = parser.parse_args()
     if unknown := [name for name in options.loads if name not in LOADS]:
         parser.error(f"there is no load {unknown[0]!r}; --help lists them")
+    if options.rounds < 1:
+        parser.error("--rounds must be at least 1")
     servers: dict[str, str | None] = {"Zooid": ZOOID}
     if options.baseline:
         servers["baseline"] = options.baseline
@@ -191,16 +236,8 @@ def main() -> int:
         if name in NEED_ROOT and os.geteuid():
             print_row(f"`{name}`: {LOADS[name].title}", "", "not measured: it needs root")
             status = 1
-            continue
-        for server, binary in servers.items():
-            # The previous row's deleted files must not delay this row's syncs.
-            os.sync()
-            try:
-                cells = asyncio.run(run(name, binary, options))
-            except (Failure, OSError, EOFError) as error:
-                note(f"{name} on {server}: {describe(error)}")
-                cells, status = ["not measured"], 1
-            print_row(f"`{name}`: {LOADS[name].title}" if server == "Zooid" else "", server, *cells)
+        elif not compare(name, servers, options):
+            status = 1
     return status
 
 
