@@ -4,7 +4,9 @@ use anyhow::ensure;
 use clap::Args;
 use serde_json::json;
 use zooid_model::terminal::escape;
-use zooid_ops::internal::reload::{changes_policy, commit, policy_plan, reaches_skipped};
+use zooid_ops::internal::reload::{
+    accept_policy, changes_policy, commit, policy_plan, reaches_skipped,
+};
 use zooid_ops::reload::{Change, Edits, LockedOutClient, Plan, Reload, Scope};
 
 use crate::admin_args::AdminArgs;
@@ -38,6 +40,27 @@ pub(crate) struct ReloadOptions {
 }
 
 impl ReloadOptions {
+    /// Has the members that wait for a confirmation apply the policy.
+    pub(crate) fn accept_policy(&self) -> anyhow::Result<()> {
+        let scope = if self.local {
+            Scope::Local
+        } else {
+            Scope::Available
+        };
+        self.admin.run(async |admin| {
+            let reload = Reload::plan(admin, Edits::default(), scope).await?;
+            let count = accept_policy(&reload, admin).await?;
+            Ok(match count {
+                _ if self.json => print_json(&json!({"applied": count > 0, "members": count})),
+                0 => print("No reachable member waits for a confirmation.\n"),
+                _ => print(&format!(
+                    "Accepted the policy on {}.\n",
+                    counted(count, "member")
+                )),
+            }?)
+        })
+    }
+
     /// Plans, prints and applies a reload. `outcome` starts the last line, or refuses the plan.
     pub(crate) fn run(
         &self,

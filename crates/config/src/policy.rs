@@ -65,6 +65,14 @@ pub(crate) fn is_login_setting(name: &str) -> bool {
     })
 }
 
+/// Whether a reloadable setting decides who has access.
+pub fn is_access_setting(name: &str) -> bool {
+    is_login_setting(name)
+        || [Key::ApiAccess, Key::Administrators]
+            .map(|key| key.spec().name)
+            .contains(&name)
+}
+
 /// Whether a line admits more clients than its absence does.
 pub(crate) fn grants_access(name: &str, value: &str) -> bool {
     lookup::find(name).is_some_and(|spec| match spec.key {
@@ -97,8 +105,23 @@ impl Policy {
     /// Whether a server that ignores this policy may admit or refuse other clients.
     pub fn has_access_rules(&self) -> bool {
         let mut set = self.settings.iter().filter(|it| it.1.value.is_some());
-        let others = [Key::ApiAccess, Key::Administrators].map(|key| key.spec().name);
-        self.has_users() || set.any(|(name, _)| is_login_setting(name) || others.contains(&&**name))
+        self.has_users() || set.any(|(name, _)| is_access_setting(name))
+    }
+
+    /// The version that last changed a user or a setting about access, or 0.
+    pub fn access_version(&self) -> i64 {
+        let settings = self.settings.iter().filter(|it| is_access_setting(it.0));
+        settings
+            .chain(&self.users)
+            .map(|it| it.1.version)
+            .fold(0, i64::max)
+    }
+
+    /// The version that last changed the configured administrators, or 0.
+    pub fn administrators_version(&self) -> i64 {
+        self.settings
+            .get(Key::Administrators.spec().name)
+            .map_or(0, |it| it.version)
     }
 
     /// Whether it may have the hash of a password.

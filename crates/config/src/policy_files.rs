@@ -8,7 +8,9 @@ use std::collections::BTreeMap;
 
 use zooid_proto::text::decode_lossy;
 
-use crate::policy::{Policy, PolicyEntry, fingerprint, grants_access, is_replicated};
+use crate::policy::{
+    Policy, PolicyEntry, fingerprint, grants_access, is_access_setting, is_replicated,
+};
 use crate::properties;
 use crate::reloadable::{override_lines, with_override};
 use crate::rewrite::{natural_lines, with_setting};
@@ -149,8 +151,11 @@ impl ConfigTexts {
         let texts = self.updated(policy, self);
         let (overridden, mut configured) = (texts.overridden(), texts.configured());
         configured.retain(|name, value| {
-            let is_held =
-                |it: &PolicyEntry| it.value.is_some() || it.replaced.contains(&fingerprint(value));
+            let is_held = |it: &PolicyEntry| {
+                it.value.is_some()
+                    || is_access_setting(name)
+                    || it.replaced.contains(&fingerprint(value))
+            };
             self.is_config_writable && policy.settings.get(name).is_some_and(is_held)
         });
         let names = overridden.keys().chain(policy.settings.keys());

@@ -56,6 +56,11 @@ pub(crate) fn findings(survey: &Survey) -> Vec<Finding> {
                 &format!("{effect}, because it cannot apply the policy: {why}"),
                 advice,
             );
+        } else if report.is_unconfirmed {
+            let text = "admits only administrators: it has missed access rules that the others may have changed since";
+            let advice = "start or upgrade the other members, and repeat any change of users or logins that reached only their \
+                          files. If there was none, run `zooid reload --accept-policy`";
+            add(Level::Risk, text, advice);
         }
         if let Some(why) = &report.save_error {
             let advice = "make the file writable; Apache ZooKeeper and earlier releases would start without the policy";

@@ -69,6 +69,8 @@ pub struct AccessReport {
     pub fingerprint: u32,
     /// Whether it admits only administrators.
     pub is_closed: bool,
+    /// Whether no other member confirms the access rules that it has missed.
+    pub is_unconfirmed: bool,
     /// Why the policy in its tree is invalid.
     pub invalid: Option<String>,
     /// Why its configuration cannot take the policy.

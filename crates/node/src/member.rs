@@ -112,6 +112,9 @@ impl Member {
         let mut core = ServerCore::new(shared.clone(), now);
         // A new core serves as a standalone server. A member must not serve before it has a leader.
         core.stop_serving();
+        shared
+            .policy
+            .require_confirmation(&shared, !zooid_zab::internal::has_chosen_data(&peer));
         let member = Member {
             failover: FailoverState::new(peer.status().last_zxid),
             peer,
@@ -412,6 +415,10 @@ impl Member {
                 && !self.core.has_peer_output()
                 && !self.report_digest_change()
                 && !self.core.exchange_headroom(&mut self.peer)
+                && !self
+                    .shared
+                    .policy
+                    .exchange_confirmations(&self.shared, &mut self.peer)
                 && !self.end_drain(now)
             {
                 self.shared.feed.logged(self.peer.logged());

@@ -82,6 +82,10 @@ pub mod reload {
         reload.commit(admin, is_reset).await
     }
 
+    pub async fn accept_policy(reload: &Reload, admin: &Administrator) -> anyhow::Result<usize> {
+        reload.accept_policy(admin).await
+    }
+
     pub async fn users(
         admin: &Administrator,
     ) -> anyhow::Result<(BTreeMap<String, String>, Vec<String>)> {

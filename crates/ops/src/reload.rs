@@ -9,7 +9,7 @@ use std::hash::{BuildHasher, RandomState};
 use anyhow::{Context as _, anyhow, bail, ensure};
 use zooid_config::internal::is_replicated;
 use zooid_runtime::control::reload::{ApplyReload, PlanReload, RevertReload};
-use zooid_runtime::internal::{CommitPolicy, FinishReload, ListUsers, policy_plan};
+use zooid_runtime::internal::{AcceptPolicy, CommitPolicy, FinishReload, ListUsers, policy_plan};
 pub use zooid_runtime::reload::{Change, Edits, LockedOutClient, Plan, UserEdit, enable};
 
 use crate::administrator::{Administrator, CallError, Member};
@@ -170,16 +170,18 @@ impl Reload {
             !is_reset,
             "nothing was changed: --reset-policy needs a quorum, and a leader that runs this release"
         );
-        self.edit_files(admin).await?;
-        // After its upgrade, a rolled-back member applies the policy entries that its files have missed.
-        let mut plans = self.plans.iter().map(|(_, plan)| policy_plan(plan));
-        let has_policy = plans.clone().flatten().any(|it| it.saved_version > 0);
-        ensure!(
-            !(self.changes_policy() && has_policy && plans.any(|it| it.is_none())),
-            "the change applies now, but is not in the policy, so a member that runs 0.1.1 may undo it at its upgrade. \
-             Make a member with this release the leader (`zooid transfer-leader ID`), and repeat the change"
-        );
-        Ok(false)
+        self.edit_files(admin).await.map(|()| false)
+    }
+
+    /// Lets the members that wait for a confirmation apply the policy. Returns their number.
+    pub(crate) async fn accept_policy(&self, admin: &Administrator) -> anyhow::Result<usize> {
+        let waiting = (self.plans.iter())
+            .filter(|(_, plan)| policy_plan(plan).is_some_and(|it| it.is_unconfirmed));
+        for (member, _) in waiting.clone() {
+            (admin.call(member, &AcceptPolicy {}).await)
+                .map_err(|error| anyhow!("{member}: {error}"))?;
+        }
+        Ok(waiting.count())
     }
 
     /// Waits until the members have the policy, and applies the changes of their own.

@@ -1,6 +1,6 @@
 //! Items for Zooid's own crates. They are not offered to other programs, and any release may change them.
 
-pub use crate::control::policy::{CommitPolicy, FinishReload, ListUsers};
+pub use crate::control::policy::{AcceptPolicy, CommitPolicy, FinishReload, ListUsers};
 pub use crate::file_modes::{is_in_private_directory, readable_secrets};
 pub use crate::memory_monitor::monitor_memory;
 pub use crate::reload::messages::PolicyPlan;

@@ -6,12 +6,11 @@ use crate::admin::cluster;
 use crate::file_modes::restrict_data;
 use crate::operator::Waker;
 use crate::reload::commit::{Commit, PolicyChange};
-use crate::reload::summary::REMOVED_USER;
-use crate::reload::{run_step, with_reloader};
+use crate::reload::{UNCONFIRMED, run_step, with_reloader};
 use crate::security::leave_no_core_dumps;
 use crate::state::Server;
 use std::sync::{Arc, Weak};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 use tokio::sync::Notify;
 use zooid_config::OVERRIDES_FILE;
 use zooid_health::internal::access_of;
@@ -19,6 +18,10 @@ use zooid_node::internal::policy_state;
 
 /// How soon a member notices a leader, a changed file, or the agreement of the others.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
+
+/// A shorter wait for another member's confirmation is not logged.
+const CONFIRMATION_TIMEOUT: Duration = Duration::from_secs(3);
+const WARNING_INTERVAL: Duration = Duration::from_secs(60);
 
 /// Puts the policy into effect. Until then, a server whose tree has one admits only administrators.
 pub(crate) fn start(server: &Arc<Server>) {
@@ -38,6 +41,7 @@ pub(crate) fn start(server: &Arc<Server>) {
 
 async fn run(server: Weak<Server>, changed: Arc<Notify>) {
     let (mut version, mut fault, mut restricted) = (0, None, None);
+    let mut unconfirmed_since = None;
     while let Some(server) = server
         .upgrade()
         .filter(|it| !it.runtime().core.has_exited())
@@ -50,6 +54,14 @@ async fn run(server: Weak<Server>, changed: Arc<Notify>) {
                 only_administrators = state.is_closed(),
                 "cannot apply the policy; see `zooid status`"
             );
+        }
+        if !(state.is_unconfirmed() && server.shared.is_running()) {
+            unconfirmed_since = None;
+        } else if unconfirmed_since.get_or_insert_with(Instant::now).elapsed()
+            >= CONFIRMATION_TIMEOUT
+        {
+            tracing::warn!("{UNCONFIRMED}");
+            unconfirmed_since = Some(Instant::now() + WARNING_INTERVAL);
         }
         if policy.version != version {
             let later = policy.settings.iter().filter(|it| it.1.version > version);
@@ -83,6 +95,7 @@ async fn run(server: Weak<Server>, changed: Arc<Notify>) {
         (version, fault) = (policy.version, now);
         if run_step(&server, |_, _| Ok(())).await.is_ok()
             && server.shared.is_serving()
+            && state.is_settled()
             && fault.is_none()
         {
             adopt_common_changes(&server).await;
@@ -95,14 +108,7 @@ async fn run(server: Weak<Server>, changed: Arc<Notify>) {
 async fn adopt_common_changes(server: &Server) {
     let summary = server.runtime().access.read().clone().unwrap_or_default();
     let own = &summary.report;
-    // Others step in if the leader cannot submit a request, or may not have the change.
-    let adopts = server.shared.is_running() && !server.shared.is_learning()
-        || !server.shared.settings().leader_serves
-        || own
-            .local_changes
-            .keys()
-            .any(|key| key.starts_with(REMOVED_USER));
-    if own.local_changes.is_empty() || !adopts {
+    if own.local_changes.is_empty() {
         return;
     }
     let (mut common, survey) = (
@@ -117,13 +123,10 @@ async fn adopt_common_changes(server: &Server) {
             .filter(|it| it.version == own.version)
     }));
     common.retain(|key, value| {
-        let agreeing = reports
-            .iter()
-            .flatten()
-            .filter(|it| it.local_changes.get(key) == Some(value))
-            .count();
-        // Release 0.1.1 leaves no trace of a removal on a member whose files have missed that user.
-        agreeing == reports.len() || key.starts_with(REMOVED_USER) && 2 * agreeing > reports.len()
+        // An unconfirmed member has missed too much to have an opinion.
+        reports.iter().all(|report| {
+            report.is_some_and(|it| it.is_unconfirmed || it.local_changes.get(key) == Some(value))
+        })
     });
     if common.is_empty() {
         return;

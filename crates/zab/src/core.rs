@@ -58,6 +58,8 @@ pub(crate) struct PeerContext {
     pub(crate) elections: Elections,
     pub(crate) repair: RepairState,
     pub(crate) headroom: HeadroomReport,
+    /// For the data report.
+    pub(crate) policy_version: Option<i64>,
     /// Election events that the peer has not handled yet.
     pub(crate) events: VecDeque<ElectionEvent>,
     /// The active configuration.
@@ -132,6 +134,7 @@ impl PeerContext {
             elections,
             repair: RepairState::default(),
             headroom: HeadroomReport::default(),
+            policy_version: None,
             events: VecDeque::new(),
             committed,
             proposed_config,

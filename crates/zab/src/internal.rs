@@ -32,6 +32,19 @@ pub fn set_first_write(peer: &mut Peer, zxid: Option<i64>) {
     peer.set_first_write(zxid)
 }
 
+#[inline]
+pub fn set_policy_version(peer: &mut Peer, version: Option<i64>) -> bool {
+    peer.set_policy_version(version)
+}
+
+pub fn confirmed_policy_version(peer: &Peer) -> i64 {
+    peer.confirmed_policy_version()
+}
+
+pub fn has_chosen_data(peer: &Peer) -> bool {
+    peer.has_chosen_data()
+}
+
 pub fn is_stranded(peer: &Peer) -> bool {
     peer.is_stranded()
 }

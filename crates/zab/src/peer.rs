@@ -4,6 +4,7 @@ mod exclusion;
 mod extensions;
 mod headroom;
 mod monitor;
+mod policy;
 mod repair;
 mod sessions;
 mod status;

@@ -8,6 +8,7 @@ import re
 import shutil
 import subprocess
 import urllib.request
+from functools import partial
 
 import pytest
 
@@ -22,6 +23,7 @@ full = pytest.mark.full
 
 APP = ("app", "secret")
 LOGIN = {"sasl_options": {"mechanism": "DIGEST-MD5", "username": "app", "password": "secret"}}
+GUEST = ("guest", "guest")
 REQUIRE = "sessionRequireClientSASLAuth"
 WAYS = ["add", "replace", "wipe", "old image", "missed change", "regenerated", "reset", "recover", "restore", "earlier restore"]
 SAMPLED = [("wipe", True), ("regenerated", False), ("earlier restore", True)]
@@ -38,6 +40,23 @@ def wait_for_agreement(d):
 def wipe(host):
     host.wipe()
     (host.data / "myid").write_text(str(host.sid))
+
+
+def released():
+    path = os.environ.get("ZOOID_RELEASED", "")
+    require(os.path.isfile(path), "set ZOOID_RELEASED to the absolute path of a released zooid binary")
+    return path
+
+
+def run_released(d, *args, input=None):
+    return subprocess.run([released(), *args], cwd=d.folder, env=d.env, input=input, text=True, check=True, stdout=subprocess.PIPE)
+
+
+def restart(d, host, is_old=False):
+    if host.alive():
+        host.stop()
+    host.start([released(), "serve", "--config", CONFIG] if is_old else None)
+    d.wait_ready()
 
 
 def replace_tree(source, target):
@@ -103,17 +122,8 @@ def test_every_member_has_the_same_rules(deploy, way, read_only):
 @pytest.mark.slow
 @pytest.mark.parametrize("read_only", [True, False])
 def test_upgrade_from_and_rollback_to_the_release(deploy, read_only):
-    def old_zooid(*args, input=None):
-        return subprocess.run([released, *args], cwd=d.folder, env=d.env, input=input, text=True, check=True, stdout=subprocess.PIPE)
-
-    def switch(host, is_old):
-        host.stop()
-        host.start([released, "serve", "--config", CONFIG] if is_old else None)
-        d.wait_ready()
-
-    released = os.environ.get("ZOOID_RELEASED", "")
-    require(os.path.isfile(released), "set ZOOID_RELEASED to the absolute path of a released zooid binary")
     d = deploy(login=APP, read_only=read_only)
+    old_zooid, switch = partial(run_released, d), partial(restart, d)
     members = d.running()
     for host in members:
         switch(host, True)
@@ -132,44 +142,56 @@ def test_upgrade_from_and_rollback_to_the_release(deploy, read_only):
     with rules.enforced_by(members[2].ip):
         switch(members[2], True)
     assert admits(members[2].ip, ("later", "later")) and "ignores the replicated users" in status(d)
-    # Its files never get this user, so only the policy can tell it of the removal.
-    members[2].stop()
-    d.zooid("user", "add", "guest", input="guest")
-    members[2].start([released, "serve", "--config", CONFIG])
-    d.wait_ready()
-    d.zooid("transfer-leader", members[2].sid)
-    d.wait_ready()
-    unfinished = d.zooid("user", "remove", "guest", check=False)
-    assert unfinished.returncode == 1 and "zooid transfer-leader" in unfinished.stderr
-    assert admits(members[0].ip, ("guest", "guest")) is False
-    d.zooid("transfer-leader", members[0].sid)
-    d.wait_ready()
-    d.zooid("user", "remove", "guest")
-    switch(members[2], False)
-    assert admits(members[2].ip, ("guest", "guest")) is False
-    # The released command changes only files.
-    members[2].stop()
-    d.zooid("user", "add", "guest", input="guest")
-    members[2].start([released, "serve", "--config", CONFIG])
-    d.wait_ready()
-    before = [host.log().count("common changes") for host in members[:2]]
-    old_zooid("passwd", "--delete", "guest")
-    eventually(lambda: [host.log().count("common changes") for host in members[:2]] != before, "the policy has the removal")
-    switch(members[2], False)
-    assert admits(members[2].ip, ("guest", "guest")) is False
 
 
-def test_a_user_that_most_members_have_removed_is_removed_on_all(deploy):
-    d, guest = deploy(login=APP), ("guest", "guest")
-    d.zooid("user", "add", "guest", input="guest")
-    first, second, third = d.running()
-    d.zooid("transfer-leader", third.sid, check=False)
+@pytest.mark.slow
+@pytest.mark.parametrize("old_peers, read_only, is_wiped", [(0, True, False), (1, False, False), (2, True, False), (2, False, True)])
+def test_an_upgrade_undoes_no_change_of_the_release(deploy, old_peers, read_only, is_wiped):
+    """The release changes only files, and leaves no trace of a removal on a member that has missed the user."""
+    d = deploy(login=APP, read_only=read_only)
+    *peers, host = d.running()
+    d.zooid("reload", "--set", f"{REQUIRE}=true")
+    host.stop()
     d.wait_ready()
-    first.zooid("user", "remove", "guest", "--local", "-c", CONFIG)
-    assert "Degraded" in status(d) and admits(third.ip, guest)
-    second.zooid("user", "remove", "guest", "--local", "-c", CONFIG)
+    d.zooid("reload", "--unset", REQUIRE)
+    rules = AccessRules(d.zooid)
+    for one in host, *peers[:old_peers]:
+        restart(d, one, is_old=True)
+    rules.zooid = partial(run_released, d)
+    rules.change()
+    host.stop()
+    if is_wiped:
+        wipe(host)
+    with rules.enforced_by(host.ip):
+        restart(d, host)
+        for one in peers[:old_peers]:
+            assert "has missed access rules" in status(d)
+            restart(d, one)
     wait_for_agreement(d)
-    assert admits(third.ip, guest) is False
+
+
+@pytest.mark.parametrize("remedy", ["start", pytest.param("repeat", marks=full), pytest.param("accept", marks=full)])
+def test_a_missed_user_needs_a_confirmation(deploy, remedy):
+    d = deploy(login=APP)
+    first, second, host = d.running()
+    host.stop()
+    d.wait_ready()
+    d.zooid("user", "add", "guest", input="guest")
+    for one in first, second:
+        one.zooid("user", "remove", "guest", "--local", "-c", CONFIG)
+    second.stop()
+    restart(d, host)
+    assert admits(host.ip, GUEST) is None and "has missed access rules" in status(d)
+    # Neither another change nor a restart counts as a confirmation.
+    assert "--accept-policy" in d.zooid("reload", "--set", "log.level=info", "--partial", check=False).stderr
+    restart(d, host)
+    assert admits(host.ip, GUEST) is None
+    if remedy == "start":
+        restart(d, second)
+    else:
+        d.zooid(*(("user", "remove", "guest") if remedy == "repeat" else ("reload", "--accept-policy")))
+    eventually(lambda: admits(host.ip, APP), "the member admits clients")
+    assert admits(host.ip, GUEST) is (remedy == "accept")
 
 
 @full

@@ -45,6 +45,7 @@ operations![
     // One line for each operation.
     credentials::ListCredentials,
     open_subtrees::OpenSubtrees,
+    policy::AcceptPolicy,
     policy::CommitPolicy,
     policy::FinishReload,
     policy::ListUsers,

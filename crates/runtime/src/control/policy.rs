@@ -40,6 +40,10 @@ pub struct FinishReload {
     pub edits: Option<Edits>,
 }
 
+/// Applies the access rules that the member has missed, without another member's confirmation.
+#[derive(Serialize, Deserialize)]
+pub struct AcceptPolicy {}
+
 /// Returns the source of each user.
 #[derive(Serialize, Deserialize)]
 pub struct ListUsers {}
@@ -117,6 +121,20 @@ impl Operation for FinishReload {
                 "it has the change, but would lose it in a rollback: {why}"
             ))
         })
+    }
+}
+
+impl Operation for AcceptPolicy {
+    const NAME: &'static str = "acceptPolicy";
+    type Reply = ();
+
+    fn audit(&self) -> Option<String> {
+        Some(String::new())
+    }
+
+    async fn run(self, server: &Arc<Server>, _: &Caller) -> Result<(), String> {
+        policy_state(&server.shared).require_confirmation(&server.shared, false);
+        run_step(server, |_, _| Ok(())).await
     }
 }
 

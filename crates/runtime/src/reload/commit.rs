@@ -56,10 +56,6 @@ impl PolicyChange {
             (summary.local_settings.clone(), summary.local_users.clone());
         settings.retain(|key, _| keys.contains(&&**key));
         users.retain(|_, _| keys.contains(&USERS));
-        let removed = keys
-            .iter()
-            .filter_map(|&key| summary.removed_users.get(key));
-        users.extend(removed.map(|name| (name.clone(), None)));
         PolicyChange {
             settings,
             users,

@@ -84,6 +84,8 @@ pub struct Plan {
 pub struct PolicyPlan {
     /// Whether it can submit the change.
     pub is_serving: bool,
+    /// Whether it waits for another member to confirm the policy.
+    pub is_unconfirmed: bool,
     /// The version that its files include. After a restore, that can be ahead of the policy.
     pub saved_version: i64,
     /// Whether the first user must also enable the scheme.

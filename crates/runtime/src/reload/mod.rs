@@ -31,6 +31,9 @@ use zooid_store::OsFileSystem;
 /// The number of locked-out clients that one member names.
 const MAX_NAMED_CLIENTS: usize = 100;
 
+pub(crate) const UNCONFIRMED: &str = "no other member confirms the access rules that this one has missed, so it admits only \
+     administrators: see `zooid status`, or apply them with `zooid reload --accept-policy`";
+
 const LOG_LEVEL: &str = "log.level";
 
 /// Runs one step of a reload. It blocks on file I/O.
@@ -123,7 +126,8 @@ impl Reloader {
         }
         let policy = state.current();
         // The tree of a member without a leader can have an uncommitted policy.
-        let is_committed = shared.is_running() && Arc::ptr_eq(&policy, &state.current());
+        let is_committed =
+            shared.is_running() && state.is_settled() && Arc::ptr_eq(&policy, &state.current());
         let mut save_error = None;
         if self.saved_version != policy.version && is_committed && !state.is_closed() {
             match save_policy(server, &policy) {
@@ -141,6 +145,10 @@ impl Reloader {
         if self.summarised != inputs {
             let (policy, member) = current(server);
             let mut summary = AccessSummary::new(&member, &policy);
+            state.set_unchanged(
+                shared,
+                (!summary.has_local_rules()).then_some(policy.version),
+            );
             summary.report.save_error = save_error;
             if self.saved_version == policy.version {
                 summary.report.unsaved =
@@ -179,6 +187,15 @@ impl Reloader {
             return Err(
                 "the configuration changed during this reload: run the command again".to_owned(),
             );
+        }
+        let state = policy_state(&server.shared);
+        // Saving would mark the files as up to date.
+        if state.is_unconfirmed() {
+            return Err(UNCONFIRMED.to_owned());
+        }
+        // This change may supersede one that the member has yet to receive.
+        if server.member().is_some() && !server.shared.is_running() {
+            state.require_confirmation(&server.shared, true);
         }
         let (_, previous) = current(server);
         if let Err(error) = files.save().and_then(|()| activate(server, next, &files)) {
@@ -313,6 +330,7 @@ impl Reloader {
             settings,
             policy: Some(PolicyPlan {
                 is_serving: server.shared.is_serving() && server.shared.is_running(),
+                is_unconfirmed: policy_state(&server.shared).is_unconfirmed(),
                 enables_sasl: edits.user.is_some() && files.keys.contains(SASL_PROVIDER_KEY),
                 ..policy_plan(&policy, edits, [&on_disk, &member.texts], &next.values)
             }),

@@ -5,14 +5,13 @@ use sha2::{Digest, Sha256};
 use std::collections::BTreeMap;
 use std::fs;
 use zooid_config::SaslConfig;
-use zooid_config::internal::{ConfigTexts, MemberConfig, Policy, parse_extensions, users_in};
+use zooid_config::internal::{
+    ConfigTexts, MemberConfig, Policy, is_access_setting, parse_extensions, users_in,
+};
 use zooid_health::internal::AccessReport;
 
 /// The key of all changed users in [`AccessReport::local_changes`].
 pub(crate) const USERS: &str = "users";
-
-/// How the key of each removed user begins.
-pub(crate) const REMOVED_USER: &str = "removed user";
 
 /// New values of settings or users. `None` removes one.
 pub(super) type Changes = BTreeMap<String, Option<String>>;
@@ -25,8 +24,6 @@ pub(crate) struct AccessSummary {
     /// What this member has changed outside the policy.
     pub(super) local_settings: Changes,
     pub(super) local_users: Changes,
-    /// The policy's users that it has removed, by their key in the report.
-    pub(super) removed_users: BTreeMap<String, String>,
 }
 
 impl AccessSummary {
@@ -71,16 +68,6 @@ impl AccessSummary {
             .map(|(name, value)| (name.clone(), conceal(policy, value)));
         let changed_users =
             (!local_users.is_empty()).then(|| (USERS.to_owned(), conceal(policy, &hashes)));
-        let removed = local_users
-            .iter()
-            .filter(|(name, it)| it.is_none() && policy.users.contains_key(*name));
-        let removed_users = BTreeMap::from_iter(removed.map(|(name, _)| {
-            (
-                format!("{REMOVED_USER} {:08x}", fingerprint(policy, name)),
-                name.clone(),
-            )
-        }));
-        let changes = changes.chain(removed_users.keys().map(|key| (key.clone(), 1)));
         // The next server reads the file as it is now.
         let file = member
             .values
@@ -101,8 +88,12 @@ impl AccessSummary {
             users,
             local_settings,
             local_users,
-            removed_users,
         }
+    }
+
+    /// Whether this member has changed who has access, outside the policy.
+    pub(super) fn has_local_rules(&self) -> bool {
+        !self.local_users.is_empty() || self.local_settings.keys().any(|key| is_access_setting(key))
     }
 }
 

@@ -37,6 +37,8 @@ pub struct DataReport {
     pub proposal: Option<String>,
     /// When its detour began (Unix ms), if that is known to have only opened and closed sessions.
     pub(crate) unused_detour: Option<i64>,
+    /// The version of the policy that it confirms. `None` if its files may have other access rules.
+    pub(crate) policy_version: Option<i64>,
 }
 
 /// The `first_write` of a history that may have changed a node at any point.
@@ -70,12 +72,10 @@ impl DataReport {
     /// Whether the data lacks the commit `zxid`, and no operator has given it up with a fork.
     pub(crate) fn lacks(&self, zxid: i64) -> bool {
         let timeline = &self.provenance.timeline;
-        let is_chosen =
-            self.has_fork() && self.provenance.is_unreplicated() && !self.is_recovering();
         // An epoch's initial zxid is no transaction.
         let is_entered = counter(zxid) == 0 && zxid <= make(self.position.epoch, 0);
         (self.position.zxid < zxid || timeline.has_abandoned(zxid))
-            && !(is_chosen || is_entered || timeline.is_superseded(zxid))
+            && !(self.is_chosen() || is_entered || timeline.is_superseded(zxid))
     }
 
     /// The recovery that the report of another voter requires of this member, `sid`, if any.
@@ -136,6 +136,11 @@ impl DataReport {
         let mut before = self.provenance.timeline.clone();
         before.truncate(self.provenance.standalone_after.unwrap_or(i64::MAX));
         self.conflicts_with(other) && !before.conflicts_with(&other.provenance.timeline)
+    }
+
+    /// Whether the data comes from a restore or recovery, and no quorum has served it yet.
+    pub(crate) fn is_chosen(&self) -> bool {
+        self.has_fork() && self.provenance.is_unreplicated() && !self.is_recovering()
     }
 
     pub(crate) fn has_fork(&self) -> bool {
@@ -231,6 +236,7 @@ impl DataReport {
         to.buf(self.proposal.as_deref().map(str::as_bytes));
         to.i64(self.unused_detour.unwrap_or(0));
         to.i64(self.headroom.own.measured_tree_bytes.cast_signed());
+        to.i64(self.policy_version.unwrap_or(-1));
         let length = frame.len() as u32 - 4;
         frame[..4].copy_from_slice(&length.to_be_bytes());
     }
@@ -251,6 +257,7 @@ impl DataReport {
             first_write: Some(UNKNOWN_WRITE),
             proposal: None,
             unused_detour: None,
+            policy_version: None,
         };
         if from.remaining() > 0 {
             let voters = (0..from.count()?.unwrap_or(0)).map(|_| from.i64());
@@ -260,6 +267,7 @@ impl DataReport {
             report.unused_detour = Some(from.i64()?).filter(|&ms| ms != 0);
             report.headroom.own.measured_tree_bytes =
                 from.i64().map_or(u64::MAX, i64::cast_unsigned);
+            report.policy_version = from.i64().ok().filter(|&version| version >= 0);
         } else if report.provenance.is_unreplicated() && !report.is_empty() {
             // Version 0.1.1 ends its report here. No other member shares such a history yet.
             report.first_write = Some(report.provenance.committed.zxid.max(1));
@@ -277,30 +285,35 @@ mod tests {
     use super::*;
 
     #[test]
-    fn trailers_1_and_2_follow_the_report_of_0_1_1() {
+    fn trailers_1_to_3_follow_the_report_of_0_1_1() {
         let trailer =
             b"\0\0\0\x02\0\0\0\0\0\0\0\x01\0\0\0\0\0\0\0\x07\0\0\0\x01\0\0\0\x02\0\0\0\x01m\0\0\0\0\0\0\0\x09";
         let second = b"\0\0\0\0\0\0\x01\0";
+        let third = b"\0\0\0\0\0\0\0\x05";
         let mut report = DataReport {
             electorate: [1, 7].into(),
             first_write: Some(0x1_0000_0002),
             proposal: Some("m".into()),
             unused_detour: Some(9),
+            policy_version: Some(5),
             ..DataReport::default()
         };
         report.headroom.own.measured_tree_bytes = 256;
         let mut frame = vec![0; 4];
         report.append_to(&mut frame);
         let released = frame[4..]
+            .strip_suffix(third)
+            .unwrap()
             .strip_suffix(second)
             .unwrap()
             .strip_suffix(trailer)
             .unwrap();
         let first_write = DataReport::decode(released).unwrap().first_write;
         assert_eq!(first_write, Some(UNKNOWN_WRITE));
-        let later = [released, trailer, second, b"more"].concat();
+        let later = [released, trailer, second, third, b"more"].concat();
         assert_eq!(DataReport::decode(&later).unwrap(), report);
         let earlier = DataReport::decode(&[released, trailer].concat()).unwrap();
         assert_eq!(earlier.headroom.own.measured_tree_bytes, u64::MAX);
+        assert_eq!(earlier.policy_version, None);
     }
 }
