@@ -2,6 +2,7 @@
 
 `ZOOID_RELEASED=BINARY interop/run day2 -m slow -k policy` upgrades release 0.1.1. The suite `containers` covers `--peers`."""
 
+import contextlib
 import json
 import os
 import re
@@ -9,6 +10,7 @@ import shutil
 import subprocess
 import urllib.request
 from functools import partial
+from http.client import HTTPConnection
 
 import pytest
 
@@ -40,6 +42,12 @@ def wait_for_agreement(d):
 def wipe(host):
     host.wipe()
     (host.data / "myid").write_text(str(host.sid))
+
+
+def snapshot_status(host):
+    with contextlib.closing(HTTPConnection(host.ip, 8080, timeout=DEADLINE_S)) as connection:
+        connection.request("GET", "/commands/snapshot", headers={"Authorization": "digest any:one"})
+        return connection.getresponse().status
 
 
 def released():
@@ -182,6 +190,7 @@ def test_a_missed_user_needs_a_confirmation(deploy, remedy):
     second.stop()
     restart(d, host)
     assert admits(host.ip, GUEST) is None and "has missed access rules" in status(d)
+    assert snapshot_status(host) == 503
     # Neither another change nor a restart counts as a confirmation.
     assert "--accept-policy" in d.zooid("reload", "--set", "log.level=info", "--partial", check=False).stderr
     restart(d, host)
@@ -191,6 +200,7 @@ def test_a_missed_user_needs_a_confirmation(deploy, remedy):
     else:
         d.zooid(*(("user", "remove", "guest") if remedy == "repeat" else ("reload", "--accept-policy")))
     eventually(lambda: admits(host.ip, APP), "the member admits clients")
+    assert snapshot_status(host) == 403
     assert admits(host.ip, GUEST) is (remedy == "accept")
 
 

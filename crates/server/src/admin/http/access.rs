@@ -13,6 +13,7 @@ use zooid_http::{Caller, PeerCertificates, axum};
 use zooid_node::acl::allows;
 use zooid_node::administrators::Credential;
 use zooid_node::auth::{self, SUPER, certified};
+use zooid_node::internal::policy_state;
 use zooid_proto::admin::HTTP_USER;
 use zooid_proto::client::AuthPacket;
 use zooid_proto::records::{Acl, Id};
@@ -30,6 +31,11 @@ const LOCAL_ONLY: AccessRejection = (
     StatusCode::FORBIDDEN,
     "Not authorized: permissions that the ACL of / grants to world:anyone apply only to requests from the \
      server's own host; send the request from there, or grant your identity all permissions in that ACL",
+);
+
+const CLOSED: AccessRejection = (
+    StatusCode::SERVICE_UNAVAILABLE,
+    "This member admits only administrators: see `zooid status`",
 );
 
 /// The remedy for a rejection, on the routes that Java does not have.
@@ -158,6 +164,9 @@ async fn authorize(
     let credentials = Credentials::of(server, &request)
         .await
         .ok_or(UNAUTHENTICATED)?;
+    if credentials.administrator.is_none() && policy_state(&server.shared).is_closed() {
+        return Err(CLOSED);
+    }
     Ok(CallerInfo {
         user: credentials.require_administrator(server)?,
         peer: credentials.peer,
