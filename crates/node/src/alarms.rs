@@ -140,7 +140,7 @@ impl Alarms {
                 tree_bytes,
                 max_tree_bytes,
                 fastest_growing = fastest.map(|(path, _)| path),
-                "memory is low: writes that add data fail once the tree reaches maxTreeBytes on a quorum; \
+                "memory is low: writes that add data fail once the tree fills a member's memory, or maxTreeBytes on a quorum; \
                  find the growth with zooid top, then delete nodes or add memory"
             );
         } else if level == Level::Normal {
