@@ -5,7 +5,7 @@ use anyhow::{Context, Result, ensure};
 use super::cluster::Product;
 use super::distinct;
 use super::plot::{self, BarGroup};
-use super::results::{OF_LIMIT_UNIT, RATE, Results, Row, Sample, Spread, rounded};
+use super::results::{RATE, Results, Row, Sample, Spread, rounded};
 use crate::repo;
 
 pub(super) const PAGE: &str = "docs/reference/benchmarks.md";
@@ -148,7 +148,7 @@ impl<'a> Table<'a> {
     fn ratio(&self, row: &Row) -> Option<f64> {
         let median = |product: Product| Some(self.spread(row, product.column())?.median);
         let ratio = median(Product::Zooid)? / median(Product::Java)?;
-        Some(if matches!(&*row.unit, RATE | OF_LIMIT_UNIT) {
+        Some(if row.is_higher_better() {
             ratio
         } else {
             ratio.recip()

@@ -7,7 +7,6 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context, Result};
 use serde_json::{Value, json};
 
-/// For all units but these two, lower is better.
 pub(crate) const RATE: &str = "/s";
 pub(crate) const OF_LIMIT_UNIT: &str = "% of the limit";
 
@@ -22,6 +21,10 @@ pub(crate) struct Row {
 }
 
 impl Row {
+    pub(crate) fn is_higher_better(&self) -> bool {
+        matches!(&*self.unit, RATE | OF_LIMIT_UNIT)
+    }
+
     pub(crate) fn new(table: &str, label: &str, servers: usize, unit: &str) -> Row {
         Row {
             table: table.into(),

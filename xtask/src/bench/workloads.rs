@@ -158,5 +158,5 @@ pub(crate) const WARM_UP: &[Load] = &[
 
 pub(crate) const TLS_WARM_UP: &[Load] = &[Bench("churn"), Bench("mixed --writes 50")];
 
-/// The load that selects Java's garbage collector and connection factory.
+/// The load that selects Java's garbage collector.
 pub(crate) const COLLECTOR_TRIAL: Load = Requests("50 32 16");
