@@ -65,7 +65,7 @@ use std::ffi::OsString;
 use std::process::ExitCode;
 
 use clap::error::ErrorKind;
-use clap::{CommandFactory as _, FromArgMatches as _, Parser, Subcommand};
+use clap::{Args as _, CommandFactory as _, FromArgMatches as _, Parser, Subcommand};
 
 use container::probe::{self, Question};
 use output::exit_code;
@@ -157,7 +157,21 @@ fn command() -> clap::Command {
     help::decorate(Cli::command())
 }
 
+/// Spares a server the time and memory of defining every other command. Help and errors need those.
+fn parse_serve(words: &[OsString]) -> Option<ServeArgs> {
+    words.get(1).filter(|name| *name == "serve")?;
+    let matches =
+        ServeArgs::augment_args(clap::Command::new("serve")).try_get_matches_from(&words[1..]);
+    ServeArgs::from_arg_matches(&matches.ok()?).ok()
+}
+
 fn parse(words: &[OsString]) -> Result<Cli, clap::Error> {
+    if let Some(serve) = parse_serve(words) {
+        return Ok(Cli {
+            command: None,
+            serve,
+        });
+    }
     if let Some(name) = words.get(1).filter(|name| shell::is_server_command(name))
         && command().find_subcommand(name).is_none()
     {

@@ -191,7 +191,8 @@ impl<K> Entry<K> {
     pub(crate) fn matches(&self, name: &str) -> bool {
         match self.name.strip_suffix('*') {
             Some(prefix) => name.starts_with(prefix),
-            None => self.names().iter().any(|own| own == name),
+            None if self.name.contains('[') => self.names().iter().any(|own| own == name),
+            None => self.name == name || ALIASES.contains(&(self.name, name)),
         }
     }
 
