@@ -168,7 +168,7 @@ pub fn has_capacity_alarm(report: &ServerReport) -> bool {
 }
 
 pub(crate) fn memory(report: &ServerReport) -> Vec<Problem> {
-    const ADVICE: &str = "find the data with zooid top or zooid du, then delete nodes or add memory; if only one voter is full, you can stop it (docs/guides/capacity.md)";
+    const ADVICE: &str = "find the data with zooid top or zooid du, then delete nodes or add memory; if only one member is full, you can stop it (docs/guides/capacity.md)";
     let alarm = is_set(report, "capacity_alarm", "memory")
         .then(|| "memory alarm: writes that add data fail with QuotaExceeded".to_owned());
     let usage = tree_usage(report).filter(|_| is_set(report, "capacity_level", "memory"));

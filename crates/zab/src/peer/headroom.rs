@@ -61,10 +61,10 @@ impl Peer {
         let limit = limits
             .max()
             .expect("all voters have room for the lowest limit");
-        let observers = elections.reports.reporting().filter(|&(sid, it)| {
+        let observers = elections.reports.reporting().filter(|&(sid, _)| {
             let is_member = core.committed.member(sid).is_some();
             is_member
-                && it.is_serving
+                && !elections.reports.is_conflicting(sid)
                 && !elections.voters().contains(&sid)
                 && !elections.detector.is_suspected(sid)
         });
