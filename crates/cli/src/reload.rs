@@ -30,7 +30,7 @@ pub(crate) struct ReloadArgs {
     /// Replace an invalid policy with the last valid one, or else with the members' files.
     #[arg(long, conflicts_with_all = ["set", "unset", "dry_run"])]
     reset_policy: bool,
-    /// Apply missed access rules that no other member confirms.
+    /// Let unconfirmed members admit clients. This can bring back removed users.
     #[arg(long, conflicts_with_all = ["set", "unset", "dry_run", "reset_policy"])]
     accept_policy: bool,
     #[command(flatten)]

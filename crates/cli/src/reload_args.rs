@@ -54,7 +54,7 @@ impl ReloadOptions {
                 _ if self.json => print_json(&json!({"applied": count > 0, "members": count})),
                 0 => print("No reachable member waits for a confirmation.\n"),
                 _ => print(&format!(
-                    "Accepted the policy on {}.\n",
+                    "Accepted the policy on {}. Check `zooid user list` and `zooid status`.\n",
                     counted(count, "member")
                 )),
             }?)

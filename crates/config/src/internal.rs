@@ -4,7 +4,9 @@ use std::path::Path;
 
 pub use crate::ensemble::MembershipError;
 pub use crate::member_config::{MemberConfig, describe_settings};
-pub use crate::policy::{Policy, PolicyEntry, is_access_setting, is_replicated};
+pub use crate::policy::{
+    ADMINISTRATORS_KEY, Policy, PolicyEntry, is_access_setting, is_replicated,
+};
 pub use crate::policy_files::{ConfigTexts, has_marker, users_in};
 pub use crate::reload::is_overridden;
 pub use crate::reloadable::with_override;

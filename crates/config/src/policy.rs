@@ -11,6 +11,9 @@ use crate::reloadable::is_reloadable;
 
 const FORMAT: i32 = 1;
 
+/// The key of the configured administrators.
+pub const ADMINISTRATORS_KEY: &str = "administrators";
+
 /// The users and settings that travel with the data. The default stands for a tree without a policy.
 #[derive(Clone, Default, PartialEq, Eq)]
 pub struct Policy {
@@ -115,13 +118,6 @@ impl Policy {
             .chain(&self.users)
             .map(|it| it.1.version)
             .fold(0, i64::max)
-    }
-
-    /// The version that last changed the configured administrators, or 0.
-    pub fn administrators_version(&self) -> i64 {
-        self.settings
-            .get(Key::Administrators.spec().name)
-            .map_or(0, |it| it.version)
     }
 
     /// Whether it may have the hash of a password.

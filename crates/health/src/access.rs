@@ -57,9 +57,9 @@ pub(crate) fn findings(survey: &Survey) -> Vec<Finding> {
                 advice,
             );
         } else if report.is_unconfirmed {
-            let text = "admits only administrators: it has missed access rules that the others may have changed since";
-            let advice = "start or upgrade the other members, and repeat any change of users or logins that reached only their \
-                          files. If there was none, run `zooid reload --accept-policy`";
+            let text = "admits only administrators, because it may have missed a change of the others' access rules";
+            let advice = "start and upgrade all other members. If it still waits, repeat the latest changes of users and logins. \
+                          `zooid reload --accept-policy -c zoo.cfg` on its host also ends the wait, but can bring back removed users";
             add(Level::Risk, text, advice);
         }
         if let Some(why) = &report.save_error {

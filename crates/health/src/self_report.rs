@@ -69,7 +69,7 @@ pub struct AccessReport {
     pub fingerprint: u32,
     /// Whether it admits only administrators.
     pub is_closed: bool,
-    /// Whether no other member confirms the access rules that it has missed.
+    /// Whether the other members do not confirm its access rules.
     pub is_unconfirmed: bool,
     /// Why the policy in its tree is invalid.
     pub invalid: Option<String>,

@@ -418,7 +418,7 @@ impl Member {
                 && !self
                     .shared
                     .policy
-                    .exchange_confirmations(&self.shared, &mut self.peer)
+                    .exchange_reports(&self.shared, &mut self.peer)
                 && !self.end_drain(now)
             {
                 self.shared.feed.logged(self.peer.logged());

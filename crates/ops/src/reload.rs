@@ -86,6 +86,15 @@ impl Reload {
         if is_ensemble && (skipped.is_empty() || missing.is_empty()) {
             skipped = missing;
         }
+        let has_edits = edits.user.is_some() || !edits.settings.is_empty();
+        if scope == Scope::Available && has_edits && !plans.iter().all(|it| is_unconfirmed(&it.1)) {
+            let why = "it waits for the others to confirm its access rules";
+            skipped.extend(
+                plans
+                    .extract_if(.., |it| is_unconfirmed(&it.1))
+                    .map(|it| (it.0, why.to_owned())),
+            );
+        }
         let mut reload = Reload {
             edits,
             scope,
@@ -175,8 +184,7 @@ impl Reload {
 
     /// Lets the members that wait for a confirmation apply the policy. Returns their number.
     pub(crate) async fn accept_policy(&self, admin: &Administrator) -> anyhow::Result<usize> {
-        let waiting = (self.plans.iter())
-            .filter(|(_, plan)| policy_plan(plan).is_some_and(|it| it.is_unconfirmed));
+        let waiting = (self.plans.iter()).filter(|(_, plan)| is_unconfirmed(plan));
         for (member, _) in waiting.clone() {
             (admin.call(member, &AcceptPolicy {}).await)
                 .map_err(|error| anyhow!("{member}: {error}"))?;
@@ -338,6 +346,10 @@ pub(crate) async fn users(
         (name.clone(), source)
     });
     Ok((users.collect(), failures))
+}
+
+fn is_unconfirmed(plan: &Plan) -> bool {
+    policy_plan(plan).is_some_and(|it| it.is_unconfirmed)
 }
 
 /// Returns the servers that are in a membership but have no plan.

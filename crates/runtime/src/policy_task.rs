@@ -6,7 +6,7 @@ use crate::admin::cluster;
 use crate::file_modes::restrict_data;
 use crate::operator::Waker;
 use crate::reload::commit::{Commit, PolicyChange};
-use crate::reload::{UNCONFIRMED, run_step, with_reloader};
+use crate::reload::{run_step, with_reloader};
 use crate::security::leave_no_core_dumps;
 use crate::state::Server;
 use std::sync::{Arc, Weak};
@@ -21,7 +21,33 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// A shorter wait for another member's confirmation is not logged.
 const CONFIRMATION_TIMEOUT: Duration = Duration::from_secs(3);
-const WARNING_INTERVAL: Duration = Duration::from_secs(60);
+
+/// Logs the start and the end of a wait for the other members' confirmation.
+#[derive(Default)]
+struct ConfirmationLog {
+    waiting_since: Option<Instant>,
+    has_warned: bool,
+}
+
+impl ConfirmationLog {
+    fn update(&mut self, is_unconfirmed: bool) {
+        if !is_unconfirmed {
+            if std::mem::take(self).has_warned {
+                tracing::info!("the access rules are confirmed; admitting clients");
+            }
+        } else if self
+            .waiting_since
+            .get_or_insert_with(Instant::now)
+            .elapsed()
+            >= CONFIRMATION_TIMEOUT
+            && !std::mem::replace(&mut self.has_warned, true)
+        {
+            tracing::warn!(
+                "admitting only administrators until the other members confirm the access rules; see `zooid status`"
+            );
+        }
+    }
+}
 
 /// Puts the policy into effect. Until then, a server whose tree has one admits only administrators.
 pub(crate) fn start(server: &Arc<Server>) {
@@ -41,7 +67,7 @@ pub(crate) fn start(server: &Arc<Server>) {
 
 async fn run(server: Weak<Server>, changed: Arc<Notify>) {
     let (mut version, mut fault, mut restricted) = (0, None, None);
-    let mut unconfirmed_since = None;
+    let mut confirmation = ConfirmationLog::default();
     while let Some(server) = server
         .upgrade()
         .filter(|it| !it.runtime().core.has_exited())
@@ -55,13 +81,8 @@ async fn run(server: Weak<Server>, changed: Arc<Notify>) {
                 "cannot apply the policy; see `zooid status`"
             );
         }
-        if !(state.is_unconfirmed() && server.shared.is_running()) {
-            unconfirmed_since = None;
-        } else if unconfirmed_since.get_or_insert_with(Instant::now).elapsed()
-            >= CONFIRMATION_TIMEOUT
-        {
-            tracing::warn!("{UNCONFIRMED}");
-            unconfirmed_since = Some(Instant::now() + WARNING_INTERVAL);
+        if server.shared.is_running() {
+            confirmation.update(state.is_unconfirmed());
         }
         if policy.version != version {
             let later = policy.settings.iter().filter(|it| it.1.version > version);

@@ -19,6 +19,7 @@ use crate::master_rotation::MasterRotation;
 use crate::mutations::{PeerSafeguard, without};
 use crate::outbox::Outbox;
 use crate::own_hosts::OwnHosts;
+use crate::policy_report::PolicyReport;
 use crate::quorum::{QuorumTracker, QuorumVerifier};
 use crate::reconfig;
 use crate::repair::RepairState;
@@ -59,7 +60,7 @@ pub(crate) struct PeerContext {
     pub(crate) repair: RepairState,
     pub(crate) headroom: HeadroomReport,
     /// For the data report.
-    pub(crate) policy_version: Option<i64>,
+    pub(crate) policy: Option<PolicyReport>,
     /// Election events that the peer has not handled yet.
     pub(crate) events: VecDeque<ElectionEvent>,
     /// The active configuration.
@@ -134,7 +135,7 @@ impl PeerContext {
             elections,
             repair: RepairState::default(),
             headroom: HeadroomReport::default(),
-            policy_version: None,
+            policy: None,
             events: VecDeque::new(),
             committed,
             proposed_config,

@@ -6,6 +6,7 @@ use crate::{ConnId, DiskOpId, Peer, PeerOptions, Sid};
 
 pub use crate::log_limiter::LogLimiter;
 pub use crate::own_hosts::{IsLocalFn, OwnHosts};
+pub use crate::policy_report::{PolicyReport, PolicyWitnesses};
 pub use crate::repair::{DataReport, Eligibility, VotingEvidence, is_unlogged_proposal, reconcile};
 
 pub fn set_host_check(options: &mut PeerOptions, is_local: IsLocalFn) {
@@ -32,13 +33,12 @@ pub fn set_first_write(peer: &mut Peer, zxid: Option<i64>) {
     peer.set_first_write(zxid)
 }
 
-#[inline]
-pub fn set_policy_version(peer: &mut Peer, version: Option<i64>) -> bool {
-    peer.set_policy_version(version)
+pub fn set_policy_report(peer: &mut Peer, report: PolicyReport) {
+    peer.set_policy_report(report)
 }
 
-pub fn confirmed_policy_version(peer: &Peer) -> i64 {
-    peer.confirmed_policy_version()
+pub fn policy_witnesses(peer: &Peer) -> PolicyWitnesses {
+    peer.policy_witnesses()
 }
 
 pub fn has_chosen_data(peer: &Peer) -> bool {

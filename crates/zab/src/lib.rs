@@ -41,6 +41,7 @@ mod options;
 mod outbox;
 mod own_hosts;
 mod peer;
+mod policy_report;
 mod quorum;
 mod reconfig;
 mod relay;

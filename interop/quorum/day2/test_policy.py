@@ -173,7 +173,7 @@ def test_an_upgrade_undoes_no_change_of_the_release(deploy, old_peers, read_only
     with rules.enforced_by(host.ip):
         restart(d, host)
         for one in peers[:old_peers]:
-            assert "has missed access rules" in status(d)
+            assert "may have missed" in status(d)
             restart(d, one)
     wait_for_agreement(d)
 
@@ -189,19 +189,37 @@ def test_a_missed_user_needs_a_confirmation(deploy, remedy):
         one.zooid("user", "remove", "guest", "--local", "-c", CONFIG)
     second.stop()
     restart(d, host)
-    assert admits(host.ip, GUEST) is None and "has missed access rules" in status(d)
+    assert admits(host.ip, GUEST) is None and "may have missed" in status(d)
     assert snapshot_status(host) == 503
     # Neither another change nor a restart counts as a confirmation.
-    assert "--accept-policy" in d.zooid("reload", "--set", "log.level=info", "--partial", check=False).stderr
+    assert "--partial" in host.zooid("reload", "--set", "log.level=info", "--local", "-c", CONFIG, check=False).stderr
+    assert "it waits" in d.zooid("reload", "--set", "log.level=info", "--partial").stdout
     restart(d, host)
     assert admits(host.ip, GUEST) is None
     if remedy == "start":
         restart(d, second)
+    elif remedy == "repeat":
+        d.zooid("user", "remove", "guest")
     else:
-        d.zooid(*(("user", "remove", "guest") if remedy == "repeat" else ("reload", "--accept-policy")))
+        host.zooid("reload", "--accept-policy", "-c", CONFIG)
     eventually(lambda: admits(host.ip, APP), "the member admits clients")
     assert snapshot_status(host) == 403
     assert admits(host.ip, GUEST) is (remedy == "accept")
+
+
+@pytest.mark.parametrize("has_policy", [False, pytest.param(True, marks=full)])
+def test_a_starting_member_gets_what_all_others_have_only_in_their_files(deploy, has_policy):
+    d = deploy(login=APP, read_only=True)
+    *peers, host = d.running()
+    if has_policy:
+        d.zooid("user", "add", "guest", input="guest")
+    host.stop()
+    d.wait_ready()
+    for one in peers:
+        one.zooid("reload", "--set", f"{REQUIRE}=true", "--local", "-c", CONFIG, "--force")
+    host.start()
+    assert eventually(lambda: {admits(host.ip, None)} - {None}, "the member answers") == {False}
+    wait_for_agreement(d)
 
 
 @full

@@ -2,8 +2,7 @@
 //!
 //! This happens while the tree is locked, so a client that loses access sees no later transaction.
 //!
-//! Other releases, and commands without a quorum, change only the members' files. An access rule that a member has
-//! missed may therefore be outdated, so it waits until another member *confirms* that its files still have that rule.
+//! A starting member admits only administrators until the others *confirm* its access rules ([`PolicyWitnesses`]).
 
 use super::ServerState;
 use super::access_change::{AccessChange, connections};
@@ -12,12 +11,12 @@ use crate::link::ConnWaker;
 use crate::policy_node::read_policy;
 use parking_lot::Mutex;
 use std::collections::BTreeSet;
-use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
-use zooid_config::internal::{MemberConfig, Policy, parse_extensions};
+use zooid_config::internal::{ADMINISTRATORS_KEY, MemberConfig, Policy, parse_extensions};
 use zooid_tree::Tree;
 use zooid_zab::Peer;
-use zooid_zab::internal::{confirmed_policy_version, set_policy_version};
+use zooid_zab::internal::{PolicyReport, PolicyWitnesses, policy_witnesses, set_policy_report};
 
 /// A server's policy, and the configuration that it applies to.
 #[derive(Default)]
@@ -25,10 +24,10 @@ pub struct PolicyState {
     /// Locked after the tree, and before the connections.
     inner: Mutex<Inner>,
     is_closed: AtomicBool,
-    /// Whether `Inner::confirmed` is set.
+    /// Whether `Inner::witnesses` is set.
     needs_confirmation: AtomicBool,
-    /// The version that this member confirms to the others plus one, or 0 for none.
-    reported: AtomicI64,
+    /// Whether the peer has yet to get `Inner::report`.
+    has_new_report: AtomicBool,
     /// Is woken after each change.
     pub listener: OnceLock<Box<dyn ConnWaker>>,
 }
@@ -45,12 +44,12 @@ struct Inner {
     member: Option<MemberConfig>,
     /// The overrides with which such a program has started.
     loaded_overrides: Vec<u8>,
-    /// The version that other members have confirmed. `None` while this one follows each change.
-    confirmed: Option<i64>,
-    /// Whether the policy has access rules that are later than both that version and the files.
+    /// `None` once this member is confirmed, and follows each change.
+    witnesses: Option<PolicyWitnesses>,
     is_unconfirmed: bool,
-    /// The version from whose access rules the files were last found not to deviate.
-    unchanged: Option<i64>,
+    /// How the files were last found to deviate, and from which version.
+    deviation: Option<PolicyReport>,
+    report: Option<PolicyReport>,
 }
 
 impl PolicyState {
@@ -80,7 +79,7 @@ impl PolicyState {
         self.inner.lock().conflict.clone()
     }
 
-    /// Whether it is closed because no other member confirms the access rules that it has missed.
+    /// Whether it is closed because the other members do not confirm its access rules.
     pub fn is_unconfirmed(&self) -> bool {
         self.is_closed() && self.inner.lock().is_unconfirmed
     }
@@ -90,41 +89,43 @@ impl PolicyState {
         !self.needs_confirmation.load(Ordering::Acquire)
     }
 
-    /// Sets whether the access rules that the files have missed need another member's confirmation.
+    /// Sets whether its access rules need the other members' confirmation.
     pub fn require_confirmation(&self, shared: &ServerState, is_required: bool) {
         let mut inner = self.inner.lock();
-        inner.confirmed = is_required.then_some(0);
+        inner.witnesses = is_required.then(PolicyWitnesses::default);
         self.update_admission(shared, &mut inner);
     }
 
-    /// Records that the files have no access rules of their own under this version or, with `None`, that they do.
-    pub fn set_unchanged(&self, shared: &ServerState, version: Option<i64>) {
+    /// Records the fingerprint of the access rules in which the files deviate from a version, or 0 for none.
+    pub fn set_local_changes(&self, shared: &ServerState, version: i64, changes: u32) {
         let mut inner = self.inner.lock();
-        inner.unchanged = version;
+        inner.deviation = Some(PolicyReport { version, changes });
         self.update_admission(shared, &mut inner);
     }
 
-    /// Exchanges confirmations with the other members. Returns whether the peer has new outputs.
+    /// Exchanges reports with the other members. Returns whether the peer may have new outputs.
     #[inline]
-    pub(crate) fn exchange_confirmations(&self, shared: &ServerState, peer: &mut Peer) -> bool {
-        if !self.is_settled() {
-            self.confirm(shared, confirmed_policy_version(peer));
-        }
-        let version = self.reported.load(Ordering::Relaxed) - 1;
-        set_policy_version(peer, (version >= 0).then_some(version))
+    pub(crate) fn exchange_reports(&self, shared: &ServerState, peer: &mut Peer) -> bool {
+        (!self.is_settled() || self.has_new_report.load(Ordering::Relaxed))
+            && self.exchange(shared, peer)
     }
 
     #[cold]
-    fn confirm(&self, shared: &ServerState, version: i64) {
-        let mut inner = self.inner.lock();
-        if inner.confirmed.is_some_and(|it| it != version) {
-            inner.confirmed = Some(version);
+    fn exchange(&self, shared: &ServerState, peer: &mut Peer) -> bool {
+        let (mut inner, witnesses) = (self.inner.lock(), policy_witnesses(peer));
+        if let Some(known) = inner.witnesses.as_mut().filter(|it| **it != witnesses) {
+            *known = witnesses;
             self.update_admission(shared, &mut inner);
         }
-        if shared.is_running() && !inner.is_unconfirmed {
-            inner.confirmed = None;
+        if shared.is_running() && !inner.is_unconfirmed && inner.witnesses.take().is_some() {
             self.update_admission(shared, &mut inner);
         }
+        let is_new = self.has_new_report.swap(false, Ordering::Relaxed);
+        inner
+            .report
+            .filter(|_| is_new)
+            .map(|it| set_policy_report(peer, it))
+            .is_some()
     }
 
     /// Switches to another configuration, under the current policy.
@@ -137,7 +138,7 @@ impl PolicyState {
     /// Lets a server that cannot change its configuration serve while its files include the policy.
     pub fn rely_on_files(&self, shared: &ServerState, overrides: Vec<u8>) {
         let mut inner = self.inner.lock();
-        inner.loaded_overrides = overrides;
+        (inner.loaded_overrides, inner.witnesses) = (overrides, None);
         self.enforce(shared, &mut inner, None);
     }
 
@@ -190,27 +191,38 @@ impl PolicyState {
         self.listener.get().inspect(|listener| listener.wake());
     }
 
-    /// Decides whether this member admits clients, and which version it confirms.
+    /// Decides whether this member admits clients, and what it reports to the others.
     fn update_admission(&self, shared: &ServerState, inner: &mut Inner) {
         let policy = &inner.policy;
         let overrides =
             (inner.member.as_ref()).map_or(&inner.loaded_overrides, |it| &it.texts.overrides);
         let saved = policy.version_in(overrides);
-        inner.is_unconfirmed = inner
-            .confirmed
-            .is_some_and(|it| it.max(saved) < policy.access_version());
-        // Two members that have both missed a rule must not confirm it to each other.
-        let known = inner.confirmed.map_or(i64::MAX, |_| saved);
-        let reported = inner
-            .unchanged
-            .map_or(0, |it| it.min(known).saturating_add(1));
-        self.reported.store(reported, Ordering::Relaxed);
+        let current = inner.deviation.filter(|it| it.version == policy.version);
+        let own = PolicyReport {
+            version: saved,
+            ..current.unwrap_or_default()
+        };
+        let witnesses = inner.witnesses.as_ref();
+        inner.is_unconfirmed =
+            witnesses.is_some_and(|it| !it.confirm(own, policy.access_version()));
         self.needs_confirmation
-            .store(inner.confirmed.is_some(), Ordering::Release);
+            .store(witnesses.is_some(), Ordering::Release);
+        // Two members that have both missed a rule must not confirm it to each other.
+        let known = witnesses.map_or(i64::MAX, |_| saved);
+        inner.report = inner.deviation.map(|it| PolicyReport {
+            version: it.version.min(known),
+            ..it
+        });
+        self.has_new_report.store(true, Ordering::Relaxed);
         if let Some(member) = &inner.member {
-            // Either the files or the policy may then list a revoked administrator.
-            let is_unknown = inner.is_unconfirmed && policy.administrators_version() > saved;
-            let configured = (!is_unknown).then(|| parse_extensions(&member.config).administrators);
+            // The files, or the policy, may list a revoked administrator.
+            let is_disputed = policy
+                .settings
+                .get(ADMINISTRATORS_KEY)
+                .is_some_and(|it| it.version > saved)
+                || witnesses.is_some_and(PolicyWitnesses::have_other_administrators);
+            let configured = (!(inner.is_unconfirmed && is_disputed))
+                .then(|| parse_extensions(&member.config).administrators);
             shared
                 .administrators
                 .configure(configured.unwrap_or_default());

@@ -31,9 +31,6 @@ use zooid_store::OsFileSystem;
 /// The number of locked-out clients that one member names.
 const MAX_NAMED_CLIENTS: usize = 100;
 
-pub(crate) const UNCONFIRMED: &str = "no other member confirms the access rules that this one has missed, so it admits only \
-     administrators: see `zooid status`, or apply them with `zooid reload --accept-policy`";
-
 const LOG_LEVEL: &str = "log.level";
 
 /// Runs one step of a reload. It blocks on file I/O.
@@ -145,10 +142,7 @@ impl Reloader {
         if self.summarised != inputs {
             let (policy, member) = current(server);
             let mut summary = AccessSummary::new(&member, &policy);
-            state.set_unchanged(
-                shared,
-                (!summary.has_local_rules()).then_some(policy.version),
-            );
+            state.set_local_changes(shared, policy.version, summary.local_rules(&policy));
             summary.report.save_error = save_error;
             if self.saved_version == policy.version {
                 summary.report.unsaved =
@@ -191,7 +185,8 @@ impl Reloader {
         let state = policy_state(&server.shared);
         // Saving would mark the files as up to date.
         if state.is_unconfirmed() {
-            return Err(UNCONFIRMED.to_owned());
+            return Err("it changes no file until the other members confirm its access rules: see `zooid status`, or skip it with \
+                 --partial (stop it first if the command is 0.1.1's)".to_owned());
         }
         // This change may supersede one that the member has yet to receive.
         if server.member().is_some() && !server.shared.is_running() {

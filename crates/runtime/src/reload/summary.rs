@@ -6,9 +6,11 @@ use std::collections::BTreeMap;
 use std::fs;
 use zooid_config::SaslConfig;
 use zooid_config::internal::{
-    ConfigTexts, MemberConfig, Policy, is_access_setting, parse_extensions, users_in,
+    ADMINISTRATORS_KEY, ConfigTexts, MemberConfig, Policy, is_access_setting, parse_extensions,
+    users_in,
 };
 use zooid_health::internal::AccessReport;
+use zooid_zab::internal::PolicyReport;
 
 /// The key of all changed users in [`AccessReport::local_changes`].
 pub(crate) const USERS: &str = "users";
@@ -91,9 +93,16 @@ impl AccessSummary {
         }
     }
 
-    /// Whether this member has changed who has access, outside the policy.
-    pub(super) fn has_local_rules(&self) -> bool {
-        !self.local_users.is_empty() || self.local_settings.keys().any(|key| is_access_setting(key))
+    /// The fingerprint of the local changes that decide who has access, or 0 for none.
+    pub(super) fn local_rules(&self, policy: &Policy) -> u32 {
+        let mut rules = self.report.local_changes.clone();
+        rules.retain(|key, _| key == USERS || is_access_setting(key));
+        let flag = u32::from(rules.contains_key(ADMINISTRATORS_KEY)) * PolicyReport::ADMINISTRATORS;
+        if rules.is_empty() {
+            0
+        } else {
+            (fingerprint(policy, &rules) << 1).max(2) | flag
+        }
     }
 }
 

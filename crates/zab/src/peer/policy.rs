@@ -1,31 +1,30 @@
-//! Exchanges, in the data reports, the version of the policy that each member confirms.
+//! Exchanges the members' reports on their access rules.
 
 use super::Peer;
+use crate::policy_report::{PolicyReport, PolicyWitnesses};
 
 impl Peer {
-    /// Sets the version that this member confirms. Returns whether it has changed, which produces outputs.
-    #[inline]
-    pub(crate) fn set_policy_version(&mut self, version: Option<i64>) -> bool {
-        let has_changed = version != std::mem::replace(&mut self.core.policy_version, version);
-        if has_changed {
+    /// Sets this member's report, which can produce outputs.
+    pub(crate) fn set_policy_report(&mut self, report: PolicyReport) {
+        if self.core.policy.replace(report) != Some(report) {
             self.core.elections.reports.needs_review = true;
             self.run_transitions();
         }
-        has_changed
     }
 
-    /// The version up to which the policy is known to be the last word on access.
-    pub(crate) fn confirmed_policy_version(&self) -> i64 {
-        let elections = &self.core.elections;
-        let confirming = || {
-            (elections.reports.reporting()).filter_map(|(sid, it)| Some((sid, it.policy_version?)))
+    pub(crate) fn policy_witnesses(&self) -> PolicyWitnesses {
+        let (core, elections) = (&self.core, &self.core.elections);
+        let reports = || {
+            let related = (elections.reports.reporting()).filter(|&(sid, _)| {
+                core.committed.member(sid).is_some() && !elections.reports.is_conflicting(sid)
+            });
+            related.filter_map(|(sid, it)| Some((sid, it.policy?)))
         };
-        // Any voter that is absent, runs another release or has changed its files may know of a later change.
-        let is_unopposed =
-            |&voter: &_| voter == self.core.params.sid || confirming().any(|(sid, _)| sid == voter);
-        match !self.core.repair.is_enabled || elections.voters().iter().all(is_unopposed) {
-            true => i64::MAX,
-            false => confirming().map(|(_, version)| version).fold(0, i64::max),
+        let is_present =
+            |&voter: &_| voter == core.params.sid || reports().any(|(sid, _)| sid == voter);
+        PolicyWitnesses {
+            reports: reports().map(|(_, report)| report).collect(),
+            has_all_voters: !core.repair.is_enabled || elections.voters().iter().all(is_present),
         }
     }
 

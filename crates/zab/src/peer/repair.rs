@@ -426,7 +426,7 @@ impl Peer {
                 origin,
                 it.digests.has_mismatch(),
                 it.headroom,
-                it.policy_version,
+                it.policy,
                 it.electorate.clone(),
             )
         };

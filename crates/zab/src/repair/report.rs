@@ -10,6 +10,7 @@ use super::digests::DigestTrace;
 use crate::headroom::HeadroomReport;
 use crate::io::Sid;
 use crate::mutations::RepairSafeguard;
+use crate::policy_report::PolicyReport;
 
 /// Starts a report, either as a frame of its own or at the end of a notification.
 const MAGIC: [u8; 4] = *b"ZDR1";
@@ -37,8 +38,8 @@ pub struct DataReport {
     pub proposal: Option<String>,
     /// When its detour began (Unix ms), if that is known to have only opened and closed sessions.
     pub(crate) unused_detour: Option<i64>,
-    /// The version of the policy that it confirms. `None` if its files may have other access rules.
-    pub(crate) policy_version: Option<i64>,
+    /// `None` from release 0.1.1, and until the sender has read its files.
+    pub(crate) policy: Option<PolicyReport>,
 }
 
 /// The `first_write` of a history that may have changed a node at any point.
@@ -236,7 +237,8 @@ impl DataReport {
         to.buf(self.proposal.as_deref().map(str::as_bytes));
         to.i64(self.unused_detour.unwrap_or(0));
         to.i64(self.headroom.own.measured_tree_bytes.cast_signed());
-        to.i64(self.policy_version.unwrap_or(-1));
+        to.i64(self.policy.map_or(-1, |it| it.version));
+        to.i32(self.policy.map_or(0, |it| it.changes.cast_signed()));
         let length = frame.len() as u32 - 4;
         frame[..4].copy_from_slice(&length.to_be_bytes());
     }
@@ -257,7 +259,7 @@ impl DataReport {
             first_write: Some(UNKNOWN_WRITE),
             proposal: None,
             unused_detour: None,
-            policy_version: None,
+            policy: None,
         };
         if from.remaining() > 0 {
             let voters = (0..from.count()?.unwrap_or(0)).map(|_| from.i64());
@@ -267,7 +269,11 @@ impl DataReport {
             report.unused_detour = Some(from.i64()?).filter(|&ms| ms != 0);
             report.headroom.own.measured_tree_bytes =
                 from.i64().map_or(u64::MAX, i64::cast_unsigned);
-            report.policy_version = from.i64().ok().filter(|&version| version >= 0);
+            if let (Ok(version @ 0..), Ok(changes)) =
+                (from.i64(), from.i32().map(i32::cast_unsigned))
+            {
+                report.policy = Some(PolicyReport { version, changes });
+            }
         } else if report.provenance.is_unreplicated() && !report.is_empty() {
             // Version 0.1.1 ends its report here. No other member shares such a history yet.
             report.first_write = Some(report.provenance.committed.zxid.max(1));
@@ -289,13 +295,16 @@ mod tests {
         let trailer =
             b"\0\0\0\x02\0\0\0\0\0\0\0\x01\0\0\0\0\0\0\0\x07\0\0\0\x01\0\0\0\x02\0\0\0\x01m\0\0\0\0\0\0\0\x09";
         let second = b"\0\0\0\0\0\0\x01\0";
-        let third = b"\0\0\0\0\0\0\0\x05";
+        let third = b"\0\0\0\0\0\0\0\x05\0\0\0\x06";
         let mut report = DataReport {
             electorate: [1, 7].into(),
             first_write: Some(0x1_0000_0002),
             proposal: Some("m".into()),
             unused_detour: Some(9),
-            policy_version: Some(5),
+            policy: Some(PolicyReport {
+                version: 5,
+                changes: 6,
+            }),
             ..DataReport::default()
         };
         report.headroom.own.measured_tree_bytes = 256;
@@ -314,6 +323,6 @@ mod tests {
         assert_eq!(DataReport::decode(&later).unwrap(), report);
         let earlier = DataReport::decode(&[released, trailer].concat()).unwrap();
         assert_eq!(earlier.headroom.own.measured_tree_bytes, u64::MAX);
-        assert_eq!(earlier.policy_version, None);
+        assert_eq!(earlier.policy, None);
     }
 }

@@ -31,6 +31,7 @@ fn member_config(at: usize) -> MemberConfig {
 
 fn configure(world: &World, at: usize) {
     policy_state(world.shared(at)).configure(world.shared(at), member_config(at));
+    policy_state(world.shared(at)).set_local_changes(world.shared(at), i64::MAX, 0);
 }
 
 fn world(kind: Kind) -> World {
