@@ -56,9 +56,9 @@ pub(crate) fn findings(survey: &Survey) -> Vec<Finding> {
                 &format!("{effect}, because it cannot apply the policy: {why}"),
                 advice,
             );
-        } else if report.is_unconfirmed {
+        } else if report.unconfirmed_after.is_some() {
             let text = "admits only administrators, because it may have missed a change of the others' access rules";
-            let advice = "start and upgrade all other members. If it still waits, repeat the latest changes of users and logins. \
+            let advice = "start and upgrade all other members. If it still waits, repeat or undo their own changes of users and logins. \
                           `zooid reload --accept-policy -c zoo.cfg` on its host also ends the wait, but can bring back removed users";
             add(Level::Risk, text, advice);
         }

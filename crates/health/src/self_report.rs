@@ -69,8 +69,8 @@ pub struct AccessReport {
     pub fingerprint: u32,
     /// Whether it admits only administrators.
     pub is_closed: bool,
-    /// Whether the other members do not confirm its access rules.
-    pub is_unconfirmed: bool,
+    /// While the others do not confirm its access rules: the version that its files include, or -1 on a new disk.
+    pub unconfirmed_after: Option<i64>,
     /// Why the policy in its tree is invalid.
     pub invalid: Option<String>,
     /// Why its configuration cannot take the policy.

@@ -6,6 +6,7 @@ use crate::admin::cluster;
 use crate::file_modes::restrict_data;
 use crate::operator::Waker;
 use crate::reload::commit::{Commit, PolicyChange};
+use crate::reload::summary::USERS;
 use crate::reload::{run_step, with_reloader};
 use crate::security::leave_no_core_dumps;
 use crate::state::Server;
@@ -143,10 +144,20 @@ async fn adopt_common_changes(server: &Server) {
             .and_then(|it| access_of(it.1))
             .filter(|it| it.version == own.version)
     }));
+    let policy = policy_state(&server.shared).current();
     common.retain(|key, value| {
-        // An unconfirmed member has missed too much to have an opinion.
+        let users = policy.users.values().filter(|_| key == USERS);
+        let last_change = users
+            .chain(policy.settings.get(key))
+            .map(|it| it.version)
+            .fold(0, i64::max);
+        // A member that has lost or missed a value cannot object. Otherwise a restart would spread a `--local` change.
         reports.iter().all(|report| {
-            report.is_some_and(|it| it.is_unconfirmed || it.local_changes.get(key) == Some(value))
+            report.is_some_and(|it| {
+                it.unconfirmed_after
+                    .is_some_and(|saved| saved < last_change)
+                    || it.local_changes.get(key) == Some(value)
+            })
         })
     });
     if common.is_empty() {

@@ -208,15 +208,18 @@ def test_a_missed_user_needs_a_confirmation(deploy, remedy):
 
 
 @pytest.mark.parametrize("has_policy", [False, pytest.param(True, marks=full)])
-def test_a_starting_member_gets_what_all_others_have_only_in_their_files(deploy, has_policy):
+def test_only_a_new_disk_adopts_what_the_others_have_in_their_files(deploy, has_policy):
     d = deploy(login=APP, read_only=True)
     *peers, host = d.running()
     if has_policy:
         d.zooid("user", "add", "guest", input="guest")
-    host.stop()
-    d.wait_ready()
     for one in peers:
         one.zooid("reload", "--set", f"{REQUIRE}=true", "--local", "-c", CONFIG, "--force")
+    restart(d, host)
+    eventually(lambda: "until the other members confirm" in host.log(), "the member keeps waiting")
+    assert admits(host.ip, None) is None
+    host.stop()
+    wipe(host)
     host.start()
     assert eventually(lambda: {admits(host.ip, None)} - {None}, "the member answers") == {False}
     wait_for_agreement(d)

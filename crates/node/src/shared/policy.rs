@@ -47,9 +47,19 @@ struct Inner {
     /// `None` once this member is confirmed, and follows each change.
     witnesses: Option<PolicyWitnesses>,
     is_unconfirmed: bool,
+    /// Whether the member began to wait without any data.
+    was_empty: bool,
     /// How the files were last found to deviate, and from which version.
     deviation: Option<PolicyReport>,
     report: Option<PolicyReport>,
+}
+
+impl Inner {
+    fn saved_version(&self) -> i64 {
+        self.policy.version_in(
+            (self.member.as_ref()).map_or(&self.loaded_overrides, |it| &it.texts.overrides),
+        )
+    }
 }
 
 impl PolicyState {
@@ -84,6 +94,19 @@ impl PolicyState {
         self.is_closed() && self.inner.lock().is_unconfirmed
     }
 
+    /// While it is unconfirmed, the version that its files include, or -1 if it has started without data or a policy.
+    pub fn unconfirmed_after(&self) -> Option<i64> {
+        let inner = self.inner.lock();
+        let saved = inner.saved_version();
+        inner
+            .is_unconfirmed
+            .then_some(if inner.was_empty && saved == 0 {
+                -1
+            } else {
+                saved
+            })
+    }
+
     /// Whether it knows that the policy has the latest access rules, so that they may be saved.
     pub fn is_settled(&self) -> bool {
         !self.needs_confirmation.load(Ordering::Acquire)
@@ -91,7 +114,9 @@ impl PolicyState {
 
     /// Sets whether its access rules need the other members' confirmation.
     pub fn require_confirmation(&self, shared: &ServerState, is_required: bool) {
+        let is_empty = shared.tree.read().last_processed_zxid() <= 0;
         let mut inner = self.inner.lock();
+        inner.was_empty = is_empty;
         inner.witnesses = is_required.then(PolicyWitnesses::default);
         self.update_admission(shared, &mut inner);
     }
@@ -193,10 +218,7 @@ impl PolicyState {
 
     /// Decides whether this member admits clients, and what it reports to the others.
     fn update_admission(&self, shared: &ServerState, inner: &mut Inner) {
-        let policy = &inner.policy;
-        let overrides =
-            (inner.member.as_ref()).map_or(&inner.loaded_overrides, |it| &it.texts.overrides);
-        let saved = policy.version_in(overrides);
+        let (policy, saved) = (&inner.policy, inner.saved_version());
         let current = inner.deviation.filter(|it| it.version == policy.version);
         let own = PolicyReport {
             version: saved,

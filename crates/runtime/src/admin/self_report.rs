@@ -179,7 +179,7 @@ fn access(server: &Server, is_administrator: bool) -> AccessReport {
         has_access_rules: known.has_access_rules,
         fingerprint: known.fingerprint,
         is_closed: state.is_closed(),
-        is_unconfirmed: state.is_unconfirmed(),
+        unconfirmed_after: state.unconfirmed_after(),
         invalid: state.invalid(),
         conflict: hidden(state.conflict()),
         save_error: hidden(known.save_error.clone()),
