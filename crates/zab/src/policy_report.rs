@@ -1,7 +1,7 @@
 //! What members report about their access rules, and when such reports confirm those of a starting member.
 //!
 //! Other releases, and commands without a quorum, change only the members' files. The policy can therefore be
-//! outdated, and so can the files of a member that was away.
+//! outdated, and so can the files of a member that was down.
 
 /// A part of a member's data report.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
