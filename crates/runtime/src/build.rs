@@ -28,6 +28,7 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
+use tokio::sync::oneshot;
 use tokio::task::JoinHandle;
 use zooid_backup::lineage::Lineage;
 use zooid_config::internal::configured_membership;
@@ -80,6 +81,16 @@ pub fn build(
     opened: OpenedStorage,
     ports: ReservedPorts,
 ) -> Result<AssembledServer, StartError> {
+    build_paused(setup, opened, ports).map(|(built, _)| built)
+}
+
+/// Like [`build`], but a member joins no election until the returned guard is dropped.
+pub(crate) fn build_paused(
+    setup: StartupContext,
+    opened: OpenedStorage,
+    ports: ReservedPorts,
+) -> Result<(AssembledServer, oneshot::Sender<()>), StartError> {
+    let (pause, resumed) = oneshot::channel();
     let extensions = parse_extensions(&setup.config);
     let backlog = setup.config.client_port_listen_backlog;
     let (client, secure) = (
@@ -132,6 +143,7 @@ pub fn build(
                 moves,
                 inbox: member_inbox,
                 inputs: member_inputs,
+                resumed,
             };
             let (running, seen) = parts.member(member, own)?;
             (running, Some(seen))
@@ -160,7 +172,7 @@ pub fn build(
     });
     watch_certificates(&server);
     tokio::spawn(crate::events::sample(Arc::downgrade(&server)));
-    Ok(AssembledServer {
+    let built = AssembledServer {
         server,
         clients: clients::ClientListeners {
             client,
@@ -169,7 +181,8 @@ pub fn build(
         },
         running,
         locks,
-    })
+    };
+    Ok((built, pause))
 }
 
 fn watch_certificates(server: &Arc<Server>) {
@@ -229,6 +242,7 @@ struct MemberDependencies {
     moves: UnboundedSender<ClientAddress>,
     inbox: UnboundedSender<MemberInput>,
     inputs: UnboundedReceiver<MemberInput>,
+    resumed: oneshot::Receiver<()>,
 }
 
 impl CoreDependencies<'_> {
@@ -363,6 +377,10 @@ impl CoreDependencies<'_> {
         let watchdog = runner.watchdog.clone();
         let core = crate::core::drive(runner, self.inputs, *clock);
         let core = watchdog.supervise(core, max_busy)?;
+        let core = async {
+            let _ = own.resumed.await;
+            core.await
+        };
         Ok((priority::spawn(core), seen))
     }
 

@@ -5,7 +5,7 @@ use crate::admin;
 use crate::admin_token;
 use crate::audit::AuditLog;
 use crate::backup;
-use crate::build::{AssembledServer, ReservedPorts, build};
+use crate::build::{AssembledServer, ReservedPorts, build_paused};
 use crate::claim;
 use crate::clock::Clock;
 use crate::descriptors;
@@ -19,6 +19,7 @@ use crate::net::wire::Filters;
 use crate::open::{self, StartupContext, directories, open};
 use crate::owners;
 use crate::purge;
+use crate::reload::with_reloader;
 use crate::security::leave_no_core_dumps;
 use crate::space;
 use crate::state::Server;
@@ -120,10 +121,17 @@ async fn serve_audited<A: Future>(
         if let Some(audit) = audit.clone() {
             let _ = opened.shared.auditor.set(audit);
         }
-        let built = build(setup, opened, ports)?;
+        let (built, pause) = build_paused(setup, opened, ports)?;
         if let Some(audit) = audit {
             audit.started();
         }
+        let application = |server: Arc<Server>| {
+            let starting = application(server.clone());
+            // A member's first vote must report its access rules, or it could help to start one that has missed them.
+            let _ = with_reloader(&server, |_| Ok(()));
+            drop(pause);
+            starting
+        };
         run(built, stop, application).await
     };
     ended

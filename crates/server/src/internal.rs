@@ -11,10 +11,10 @@ pub async fn serve(
     values: ActiveValues,
     stop: impl Future<Output = ()>,
 ) -> Result<(), StartError> {
-    let application = |server: std::sync::Arc<_>| async move {
+    let application = |server: std::sync::Arc<_>| {
         zooid_runtime::internal::enable_reload(&server, values);
         zooid_runtime::internal::monitor_memory(&server);
-        crate::admin::http::start(&server).await
+        async move { crate::admin::http::start(&server).await }
     };
     zooid_runtime::run::serve(config, Filters::default(), stop, application).await
 }
