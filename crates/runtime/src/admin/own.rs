@@ -64,7 +64,7 @@ own! {
     Gauge client_limit_rules { "" }, limit_rules, "Active rules of `zooid limit` that throttle or block clients.";
     Gauge access_rules_fingerprint { "" }, |at| access(at, |it| it.fingerprint), "Equal on members that enforce the same users and login settings.";
     Gauge policy_has_access_rules { "" }, |at| access(at, |it| it.has_access_rules.into()), "1 if the replicated policy has users or login settings, which Apache ZooKeeper ignores.";
-    Gauge policy_fault { "" }, policy_fault, "1 if the replicated policy is invalid, or this member cannot apply it.";
+    Gauge policy_fault { "" }, policy_fault, "1 if the replicated policy is invalid, or this member cannot apply or confirm it.";
     Gauge client_connections_limit { "" }, connections_limit, "Number of connections at which new clients are refused: the lower of maxCnxns and the clients' share of the open file limit.";
     Gauge client_addresses_at_limit { "" }, addresses_at_limit, "Client addresses that have maxClientCnxns connections, so that their next one is refused.";
     Gauge client_limit { "setting" }, |at| demands(at, |it| it.limit), "The value in effect of each enabled limit that Apache ZooKeeper lacks.";
@@ -232,7 +232,10 @@ fn policy_fault(at: &MetricsSnapshot<'_>) -> Vec<Sample> {
     vec![Sample::new(
         "",
         Vec::new(),
-        f64::from(state.invalid().or(state.conflict()).is_some()),
+        f64::from(
+            state.invalid().or(state.conflict()).is_some()
+                || state.is_unconfirmed() && at.server.shared.is_running(),
+        ),
     )]
 }
 
