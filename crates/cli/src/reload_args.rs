@@ -49,7 +49,11 @@ impl ReloadOptions {
         };
         self.admin.run(async |admin| {
             let reload = Reload::plan(admin, Edits::default(), scope).await?;
-            let count = accept_policy(&reload, admin).await?;
+            let accepted = accept_policy(&reload, admin).await?;
+            for (member, why) in reload.skipped.iter().filter(|it| !accepted.contains(&it.0)) {
+                print_error(&escape(&format!("Skipped {member}: {why}")));
+            }
+            let count = accepted.len();
             Ok(match count {
                 _ if self.json => print_json(&json!({"applied": count > 0, "members": count})),
                 0 => print("No reachable member waits for a confirmation.\n"),

@@ -82,7 +82,10 @@ pub mod reload {
         reload.commit(admin, is_reset).await
     }
 
-    pub async fn accept_policy(reload: &Reload, admin: &Administrator) -> anyhow::Result<usize> {
+    pub async fn accept_policy(
+        reload: &Reload,
+        admin: &Administrator,
+    ) -> anyhow::Result<Vec<crate::administrator::Member>> {
         reload.accept_policy(admin).await
     }
 

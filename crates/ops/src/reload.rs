@@ -32,6 +32,8 @@ pub struct Reload {
     scope: Scope,
     /// Whether a member runs a server that cannot reload.
     has_older: bool,
+    /// The members that wait for the others to confirm their access rules.
+    unconfirmed: Vec<Member>,
     /// The effect on each member, by ascending server ID.
     pub plans: Vec<(Member, Plan)>,
     /// The members that [`Scope::Available`] leaves out, each with the reason.
@@ -86,8 +88,13 @@ impl Reload {
         if is_ensemble && (skipped.is_empty() || missing.is_empty()) {
             skipped = missing;
         }
-        let has_edits = edits.user.is_some() || !edits.settings.is_empty();
-        if scope == Scope::Available && has_edits && !plans.iter().all(|it| is_unconfirmed(&it.1)) {
+        let unconfirmed = Vec::from_iter(
+            plans
+                .iter()
+                .filter(|it| is_unconfirmed(&it.1))
+                .map(|it| it.0.clone()),
+        );
+        if scope == Scope::Available && unconfirmed.len() < plans.len() {
             let why = "it waits for the others to confirm its access rules";
             skipped.extend(
                 plans
@@ -99,6 +106,7 @@ impl Reload {
             edits,
             scope,
             has_older,
+            unconfirmed,
             plans,
             skipped,
         };
@@ -182,14 +190,13 @@ impl Reload {
         self.edit_files(admin).await.map(|()| false)
     }
 
-    /// Lets the members that wait for a confirmation apply the policy. Returns their number.
-    pub(crate) async fn accept_policy(&self, admin: &Administrator) -> anyhow::Result<usize> {
-        let waiting = (self.plans.iter()).filter(|(_, plan)| is_unconfirmed(plan));
-        for (member, _) in waiting.clone() {
+    /// Lets the members that wait for a confirmation apply the policy. Returns them.
+    pub(crate) async fn accept_policy(&self, admin: &Administrator) -> anyhow::Result<Vec<Member>> {
+        for member in &self.unconfirmed {
             (admin.call(member, &AcceptPolicy {}).await)
                 .map_err(|error| anyhow!("{member}: {error}"))?;
         }
-        Ok(waiting.count())
+        Ok(self.unconfirmed.clone())
     }
 
     /// Waits until the members have the policy, and applies the changes of their own.
