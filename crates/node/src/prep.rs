@@ -778,7 +778,13 @@ impl<'w> PrepContext<'w> {
         let mut txns = Vec::with_capacity(ops.len());
         let mut failed = false;
         let replaced = guarded::replaced_paths(&ops);
-        for op in ops {
+        let mut ops = ops.into_iter();
+        while let Some(op) = ops.next() {
+            zooid_tree::internal::prefetch_multi(
+                self.tree,
+                txns.len(),
+                ops.as_slice().iter().map(path_of),
+            );
             if failed {
                 txns.push(Txn::Error {
                     err: ErrorCode::RuntimeInconsistency.code(),
@@ -891,7 +897,7 @@ impl<'b> CreateParams<'b> {
 /// Returns `Ok(None)` for a multi that is rejected as a whole but still consumes a zxid.
 fn decode_multi(body: &[u8]) -> Result<Option<Request<'_>>, ErrorCode> {
     match multi::decode(body) {
-        Ok(ops) if ops.iter().all(|op| !op.is_read() && has_path(op)) => {
+        Ok(ops) if ops.iter().all(|op| !op.is_read() && path_of(op).is_some()) => {
             Ok(Some(Request::Multi(MultiRequest { ops })))
         }
         Ok(_) | Err(MultiDecodeFailure::Numbered) => Ok(None),
@@ -899,15 +905,15 @@ fn decode_multi(body: &[u8]) -> Result<Option<Request<'_>>, ErrorCode> {
     }
 }
 
-fn has_path(op: &MultiOp<'_>) -> bool {
+fn path_of<'o>(op: &'o MultiOp<'_>) -> Option<&'o str> {
     match op {
-        MultiOp::Create(r) | MultiOp::Create2(r) | MultiOp::CreateContainer(r) => r.path.is_some(),
-        MultiOp::CreateTtl(r) => r.path.is_some(),
-        MultiOp::Delete(r) => r.path.is_some(),
-        MultiOp::SetData(r) => r.path.is_some(),
-        MultiOp::Check(r) => r.path.is_some(),
-        MultiOp::GetData(r) => r.path.is_some(),
-        MultiOp::GetChildren(r) => r.path.is_some(),
+        MultiOp::Create(r) | MultiOp::Create2(r) | MultiOp::CreateContainer(r) => r.path.as_deref(),
+        MultiOp::CreateTtl(r) => r.path.as_deref(),
+        MultiOp::Delete(r) => r.path.as_deref(),
+        MultiOp::SetData(r) => r.path.as_deref(),
+        MultiOp::Check(r) => r.path.as_deref(),
+        MultiOp::GetData(r) => r.path.as_deref(),
+        MultiOp::GetChildren(r) => r.path.as_deref(),
     }
 }
 

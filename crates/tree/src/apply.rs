@@ -259,6 +259,7 @@ impl Tree {
         let first_error = parts.iter().position(is_error);
         applied.multi.reserve_exact(parts.len());
         for (i, part) in parts.iter().enumerate() {
+            self.prefetch_multi(i, parts[i..].iter().map(Txn::path));
             let result = match (first_error, part) {
                 (None, Txn::Multi(_)) => TxnResult {
                     kind: part.kind(),
@@ -497,17 +498,19 @@ impl Tree {
         let ids = Vec::from_iter(self.ephemerals.remove(&ctx.session).unwrap_or_default());
         // In a fuzzy snapshot, one of the nodes can be below another and go with it.
         let exists = |tree: &Tree, id: NodeId| !tree.nodes[id].payload.is_vacant();
+        let (mut paths, mut batch) = (String::new(), Vec::new());
         for ids in ids.chunks(CLOSE_BATCH) {
-            let locate = |&id: &NodeId| {
-                let path = exists(self, id).then(|| self.path_of(id))?;
-                Some((self.index.hash(&path), id, path))
-            };
-            let batch: Vec<_> = ids.iter().filter_map(locate).collect();
+            paths.clear();
+            for &id in ids.iter().filter(|&&id| exists(self, id)) {
+                let start = paths.len();
+                self.append_path(id, &mut paths);
+                batch.push((self.index.hash(&paths[start..]), id, start..paths.len()));
+            }
             self.index.prefetch(batch.iter().map(|(hash, ..)| *hash));
-            for (hash, id, path) in batch {
+            for (hash, id, range) in batch.drain(..) {
                 if exists(self, id) {
                     self.raise_pzxid(self.nodes[id].parent, ctx.zxid);
-                    self.delete_node(ctx, id, &path, hash, changes);
+                    self.delete_node(ctx, id, &paths[range], hash, changes);
                 }
             }
         }

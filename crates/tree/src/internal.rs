@@ -33,3 +33,12 @@ pub fn listing_bytes(node: &crate::NodeRef<'_>) -> usize {
 pub fn max_watchers(watches: &Watches, path: &str) -> usize {
     watches.max_watchers(path)
 }
+
+#[inline]
+pub fn prefetch_multi<'p>(
+    tree: &crate::Tree,
+    done: usize,
+    rest: impl ExactSizeIterator<Item = Option<&'p str>>,
+) {
+    tree.prefetch_multi(done, rest);
+}

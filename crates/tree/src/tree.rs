@@ -19,6 +19,8 @@ use zooid_proto::records::{Acl, Stat, StatPersisted, perms};
 
 /// The paths that [`Tree::prefetch`] loads. Their cache lines fit a second-level cache many times.
 const MAX_PREFETCHED: usize = 256;
+/// A shorter multi gains nothing from that.
+const MIN_PREFETCHED: usize = 16;
 
 /// Hashing a longer path takes more time than a cache miss.
 const MAX_PREFETCHED_PATH_BYTES: usize = 512;
@@ -201,6 +203,18 @@ impl Tree {
         for &id in ids[..hashes.len()].iter().filter(|&&id| id != ROOT) {
             let node = &self.nodes[id];
             std::hint::black_box((node.czxid, node.tag, self.payloads.digest(node.payload)));
+        }
+    }
+
+    /// Prefetches the next batch of a long multi, if one is due after `done` operations.
+    #[inline]
+    pub(crate) fn prefetch_multi<'p>(
+        &self,
+        done: usize,
+        rest: impl ExactSizeIterator<Item = Option<&'p str>>,
+    ) {
+        if done.is_multiple_of(MAX_PREFETCHED) && rest.len() >= MIN_PREFETCHED {
+            self.prefetch(rest.map(|path| path.unwrap_or_default().as_bytes()));
         }
     }
 
@@ -443,16 +457,21 @@ impl Tree {
     }
 
     pub(crate) fn path_of(&self, id: NodeId) -> String {
-        if id == ROOT {
-            return "/".to_owned();
-        }
-        let node = &self.nodes[id];
-        let (dir, name) = (self.dir_path(node.parent), text(self.name_of(id)));
-        let mut path = String::with_capacity(dir.len() + 1 + name.len());
-        path.push_str(dir);
-        path.push('/');
-        path.push_str(name);
+        let mut path = String::new();
+        self.append_path(id, &mut path);
         path
+    }
+
+    #[inline]
+    pub(crate) fn append_path(&self, id: NodeId, to: &mut String) {
+        if id == ROOT {
+            return to.push('/');
+        }
+        let (dir, name) = (self.dir_path(self.nodes[id].parent), text(self.name_of(id)));
+        to.reserve(dir.len() + 1 + name.len());
+        to.push_str(dir);
+        to.push('/');
+        to.push_str(name);
     }
 
     #[inline]

@@ -5,7 +5,7 @@
 //! that stands alone becomes a multi too.
 
 use super::guarded::Removal;
-use super::{PrepContext, has_path, validated};
+use super::{PrepContext, path_of, validated};
 use crate::keeper::multi::{Form, decode};
 use crate::outstanding_changes::PendingNodeState;
 use std::borrow::Cow;
@@ -231,7 +231,7 @@ impl<'w> PrepContext<'w> {
 /// Applies the rules by which an ordinary multi is malformed.
 fn is_acceptable(op: &WriteOp<'_>) -> bool {
     match op {
-        WriteOp::Standard(op) => has_path(op) && crate::multi::refusal(op).is_none(),
+        WriteOp::Standard(op) => path_of(op).is_some() && crate::multi::refusal(op).is_none(),
         _ => true,
     }
 }
