@@ -37,6 +37,11 @@ pub fn set_policy_report(peer: &mut Peer, report: PolicyReport) {
     peer.set_policy_report(report)
 }
 
+#[inline]
+pub fn take_policy_review(peer: &mut Peer) -> bool {
+    peer.take_policy_review()
+}
+
 pub fn policy_witnesses(peer: &Peer) -> PolicyWitnesses {
     peer.policy_witnesses()
 }

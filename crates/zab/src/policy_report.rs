@@ -3,6 +3,10 @@
 //! Other releases, and commands without a quorum, change only the members' files. The policy can therefore be
 //! outdated, and so can the files of a member that was down.
 
+use std::collections::BTreeMap;
+
+use crate::io::Sid;
+
 /// A part of a member's data report.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct PolicyReport {
@@ -10,46 +14,60 @@ pub struct PolicyReport {
     pub version: i64,
     /// The fingerprint of the access rules that it has changed outside the policy, or 0 for none.
     pub changes: u32,
+    /// The fingerprint of all access rules that it enforces, or 0 if that is unknown.
+    pub rules: u32,
 }
 
 impl PolicyReport {
     /// The bit of `changes` that shows a change of the configured administrators.
     pub const ADMINISTRATORS: u32 = 1;
+
+    /// Whether the sender has a change that the member with the report `own` may have missed.
+    pub fn opposes(&self, own: PolicyReport) -> bool {
+        // The same rule can be a change on one member, and a line of `zoo.cfg` on another.
+        self.changes != 0 && self.changes != own.changes && self.rules != own.rules
+    }
+
+    /// A new policy changes the fingerprints, and reaches the members at different times.
+    fn may_agree_with(&self, other: &PolicyReport) -> bool {
+        self.changes == other.changes || self.rules == other.rules || self.version != other.version
+    }
 }
 
-/// The reports of the other connected members. Other releases send none.
+/// What the other members have last reported. A member's opposition outlasts its connection.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct PolicyWitnesses {
-    pub(crate) reports: Vec<PolicyReport>,
+    /// Has an entry for each other member.
+    pub reports: BTreeMap<Sid, Option<PolicyReport>>,
+    /// The number of members that run release 0.1.1, which can change access rules but does not report them.
+    pub(crate) unknown: usize,
+    /// Whether all voters are connected, and have reported.
     pub(crate) has_all_voters: bool,
 }
 
 impl PolicyWitnesses {
     /// Whether another member has changed its configured administrators.
     pub fn have_other_administrators(&self) -> bool {
-        self.reports
-            .iter()
-            .any(|it| it.changes & PolicyReport::ADMINISTRATORS != 0)
+        (self.reports.values().flatten()).any(|it| it.changes & PolicyReport::ADMINISTRATORS != 0)
     }
 
     /// Whether a member with the report `own` may admit clients under a policy whose last access rule has `version`.
     pub fn confirm(&self, own: PolicyReport, version: i64) -> bool {
-        let reports = || self.reports.iter();
-        let is_compatible = |it: &&PolicyReport| it.changes == 0 || it.changes == own.changes;
+        let reports = || self.reports.values().flatten().chain([&own]);
         let supporters = reports()
-            .chain([&own])
-            .filter(is_compatible)
-            .filter(|it| it.version >= version)
+            .filter(|it| !it.opposes(own) && it.version >= version)
             .count();
-        let alike = |one: &PolicyReport| reports().filter(|it| it.changes == one.changes).count();
-        match reports().filter(|it| !is_compatible(it)).map(alike).max() {
+        let opponents = || reports().filter(|it| it.opposes(own));
+        if own.version < version {
             // If no voter has the rule yet, none can have changed it.
-            None => supporters > 0 || self.has_all_voters,
+            supporters > opponents().count() + self.unknown
+                || self.has_all_voters && opponents().count() == 0
+        } else if own.changes == 0 {
+            supporters > opponents().count()
+        } else {
             // Members that have drifted apart must not all wait for each other.
-            Some(opponents) if own.changes != 0 && own.version >= version => {
-                supporters >= opponents
-            }
-            Some(opponents) => supporters > opponents,
+            opponents()
+                .all(|one| supporters >= opponents().filter(|it| it.may_agree_with(one)).count())
         }
     }
 }
@@ -58,29 +76,112 @@ impl PolicyWitnesses {
 mod tests {
     use super::*;
 
+    const VERSION: i64 = 2;
+
+    /// A member, or `None` for one that runs release 0.1.1.
+    type Member = Option<PolicyReport>;
+
+    const fn member(version: i64, changes: u32, rules: u32) -> Member {
+        Some(PolicyReport {
+            version,
+            changes,
+            rules,
+        })
+    }
+
+    const BEHIND: Member = member(1, 0, 1);
+    const CURRENT: Member = member(2, 0, 1);
+    const CHANGED: Member = member(2, 6, 6);
+    const DRIFTED: Member = member(2, 8, 8);
+
+    fn is_confirmed(own: Member, others: &[Member], voters: usize) -> bool {
+        let reported = others.iter().flatten().count();
+        let witnesses = PolicyWitnesses {
+            reports: (1..).zip(others.iter().copied()).collect(),
+            unknown: others.len() - reported,
+            has_all_voters: reported + 1 == voters,
+        };
+        witnesses.confirm(own.unwrap(), VERSION)
+    }
+
+    /// All sequences of `length` members of these kinds.
+    fn sequences(kinds: &[Member], length: u32) -> impl Iterator<Item = Vec<Member>> {
+        let base = kinds.len();
+        (0..base.pow(length)).map(move |number| {
+            (0..length)
+                .map(|digit| kinds[number / base.pow(digit) % base])
+                .collect()
+        })
+    }
+
     #[test]
     fn a_member_of_three_needs_more_support_than_opposition() {
-        let report = |version, changes| PolicyReport { version, changes };
-        let (behind, current, changed) = (report(1, 0), report(2, 0), report(2, 7));
         for (own, others, expected) in [
-            (current, &[][..], true),
-            (current, &[changed], false),
-            (current, &[changed, current], true),
-            (behind, &[], false),
-            (behind, &[behind], false),
-            (behind, &[behind, behind], true),
-            (behind, &[current], true),
-            (behind, &[current, changed], false),
-            (changed, &[current, current], true),
-            (changed, &[report(2, 8), report(2, 9)], true),
-            (changed, &[report(2, 8), report(2, 8)], false),
-            (report(1, 7), &[report(1, 7), report(1, 7)], true),
+            (CURRENT, &[][..], true),
+            (CURRENT, &[None, None], true),
+            (CURRENT, &[CHANGED], false),
+            (CURRENT, &[CHANGED, CURRENT], true),
+            (BEHIND, &[], false),
+            (BEHIND, &[BEHIND], false),
+            (BEHIND, &[BEHIND, BEHIND], true),
+            (BEHIND, &[CURRENT], true),
+            (CHANGED, &[CURRENT, CURRENT], true),
+            (CHANGED, &[DRIFTED, DRIFTED], false),
+            (CHANGED, &[DRIFTED, member(3, 4, 4)], false),
+            (member(1, 6, 6), &[member(1, 6, 6); 2], true),
         ] {
-            let witnesses = PolicyWitnesses {
-                reports: others.to_vec(),
-                has_all_voters: others.len() == 2,
+            assert_eq!(is_confirmed(own, others, 3), expected, "{own:?} {others:?}");
+        }
+    }
+
+    #[test]
+    fn a_new_disk_waits_if_a_majority_may_have_had_a_change() {
+        for voters in 2..=7 {
+            for others in sequences(
+                &[BEHIND, CURRENT, CHANGED, DRIFTED, None],
+                voters as u32 - 1,
+            ) {
+                let suspects = others
+                    .iter()
+                    .filter(|it| it.is_none_or(|it| it.changes != 0));
+                let had_majority = suspects.count() + 1 > voters / 2;
+                assert!(
+                    !(had_majority && is_confirmed(BEHIND, &others, voters)),
+                    "{others:?}"
+                );
+            }
+        }
+    }
+
+    #[test]
+    fn members_with_equal_rules_never_wait() {
+        let kinds = [
+            BEHIND,
+            CURRENT,
+            member(1, 2, 1),
+            member(2, 2, 1),
+            member(2, 4, 1),
+        ];
+        for all in (1..=5).flat_map(|voters| sequences(&kinds, voters)) {
+            assert!(is_confirmed(all[0], &all[1..], all.len()), "{all:?}");
+        }
+    }
+
+    #[test]
+    fn some_member_serves_however_they_have_drifted() {
+        let kinds = [
+            CURRENT,
+            CHANGED,
+            DRIFTED,
+            member(2, 6, 8),
+            member(2, 4, 4),
+            member(2, 0, 4),
+        ];
+        for all in (1..=5).flat_map(|voters| sequences(&kinds, voters)) {
+            let serves = |at: usize| {
+                is_confirmed(all[at], &[&all[..at], &all[at + 1..]].concat(), all.len())
             };
-            assert_eq!(witnesses.confirm(own, 2), expected, "{own:?} {others:?}");
+            assert!((0..all.len()).any(serves), "{all:?}");
         }
     }
 }

@@ -178,6 +178,59 @@ def test_an_upgrade_undoes_no_change_of_the_release(deploy, old_peers, read_only
     wait_for_agreement(d)
 
 
+@pytest.mark.slow
+def test_a_skipped_member_does_not_undo_a_removal_by_the_release(deploy):
+    d = deploy(login=APP, read_only=True)
+    old, wiped, skipped = d.running()
+    d.zooid("user", "add", "guest", input="guest")
+    for one in old, wiped:
+        restart(d, one, is_old=True)
+    skipped.stop()
+    d.wait_ready()
+    run_released(d, "passwd", "guest", "--delete", "--partial")
+    restart(d, skipped)
+    wiped.stop()
+    wipe(wiped)
+    restart(d, wiped)
+    assert admits(wiped.ip, GUEST) is None
+    old.stop()
+    d.wait_ready()
+    assert admits(wiped.ip, GUEST) is None
+    restart(d, old)
+    eventually(lambda: not any(admits(one.ip, GUEST) for one in d.running()), "the skipped member learns of the removal")
+    d.zooid("user", "remove", "guest")
+    wait_for_agreement(d)
+    assert [admits(one.ip, GUEST) for one in d.running()] == [False] * 3
+
+
+@pytest.mark.slow
+def test_an_old_password_is_noticed_without_a_policy(deploy):
+    d = deploy(login=APP, read_only=True)
+    *peers, skipped = d.running()
+    for one in d.running():
+        restart(d, one, is_old=True)
+    run_released(d, "passwd", "guest", input="guest")
+    skipped.stop()
+    d.wait_ready()
+    run_released(d, "passwd", "guest", "--partial", input="new")
+    for one in *peers, skipped:
+        restart(d, one)
+    assert admits(skipped.ip, GUEST) is None and "may have missed" in status(d)
+    d.zooid("user", "passwd", "guest", input="new")
+    wait_for_agreement(d)
+    assert admits(skipped.ip, GUEST) is False
+
+
+def test_a_change_that_another_member_has_in_its_configuration_causes_no_wait(deploy):
+    d = deploy(login=APP, read_only=True)
+    *peers, host = d.running()
+    for one in peers:
+        one.zooid("reload", "--set", f"{REQUIRE}=true", "--local", "-c", CONFIG, "--force")
+    host.configure({REQUIRE: "true"})
+    restart(d, host)
+    assert [admits(host.ip, login) for login in (APP, None)] == [True, False]
+
+
 @pytest.mark.parametrize("remedy", ["start", pytest.param("repeat", marks=full), pytest.param("accept", marks=full)])
 def test_a_missed_user_needs_a_confirmation(deploy, remedy):
     d = deploy(login=APP)
@@ -194,6 +247,11 @@ def test_a_missed_user_needs_a_confirmation(deploy, remedy):
     # Neither another change nor a restart counts as a confirmation.
     assert "--partial" in host.zooid("reload", "--set", "log.level=info", "--local", "-c", CONFIG, check=False).stderr
     assert "it waits" in d.zooid("reload", "--set", "log.level=info", "--partial").stdout
+    assert "it waits" in d.zooid("reload", "--partial").stdout
+    host.zooid("reload", "--local", "-c", CONFIG)
+    with contextlib.closing(HTTPConnection(host.ip, 8080, timeout=DEADLINE_S)) as connection:
+        connection.request("GET", "/metrics")
+        assert b"\npolicy_fault 1" in connection.getresponse().read()
     restart(d, host)
     assert admits(host.ip, GUEST) is None
     if remedy == "start":
@@ -201,7 +259,7 @@ def test_a_missed_user_needs_a_confirmation(deploy, remedy):
     elif remedy == "repeat":
         d.zooid("user", "remove", "guest")
     else:
-        host.zooid("reload", "--accept-policy", "-c", CONFIG)
+        assert "Skipped server.2" in host.zooid("reload", "--accept-policy", "-c", CONFIG).stderr
     eventually(lambda: admits(host.ip, APP), "the member admits clients")
     assert snapshot_status(host) == 403
     assert admits(host.ip, GUEST) is (remedy == "accept")

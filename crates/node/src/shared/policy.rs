@@ -3,6 +3,8 @@
 //! This happens while the tree is locked, so a client that loses access sees no later transaction.
 //!
 //! A starting member admits only administrators until the others *confirm* its access rules ([`PolicyWitnesses`]).
+//! A member that reports only later can still object, once. Further changes close no running member, because they
+//! reach the members one by one.
 
 use super::ServerState;
 use super::access_change::{AccessChange, connections};
@@ -15,8 +17,10 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 use zooid_config::internal::{ADMINISTRATORS_KEY, MemberConfig, Policy, parse_extensions};
 use zooid_tree::Tree;
-use zooid_zab::Peer;
-use zooid_zab::internal::{PolicyReport, PolicyWitnesses, policy_witnesses, set_policy_report};
+use zooid_zab::internal::{
+    PolicyReport, PolicyWitnesses, policy_witnesses, set_policy_report, take_policy_review,
+};
+use zooid_zab::{Peer, Sid};
 
 /// A server's policy, and the configuration that it applies to.
 #[derive(Default)]
@@ -46,6 +50,8 @@ struct Inner {
     loaded_overrides: Vec<u8>,
     /// `None` once this member is confirmed, and follows each change.
     witnesses: Option<PolicyWitnesses>,
+    /// The members that had not reported at that time.
+    awaited: BTreeSet<Sid>,
     is_unconfirmed: bool,
     /// Whether the member began to wait without any data.
     was_empty: bool,
@@ -59,6 +65,26 @@ impl Inner {
         self.policy.version_in(
             (self.member.as_ref()).map_or(&self.loaded_overrides, |it| &it.texts.overrides),
         )
+    }
+
+    /// Stops awaiting the members that have reported under this policy. Returns whether one of them objects.
+    fn take_objections(&mut self, witnesses: &PolicyWitnesses) -> bool {
+        let version = self.policy.version;
+        let own = self
+            .deviation
+            .filter(|it| it.version == version && !self.awaited.is_empty());
+        let Some(own) = own.filter(|_| self.saved_version() >= self.policy.access_version()) else {
+            return false;
+        };
+        let mut has_objection = false;
+        self.awaited.retain(|sid| match witnesses.reports.get(sid) {
+            Some(Some(report)) if report.version >= version => {
+                has_objection |= report.opposes(own);
+                false
+            }
+            member => member.is_some(),
+        });
+        has_objection
     }
 }
 
@@ -121,28 +147,39 @@ impl PolicyState {
         self.update_admission(shared, &mut inner);
     }
 
-    /// Records the fingerprint of the access rules in which the files deviate from a version, or 0 for none.
-    pub fn set_local_changes(&self, shared: &ServerState, version: i64, changes: u32) {
+    /// Records how the files deviate from a version of the policy.
+    pub fn set_deviation(&self, shared: &ServerState, deviation: PolicyReport) {
         let mut inner = self.inner.lock();
-        inner.deviation = Some(PolicyReport { version, changes });
+        inner.deviation = Some(deviation);
         self.update_admission(shared, &mut inner);
     }
 
     /// Exchanges reports with the other members. Returns whether the peer may have new outputs.
     #[inline]
     pub(crate) fn exchange_reports(&self, shared: &ServerState, peer: &mut Peer) -> bool {
-        (!self.is_settled() || self.has_new_report.load(Ordering::Relaxed))
+        (take_policy_review(peer)
+            || !self.is_settled()
+            || self.has_new_report.load(Ordering::Relaxed))
             && self.exchange(shared, peer)
     }
 
     #[cold]
     fn exchange(&self, shared: &ServerState, peer: &mut Peer) -> bool {
         let (mut inner, witnesses) = (self.inner.lock(), policy_witnesses(peer));
-        if let Some(known) = inner.witnesses.as_mut().filter(|it| **it != witnesses) {
-            *known = witnesses;
+        let needs_check = match &inner.witnesses {
+            Some(known) => *known != witnesses,
+            None => inner.take_objections(&witnesses),
+        };
+        if needs_check {
+            inner.witnesses = Some(witnesses);
             self.update_admission(shared, &mut inner);
         }
-        if shared.is_running() && !inner.is_unconfirmed && inner.witnesses.take().is_some() {
+        if shared.is_running()
+            && !inner.is_unconfirmed
+            && let Some(mut witnesses) = inner.witnesses.take()
+        {
+            witnesses.reports.retain(|_, report| report.is_none());
+            inner.awaited.extend(witnesses.reports.into_keys());
             self.update_admission(shared, &mut inner);
         }
         let is_new = self.has_new_report.swap(false, Ordering::Relaxed);

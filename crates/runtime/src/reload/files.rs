@@ -203,6 +203,10 @@ impl EditedFiles {
         all.filter(|file| file.old != file.new)
     }
 
+    pub(super) fn has_changes(&self) -> bool {
+        self.changed().next().is_some()
+    }
+
     /// Returns the permission bits that a file must not have, because of the hashes that this reload puts in it. The
     /// operator's files keep their group, which may be the server's.
     fn denied_bits(&self, file: &FileEdit) -> u32 {

@@ -142,7 +142,7 @@ impl Reloader {
         if self.summarised != inputs {
             let (policy, member) = current(server);
             let mut summary = AccessSummary::new(&member, &policy);
-            state.set_local_changes(shared, policy.version, summary.local_rules(&policy));
+            state.set_deviation(shared, summary.deviation);
             summary.report.save_error = save_error;
             if self.saved_version == policy.version {
                 summary.report.unsaved =
@@ -184,9 +184,9 @@ impl Reloader {
         }
         let state = policy_state(&server.shared);
         // Saving would mark the files as up to date.
-        if state.is_unconfirmed() {
-            return Err("it changes no file until the other members confirm its access rules: see `zooid status`, or skip it with \
-                 --partial (stop it first if the command is 0.1.1's)".to_owned());
+        if state.is_unconfirmed() && files.has_changes() {
+            return Err("it changes no file until the other members confirm its access rules: see `zooid status`. To change only \
+                 the others, use --partial without --local (and stop it first if the command is 0.1.1's)".to_owned());
         }
         // This change may supersede one that the member has yet to receive.
         if server.member().is_some() && !server.shared.is_running() {

@@ -26,6 +26,8 @@ pub(crate) struct AccessSummary {
     /// What this member has changed outside the policy.
     pub(super) local_settings: Changes,
     pub(super) local_users: Changes,
+    /// Covers password hashes even without a secret, so only the other members may see it.
+    pub(super) deviation: PolicyReport,
 }
 
 impl AccessSummary {
@@ -48,7 +50,8 @@ impl AccessSummary {
                 format!("{}{source}", if is_hidden { "JAAS, and " } else { "" }),
             );
         }
-        let mut rules = login_rules(member, policy);
+        let logins = login_rules(member, policy);
+        let mut rules = logins.clone();
         for name in users.keys() {
             let hash = stored.get(name).map_or("", |lines| comparable(lines));
             // An operator's files may have been salted on each host.
@@ -70,6 +73,22 @@ impl AccessSummary {
             .map(|(name, value)| (name.clone(), conceal(policy, value)));
         let changed_users =
             (!local_users.is_empty()).then(|| (USERS.to_owned(), conceal(policy, &hashes)));
+        let mut access = local_settings.clone();
+        access.retain(|key, _| is_access_setting(key));
+        let flag =
+            u32::from(access.contains_key(ADMINISTRATORS_KEY)) * PolicyReport::ADMINISTRATORS;
+        let passwords = Vec::from_iter(stored.iter().map(|(name, it)| (name, comparable(it))));
+        let (settings, auth) = (&member.config.settings, &member.config.settings.auth);
+        let schemes = [settings.digest_auth, auth.x509, auth.ensemble, auth.key];
+        let enforced = (logins, schemes, &settings.super_digest, passwords, &jaas);
+        let deviation = PolicyReport {
+            version: policy.version,
+            changes: match access.is_empty() && hashes.is_empty() {
+                true => 0,
+                false => (fingerprint(policy, &(access, &hashes)) << 1).max(2) | flag,
+            },
+            rules: fingerprint(policy, &enforced).max(1),
+        };
         // The next server reads the file as it is now.
         let file = member
             .values
@@ -90,18 +109,7 @@ impl AccessSummary {
             users,
             local_settings,
             local_users,
-        }
-    }
-
-    /// The fingerprint of the local changes that decide who has access, or 0 for none.
-    pub(super) fn local_rules(&self, policy: &Policy) -> u32 {
-        let mut rules = self.report.local_changes.clone();
-        rules.retain(|key, _| key == USERS || is_access_setting(key));
-        let flag = u32::from(rules.contains_key(ADMINISTRATORS_KEY)) * PolicyReport::ADMINISTRATORS;
-        if rules.is_empty() {
-            0
-        } else {
-            (fingerprint(policy, &rules) << 1).max(2) | flag
+            deviation,
         }
     }
 }

@@ -12,19 +12,42 @@ impl Peer {
         }
     }
 
+    /// Whether [`Peer::policy_witnesses`] may have changed since the last call.
+    #[inline]
+    pub(crate) fn take_policy_review(&mut self) -> bool {
+        std::mem::take(&mut self.core.elections.reports.is_reviewed)
+    }
+
     pub(crate) fn policy_witnesses(&self) -> PolicyWitnesses {
-        let (core, elections) = (&self.core, &self.core.elections);
-        let reports = || {
-            let related = (elections.reports.reporting()).filter(|&(sid, _)| {
-                core.committed.member(sid).is_some() && !elections.reports.is_conflicting(sid)
-            });
-            related.filter_map(|(sid, it)| Some((sid, it.policy?)))
+        let (core, reports) = (&self.core, &self.core.elections.reports);
+        let last = |sid| {
+            reports
+                .last_of(sid)
+                .filter(|_| !reports.is_conflicting(sid))
         };
-        let is_present =
-            |&voter: &_| voter == core.params.sid || reports().any(|(sid, _)| sid == voter);
+        let policy = |sid| last(sid)?.policy;
+        let others = || {
+            core.committed
+                .membership()
+                .members
+                .keys()
+                .copied()
+                .filter(|&sid| sid != core.params.sid)
+        };
+        let is_present = |&voter: &_| {
+            voter == core.params.sid
+                || reports
+                    .reporting()
+                    .any(|(sid, _)| sid == voter && policy(sid).is_some())
+        };
         PolicyWitnesses {
-            reports: reports().map(|(_, report)| report).collect(),
-            has_all_voters: !core.repair.is_enabled || elections.voters().iter().all(is_present),
+            reports: others().map(|sid| (sid, policy(sid))).collect(),
+            unknown: others()
+                .filter_map(last)
+                .filter(|it| it.policy.is_none())
+                .count(),
+            has_all_voters: !core.repair.is_enabled
+                || core.elections.voters().iter().all(is_present),
         }
     }
 

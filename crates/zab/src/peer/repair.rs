@@ -96,6 +96,7 @@ impl Peer {
     /// Applies all rules to the current evidence. Each is idempotent.
     pub(super) fn review_data(&mut self) {
         self.core.elections.reports.needs_review = false;
+        self.core.elections.reports.is_reviewed = true;
         self.data.next_review = self.core.now + REVIEW_INTERVAL_MS;
         if !self.core.repair.is_enabled || matches!(self.state, State::Stopped) {
             return;

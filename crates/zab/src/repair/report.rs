@@ -239,6 +239,7 @@ impl DataReport {
         to.i64(self.headroom.own.measured_tree_bytes.cast_signed());
         to.i64(self.policy.map_or(-1, |it| it.version));
         to.i32(self.policy.map_or(0, |it| it.changes.cast_signed()));
+        to.i32(self.policy.map_or(0, |it| it.rules.cast_signed()));
         let length = frame.len() as u32 - 4;
         frame[..4].copy_from_slice(&length.to_be_bytes());
     }
@@ -269,10 +270,14 @@ impl DataReport {
             report.unused_detour = Some(from.i64()?).filter(|&ms| ms != 0);
             report.headroom.own.measured_tree_bytes =
                 from.i64().map_or(u64::MAX, i64::cast_unsigned);
-            if let (Ok(version @ 0..), Ok(changes)) =
-                (from.i64(), from.i32().map(i32::cast_unsigned))
+            if let (Ok(version @ 0..), Ok(changes), Ok(rules)) =
+                (from.i64(), from.i32(), from.i32())
             {
-                report.policy = Some(PolicyReport { version, changes });
+                report.policy = Some(PolicyReport {
+                    version,
+                    changes: changes.cast_unsigned(),
+                    rules: rules.cast_unsigned(),
+                });
             }
         } else if report.provenance.is_unreplicated() && !report.is_empty() {
             // Version 0.1.1 ends its report here. No other member shares such a history yet.
@@ -295,7 +300,7 @@ mod tests {
         let trailer =
             b"\0\0\0\x02\0\0\0\0\0\0\0\x01\0\0\0\0\0\0\0\x07\0\0\0\x01\0\0\0\x02\0\0\0\x01m\0\0\0\0\0\0\0\x09";
         let second = b"\0\0\0\0\0\0\x01\0";
-        let third = b"\0\0\0\0\0\0\0\x05\0\0\0\x06";
+        let third = b"\0\0\0\0\0\0\0\x05\0\0\0\x06\0\0\0\x07";
         let mut report = DataReport {
             electorate: [1, 7].into(),
             first_write: Some(0x1_0000_0002),
@@ -304,6 +309,7 @@ mod tests {
             policy: Some(PolicyReport {
                 version: 5,
                 changes: 6,
+                rules: 7,
             }),
             ..DataReport::default()
         };

@@ -14,6 +14,7 @@ use zooid_proto::internal::POLICY;
 use zooid_proto::ops::Request;
 use zooid_proto::random::mix;
 use zooid_proto::{ErrorCode, Writer};
+use zooid_zab::internal::PolicyReport;
 
 const REQUIRE: &str = "sessionRequireClientSASLAuth";
 const CONFIG: &str = "dataDir=/data\nclientPort=2181\ntickTime=1000\nreadonlymode.enabled=true\n\
@@ -31,7 +32,11 @@ fn member_config(at: usize) -> MemberConfig {
 
 fn configure(world: &World, at: usize) {
     policy_state(world.shared(at)).configure(world.shared(at), member_config(at));
-    policy_state(world.shared(at)).set_local_changes(world.shared(at), i64::MAX, 0);
+    let unchanged = PolicyReport {
+        version: i64::MAX,
+        ..PolicyReport::default()
+    };
+    policy_state(world.shared(at)).set_deviation(world.shared(at), unchanged);
 }
 
 fn world(kind: Kind) -> World {
