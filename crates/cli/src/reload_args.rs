@@ -101,7 +101,7 @@ impl ReloadOptions {
             if mode != Mode::DryRun && !commit(&reload, admin, mode == Mode::ResetPolicy).await? && changes_policy(&reload) {
                 print_error(
                     "There is no quorum, or a member runs another release, so only these members' files have the change. Repeat it \
-                     on any skipped member. It joins the policy once all members have it and run this release.",
+                     on any skipped member, and again once all members run this release, so that new hosts get it too.",
                 );
             }
             if self.json {

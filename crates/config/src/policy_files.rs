@@ -18,6 +18,10 @@ use crate::values::java_trim;
 
 const MARKER: &str = "# zooid-policy format=1 ";
 
+/// Precedes the name of an access setting that a command has saved in `zoo.cfg`, but not in the policy. Its line would
+/// otherwise look like the operator's own, and never join the policy.
+const UNREPLICATED: &str = "# zooid-unreplicated format=1 ";
+
 /// The content of the files that hold a member's settings.
 #[derive(Clone, Default, PartialEq, Eq)]
 pub struct ConfigTexts {
@@ -87,6 +91,7 @@ impl ConfigTexts {
                         || version == 0
                             && (has_returned || !entry.replaced.contains(&fingerprint(value)))
                 });
+                mark_unreplicated(config, name, false);
                 if !is_edited {
                     *config = with_setting(config, name, entry.value.as_deref());
                 }
@@ -110,6 +115,7 @@ impl ConfigTexts {
     /// Sets or removes a setting in the file that takes changes.
     pub fn set(&mut self, name: &str, mut value: Option<&str>) {
         if let Some(config) = self.config.as_mut().filter(|_| self.is_config_writable) {
+            mark_unreplicated(config, name, value.is_some() && is_access_setting(name));
             *config = with_setting(config, name, value.take());
         }
         self.overrides = with_override(&self.overrides, name, value);
@@ -150,15 +156,25 @@ impl ConfigTexts {
     pub fn local_changes(&self, policy: &Policy) -> BTreeMap<String, Option<String>> {
         let texts = self.updated(policy, self);
         let (overridden, mut configured) = (texts.overridden(), texts.configured());
+        let config = decode_lossy(texts.config.as_deref().unwrap_or_default());
+        let marked = Vec::from_iter(
+            config
+                .split(['\r', '\n'])
+                .filter_map(|it| it.trim().strip_prefix(UNREPLICATED)),
+        );
         configured.retain(|name, value| {
             let is_held = |it: &PolicyEntry| {
                 it.value.is_some()
                     || is_access_setting(name)
                     || it.replaced.contains(&fingerprint(value))
             };
-            self.is_config_writable && policy.settings.get(name).is_some_and(is_held)
+            self.is_config_writable
+                && (marked.contains(&&**name) || policy.settings.get(name).is_some_and(is_held))
         });
-        let names = overridden.keys().chain(policy.settings.keys());
+        let names = overridden
+            .keys()
+            .chain(configured.keys())
+            .chain(policy.settings.keys());
         let changes = names.filter(|name| is_replicated(name)).filter_map(|name| {
             let value = overridden.get(name).or(configured.get(name));
             let stored = policy.settings.get(name).and_then(|it| it.value.as_ref());
@@ -166,6 +182,17 @@ impl ConfigTexts {
         });
         changes.collect()
     }
+}
+
+fn mark_unreplicated(config: &mut Vec<u8>, name: &str, is_marked: bool) {
+    let marker = format!("{UNREPLICATED}{name}\n");
+    let mut lines = natural_lines(config);
+    lines.retain(|line| line.trim_ascii() != marker.trim().as_bytes());
+    // A line break in the name would end the comment.
+    if is_marked && !name.contains(char::is_control) {
+        lines.insert(0, marker.as_bytes());
+    }
+    *config = lines.concat();
 }
 
 /// Whether a file includes any policy.

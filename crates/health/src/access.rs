@@ -89,12 +89,15 @@ pub(crate) fn findings(survey: &Survey) -> Vec<Finding> {
     }
     // A member with an earlier version has yet to apply the change.
     let newest = reports.clone().map(|it| it.1.version).max();
-    let current = reports
-        .filter(|it| Some(it.1.version) == newest && !it.1.is_closed && it.1.fingerprint != 0);
+    let current = reports.filter(|it| {
+        Some(it.1.version) == newest
+            && (!it.1.is_closed || it.1.unconfirmed_after.is_some())
+            && it.1.fingerprint != 0
+    });
     let fingerprints = current
         .clone()
         .map(|(member, it)| (member, format!("fingerprint {}", it.fingerprint)));
-    if let Some(groups) = differences(fingerprints) {
+    let text = differences(fingerprints).map(|groups| {
         let is_detailed = current.clone().all(|it| !it.1.rules.is_empty());
         let names = BTreeSet::from_iter(current.clone().flat_map(|it| it.1.rules.keys()));
         let details = names
@@ -109,12 +112,17 @@ pub(crate) fn findings(survey: &Survey) -> Vec<Finding> {
                 });
                 Some(format!("{name} is {}", differences(values)?))
             });
-        let text = match Vec::from_iter(details.take(MAX_DETAILS)).join(". ") {
+        match Vec::from_iter(details.take(MAX_DETAILS)).join(". ") {
             details if details.is_empty() => {
                 format!("{groups}. An administrator's context shows which rules")
             }
             details => details,
-        };
+        }
+    });
+    let opposed = join(current.filter(|it| it.1.is_opposed).map(|it| it.0.name()));
+    let passwords = (!opposed.is_empty())
+        .then(|| format!("{opposed} may have missed a change, such as a new password"));
+    if let Some(text) = text.or(passwords) {
         let advice =
             "set the intended value with `zooid reload --set` or `zooid user`, or in every zoo.cfg";
         findings.push(Finding::new(

@@ -71,6 +71,8 @@ pub struct AccessReport {
     pub is_closed: bool,
     /// While the others do not confirm its access rules: the version that its files include, or -1 on a new disk.
     pub unconfirmed_after: Option<i64>,
+    /// Without a policy, whether another member has changes that it does not enforce. This covers passwords.
+    pub is_opposed: bool,
     /// Why the policy in its tree is invalid.
     pub invalid: Option<String>,
     /// Why its configuration cannot take the policy.
@@ -81,6 +83,8 @@ pub struct AccessReport {
     pub unsaved: Vec<String>,
     /// The fingerprints of the changes that are not in the policy, by setting or for all `users`.
     pub local_changes: BTreeMap<String, u32>,
+    /// Likewise, those of all access settings in its files, without their names.
+    pub settings: Vec<u32>,
     /// Whether Apache ZooKeeper would have other access rules with its files.
     pub differs_under_java: bool,
     /// For an administrator: each rule, without secrets.

@@ -157,6 +157,7 @@ async fn adopt_common_changes(server: &Server) {
                 it.unconfirmed_after
                     .is_some_and(|saved| saved < last_change)
                     || it.local_changes.get(key) == Some(value)
+                    || it.settings.contains(value)
             })
         })
     });

@@ -27,11 +27,6 @@ impl PolicyReport {
         // The same rule can be a change on one member, and a line of `zoo.cfg` on another.
         self.changes != 0 && self.changes != own.changes && self.rules != own.rules
     }
-
-    /// A new policy changes the fingerprints, and reaches the members at different times.
-    fn may_agree_with(&self, other: &PolicyReport) -> bool {
-        self.changes == other.changes || self.rules == other.rules || self.version != other.version
-    }
 }
 
 /// What the other members have last reported. A member's opposition outlasts its connection.
@@ -51,23 +46,29 @@ impl PolicyWitnesses {
         (self.reports.values().flatten()).any(|it| it.changes & PolicyReport::ADMINISTRATORS != 0)
     }
 
+    /// Whether another member has a change that the member with the report `own` does not enforce.
+    pub fn oppose(&self, own: PolicyReport) -> bool {
+        self.reports.values().flatten().any(|it| it.opposes(own))
+    }
+
     /// Whether a member with the report `own` may admit clients under a policy whose last access rule has `version`.
     pub fn confirm(&self, own: PolicyReport, version: i64) -> bool {
-        let reports = || self.reports.values().flatten().chain([&own]);
-        let supporters = reports()
-            .filter(|it| !it.opposes(own) && it.version >= version)
+        let (is_opposed, reports) = (
+            self.oppose(own),
+            self.reports.values().flatten().chain([&own]),
+        );
+        // A member can have the disputed change as a line of `zoo.cfg`, which it does not report as one.
+        let differs = |it: &PolicyReport| is_opposed && it.rules != own.rules;
+        let opponents = reports.clone().filter(|it| differs(it)).count();
+        let supporters = reports
+            .filter(|it| !differs(it) && it.version >= version)
             .count();
-        let opponents = || reports().filter(|it| it.opposes(own));
         if own.version < version {
             // If no voter has the rule yet, none can have changed it.
-            supporters > opponents().count() + self.unknown
-                || self.has_all_voters && opponents().count() == 0
-        } else if own.changes == 0 {
-            supporters > opponents().count()
+            supporters > opponents + self.unknown || self.has_all_voters && !is_opposed
         } else {
-            // Members that have drifted apart must not all wait for each other.
-            opponents()
-                .all(|one| supporters >= opponents().filter(|it| it.may_agree_with(one)).count())
+            // A member keeps its own changes, as `--local` promises. One without any may have lost them with its disk.
+            own.changes != 0 || supporters > opponents
         }
     }
 }
@@ -126,8 +127,8 @@ mod tests {
             (BEHIND, &[BEHIND, BEHIND], true),
             (BEHIND, &[CURRENT], true),
             (CHANGED, &[CURRENT, CURRENT], true),
-            (CHANGED, &[DRIFTED, DRIFTED], false),
-            (CHANGED, &[DRIFTED, member(3, 4, 4)], false),
+            (CHANGED, &[DRIFTED, DRIFTED], true),
+            (CURRENT, &[CHANGED, member(2, 0, 6)], false),
             (member(1, 6, 6), &[member(1, 6, 6); 2], true),
         ] {
             assert_eq!(is_confirmed(own, others, 3), expected, "{own:?} {others:?}");

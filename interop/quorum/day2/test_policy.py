@@ -204,21 +204,45 @@ def test_a_skipped_member_does_not_undo_a_removal_by_the_release(deploy):
 
 
 @pytest.mark.slow
-def test_an_old_password_is_noticed_without_a_policy(deploy):
+def test_an_upgrade_keeps_and_reports_a_members_own_password(deploy):
+    """A member that `--partial` has skipped has the same files as one that `--local` has changed."""
+    def hashes():
+        return [sorted(re.findall(r"^guest:[^$\n]+$", (one.data / "zooid.users").read_text(), re.MULTILINE)) for one in d.running()]
+
     d = deploy(login=APP, read_only=True)
-    *peers, skipped = d.running()
+    first, second, host = d.running()
     for one in d.running():
         restart(d, one, is_old=True)
+    run_released(d, "passwd", "guest", input="new")
+    host.zooid("passwd", "guest", "--local", "-c", CONFIG, input="guest")
+    after_local = hashes()
     run_released(d, "passwd", "guest", input="guest")
-    skipped.stop()
+    host.stop()
     d.wait_ready()
     run_released(d, "passwd", "guest", "--partial", input="new")
-    for one in *peers, skipped:
+    restart(d, host)
+    assert hashes() == after_local and after_local[0] != after_local[2]
+    for one in first, second:
         restart(d, one)
-    assert admits(skipped.ip, GUEST) is None and "may have missed" in status(d)
+        eventually(lambda: "access rules: differ" in status(d), lambda: status(d))
+        assert admits(host.ip, GUEST)
     d.zooid("user", "passwd", "guest", input="new")
     wait_for_agreement(d)
-    assert admits(skipped.ip, GUEST) is False
+    assert admits(host.ip, GUEST) is False
+
+
+def test_a_login_that_a_command_has_saved_in_the_configuration_reaches_a_new_host(deploy):
+    """The other members have a plain line, as release 0.1.1 writes it."""
+    d = deploy(login=APP, read_only=False)
+    first, second, host = d.running()
+    first.zooid("reload", "--set", f"{REQUIRE}=true", "--local", "-c", CONFIG, "--force")
+    second.configure({REQUIRE: "true"})
+    restart(d, second)
+    host.stop()
+    wipe(host)
+    host.start()
+    assert eventually(lambda: {admits(host.ip, None)} - {None}, "the member answers") == {False}
+    wait_for_agreement(d)
 
 
 def test_a_change_that_another_member_has_in_its_configuration_causes_no_wait(deploy):

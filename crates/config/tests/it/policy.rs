@@ -174,3 +174,22 @@ fn a_reload_refuses_a_value_that_its_key_cannot_have() {
         assert_eq!([valid, invalid].map(reloads), [true, false], "{key}");
     }
 }
+
+#[test]
+fn a_line_that_a_command_has_saved_is_a_change_until_the_policy_has_it() {
+    const SAMPLE: &str = "# zooid-unreplicated format=1 api.access\napi.access=none\n";
+    let changes = |it: &ConfigTexts| it.local_changes(&Policy::default()).len();
+    let mut saved = texts("api.access=all\n", "", true);
+    assert_eq!(changes(&saved), 0);
+    for value in ["local", "none"] {
+        saved.set("api.access", Some(value));
+    }
+    assert!(saved == texts(SAMPLE, "", true));
+    for end in ["\n", "\r\n", "\r", " \n"] {
+        let saved = texts(&SAMPLE.replace('\n', end), "", true);
+        assert_eq!(changes(&saved), 1);
+        assert_eq!(changes(&saved.updated(&policy(Some("none")), &saved)), 0);
+    }
+    saved.set("api.access", None);
+    assert!(saved == texts("", "", true));
+}

@@ -53,6 +53,7 @@ struct Inner {
     /// The members that had not reported at that time.
     awaited: BTreeSet<Sid>,
     is_unconfirmed: bool,
+    is_opposed: bool,
     /// Whether the member began to wait without any data.
     was_empty: bool,
     /// How the files were last found to deviate, and from which version.
@@ -120,6 +121,12 @@ impl PolicyState {
         self.is_closed() && self.inner.lock().is_unconfirmed
     }
 
+    /// Whether another member has changes that this one does not enforce, and no policy lets tools compare passwords.
+    pub fn is_opposed_without_policy(&self) -> bool {
+        let inner = self.inner.lock();
+        inner.is_opposed && !inner.policy.exists()
+    }
+
     /// While it is unconfirmed, the version that its files include, or -1 if it has started without data or a policy.
     pub fn unconfirmed_after(&self) -> Option<i64> {
         let inner = self.inner.lock();
@@ -166,6 +173,7 @@ impl PolicyState {
     #[cold]
     fn exchange(&self, shared: &ServerState, peer: &mut Peer) -> bool {
         let (mut inner, witnesses) = (self.inner.lock(), policy_witnesses(peer));
+        inner.is_opposed = inner.deviation.is_some_and(|own| witnesses.oppose(own));
         let needs_check = match &inner.witnesses {
             Some(known) => *known != witnesses,
             None => inner.take_objections(&witnesses),

@@ -234,7 +234,8 @@ fn policy_fault(at: &MetricsSnapshot<'_>) -> Vec<Sample> {
         Vec::new(),
         f64::from(
             state.invalid().or(state.conflict()).is_some()
-                || state.is_unconfirmed() && at.server.shared.is_running(),
+                || (state.is_unconfirmed() || state.is_opposed_without_policy())
+                    && at.server.shared.is_running(),
         ),
     )]
 }

@@ -180,10 +180,12 @@ fn access(server: &Server, is_administrator: bool) -> AccessReport {
         fingerprint: known.fingerprint,
         is_closed: state.is_closed(),
         unconfirmed_after: state.unconfirmed_after(),
+        is_opposed: state.is_opposed_without_policy(),
         invalid: state.invalid(),
         conflict: hidden(state.conflict()),
         save_error: hidden(known.save_error.clone()),
         local_changes: known.local_changes.clone(),
+        settings: known.settings.clone(),
         differs_under_java: [&known.java_lines, &known.java_users, &blocked]
             .iter()
             .any(|it| !it.is_empty()),

@@ -70,7 +70,7 @@ impl AccessSummary {
         );
         let changes = local_settings
             .iter()
-            .map(|(name, value)| (name.clone(), conceal(policy, value)));
+            .map(|(name, value)| (name.clone(), conceal(policy, &(name, value))));
         let changed_users =
             (!local_users.is_empty()).then(|| (USERS.to_owned(), conceal(policy, &hashes)));
         let mut access = local_settings.clone();
@@ -94,11 +94,17 @@ impl AccessSummary {
             .values
             .file()
             .filter(|it| member.texts.config.is_some() && it.is_file());
+        let texts = member.texts.updated(policy, &member.texts);
+        let lines = texts.configured().into_iter().chain(texts.overridden());
+        let lines = lines.filter(|(name, _)| is_access_setting(name));
         let report = AccessReport {
             version: policy.version,
             has_access_rules: policy.has_access_rules(),
             fingerprint: fingerprint(policy, &rules),
             local_changes: changes.chain(changed_users).collect(),
+            settings: lines
+                .map(|(name, value)| conceal(policy, &(name, Some(value))))
+                .collect(),
             java_lines: member.missing_lines(file.and_then(|it| fs::read(it).ok()).as_deref()),
             java_users: stored.into_keys().filter(|it| !jaas.contains(it)).collect(),
             rules,
