@@ -33,10 +33,19 @@ Result = subprocess.CompletedProcess[str]
 def kazoo_client(servers: str, **options: Any) -> Iterator[Any]:
     """A connected client that reconnects promptly."""
     from kazoo.client import KazooClient
+    from kazoo.exceptions import AuthFailedError, ConnectionDropped
+
+    def log_in(*args: Any) -> None:
+        """kazoo takes a server that stops during the login for a rejection, and would never reconnect."""
+        try:
+            authenticate(*args)
+        except AuthFailedError as error:
+            raise error.__cause__ if isinstance(error.__cause__, ConnectionDropped) else error from None
 
     retry = {"max_tries": -1, "max_delay": 0.2}
     defaults = {"timeout": SESSION_TIMEOUT_S, "connection_retry": retry, "command_retry": retry | {"deadline": DEADLINE_S}}
     client = KazooClient(servers, **defaults | options)
+    authenticate, client._connection._authenticate_with_sasl = client._connection._authenticate_with_sasl, log_in
     try:
         client.start(DEADLINE_S)
         yield client
