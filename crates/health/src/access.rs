@@ -120,8 +120,9 @@ pub(crate) fn findings(survey: &Survey) -> Vec<Finding> {
         }
     });
     let opposed = join(current.filter(|it| it.1.is_opposed).map(|it| it.0.name()));
-    let passwords = (!opposed.is_empty())
-        .then(|| format!("{opposed} may have missed a change, such as a new password"));
+    let passwords = (!opposed.is_empty()).then(|| {
+        format!("a password or another change is not the same on {opposed} as on another member")
+    });
     if let Some(text) = text.or(passwords) {
         let advice =
             "set the intended value with `zooid reload --set` or `zooid user`, or in every zoo.cfg";

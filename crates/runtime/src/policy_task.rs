@@ -14,7 +14,7 @@ use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 use tokio::sync::Notify;
 use zooid_config::OVERRIDES_FILE;
-use zooid_health::internal::access_of;
+use zooid_health::internal::{AccessReport, access_of};
 use zooid_node::internal::policy_state;
 
 /// How soon a member notices a leader, a changed file, or the agreement of the others.
@@ -151,15 +151,19 @@ async fn adopt_common_changes(server: &Server) {
             .chain(policy.settings.get(key))
             .map(|it| it.version)
             .fold(0, i64::max);
+        let has_change = |it: &AccessReport| {
+            it.local_changes.get(key) == Some(value) || it.settings.contains(value)
+        };
         // A member that has lost or missed a value cannot object. Otherwise a restart would spread a `--local` change.
-        reports.iter().all(|report| {
-            report.is_some_and(|it| {
-                it.unconfirmed_after
-                    .is_some_and(|saved| saved < last_change)
-                    || it.local_changes.get(key) == Some(value)
-                    || it.settings.contains(value)
-            })
-        })
+        let has_missed = |it: &AccessReport| {
+            it.unconfirmed_after
+                .is_some_and(|saved| saved < last_change)
+        };
+        let holders = reports.iter().flatten().filter(|it| has_change(it)).count();
+        (server.member().is_none() || holders > reports.len() / 2)
+            && reports
+                .iter()
+                .all(|report| report.is_some_and(|it| has_change(it) || has_missed(it)))
     });
     if common.is_empty() {
         return;

@@ -245,6 +245,44 @@ def test_a_login_that_a_command_has_saved_in_the_configuration_reaches_a_new_hos
     wait_for_agreement(d)
 
 
+@full
+def test_two_new_disks_do_not_spread_a_local_change(deploy):
+    d = deploy(login=APP, read_only=True)
+    first, *others = d.running()
+    d.zooid("reload", "--set", f"{REQUIRE}=true")
+    first.zooid("reload", "--set", f"{REQUIRE}=false", "--local", "-c", CONFIG)
+    for host in others:
+        host.stop()
+        wipe(host)
+        restart(d, host)
+    eventually(lambda: admits(host.ip, APP) or "until the other members confirm" in host.log(), "the member decides")
+    assert [admits(one.ip, None) for one in others] == [None, None]
+    d.zooid("reload", "--set", f"{REQUIRE}=true", "--force")
+    wait_for_agreement(d)
+
+
+@pytest.mark.slow
+def test_the_required_login_joins_the_policy_with_the_users_of_the_release(deploy):
+    d = deploy(login=APP, read_only=False)
+    d.writer.stop()
+    for host in d.running():
+        host.configure({"sasl.passwordFile": None, "authProvider.1": None})
+        restart(d, host, is_old=True)
+    shutil.copytree(host.conf, d.folder / "original")
+    run_released(d, "passwd", APP[0], input=APP[1])
+    run_released(d, "reload", "--set", f"{REQUIRE}=true", "--force")
+    for one in d.running()[:-1]:
+        restart(d, one)
+    host.stop()
+    wipe(host)
+    replace_tree(d.folder / "original", host.conf)
+    host.start()
+    assert eventually(lambda: {admits(host.ip, None)} - {None}, "the member answers") == {False}
+    assert admits(host.ip, APP)
+    d.zooid("cli", "deleteall", PARENT)
+    d.writer = Writer(d.kazoo(None, **LOGIN))
+
+
 def test_a_change_that_another_member_has_in_its_configuration_causes_no_wait(deploy):
     d = deploy(login=APP, read_only=True)
     *peers, host = d.running()

@@ -97,6 +97,7 @@ def test_standalone_server():
     server = start("standalone").wait_ready()
     check_tree(server)
     check_settings(server)
+    eventually(lambda: "maxSessionTimeout=50000 (policy)" in zooid("reload --dry-run --config standalone/zoo.cfg"), "the overrides join the policy")
 
 
 def test_record_detects_lost_writes():

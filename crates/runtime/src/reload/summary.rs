@@ -1,6 +1,6 @@
 //! Summarises the access rules that this member enforces, and how they differ from the policy.
 
-use super::files::{is_own_password_file, jaas_users, stored_users};
+use super::files::{SASL_PROVIDER_KEY, is_own_password_file, jaas_users, stored_users};
 use sha2::{Digest, Sha256};
 use std::collections::BTreeMap;
 use std::fs;
@@ -14,6 +14,14 @@ use zooid_zab::internal::PolicyReport;
 
 /// The key of all changed users in [`AccessReport::local_changes`].
 pub(crate) const USERS: &str = "users";
+
+/// The settings that require a login, and the scheme that they need.
+const LOGIN_REQUIREMENTS: [&str; 4] = [
+    "sessionRequireClientSASLAuth",
+    "enforce.auth.enabled",
+    "enforce.auth.schemes",
+    SASL_PROVIDER_KEY,
+];
 
 /// New values of settings or users. `None` removes one.
 pub(super) type Changes = BTreeMap<String, Option<String>>;
@@ -36,7 +44,21 @@ impl AccessSummary {
         let sasl = &member.config.sasl;
         let (stored, jaas) = (stored_users(sasl, policy), jaas_users(sasl));
         let local_users = local_users(member, policy, &stored);
-        let local_settings = member.texts.local_changes(policy);
+        let mut local_settings = Changes::new();
+        // Release 0.1.1 does not mark its lines. If commands manage the users, the required login goes with them.
+        let has_own_users = (sasl.password_file.as_deref())
+            .is_some_and(|it| is_own_password_file(it, &member.config));
+        if member.texts.is_config_writable && has_own_users {
+            let lines = member
+                .texts
+                .configured()
+                .into_iter()
+                .map(|(name, value)| (name, Some(value)));
+            local_settings.extend(lines.filter(|(name, _)| {
+                LOGIN_REQUIREMENTS.contains(&&**name) && !policy.settings.contains_key(name)
+            }));
+        }
+        local_settings.extend(member.texts.local_changes(policy));
         let mut users = BTreeMap::new();
         for name in stored.keys().chain(&jaas) {
             let source = match policy.users.contains_key(name) && !local_users.contains_key(name) {
