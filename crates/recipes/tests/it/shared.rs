@@ -209,6 +209,7 @@ async fn an_item_of_a_program_that_died_goes_to_another() {
         assert!(item.done().await.is_err());
         again.done().await.unwrap();
         // The first client continues in a new session.
+        until("it has expired", async || a.state().is_final()).await;
         here.put("more").await.unwrap();
         assert_eq!(here.take().await.unwrap().data(), b"more");
     }
