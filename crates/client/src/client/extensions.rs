@@ -125,9 +125,13 @@ impl Attempt<'_> {
             watch: false,
         };
         let call = self.send(OpCode::GetData.code(), encode(&request)).await?;
-        if call.reply.err != 0 {
+        // Without a required login, the server closes the connection, and the next request would not learn why.
+        if call.reply.err != 0
+            && call.reply.err != crate::ErrorCode::SessionClosedRequireSaslAuth.code()
+        {
             return Ok(Vec::new());
         }
+        let call = call.checked().map_err(Interrupted::Failed)?;
         let node: GetDataResponse<'_> = call.body().map_err(Interrupted::Failed)?;
         let data = node.data.filter(|_| node.stat.czxid == 0);
         Ok(data.unwrap_or_default().into_owned())

@@ -254,3 +254,12 @@ async fn stored_feature_nodes_announce_nothing() {
     let opcodes = proxy.take_opcodes();
     assert_eq!(opcodes, [GET_DATA, GET_DATA, GET_CHILDREN, GET_DATA]);
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn discovery_reports_a_missing_login() {
+    let server = Server::with("enforce.auth.enabled=true\nenforce.auth.schemes=digest").await;
+    let (proxy, client) = Proxy::connect(&server, false).await;
+    let error = client.list_children("/").await.unwrap_err();
+    assert_eq!(error.code(), Some(ErrorCode::SessionClosedRequireSaslAuth));
+    assert_eq!(proxy.take_opcodes(), [GET_DATA]);
+}
