@@ -19,6 +19,7 @@ mod events;
 mod fence;
 mod fingerprints;
 mod handover;
+mod http;
 pub mod location;
 pub mod map;
 pub mod metrics;

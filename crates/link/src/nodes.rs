@@ -3,12 +3,13 @@
 use std::collections::{HashMap, HashSet};
 use std::fs::File;
 use std::io::Read as _;
+use std::sync::Mutex;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use anyhow::{Context as _, bail};
-use reqwest::header::{ACCEPT, AUTHORIZATION, HeaderValue};
-use reqwest::{Client, RequestBuilder, Response, StatusCode, Url};
+use reqwest::header::ACCEPT;
+use reqwest::{Method, RequestBuilder, Response, StatusCode, Url};
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use zooid_model::id::HexId;
@@ -17,8 +18,9 @@ use zooid_proto::reserved::ROOT;
 use crate::change::{Change, Kind};
 pub use crate::compat::nodes::*;
 use crate::events::EventParser;
+use crate::http::{ApiClient, Failure, origin};
 use crate::session::MODIFY;
-use crate::stream::{SourceEndpoints, address, cause, client, login, problem_detail};
+use crate::stream::{SourceEndpoints, address};
 
 #[cfg(test)]
 mod id_tests;
@@ -56,12 +58,13 @@ pub(crate) enum Listing {
 /// A client for lookups in the source.
 #[derive(Debug)]
 pub struct SourceNodeClient {
-    client: Client,
-    authorization: Option<HeaderValue>,
+    client: ApiClient,
     /// The URL of each member's change stream.
     servers: Vec<Url>,
     /// The member to ask next.
     member: AtomicUsize,
+    /// Why the last request has failed.
+    last_failure: Mutex<String>,
 }
 
 impl SourceNodeClient {
@@ -71,10 +74,11 @@ impl SourceNodeClient {
     /// An address, the password or a certificate is invalid.
     pub fn new(members: &SourceEndpoints) -> anyhow::Result<SourceNodeClient> {
         let servers = members.servers.iter().map(|server| address(server));
+        let servers = servers.collect::<anyhow::Result<Vec<Url>>>()?;
         Ok(SourceNodeClient {
-            client: client(members)?,
-            authorization: members.user.as_ref().map(login).transpose()?,
-            servers: servers.collect::<anyhow::Result<Vec<Url>>>()?,
+            client: members.api_client(&servers)?,
+            servers,
+            last_failure: Mutex::default(),
             member: AtomicUsize::new(0),
         })
     }
@@ -85,12 +89,13 @@ impl SourceNodeClient {
     /// # Errors
     /// The source rejects the request.
     pub async fn get(&self, path: &str) -> anyhow::Result<Option<Change>> {
+        let mut failures = 0;
         loop {
             let member = self.member.load(Ordering::Relaxed);
             if let Some(found) = self.get_at(member, path).await? {
                 return Ok(found);
             }
-            self.fail_over().await;
+            self.fail_over(&mut failures).await;
         }
     }
 
@@ -242,7 +247,7 @@ impl SourceNodeClient {
             }
             if let Some(node) = self.get(ID).await? {
                 let mut acl = node.acl.iter().flatten();
-                if self.authorization.is_some()
+                if self.client.has_login()
                     && acl.any(|entry| entry.id.scheme() == "world" && entry.perms & MODIFY != 0)
                 {
                     bail!(
@@ -270,15 +275,16 @@ impl SourceNodeClient {
 
     async fn create(&self, path: &str, data: String) -> anyhow::Result<()> {
         let mut query = &[("acl", PROTECTED_ACL)][..];
+        let mut failures = 0;
         loop {
             let member = self.member.load(Ordering::Relaxed);
             let mut url = self.url(member, "nodes", path)?;
             url.query_pairs_mut().extend_pairs(query);
-            let created = self.send(self.client.post(url).body(data.clone()));
+            let created = self.send(Method::POST, url, |it| it.body(data.clone()));
             let error = match created.await {
                 Ok(Some(_)) => return Ok(()),
                 Ok(None) => {
-                    self.fail_over().await;
+                    self.fail_over(&mut failures).await;
                     continue;
                 }
                 Err(error) => error,
@@ -290,12 +296,12 @@ impl SourceNodeClient {
                 Some(RequestRejected(StatusCode::BAD_REQUEST))
                     if query == [("acl", PROTECTED_ACL)] =>
                 {
-                    query = match self.authorization {
-                        Some(_) => &[(
+                    query = match self.client.has_login() {
+                        true => &[(
                             "acl",
                             r#"[{"scheme":"world","id":"anyone","permissions":"r"}]"#,
                         )],
-                        None => &[],
+                        false => &[],
                     };
                 }
                 _ => return Err(error),
@@ -323,12 +329,14 @@ impl SourceNodeClient {
     ) -> anyhow::Result<Option<Response>> {
         let mut url = self.url(member, "changes", "/")?;
         url.query_pairs_mut().extend_pairs(query);
-        let request = self.client.get(url).header(ACCEPT, "text/event-stream");
-        self.send(request).await
+        self.send(Method::GET, url, |it| {
+            it.header(ACCEPT, "text/event-stream")
+        })
+        .await
     }
 
     async fn get_json<T: DeserializeOwned>(&self, url: Url) -> anyhow::Result<Option<T>> {
-        let Some(response) = self.send(self.client.get(url)).await? else {
+        let Some(response) = self.send(Method::GET, url, |it| it).await? else {
             return Ok(None);
         };
         let Ok(body) = response.bytes().await else {
@@ -338,28 +346,35 @@ impl SourceNodeClient {
     }
 
     /// Sends a request. Returns `None` if the member is unreachable or not serving.
-    async fn send(&self, mut request: RequestBuilder) -> anyhow::Result<Option<Response>> {
-        if let Some(authorization) = &self.authorization {
-            request = request.header(AUTHORIZATION, authorization);
-        }
-        let reason = match request.send().await {
-            Ok(response) if response.status().is_success() => return Ok(Some(response)),
-            Ok(response) => {
-                let status = response.status();
-                let detail = problem_detail(response).await;
-                if !crate::stream::is_temporary(status, &detail) {
-                    return Err(anyhow::Error::new(RequestRejected(status)).context(detail));
-                }
-                detail
+    async fn send(
+        &self,
+        method: Method,
+        url: Url,
+        complete: impl FnOnce(RequestBuilder) -> RequestBuilder,
+    ) -> anyhow::Result<Option<Response>> {
+        let server = origin(&url);
+        match self.client.send(method, url, complete).await {
+            Ok(response) => Ok(Some(response)),
+            Err(Failure::Rejected(status, detail)) => {
+                Err(anyhow::Error::new(RequestRejected(status)).context(detail))
             }
-            Err(error) => cause(&error),
-        };
-        tracing::debug!(reason, "source member unreachable");
-        Ok(None)
+            Err(Failure::NoApi(reason)) => bail!("{server}: {reason}"),
+            Err(Failure::Unavailable(reason)) => {
+                tracing::debug!(reason, "source member unreachable");
+                *self.last_failure.lock().expect("no holder panics") =
+                    format!("{server}: {reason}");
+                Ok(None)
+            }
+        }
     }
 
-    /// Moves on to the next member.
-    async fn fail_over(&self) {
+    /// Moves on to the next member. After a whole round of `failures`, it logs each member's reason once.
+    async fn fail_over(&self, failures: &mut usize) {
+        if (self.servers.len()..2 * self.servers.len()).contains(failures) {
+            let reason = self.last_failure.lock().expect("no holder panics").clone();
+            tracing::warn!(reason, "source unavailable, retrying");
+        }
+        *failures += 1;
         let before = self.member.fetch_add(1, Ordering::Relaxed);
         if (before + 1).is_multiple_of(self.servers.len().max(1)) {
             tokio::time::sleep(RETRY_INTERVAL).await;

@@ -5,8 +5,8 @@ use std::time::{Duration, Instant};
 use anyhow::{Context as _, bail};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use reqwest::header::{ACCEPT, AUTHORIZATION, HeaderValue};
-use reqwest::{Client, Identity, Response, StatusCode, Url};
+use reqwest::header::{ACCEPT, HeaderValue};
+use reqwest::{Client, Identity, Method, Response, StatusCode, Url};
 use serde_json::Value;
 use tokio::task::JoinHandle;
 use zooid_model::api::changes::NOT_IN_HISTORY;
@@ -16,6 +16,7 @@ use zooid_proto::reserved::{ID, LINKS};
 #[doc(hidden)]
 pub use crate::compat::stream::*;
 use crate::events::{Event, EventParser};
+use crate::http::{ApiClient, Failure, cause};
 
 const PORT: u16 = zooid_proto::defaults::HTTP_PORT;
 const ROUTE: &str = "/v1/changes";
@@ -43,6 +44,11 @@ pub struct SourceEndpoints {
 }
 
 impl SourceEndpoints {
+    pub(crate) fn api_client(&self, servers: &[Url]) -> anyhow::Result<ApiClient> {
+        let authorization = self.user.as_ref().map(login).transpose()?;
+        Ok(ApiClient::new(client(self)?, authorization, servers))
+    }
+
     /// Returns whether the source reports that the transaction `zxid` is no longer part of its history. Waits while no
     /// member responds.
     ///
@@ -180,8 +186,7 @@ impl Stream {
         }
         Ok(Stream {
             connector: Connector {
-                client: client(members)?,
-                authorization: members.user.as_ref().map(login).transpose()?,
+                client: members.api_client(&servers)?,
                 ensemble: None,
             },
             servers,
@@ -379,8 +384,7 @@ impl Drop for Stream {
 /// Opens the stream on one member.
 #[derive(Debug, Clone)]
 struct Connector {
-    client: Client,
-    authorization: Option<HeaderValue>,
+    client: ApiClient,
     /// The ID that the member must have.
     ensemble: Option<String>,
 }
@@ -388,9 +392,6 @@ struct Connector {
 impl Connector {
     async fn connect(self, url: Url) -> Result<Connection, DisconnectReason> {
         let response = self.get(url.clone(), "text/event-stream").await?;
-        if response.status() != StatusCode::OK {
-            return Err(rejection(response).await);
-        }
         // The check follows the request. In the other order, the ensemble could be replaced between
         // the two.
         self.check_ensemble(url).await?;
@@ -407,18 +408,17 @@ impl Connector {
         };
         url.set_query(None);
         url.set_path(&format!("/v1/nodes{ID}"));
-        let response = self.get(url, "application/octet-stream").await?;
-        let found = match response.status() {
-            StatusCode::OK => {
+        let found = match self.get(url, "application/octet-stream").await {
+            Ok(response) => {
                 let text = response.text().await;
                 match text.map_err(|error| DisconnectReason::Unreachable(cause(&error)))? {
                     id if id.trim() == expected => return Ok(()),
                     id => format!("{id:.64?}"),
                 }
             }
-            StatusCode::NOT_FOUND => "missing".to_owned(),
-            _ => {
-                return Err(match rejection(response).await {
+            Err(Failure::Rejected(StatusCode::NOT_FOUND, _)) => "missing".to_owned(),
+            Err(failure) => {
+                return Err(match failure.into() {
                     DisconnectReason::Refused(reason) => {
                         DisconnectReason::Refused(format!("cannot read {ID}: {reason}"))
                     }
@@ -431,31 +431,23 @@ impl Connector {
         )))
     }
 
-    async fn get(&self, url: Url, accept: &'static str) -> Result<Response, DisconnectReason> {
-        let mut request = self.client.get(url).header(ACCEPT, accept);
-        if let Some(authorization) = &self.authorization {
-            request = request.header(AUTHORIZATION, authorization);
+    async fn get(&self, url: Url, accept: &'static str) -> Result<Response, Failure> {
+        self.client
+            .send(Method::GET, url, |it| it.header(ACCEPT, accept))
+            .await
+    }
+}
+
+impl From<Failure> for DisconnectReason {
+    fn from(failure: Failure) -> DisconnectReason {
+        match failure {
+            Failure::Unavailable(reason) => DisconnectReason::Unreachable(reason),
+            Failure::Rejected(StatusCode::GONE, reason) => DisconnectReason::TooOld(reason),
+            Failure::Rejected(_, reason) | Failure::NoApi(reason) => {
+                DisconnectReason::Refused(reason)
+            }
         }
-        let response = request.send().await;
-        response.map_err(|error| DisconnectReason::Unreachable(cause(&error)))
     }
-}
-
-async fn rejection(response: Response) -> DisconnectReason {
-    let status = response.status();
-    let reason = problem_detail(response).await;
-    match status {
-        StatusCode::GONE => DisconnectReason::TooOld(reason),
-        _ if is_temporary(status, &reason) => DisconnectReason::Unreachable(reason),
-        _ => DisconnectReason::Refused(reason),
-    }
-}
-
-/// Whether a refusal can clear by itself. A block may expire, and says nothing about the ACL of a node.
-pub(crate) fn is_temporary(status: StatusCode, detail: &str) -> bool {
-    status.is_server_error()
-        || status == StatusCode::TOO_MANY_REQUESTS
-        || detail == zooid_proto::internal::BLOCKED
 }
 
 /// Removes the advice for HTTP clients from the reason in [`StreamEndReason::TooOld`]. A link starts again by itself.
@@ -464,17 +456,6 @@ pub fn without_api_advice(reason: &str) -> String {
         ": use another member, or start again from the current tree (from=state)",
         "",
     )
-}
-
-/// Returns the reason that an error response gives.
-pub(crate) async fn problem_detail(response: Response) -> String {
-    let status = response.status();
-    let text = response.text().await.unwrap_or_default();
-    let problem: Value = serde_json::from_str(&text).unwrap_or_default();
-    match problem["detail"].as_str() {
-        Some(detail) => detail.to_owned(),
-        None => format!("HTTP status {status}"),
-    }
 }
 
 /// Parses an `end` event. Unless the changes are too old, the same member can be retried.
@@ -536,20 +517,11 @@ pub(crate) fn address(server: &str) -> anyhow::Result<Url> {
     })
 }
 
-pub(crate) fn login((user, password): &(String, Secret)) -> anyhow::Result<HeaderValue> {
+fn login((user, password): &(String, Secret)) -> anyhow::Result<HeaderValue> {
     let both = STANDARD.encode(format!("{user}:{}", password.reveal()));
     let mut header = HeaderValue::from_str(&format!("Basic {both}"))?;
     header.set_sensitive(true);
     Ok(header)
-}
-
-/// Returns the innermost error. The outer ones only repeat the URL.
-pub(crate) fn cause(error: &reqwest::Error) -> String {
-    let mut cause: &dyn std::error::Error = error;
-    while let Some(inner) = cause.source() {
-        cause = inner;
-    }
-    cause.to_string()
 }
 
 #[cfg(test)]
@@ -560,16 +532,18 @@ mod tests {
 
     const HEARTBEAT: &str = "event: heartbeat\nid: 0x5\ndata: {\"zxid\":\"0x5\"}\n\n";
     const CHANGE: &str = "id: 0x6\ndata: {\"zxid\":\"0x6\",\"kind\":\"set\",\"path\":\"/a\"}\n\n";
+    const JAVA: &str = "HTTP/1.1 404 Not Found\r\nConnection: close\r\n\r\n<html>Error 404</html>";
 
     /// Starts a member that sends one list of events to each successive reader, and then stops.
     async fn member(readers: &[&[&str]]) -> String {
         let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
         let address = listener.local_addr().expect("it has one").to_string();
-        let answers = readers.iter().map(|events| {
-            format!(
+        let answers = readers.iter().map(|events| match events {
+            [JAVA] => JAVA.to_owned(),
+            _ => format!(
                 "HTTP/1.1 200 OK\r\nConnection: close\r\n\r\n{}",
                 events.concat()
-            )
+            ),
         });
         let answers: Vec<String> = answers.collect();
         tokio::spawn(async move {
@@ -632,6 +606,47 @@ mod tests {
         let mut alone = stream(vec![member(&[&[HEARTBEAT]]).await], "now");
         let ended = until_change(&mut alone).await.expect_err("it has none");
         assert!(matches!(ended, StreamEndReason::Away(_)), "{ended}");
+    }
+
+    #[tokio::test]
+    async fn a_java_member_is_skipped() {
+        let mixed = vec![
+            member(&[&[JAVA]]).await,
+            member(&[&[HEARTBEAT, CHANGE]]).await,
+        ];
+        let proxy = vec![member(&[&[HEARTBEAT], &[JAVA], &[HEARTBEAT, CHANGE]]).await];
+        for servers in [mixed, proxy] {
+            let mut stream = stream(servers, "now");
+            stream.options.patience = READ_TIMEOUT;
+            until_change(&mut stream)
+                .await
+                .expect("a Zooid member has it");
+            assert_eq!(stream.cursor(), Some("0x6"));
+        }
+    }
+
+    #[tokio::test]
+    async fn a_java_ensemble_is_refused_at_once() {
+        let mut stream = stream(
+            vec![member(&[&[JAVA]]).await, member(&[&[JAVA]]).await],
+            "now",
+        );
+        let ended = until_change(&mut stream).await.expect_err("it has no API");
+        assert!(
+            matches!(&ended, StreamEndReason::Refused(why) if why.contains("no data API")),
+            "{ended}"
+        );
+    }
+
+    #[tokio::test]
+    async fn a_java_member_does_not_make_a_node_absent() {
+        let members = SourceEndpoints {
+            servers: vec![member(&[&[JAVA]]).await, member(&[&[JAVA]]).await],
+            ..SourceEndpoints::default()
+        };
+        let nodes = crate::SourceNodeClient::new(&members).expect("they are right");
+        assert_eq!(nodes.access_at(0, "/a").await.expect("one remains"), None);
+        nodes.access_at(1, "/a").await.expect_err("none remains");
     }
 
     #[tokio::test]
