@@ -1,11 +1,12 @@
 //! Detects servers that were sampled as one ensemble but accept writes independently.
 //!
 //! Different leaders alone are an election in progress, and different memberships alone are a rolling change. Only
-//! both together are a split brain.
+//! both together are a split brain, unless one side has merely missed a reconfiguration and an election.
 
 use std::cmp::Reverse;
 
 use zooid_proto::members::{MemberAddress, Membership};
+use zooid_proto::zxid::counter;
 
 use crate::agreement::voters;
 use crate::elections::Leadership;
@@ -41,6 +42,12 @@ pub(crate) fn groups(survey: &Survey) -> Vec<Vec<&MemberSample>> {
             None => groups.push((view, vec![view.member])),
         }
     }
+    // A frozen or partitioned leader still reports its role, but its quorum has moved on.
+    let all = groups.clone();
+    groups.retain(|(old, members)| {
+        let mut successors = all.iter().filter(|(new, _)| old.precedes(new));
+        successors.all(|(new, others)| old.is_quorum(members) && new.is_quorum(others))
+    });
     if groups.len() < 2 {
         return Vec::new();
     }
@@ -83,6 +90,25 @@ impl View<'_> {
         differ(self.leader(), other.leader()) && self.has_other_voters_than(other)
     }
 
+    /// Whether the membership of `other` comes from a transaction that this server has yet to apply.
+    fn precedes(&self, other: &View<'_>) -> bool {
+        self.membership
+            .zip(other.membership)
+            .is_some_and(|(ours, theirs)| {
+                // Edited `server.N` lines get the first zxid of an epoch, or no version.
+                counter(theirs.version) != 0
+                    && theirs.version > ours.version.max(self.report.zxid)
+                    && self.report.mode != "standalone"
+                    && may_overlap(ours, theirs)
+            })
+    }
+
+    fn is_quorum(&self, members: &[&MemberSample]) -> bool {
+        let id = |one: &&MemberSample| one.report.as_ref().ok()?.server_id.or(one.id);
+        self.membership
+            .is_some_and(|own| zooid_zab::is_quorum(own, &members.iter().filter_map(id).collect()))
+    }
+
     /// Whether both addresses reach the same process. Only Zooid provides the evidence.
     fn is_alias_of(&self, other: &View<'_>) -> bool {
         let identity = |report: &ServerReport| Some((report.role_since_ms?, report.server_id));
@@ -93,10 +119,7 @@ impl View<'_> {
         let Some((ours, theirs)) = self.membership.zip(other.membership) else {
             return differ(self.voter_count(), other.voter_count());
         };
-        // A member may list itself with a wildcard, so one common address is enough.
-        let shares_address = addresses(ours).any(|own| addresses(theirs).any(|one| one == own));
-        let is_hidden = addresses(ours).next().is_none() || addresses(theirs).next().is_none();
-        voters(ours) != voters(theirs) || !(shares_address || is_hidden)
+        voters(ours) != voters(theirs) || !may_overlap(ours, theirs)
     }
 
     fn leader(&self) -> Option<i64> {
@@ -108,6 +131,13 @@ impl View<'_> {
         let listed = self.membership.map(|all| all.participants() as i64);
         listed.or(self.report.metric("quorum_size"))
     }
+}
+
+/// Whether two memberships have a common address, or hide theirs.
+fn may_overlap(ours: &Membership, theirs: &Membership) -> bool {
+    // A member may list itself with a wildcard, so one common address is enough.
+    let shares_address = addresses(ours).any(|own| addresses(theirs).any(|one| one == own));
+    shares_address || addresses(ours).next().is_none() || addresses(theirs).next().is_none()
 }
 
 fn addresses(membership: &Membership) -> impl Iterator<Item = &MemberAddress> {
@@ -122,7 +152,8 @@ fn differ(a: Option<i64>, b: Option<i64>) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::testing::{change, ensemble, one_blocker, set_metric};
+    use crate::metrics::Metrics;
+    use crate::testing::{change, ensemble, one_blocker, set_metric, stop};
 
     /// Surveys an ensemble in which server 1 has the given role and membership.
     fn survey(mode: &str, membership: &str) -> Survey {
@@ -179,6 +210,59 @@ mod tests {
         ] {
             assert!(groups(&survey(mode, membership)).is_empty(), "{membership}");
         }
+    }
+
+    /// Counts the groups if `old` serve under leader 1, and `new` under leader 3 after the reconfiguration `version`.
+    fn groups_after_a_replacement(old: &[i64], new: &[i64], version: i64, host: &str) -> usize {
+        let mut sample = ensemble();
+        for id in 1..=4 {
+            let leader = if old.contains(&id) { 1 } else { 3 };
+            change(&mut sample, id, |report| {
+                report.mode = if id == leader { "leader" } else { "follower" }.to_owned();
+                report.health_metrics = Metrics::parse(&format!(
+                    "zk_leader_id\t{leader}\nzk_leader_epoch\t{leader}\n"
+                ));
+            });
+            if !old.contains(&id) && !new.contains(&id) {
+                stop(&mut sample, id);
+            }
+        }
+        let mut survey = Survey::new(sample);
+        for (ids, voters, version, host) in [
+            (old, [1, 2, 3], 0x1_0000_0000, "zk"),
+            (new, [1, 3, 4], version, host),
+        ] {
+            let lines = voters
+                .map(|id| format!("server.{id}={host}{id}:1:2\n"))
+                .concat();
+            let membership = Membership {
+                version,
+                ..Membership::parse(&lines, true).unwrap()
+            };
+            for id in ids {
+                survey.add_membership(&format!("host{id}:2181"), membership.clone());
+            }
+        }
+        groups(&survey).len()
+    }
+
+    #[test]
+    fn servers_that_have_missed_a_reconfiguration_are_no_split_brain() {
+        for (old, new) in [
+            (&[1][..], &[3][..]),
+            (&[1], &[4]),
+            (&[2], &[3, 4]),
+            (&[1], &[3, 4]),
+            (&[1, 2], &[4]),
+        ] {
+            let count = |version, host| groups_after_a_replacement(old, new, version, host);
+            assert_eq!(count(0x3_0000_000a, "zk"), 0, "{old:?} {new:?}");
+            assert_eq!(count(0x3_0000_000a, "staging"), 2, "other hosts");
+            assert_eq!(count(0x3_0000_0000, "zk"), 2, "edited lines");
+            assert_eq!(count(0x1_0000_0005, "zk"), 2, "it has passed that zxid");
+        }
+        let both_write = groups_after_a_replacement(&[1, 2], &[3, 4], 0x3_0000_000a, "zk");
+        assert_eq!(both_write, 2);
     }
 
     #[test]
