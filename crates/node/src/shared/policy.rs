@@ -52,6 +52,8 @@ struct Inner {
     witnesses: Option<PolicyWitnesses>,
     /// The members that had not reported at that time.
     awaited: BTreeSet<Sid>,
+    /// The version that this member had followed when one of those objected, even if it could not save it.
+    followed_version: i64,
     is_unconfirmed: bool,
     is_opposed: bool,
     /// Whether the member began to wait without any data.
@@ -62,10 +64,11 @@ struct Inner {
 }
 
 impl Inner {
-    fn saved_version(&self) -> i64 {
-        self.policy.version_in(
-            (self.member.as_ref()).map_or(&self.loaded_overrides, |it| &it.texts.overrides),
-        )
+    /// The version up to which this member has missed no rule.
+    fn known_version(&self) -> i64 {
+        let overrides =
+            (self.member.as_ref()).map_or(&self.loaded_overrides, |it| &it.texts.overrides);
+        self.policy.version_in(overrides).max(self.followed_version)
     }
 
     /// Stops awaiting the members that have reported under this policy. Returns whether one of them objects.
@@ -74,7 +77,7 @@ impl Inner {
         let own = self
             .deviation
             .filter(|it| it.version == version && !self.awaited.is_empty());
-        let Some(own) = own.filter(|_| self.saved_version() >= self.policy.access_version()) else {
+        let Some(own) = own else {
             return false;
         };
         let mut has_objection = false;
@@ -85,6 +88,9 @@ impl Inner {
             }
             member => member.is_some(),
         });
+        if has_objection {
+            self.followed_version = version;
+        }
         has_objection
     }
 }
@@ -130,7 +136,7 @@ impl PolicyState {
     /// While it is unconfirmed, the version that its files include, or -1 if it has started without data or a policy.
     pub fn unconfirmed_after(&self) -> Option<i64> {
         let inner = self.inner.lock();
-        let saved = inner.saved_version();
+        let saved = inner.known_version();
         inner
             .is_unconfirmed
             .then_some(if inner.was_empty && saved == 0 {
@@ -263,7 +269,7 @@ impl PolicyState {
 
     /// Decides whether this member admits clients, and what it reports to the others.
     fn update_admission(&self, shared: &ServerState, inner: &mut Inner) {
-        let (policy, saved) = (&inner.policy, inner.saved_version());
+        let (policy, saved) = (&inner.policy, inner.known_version());
         let current = inner.deviation.filter(|it| it.version == policy.version);
         let own = PolicyReport {
             version: saved,
@@ -315,4 +321,42 @@ fn publish(shared: &ServerState, member: &MemberConfig) -> Result<(), String> {
         slot.ok_or("it has loaded too many different configurations, and needs a restart")?,
     );
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_member_that_cannot_save_the_policy_acts_on_a_late_report() {
+        let mut policy = Policy {
+            version: 2,
+            ..Policy::default()
+        };
+        policy.users.entry("app".to_owned()).or_default().version = 2;
+        let own = PolicyReport {
+            version: 2,
+            changes: 0,
+            rules: 1,
+        };
+        let mut inner = Inner {
+            policy: policy.into(),
+            awaited: [3].into(),
+            deviation: Some(own),
+            ..Inner::default()
+        };
+        assert_eq!(inner.known_version(), 0);
+        let mut witnesses = PolicyWitnesses::default();
+        witnesses.reports.insert(
+            3,
+            Some(PolicyReport {
+                changes: 6,
+                rules: 6,
+                ..own
+            }),
+        );
+        assert!(inner.take_objections(&witnesses));
+        assert_eq!(inner.known_version(), 2, "it has missed no rule");
+        assert!(!inner.take_objections(&witnesses), "a member objects once");
+    }
 }
