@@ -14,7 +14,7 @@ from http.client import HTTPConnection
 
 import pytest
 
-from harness.access_rules import AccessRules, admits
+from harness.access_rules import AccessRules, admits, http_status
 from harness.expect import DEADLINE_S, eventually, require
 
 from .deployment import CONF, CONFIG, DATA
@@ -281,6 +281,22 @@ def test_the_required_login_joins_the_policy_with_the_users_of_the_release(deplo
     assert admits(host.ip, APP)
     d.zooid("cli", "deleteall", PARENT)
     d.writer = Writer(d.kazoo(None, **LOGIN))
+
+
+def test_a_new_disk_does_not_reject_an_administrator_that_it_has_yet_to_learn(deploy):
+    d = deploy()
+    *peers, host = members = d.running()
+    secret = d.zooid("admin", "create", "link", "--output", "-").stdout.strip()
+    for one in members:
+        one.stop()
+    wipe(host)
+    host.start()
+    # A link ends on 401, and tries the next member on 503.
+    assert eventually(lambda: http_status(host.ip, "/v1/changes", secret), "the HTTP port opens") == 503
+    for one in peers:
+        one.start()
+    d.wait_ready()
+    assert [http_status(host.ip, "/v1/nodes/zookeeper", one) for one in (secret, secret[::-1])] == [200, 401]
 
 
 def test_a_change_that_another_member_has_in_its_configuration_causes_no_wait(deploy):

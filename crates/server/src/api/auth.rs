@@ -86,7 +86,11 @@ impl Access {
         let known = self.proof.lock().clone();
         let proof = match known {
             Some(proof) if self.is_current(&proof) => proof,
-            known => self.authenticate(known.as_deref()).await?,
+            known => match self.authenticate(known.as_deref()).await {
+                Ok(proof) => proof,
+                // A member without the current rules may not know a valid credential. A reader must try another one.
+                Err(refusal) => return self.check_rules_are_known(None).and(Err(refusal)),
+            },
         };
         self.check_rules_are_known(proof.credentials.administrator.as_ref())?;
         if proof.credentials.administrator.is_none() {
