@@ -44,21 +44,7 @@ impl AccessSummary {
         let sasl = &member.config.sasl;
         let (stored, jaas) = (stored_users(sasl, policy), jaas_users(sasl));
         let local_users = local_users(member, policy, &stored);
-        let mut local_settings = Changes::new();
-        // Release 0.1.1 does not mark its lines. If commands manage the users, the required login goes with them.
-        let has_own_users = (sasl.password_file.as_deref())
-            .is_some_and(|it| is_own_password_file(it, &member.config));
-        if member.texts.is_config_writable && has_own_users {
-            let lines = member
-                .texts
-                .configured()
-                .into_iter()
-                .map(|(name, value)| (name, Some(value)));
-            local_settings.extend(lines.filter(|(name, _)| {
-                LOGIN_REQUIREMENTS.contains(&&**name) && !policy.settings.contains_key(name)
-            }));
-        }
-        local_settings.extend(member.texts.local_changes(policy));
+        let local_settings = local_settings(member, policy);
         let mut users = BTreeMap::new();
         for name in stored.keys().chain(&jaas) {
             let source = match policy.users.contains_key(name) && !local_users.contains_key(name) {
@@ -95,20 +81,13 @@ impl AccessSummary {
             .map(|(name, value)| (name.clone(), conceal(policy, &(name, value))));
         let changed_users =
             (!local_users.is_empty()).then(|| (USERS.to_owned(), conceal(policy, &hashes)));
-        let mut access = local_settings.clone();
-        access.retain(|key, _| is_access_setting(key));
-        let flag =
-            u32::from(access.contains_key(ADMINISTRATORS_KEY)) * PolicyReport::ADMINISTRATORS;
         let passwords = Vec::from_iter(stored.iter().map(|(name, it)| (name, comparable(it))));
         let (settings, auth) = (&member.config.settings, &member.config.settings.auth);
         let schemes = [settings.digest_auth, auth.x509, auth.ensemble, auth.key];
         let enforced = (logins, schemes, &settings.super_digest, passwords, &jaas);
         let deviation = PolicyReport {
             version: policy.version,
-            changes: match access.is_empty() && hashes.is_empty() {
-                true => 0,
-                false => (fingerprint(policy, &(access, &hashes)) << 1).max(2) | flag,
-            },
+            changes: access_changes(policy, &local_settings, &hashes),
             rules: fingerprint(policy, &enforced).max(1),
         };
         // The next server reads the file as it is now.
@@ -190,6 +169,41 @@ fn login_rules(member: &MemberConfig, policy: &Policy) -> BTreeMap<String, Strin
         ("administrators", list(administrators.collect())),
     ];
     rules.map(|(name, value)| (name.to_owned(), value)).into()
+}
+
+/// The settings that this member has changed outside the policy.
+fn local_settings(member: &MemberConfig, policy: &Policy) -> Changes {
+    let mut local_settings = Changes::new();
+    // Release 0.1.1 does not mark its lines. If commands manage the users, the required login goes with them.
+    let has_own_users = (member.config.sasl.password_file.as_deref())
+        .is_some_and(|it| is_own_password_file(it, &member.config));
+    if member.texts.is_config_writable && has_own_users {
+        let lines = member
+            .texts
+            .configured()
+            .into_iter()
+            .map(|(name, value)| (name, Some(value)));
+        local_settings.extend(lines.filter(|(name, _)| {
+            LOGIN_REQUIREMENTS.contains(&&**name) && !policy.settings.contains_key(name)
+        }));
+    }
+    local_settings.extend(member.texts.local_changes(policy));
+    local_settings
+}
+
+/// Computes [`PolicyReport::changes`] from the changed settings, and the hashes of the changed users.
+fn access_changes(
+    policy: &Policy,
+    local_settings: &Changes,
+    hashes: &[(&String, Option<&str>)],
+) -> u32 {
+    let mut access = local_settings.clone();
+    access.retain(|key, _| is_access_setting(key));
+    let flag = u32::from(access.contains_key(ADMINISTRATORS_KEY)) * PolicyReport::ADMINISTRATORS;
+    match access.is_empty() && hashes.is_empty() {
+        true => 0,
+        false => (fingerprint(policy, &(access, hashes)) << 1).max(2) | flag,
+    }
 }
 
 /// The users that differ from the policy, or else from the operator's password file.
