@@ -3,6 +3,7 @@
 mod exclusion;
 mod extensions;
 mod headroom;
+mod join_failures;
 mod monitor;
 mod policy;
 mod repair;
@@ -27,7 +28,6 @@ use crate::io::{ConnId, Effect, Input, Port, Role, Sid};
 use crate::java::JavaQuirk;
 use crate::leader::{self, Leader};
 use crate::learner::Learner;
-use crate::log_limiter::LogLimiter;
 use crate::options::PeerOptions;
 use crate::own_hosts::OwnHosts;
 use crate::quorum::QuorumVerifier;
@@ -35,6 +35,7 @@ use crate::reconfig::{self, ReconfigRequest};
 use crate::repair::{is_unlogged_proposal, reconcile};
 use crate::status::LeaderMeasurement;
 use crate::store::Store;
+use join_failures::JoinFailures;
 use monitor::Monitor;
 use repair::DataMonitor;
 
@@ -60,11 +61,6 @@ const FOLLOWER_PARK_TIMEOUT_MS: u64 = 100;
 /// failure, up to one tick. Without it, a server that has accepted a later epoch than the leader's
 /// would spin until the leader changes. Java's elections are slow enough to need no backoff.
 const ELECTION_BACKOFF_MS: u64 = 25;
-
-/// This many consecutive failures to join a leader are an error. Fewer occur while an election settles.
-const MIN_REPORTED_FAILURES: u32 = 5;
-/// The minimum interval between two such errors in the log.
-const FAILURE_REPORT_INTERVAL_MS: i64 = 60_000;
 
 /// How long an elected leader waits for a quorum to connect, or one tick if that is longer. Its
 /// voters either connect at once or have found another leader. The timeout doubles with each failed
@@ -105,7 +101,7 @@ pub struct Peer {
     data: DataMonitor,
     /// The number of consecutive roles that ended without serving.
     failures: u32,
-    failure_log: LogLimiter<FAILURE_REPORT_INTERVAL_MS>,
+    join_failures: JoinFailures,
     /// The earliest time for the next election.
     not_before: u64,
     /// Whether this server stays out of all elections. See [`exclusion`].
@@ -148,7 +144,7 @@ impl Peer {
             monitor: Monitor::default(),
             data: DataMonitor::new(options, now),
             failures: 0,
-            failure_log: LogLimiter::default(),
+            join_failures: JoinFailures::default(),
             not_before: now,
             has_withdrawn: false,
         };
@@ -548,6 +544,7 @@ impl Peer {
             // The first failure incurs no backoff, since another leader may be available at once.
             if served {
                 self.failures = 0;
+                self.join_failures.on_served();
                 self.election_cause = cause.unwrap_or(ElectionCause::Other);
             }
             self.not_before = match self.failures {
@@ -557,7 +554,7 @@ impl Peer {
                 }
             };
             self.failures += u32::from(!served);
-            if next == NextRole::Look {
+            if next == NextRole::Look && !served {
                 self.report_failure_to_follow();
             }
             let delay_ms = self.core.params.observer_election_delay_ms;
@@ -608,13 +605,16 @@ impl Peer {
     fn report_failure_to_follow(&mut self) {
         let core = &self.core;
         if let State::Learning(learner) = &self.state
-            && self.failures >= MIN_REPORTED_FAILURES
-            && self.failure_log.record(&(), core.now as i64).is_some()
+            && let Some(attempts) = self.join_failures.on_failure(
+                learner.leader(),
+                core.now,
+                core.ticks(core.params.sync_limit),
+            )
         {
             error!(
                 sid = core.params.sid,
                 leader = learner.leader(),
-                attempts = self.failures,
+                attempts,
                 cause = core.leave_reason,
                 "cannot follow the leader, retrying: check its log, and that both servers have the same settings"
             );

@@ -148,7 +148,7 @@ def test_member_with_a_small_buffer_is_reported(folder):
         ensemble.leader().client().create("/large", LARGE)
         since = small.log_size()
         ensemble.start(small)
-        eventually(lambda: small.log(since).count("(jute.maxbuffer)") > 8, small.log_tail)
+        eventually(lambda: small.log(since).partition("cannot follow the leader")[2].count("LOOKING") > 1, small.log_tail)
         [error] = [line for line in small.log(since).splitlines() if "cannot follow the leader" in line]
         assert "ERROR" in error and "jute.maxbuffer" in error
         small.stop()
