@@ -46,7 +46,9 @@ pub(crate) fn groups(survey: &Survey) -> Vec<Vec<&MemberSample>> {
     let all = groups.clone();
     groups.retain(|(old, members)| {
         let mut successors = all.iter().filter(|(new, _)| old.precedes(new));
-        successors.all(|(new, others)| old.is_quorum(members) && new.is_quorum(others))
+        successors.all(|(new, others)| {
+            old.is_quorum(members) && (new.report.is_leader() || new.is_quorum(others))
+        })
     });
     if groups.len() < 2 {
         return Vec::new();
@@ -119,7 +121,11 @@ impl View<'_> {
         let Some((ours, theirs)) = self.membership.zip(other.membership) else {
             return differ(self.voter_count(), other.voter_count());
         };
-        voters(ours) != voters(theirs) || !may_overlap(ours, theirs)
+        // Hand-written lines may spell an address differently, but a reconfiguration gives all members the same.
+        let reuses_id = ours.version != theirs.version
+            && counter(ours.version.max(theirs.version)) != 0
+            && (addresses(ours).next().is_none() || addresses(ours).ne(addresses(theirs)));
+        voters(ours) != voters(theirs) || !may_overlap(ours, theirs) || reuses_id
     }
 
     fn leader(&self) -> Option<i64> {
@@ -263,6 +269,15 @@ mod tests {
         }
         let both_write = groups_after_a_replacement(&[1, 2], &[3, 4], 0x3_0000_000a, "zk");
         assert_eq!(both_write, 2);
+    }
+
+    #[test]
+    fn a_recovered_member_that_has_grown_with_the_same_ids_is_its_own_group() {
+        let lines = "server.1=a:1:2\nserver.2=y:1:2\nserver.3=z:1:2\nversion=d2ba2b800000009";
+        assert_eq!(
+            survey("leader", lines).integrity().groups[1],
+            ["host1:2181"]
+        );
     }
 
     #[test]
