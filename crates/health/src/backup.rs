@@ -76,12 +76,15 @@ pub fn backup_health(survey: &Survey) -> Option<BackupStatus> {
             restorable_age_seconds: newest.age_seconds,
             writer: writer.or(released_writer).map(|(name, _)| name.clone()),
         },
-        state: match newest.unknown_seconds {
-            Some(_) => BackupState::Unknown,
-            None if newest.timeline.is_none() && reports.iter().any(|(_, it)| it.is_empty) => {
+        state: match reports
+            .iter()
+            .any(|(_, it)| it.unknown_seconds.is_none() && !it.is_unreadable)
+        {
+            false => BackupState::Unknown,
+            true if newest.timeline.is_none() && reports.iter().any(|(_, it)| it.is_empty) => {
                 BackupState::Empty
             }
-            None => BackupState::Restorable,
+            true => BackupState::Restorable,
         },
         error: eligible.find_map(|(name, it)| Some(format!("{name}: {}", it.error.as_ref()?))),
         gap_age_seconds: gaps.filter_map(|(_, it)| it.gap_age_seconds).min(),
@@ -89,7 +92,8 @@ pub fn backup_health(survey: &Survey) -> Option<BackupStatus> {
             // The location may be a directory on that member's host.
             Some((_, it)) => it.age_seconds > MAX_AGE_SECONDS,
             None => {
-                (reports.iter()).any(|(_, it)| it.unknown_seconds > Some(MAX_AGE_SECONDS))
+                (reports.iter())
+                    .any(|(_, it)| it.is_unreadable || it.unknown_seconds > Some(MAX_AGE_SECONDS))
                     || reports.iter().all(|(_, it)| !it.may_write)
             }
         },

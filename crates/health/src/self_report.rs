@@ -115,6 +115,8 @@ pub struct BackupReport {
     pub has_log: bool,
     /// Whether no transaction was ever committed.
     pub is_empty: bool,
+    /// Whether its last attempt to read the archive has failed.
+    pub is_unreadable: bool,
     /// The age of the latest restorable point in time.
     pub age_seconds: i64,
     /// For how long it has known of no restorable point.

@@ -4,6 +4,7 @@
 
 import json
 import os
+import shutil
 import subprocess
 import tempfile
 import time
@@ -158,6 +159,27 @@ def test_a_backup_that_never_worked_is_unknown(backup, folder):
         os.remove(backup.place)
         eventually(lambda: status(one)["backup"]["state"] == "restorable", "the backup starts")
         backup.require_whole()
+
+
+def test_a_backup_that_no_member_can_read_is_unknown(backup, folder):
+    with ensemble_with(folder, backup.settings) as ensemble:
+        one = ensemble.members[0]
+        backup.begin(*ensemble.members)
+        [mark] = Path(backup.place).glob("archive-1/*/mark")
+
+        def is_unreadable():
+            # A write in flight can replace the link.
+            if not mark.is_symlink():
+                Path(folder, "loop").symlink_to(mark)
+                os.replace(f"{folder}/loop", mark)
+            return status(one)["backup"]["state"] == "unknown"
+
+        shutil.copy(mark, f"{folder}/mark")
+        eventually(is_unreadable, lambda: status(one)["backup"])
+        told = status(one)
+        assert told["state"] == "warning" and "cannot read" in told["backup"]["error"]
+        os.replace(f"{folder}/mark", mark)
+        eventually(lambda: status(one)["backup"]["state"] == "restorable", "the backup continues")
 
 
 def test_a_gap_that_no_log_fills_is_reported_everywhere(backup, folder):

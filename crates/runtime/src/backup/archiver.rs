@@ -106,9 +106,11 @@ impl Archiver {
             first_epoch: self.first_epoch,
         };
         if self.tracked.is_none() {
-            self.tracked = round
+            let found = round
                 .search(self.previous.as_ref(), &mut self.deferred_since_ms)
-                .await?;
+                .await;
+            metrics.progress().is_unreadable = found.is_err();
+            self.tracked = found?;
         }
         let Some(tracked) = &mut self.tracked else {
             return Ok(());

@@ -30,6 +30,7 @@ pub(crate) struct Progress {
     pub(super) is_named: bool,
     pub(super) has_log: bool,
     pub(super) is_empty: bool,
+    pub(super) is_unreadable: bool,
     /// The end of the newest gap, in Unix milliseconds.
     pub(crate) gap_end_ms: Option<i64>,
     /// When the next round is overdue, in monotonic milliseconds. `None` without a leader.
@@ -92,6 +93,7 @@ impl BackupMetrics {
             is_ready: progress.error.is_none() && Some(now.mono_ms) < progress.overdue_ms,
             has_log: progress.has_log,
             is_empty: progress.is_empty,
+            is_unreadable: progress.is_unreadable,
             age_seconds: age(seen.restorable_ms.unwrap_or(0)),
             unknown_seconds: seen.restorable_ms.is_none().then_some(unknown_ms / 1000),
             gap_age_seconds: progress.gap_end_ms.map(age),

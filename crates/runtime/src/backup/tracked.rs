@@ -51,7 +51,9 @@ impl TrackedTimeline {
 
     pub(super) async fn advance(&mut self, round: Round<'_>) -> Result<Outcome, BackupError> {
         let context = round.context;
-        let (checkpoint, details) = read_checkpoint(&context.archive, &self.timeline).await?;
+        let read = read_checkpoint(&context.archive, &self.timeline).await;
+        context.metrics.progress().is_unreadable = read.is_err();
+        let (checkpoint, details) = read?;
         let checkpoint = checkpoint.as_ref();
         if checkpoint.is_some_and(|it| it.continued_in.is_some()) {
             return Ok(Outcome::Search);
