@@ -25,6 +25,8 @@ const READ_TIMEOUT: Duration = Duration::from_secs(20);
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
 /// The delay after a round in which no member responded.
 const RETRY_INTERVAL: Duration = Duration::from_millis(300);
+/// An outage that reaches this round is more than an election, so each member's reason is reported.
+const REPORTED_ROUND: usize = 10;
 /// If some members lack the next changes, unreachable members that may have them get this long to return.
 const UNREACHABLE_MEMBER_TIMEOUT: Duration = Duration::from_secs(60);
 /// The value of `from` that starts with a tree scan.
@@ -153,9 +155,10 @@ pub struct Stream {
     connecting: Option<JoinHandle<Result<Connection, DisconnectReason>>>,
     /// The end of the current connection. It is handled after the events that preceded it.
     disconnect: Option<DisconnectReason>,
-    /// The time of the last message, and whether the current outage has been reported.
+    /// The time of the last message.
     last_contact: Instant,
-    has_reported: bool,
+    /// The number of failed attempts since then.
+    outage_failures: usize,
     has_connected: bool,
 }
 
@@ -201,7 +204,7 @@ impl Stream {
             connection: None,
             disconnect: None,
             last_contact: Instant::now(),
-            has_reported: false,
+            outage_failures: 0,
             has_connected: false,
         })
     }
@@ -291,7 +294,7 @@ impl Stream {
             }
             connection.count += heard.len();
             if connection.is_accepted() {
-                (self.last_contact, self.has_reported) = (Instant::now(), false);
+                (self.last_contact, self.outage_failures) = (Instant::now(), 0);
                 (self.failed, self.wrong_ensemble) = (0, 0);
                 self.too_old.clear();
                 self.too_old_since = None;
@@ -303,7 +306,7 @@ impl Stream {
         }
     }
 
-    /// Moves on to the next member. Reports only the first failure of an outage.
+    /// Moves on to the next member. Reports the first failure of an outage, and one round if it lasts.
     async fn fail_over(
         &mut self,
         end: DisconnectReason,
@@ -356,8 +359,10 @@ impl Stream {
             self.too_old.clear();
             tokio::time::sleep(RETRY_INTERVAL).await;
         }
-        let is_first_failure = away.is_some() && !std::mem::replace(&mut self.has_reported, true);
-        Ok(away.filter(|_| is_first_failure).map(StreamUpdate::Away))
+        let is_reported = self.outage_failures == 0
+            || self.outage_failures / self.servers.len() == REPORTED_ROUND;
+        self.outage_failures += usize::from(away.is_some());
+        Ok(away.filter(|_| is_reported).map(StreamUpdate::Away))
     }
 
     fn url(&self) -> Url {
@@ -623,6 +628,17 @@ mod tests {
                 .expect("a Zooid member has it");
             assert_eq!(stream.cursor(), Some("0x6"));
         }
+    }
+
+    #[tokio::test]
+    async fn a_lasting_outage_reports_its_reason_once() {
+        let mut readers = vec![&[HEARTBEAT][..]];
+        readers.extend([&[JAVA][..]; REPORTED_ROUND + 2]);
+        readers.push(&[HEARTBEAT, CHANGE]);
+        let mut stream = stream(vec![member(&readers).await], "now");
+        stream.options.patience = Duration::MAX;
+        let updates = until_change(&mut stream).await.expect("it returns");
+        assert_eq!(format!("{updates:?}").matches("no data API").count(), 1);
     }
 
     #[tokio::test]

@@ -64,7 +64,7 @@ pub(crate) struct ChangesArgs {
     /// Exit after this many changes.
     #[arg(short = 'n', long, value_name = "CHANGES")]
     max_count: Option<u64>,
-    /// Fail if no member is reachable for this long, such as 500ms or 2m. A bare number is seconds.
+    /// Fail if no member serves the stream for this long, such as 500ms or 2m. A bare number is seconds.
     #[arg(long, value_name = "DURATION", default_value = "30s", value_parser = units::seconds)]
     timeout: Duration,
     /// Read from the member on this host that has this zoo.cfg.
@@ -181,6 +181,11 @@ impl Printer<'_> {
                     print_error(&format!("zooid: {}", shown(&why)));
                     return Ok(ExitCode::from(EXIT_TOO_OLD));
                 }
+                Err(StreamEndReason::Away(why)) => bail!(
+                    "{}. No member served the stream within --timeout {:?}",
+                    shown(&why),
+                    self.args.timeout
+                ),
                 Err(ended) => bail!(shown(&ended.to_string())),
             }
         }

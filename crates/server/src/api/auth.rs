@@ -142,6 +142,9 @@ impl Access {
                 Some(_) => {
                     "the credentials of this request were revoked, or have expired or changed"
                 }
+                None if presented_secret(&self.request.headers).is_some() => {
+                    "the administrator credential is unknown, revoked or expired"
+                }
                 None => {
                     "invalid Authorization header: send Basic, digest USER:PASSWORD, x509 with a \
                          certificate, or Bearer with the secret of a current administrator"
