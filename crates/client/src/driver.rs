@@ -2,6 +2,7 @@
 
 use std::collections::HashMap;
 use std::future::Future;
+use std::io;
 use std::net::SocketAddr;
 use std::time::Duration;
 
@@ -13,6 +14,7 @@ use zooid_proto::ops::Request;
 
 use crate::connect::{ConnectFailure, connect_any, describe_io_error, dial, shuffle, within};
 use crate::error::{Error, FailedAttempt, NoReplyReason};
+use crate::identify::{IGNORES_SECRET, Implementation, identify};
 use crate::login::{Login, SaslAuthenticator, SaslStepResult};
 use crate::options::Security;
 use crate::session::{Output, Reply, Session};
@@ -33,6 +35,8 @@ const MAX_BACKOFF: Duration = Duration::from_secs(1);
 const MIN_STABLE_CONNECTION: Duration = Duration::from_secs(1);
 /// Minimum connect timeout per host, even if many hosts share a short session timeout.
 const MIN_CONNECT_TIMEOUT: Duration = Duration::from_millis(100);
+/// After this many failed rounds, an outage is more than an election, and its reasons are logged.
+const REPORTED_ROUND: usize = 7;
 
 /// A message from a client handle to the driver.
 pub(crate) enum Command {
@@ -79,6 +83,8 @@ pub(crate) struct SessionStatus {
     pub(crate) expired_locally: bool,
     /// Identifies the current connection or, while there is none, the next one.
     pub(crate) connection: u64,
+    /// Whether a Zooid member has accepted the administrator's secret.
+    pub(crate) was_administrator: bool,
 }
 
 /// Routes a reply to its caller.
@@ -130,6 +136,10 @@ pub(crate) struct Driver {
     server: Option<SocketAddr>,
     /// When the session was established on the current connection.
     attached: Option<Instant>,
+    /// Whether servers that would ignore the administrator's secret are skipped.
+    skips_java: bool,
+    /// Whether this session, or one that it replaces, has had the administrator's rights.
+    was_administrator: bool,
 }
 
 struct Host {
@@ -196,6 +206,11 @@ impl Driver {
             session,
             tls: security.tls.clone(),
             login: security.login.clone(),
+            skips_java: security.administrator().is_some() && dial.is_none(),
+            was_administrator: security
+                .login
+                .as_ref()
+                .is_some_and(|it| it.was_administrator),
             dial,
             host: hosts.len() - 1,
             hosts,
@@ -280,6 +295,10 @@ impl Driver {
         self.server = wire.peer_addr();
         // A server that accepts but never responds must leave time for the other addresses.
         let share = limit / (self.addresses.len() as u32 + 1);
+        if let Err(error) = self.check_implementation(&name, share).await? {
+            self.address_failed(ConnectFailure::new(self.server, &error));
+            return None;
+        }
         let tls = self.tls.clone();
         let agreed = async move { Stream::from_transport(wire, tls.as_ref(), &name).await };
         let stream = match self.drive_until(within(share, agreed)).await? {
@@ -293,6 +312,43 @@ impl Driver {
         self.session
             .connected_within(now_ms, share.as_millis() as u64);
         Some(stream)
+    }
+
+    /// Rejects a server that would ignore the administrator's secret, if there is another one to choose.
+    async fn check_implementation(
+        &mut self,
+        name: &str,
+        limit: Duration,
+    ) -> Option<io::Result<()>> {
+        let has_choice = self.hosts.len() > 1 || self.address_count > 1;
+        let Some(address) = self.server.filter(|_| self.skips_java && has_choice) else {
+            return Some(Ok(()));
+        };
+        let tls = self.tls.clone();
+        let check = async {
+            match identify(address, tls.as_ref(), name).await {
+                Implementation::Other => Ok(()),
+                Implementation::Java => Err(io::Error::other(IGNORES_SECRET)),
+                Implementation::NotServing => Err(io::Error::other(connect_reason::CLOSED)),
+            }
+        };
+        self.drive_until(within(limit, check)).await
+    }
+
+    /// Settles for an ordinary session after a failed round. One that has had the administrator's rights would
+    /// silently lose nodes, so it waits for as long as any of its servers may be a Zooid member.
+    fn fall_back_to_java(&mut self) {
+        let failures = self.hosts.iter().flat_map(|host| &host.failures);
+        let mut are_java = failures.map(|it| it.reason == IGNORES_SECRET);
+        if self.skips_java
+            && are_java.clone().any(|it| it)
+            && (!self.was_administrator || are_java.all(|it| it))
+        {
+            tracing::warn!(
+                "only Apache ZooKeeper serves, which ignores the administrator's secret, so ACLs apply"
+            );
+            (self.skips_java, self.was_administrator, self.failures) = (false, false, 0);
+        }
     }
 
     fn address_failed(&mut self, failure: ConnectFailure) {
@@ -321,6 +377,13 @@ impl Driver {
     /// either the timeout has elapsed or all failures are permanent.
     fn host_failed(&mut self) {
         self.failures += 1;
+        if self.failures >= self.hosts.len() {
+            self.fall_back_to_java();
+        }
+        if self.failures == REPORTED_ROUND * self.hosts.len() && self.first.is_none() {
+            let attempts = self.hosts.iter().flat_map(Host::attempts).collect();
+            tracing::warn!(error = %Error::Connect { attempts }, "disconnected, retrying");
+        }
         let is_hopeless = self.hosts.iter().all(Host::has_permanent_failure);
         if self.failures >= self.hosts.len()
             && (self.start.elapsed() >= self.initial_timeout || is_hopeless)
@@ -556,7 +619,9 @@ impl Driver {
                 .map(|who| format!("{}: {who}", NoReplyReason::AuthFailed)),
             _ => self.status.borrow().last_error.clone(),
         };
+        self.was_administrator |= self.skips_java && state.is_connected();
         self.status.send_replace(SessionStatus {
+            was_administrator: self.was_administrator,
             state,
             credentials: self.session.credentials(),
             timeout_ms: self.session.timeout_ms(),
@@ -666,6 +731,7 @@ mod tests {
             last_error: None,
             expired_locally: false,
             connection: 0,
+            was_administrator: false,
         });
         let (events, _events) = broadcast::channel(8);
         let (first, connected) = oneshot::channel();

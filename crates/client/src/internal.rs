@@ -1,6 +1,10 @@
 //! Items for Zooid's own crates. They are not offered to other programs, and any release may change them.
 
-use crate::{Error, ErrorCode, NoReplyReason};
+use std::time::Duration;
+
+use crate::{Client, Error, ErrorCode, NoReplyReason};
+
+const RENEWAL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Whether an error can clear with no change on the client's side, so that a long-running command waits and retries.
 ///
@@ -25,5 +29,20 @@ pub fn is_temporary(error: &Error) -> bool {
                     | ThrottledOp
             )
         ),
+    }
+}
+
+/// Renews the session whenever it expires, and returns the error that ends it for good, such as a rejected login.
+pub async fn final_error(client: &Client) -> Error {
+    let mut client = client.clone();
+    loop {
+        let mut events = client.session_events();
+        while !client.state().is_final() && events.next().await.is_some() {}
+        match client.renew_session().await {
+            Ok(next) => client = next,
+            Err(error) if !is_temporary(&error) => return error,
+            Err(_) => {}
+        }
+        tokio::time::sleep(RENEWAL_INTERVAL).await;
     }
 }

@@ -52,6 +52,7 @@ mod client;
 mod compat;
 mod driver;
 mod error;
+mod identify;
 #[cfg(feature = "internal")]
 #[doc(hidden)]
 pub mod internal;

@@ -22,6 +22,8 @@ pub struct Login {
     begin: Option<Arc<InitiatorFactory>>,
     /// It is here because the released `Security` cannot gain a field.
     pub(crate) administrator: Option<AdminSecret>,
+    /// Whether the session replaces one that had the administrator's rights.
+    pub(crate) was_administrator: bool,
 }
 
 impl Login {
@@ -38,6 +40,7 @@ impl Login {
             description: who.into(),
             begin: Some(Arc::new(begin)),
             administrator: None,
+            was_administrator: false,
         }
     }
 
@@ -46,6 +49,7 @@ impl Login {
             description: "administrator".into(),
             begin: None,
             administrator: None,
+            was_administrator: false,
         }
     }
 

@@ -612,7 +612,7 @@ impl<T> Session<T> {
             .map_err(|error| format!("a malformed handshake response: {error}"))?;
         if hello.timeout_ms == REJECTED_TIMEOUT && self.administrator.is_some() {
             self.refused =
-                Some("the administrator credential is unknown, revoked or expired".to_owned());
+                Some("the administrator: the credential is unknown, revoked or expired".to_owned());
             self.end(SessionState::AuthFailed, NoReplyReason::AuthFailed);
             return Ok(());
         }

@@ -55,12 +55,20 @@ impl SessionOrigin {
     }
 
     /// Opens a new session, or reattaches to the one in `attach`.
-    async fn connect(&self, attach: Option<SessionCredentials>) -> Result<Client, Error> {
+    async fn connect(
+        &self,
+        attach: Option<SessionCredentials>,
+        was_administrator: bool,
+    ) -> Result<Client, Error> {
         let options = Options {
             attach,
             ..self.options.clone()
         };
-        Client::connect_by(&self.addresses, options, &self.security, self.dial.clone()).await
+        let mut security = self.security.clone();
+        if let Some(login) = &mut security.login {
+            login.was_administrator = was_administrator;
+        }
+        Client::connect_by(&self.addresses, options, &security, self.dial.clone()).await
     }
 
     pub(crate) fn record_auth(&self, scheme: &str, auth: &[u8]) {
@@ -120,14 +128,11 @@ impl Client {
     pub async fn renew_session(&self) -> Result<Client, Error> {
         let mut client = self.clone();
         loop {
-            let loss = match client.state() {
-                SessionState::Expired => None,
-                SessionState::Closed => Some(NoReplyReason::Closed),
-                SessionState::AuthFailed => Some(NoReplyReason::AuthFailed),
+            match client.state() {
+                SessionState::Expired => {}
+                SessionState::Closed => return Err(lost(NoReplyReason::Closed)),
+                SessionState::AuthFailed => return Err(client.rejection()),
                 _ => return Ok(client),
-            };
-            if let Some(loss) = loss {
-                return Err(lost(loss));
             }
             let mut closed = client.origin().closed.subscribe();
             let next = tokio::select! {
@@ -139,6 +144,16 @@ impl Client {
         }
     }
 
+    fn rejection(&self) -> Error {
+        let (op, loss) = ("Connect", NoReplyReason::AuthFailed);
+        let reason = self.last_error().unwrap_or_default();
+        let path = reason
+            .strip_prefix(&format!("{loss}: "))
+            .unwrap_or("/")
+            .to_owned();
+        Error::Lost { op, path, loss }
+    }
+
     async fn next_session(&self) -> Result<Client, Error> {
         let origin = self.origin();
         let mut next = origin.next.lock().await;
@@ -148,7 +163,8 @@ impl Client {
         if self.expired_locally() && !origin.options.read_only {
             self.end_at_servers().await?;
         }
-        let client = origin.connect(None).await?;
+        let was_administrator = self.shared.status.borrow().was_administrator;
+        let client = origin.connect(None, was_administrator).await?;
         origin.replay_auth(&client).await?;
         *next = Some(client.clone());
         Ok(client)
@@ -162,7 +178,7 @@ impl Client {
     async fn end_at_servers(&self) -> Result<(), Error> {
         let origin = self.origin();
         for _ in 0..MAX_CLOSE_ATTEMPTS {
-            let former = match origin.connect(Some(self.credentials())).await {
+            let former = match origin.connect(Some(self.credentials()), false).await {
                 Ok(former) => former,
                 Err(Error::Lost {
                     loss: NoReplyReason::Expired,
