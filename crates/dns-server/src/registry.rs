@@ -44,7 +44,7 @@ pub(crate) async fn follow(
                         }
                         None => match cache.freshness() {
                             CacheStatus::Refused(error) => bail!(error),
-                            _ => bail!("the client was closed"),
+                            _ => bail!(zooid_client::internal::final_error(client).await),
                         },
                     },
                     now = cache.freshness_changed() => now,

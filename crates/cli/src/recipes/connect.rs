@@ -5,7 +5,7 @@ use std::time::Duration;
 use clap::Args;
 use clap::builder::{PossibleValuesParser, TypedValueParser as _};
 use tokio::time::{Instant, timeout};
-use zooid_client::{Client, Options};
+use zooid_client::{Client, ErrorCode, Options};
 use zooid_config::{LogFormat, MessagesConfig};
 use zooid_model::units;
 use zooid_options::Connection;
@@ -13,6 +13,7 @@ use zooid_recipes::{NamingConvention, RecipeOptions};
 
 use super::child::Termination;
 use super::signals::Signals;
+use crate::advice;
 use crate::executor::block_on;
 use crate::logging;
 use crate::output::print_error;
@@ -89,6 +90,8 @@ impl RecipeConnectionArgs {
 pub(super) enum CommandLifetime {
     /// Fails if no server is reachable at the start.
     OneShot,
+    /// Retries the first connection until then.
+    Until(Instant),
     /// Retries the first connection indefinitely, and survives SIGHUP if it has no terminal.
     Daemon,
 }
@@ -98,7 +101,11 @@ async fn connect(
     lifetime: CommandLifetime,
     signals: &mut Signals,
 ) -> anyhow::Result<Client> {
-    let until = (lifetime == CommandLifetime::OneShot).then(Instant::now);
+    let until = match lifetime {
+        CommandLifetime::OneShot => Some(Instant::now()),
+        CommandLifetime::Until(until) => Some(until),
+        CommandLifetime::Daemon => None,
+    };
     let connect = outlast(until, async || connection.connect(Options::default()).await);
     signals.interruptible(connect).await?
 }
@@ -113,11 +120,18 @@ pub(super) fn run(
     block_on(async {
         let signals = &mut Signals::new(lifetime == CommandLifetime::Daemon)?;
         let client = connect(&connection, lifetime, signals).await?;
-        let result = work(&client, signals).await;
+        let mut result = work(&client, signals).await;
         let close = async {
             // If the first session expired, the nodes belong to its successor.
-            if let Ok(client) = client.renew_session().await {
-                client.close().await;
+            match client.renew_session().await {
+                Ok(client) => client.close().await,
+                // Unlike the error of a request, this one names the rejected login.
+                Err(rejection) => {
+                    let cause = result.as_ref().err().and_then(advice::client_error);
+                    if cause.and_then(|it| it.code()) == Some(ErrorCode::AuthFailed) {
+                        result = Err(rejection.into());
+                    }
+                }
             }
         };
         let _ = timeout(CLOSE_TIMEOUT, close).await;

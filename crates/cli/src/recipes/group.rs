@@ -12,6 +12,7 @@ use serde::Serialize;
 use serde_json::Value;
 use tokio::time::timeout;
 use zooid_client::Client;
+use zooid_client::internal::final_error;
 use zooid_model::id::HexId;
 use zooid_recipes::{
     Discovery, Group, Instance, Member, Membership, NamingConvention, Registration,
@@ -156,17 +157,27 @@ pub(super) fn register(args: &RegisterArgs) -> anyhow::Result<Termination> {
             };
             let listed = signals.interruptible(outlast(None, attempt)).await??;
             let ended = match args.command.is_empty() {
-                true => Err(signals
-                    .interruptible(pending::<()>())
-                    .await
-                    .expect_err("a pending future ends only by a signal")
-                    .into()),
+                true => match signals.interruptible(final_error(client)).await {
+                    Ok(error) => Err(error.into()),
+                    Err(signal) => Err(signal.into()),
+                },
                 false => {
                     let work = ChildCommand {
                         command: &args.command,
                         ..ChildCommand::default()
                     };
-                    child::run(work, None, signals).await
+                    // A service may still be useful without its registration, so it is not stopped.
+                    let report = async {
+                        let error = final_error(client).await;
+                        print_error(&format!(
+                            "zooid: {error}: the command continues, but is no longer registered"
+                        ));
+                        pending().await
+                    };
+                    tokio::select! {
+                        ended = child::run(work, None, signals) => ended,
+                        never = report => never,
+                    }
                 }
             };
             let leave = async {
@@ -218,12 +229,13 @@ pub(super) fn members(args: &MembersArgs) -> anyhow::Result<Termination> {
             })?;
             return Ok(Termination::Exited(0));
         }
-        follow(args, &group, signals).await
+        follow(args, client, &group, signals).await
     })
 }
 
 async fn follow(
     args: &MembersArgs,
+    client: &Client,
     group: &Group,
     signals: &mut Signals,
 ) -> anyhow::Result<Termination> {
@@ -236,10 +248,11 @@ async fn follow(
             false => lines("- ", before.difference(&now)) + &lines("+ ", now.difference(&before)),
         };
         if !super::write_stdout(text.as_bytes())? {
-            break;
+            return Ok(Termination::Exited(0));
         }
         before = now;
     }
+    signals.interruptible(client.renew_session()).await??;
     Ok(Termination::Exited(0))
 }
 

@@ -257,12 +257,15 @@ fn once(
     at_least: Option<Duration>,
 ) -> anyhow::Result<Termination> {
     let CommonLockArgs { server, list, .. } = request.common;
-    connect::run(server, CommandLifetime::OneShot, async |client, signals| {
+    let until = wait_limit.until();
+    let lifetime = until.map_or(CommandLifetime::OneShot, CommandLifetime::Until);
+    connect::log_background_tasks();
+    connect::run(server, lifetime, async |client, signals| {
         if *list {
             return request.show(client, signals).await;
         }
         let got = signals
-            .interruptible(request.acquire_with_retries(client, wait_limit.until()))
+            .interruptible(request.acquire_with_retries(client, until))
             .await??;
         let Some((client, hold)) = got else {
             return Ok(wait_limit.timed_out());

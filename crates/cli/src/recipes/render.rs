@@ -10,6 +10,7 @@ use anyhow::{Context as _, bail};
 use clap::{Args, Subcommand};
 use tokio::time::sleep;
 use zooid_client::Client;
+use zooid_client::internal::final_error;
 use zooid_store::AtomicFile;
 use zooid_template::{RenderOutput, Renderer};
 
@@ -120,7 +121,11 @@ pub(super) fn run(args: &ConfigArgs) -> anyhow::Result<Termination> {
                 }
                 done => return done,
             }
-            signals.interruptible(state.renderer.changed()).await?;
+            tokio::select! {
+                biased;
+                error = final_error(client) => return Err(error.into()),
+                changed = signals.interruptible(state.renderer.changed()) => changed?,
+            }
             signals.interruptible(sleep(DEBOUNCE_INTERVAL)).await?;
         }
     })
