@@ -345,7 +345,7 @@ impl Driver {
             && (!self.was_administrator || are_java.all(|it| it))
         {
             tracing::warn!(
-                "only Apache ZooKeeper serves, which ignores the administrator's secret, so ACLs apply"
+                "only Apache ZooKeeper servers are reachable; they ignore the administrator's secret, so ACLs apply"
             );
             (self.skips_java, self.was_administrator, self.failures) = (false, false, 0);
         }
@@ -632,6 +632,9 @@ impl Driver {
         });
         if state.is_connected() {
             self.attached = Some(Instant::now());
+            if self.first.is_none() && self.failures >= REPORTED_ROUND * self.hosts.len() {
+                tracing::info!(server = self.hosts[self.host].name, "reconnected");
+            }
         }
         let _ = self.events.send(state);
         // Complete `connect` only after publishing the status, which its caller may read next.

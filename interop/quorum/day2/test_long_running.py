@@ -45,7 +45,10 @@ def test_a_revocation_ends_them_with_its_cause(deploy):
     eventually(lambda: client.exists("/group") and client.get_children("/group") and client.get_children("/lock")[1:], "all run")
     commands.append(d.spawn("members", "--watch", "/group", *login))
     assert commands[-1].stdout.readline().startswith("+ ")
+    holder = d.spawn("lock", *login, "/held", "--", "sh", "-c", "echo held >&2; exec cat")
+    wait_for_message(holder, "held")
     d.zooid("admin", "rm", "jobs")
+    wait_for_message(holder, "revoked")
     for command in [*commands, dns]:
         wait_for_message(command, "revoked")
         assert command.wait(DEADLINE_S) == (1 if command is dns else 125)

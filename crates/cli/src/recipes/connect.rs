@@ -130,6 +130,8 @@ pub(super) fn run(
                     let cause = result.as_ref().err().and_then(advice::client_error);
                     if cause.and_then(|it| it.code()) == Some(ErrorCode::AuthFailed) {
                         result = Err(rejection.into());
+                    } else if matches!(result, Ok(Termination::Lost { .. })) {
+                        print_error(&format!("zooid: {rejection}"));
                     }
                 }
             }
