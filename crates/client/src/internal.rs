@@ -46,3 +46,8 @@ pub async fn final_error(client: &Client) -> Error {
         tokio::time::sleep(RENEWAL_INTERVAL).await;
     }
 }
+
+/// Whether the client presents an administrator's secret, which a server may ignore.
+pub fn has_admin_secret(client: &Client) -> bool {
+    client.origin().security.administrator().is_some()
+}

@@ -151,7 +151,7 @@ pub(crate) async fn existing_id(client: &Client) -> anyhow::Result<Option<String
 }
 
 /// Creates a node and its ancestors where they are missing. New nodes are world-readable, and only
-/// the session's identities can modify them. If the session has none, anyone can.
+/// the session's identities can modify them. If the session has none, anyone can, except in an administrator's link.
 ///
 /// # Errors
 /// A request fails.
@@ -170,14 +170,22 @@ pub async fn create_protected(client: &Client, path: &str, data: &[u8]) -> anyho
         let mode = CreateMode::Persistent;
         let created = match client.create(prefix, data, &protected, mode).await {
             Err(error) if error.code() == Some(ErrorCode::InvalidAcl) => {
-                client.create(prefix, data, &acl::open(), mode).await
+                let parent = prefix
+                    .rsplit_once('/')
+                    .map(|it| it.0)
+                    .filter(|it| it.starts_with(LINKS));
+                let list = match parent {
+                    Some(parent) if client.get_acl(parent).await?.0 == acl::read() => acl::read(),
+                    _ => acl::open(),
+                };
+                client.create(prefix, data, &list, mode).await
             }
             created => created,
         };
         match created {
             Err(error) if error.code() == Some(ErrorCode::NoAuth) => {
                 return Err(error).with_context(|| {
-                    format!("cannot create {prefix}: authenticate as a user with the CREATE permission on its parent, or as super")
+                    format!("cannot create {prefix}: authenticate as a user with the CREATE permission on its parent, or as super. An administrator can grant it with `setAcl /zooid SCHEME:USER:cdrwa,world:anyone:r`")
                 });
             }
             Err(error) if error.code() != Some(ErrorCode::NodeExists) => {

@@ -3,6 +3,7 @@
 //! The state below `/zooid` decides which nodes a link overwrites and deletes, and it does so with its own permissions.
 
 use anyhow::{Context as _, bail};
+use zooid_client::internal::has_admin_secret;
 use zooid_client::{Acl, Client, CreateMode, ErrorCode, acl};
 use zooid_model::link::LOCK;
 use zooid_proto::reserved::{ID, LINKS, ROOT};
@@ -29,6 +30,9 @@ impl TrustedIdentities {
     pub async fn prepare(&self, client: &Client, name: &str) -> anyhow::Result<String> {
         let node = create_link_node(client, name).await?;
         self.check(client, name).await?;
+        if has_admin_secret(client) {
+            restrict_to_administrators(client, &node).await?;
+        }
         Ok(node)
     }
 
@@ -69,6 +73,46 @@ impl TrustedIdentities {
         }
         Ok(())
     }
+}
+
+/// Makes the world-writable state of an administrator's link read-only. No ACL entry can name an administrator, but
+/// others could borrow its permissions. The parents stay as they are, because other links share them.
+async fn restrict_to_administrators(client: &Client, node: &str) -> anyhow::Result<()> {
+    let is_open = async |path: &str| anyhow::Ok(client.get_acl(path).await?.0 == acl::open());
+    if !is_open(node).await? {
+        return Ok(());
+    }
+    // On a server that ignores the secret, the link would lock itself out.
+    let probe = client
+        .create(
+            &format!("{node}/probe-"),
+            b"",
+            &acl::read(),
+            CreateMode::EphemeralSequential,
+        )
+        .await?;
+    let bypass = client.set(&probe, b"", None).await;
+    client.delete(&probe, None).await?;
+    match bypass {
+        Err(error) if error.code() == Some(ErrorCode::NoAuth) => return Ok(()),
+        result => result?,
+    };
+    // The link's node comes last, so that an interrupted attempt is repeated.
+    let children = client
+        .get_children(node)
+        .await?
+        .0
+        .into_iter()
+        .filter(|name| !name.starts_with("probe-"));
+    for path in children
+        .map(|name| format!("{node}/{name}"))
+        .chain([node.to_owned()])
+    {
+        if is_open(&path).await? {
+            client.set_acl(&path, &acl::read(), None).await?;
+        }
+    }
+    Ok(())
 }
 
 fn identity(entry: &Acl<'_>) -> String {

@@ -46,3 +46,23 @@ def test_switchover_and_back_with_contexts(deploy):
     switch, run = replicate(run, switch, "ensemble", "standby")
     replicate(run, switch, "standby", "ensemble")
     standby.kill()
+
+
+def test_an_administrators_link_protects_its_state(deploy):
+    d = deploy(members=1, spares=1)
+    target = d.hosts[2]
+    d.zooid("init", target.name, "--name", "standby", "--config-dir", CONF, "--data-dir", DATA)
+    shutil.copytree(d.folder / "standby" / target.name, target.folder, dirs_exist_ok=True)
+    target.start()
+    target.wait_ready()
+    anonymous = d.kazoo([target])
+    # As release 0.1.1 has left it.
+    anonymous.ensure_path("/zooid/links/copy/lock")
+    d.zooid("create", "/app")
+    d.spawn("link", "run", "--name", "copy", "--map", "/app", "--from-context", "ensemble", "--context", "standby")
+    eventually(lambda: anonymous.exists("/app") and anonymous.exists("/zooid/links/copy/source"), "the link runs")
+    for path in "copy", "copy/lock", "copy/source":
+        assert [entry.acl_list for entry in anonymous.get_acls(f"/zooid/links/{path}")[0]] == [["READ"]], path
+    anonymous.create("/zooid/links/another")
+    anonymous.stop()
+    target.kill()

@@ -18,7 +18,7 @@ const MAX_CLOSE_ATTEMPTS: usize = 10;
 pub(crate) struct SessionOrigin {
     addresses: String,
     options: Options,
-    security: Security,
+    pub(crate) security: Security,
     dial: Option<Dialer>,
     /// The scheme and credentials of each successful [`Client::add_auth`].
     identities: Mutex<Vec<(String, Vec<u8>)>>,
