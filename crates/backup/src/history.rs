@@ -9,7 +9,7 @@ use crate::catalog::{Catalog, RestoreChain, TimelineEntry};
 use crate::error::BackupError;
 use crate::keys::EncryptionKeys;
 use crate::lineage::{Lineage, TxnFingerprint};
-use crate::local_log::{ANY_LENGTH, last_before};
+use crate::local_log::{ANY_LENGTH, is_logged, last_before};
 use crate::names::{BackupObject, BackupObjectKind};
 use crate::point_in_time::PointInTime;
 use crate::restore_marker::restored_from;
@@ -259,7 +259,7 @@ fn shared_upto(
                 time_ms: last_ms,
                 checksum: last_sum,
             };
-            if TxnFingerprint::find(dirs, last)? == Some(stored) {
+            if is_logged(dirs, last, stored)? == Some(true) {
                 return Ok(Some(if has_diverged { last } else { i64::MAX }));
             }
             has_diverged = true;

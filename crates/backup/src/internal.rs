@@ -3,6 +3,7 @@
 pub use crate::checkpoint::CheckpointDetails;
 pub use crate::error::needs_other_key;
 pub use crate::key_history::{KeyHistory, KeyRange, require_encryption};
+pub use crate::local_log::is_logged;
 
 use crate::{Archive, BackupError, EncryptionKeys, StoredCheckpoint, Timeline};
 

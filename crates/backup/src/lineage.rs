@@ -246,11 +246,13 @@ impl Lineage {
         let (Ancestry::Ancestor, Some(expected)) = (ancestry, position.fingerprint) else {
             return Ok(ancestry);
         };
-        Ok(match TxnFingerprint::find(&self.dirs, position.zxid)? {
-            Some(found) if found == expected => Ancestry::Ancestor,
-            Some(_) => Ancestry::Diverged,
-            None => Ancestry::Unknown,
-        })
+        Ok(
+            match local_log::is_logged(&self.dirs, position.zxid, expected)? {
+                Some(true) => Ancestry::Ancestor,
+                Some(false) => Ancestry::Diverged,
+                None => Ancestry::Unknown,
+            },
+        )
     }
 }
 

@@ -3,6 +3,7 @@
 use std::io::ErrorKind;
 use std::path::Path;
 
+use zooid_proto::txn::{LogEntry, Txn};
 use zooid_store::log_reader::LogReader;
 use zooid_store::{DataDirs, OsFileSystem, StoreError};
 
@@ -29,21 +30,49 @@ impl TxnFingerprint {
 
     /// Looks up a transaction in a local log. Returns `None` if it is not in the readable part.
     pub fn find(dirs: &DataDirs, zxid: i64) -> Result<Option<TxnFingerprint>, StoreError> {
-        let logs = dirs.logs(&OsFileSystem)?;
-        let Some(log) = logs.iter().rfind(|log| log.zxid <= zxid && log.len > 0) else {
-            return Ok(None);
-        };
-        let Some(mut reader) = open(&log.path)? else {
-            return Ok(None);
-        };
-        reader.seek(dirs, zxid.saturating_sub(1))?;
-        while advance(&mut reader)? {
-            if let Some(entry) = reader.entry().filter(|entry| entry.zxid >= zxid) {
-                return Ok(TxnFingerprint::of(entry.payload).filter(|_| entry.zxid == zxid));
-            }
-        }
-        Ok(None)
+        with_payload(dirs, zxid, TxnFingerprint::of)
     }
+}
+
+/// Whether the transaction `zxid` in a local log is the `expected` one, or `None` if it is not in the readable part.
+pub fn is_logged(
+    dirs: &DataDirs,
+    zxid: i64,
+    expected: TxnFingerprint,
+) -> Result<Option<bool>, StoreError> {
+    with_payload(dirs, zxid, |payload| matches(payload, expected))
+}
+
+fn matches(payload: &[u8], expected: TxnFingerprint) -> Option<bool> {
+    // Apache ZooKeeper changes the operations of a failed multi to errors when it applies them. A follower can do that
+    // before it logs the transaction, so the checksum differs between members.
+    let is_failed_multi = || match LogEntry::decode(payload).map(|it| it.txn) {
+        Ok(Txn::Multi(parts)) => parts.iter().any(|it| matches!(it, Txn::Error { .. })),
+        _ => false,
+    };
+    let found = TxnFingerprint::of(payload)?;
+    Some(found == expected || found.time_ms == expected.time_ms && is_failed_multi())
+}
+
+fn with_payload<T>(
+    dirs: &DataDirs,
+    zxid: i64,
+    read: impl FnOnce(&[u8]) -> Option<T>,
+) -> Result<Option<T>, StoreError> {
+    let logs = dirs.logs(&OsFileSystem)?;
+    let Some(log) = logs.iter().rfind(|log| log.zxid <= zxid && log.len > 0) else {
+        return Ok(None);
+    };
+    let Some(mut reader) = open(&log.path)? else {
+        return Ok(None);
+    };
+    reader.seek(dirs, zxid.saturating_sub(1))?;
+    while advance(&mut reader)? {
+        if let Some(entry) = reader.entry().filter(|entry| entry.zxid >= zxid) {
+            return Ok(read(entry.payload).filter(|_| entry.zxid == zxid));
+        }
+    }
+    Ok(None)
 }
 
 /// Returns a transaction's Unix time in milliseconds, or `None` if the payload is too short for a
@@ -89,5 +118,37 @@ fn advance(reader: &mut LogReader) -> Result<bool, StoreError> {
     match reader.advance() {
         Err(StoreError::CorruptLog(_)) => Ok(false),
         advanced => advanced,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use zooid_proto::txn::kind::{ERROR, MULTI, SET_DATA};
+
+    /// A multi whose operations have these types, and the body of a `setData`.
+    fn multi(time_ms: u8, kinds: [i32; 2], version: u8) -> Vec<u8> {
+        let mut payload = vec![0; 27];
+        payload.push(time_ms);
+        payload.extend([MULTI, 2].map(i32::to_be_bytes).concat());
+        for kind in kinds {
+            payload.extend([kind, 14].map(i32::to_be_bytes).concat());
+            payload.extend([0, 0, 0, 2, b'/', b'a', 0, 0, 0, 0, 0, 0, 0, version]);
+        }
+        payload
+    }
+
+    #[test]
+    fn a_failed_multi_matches_the_form_that_a_java_follower_logs() {
+        let same = |ours: &[u8], theirs: &[u8]| {
+            matches(ours, TxnFingerprint::of(theirs).unwrap()).unwrap()
+        };
+        let (proposed, applied) = (multi(5, [SET_DATA, ERROR], 1), multi(5, [ERROR; 2], 1));
+        assert!(same(&proposed, &applied) && same(&applied, &proposed));
+        assert!(!same(&applied, &multi(6, [ERROR; 2], 1)));
+        assert!(!same(
+            &multi(5, [SET_DATA; 2], 1),
+            &multi(5, [SET_DATA; 2], 2)
+        ));
     }
 }

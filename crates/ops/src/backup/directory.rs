@@ -4,7 +4,7 @@ use std::path::Path;
 use std::time::UNIX_EPOCH;
 
 use anyhow::{Context as _, bail};
-use zooid_backup::internal::{CheckpointDetails, keys_of, read_checkpoint};
+use zooid_backup::internal::{CheckpointDetails, is_logged, keys_of, read_checkpoint};
 use zooid_backup::lineage::{Lineage, TxnFingerprint};
 use zooid_backup::{
     Archive, Catalog, LogSegment, StoredCheckpoint, TimelineCheckpoint, TimelineEntry,
@@ -183,7 +183,8 @@ fn local_timeline<'a>(
             && restored.as_ref() != Some(&line.timeline)
             && !lineage.has_forked_since(last.zxid, head)
             && line.conflicts().is_empty()
-            && TxnFingerprint::find(dirs, last.zxid)? == last.fingerprint
+            && let Some(expected) = last.fingerprint
+            && is_logged(dirs, last.zxid, expected)? == Some(true)
         {
             return Ok(Some(line));
         }
