@@ -187,7 +187,7 @@ impl Client {
             last_error: None,
             expired_locally: false,
             connection: 0,
-            was_administrator: false,
+            is_administrator: false,
         });
         let shared = ClientInner {
             commands,

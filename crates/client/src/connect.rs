@@ -120,7 +120,7 @@ pub(crate) async fn dial(dial: Dialer, server: String, limit: Duration) -> Conne
     reached
 }
 
-async fn resolve_host(server: &str) -> io::Result<Vec<SocketAddr>> {
+pub(crate) async fn resolve_host(server: &str) -> io::Result<Vec<SocketAddr>> {
     let endpoint = zooid_proto::address::endpoint(server)?;
     let mut addresses: Vec<SocketAddr> = lookup_host(endpoint).await?.collect();
     shuffle(&mut addresses);

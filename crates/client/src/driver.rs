@@ -2,7 +2,6 @@
 
 use std::collections::HashMap;
 use std::future::Future;
-use std::io;
 use std::net::SocketAddr;
 use std::time::Duration;
 
@@ -14,9 +13,10 @@ use zooid_proto::ops::Request;
 
 use crate::connect::{ConnectFailure, connect_any, describe_io_error, dial, shuffle, within};
 use crate::error::{Error, FailedAttempt, NoReplyReason};
-use crate::identify::{IGNORES_SECRET, Implementation, identify};
+use crate::identify::wait_for_zooid;
 use crate::login::{Login, SaslAuthenticator, SaslStepResult};
 use crate::options::Security;
+use crate::session::administrator::IGNORES_SECRET;
 use crate::session::{Output, Reply, Session};
 use crate::stream::{Stream, Tls, is_refusal};
 use crate::transport::Dialer;
@@ -83,8 +83,8 @@ pub(crate) struct SessionStatus {
     pub(crate) expired_locally: bool,
     /// Identifies the current connection or, while there is none, the next one.
     pub(crate) connection: u64,
-    /// Whether a Zooid member has accepted the administrator's secret.
-    pub(crate) was_administrator: bool,
+    /// Whether the current or last connection has the administrator's rights.
+    pub(crate) is_administrator: bool,
 }
 
 /// Routes a reply to its caller.
@@ -136,10 +136,6 @@ pub(crate) struct Driver {
     server: Option<SocketAddr>,
     /// When the session was established on the current connection.
     attached: Option<Instant>,
-    /// Whether servers that would ignore the administrator's secret are skipped.
-    skips_java: bool,
-    /// Whether this session, or one that it replaces, has had the administrator's rights.
-    was_administrator: bool,
 }
 
 struct Host {
@@ -200,17 +196,13 @@ impl Driver {
         let mut session = Session::new(session_config);
         if let Some(login) = &security.login {
             session.log_in(login.to_string());
-            session.administrator.clone_from(&login.administrator);
+            session.rights.secret.clone_from(&login.administrator);
+            session.rights.are_held = login.was_administrator;
         }
         Driver {
             session,
             tls: security.tls.clone(),
             login: security.login.clone(),
-            skips_java: security.administrator().is_some() && dial.is_none(),
-            was_administrator: security
-                .login
-                .as_ref()
-                .is_some_and(|it| it.was_administrator),
             dial,
             host: hosts.len() - 1,
             hosts,
@@ -295,10 +287,6 @@ impl Driver {
         self.server = wire.peer_addr();
         // A server that accepts but never responds must leave time for the other addresses.
         let share = limit / (self.addresses.len() as u32 + 1);
-        if let Err(error) = self.check_implementation(&name, share).await? {
-            self.address_failed(ConnectFailure::new(self.server, &error));
-            return None;
-        }
         let tls = self.tls.clone();
         let agreed = async move { Stream::from_transport(wire, tls.as_ref(), &name).await };
         let stream = match self.drive_until(within(share, agreed)).await? {
@@ -314,40 +302,20 @@ impl Driver {
         Some(stream)
     }
 
-    /// Rejects a server that would ignore the administrator's secret, if there is another one to choose.
-    async fn check_implementation(
-        &mut self,
-        name: &str,
-        limit: Duration,
-    ) -> Option<io::Result<()>> {
-        let has_choice = self.hosts.len() > 1 || self.address_count > 1;
-        let Some(address) = self.server.filter(|_| self.skips_java && has_choice) else {
-            return Some(Ok(()));
-        };
-        let tls = self.tls.clone();
-        let check = async {
-            match identify(address, tls.as_ref(), name).await {
-                Implementation::Other => Ok(()),
-                Implementation::Java => Err(io::Error::other(IGNORES_SECRET)),
-                Implementation::NotServing => Err(io::Error::other(connect_reason::CLOSED)),
-            }
-        };
-        self.drive_until(within(limit, check)).await
-    }
-
-    /// Settles for an ordinary session after a failed round. One that has had the administrator's rights would
-    /// silently lose nodes, so it waits for as long as any of its servers may be a Zooid member.
+    /// Accepts a connection without the administrator's rights after a failed round. A client that has them may
+    /// depend on them, so it waits for as long as any of its servers may grant them.
     fn fall_back_to_java(&mut self) {
+        let rights = &mut self.session.rights;
         let failures = self.hosts.iter().flat_map(|host| &host.failures);
         let mut are_java = failures.map(|it| it.reason == IGNORES_SECRET);
-        if self.skips_java
+        if !rights.are_optional
             && are_java.clone().any(|it| it)
-            && (!self.was_administrator || are_java.all(|it| it))
+            && (!rights.are_held || are_java.all(|it| it))
         {
             tracing::warn!(
-                "only Apache ZooKeeper servers are reachable; they ignore the administrator's secret, so ACLs apply"
+                "the reachable servers ignore the administrator's secret, so ACLs apply until a Zooid member serves"
             );
-            (self.skips_java, self.was_administrator, self.failures) = (false, false, 0);
+            (rights.are_optional, self.failures) = (true, 0);
         }
     }
 
@@ -425,7 +393,16 @@ impl Driver {
         // The I/O error that ended the stream, if any.
         let mut broken = None;
         self.attached = None;
+        let hosts = self.hosts.iter().map(|host| host.name.clone()).collect();
+        let mut search = Box::pin(wait_for_zooid(hosts, self.tls.clone()));
+        let mut is_found = false;
         loop {
+            // Between requests, so that none fails.
+            if is_found && self.session.outstanding() == 0 {
+                tracing::info!("a Zooid member serves, reconnecting as the administrator");
+                self.session.rights.are_optional = false;
+                self.session.disconnected(IGNORES_SECRET);
+            }
             if let Some(reason) = self.dispatch_output() {
                 if self
                     .attached
@@ -457,11 +434,16 @@ impl Driver {
                 continue;
             }
             let deadline = self.deadline();
+            let searches = self.session.rights.are_missing()
+                && self.attached.is_some()
+                && self.dial.is_none()
+                && !is_found;
             // Biased polling keeps simulations deterministic. A server can send continuously, so
             // each read also checks commands and timers to avoid starving them.
             tokio::select! {
                 biased;
                 Some(id) = self.forget.recv() => self.forget(id),
+                () = &mut search, if searches => is_found = true,
                 result = stream.receive(&mut received) => match result {
                     Ok(0) => self.session.disconnected(connect_reason::CLOSED),
                     Ok(_) => {
@@ -619,9 +601,8 @@ impl Driver {
                 .map(|who| format!("{}: {who}", NoReplyReason::AuthFailed)),
             _ => self.status.borrow().last_error.clone(),
         };
-        self.was_administrator |= self.skips_java && state.is_connected();
         self.status.send_replace(SessionStatus {
-            was_administrator: self.was_administrator,
+            is_administrator: self.session.rights.are_held,
             state,
             credentials: self.session.credentials(),
             timeout_ms: self.session.timeout_ms(),
@@ -734,7 +715,7 @@ mod tests {
             last_error: None,
             expired_locally: false,
             connection: 0,
-            was_administrator: false,
+            is_administrator: false,
         });
         let (events, _events) = broadcast::channel(8);
         let (first, connected) = oneshot::channel();

@@ -51,3 +51,8 @@ pub async fn final_error(client: &Client) -> Error {
 pub fn has_admin_secret(client: &Client) -> bool {
     client.origin().security.administrator().is_some()
 }
+
+/// Whether the server of the current or last connection has accepted the administrator's secret.
+pub fn is_administrator(client: &Client) -> bool {
+    client.is_administrator()
+}

@@ -46,8 +46,10 @@ pub struct Security {
 }
 
 impl Security {
-    /// Adds an administrator's secret to the login. Every handshake then carries it. Apache
-    /// ZooKeeper ignores it, and opens an ordinary session.
+    /// Adds an administrator's secret to the login. Apache ZooKeeper ignores it, and opens an ordinary session.
+    ///
+    /// The client prefers servers that accept the secret. If a reconnect gains or loses the administrator's rights,
+    /// each watch ends with a [removal event](crate::EventKind::is_removal).
     #[must_use]
     pub fn with_administrator(mut self, secret: AdminSecret) -> Security {
         self.login

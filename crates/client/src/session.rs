@@ -7,13 +7,14 @@
 //!
 //! Times are in milliseconds on any monotonic clock.
 
+pub(crate) mod administrator;
 mod extension;
 
 use std::collections::VecDeque;
 use std::fmt;
 
 use bytes::{Buf as _, Bytes, BytesMut};
-use zooid_proto::admin::{AdminSecret, REJECTED_TIMEOUT};
+use zooid_proto::admin::REJECTED_TIMEOUT;
 use zooid_proto::client::{
     AuthPacket, ConnectRequest, ConnectResponse, ReplyHeader, RequestHeader, SaslRequest,
     WatcherEvent, xid,
@@ -27,6 +28,7 @@ pub use crate::compat::session::*;
 use crate::error::NoReplyReason;
 use crate::types::{EventKind, SessionCredentials, SessionState, WatchKind, WatchedEvent};
 use crate::watches::{WatchTableKind, WatcherId, Watches};
+use administrator::AdminRights;
 
 /// Maximum ping interval regardless of the session timeout, as in Java.
 const MAX_PING_INTERVAL_MS: u64 = 10_000;
@@ -89,6 +91,8 @@ enum Phase {
     Disconnected,
     /// Waiting for the handshake response.
     Handshaking { deadline_ms: u64 },
+    /// Waiting to learn whether the server has accepted the administrator's secret.
+    Verifying { deadline_ms: u64 },
     /// Attached, with SASL authentication in progress.
     Authenticating { deadline_ms: u64 },
     /// Attached.
@@ -163,7 +167,7 @@ pub struct Session<T> {
     output: VecDeque<Output<T>>,
     /// The description of the SASL login, if there is one.
     login_description: Option<String>,
-    pub(crate) administrator: Option<AdminSecret>,
+    pub(crate) rights: AdminRights,
     challenge: Option<SaslChallenge>,
     /// The reason that authentication failed.
     refused: Option<String>,
@@ -213,7 +217,7 @@ impl<T> Session<T> {
             watches: Watches::default(),
             output: VecDeque::new(),
             login_description: None,
-            administrator: None,
+            rights: AdminRights::default(),
             challenge: None,
             refused: None,
             read_only: false,
@@ -239,11 +243,15 @@ impl<T> Session<T> {
             return;
         }
         let token = Some(token.into());
-        let pending = self.next_pending(OpCode::Sasl.code(), None, None);
-        let request = Request::Sasl(SaslRequest { token });
-        encode(&mut self.to_send, pending.xid, &request);
-        self.pending.push_back(pending);
+        self.send_before_queued(&Request::Sasl(SaslRequest { token }));
         self.last_sent_ms = now_ms;
+    }
+
+    /// Sends a request that is part of establishing the connection.
+    fn send_before_queued(&mut self, request: &Request<'_>) {
+        let pending = self.next_pending(request.op().code(), None, None);
+        encode(&mut self.to_send, pending.xid, request);
+        self.pending.push_back(pending);
     }
 
     /// Completes the SASL exchange after its final challenge.
@@ -339,7 +347,7 @@ impl<T> Session<T> {
         };
         frame(&mut self.to_send, |to| {
             hello.write(to);
-            if let Some(secret) = &self.administrator {
+            if let Some(secret) = self.rights.presented() {
                 secret.append_to_handshake(to);
             }
         });
@@ -416,10 +424,16 @@ impl<T> Session<T> {
             }
             self.received.advance(4);
             let body = self.received.split_to(length).freeze();
-            self.last_received_ms = now_ms;
+            // A server that the session may not use must not postpone its local expiry.
+            if matches!(
+                self.phase,
+                Phase::Authenticating { .. } | Phase::Established
+            ) {
+                self.last_received_ms = now_ms;
+            }
             let result = match self.phase {
                 Phase::Handshaking { .. } => self.on_hello(&body, now_ms),
-                _ => self.on_frame(body),
+                _ => self.on_frame(body, now_ms),
             };
             if let Err(reason) = result {
                 self.lose(reason);
@@ -442,9 +456,9 @@ impl<T> Session<T> {
     pub fn poll_timeout(&self) -> Option<u64> {
         match self.phase {
             Phase::Ended(_) => None,
-            Phase::Handshaking { deadline_ms } | Phase::Authenticating { deadline_ms } => {
-                Some(deadline_ms)
-            }
+            Phase::Handshaking { deadline_ms }
+            | Phase::Verifying { deadline_ms }
+            | Phase::Authenticating { deadline_ms } => Some(deadline_ms),
             Phase::Established => Some(self.ping_at().min(self.silent_at())),
             Phase::Disconnected => self.attached.then(|| self.expired_at()),
         }
@@ -454,7 +468,9 @@ impl<T> Session<T> {
     /// passed.
     pub fn handle_timeout(&mut self, now_ms: u64) {
         match self.phase {
-            Phase::Handshaking { deadline_ms } if now_ms >= deadline_ms => {
+            Phase::Handshaking { deadline_ms } | Phase::Verifying { deadline_ms }
+                if now_ms >= deadline_ms =>
+            {
                 self.lose(format!("{NO_ANSWER} to the handshake"));
             }
             Phase::Authenticating { deadline_ms } if now_ms >= deadline_ms => {
@@ -610,7 +626,7 @@ impl<T> Session<T> {
     fn on_hello(&mut self, body: &Bytes, now_ms: u64) -> Result<(), String> {
         let hello = ConnectResponse::read(&mut Reader::new(body))
             .map_err(|error| format!("a malformed handshake response: {error}"))?;
-        if hello.timeout_ms == REJECTED_TIMEOUT && self.administrator.is_some() {
+        if hello.timeout_ms == REJECTED_TIMEOUT && self.rights.secret.is_some() {
             self.refused =
                 Some("the administrator: the credential is unknown, revoked or expired".to_owned());
             self.end(SessionState::AuthFailed, NoReplyReason::AuthFailed);
@@ -620,7 +636,13 @@ impl<T> Session<T> {
             self.end(SessionState::Expired, NoReplyReason::Expired);
             return Ok(());
         }
+        self.verify_rights(hello, now_ms);
+        Ok(())
+    }
+
+    fn attach(&mut self, hello: &ConnectResponse, now_ms: u64) {
         self.attached = true;
+        self.last_received_ms = now_ms;
         self.id = hello.session_id;
         self.password = hello.password;
         self.timeout_ms = u64::from(hello.timeout_ms.unsigned_abs());
@@ -633,7 +655,6 @@ impl<T> Session<T> {
         } else {
             self.begin(now_ms);
         }
-        Ok(())
     }
 
     /// Restores the watches and sends the queued requests.
@@ -663,7 +684,7 @@ impl<T> Session<T> {
         });
     }
 
-    fn on_frame(&mut self, mut frame: Bytes) -> Result<(), String> {
+    fn on_frame(&mut self, mut frame: Bytes, now_ms: u64) -> Result<(), String> {
         let header = ReplyHeader::from_bytes(&frame)
             .map_err(|error| format!("a reply without a header: {error}"))?;
         frame.advance(ReplyHeader::MIN_BYTES);
@@ -671,7 +692,7 @@ impl<T> Session<T> {
             xid::PING => Ok(()),
             xid::NOTIFICATION => self.on_event(header.zxid, &frame),
             xid::AUTH => self.on_auth(header, frame),
-            _ => self.on_reply(header, frame),
+            _ => self.on_reply(header, frame, now_ms),
         }
     }
 
@@ -733,7 +754,7 @@ impl<T> Session<T> {
         }
     }
 
-    fn on_reply(&mut self, header: ReplyHeader, body: Bytes) -> Result<(), String> {
+    fn on_reply(&mut self, header: ReplyHeader, body: Bytes, now_ms: u64) -> Result<(), String> {
         match self.pending.front() {
             Some(pending) if pending.xid == header.xid => {
                 if pending.op == OpCode::Multi.code() && has_moved(&body) {
@@ -754,6 +775,9 @@ impl<T> Session<T> {
             }
         }
         let pending = self.pending.pop_front().expect("a request is pending");
+        if matches!(self.phase, Phase::Verifying { .. }) {
+            return self.on_verification(pending.op, header, &body, now_ms);
+        }
         if pending.op == OpCode::Sasl.code() && pending.ticket.is_none() {
             return self.on_sasl_reply(header, &body);
         }
@@ -777,17 +801,15 @@ impl<T> Session<T> {
             _ if err != 0 => {}
             WatchChange::AddExists(path, id) => self.watches.add(WatchTableKind::Data, path, id),
             WatchChange::Add(table, path, id) => self.watches.add(table, path, id),
-            WatchChange::Remove(kind, path) => {
-                for (kind, watchers) in self.watches.remove(kind, &path) {
-                    let path = path.clone();
-                    let event = WatchedEvent {
-                        kind,
-                        path,
-                        zxid: -1,
-                    };
-                    self.output.push_back(Output::Event { watchers, event });
-                }
-            }
+            WatchChange::Remove(kind, path) => self.remove_watches(kind, &path),
+        }
+    }
+
+    fn remove_watches(&mut self, kind: WatchKind, path: &str) {
+        for (kind, watchers) in self.watches.remove(kind, path) {
+            let (path, zxid) = (path.to_owned(), -1);
+            let event = WatchedEvent { kind, path, zxid };
+            self.output.push_back(Output::Event { watchers, event });
         }
     }
 

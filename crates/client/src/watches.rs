@@ -2,7 +2,7 @@
 //! (`ZKWatchManager` in Java).
 
 use std::borrow::Cow;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use zooid_proto::client::{SetWatches, SetWatches2};
 use zooid_proto::ops::Request;
@@ -69,6 +69,14 @@ impl Watches {
                 self.tables[table].remove(&path);
             }
         }
+    }
+
+    pub(crate) fn paths(&self) -> BTreeSet<String> {
+        self.tables
+            .iter()
+            .flat_map(BTreeMap::keys)
+            .cloned()
+            .collect()
     }
 
     pub(crate) fn clear(&mut self) {

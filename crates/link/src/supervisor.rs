@@ -229,6 +229,8 @@ impl Supervisor {
             never = stop_if_lost => never,
             () = shutdown.requested() => LinkExitReason::Shutdown,
             event = ended.event() => match event {
+                // The session's rights have changed, so its state must be checked again.
+                Ok(event) if event.kind.is_removal() => return Ok(None),
                 Ok(_) => LinkExitReason::Ended,
                 Err(error) => {
                     tracing::warn!(%error, "lost the link's session");

@@ -144,6 +144,10 @@ impl Client {
         }
     }
 
+    pub(crate) fn is_administrator(&self) -> bool {
+        self.shared.status.borrow().is_administrator
+    }
+
     fn rejection(&self) -> Error {
         let (op, loss) = ("Connect", NoReplyReason::AuthFailed);
         let reason = self.last_error().unwrap_or_default();
@@ -163,8 +167,7 @@ impl Client {
         if self.expired_locally() && !origin.options.read_only {
             self.end_at_servers().await?;
         }
-        let was_administrator = self.shared.status.borrow().was_administrator;
-        let client = origin.connect(None, was_administrator).await?;
+        let client = origin.connect(None, self.is_administrator()).await?;
         origin.replay_auth(&client).await?;
         *next = Some(client.clone());
         Ok(client)

@@ -665,3 +665,101 @@ fn a_multi_of_a_session_that_has_moved_ends_the_connection() {
         assert_eq!(session.state().is_connected(), stays_connected, "{code:?}");
     }
 }
+
+fn administrator() -> Session<u32> {
+    let mut session = session();
+    session.rights.secret = Some(zooid_proto::admin::AdminSecret::new([3; 16]));
+    session
+}
+
+/// Returns the header of the only outgoing request.
+fn only_request(session: &mut Session<u32>, op: OpCode) -> RequestHeader {
+    let [frame] = &frames(session)[..] else {
+        panic!("expected one request, {op:?}");
+    };
+    let header = RequestHeader::from_bytes(frame).unwrap();
+    assert_eq!(header.op, op.code());
+    header
+}
+
+/// Connects to a server that answers `whoAmI` with a super user of this name, or with an error.
+fn connect_as(session: &mut Session<u32>, user: Result<&str, ErrorCode>, now_ms: u64) {
+    use zooid_proto::client::WhoAmIResponse;
+    session.disconnected("test");
+    outputs(session);
+    session.connected(now_ms);
+    frames(session);
+    session.receive(&hello(TIMEOUT_MS as i32, SESSION), now_ms);
+    let xid = only_request(session, OpCode::WhoAmI).xid;
+    let response = framed(|to| {
+        let err = user.err().map_or(0, ErrorCode::code);
+        ReplyHeader { xid, zxid: 99, err }.write(to);
+        if let Ok(user) = user {
+            let (scheme, user) = (Some("super".into()), Some(user.into()));
+            let infos = Some(vec![zooid_proto::client::ClientInfo { scheme, user }]);
+            WhoAmIResponse { infos }.write(to);
+        }
+    });
+    session.receive(&response, now_ms);
+}
+
+#[test]
+fn a_new_session_without_the_requested_rights_is_closed() {
+    let mut session = administrator();
+    connect_as(&mut session, Ok(""), 0);
+    let close = only_request(&mut session, OpCode::CloseSession);
+    session.receive(&reply(close.xid, 1, 0), 0);
+    let reason = administrator::IGNORES_SECRET.to_owned();
+    assert_eq!(outputs(&mut session), [Output::Disconnect { reason }]);
+    assert_eq!(session.credentials().id, 0);
+}
+
+#[test]
+fn a_server_that_ignores_the_secret_does_not_postpone_expiry() {
+    let mut session = administrator();
+    connect_as(&mut session, Ok("admin:a"), 0);
+    connect_as(&mut session, Ok(""), TIMEOUT_MS);
+    assert_eq!(session.state(), SessionState::Disconnected);
+    assert_eq!(session.poll_timeout(), Some(TIMEOUT_MS * 4 / 3));
+}
+
+#[test]
+fn only_a_change_of_rights_removes_watches() {
+    let mut session = administrator();
+    connect_as(&mut session, Ok("admin:a"), 0);
+    for (id, (user, is_change)) in (0..).zip([
+        ("admin:a", false),
+        ("", true),
+        ("", false),
+        ("admin:a", true),
+    ]) {
+        session.watches.add(WatchTableKind::Child, "/a".into(), id);
+        session.rights.are_optional = true;
+        connect_as(&mut session, Ok(user), 0);
+        let is_reported = matches!(&outputs(&mut session)[0], Output::Event { event, .. } if event.kind.is_removal());
+        assert_eq!(
+            (is_reported, session.is_watching(id)),
+            (is_change, !is_change)
+        );
+        assert_eq!(session.rights.are_optional, user.is_empty());
+        // Restored watches must still report what happened before the verification.
+        assert_eq!(session.last_zxid(), 0);
+    }
+}
+
+#[test]
+fn a_server_that_rejects_the_verification_gets_no_secret() {
+    for error in [
+        ErrorCode::Unimplemented,
+        ErrorCode::SessionClosedRequireSaslAuth,
+    ] {
+        let mut session = administrator();
+        connect_as(&mut session, Err(error), 0);
+        outputs(&mut session);
+        session.rights.are_optional = true;
+        session.connected(0);
+        assert!(!frames(&mut session)[0].ends_with(&[3; 16]));
+        greet(&mut session, 0);
+        assert!(session.rights.are_missing());
+    }
+}

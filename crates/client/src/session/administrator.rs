@@ -1,0 +1,110 @@
+//! Verifies on each connection that the server has accepted the administrator's secret.
+//!
+//! Apache ZooKeeper and Zooid 0.1.0 ignore the secret, and ACLs then silently suppress watch events. The answer must
+//! come from the session's own connection, because one address can lead to several servers.
+
+use zooid_proto::admin::AdminSecret;
+use zooid_proto::client::{ConnectResponse, Empty, ReplyHeader, WhoAmIResponse};
+use zooid_proto::ops::Request;
+use zooid_proto::{ErrorCode, Jute as _, OpCode};
+
+use super::{Phase, Session};
+use crate::types::WatchKind;
+
+/// The reason for leaving a server.
+pub(crate) const IGNORES_SECRET: &str = "this server ignores the administrator's secret";
+
+/// The rights that a session requests, and those that it has.
+#[derive(Default)]
+pub(crate) struct AdminRights {
+    pub(crate) secret: Option<AdminSecret>,
+    /// Whether the last accepted connection had the rights.
+    pub(crate) are_held: bool,
+    /// Whether a connection without the rights is acceptable.
+    pub(crate) are_optional: bool,
+    /// Set if a server has rejected `whoAmI`, which closes the connection. It is too old, or requires a login first.
+    is_unverifiable: bool,
+    /// The handshake response that awaits verification.
+    hello: Option<ConnectResponse>,
+}
+
+impl AdminRights {
+    /// Returns the secret for this connection. Without verification, only omitting it makes the rights certain.
+    pub(super) fn presented(&self) -> Option<&AdminSecret> {
+        let is_omitted = self.are_optional && self.is_unverifiable;
+        self.secret.as_ref().filter(|_| !is_omitted)
+    }
+
+    pub(crate) fn are_missing(&self) -> bool {
+        self.secret.is_some() && !self.are_held
+    }
+}
+
+impl<T> Session<T> {
+    /// Accepts the handshake response as soon as the rights of the connection are known.
+    pub(super) fn verify_rights(&mut self, hello: ConnectResponse, now_ms: u64) {
+        if self.rights.presented().is_none() {
+            self.set_rights(false);
+            return self.attach(&hello, now_ms);
+        }
+        self.rights.hello = Some(hello);
+        let deadline_ms = now_ms + self.config.handshake_ms;
+        self.phase = Phase::Verifying { deadline_ms };
+        self.send_before_queued(&Request::WhoAmI(Empty {}));
+    }
+
+    /// Handles a reply during the verification. An error drops the connection.
+    pub(super) fn on_verification(
+        &mut self,
+        op: i32,
+        header: ReplyHeader,
+        body: &[u8],
+        now_ms: u64,
+    ) -> Result<(), String> {
+        if op == OpCode::CloseSession.code() {
+            return Err(IGNORES_SECRET.to_owned());
+        }
+        let rejections = [
+            ErrorCode::Unimplemented,
+            ErrorCode::SessionClosedRequireSaslAuth,
+        ];
+        if rejections.iter().any(|it| it.code() == header.err) {
+            self.rights.is_unverifiable = true;
+            return Err(IGNORES_SECRET.to_owned());
+        }
+        let response = WhoAmIResponse::from_bytes(body)
+            .map_err(|_| format!("no valid response to whoAmI (error code {})", header.err))?;
+        // A super user has the same scheme, but no name.
+        let are_held = response.infos.iter().flatten().any(|id| {
+            id.scheme.as_deref() == Some("super")
+                && id.user.as_ref().is_some_and(|it| it.starts_with("admin:"))
+        });
+        let hello = self
+            .rights
+            .hello
+            .take()
+            .expect("whoAmI follows a handshake");
+        if are_held || self.rights.are_optional {
+            self.set_rights(are_held);
+            self.attach(&hello, now_ms);
+        } else if self.id == 0 {
+            // The new session may be local to this server, so the next one opens its own.
+            self.send_before_queued(&Request::CloseSession(Empty {}));
+        } else {
+            return Err(IGNORES_SECRET.to_owned());
+        }
+        Ok(())
+    }
+
+    /// A watch is valid only for the rights with which it was set, so a change removes all watches. Their owners
+    /// then read again, and receive either the current state or `NoAuth`.
+    fn set_rights(&mut self, are_held: bool) {
+        self.rights.are_optional &= !are_held;
+        self.rights.is_unverifiable = false;
+        if std::mem::replace(&mut self.rights.are_held, are_held) != are_held {
+            for path in self.watches.paths() {
+                self.remove_watches(WatchKind::Any, &path);
+            }
+        }
+    }
+}
