@@ -66,6 +66,9 @@ pub enum CacheStatus {
 /// the entries do not form a consistent snapshot. Every node has its own watches, so the cache
 /// suits trees of up to tens of thousands of nodes.
 ///
+/// Descendants that the client may not read are omitted. For an administrator on a server that
+/// ignores its secret, they make the cache [`CacheStatus::Refused`] instead.
+///
 /// ```no_run
 /// # async fn example(client: zooid_client::Client) -> Result<(), zooid_recipes::Error> {
 /// let cache = zooid_recipes::TreeCache::new(&client, "/config");

@@ -8,11 +8,14 @@ use std::collections::{BTreeMap, BTreeSet, HashSet};
 use std::future::Future;
 use std::pin::Pin;
 use std::sync::Arc;
+use std::time::Duration;
 
 use futures_util::FutureExt;
+use futures_util::future::OptionFuture;
 use futures_util::stream::{FuturesUnordered, StreamExt};
 use tokio::sync::watch;
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep, sleep_until};
+use zooid_client::internal::{has_admin_secret, is_administrator};
 use zooid_client::{
     Client, Error as ClientError, ErrorCode, EventKind, SessionEvents, SessionState, Stat, Watch,
     WatchedEvent,
@@ -29,6 +32,9 @@ pub(super) const MAX_CONCURRENT_READS: usize = 64;
 
 /// Maximum number of nodes in one cache, so that a wrong path cannot exhaust memory.
 const MAX_NODES: usize = 1_000_000;
+
+/// How often an administrator's cache reloads while ACLs apply to it, because they suppress watch events.
+const RELOAD_INTERVAL: Duration = Duration::from_secs(10);
 
 /// Selects the parts of a node to read.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -55,6 +61,8 @@ enum FetchResult {
         /// A watch for the node's creation.
         watch: Option<Watch>,
     },
+    /// An ACL denies a node to an administrator, whose cache must be complete. Its last known value stays.
+    Unreadable { path: String, error: ClientError },
 }
 
 type PendingFutures<T> = FuturesUnordered<Pin<Box<dyn Future<Output = T> + Send>>>;
@@ -79,11 +87,14 @@ pub(super) async fn run(
             watched_paths: BTreeSet::new(),
             dirty: BTreeMap::from([(root.clone(), ALL)]),
             synced: true,
+            unreadable: None,
+            needs_reload: false,
+            reload_at: None,
         };
         let error = follower.run().await;
         if !error.is_session_ended() {
             let is_hopeless = matches!(error, Error::Misuse { .. });
-            told.send_replace(CacheStatus::Refused(error));
+            publish(&told, CacheStatus::Refused(error));
             if is_hopeless {
                 return shared.end();
             }
@@ -99,6 +110,18 @@ pub(super) async fn run(
             }
         }
     }
+}
+
+fn publish(status: &watch::Sender<CacheStatus>, new: CacheStatus) {
+    status.send_if_modified(|old| {
+        // `loaded` reports a refusal of the initial load. Readers of changes would miss a later one.
+        if let (CacheStatus::Current | CacheStatus::Stale { .. }, CacheStatus::Refused(error)) =
+            (&*old, &new)
+        {
+            tracing::warn!(%error, "cannot update the cached nodes, retrying");
+        }
+        std::mem::replace(old, new) != *old
+    });
 }
 
 fn stale(told: &watch::Sender<CacheStatus>) {
@@ -130,6 +153,11 @@ struct CacheUpdater {
     dirty: BTreeMap<String, ReadSelection>,
     /// Whether all changes missed during a disconnect have been reported.
     synced: bool,
+    /// The first [`FetchResult::Unreadable`] since the last reload.
+    unreadable: Option<ClientError>,
+    /// Set if the watches may have missed events.
+    needs_reload: bool,
+    reload_at: Option<Instant>,
 }
 
 impl CacheUpdater {
@@ -154,13 +182,12 @@ impl CacheUpdater {
         while let Some(Some(event)) = self.watches.next().now_or_never() {
             self.on_event(event?);
         }
+        if self.needs_reload && self.reads.is_empty() {
+            self.reload();
+        }
         self.read_on();
         if self.synced && self.reads.is_empty() {
-            self.status.send_if_modified(|now| {
-                let is_new = *now != CacheStatus::Current;
-                *now = CacheStatus::Current;
-                is_new
-            });
+            self.on_idle();
         }
         tokio::select! {
             biased;
@@ -186,11 +213,39 @@ impl CacheUpdater {
                 }
                 self.apply(found);
             }
+            Some(()) = OptionFuture::from(self.reload_at.map(sleep_until)) => {
+                (self.needs_reload, self.reload_at) = (true, None);
+            }
         }
         Ok(())
     }
 
+    fn reload(&mut self) {
+        (self.needs_reload, self.reload_at, self.unreadable) = (false, None, None);
+        self.watches.clear();
+        self.watched_paths.clear();
+        self.dirty = BTreeMap::from([(self.root.clone(), ALL)]);
+    }
+
+    fn on_idle(&mut self) {
+        let status = match self.unreadable.clone() {
+            Some(error) => CacheStatus::Refused(error.into()),
+            None => CacheStatus::Current,
+        };
+        publish(&self.status, status);
+        if self.unreadable.is_some()
+            || has_admin_secret(&self.client) && !is_administrator(&self.client)
+        {
+            self.reload_at
+                .get_or_insert(Instant::now() + RELOAD_INTERVAL);
+        }
+    }
+
     fn on_event(&mut self, event: WatchedEvent) {
+        if event.kind.is_removal() {
+            self.needs_reload = true;
+            return;
+        }
         let part = match event.kind {
             // If the node is recreated, the parent's child watch adds it again.
             EventKind::NodeDeleted if event.path != self.root => return self.forget(&event.path),
@@ -223,7 +278,7 @@ impl CacheUpdater {
 
     /// Starts reading dirty nodes, with at most one read in flight per node.
     fn read_on(&mut self) {
-        while self.reads.len() < MAX_CONCURRENT_READS {
+        while !self.needs_reload && self.reads.len() < MAX_CONCURRENT_READS {
             let free = self.dirty.keys().find(|path| !self.busy.contains(*path));
             let Some(path) = free.cloned() else {
                 return;
@@ -253,6 +308,10 @@ impl CacheUpdater {
     fn apply(&mut self, found: FetchResult) {
         match found {
             FetchResult::Synced => self.synced = true,
+            FetchResult::Unreadable { path, error } => {
+                self.busy.remove(&path);
+                self.unreadable.get_or_insert(error);
+            }
             FetchResult::Missing { path, watch } => {
                 self.busy.remove(&path);
                 self.forget(&path);
@@ -314,6 +373,9 @@ async fn read(
                     let watch = Some(watch);
                     return Ok(FetchResult::Missing { path, watch });
                 }
+            }
+            Err(error) if !is_root && is_hidden(&error) && has_admin_secret(&client) => {
+                return Ok(FetchResult::Unreadable { path, error });
             }
             Err(error) if error.is_no_node() || !is_root && is_hidden(&error) => {
                 tracing::debug!("not in the copy: {error}");
