@@ -1,38 +1,56 @@
 //! Loads and caches the nodes that a template reads.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::future::poll_fn;
+use std::future::{pending, poll_fn};
 use std::pin::pin;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::task::{Context, Poll, Waker};
+use std::time::Duration;
 
 use anyhow::Context as _;
 use tokio::runtime::Handle;
+use tokio::time::sleep;
 use zooid_client::{Client, ErrorCode};
-use zooid_recipes::{Changes, Node, TreeCache};
+use zooid_recipes::{CacheStatus, Changes, Node, TreeCache};
+
+const REFUSAL_POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// A path and a depth: 0 for the node alone, 1 to include its children.
 type CacheKey = (String, usize);
 
 /// The watched caches of one template.
 #[derive(Debug, Default)]
-pub(crate) struct Caches(BTreeMap<CacheKey, (TreeCache, Changes)>);
+pub(crate) struct Caches {
+    by_key: BTreeMap<CacheKey, (TreeCache, Changes)>,
+    refused: Option<TreeCache>,
+}
 
 impl Caches {
+    /// Waits for a change, or until the cache that has failed the last pass is readable, which need not change a node.
     pub(crate) async fn changed(&mut self) {
+        let refused = self.refused.clone();
+        let mut is_readable = pin!(async {
+            let Some(cache) = refused else {
+                return pending().await;
+            };
+            while cache.freshness() != CacheStatus::Current {
+                sleep(REFUSAL_POLL_INTERVAL).await;
+            }
+        });
         poll_fn(|context| {
-            let mut caches = self.0.values_mut();
+            let mut caches = self.by_key.values_mut();
             match caches.any(|(_, changes)| pin!(changes.next()).poll(context).is_ready()) {
                 true => Poll::Ready(()),
-                false => Poll::Pending,
+                false => is_readable.as_mut().poll(context),
             }
         })
         .await;
     }
 
     pub(crate) fn discard_changes(&mut self) {
+        self.refused = None;
         let context = &mut Context::from_waker(Waker::noop());
-        for (_, changes) in self.0.values_mut() {
+        for (_, changes) in self.by_key.values_mut() {
             while let Poll::Ready(Some(_)) = pin!(changes.next()).poll(context) {}
         }
     }
@@ -78,7 +96,7 @@ impl RenderPass {
     /// Returns the caches. After a complete pass, those that the template no longer uses are dropped.
     pub(crate) fn take_caches(&mut self) -> Caches {
         if !self.has_loaded {
-            self.caches.0.retain(|key, _| self.used.contains(key));
+            self.caches.by_key.retain(|key, _| self.used.contains(key));
         }
         std::mem::take(&mut self.caches)
     }
@@ -108,7 +126,7 @@ impl RenderPass {
     /// Returns a node from the cache of its parent, if this pass has listed the parent. That saves a round trip.
     fn listed(&self, path: &str) -> Option<Arc<Node>> {
         let parent = (zooid_proto::path::parent(path)?.to_owned(), 1);
-        let (cache, _) = self.caches.0.get(self.used.get(&parent)?)?;
+        let (cache, _) = self.caches.by_key.get(self.used.get(&parent)?)?;
         cache.get(path)
     }
 
@@ -118,7 +136,7 @@ impl RenderPass {
         if self.failure.is_none() {
             self.failure = self.wait_until_loaded(&key).err();
         }
-        let (cache, _) = self.caches.0.get(&key)?;
+        let (cache, _) = self.caches.by_key.get(&key)?;
         let Some(node) = cache.get(path) else {
             self.missing.insert(path.to_owned());
             return None;
@@ -131,13 +149,15 @@ impl RenderPass {
         zooid_proto::path::validate(path).with_context(|| format!("{path:?}"))?;
         // A cache stays after a rejected read, so that it reports a corrected ACL. It is checked on every pass,
         // because an unreadable node must not look like a missing one.
-        let (cache, _) = self.caches.0.entry(key.clone()).or_insert_with(|| {
+        let (cache, _) = self.caches.by_key.entry(key.clone()).or_insert_with(|| {
             self.has_loaded = true;
             let cache = TreeCache::to_depth(&self.client, path, *depth);
             let changes = cache.changes();
             (cache, changes)
         });
-        Ok(self.runtime.block_on(cache.loaded())?)
+        let loaded = self.runtime.block_on(cache.loaded());
+        self.caches.refused = loaded.is_err().then(|| cache.clone());
+        Ok(loaded?)
     }
 
     /// A cache omits the children that the client may not read. It may also just lag, so each one is checked.
