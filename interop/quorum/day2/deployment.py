@@ -16,7 +16,7 @@ from typing import Any
 from harness import network, wire
 from harness.expect import DEADLINE_S, eventually, require, same
 from harness.process import Process
-from harness.server import ZOOID, Settings
+from harness.server import ZOOID, Settings, installed_library, java_command
 
 from .writer import Writer
 
@@ -81,6 +81,9 @@ class Host(Process):
         self.deployment.restarts += self.starts > 0
         self.starts += 1
         self.launch([*self.prefix, *(command or [ZOOID, "serve", "--config", CONFIG])], env=self.env)
+
+    def start_java(self) -> None:
+        self.start([*java_command(installed_library("j"), [], "org.apache.zookeeper.server.quorum.QuorumPeerMain"), CONFIG])
 
     def zooid(self, *args: object, check: bool = True, input: str | None = None) -> Result:
         """Runs a command on this host, which has no context."""

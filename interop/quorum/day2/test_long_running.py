@@ -1,11 +1,15 @@
 """Long-running commands outlast a refusal that clears by itself, and end with the cause of any other."""
 
+import json
 import os
+import socket
+import struct
+from pathlib import Path
 
 import pytest
+from kazoo.security import make_digest_acl
 
 from harness.expect import DEADLINE_S, eventually
-from harness.server import installed_library, java_command
 
 from .deployment import CONFIG
 
@@ -33,6 +37,24 @@ def render(d, *options):
     return command
 
 
+def register(client, service, is_private):
+    acl = [make_digest_acl("app", "secret", all=True)] if is_private else None
+    client.ensure_path("/services")
+    instance = json.dumps({"name": service, "id": "one", "address": "192.0.2.1", "port": 80})
+    transaction = client.transaction()
+    transaction.create(f"/services/{service}", acl=acl)
+    transaction.create(f"/services/{service}/one", instance.encode(), acl=acl)
+    assert transaction.commit()[0] == f"/services/{service}"
+
+
+def resolve(service):
+    name = b"".join(bytes([len(label)]) + label.encode() for label in (service, "example", "org", ""))
+    with socket.socket(type=socket.SOCK_DGRAM) as udp:
+        udp.settimeout(DEADLINE_S)
+        udp.sendto(struct.pack(">6H", 1, 0, 1, 0, 0, 0) + name + struct.pack(">2H", 1, 1), ("127.0.0.1", 5353))
+        return {0: "NOERROR", 2: "SERVFAIL", 3: "NXDOMAIN"}[udp.recv(512)[3] & 15]
+
+
 def test_a_revocation_ends_them_with_its_cause(deploy):
     d = deploy(members=1)
     d.zooid("admin", "create", "jobs")
@@ -45,6 +67,8 @@ def test_a_revocation_ends_them_with_its_cause(deploy):
     eventually(lambda: client.exists("/group") and client.get_children("/group") and client.get_children("/lock")[1:], "all run")
     commands.append(d.spawn("members", "--watch", "/group", *login))
     assert commands[-1].stdout.readline().startswith("+ ")
+    commands.append(d.spawn("watch", "/app", *login))
+    assert commands[-1].stdout.readline() == "present /app\n"
     holder = d.spawn("lock", *login, "/held", "--", "sh", "-c", "echo held >&2; exec cat")
     wait_for_message(holder, "held")
     d.zooid("admin", "rm", "jobs")
@@ -71,7 +95,7 @@ def test_an_administrator_waits_instead_of_moving_to_a_java_member(deploy):
     java.stop()
     d.wait_ready()
     command = render(d, *servers, "--session-timeout", "6s")
-    java.start(java_command(installed_library("j"), [], "org.apache.zookeeper.server.quorum.QuorumPeerMain") + [CONFIG])
+    java.start_java()
     d.wait_ready()
     assert {d.zooid("get", "/app", *servers).stdout.strip() for _ in range(10)} == {"old"}
     used.stop()
@@ -83,3 +107,80 @@ def test_an_administrator_waits_instead_of_moving_to_a_java_member(deploy):
     other.zooid("set", "/app", "new", "-c", CONFIG)
     used.start()
     eventually(lambda: (d.folder / "rendered").read_text() == "new", "the file follows")
+
+
+@pytest.mark.java
+def test_an_administrator_that_started_on_java_moves_to_zooid_and_stays(deploy):
+    d = deploy()
+    java, used, other = d.running()
+    java.stop()
+    java.start_java()
+    d.wait_ready()
+    used.stop()
+    d.wait_ready()
+    client = d.kazoo([other], auth_data=[("digest", "app:secret")])
+    register(client, "first", is_private=True)
+    servers = ["--server", f"{java.address},{used.address}", "--admin-file", d.dir / "admin.token"]
+    dns = d.spawn("dns", "--zone", "example.org", "--keep", "1s", *servers)
+    wait_for_message(dns, "cannot read the services")
+    assert resolve("first") == "SERVFAIL"
+    used.start()
+    eventually(lambda: resolve("first") == "NOERROR", "it has moved by itself")
+    used.stop()
+    wait_for_message(dns, "too stale")
+    register(client, "second", is_private=True)
+    assert resolve("second") == "SERVFAIL"
+    used.start()
+    eventually(lambda: resolve("second") == "NOERROR", "it has returned")
+
+
+@pytest.mark.java
+def test_an_administrator_whose_only_server_becomes_java_reports_what_it_cannot_read(deploy):
+    d = deploy()
+    used, other = d.followers()
+    client = d.kazoo([other], auth_data=[("digest", "app:secret")])
+    register(client, "private", is_private=True)
+    servers = ["--server", used.address, "--admin-file", d.dir / "admin.token"]
+    dns = d.spawn("dns", "--zone", "example.org", *servers)
+    wait_for_message(dns, "services loaded")
+    command = render(d, *servers)
+    watch = d.spawn("watch", "/late", *servers)
+    d.spawn("register", "/group", "--session-timeout", "40s", *servers)
+    [member] = eventually(lambda: client.exists("/group") and client.get_children("/group"), "it is registered")
+    registration = client.exists(f"/group/{member}")
+    used.stop()
+    used.start_java()
+    wait_for_message(dns, "cannot read the services")
+    wait_for_message(command, "cannot update the cached nodes")
+    register(client, "public", is_private=False)
+    eventually(lambda: resolve("public") == "NOERROR", "readable services still follow")
+    assert resolve("private") == "NOERROR"
+    # Java sends no event for these.
+    wait_for_message(watch, "ACLs apply")
+    client.create("/late", acl=[make_digest_acl("app", "secret", all=True)])
+    other.zooid("set", "/app", "new", "-c", CONFIG)
+    wait_for_message(watch, "/late")
+    used.stop()
+    used.start()
+    wait_for_message(dns, "up to date again")
+    eventually(lambda: (d.folder / "rendered").read_text() == "new", "the file follows")
+    assert watch.stdout.readline() == "created /late\n"
+    assert client.exists(f"/group/{member}") == registration
+
+
+def test_a_template_follows_when_an_unchanged_node_is_readable_again(deploy):
+    d = deploy(members=1)
+    client = d.kazoo()
+    client.create("/a", b"1")
+    client.create("/b", b"1")
+    (d.folder / "template").write_text('{{ get("/a") }}{{ get("/b") }}')
+    host, rendered = d.hosts[1], Path(d.hosts[1].folder, "rendered")
+    command = d.spawn("config", "render", d.folder / "template", "-o", "rendered", "--server", host.address, on=host)
+    eventually(rendered.exists, "the file is rendered")
+    d.zooid("cli", "setAcl", "/b", PRIVATE)
+    d.zooid("session", "close", f"ip:{host.ip}")
+    wait_for_message(command, "cannot update the cached nodes")
+    client.set("/a", b"2")
+    wait_for_message(command, "is unchanged")
+    d.zooid("cli", "setAcl", "/b", "world:anyone:r")
+    eventually(lambda: rendered.read_text() == "21", "the file follows")

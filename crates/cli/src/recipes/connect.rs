@@ -117,6 +117,7 @@ pub(super) fn run(
     work: impl AsyncFnOnce(&Client, &mut Signals) -> anyhow::Result<Termination>,
 ) -> anyhow::Result<Termination> {
     let connection = server.resolve()?;
+    log_background_tasks();
     block_on(async {
         let signals = &mut Signals::new(lifetime == CommandLifetime::Daemon)?;
         let client = connect(&connection, lifetime, signals).await?;
@@ -142,7 +143,7 @@ pub(super) fn run(
 }
 
 /// Lets the tasks behind a registration or a cache say why they wait.
-pub(super) fn log_background_tasks() {
+fn log_background_tasks() {
     let messages = MessagesConfig {
         level: None,
         format: LogFormat::Text,

@@ -139,7 +139,6 @@ impl RegisterArgs {
 
 pub(super) fn register(args: &RegisterArgs) -> anyhow::Result<Termination> {
     // A background task maintains the registration, and logs why it is absent.
-    connect::log_background_tasks();
     connect::run(
         &args.server,
         CommandLifetime::Daemon,

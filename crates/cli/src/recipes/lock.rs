@@ -259,7 +259,6 @@ fn once(
     let CommonLockArgs { server, list, .. } = request.common;
     let until = wait_limit.until();
     let lifetime = until.map_or(CommandLifetime::OneShot, CommandLifetime::Until);
-    connect::log_background_tasks();
     connect::run(server, lifetime, async |client, signals| {
         if *list {
             return request.show(client, signals).await;

@@ -88,7 +88,6 @@ pub(super) fn run(args: &ConfigArgs) -> anyhow::Result<Termination> {
     let command = args.exec.words();
     let follows = (args.output.is_some() || command.is_some()) && !args.once;
     let lifetime = if follows {
-        connect::log_background_tasks();
         CommandLifetime::Daemon
     } else {
         CommandLifetime::OneShot

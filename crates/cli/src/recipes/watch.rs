@@ -4,8 +4,9 @@ use std::collections::HashMap;
 
 use clap::Args;
 use serde::Serialize;
+use zooid_client::internal::final_error;
 use zooid_model::id::HexId;
-use zooid_recipes::{Change, TreeCache};
+use zooid_recipes::{CacheStatus, Change, TreeCache};
 use zooid_subtree::display::json_line;
 
 use super::child::{ChildCommand, Termination};
@@ -81,12 +82,15 @@ pub(super) fn run(args: &WatchArgs) -> anyhow::Result<Termination> {
                         each_time(work, signals).await?;
                     }
                     None if !super::write_stdout(line(&change, event, args.json).as_bytes())? => {
-                        break;
+                        return Ok(Termination::Exited(0));
                     }
                     None => {}
                 }
             }
-            Ok(Termination::Exited(0))
+            if let CacheStatus::Refused(error) = cache.freshness() {
+                return Err(error.into());
+            }
+            Err(signals.interruptible(final_error(client)).await?.into())
         },
     )
 }
