@@ -3,13 +3,16 @@
 //! The state below `/zooid` decides which nodes a link overwrites and deletes, and it does so with its own permissions.
 
 use anyhow::{Context as _, bail};
-use zooid_client::internal::has_admin_secret;
-use zooid_client::{Acl, Client, CreateMode, ErrorCode, acl};
+use zooid_client::internal::is_administrator;
+use zooid_client::{Acl, Client, CreateMode, ErrorCode, acl, perms};
 use zooid_model::link::LOCK;
 use zooid_proto::reserved::{ID, LINKS, ROOT};
 
 use crate::location::SOURCE;
 use crate::session::{MODIFY, create_link_node, link_path};
+
+/// The prefix of the temporary node that reveals a session's identities.
+const PROBE: &str = "probe-";
 
 /// The identities, besides those of the link, that may modify its state.
 #[derive(Debug, Clone, Default)]
@@ -30,8 +33,8 @@ impl TrustedIdentities {
     pub async fn prepare(&self, client: &Client, name: &str) -> anyhow::Result<String> {
         let node = create_link_node(client, name).await?;
         self.check(client, name).await?;
-        if has_admin_secret(client) {
-            restrict_to_administrators(client, &node).await?;
+        if is_administrator(client) && own_identities(client, &node).await?.is_none() {
+            self.restrict(client, &node).await?;
         }
         Ok(node)
     }
@@ -73,46 +76,38 @@ impl TrustedIdentities {
         }
         Ok(())
     }
-}
 
-/// Makes the world-writable state of an administrator's link read-only. No ACL entry can name an administrator, but
-/// others could borrow its permissions. The parents stay as they are, because other links share them.
-async fn restrict_to_administrators(client: &Client, node: &str) -> anyhow::Result<()> {
-    let is_open = async |path: &str| anyhow::Ok(client.get_acl(path).await?.0 == acl::open());
-    if !is_open(node).await? {
-        return Ok(());
-    }
-    // On a server that ignores the secret, the link would lock itself out.
-    let probe = client
-        .create(
-            &format!("{node}/probe-"),
-            b"",
-            &acl::read(),
-            CreateMode::EphemeralSequential,
-        )
-        .await?;
-    let bypass = client.set(&probe, b"", None).await;
-    client.delete(&probe, None).await?;
-    match bypass {
-        Err(error) if error.code() == Some(ErrorCode::NoAuth) => return Ok(()),
-        result => result?,
-    };
-    // The link's node comes last, so that an interrupted attempt is repeated.
-    let children = client
-        .get_children(node)
-        .await?
-        .0
-        .into_iter()
-        .filter(|name| !name.starts_with("probe-"));
-    for path in children
-        .map(|name| format!("{node}/{name}"))
-        .chain([node.to_owned()])
-    {
-        if is_open(&path).await? {
-            client.set_acl(&path, &acl::read(), None).await?;
+    /// Lets only administrators and the trusted identities modify the state at `node`. No ACL entry can name an
+    /// administrator, but others could borrow its permissions. The parents stay, because other links share them.
+    async fn restrict(&self, client: &Client, node: &str) -> anyhow::Result<()> {
+        let mut list = acl::read().to_vec();
+        for id in &self.trust {
+            let (scheme, name) = id.split_once(':').unwrap_or((id, ""));
+            list.push(Acl::new(perms::ALL, scheme, name));
         }
+        let set = async |path: &str| {
+            let update = async {
+                if client.get_acl(path).await?.0 != list {
+                    client.set_acl(path, &list, None).await?;
+                }
+                Ok::<_, zooid_client::Error>(())
+            };
+            match update.await {
+                Err(error) if error.is_no_node() => Ok(()),
+                result => result.with_context(|| {
+                    format!("cannot restrict {path} to administrators and --trust")
+                }),
+            }
+        };
+        // The parent comes first, so that no other client can add a child after the listing.
+        set(node).await?;
+        for name in client.get_children(node).await?.0 {
+            if !name.starts_with(PROBE) {
+                set(&format!("{node}/{name}")).await?;
+            }
+        }
+        Ok(())
     }
-    Ok(())
 }
 
 fn identity(entry: &Acl<'_>) -> String {
@@ -125,7 +120,7 @@ fn identity(entry: &Acl<'_>) -> String {
 /// and anyone can log in under any digest user name.
 async fn own_identities(client: &Client, parent: &str) -> anyhow::Result<Option<Vec<String>>> {
     let session = client.credentials().id;
-    let probe = format!("{parent}/probe-{session:x}");
+    let probe = format!("{parent}/{PROBE}{session:x}");
     let creator = acl::creator();
     let created = client.create(&probe, b"", &creator, CreateMode::Ephemeral);
     match created.await {

@@ -82,6 +82,7 @@ impl ReplicationArgs {
 #[command(about = None, long_about = None)]
 pub struct TrustArgs {
     /// Accept link state below /zooid that this identity can modify, such as another link's (sasl:west). Repeatable.
+    /// An administrator's link also lets it modify the link's own state.
     #[arg(long, value_name = "SCHEME:ID")]
     trust: Vec<String>,
 }

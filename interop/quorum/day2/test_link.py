@@ -48,7 +48,8 @@ def test_switchover_and_back_with_contexts(deploy):
     standby.kill()
 
 
-def test_an_administrators_link_protects_its_state(deploy):
+@pytest.mark.java
+def test_an_administrators_link_protects_its_state_and_can_return_to_java(deploy):
     d = deploy(members=1, spares=1)
     target = d.hosts[2]
     d.zooid("init", target.name, "--name", "standby", "--config-dir", CONF, "--data-dir", DATA)
@@ -58,11 +59,32 @@ def test_an_administrators_link_protects_its_state(deploy):
     anonymous = d.kazoo([target])
     # As release 0.1.1 has left it.
     anonymous.ensure_path("/zooid/links/copy/lock")
+    d.zooid("cli", "--context", "standby", "setAcl", "/zooid/links/copy", "ip:192.0.2.1:cdrwa,world:anyone:r")
     d.zooid("create", "/app")
-    d.spawn("link", "run", "--name", "copy", "--map", "/app", "--from-context", "ensemble", "--context", "standby")
+    run = ["link", "run", "--name", "copy", "--map", "/app", "--from-context", "ensemble", "--context", "standby"]
+    link = d.spawn(*run)
     eventually(lambda: anonymous.exists("/app") and anonymous.exists("/zooid/links/copy/source"), "the link runs")
     for path in "copy", "copy/lock", "copy/source":
         assert [entry.acl_list for entry in anonymous.get_acls(f"/zooid/links/{path}")[0]] == [["READ"]], path
     anonymous.create("/zooid/links/another")
     anonymous.stop()
+
+    def plan():
+        return d.zooid("migrate", "plan", "--to", "java", "--context", "standby", check=False)
+
+    blocked = plan()
+    assert blocked.returncode and "--trust" in blocked.stdout
+    link.terminate()
+    link.wait(DEADLINE_S)
+    link = d.spawn(*run, "--trust", "world:anyone")
+    d.zooid("create", "/app/before")
+    eventually(lambda: "before" in d.zooid("ls", "/app", "--context", "standby").stdout, "the link runs again")
+    assert "--trust" not in plan().stdout
+    target.stop()
+    target.start_java()
+    target.wait_ready()
+    d.zooid("create", "/app/after")
+    eventually(lambda: "after" in d.zooid("ls", "/app", "--context", "standby").stdout, "the link continues on Java")
+    d.zooid("link", "promote", "--name", "copy", "--force", "--context", "standby")
+    assert link.wait(DEADLINE_S) == 0
     target.kill()

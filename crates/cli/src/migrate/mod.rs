@@ -256,7 +256,9 @@ async fn inspect(
     let sources = common.sources();
     inspection.settings = sources.clone().map(migrate::check_settings);
     let mut settings = SettingsComparison::default();
-    if common.target() == Target::Zooid {
+    if common.target() == Target::Java {
+        inspection.survey_links(prober, &connection.auth).await;
+    } else {
         let (ensemble, accepted) = (&inspection.ensemble, &survey.accept_setting);
         settings = compare_settings(prober, ensemble, sources.as_ref(), accepted).await;
         let limits = AclScanOptions {

@@ -14,7 +14,7 @@ const CONTAINER_OWNER: i64 = i64::MIN;
 const EXTENDED_TYPE_MARKER: i64 = 0xff;
 /// Requests per node: its ACL and its children.
 const READS_PER_NODE: u32 = 2;
-const CLOSE_TIMEOUT: Duration = Duration::from_secs(5);
+pub(super) const CLOSE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The limits and credentials of a survey.
 #[derive(Clone)]
@@ -57,7 +57,7 @@ pub(super) async fn survey(
     on_progress: &mut dyn FnMut(&AclScanReport),
 ) -> (AclScanReport, Result<bool, String>) {
     let mut survey = AclScanReport::default();
-    let client = match connect(address, limits, security).await {
+    let client = match connect(address, &limits.auth, security).await {
         Ok(client) => client,
         Err(error) => {
             survey.error = Some(error.clone());
@@ -78,9 +78,9 @@ pub(super) async fn survey(
     (survey, has_closed_node)
 }
 
-async fn connect(
+pub(super) async fn connect(
     address: &str,
-    limits: &AclScanOptions,
+    auth: &[(String, Vec<u8>)],
     security: &Security,
 ) -> Result<Client, String> {
     let options = Options {
@@ -89,7 +89,7 @@ async fn connect(
     };
     let client = Client::connect_secure(address, options, security).await;
     let client = client.map_err(|error| error.to_string())?;
-    for (scheme, credentials) in &limits.auth {
+    for (scheme, credentials) in auth {
         let added = client.add_auth(scheme, credentials).await;
         added.map_err(|error| format!("--auth {scheme}:…: {error}"))?;
     }

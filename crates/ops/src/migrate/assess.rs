@@ -57,6 +57,7 @@ pub fn assess(inspection: &Inspection, to: Target) -> Vec<Finding> {
         memory(ensemble, &mut findings);
     } else {
         findings.extend(super::access::to_java(ensemble));
+        findings.extend(inspection.links.clone());
         findings.push(Finding::new(
             Level::Note,
             "Java",
@@ -305,6 +306,7 @@ mod tests {
             ensemble: zooid_health::testing::ensemble(),
             acls: Some(AclScanReport::default()),
             has_closed_node: None,
+            links: Vec::new(),
             settings: Some(Vec::new()),
         }
     }

@@ -1,7 +1,7 @@
 //! Collects the facts that a migration depends on.
 
-use zooid_health::Survey;
 use zooid_health::internal::EnsembleView;
+use zooid_health::{Finding, Survey};
 use zooid_probe::internal::resample;
 use zooid_probe::{ProbeDepth, Prober};
 
@@ -20,6 +20,8 @@ pub struct Inspection {
     pub has_closed_node: Option<Result<bool, String>>,
     /// The issues in a member's configuration, or `None` if no file was given.
     pub settings: Option<Vec<SettingIssue>>,
+    /// What a return to Java would do to the links into this ensemble.
+    pub links: Vec<Finding>,
 }
 
 impl Inspection {
@@ -36,7 +38,16 @@ impl Inspection {
             acls: None,
             has_closed_node: None,
             settings: None,
+            links: Vec::new(),
         })
+    }
+
+    /// Checks the links into this ensemble for a return to Java, if a member still runs Zooid.
+    pub async fn survey_links(&mut self, prober: &Prober, auth: &[(String, Vec<u8>)]) {
+        let zooid = self.ensemble.serving().filter(|(_, it)| it.kind.is_zooid());
+        if let Some((member, _)) = zooid.min_by_key(|(_, it)| it.is_leader()) {
+            self.links = super::links::to_java(&member.address, auth, prober.security()).await;
+        }
     }
 
     /// Reads ACLs and checks for `/zooid/closed`, through the least loaded member.

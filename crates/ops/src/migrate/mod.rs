@@ -13,6 +13,7 @@ pub(crate) mod health;
 pub(crate) mod inspection;
 mod java_server;
 mod limits;
+mod links;
 pub(crate) mod plan;
 mod releases;
 mod settings;
