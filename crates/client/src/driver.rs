@@ -136,6 +136,8 @@ pub(crate) struct Driver {
     server: Option<SocketAddr>,
     /// When the session was established on the current connection.
     attached: Option<Instant>,
+    /// The moves to a Zooid member since the session last had the administrator's rights.
+    failed_moves: u32,
 }
 
 struct Host {
@@ -222,6 +224,7 @@ impl Driver {
             first: Some(wires.first),
             server: None,
             attached: None,
+            failed_moves: 0,
         }
     }
 
@@ -327,6 +330,7 @@ impl Driver {
     }
 
     fn record_failure(&mut self, failure: ConnectFailure) {
+        self.session.rights.omits_secret = false;
         let host = &mut self.hosts[self.host];
         let reason = format!("{}: {}", host.name, failure.reason);
         if self.status.borrow().last_error.as_ref() != Some(&reason) {
@@ -394,14 +398,11 @@ impl Driver {
         let mut broken = None;
         self.attached = None;
         let hosts = self.hosts.iter().map(|host| host.name.clone()).collect();
-        let mut search = Box::pin(wait_for_zooid(hosts, self.tls.clone()));
-        let mut is_found = false;
+        let mut search = Box::pin(wait_for_zooid(hosts, self.tls.clone(), self.failed_moves));
+        let mut found = None;
         loop {
-            // Between requests, so that none fails.
-            if is_found && self.session.outstanding() == 0 {
-                tracing::info!("a Zooid member serves, reconnecting as the administrator");
-                self.session.rights.are_optional = false;
-                self.session.disconnected(IGNORES_SECRET);
+            if let Some((host, address)) = found.filter(|_| self.session.is_idle()) {
+                return self.move_to(host, address, stream);
             }
             if let Some(reason) = self.dispatch_output() {
                 if self
@@ -410,6 +411,8 @@ impl Driver {
                 {
                     self.failures = 0;
                     self.addresses.clear();
+                } else if reason == IGNORES_SECRET && self.session.rights.omits_secret {
+                    self.addresses.splice(..0, self.server);
                 } else if !self.is_finished() {
                     let failure = ConnectFailure {
                         address: self.server,
@@ -437,13 +440,13 @@ impl Driver {
             let searches = self.session.rights.are_missing()
                 && self.attached.is_some()
                 && self.dial.is_none()
-                && !is_found;
+                && found.is_none();
             // Biased polling keeps simulations deterministic. A server can send continuously, so
             // each read also checks commands and timers to avoid starving them.
             tokio::select! {
                 biased;
                 Some(id) = self.forget.recv() => self.forget(id),
-                () = &mut search, if searches => is_found = true,
+                server = &mut search, if searches => found = Some(server),
                 result = stream.receive(&mut received) => match result {
                     Ok(0) => self.session.disconnected(connect_reason::CLOSED),
                     Ok(_) => {
@@ -470,6 +473,17 @@ impl Driver {
                 () = sleep_until(deadline) => self.session.handle_timeout(self.now_ms()),
             }
         }
+    }
+
+    /// Leaves a server that ignores the administrator's secret for one that should accept it.
+    fn move_to(&mut self, host: usize, address: SocketAddr, stream: Stream) {
+        tracing::info!(server = self.hosts[host].name, "moving to a Zooid member");
+        self.session.disconnected(IGNORES_SECRET);
+        let _ = self.dispatch_output();
+        stream.end();
+        (self.host, self.addresses, self.failures) = (host, vec![address], 0);
+        self.hosts[host].failures.clear();
+        self.failed_moves += 1;
     }
 
     /// Takes commands that are already queued, so that they share one write.
@@ -613,6 +627,9 @@ impl Driver {
         });
         if state.is_connected() {
             self.attached = Some(Instant::now());
+            if self.session.rights.are_held {
+                self.failed_moves = 0;
+            }
             if self.first.is_none() && self.failures >= REPORTED_ROUND * self.hosts.len() {
                 tracing::info!(server = self.hosts[self.host].name, "reconnected");
             }

@@ -22,8 +22,9 @@ pub(crate) struct AdminRights {
     pub(crate) are_held: bool,
     /// Whether a connection without the rights is acceptable.
     pub(crate) are_optional: bool,
-    /// Set if a server has rejected `whoAmI`, which closes the connection. It is too old, or requires a login first.
-    is_unverifiable: bool,
+    /// Set for a second attempt on a server that closes the connection after `whoAmI`: it is too old, or requires a
+    /// login first.
+    pub(crate) omits_secret: bool,
     /// The handshake response that awaits verification.
     hello: Option<ConnectResponse>,
 }
@@ -31,8 +32,7 @@ pub(crate) struct AdminRights {
 impl AdminRights {
     /// Returns the secret for this connection. Without verification, only omitting it makes the rights certain.
     pub(super) fn presented(&self) -> Option<&AdminSecret> {
-        let is_omitted = self.are_optional && self.is_unverifiable;
-        self.secret.as_ref().filter(|_| !is_omitted)
+        self.secret.as_ref().filter(|_| !self.omits_secret)
     }
 
     pub(crate) fn are_missing(&self) -> bool {
@@ -41,6 +41,11 @@ impl AdminRights {
 }
 
 impl<T> Session<T> {
+    /// Whether a reconnect would fail no request.
+    pub(crate) fn is_idle(&self) -> bool {
+        self.outstanding() == 0 && self.pending_auth.is_empty()
+    }
+
     /// Accepts the handshake response as soon as the rights of the connection are known.
     pub(super) fn verify_rights(&mut self, hello: ConnectResponse, now_ms: u64) {
         if self.rights.presented().is_none() {
@@ -69,7 +74,7 @@ impl<T> Session<T> {
             ErrorCode::SessionClosedRequireSaslAuth,
         ];
         if rejections.iter().any(|it| it.code() == header.err) {
-            self.rights.is_unverifiable = true;
+            self.rights.omits_secret = self.rights.are_optional;
             return Err(IGNORES_SECRET.to_owned());
         }
         let response = WhoAmIResponse::from_bytes(body)
@@ -100,7 +105,7 @@ impl<T> Session<T> {
     /// then read again, and receive either the current state or `NoAuth`.
     fn set_rights(&mut self, are_held: bool) {
         self.rights.are_optional &= !are_held;
-        self.rights.is_unverifiable = false;
+        self.rights.omits_secret = false;
         if std::mem::replace(&mut self.rights.are_held, are_held) != are_held {
             for path in self.watches.paths() {
                 self.remove_watches(WatchKind::Any, &path);

@@ -754,9 +754,9 @@ fn a_server_that_rejects_the_verification_gets_no_secret() {
         ErrorCode::SessionClosedRequireSaslAuth,
     ] {
         let mut session = administrator();
+        session.rights.are_optional = true;
         connect_as(&mut session, Err(error), 0);
         outputs(&mut session);
-        session.rights.are_optional = true;
         session.connected(0);
         assert!(!frames(&mut session)[0].ends_with(&[3; 16]));
         greet(&mut session, 0);

@@ -130,7 +130,8 @@ pub(super) async fn watch(shell: &mut Shell, args: Args) -> ShellResult {
         shell.out.reply(&Reply::from(&event), &line)?;
         shell.out.flush()?;
         if event.kind == EventKind::PersistentWatchRemoved {
-            return Ok(());
+            // With one command, only a change of the session's rights removes the watch.
+            events = shell.client.add_watch(path, mode).await?;
         }
     }
 }
