@@ -124,6 +124,8 @@ def test_an_administrator_that_started_on_java_moves_to_zooid_and_stays(deploy):
     dns = d.spawn("dns", "--zone", "example.org", "--keep", "1s", *servers)
     wait_for_message(dns, "cannot read the services")
     assert resolve("first") == "SERVFAIL"
+    members = d.zooid("members", "--watch", "/services", *servers, check=False)
+    assert members.returncode == 125 and "/services/first" in members.stderr
     used.start()
     eventually(lambda: resolve("first") == "NOERROR", "it has moved by itself")
     used.stop()

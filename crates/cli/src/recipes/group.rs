@@ -15,7 +15,7 @@ use zooid_client::Client;
 use zooid_client::internal::final_error;
 use zooid_model::id::HexId;
 use zooid_recipes::{
-    Discovery, Group, Instance, Member, Membership, NamingConvention, Registration,
+    CacheStatus, Discovery, Group, Instance, Member, Membership, NamingConvention, Registration,
     ServiceHealthCheck,
 };
 use zooid_subtree::display::json_line;
@@ -240,7 +240,11 @@ async fn follow(
 ) -> anyhow::Result<Termination> {
     let mut changes = group.watch();
     let mut before = BTreeSet::new();
-    while let Some(members) = signals.interruptible(changes.next()).await? {
+    let mut next = async || match (changes.next().await, changes.freshness()) {
+        (None, CacheStatus::Refused(error)) => Err(error),
+        (members, _) => Ok(members),
+    };
+    while let Some(members) = signals.interruptible(outlast(None, &mut next)).await?? {
         let now = names(&members);
         let text = match args.json {
             true => json_line(&json(&members)) + "\n",
