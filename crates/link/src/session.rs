@@ -5,7 +5,7 @@ use std::time::{Duration, SystemTime};
 
 use anyhow::{Context as _, bail};
 use tokio::time::sleep;
-use zooid_client::internal::{is_administrator, is_temporary};
+use zooid_client::internal::{has_admin_secret, is_temporary};
 use zooid_client::{Acl, Client, CreateMode, Error, ErrorCode, Options, Security, acl, perms};
 use zooid_model::link::LOCK;
 use zooid_proto::reserved::{ID, LINKS};
@@ -175,7 +175,7 @@ pub async fn create_protected(client: &Client, path: &str, data: &[u8]) -> anyho
                     .map(|it| it.0)
                     .filter(|it| it.starts_with(LINKS));
                 let list = match parent {
-                    Some(parent) if is_administrator(client) => client.get_acl(parent).await?.0,
+                    Some(parent) if has_admin_secret(client) => client.get_acl(parent).await?.0,
                     _ => acl::open().to_vec(),
                 };
                 client.create(prefix, data, &list, mode).await

@@ -16,8 +16,8 @@ use crate::metrics::Metrics;
 use crate::mirror::{SupersededError, Target};
 use crate::options::TargetOptions;
 use crate::session::{
-    RETRY_INTERVAL, connect_with_timeout, ensemble_id, has_temporary_cause, is_transient,
-    link_path, renew_target_session,
+    RETRY_INTERVAL, connect_with_timeout, create_link_node, ensemble_id, has_temporary_cause,
+    is_transient, link_path, renew_target_session,
 };
 use crate::trust::TrustedIdentities;
 
@@ -155,7 +155,9 @@ impl Supervisor {
         is_first: bool,
     ) -> anyhow::Result<Option<(Client, Hold)>> {
         let client = renew_target_session(client, target_id).await?;
-        let node = self.trust.prepare(&client, &self.options.name).await?;
+        // Only the active instance may change the ACLs, so this is less than `prepare`.
+        let node = create_link_node(&client, &self.options.name).await?;
+        self.trust.check(&client, &self.options.name).await?;
         *target_id = ensemble_id(&client).await?;
         let end = format!("{node}/{END}");
         if is_first && client.exists(&end).await?.is_some() {

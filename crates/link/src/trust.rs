@@ -89,6 +89,7 @@ impl TrustedIdentities {
             let update = async {
                 if client.get_acl(path).await?.0 != list {
                     client.set_acl(path, &list, None).await?;
+                    tracing::info!(path, "restricted writes to administrators and --trust");
                 }
                 Ok::<_, zooid_client::Error>(())
             };

@@ -79,6 +79,9 @@ def test_an_administrators_link_protects_its_state_and_can_return_to_java(deploy
     link = d.spawn(*run, "--trust", "world:anyone")
     d.zooid("create", "/app/before")
     eventually(lambda: "before" in d.zooid("ls", "/app", "--context", "standby").stdout, "the link runs again")
+    standby = d.spawn(*run)
+    assert any("waiting as a standby" in line for line in standby.stderr)
+    standby.terminate()
     assert "--trust" not in plan().stdout
     target.stop()
     target.start_java()
