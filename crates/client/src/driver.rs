@@ -16,7 +16,7 @@ use crate::error::{Error, FailedAttempt, NoReplyReason};
 use crate::identify::wait_for_zooid;
 use crate::login::{Login, SaslAuthenticator, SaslStepResult};
 use crate::options::Security;
-use crate::session::administrator::IGNORES_SECRET;
+use crate::session::administrator::{IGNORES_SECRET, RightsNeed};
 use crate::session::{Output, Reply, Session};
 use crate::stream::{Stream, Tls, is_refusal};
 use crate::transport::Dialer;
@@ -37,6 +37,8 @@ const MIN_STABLE_CONNECTION: Duration = Duration::from_secs(1);
 const MIN_CONNECT_TIMEOUT: Duration = Duration::from_millis(100);
 /// After this many failed rounds, an outage is more than an election, and its reasons are logged.
 const REPORTED_ROUND: usize = 7;
+/// The address of a Zooid member may be a load balancer that also leads to Java members.
+const MOVE_RETRIES: u8 = 6;
 
 /// A message from a client handle to the driver.
 pub(crate) enum Command {
@@ -84,6 +86,7 @@ pub(crate) struct SessionStatus {
     /// Identifies the current connection or, while there is none, the next one.
     pub(crate) connection: u64,
     /// Whether the current or last connection has the administrator's rights.
+    #[cfg_attr(not(feature = "internal"), allow(dead_code))]
     pub(crate) is_administrator: bool,
 }
 
@@ -138,6 +141,8 @@ pub(crate) struct Driver {
     attached: Option<Instant>,
     /// The moves to a Zooid member since the session last had the administrator's rights.
     failed_moves: u32,
+    /// The retries that remain during such a move.
+    move_retries: Option<u8>,
 }
 
 struct Host {
@@ -199,7 +204,7 @@ impl Driver {
         if let Some(login) = &security.login {
             session.log_in(login.to_string());
             session.rights.secret.clone_from(&login.administrator);
-            session.rights.are_held = login.was_administrator;
+            session.rights.were_held.clone_from(&login.had_admin_rights);
         }
         Driver {
             session,
@@ -225,6 +230,7 @@ impl Driver {
             server: None,
             attached: None,
             failed_moves: 0,
+            move_retries: None,
         }
     }
 
@@ -305,21 +311,27 @@ impl Driver {
         Some(stream)
     }
 
-    /// Accepts a connection without the administrator's rights after a failed round. A client that has them may
-    /// depend on them, so it waits for as long as any of its servers may grant them.
+    /// Accepts a connection without the administrator's rights, if only that has failed a round or a move.
     fn fall_back_to_java(&mut self) {
-        let rights = &mut self.session.rights;
-        let failures = self.hosts.iter().flat_map(|host| &host.failures);
-        let mut are_java = failures.map(|it| it.reason == IGNORES_SECRET);
-        if !rights.are_optional
-            && are_java.clone().any(|it| it)
-            && (!rights.are_held || are_java.all(|it| it))
-        {
+        let is_move = self.move_retries.take().is_some();
+        let mut failures = self.hosts.iter().flat_map(|host| &host.failures);
+        let is_exhausted =
+            self.failures >= self.hosts.len() && failures.any(|it| it.reason == IGNORES_SECRET);
+        if self.session.rights.need == RightsNeed::Preferred && (is_move || is_exhausted) {
             tracing::warn!(
                 "the reachable servers ignore the administrator's secret, so ACLs apply until a Zooid member serves"
             );
-            (rights.are_optional, self.failures) = (true, 0);
+            (self.session.rights.need, self.failures) = (RightsNeed::Optional, 0);
         }
+    }
+
+    /// Whether to try a server that has ignored the secret again at once.
+    fn retries_address(&mut self) -> bool {
+        let Some(left @ 1..) = &mut self.move_retries else {
+            return self.session.rights.omits_secret;
+        };
+        *left -= 1;
+        true
     }
 
     fn address_failed(&mut self, failure: ConnectFailure) {
@@ -349,9 +361,7 @@ impl Driver {
     /// either the timeout has elapsed or all failures are permanent.
     fn host_failed(&mut self) {
         self.failures += 1;
-        if self.failures >= self.hosts.len() {
-            self.fall_back_to_java();
-        }
+        self.fall_back_to_java();
         if self.failures == REPORTED_ROUND * self.hosts.len() && self.first.is_none() {
             let attempts = self.hosts.iter().flat_map(Host::attempts).collect();
             tracing::warn!(error = %Error::Connect { attempts }, "disconnected, retrying");
@@ -411,7 +421,7 @@ impl Driver {
                 {
                     self.failures = 0;
                     self.addresses.clear();
-                } else if reason == IGNORES_SECRET && self.session.rights.omits_secret {
+                } else if reason == IGNORES_SECRET && self.retries_address() {
                     self.addresses.splice(..0, self.server);
                 } else if !self.is_finished() {
                     let failure = ConnectFailure {
@@ -484,6 +494,8 @@ impl Driver {
         (self.host, self.addresses, self.failures) = (host, vec![address], 0);
         self.hosts[host].failures.clear();
         self.failed_moves += 1;
+        self.move_retries = Some(MOVE_RETRIES);
+        self.session.rights.need = RightsNeed::Preferred;
     }
 
     /// Takes commands that are already queued, so that they share one write.
@@ -628,7 +640,7 @@ impl Driver {
         if state.is_connected() {
             self.attached = Some(Instant::now());
             if self.session.rights.are_held {
-                self.failed_moves = 0;
+                (self.failed_moves, self.move_retries) = (0, None);
             }
             if self.first.is_none() && self.failures >= REPORTED_ROUND * self.hosts.len() {
                 tracing::info!(server = self.hosts[self.host].name, "reconnected");

@@ -1,8 +1,9 @@
 //! Items for Zooid's own crates. They are not offered to other programs, and any release may change them.
 
+use std::sync::Arc;
 use std::time::Duration;
 
-use crate::{Client, Error, ErrorCode, NoReplyReason};
+use crate::{Client, Error, ErrorCode, NoReplyReason, Security};
 
 const RENEWAL_INTERVAL: Duration = Duration::from_secs(1);
 
@@ -55,4 +56,12 @@ pub fn has_admin_secret(client: &Client) -> bool {
 /// Whether the server of the current or last connection has accepted the administrator's secret.
 pub fn is_administrator(client: &Client) -> bool {
     client.is_administrator()
+}
+
+/// Makes an administrator's client wait for a Zooid member if it has lost its rights and is then denied a request. The
+/// whole session waits, so this suits only a command that has a single task.
+pub fn wait_for_lost_rights(security: &mut Security) {
+    if let Some(login) = &mut security.login {
+        login.had_admin_rights = Some(Arc::default());
+    }
 }

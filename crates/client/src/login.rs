@@ -2,6 +2,7 @@
 
 use std::fmt;
 use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
 
 use tokio::task::{JoinHandle, spawn_blocking};
 use zooid_proto::Secret;
@@ -22,8 +23,8 @@ pub struct Login {
     begin: Option<Arc<InitiatorFactory>>,
     /// It is here because the released `Security` cannot gain a field.
     pub(crate) administrator: Option<AdminSecret>,
-    /// Whether the session replaces one that had the administrator's rights.
-    pub(crate) was_administrator: bool,
+    /// Shared by the successive sessions of a client that waits for lost rights.
+    pub(crate) had_admin_rights: Option<Arc<AtomicBool>>,
 }
 
 impl Login {
@@ -40,7 +41,7 @@ impl Login {
             description: who.into(),
             begin: Some(Arc::new(begin)),
             administrator: None,
-            was_administrator: false,
+            had_admin_rights: None,
         }
     }
 
@@ -49,7 +50,7 @@ impl Login {
             description: "administrator".into(),
             begin: None,
             administrator: None,
-            was_administrator: false,
+            had_admin_rights: None,
         }
     }
 

@@ -757,7 +757,13 @@ impl<T> Session<T> {
     fn on_reply(&mut self, header: ReplyHeader, body: Bytes, now_ms: u64) -> Result<(), String> {
         match self.pending.front() {
             Some(pending) if pending.xid == header.xid => {
-                if pending.op == OpCode::Multi.code() && has_moved(&body) {
+                if self.phase == Phase::Established {
+                    self.rights.check_reply(pending.op, header.err, &body)?;
+                }
+                // For other writes, the server closes the connection. It would reject every multi until the next handshake.
+                if pending.op == OpCode::Multi.code()
+                    && multi_fails_with(&body, ErrorCode::SessionMoved)
+                {
                     return Err("the session has moved to another server".into());
                 }
             }
@@ -881,15 +887,12 @@ fn watch_change(request: &Request<'_>, watcher: Option<WatcherId>) -> Option<Wat
     }
 }
 
-/// Returns `true` if a multi failed with `SessionMoved`, because an abandoned handshake reached
-/// another server late.
-///
-/// For other writes, the server closes the connection. For a multi it does not, and would reject
-/// every multi until the next handshake.
-fn has_moved(body: &[u8]) -> bool {
-    // The first result header holds the type (-1 for an error), the `done` flag and the code.
-    let code = body.strip_prefix(&[0xff, 0xff, 0xff, 0xff, 0]);
-    code.is_some_and(|code| code.starts_with(&ErrorCode::SessionMoved.code().to_be_bytes()))
+/// Returns `true` if a multi's reply reports `code` for one of its operations.
+fn multi_fails_with(body: &[u8], code: ErrorCode) -> bool {
+    // Each result of a failed multi holds the type -1, the `done` flag and the code twice.
+    let results = body.chunks(13);
+    let mut codes = results.map_while(|it| it.strip_prefix(&[0xff, 0xff, 0xff, 0xff, 0]));
+    codes.any(|it| it.starts_with(&code.code().to_be_bytes()))
 }
 
 fn watch_kind(kind: i32) -> Option<WatchKind> {

@@ -88,29 +88,42 @@ def test_the_wait_of_a_lock_includes_its_first_connection(deploy):
 
 
 @pytest.mark.java
-def test_an_administrator_waits_instead_of_moving_to_a_java_member(deploy):
+def test_an_administrator_waits_for_a_zooid_member_only_if_java_denies_it(deploy):
     d = deploy()
-    java, used, other = d.running()
+    (java, used), other = d.followers(), d.leader()
     servers = ["--server", f"{java.address},{used.address}", "--admin-file", d.dir / "admin.token"]
     java.stop()
     d.wait_ready()
     command = render(d, *servers, "--session-timeout", "6s")
+    client = d.kazoo([other])
+    d.spawn("register", "/open", *servers, "--session-timeout", "6s")
+    [member] = eventually(lambda: client.exists("/open") and client.get_children("/open"), "it is registered")
+    registration = client.exists(f"/open/{member}")
+    holder = d.spawn("lock", "--server", other.address, *servers[2:], "/app/lock", "--", "sh", "-c", "echo held >&2; cat")
+    wait_for_message(holder, "held")
+    waiter = d.spawn("lock", *servers, "--session-timeout", "6s", "/app/lock", "true")
+    eventually(lambda: client.get_children("/app/lock")[1:], "it waits")
+    d.zooid("cli", "setAcl", "/app/lock", PRIVATE)
     java.start_java()
     d.wait_ready()
     assert {d.zooid("get", "/app", *servers).stdout.strip() for _ in range(10)} == {"old"}
     used.stop()
     d.wait_ready()
-    wait_for_message(command, "ignores the administrator's secret")
-    wait_for_message(command, "cannot replace the expired session")
+    wait_for_message(command, "waiting for a Zooid member")
+    # Its session has expired.
+    wait_for_message(waiter, "trying again")
+    assert client.exists(f"/open/{member}") == registration
     # A new command has no rights to lose.
     assert "app" in d.zooid("ls", "/", *servers).stdout
     other.zooid("set", "/app", "new", "-c", CONFIG)
+    holder.stdin.close()
     used.start()
     eventually(lambda: (d.folder / "rendered").read_text() == "new", "the file follows")
+    assert waiter.wait(DEADLINE_S) == 0
 
 
 @pytest.mark.java
-def test_an_administrator_that_started_on_java_moves_to_zooid_and_stays(deploy):
+def test_an_administrator_that_started_on_java_moves_to_zooid(deploy):
     d = deploy()
     java, used, other = d.running()
     java.stop()
@@ -146,14 +159,18 @@ def test_an_administrator_whose_only_server_becomes_java_reports_what_it_cannot_
     dns = d.spawn("dns", "--zone", "example.org", *servers)
     wait_for_message(dns, "services loaded")
     command = render(d, *servers)
+    client.create("/late")
     watch = d.spawn("watch", "/late", *servers)
+    assert watch.stdout.readline() == "present /late\n"
+    client.delete("/late")
+    assert watch.stdout.readline() == "deleted /late\n"
     d.spawn("register", "/group", "--session-timeout", "40s", *servers)
     [member] = eventually(lambda: client.exists("/group") and client.get_children("/group"), "it is registered")
     registration = client.exists(f"/group/{member}")
     used.stop()
     used.start_java()
     wait_for_message(dns, "cannot read the services")
-    wait_for_message(command, "cannot update the cached nodes")
+    wait_for_message(command, "waiting for a Zooid member")
     register(client, "public", is_private=False)
     eventually(lambda: resolve("public") == "NOERROR", "readable services still follow")
     assert resolve("private") == "NOERROR"
@@ -161,7 +178,7 @@ def test_an_administrator_whose_only_server_becomes_java_reports_what_it_cannot_
     wait_for_message(watch, "ACLs apply")
     client.create("/late", acl=[make_digest_acl("app", "secret", all=True)])
     other.zooid("set", "/app", "new", "-c", CONFIG)
-    wait_for_message(watch, "/late")
+    wait_for_message(watch, "waiting for a Zooid member")
     used.stop()
     used.start()
     wait_for_message(dns, "up to date again")

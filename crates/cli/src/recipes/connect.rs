@@ -5,6 +5,7 @@ use std::time::Duration;
 use clap::Args;
 use clap::builder::{PossibleValuesParser, TypedValueParser as _};
 use tokio::time::{Instant, timeout};
+use zooid_client::internal::wait_for_lost_rights;
 use zooid_client::{Client, ErrorCode, Options};
 use zooid_config::{LogFormat, MessagesConfig};
 use zooid_model::units;
@@ -116,7 +117,8 @@ pub(super) fn run(
     lifetime: CommandLifetime,
     work: impl AsyncFnOnce(&Client, &mut Signals) -> anyhow::Result<Termination>,
 ) -> anyhow::Result<Termination> {
-    let connection = server.resolve()?;
+    let mut connection = server.resolve()?;
+    wait_for_lost_rights(&mut connection.security);
     log_background_tasks();
     block_on(async {
         let signals = &mut Signals::new(lifetime == CommandLifetime::Daemon)?;

@@ -55,20 +55,12 @@ impl SessionOrigin {
     }
 
     /// Opens a new session, or reattaches to the one in `attach`.
-    async fn connect(
-        &self,
-        attach: Option<SessionCredentials>,
-        was_administrator: bool,
-    ) -> Result<Client, Error> {
+    async fn connect(&self, attach: Option<SessionCredentials>) -> Result<Client, Error> {
         let options = Options {
             attach,
             ..self.options.clone()
         };
-        let mut security = self.security.clone();
-        if let Some(login) = &mut security.login {
-            login.was_administrator = was_administrator;
-        }
-        Client::connect_by(&self.addresses, options, &security, self.dial.clone()).await
+        Client::connect_by(&self.addresses, options, &self.security, self.dial.clone()).await
     }
 
     pub(crate) fn record_auth(&self, scheme: &str, auth: &[u8]) {
@@ -144,6 +136,7 @@ impl Client {
         }
     }
 
+    #[cfg(feature = "internal")]
     pub(crate) fn is_administrator(&self) -> bool {
         self.shared.status.borrow().is_administrator
     }
@@ -167,7 +160,7 @@ impl Client {
         if self.expired_locally() && !origin.options.read_only {
             self.end_at_servers().await?;
         }
-        let client = origin.connect(None, self.is_administrator()).await?;
+        let client = origin.connect(None).await?;
         origin.replay_auth(&client).await?;
         *next = Some(client.clone());
         Ok(client)
@@ -181,7 +174,7 @@ impl Client {
     async fn end_at_servers(&self) -> Result<(), Error> {
         let origin = self.origin();
         for _ in 0..MAX_CLOSE_ATTEMPTS {
-            let former = match origin.connect(Some(self.credentials()), false).await {
+            let former = match origin.connect(Some(self.credentials())).await {
                 Ok(former) => former,
                 Err(Error::Lost {
                     loss: NoReplyReason::Expired,

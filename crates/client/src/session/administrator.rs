@@ -3,16 +3,31 @@
 //! Apache ZooKeeper and Zooid 0.1.0 ignore the secret, and ACLs then silently suppress watch events. The answer must
 //! come from the session's own connection, because one address can lead to several servers.
 
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+
 use zooid_proto::admin::AdminSecret;
 use zooid_proto::client::{ConnectResponse, Empty, ReplyHeader, WhoAmIResponse};
 use zooid_proto::ops::Request;
 use zooid_proto::{ErrorCode, Jute as _, OpCode};
 
-use super::{Phase, Session};
+use super::{Phase, Session, multi_fails_with};
 use crate::types::WatchKind;
 
 /// The reason for leaving a server.
 pub(crate) const IGNORES_SECRET: &str = "this server ignores the administrator's secret";
+
+/// Whether a session accepts a server that ignores the secret.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub(crate) enum RightsNeed {
+    /// Not until all servers have been tried.
+    #[default]
+    Preferred,
+    /// Yes.
+    Optional,
+    /// No, because such a server has denied a request.
+    Required,
+}
 
 /// The rights that a session requests, and those that it has.
 #[derive(Default)]
@@ -20,8 +35,9 @@ pub(crate) struct AdminRights {
     pub(crate) secret: Option<AdminSecret>,
     /// Whether the last accepted connection had the rights.
     pub(crate) are_held: bool,
-    /// Whether a connection without the rights is acceptable.
-    pub(crate) are_optional: bool,
+    pub(crate) need: RightsNeed,
+    /// Present if a denied request makes the client wait. Set once any of its sessions has had the rights.
+    pub(crate) were_held: Option<Arc<AtomicBool>>,
     /// Set for a second attempt on a server that closes the connection after `whoAmI`: it is too old, or requires a
     /// login first.
     pub(crate) omits_secret: bool,
@@ -33,6 +49,24 @@ impl AdminRights {
     /// Returns the secret for this connection. Without verification, only omitting it makes the rights certain.
     pub(super) fn presented(&self) -> Option<&AdminSecret> {
         self.secret.as_ref().filter(|_| !self.omits_secret)
+    }
+
+    /// Turns a denial that results from lost rights into a lost connection, which long-running commands outlast.
+    pub(super) fn check_reply(&mut self, op: i32, err: i32, body: &[u8]) -> Result<(), String> {
+        let is_denied = |code: ErrorCode| {
+            err == code.code() || op == OpCode::Multi.code() && multi_fails_with(body, code)
+        };
+        if self.are_missing()
+            && (self.were_held.as_ref()).is_some_and(|it| it.load(Ordering::Relaxed))
+            && (is_denied(ErrorCode::NoAuth) || is_denied(ErrorCode::SessionClosedRequireSaslAuth))
+        {
+            tracing::warn!(
+                "access denied by a server that ignores the administrator's secret, waiting for a Zooid member"
+            );
+            self.need = RightsNeed::Required;
+            return Err(IGNORES_SECRET.to_owned());
+        }
+        Ok(())
     }
 
     pub(crate) fn are_missing(&self) -> bool {
@@ -69,12 +103,13 @@ impl<T> Session<T> {
         if op == OpCode::CloseSession.code() {
             return Err(IGNORES_SECRET.to_owned());
         }
+        let is_optional = self.rights.need == RightsNeed::Optional;
         let rejections = [
             ErrorCode::Unimplemented,
             ErrorCode::SessionClosedRequireSaslAuth,
         ];
         if rejections.iter().any(|it| it.code() == header.err) {
-            self.rights.omits_secret = self.rights.are_optional;
+            self.rights.omits_secret = is_optional;
             return Err(IGNORES_SECRET.to_owned());
         }
         let response = WhoAmIResponse::from_bytes(body)
@@ -89,7 +124,7 @@ impl<T> Session<T> {
             .hello
             .take()
             .expect("whoAmI follows a handshake");
-        if are_held || self.rights.are_optional {
+        if are_held || is_optional {
             self.set_rights(are_held);
             self.attach(&hello, now_ms);
         } else if self.id == 0 {
@@ -104,7 +139,12 @@ impl<T> Session<T> {
     /// A watch is valid only for the rights with which it was set, so a change removes all watches. Their owners
     /// then read again, and receive either the current state or `NoAuth`.
     fn set_rights(&mut self, are_held: bool) {
-        self.rights.are_optional &= !are_held;
+        if are_held {
+            self.rights.need = RightsNeed::Preferred;
+            if let Some(were_held) = &self.rights.were_held {
+                were_held.store(true, Ordering::Relaxed);
+            }
+        }
         self.rights.omits_secret = false;
         if std::mem::replace(&mut self.rights.are_held, are_held) != are_held {
             for path in self.watches.paths() {

@@ -3,6 +3,7 @@ use zooid_proto::client::{
     SetDataRequest,
 };
 
+use super::administrator::RightsNeed;
 use super::*;
 
 const SESSION: i64 = 0x0100_0014_9629_0000;
@@ -734,14 +735,14 @@ fn only_a_change_of_rights_removes_watches() {
         ("admin:a", true),
     ]) {
         session.watches.add(WatchTableKind::Child, "/a".into(), id);
-        session.rights.are_optional = true;
+        session.rights.need = RightsNeed::Optional;
         connect_as(&mut session, Ok(user), 0);
         let is_reported = matches!(&outputs(&mut session)[0], Output::Event { event, .. } if event.kind.is_removal());
         assert_eq!(
             (is_reported, session.is_watching(id)),
             (is_change, !is_change)
         );
-        assert_eq!(session.rights.are_optional, user.is_empty());
+        assert_eq!(session.rights.need == RightsNeed::Optional, user.is_empty());
         // Restored watches must still report what happened before the verification.
         assert_eq!(session.last_zxid(), 0);
     }
@@ -754,12 +755,40 @@ fn a_server_that_rejects_the_verification_gets_no_secret() {
         ErrorCode::SessionClosedRequireSaslAuth,
     ] {
         let mut session = administrator();
-        session.rights.are_optional = true;
+        session.rights.need = RightsNeed::Optional;
         connect_as(&mut session, Err(error), 0);
         outputs(&mut session);
         session.connected(0);
         assert!(!frames(&mut session)[0].ends_with(&[3; 16]));
         greet(&mut session, 0);
         assert!(session.rights.are_missing());
+    }
+}
+
+#[test]
+fn a_denial_makes_only_a_former_administrator_wait() {
+    let denial = ErrorCode::NoAuth.code();
+    let result = |code: i32| {
+        [
+            &[0xff, 0xff, 0xff, 0xff, 0][..],
+            &code.to_be_bytes(),
+            &code.to_be_bytes(),
+        ]
+        .concat()
+    };
+    let multi = [result(0), result(denial)].concat();
+    for (first_user, waits) in [("admin:a", true), ("", false)] {
+        let mut session = administrator();
+        session.rights.were_held = Some(std::sync::Arc::default());
+        for user in [first_user, ""] {
+            session.rights.need = RightsNeed::Optional;
+            connect_as(&mut session, Ok(user), 0);
+        }
+        let mut is_dropped =
+            |op: OpCode, err, body| session.rights.check_reply(op.code(), err, body).is_err();
+        assert!(!is_dropped(OpCode::GetData, 0, &multi));
+        assert_eq!(is_dropped(OpCode::Multi, 0, &multi), waits);
+        assert_eq!(is_dropped(OpCode::GetData, denial, &[]), waits);
+        assert_eq!(session.rights.need == RightsNeed::Required, waits);
     }
 }

@@ -53,6 +53,6 @@ async fn blocker(client: &Client, path: &str) -> Result<Option<Finding>, Error> 
         "links",
         format!("only an administrator can modify {path:?}, so on Java this link can neither run nor be promoted"),
         "restart all its instances with `--trust ip:ADDRESS` for each host that runs or promotes it, or with \
-         `--trust world:anyone`. If it is no longer used, delete that subtree",
+         `--trust world:anyone`. The ACLs of the replicated nodes must also let it write. If it is no longer used, delete that subtree",
     )))
 }
