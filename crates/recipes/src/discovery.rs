@@ -100,7 +100,7 @@ impl Discovery {
             match &state {
                 Ok(()) => tracing::info!(%path, "health check passed; instance registered"),
                 Err(problem) => {
-                    tracing::warn!(%path, %problem, "health check failed; instance deregistered")
+                    tracing::warn!(%path, %problem, "health check failed; deregistering the instance")
                 }
             }
             wanted.send_modify(|wanted| wanted.is_suspended = state.is_err());
