@@ -82,7 +82,8 @@ def test_an_administrators_link_protects_its_state_and_can_return_to_java(deploy
     standby = d.spawn(*run)
     assert any("waiting as a standby" in line for line in standby.stderr)
     standby.terminate()
-    assert "--trust" not in plan().stdout
+    allowed = plan().stdout
+    assert "--trust" not in allowed and "stalls" in allowed
     target.stop()
     target.start_java()
     target.wait_ready()

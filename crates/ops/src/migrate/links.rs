@@ -1,4 +1,4 @@
-//! Finds the links that Java would lock out of their own state.
+//! Finds the links that Java would lock out of their state or their nodes.
 
 use tokio::time::timeout;
 use zooid_client::{Client, Error, Security, acl};
@@ -8,7 +8,7 @@ use zooid_proto::reserved::LINKS;
 
 use super::acls::{CLOSE_TIMEOUT, connect};
 
-/// Returns a blocker for each link whose state only an administrator can modify.
+/// Returns a finding for each link that runs as an administrator.
 pub(super) async fn to_java(
     address: &str,
     auth: &[(String, Vec<u8>)],
@@ -22,7 +22,7 @@ pub(super) async fn to_java(
         Ok((names, _)) => {
             let mut results = Vec::new();
             for name in names {
-                results.push(blocker(&client, &format!("{LINKS}/{name}")).await);
+                results.push(assess(&client, &format!("{LINKS}/{name}")).await);
             }
             results
         }
@@ -41,18 +41,34 @@ fn unknown(reason: &str) -> Finding {
     Finding::new(Level::Risk, "links", text, "use an administrator's context")
 }
 
-async fn blocker(client: &Client, path: &str) -> Result<Option<Finding>, Error> {
-    if client.get_acl(path).await?.0 != acl::read() {
+async fn assess(client: &Client, path: &str) -> Result<Option<Finding>, Error> {
+    // Only the ACL of an administrator's link starts with the read entry.
+    let list = client.get_acl(path).await?.0;
+    let Some(trusted) = list.strip_prefix(&acl::read()) else {
         return Ok(None);
-    }
+    };
     // A switchover's markers have no children.
     let children = client.get_children(path).await?.0;
-    let can_run = !children.is_empty() && !children.iter().any(|it| it == END);
-    Ok(can_run.then(|| Finding::new(
-        Level::Blocker,
-        "links",
-        format!("only an administrator can modify {path:?}, so on Java this link can neither run nor be promoted"),
-        "restart all its instances with `--trust ip:ADDRESS` for each host that runs or promotes it, or with \
-         `--trust world:anyone`. The ACLs of the replicated nodes must also let it write. If it is no longer used, delete that subtree",
-    )))
+    if children.is_empty() || children.iter().any(|it| it == END) {
+        return Ok(None);
+    }
+    Ok(Some(match trusted {
+        [] => Finding::new(
+            Level::Blocker,
+            "links",
+            format!(
+                "only an administrator can modify {path:?}, so on Java this link can neither run nor be promoted"
+            ),
+            "restart all its instances with `--trust ip:ADDRESS` for each host that runs or promotes it, or with \
+             `--trust world:anyone`. If it is no longer used, delete that subtree",
+        ),
+        _ => Finding::new(
+            Level::Risk,
+            "links",
+            format!(
+                "the link {path:?} runs as an administrator, so on Java it stalls at the first node whose ACL denies it"
+            ),
+            "check that the replicated nodes let the link's hosts write, or grant that with its --acl",
+        ),
+    }))
 }
