@@ -204,7 +204,10 @@ impl Driver {
         if let Some(login) = &security.login {
             session.log_in(login.to_string());
             session.rights.secret.clone_from(&login.administrator);
-            session.rights.were_held.clone_from(&login.had_admin_rights);
+            session
+                .rights
+                .waits_if_denied
+                .clone_from(&login.waits_if_denied);
         }
         Driver {
             session,

@@ -58,10 +58,10 @@ pub fn is_administrator(client: &Client) -> bool {
     client.is_administrator()
 }
 
-/// Makes an administrator's client wait for a Zooid member if it has lost its rights and is then denied a request. The
-/// whole session waits, so this suits only a command that has a single task.
-pub fn wait_for_lost_rights(security: &mut Security) {
+/// Makes an administrator's client wait for a Zooid member if a server that ignores the secret denies a request. Unless
+/// `from_start`, it must first have had the rights. The whole session waits, which suits only a command with one task.
+pub fn wait_if_denied(security: &mut Security, from_start: bool) {
     if let Some(login) = &mut security.login {
-        login.had_admin_rights = Some(Arc::default());
+        login.waits_if_denied = Some(Arc::new(from_start.into()));
     }
 }

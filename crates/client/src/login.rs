@@ -23,8 +23,8 @@ pub struct Login {
     begin: Option<Arc<InitiatorFactory>>,
     /// It is here because the released `Security` cannot gain a field.
     pub(crate) administrator: Option<AdminSecret>,
-    /// Shared by the successive sessions of a client that waits for lost rights.
-    pub(crate) had_admin_rights: Option<Arc<AtomicBool>>,
+    /// Shared by the successive sessions of a client that may wait for an administrator's rights.
+    pub(crate) waits_if_denied: Option<Arc<AtomicBool>>,
 }
 
 impl Login {
@@ -41,7 +41,7 @@ impl Login {
             description: who.into(),
             begin: Some(Arc::new(begin)),
             administrator: None,
-            had_admin_rights: None,
+            waits_if_denied: None,
         }
     }
 
@@ -50,7 +50,7 @@ impl Login {
             description: "administrator".into(),
             begin: None,
             administrator: None,
-            had_admin_rights: None,
+            waits_if_denied: None,
         }
     }
 

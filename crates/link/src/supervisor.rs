@@ -8,7 +8,7 @@ use std::time::Duration;
 use anyhow::{Context as _, bail};
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
-use zooid_client::internal::wait_for_lost_rights;
+use zooid_client::internal::wait_if_denied;
 use zooid_client::{Client, Security, acl};
 use zooid_model::link::{END, LOCK, Record};
 use zooid_recipes::{Hold, Mutex, RecipeOptions};
@@ -90,7 +90,7 @@ impl Supervisor {
         self.metrics.lock().is_retrying = true;
         let auth = &self.options.auth;
         let mut security = self.security.clone();
-        wait_for_lost_rights(&mut security);
+        wait_if_denied(&mut security, true);
         let connect = connect_with_timeout(&self.servers, &security, auth, self.session_timeout);
         let client = tokio::select! {
             () = shutdown.requested() => return Ok(LinkExitReason::Shutdown),

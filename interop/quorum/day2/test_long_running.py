@@ -137,9 +137,14 @@ def test_an_administrator_that_started_on_java_moves_to_zooid(deploy):
     dns = d.spawn("dns", "--zone", "example.org", "--keep", "1s", *servers)
     wait_for_message(dns, "cannot read the services")
     assert resolve("first") == "SERVFAIL"
-    members = d.zooid("members", "--watch", "/services", *servers, check=False)
+    members = other.zooid("members", "--watch", "/services/first", "--server", other.address, check=False)
     assert members.returncode == 125 and "/services/first" in members.stderr
+    job = [*servers, "/services/first/one/lock", "true"]
+    assert d.zooid("lock", "--no-wait", *job, check=False).returncode == 125
+    lock = d.spawn("lock", "--wait", "5m", *job)
+    wait_for_message(lock, "waiting for a Zooid member")
     used.start()
+    assert lock.wait(DEADLINE_S) == 0
     eventually(lambda: resolve("first") == "NOERROR", "it has moved by itself")
     used.stop()
     wait_for_message(dns, "too stale")

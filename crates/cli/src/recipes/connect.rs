@@ -5,7 +5,7 @@ use std::time::Duration;
 use clap::Args;
 use clap::builder::{PossibleValuesParser, TypedValueParser as _};
 use tokio::time::{Instant, timeout};
-use zooid_client::internal::wait_for_lost_rights;
+use zooid_client::internal::wait_if_denied;
 use zooid_client::{Client, ErrorCode, Options};
 use zooid_config::{LogFormat, MessagesConfig};
 use zooid_model::units;
@@ -97,16 +97,22 @@ pub(super) enum CommandLifetime {
     Daemon,
 }
 
+impl CommandLifetime {
+    fn until(self) -> Option<Instant> {
+        match self {
+            CommandLifetime::OneShot => Some(Instant::now()),
+            CommandLifetime::Until(until) => Some(until),
+            CommandLifetime::Daemon => None,
+        }
+    }
+}
+
 async fn connect(
     connection: &Connection,
     lifetime: CommandLifetime,
     signals: &mut Signals,
 ) -> anyhow::Result<Client> {
-    let until = match lifetime {
-        CommandLifetime::OneShot => Some(Instant::now()),
-        CommandLifetime::Until(until) => Some(until),
-        CommandLifetime::Daemon => None,
-    };
+    let until = lifetime.until();
     let connect = outlast(until, async || connection.connect(Options::default()).await);
     signals.interruptible(connect).await?
 }
@@ -118,7 +124,8 @@ pub(super) fn run(
     work: impl AsyncFnOnce(&Client, &mut Signals) -> anyhow::Result<Termination>,
 ) -> anyhow::Result<Termination> {
     let mut connection = server.resolve()?;
-    wait_for_lost_rights(&mut connection.security);
+    let may_wait = lifetime.until().is_none_or(|it| it > Instant::now());
+    wait_if_denied(&mut connection.security, may_wait);
     log_background_tasks();
     block_on(async {
         let signals = &mut Signals::new(lifetime == CommandLifetime::Daemon)?;

@@ -36,8 +36,8 @@ pub(crate) struct AdminRights {
     /// Whether the last accepted connection had the rights.
     pub(crate) are_held: bool,
     pub(crate) need: RightsNeed,
-    /// Present if a denied request makes the client wait. Set once any of its sessions has had the rights.
-    pub(crate) were_held: Option<Arc<AtomicBool>>,
+    /// Whether a denied request makes the client wait. If present, it is set once a session has had the rights.
+    pub(crate) waits_if_denied: Option<Arc<AtomicBool>>,
     /// Set for a second attempt on a server that closes the connection after `whoAmI`: it is too old, or requires a
     /// login first.
     pub(crate) omits_secret: bool,
@@ -51,13 +51,13 @@ impl AdminRights {
         self.secret.as_ref().filter(|_| !self.omits_secret)
     }
 
-    /// Turns a denial that results from lost rights into a lost connection, which long-running commands outlast.
+    /// Turns a denial that results from missing rights into a lost connection, which long-running commands outlast.
     pub(super) fn check_reply(&mut self, op: i32, err: i32, body: &[u8]) -> Result<(), String> {
         let is_denied = |code: ErrorCode| {
             err == code.code() || op == OpCode::Multi.code() && multi_fails_with(body, code)
         };
         if self.are_missing()
-            && (self.were_held.as_ref()).is_some_and(|it| it.load(Ordering::Relaxed))
+            && (self.waits_if_denied.as_ref()).is_some_and(|it| it.load(Ordering::Relaxed))
             && (is_denied(ErrorCode::NoAuth) || is_denied(ErrorCode::SessionClosedRequireSaslAuth))
         {
             tracing::warn!(
@@ -141,8 +141,8 @@ impl<T> Session<T> {
     fn set_rights(&mut self, are_held: bool) {
         if are_held {
             self.rights.need = RightsNeed::Preferred;
-            if let Some(were_held) = &self.rights.were_held {
-                were_held.store(true, Ordering::Relaxed);
+            if let Some(waits_if_denied) = &self.rights.waits_if_denied {
+                waits_if_denied.store(true, Ordering::Relaxed);
             }
         }
         self.rights.omits_secret = false;

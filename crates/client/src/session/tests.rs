@@ -779,7 +779,7 @@ fn a_denial_makes_only_a_former_administrator_wait() {
     let multi = [result(0), result(denial)].concat();
     for (first_user, waits) in [("admin:a", true), ("", false)] {
         let mut session = administrator();
-        session.rights.were_held = Some(std::sync::Arc::default());
+        session.rights.waits_if_denied = Some(std::sync::Arc::default());
         for user in [first_user, ""] {
             session.rights.need = RightsNeed::Optional;
             connect_as(&mut session, Ok(user), 0);
