@@ -306,7 +306,6 @@ mod tests {
             ensemble: zooid_health::testing::ensemble(),
             acls: Some(AclScanReport::default()),
             has_closed_node: None,
-            links: Vec::new(),
             settings: Some(Vec::new()),
         }
     }
