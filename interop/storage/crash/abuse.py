@@ -143,8 +143,6 @@ def deaf(port, ready, stop):
             writer.call(wire.SET, wire.set_data(LONG, b"x"))
             if len(poll.poll(0)) >= DEAF // 2:
                 ready.set()
-        # The server can cut off all of them between two polls.
-        ready.set()
         for client in held:
             client.drop()
 
