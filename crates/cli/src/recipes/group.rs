@@ -138,7 +138,6 @@ impl RegisterArgs {
 }
 
 pub(super) fn register(args: &RegisterArgs) -> anyhow::Result<Termination> {
-    // A background task maintains the registration, and logs why it is absent.
     connect::run(
         &args.server,
         CommandLifetime::Daemon,
