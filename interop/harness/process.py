@@ -44,6 +44,24 @@ def kill_pid_namespace(unshare: int) -> None:
             require(select.select([first], [], [], DEADLINE_S)[0], f"the PID namespace of {pid} did not end")
 
 
+def wait_for_message(command: subprocess.Popen[Any], text: str) -> None:
+    """Consumes a command's stderr up to and including `text`."""
+    assert command.stderr
+    pipe, printed = command.stderr.fileno(), bytearray()
+
+    def has_printed() -> bool:
+        # Single bytes leave later messages to the next reader.
+        while select.select([pipe], [], [], 0)[0]:
+            byte = os.read(pipe, 1)
+            require(byte, lambda: f"the command ended without {text!r}: {printed.decode()}")
+            printed.extend(byte)
+            if printed.endswith(text.encode()):
+                return True
+        return False
+
+    eventually(has_printed, lambda: f"{text!r} in {printed.decode()!r}")
+
+
 def pause_together(*processes: Process) -> None:
     """Pauses processes so quickly after each other that none sees another one fall silent."""
     for process in processes:

@@ -8,6 +8,7 @@ from pathlib import Path
 import pytest
 
 from harness.expect import DEADLINE_S, eventually
+from harness.process import wait_for_message
 from harness.server import REPO
 
 from .deployment import CONF, DATA
@@ -80,7 +81,7 @@ def test_an_administrators_link_protects_its_state_and_can_return_to_java(deploy
     d.zooid("create", "/app/before")
     eventually(lambda: "before" in d.zooid("ls", "/app", "--context", "standby").stdout, "the link runs again")
     standby = d.spawn(*run)
-    assert any("waiting as a standby" in line for line in standby.stderr)
+    wait_for_message(standby, "waiting as a standby")
     standby.terminate()
     allowed = plan().stdout
     assert "--trust" not in allowed and "stalls" in allowed

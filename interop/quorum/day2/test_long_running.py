@@ -1,7 +1,6 @@
 """Long-running commands outlast a refusal that clears by itself, and end with the cause of any other."""
 
 import json
-import os
 import socket
 import struct
 from pathlib import Path
@@ -10,22 +9,13 @@ import pytest
 from kazoo.security import make_digest_acl
 
 from harness.expect import DEADLINE_S, eventually
+from harness.process import wait_for_message
 
 from .deployment import CONFIG
 
 pytestmark = pytest.mark.namespaces
 
 PRIVATE = "digest:app:AAAAAAAAAAAAAAAAAAAAAAAAAAA=:cdrwa"
-
-
-def wait_for_message(command, text):
-    def has_printed():
-        printed.extend(command.stderr.buffer.read() or b"")
-        return text.encode() in printed
-
-    printed = bytearray()
-    os.set_blocking(command.stderr.fileno(), False)
-    eventually(has_printed, printed.decode)
 
 
 def render(d, *options):

@@ -7,6 +7,7 @@ import subprocess
 
 from harness.expect import DEADLINE_S, eventually, free_port, require, same
 from harness.pool import pooled
+from harness.process import wait_for_message
 from harness.server import ZOOID
 
 from .tool import TIMEOUT_MS, Tool, also_on_java, gone, own_server
@@ -193,8 +194,7 @@ def test_a_barrier_is_waited_for_through_an_outage(tool: Tool) -> None:
     tool.run("wait", "--children", "1", "/meeting")
     before = tool.children("/meeting")
     tool.server.stop()
-    assert first.stderr
-    require(b"waiting again" in first.stderr.readline(), "it says that it waits")
+    wait_for_message(first, "waiting again")
     tool.server.start().wait_ready()
     # The server still knows the session from before.
     eventually(lambda: "," not in (now := tool.children("/meeting")) and now not in (before, "[]"), "it stands there again, once")
@@ -288,8 +288,7 @@ def test_worker_continues_after_an_outage(tool: Tool) -> None:
     tool.file("did")
     eventually(lambda: "qn" not in tool.children("/outage-taken/marks"), "the item is done")
     tool.server.stop()
-    assert worker.stderr
-    require(b"trying again" in worker.stderr.readline(), "it says that it waits")
+    wait_for_message(worker, "trying again")
     tool.server.start().wait_ready()
     tool.run("queue", "put", "/outage", "second")
     eventually(lambda: tool.file("did") == "firstsecond", "the next item")
