@@ -57,6 +57,7 @@ pub(crate) async fn follow(
                         continue;
                     }
                 };
+        responder.set_incomplete(matches!(now, CacheStatus::Refused(_)));
         match &now {
             CacheStatus::Current => {
                 until = None;

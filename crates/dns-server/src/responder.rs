@@ -5,7 +5,7 @@ use crate::limits::{RateLimiter, subnet};
 use crate::metrics::QueryCounters;
 use std::net::IpAddr;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{PoisonError, RwLock, RwLockReadGuard};
+use std::sync::{PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
 use zooid_dns::{Instance, Name, QueryContext, QueryTransport, Services, Zone};
 
 /// Larger UDP responses need EDNS, and amplify forged queries most. Such clients can also use TCP.
@@ -64,6 +64,16 @@ impl Responder {
         self.services.read().unwrap_or_else(PoisonError::into_inner)
     }
 
+    fn services_mut(&self) -> RwLockWriteGuard<'_, Services> {
+        self.services
+            .write()
+            .unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub(crate) fn set_incomplete(&self, is_incomplete: bool) {
+        zooid_dns::internal::set_incomplete(&mut self.services_mut(), is_incomplete);
+    }
+
     /// Reads the data of an instance.
     pub(crate) fn read(&self, data: &[u8]) -> Result<Option<Instance>, String> {
         instance::read(data, self.default_domain.as_ref())
@@ -71,9 +81,7 @@ impl Responder {
 
     /// Adds, replaces or removes an instance; see [`Services::set`].
     pub(crate) fn set(&self, service: &str, id: &str, instance: Option<Instance>) -> bool {
-        let services = self.services.write();
-        let mut services = services.unwrap_or_else(PoisonError::into_inner);
-        services.set(service, id, instance)
+        self.services_mut().set(service, id, instance)
     }
 
     /// Records the age of a service; see [`Services::set_created`].
@@ -82,9 +90,7 @@ impl Responder {
         service: &str,
         czxid: Option<i64>,
     ) -> Option<(String, String)> {
-        let services = self.services.write();
-        let mut services = services.unwrap_or_else(PoisonError::into_inner);
-        services.set_created(service, czxid)
+        self.services_mut().set_created(service, czxid)
     }
 
     /// Answers a UDP packet, whose source may be forged. Over the limit, a truncated response sends the client to TCP.

@@ -97,8 +97,13 @@ impl Zone {
             reply.metadata.response_code = ResponseCode::ServFail;
             return;
         };
-        reply.metadata.authoritative = true;
         let found = self.find(&query.name, query.query_type, services, asked);
+        // A known name keeps its empty answers: some resolvers discard its A records if the AAAA query fails.
+        if found.is_none() && services.is_incomplete {
+            reply.metadata.response_code = ResponseCode::ServFail;
+            return;
+        }
+        reply.metadata.authoritative = true;
         if found.is_none() {
             reply.metadata.response_code = ResponseCode::NXDomain;
         }

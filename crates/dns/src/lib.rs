@@ -16,6 +16,9 @@
 
 mod answer;
 mod compat;
+#[cfg(feature = "internal")]
+#[doc(hidden)]
+pub mod internal;
 mod load_balancing;
 mod names;
 mod query;

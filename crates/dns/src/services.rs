@@ -140,6 +140,8 @@ pub struct Services {
     created: BTreeMap<String, BTreeMap<String, i64>>,
     /// A change counter, which is the SOA serial.
     pub(crate) serial: u32,
+    /// Whether services may exist that could not be read.
+    pub(crate) is_incomplete: bool,
 }
 
 impl Services {

@@ -124,7 +124,7 @@ def test_an_administrator_that_started_on_java_moves_to_zooid(deploy):
     client = d.kazoo([other], auth_data=[("digest", "app:secret")])
     register(client, "first", is_private=True)
     servers = ["--server", f"{java.address},{used.address}", "--admin-file", d.dir / "admin.token"]
-    dns = d.spawn("dns", "--zone", "example.org", "--keep", "1s", *servers)
+    dns = d.spawn("dns", "--zone", "example.org", *servers)
     wait_for_message(dns, "cannot read the services")
     assert resolve("first") == "SERVFAIL"
     members = other.zooid("members", "--watch", "/services/first", "--server", other.address, check=False)
@@ -137,11 +137,13 @@ def test_an_administrator_that_started_on_java_moves_to_zooid(deploy):
     assert lock.wait(DEADLINE_S) == 0
     eventually(lambda: resolve("first") == "NOERROR", "it has moved by itself")
     used.stop()
-    wait_for_message(dns, "too stale")
+    wait_for_message(dns, "services loaded")
+    wait_for_message(dns, "cannot read the services")
     register(client, "second", is_private=True)
-    assert resolve("second") == "SERVFAIL"
+    assert (resolve("first"), resolve("second")) == ("NOERROR", "SERVFAIL")
     used.start()
     eventually(lambda: resolve("second") == "NOERROR", "it has returned")
+    eventually(lambda: resolve("third") == "NXDOMAIN", "the services are complete")
 
 
 @pytest.mark.java
