@@ -6,7 +6,8 @@ use std::time::Duration;
 use anyhow::bail;
 use tokio::time::{Instant, sleep_until};
 use zooid_client::Client;
-use zooid_recipes::{CacheStatus, Change, TreeCache};
+use zooid_recipes::internal::polling_cache;
+use zooid_recipes::{CacheStatus, Change};
 
 use crate::responder::Responder;
 
@@ -21,7 +22,7 @@ pub(crate) async fn follow(
     responder: &Responder,
     on_ready: impl Fn(),
 ) -> anyhow::Result<()> {
-    let mut cache = TreeCache::to_depth(client, prefix, CACHE_DEPTH);
+    let mut cache = polling_cache(client, prefix, CACHE_DEPTH);
     let mut changes = cache.changes();
     let mut previous = CacheStatus::Loading;
     let mut was_ready = false;

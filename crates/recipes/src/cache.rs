@@ -12,6 +12,7 @@ use futures_core::Stream;
 use futures_util::{StreamExt, stream};
 use tokio::sync::watch;
 use tokio::time::Instant;
+use zooid_client::internal::has_admin_secret;
 use zooid_client::{Client, Stat};
 
 use crate::ephemeral::{join, with_retries};
@@ -67,7 +68,8 @@ pub enum CacheStatus {
 /// suits trees of up to tens of thousands of nodes.
 ///
 /// Descendants that the client may not read are omitted. For an administrator on a server that
-/// ignores its secret, they make the cache [`CacheStatus::Refused`] instead.
+/// ignores its secret, they make the cache [`CacheStatus::Refused`] instead. ZooKeeper sends no
+/// event for an ACL change or an unreadable node, so create a new cache after changing who may read.
 ///
 /// ```no_run
 /// # async fn example(client: zooid_client::Client) -> Result<(), zooid_recipes::Error> {
@@ -99,9 +101,20 @@ impl TreeCache {
     /// Like [`TreeCache::new`], but limited to `depth`: 0 caches only the node, and 1 adds its
     /// children.
     pub fn to_depth(client: &Client, path: &str, depth: usize) -> TreeCache {
+        TreeCache::start(client, path, depth, has_admin_secret(client))
+    }
+
+    pub(crate) fn start(client: &Client, path: &str, depth: usize, polls: bool) -> TreeCache {
         let shared = Arc::new(SharedCache::default());
         let (told, freshness) = watch::channel(CacheStatus::Loading);
-        let follow = updater::run(client.clone(), path.to_owned(), depth, shared.clone(), told);
+        let follow = updater::run(
+            client.clone(),
+            path.to_owned(),
+            depth,
+            polls,
+            shared.clone(),
+            told,
+        );
         TreeCache {
             path: path.into(),
             shared,

@@ -28,6 +28,9 @@ mod exactly_once;
 mod group;
 mod health;
 mod hold;
+#[cfg(feature = "internal")]
+#[doc(hidden)]
+pub mod internal;
 mod latch;
 mod layout;
 mod multi_lock;

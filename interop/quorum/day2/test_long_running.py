@@ -6,7 +6,7 @@ import struct
 from pathlib import Path
 
 import pytest
-from kazoo.security import make_digest_acl
+from kazoo.security import CREATOR_ALL_ACL, OPEN_ACL_UNSAFE, make_digest_acl
 
 from harness.expect import DEADLINE_S, eventually
 from harness.process import wait_for_message
@@ -66,6 +66,25 @@ def test_a_revocation_ends_them_with_its_cause(deploy):
     for command in [*commands, dns]:
         wait_for_message(command, "revoked")
         assert command.wait(DEADLINE_S) == (1 if command is dns else 125)
+
+
+def test_dns_notices_acl_changes(deploy):
+    d = deploy(members=1)
+    client = d.kazoo(auth_data=[("digest", "app:secret")])
+    register(client, "first", is_private=False)
+    dns = d.spawn("dns", "--zone", "example.org", "--server", d.hosts[1].address)
+    wait_for_message(dns, "services loaded")
+    client.set_acls("/services", CREATOR_ALL_ACL)
+    register(client, "second", is_private=False)
+    wait_for_message(dns, "cannot read the services")
+    assert (resolve("first"), resolve("second")) == ("NOERROR", "SERVFAIL")
+    client.set_acls("/services/first", CREATOR_ALL_ACL)
+    client.set_acls("/services", OPEN_ACL_UNSAFE)
+    wait_for_message(dns, "has become unreadable")
+    wait_for_message(dns, "up to date again")
+    assert (resolve("first"), resolve("second")) == ("NXDOMAIN", "NOERROR")
+    client.set_acls("/services/first", OPEN_ACL_UNSAFE)
+    eventually(lambda: resolve("first") == "NOERROR", "the service is published again")
 
 
 def test_the_wait_of_a_lock_includes_its_first_connection(deploy):

@@ -33,8 +33,11 @@ pub(super) const MAX_CONCURRENT_READS: usize = 64;
 /// Maximum number of nodes in one cache, so that a wrong path cannot exhaust memory.
 const MAX_NODES: usize = 1_000_000;
 
-/// How often an administrator's cache reloads while ACLs apply to it, because they suppress watch events.
-const RELOAD_INTERVAL: Duration = Duration::from_secs(10);
+/// The minimum interval between the reloads of a polling cache.
+const MIN_RELOAD_INTERVAL: Duration = Duration::from_secs(10);
+
+/// Limits the average load from the reloads of a large cache.
+const RELOADED_NODES_PER_SECOND: u64 = 100;
 
 /// Selects the parts of a node to read.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -61,7 +64,7 @@ enum FetchResult {
         /// A watch for the node's creation.
         watch: Option<Watch>,
     },
-    /// An ACL denies a node to an administrator, whose cache must be complete. Its last known value stays.
+    /// An ACL denies a descendant.
     Unreadable { path: String, error: ClientError },
 }
 
@@ -71,6 +74,7 @@ pub(super) async fn run(
     mut client: Client,
     root: String,
     depth: usize,
+    polls: bool,
     shared: Arc<SharedCache>,
     told: watch::Sender<CacheStatus>,
 ) {
@@ -79,6 +83,7 @@ pub(super) async fn run(
             client: client.clone(),
             root: root.clone(),
             depth,
+            polls,
             shared: shared.clone(),
             status: told.clone(),
             watches: PendingFutures::new(),
@@ -141,6 +146,8 @@ struct CacheUpdater {
     root: String,
     /// The maximum depth below the root.
     depth: usize,
+    /// Whether to reload periodically while ACLs apply, because they suppress watch events.
+    polls: bool,
     shared: Arc<SharedCache>,
     status: watch::Sender<CacheStatus>,
     watches: PendingFutures<Result<WatchedEvent, ClientError>>,
@@ -233,11 +240,10 @@ impl CacheUpdater {
             None => CacheStatus::Current,
         };
         publish(&self.status, status);
-        if self.unreadable.is_some()
-            || has_admin_secret(&self.client) && !is_administrator(&self.client)
-        {
-            self.reload_at
-                .get_or_insert(Instant::now() + RELOAD_INTERVAL);
+        if self.unreadable.is_some() || self.polls && !is_administrator(&self.client) {
+            let seconds = self.watched_paths.len() as u64 / RELOADED_NODES_PER_SECOND;
+            let interval = MIN_RELOAD_INTERVAL.max(Duration::from_secs(seconds));
+            self.reload_at.get_or_insert(Instant::now() + interval);
         }
     }
 
@@ -310,7 +316,16 @@ impl CacheUpdater {
             FetchResult::Synced => self.synced = true,
             FetchResult::Unreadable { path, error } => {
                 self.busy.remove(&path);
-                self.unreadable.get_or_insert(error);
+                // An administrator's cache must be complete, so the last known value stays.
+                if has_admin_secret(&self.client) {
+                    self.unreadable.get_or_insert(error);
+                    return;
+                }
+                match self.shared.get(&path) {
+                    Some(_) => tracing::warn!(%error, "omitting a node that has become unreadable"),
+                    None => tracing::debug!(%error, "omitting an unreadable node"),
+                }
+                self.forget(&path);
             }
             FetchResult::Missing { path, watch } => {
                 self.busy.remove(&path);
@@ -361,7 +376,6 @@ async fn read(
 ) -> Result<FetchResult, ClientError> {
     loop {
         let found = parts(&client, &path, part).await;
-        let is_hidden = |error: &ClientError| error.code() == Some(ErrorCode::NoAuth);
         match found {
             Ok(parts) => {
                 let parts = Box::new(parts);
@@ -374,10 +388,10 @@ async fn read(
                     return Ok(FetchResult::Missing { path, watch });
                 }
             }
-            Err(error) if !is_root && is_hidden(&error) && has_admin_secret(&client) => {
+            Err(error) if !is_root && error.code() == Some(ErrorCode::NoAuth) => {
                 return Ok(FetchResult::Unreadable { path, error });
             }
-            Err(error) if error.is_no_node() || !is_root && is_hidden(&error) => {
+            Err(error) if error.is_no_node() => {
                 tracing::debug!("not in the copy: {error}");
                 return Ok(FetchResult::Missing { path, watch: None });
             }
