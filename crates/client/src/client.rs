@@ -51,6 +51,8 @@ const STATE_EVENT_CAPACITY: usize = 256;
 #[derive(Debug, Clone)]
 pub struct Client {
     shared: Arc<ClientInner>,
+    /// Whether the caller handles `NoAuth`, so that it is no reason to wait for an administrator's rights.
+    pub(crate) expects_denial: bool,
 }
 
 #[derive(Debug)]
@@ -213,6 +215,7 @@ impl Client {
             .expect("the task answers before it ends, unless its runtime is gone")?;
         Ok(Client {
             shared: Arc::new(shared),
+            expects_denial: false,
         })
     }
 
@@ -814,6 +817,7 @@ impl Client {
             request,
             reply,
             watcher,
+            expects_denial: self.expects_denial,
         }));
         let _ = self.shared.commands.send(command).await;
         replied

@@ -55,6 +55,7 @@ pub(crate) struct SubmittedRequest {
     pub(crate) request: Request<'static>,
     pub(crate) reply: oneshot::Sender<Result<Reply, NoReplyReason>>,
     pub(crate) watcher: Option<(WatcherId, WatchSender)>,
+    pub(crate) expects_denial: bool,
 }
 
 /// An encoded request that is valid on one connection only. If that connection has been lost,
@@ -529,6 +530,9 @@ impl Driver {
                 let reply = asked.reply;
                 let ticket = ReplyRoute::Submitted { reply, watcher };
                 self.session.submit(&asked.request, ticket, watcher, now_ms);
+                if asked.expects_denial {
+                    self.session.expect_denial();
+                }
             }
             Some(Command::Pinned(pinned)) => {
                 let ticket = ReplyRoute::Submitted {

@@ -65,3 +65,10 @@ pub fn wait_if_denied(security: &mut Security, from_start: bool) {
         login.waits_if_denied = Some(Arc::new(from_start.into()));
     }
 }
+
+/// Returns a handle whose requests fail with `NoAuth` despite [`wait_if_denied`], for callers that handle that error.
+pub fn expecting_denial(client: &Client) -> Client {
+    let mut client = client.clone();
+    client.expects_denial = true;
+    client
+}

@@ -118,6 +118,7 @@ struct PendingRequest<T> {
     /// `None` for the session's internal requests.
     ticket: Option<T>,
     watch: Option<WatchChange>,
+    expects_denial: bool,
 }
 
 /// A step of the SASL exchange.
@@ -581,6 +582,7 @@ impl<T> Session<T> {
             op,
             ticket,
             watch,
+            expects_denial: false,
         }
     }
 
@@ -668,6 +670,7 @@ impl<T> Session<T> {
                 op: request.op().code(),
                 ticket: None,
                 watch: None,
+                expects_denial: false,
             });
         }
         for (bytes, pending) in std::mem::take(&mut self.waiting) {
@@ -758,7 +761,7 @@ impl<T> Session<T> {
         match self.pending.front() {
             Some(pending) if pending.xid == header.xid => {
                 if self.phase == Phase::Established {
-                    self.rights.check_reply(pending.op, header.err, &body)?;
+                    self.rights.check_reply(pending, header.err, &body)?;
                 }
                 // For other writes, the server closes the connection. It would reject every multi until the next handshake.
                 if pending.op == OpCode::Multi.code()

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use tokio::runtime::Handle;
 use tokio::time::{Instant, sleep};
+use zooid_client::internal::expecting_denial;
 use zooid_client::{
     Acl, Client, CreateMode, Error as ClientError, ErrorCode, NoReplyReason, Op, OpResult,
 };
@@ -354,6 +355,7 @@ pub(crate) async fn create_parents(
 /// connection may still be waiting for a quorum. A transaction is ordered after that write, even if
 /// it fails or changes nothing.
 pub(crate) async fn await_lost_write(client: &Client, path: &str) -> Result<(), ClientError> {
+    let client = expecting_denial(client);
     match client.multi(&[Op::check(path, None)]).await {
         Err(error) if !matches!(error.code(), Some(ErrorCode::NoNode | ErrorCode::NoAuth)) => {
             Err(error)

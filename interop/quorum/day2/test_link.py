@@ -1,11 +1,13 @@
 """The link guide works between two TLS ensembles that have different CAs and administrators."""
 
+import json
 import re
 import shlex
 import shutil
 from pathlib import Path
 
 import pytest
+from kazoo.security import make_acl
 
 from harness.expect import DEADLINE_S, eventually
 from harness.process import wait_for_message
@@ -90,6 +92,21 @@ def test_an_administrators_link_protects_its_state_and_can_return_to_java(deploy
     target.wait_ready()
     d.zooid("create", "/app/after")
     eventually(lambda: "after" in d.zooid("ls", "/app", "--context", "standby").stdout, "the link continues on Java")
+
+    # An instance has stopped before its checkpoint. The replayed create finds a later ACL, which it may not change.
+    link.terminate()
+    link.wait(DEADLINE_S)
+    source, anonymous, later = d.kazoo([d.hosts[1]]), d.kazoo([target]), [make_acl("world", "anyone", read=True, write=True)]
+    source.create("/app/replayed")
+    source.set_acls("/app/replayed", later)
+    anonymous.create("/app/replayed", acl=later)
+    state = json.loads(anonymous.get("/zooid/links/copy")[0])
+    anonymous.set("/zooid/links/copy", json.dumps(state | {"until": source.last_zxid}).encode())
+    source.create("/app/last")
+    link = d.spawn(*run)
+    wait_for_message(link, "no permission to replay an ACL")
+    eventually(lambda: anonymous.exists("/app/last"), "the link continues")
+    anonymous.stop()
     d.zooid("link", "promote", "--name", "copy", "--force", "--context", "standby")
     assert link.wait(DEADLINE_S) == 0
     target.kill()

@@ -11,7 +11,7 @@ use zooid_proto::client::{ConnectResponse, Empty, ReplyHeader, WhoAmIResponse};
 use zooid_proto::ops::Request;
 use zooid_proto::{ErrorCode, Jute as _, OpCode};
 
-use super::{Phase, Session, multi_fails_with};
+use super::{PendingRequest, Phase, Session, multi_fails_with};
 use crate::types::WatchKind;
 
 /// The reason for leaving a server.
@@ -52,13 +52,19 @@ impl AdminRights {
     }
 
     /// Turns a denial that results from missing rights into a lost connection, which long-running commands outlast.
-    pub(super) fn check_reply(&mut self, op: i32, err: i32, body: &[u8]) -> Result<(), String> {
+    pub(super) fn check_reply<T>(
+        &mut self,
+        request: &PendingRequest<T>,
+        err: i32,
+        body: &[u8],
+    ) -> Result<(), String> {
         let is_denied = |code: ErrorCode| {
-            err == code.code() || op == OpCode::Multi.code() && multi_fails_with(body, code)
+            err == code.code() || request.op == OpCode::Multi.code() && multi_fails_with(body, code)
         };
         if self.are_missing()
             && (self.waits_if_denied.as_ref()).is_some_and(|it| it.load(Ordering::Relaxed))
-            && (is_denied(ErrorCode::NoAuth) || is_denied(ErrorCode::SessionClosedRequireSaslAuth))
+            && (!request.expects_denial && is_denied(ErrorCode::NoAuth)
+                || is_denied(ErrorCode::SessionClosedRequireSaslAuth))
         {
             tracing::warn!(
                 "access denied by a server that ignores the administrator's secret, waiting for a Zooid member"
@@ -78,6 +84,14 @@ impl<T> Session<T> {
     /// Whether a reconnect would fail no request.
     pub(crate) fn is_idle(&self) -> bool {
         self.outstanding() == 0 && self.pending_auth.is_empty()
+    }
+
+    /// Lets `NoAuth` reach the caller of the request that was just submitted.
+    pub(crate) fn expect_denial(&mut self) {
+        let queued = self.waiting.back_mut().map(|(_, request)| request);
+        if let Some(request) = queued.or(self.pending.back_mut()) {
+            request.expects_denial = true;
+        }
     }
 
     /// Accepts the handshake response as soon as the rights of the connection are known.

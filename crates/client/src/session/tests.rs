@@ -784,11 +784,34 @@ fn a_denial_makes_only_a_former_administrator_wait() {
             session.rights.need = RightsNeed::Optional;
             connect_as(&mut session, Ok(user), 0);
         }
-        let mut is_dropped =
-            |op: OpCode, err, body| session.rights.check_reply(op.code(), err, body).is_err();
+        let mut is_dropped = |op: OpCode, err, body| {
+            let request = session.next_pending(op.code(), None, None);
+            session.rights.check_reply(&request, err, body).is_err()
+        };
         assert!(!is_dropped(OpCode::GetData, 0, &multi));
         assert_eq!(is_dropped(OpCode::Multi, 0, &multi), waits);
         assert_eq!(is_dropped(OpCode::GetData, denial, &[]), waits);
         assert_eq!(session.rights.need == RightsNeed::Required, waits);
+    }
+}
+
+#[test]
+fn an_expected_denial_reaches_its_caller() {
+    let mut session = administrator();
+    session.rights.waits_if_denied = Some(std::sync::Arc::new(true.into()));
+    session.rights.need = RightsNeed::Optional;
+    let (path, watch) = (Some("/a".into()), false);
+    let request = Request::GetData(GetDataRequest { path, watch });
+    for (is_queued, is_expected) in [(true, true), (false, true), (false, false)] {
+        session.submit(&request, 1, None, 0);
+        if is_expected {
+            session.expect_denial();
+        }
+        if is_queued {
+            connect_as(&mut session, Ok(""), 0);
+        }
+        let xid = only_request(&mut session, OpCode::GetData).xid;
+        session.receive(&reply(xid, 1, ErrorCode::NoAuth.code()), 0);
+        assert_eq!(session.state().is_connected(), is_expected);
     }
 }

@@ -6,6 +6,7 @@ use std::task::{Context, Poll};
 
 use anyhow::{Context as _, bail};
 use tokio::time::sleep;
+use zooid_client::internal::expecting_denial;
 use zooid_client::{Acl, Error, ErrorCode, Op};
 use zooid_model::id::{HexId, parse_id};
 use zooid_model::link::{Record, State, cursor_text, cursor_zxid};
@@ -401,7 +402,11 @@ impl Target {
                         AclStep::BeforeData => restricted.as_deref().unwrap_or(&current),
                         AclStep::Alone | AclStep::AfterData => acl,
                     };
-                    match self.client.set_acl(path, acl, Some(stat.aversion)).await {
+                    let client = match is_optional {
+                        true => &expecting_denial(&self.client),
+                        false => &self.client,
+                    };
+                    match client.set_acl(path, acl, Some(stat.aversion)).await {
                         Ok(_) => return Ok(()),
                         Err(error) if is_optional && error.code() == Some(ErrorCode::NoAuth) => {
                             tracing::warn!(
