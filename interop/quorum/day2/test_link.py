@@ -75,7 +75,13 @@ def test_an_administrators_link_protects_its_state_and_can_return_to_java(deploy
     def plan():
         return d.zooid("migrate", "plan", "--to", "java", "--context", "standby", check=False)
 
+    d.zooid("create", "/second")
+    login = ["--auth", "digest:link:secret", "--trust", "world:anyone"]
+    second = d.spawn("link", "run", "--name", "second", "--map", "/second", *run[-4:], *login)
+    eventually(lambda: "second" in d.zooid("ls", "/", "--context", "standby").stdout, "a link that also logs in runs")
+    second.terminate()
     blocked = plan()
+    assert "/zooid/links/second" in blocked.stdout
     assert blocked.returncode and "--trust" in blocked.stdout
     link.terminate()
     link.wait(DEADLINE_S)

@@ -55,7 +55,7 @@ impl Inspection {
             acls: self.acls.clone(),
             has_closed_node: self.has_closed_node.clone(),
             settings: self.settings.clone(),
-            links: Vec::new(),
+            links: vec![super::links::not_checked()],
         }
     }
 }

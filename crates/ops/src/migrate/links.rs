@@ -8,7 +8,7 @@ use zooid_proto::reserved::LINKS;
 
 use super::acls::{CLOSE_TIMEOUT, connect};
 
-/// Returns a finding for each link that runs as an administrator.
+/// Returns a finding for each link that has not ended.
 pub(super) async fn to_java(
     address: &str,
     auth: &[(String, Vec<u8>)],
@@ -36,24 +36,38 @@ pub(super) async fn to_java(
         .collect()
 }
 
+/// The finding of an inspection that did not include the links.
+pub(super) fn not_checked() -> Finding {
+    let text = "not checked: a link that depends on an administrator's secret cannot run on Java";
+    Finding::new(
+        Level::Note,
+        "links",
+        text,
+        "run `zooid migrate plan --to java`",
+    )
+}
+
 fn unknown(reason: &str) -> Finding {
     let text = format!("cannot check whether a link depends on an administrator: {reason}");
     Finding::new(Level::Risk, "links", text, "use an administrator's context")
 }
 
 async fn assess(client: &Client, path: &str) -> Result<Option<Finding>, Error> {
-    // Only the ACL of an administrator's link starts with the read entry.
-    let list = client.get_acl(path).await?.0;
-    let Some(trusted) = list.strip_prefix(&acl::read()) else {
-        return Ok(None);
-    };
     // A switchover's markers have no children.
     let children = client.get_children(path).await?.0;
     if children.is_empty() || children.iter().any(|it| it == END) {
         return Ok(None);
     }
-    Ok(Some(match trusted {
-        [] => Finding::new(
+    // An administrator's link writes the read entry first, unless it also logs in. Its state is then like any other.
+    let list = client.get_acl(path).await?.0;
+    Ok(Some(match list.strip_prefix(&acl::read()) {
+        None => Finding::new(
+            Level::Note,
+            "links",
+            format!("the link {path:?} cannot use an administrator's secret on Java"),
+            "if it has one, check that the replicated nodes let its login or its hosts write",
+        ),
+        Some([]) => Finding::new(
             Level::Blocker,
             "links",
             format!(
@@ -62,7 +76,7 @@ async fn assess(client: &Client, path: &str) -> Result<Option<Finding>, Error> {
             "restart all its instances with `--trust ip:ADDRESS` for each host that runs or promotes it, or with \
              `--trust world:anyone`. If it is no longer used, delete that subtree",
         ),
-        _ => Finding::new(
+        Some(_) => Finding::new(
             Level::Risk,
             "links",
             format!(
