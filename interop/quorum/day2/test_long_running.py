@@ -1,8 +1,13 @@
 """Long-running commands outlast a refusal that clears by itself, and end with the cause of any other."""
 
+import contextlib
+import itertools
 import json
+import select
 import socket
+import socketserver
 import struct
+import threading
 from pathlib import Path
 
 import pytest
@@ -43,6 +48,25 @@ def resolve(service):
         udp.settimeout(DEADLINE_S)
         udp.sendto(struct.pack(">6H", 1, 0, 1, 0, 0, 0) + name + struct.pack(">2H", 1, 1), ("127.0.0.1", 5353))
         return {0: "NOERROR", 2: "SERVFAIL", 3: "NXDOMAIN"}[udp.recv(512)[3] & 15]
+
+
+@contextlib.contextmanager
+def load_balancer(targets):
+    """Yields an address whose connections go to the targets in turn."""
+    turns = itertools.cycle(targets)
+
+    def forward(client, *_):
+        with contextlib.suppress(OSError), socket.create_connection(next(turns)) as server:
+            while (ready := select.select([client, server], [], [], DEADLINE_S)[0]) and (data := ready[0].recv(65536)):
+                (server if ready[0] is client else client).sendall(data)
+
+    with socketserver.ThreadingTCPServer(("127.0.0.1", 0), forward) as listener:
+        listener.daemon_threads = True
+        threading.Thread(target=listener.serve_forever).start()
+        try:
+            yield f"127.0.0.1:{listener.server_address[1]}"
+        finally:
+            listener.shutdown()
 
 
 def test_a_revocation_ends_them_with_its_cause(deploy):
@@ -201,6 +225,23 @@ def test_an_administrator_whose_only_server_becomes_java_reports_what_it_cannot_
     eventually(lambda: (d.folder / "rendered").read_text() == "new", "the file follows")
     assert watch.stdout.readline() == "created /late\n"
     assert client.exists(f"/group/{member}") == registration
+
+
+@pytest.mark.java
+def test_an_administrator_finds_zooid_behind_a_load_balancer(deploy):
+    d = deploy()
+    java, used, other = d.running()
+    java.stop()
+    java.start_java()
+    d.wait_ready()
+    used.stop()
+    d.wait_ready()
+    register(d.kazoo([other], auth_data=[("digest", "app:secret")]), "private", is_private=True)
+    with load_balancer([(host.ip, d.port) for host in (java, java, used)]) as address:
+        dns = d.spawn("dns", "--zone", "example.org", "--server", address, "--admin-file", d.dir / "admin.token")
+        wait_for_message(dns, "cannot read the services")
+        used.start()
+        eventually(lambda: resolve("private") == "NOERROR", "it has moved by itself")
 
 
 def test_a_template_follows_when_an_unchanged_node_is_readable_again(deploy):
