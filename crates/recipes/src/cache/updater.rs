@@ -93,6 +93,7 @@ pub(super) async fn run(
             dirty: BTreeMap::from([(root.clone(), ALL)]),
             synced: true,
             unreadable: None,
+            denied_reads: 0,
             needs_reload: false,
             reload_at: None,
         };
@@ -162,6 +163,8 @@ struct CacheUpdater {
     synced: bool,
     /// The first [`FetchResult::Unreadable`] since the last reload.
     unreadable: Option<ClientError>,
+    /// The number of denied reads since the last reload.
+    denied_reads: usize,
     /// Set if the watches may have missed events.
     needs_reload: bool,
     reload_at: Option<Instant>,
@@ -229,6 +232,7 @@ impl CacheUpdater {
 
     fn reload(&mut self) {
         (self.needs_reload, self.reload_at, self.unreadable) = (false, None, None);
+        self.denied_reads = 0;
         self.watches.clear();
         self.watched_paths.clear();
         self.dirty = BTreeMap::from([(self.root.clone(), ALL)]);
@@ -241,7 +245,8 @@ impl CacheUpdater {
         };
         publish(&self.status, status);
         if self.unreadable.is_some() || self.polls && !is_administrator(&self.client) {
-            let seconds = self.watched_paths.len() as u64 / RELOADED_NODES_PER_SECOND;
+            let nodes = self.watched_paths.len() + self.denied_reads;
+            let seconds = nodes as u64 / RELOADED_NODES_PER_SECOND;
             let interval = MIN_RELOAD_INTERVAL.max(Duration::from_secs(seconds));
             self.reload_at.get_or_insert(Instant::now() + interval);
         }
@@ -316,6 +321,7 @@ impl CacheUpdater {
             FetchResult::Synced => self.synced = true,
             FetchResult::Unreadable { path, error } => {
                 self.busy.remove(&path);
+                self.denied_reads += 1;
                 // An administrator's cache must be complete, so the last known value stays.
                 if has_admin_secret(&self.client) {
                     self.unreadable.get_or_insert(error);
