@@ -6,7 +6,7 @@ use std::time::Duration;
 use anyhow::bail;
 use tokio::time::{Instant, sleep_until};
 use zooid_client::Client;
-use zooid_recipes::internal::polling_cache;
+use zooid_recipes::internal::serving_cache;
 use zooid_recipes::{CacheStatus, Change};
 
 use crate::responder::Responder;
@@ -22,9 +22,10 @@ pub(crate) async fn follow(
     responder: &Responder,
     on_ready: impl Fn(),
 ) -> anyhow::Result<()> {
-    let mut cache = polling_cache(client, prefix, CACHE_DEPTH);
+    let (mut cache, mut denials) = serving_cache(client, prefix, CACHE_DEPTH, keep);
     let mut changes = cache.changes();
     let mut previous = CacheStatus::Loading;
+    let mut was_denied = false;
     let mut was_ready = false;
     let mut until = None;
     let mut stale_since = None;
@@ -35,43 +36,51 @@ pub(crate) async fn follow(
                 None => pending().await,
             }
         };
-        // Apply changes first, so that the services are complete when they are reported current.
-        let now = tokio::select! {
-                    biased;
-                    change = changes.next() => match change {
-                        Some(change) => {
-                            apply(&change, prefix, responder);
-                            continue;
-                        }
-                        None => match cache.freshness() {
-                            CacheStatus::Refused(error) => bail!(error),
-                            _ => bail!(zooid_client::internal::final_error(client).await),
-                        },
-                    },
-                    now = cache.freshness_changed() => now,
-                    () = too_old => {
-                        tracing::error!(
-        stale_s = keep.as_secs(), "the cached services are too stale; DNS queries fail until ZooKeeper is reachable"
-                        );
-                        responder.set_loaded(false);
-                        until = None;
-                        continue;
-                    }
-                };
-        responder.set_incomplete(matches!(now, CacheStatus::Refused(_)));
+        tokio::select! {
+            biased;
+            change = changes.next() => match change {
+                Some(change) => {
+                    apply(&change, prefix, responder);
+                    continue;
+                }
+                None => match cache.freshness() {
+                    CacheStatus::Refused(error) => bail!(error),
+                    _ => bail!(zooid_client::internal::final_error(client).await),
+                },
+            },
+            _ = cache.freshness_changed() => {}
+            Ok(()) = denials.changed() => {}
+            () = too_old => {
+                let stale_s = keep.as_secs();
+                tracing::error!(stale_s, "the cached services are too stale; DNS queries fail until they can be read");
+                responder.set_loaded(false);
+                until = None;
+                continue;
+            }
+        }
+        // The cache publishes changes, then a denial, then its status. Reading in reverse keeps NXDOMAIN from coming early.
+        let (now, denial) = (cache.freshness(), denials.borrow_and_update().clone());
+        while let Some(change) = changes.try_next() {
+            apply(&change, prefix, responder);
+        }
+        let is_denied = denial.is_some();
+        responder.set_incomplete(is_denied || matches!(now, CacheStatus::Refused(_)));
         match &now {
             CacheStatus::Current => {
                 until = None;
-                stale_since = None;
+                stale_since = denial.as_ref().map(|(since, _)| *since);
                 responder.set_loaded(true);
                 let count = responder.services().len();
                 if !was_ready {
                     tracing::info!(count, ?prefix, "services loaded, answering queries");
                     on_ready();
-                } else if previous != CacheStatus::Current {
+                } else if !is_denied && (was_denied || previous != CacheStatus::Current) {
                     tracing::info!(count, ?prefix, "the service list is up to date again");
                 }
-                was_ready = true;
+                if let Some((_, error)) = denial.filter(|_| !was_denied) {
+                    tracing::warn!(%error, "cannot read some services, retrying");
+                }
+                (was_ready, was_denied) = (true, is_denied);
             }
             CacheStatus::Stale { since } => {
                 until = until.or(Some(*since + keep));

@@ -12,13 +12,13 @@ use futures_core::Stream;
 use futures_util::{StreamExt, stream};
 use tokio::sync::watch;
 use tokio::time::Instant;
-use zooid_client::internal::has_admin_secret;
 use zooid_client::{Client, Stat};
 
 use crate::ephemeral::{join, with_retries};
 use crate::error::Error;
 use crate::persistent_node::{AbortOnDrop, closed};
 use shared::{ChangeSubscriber, SharedCache};
+pub(crate) use updater::ServingMode;
 
 /// A cached node.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -101,17 +101,22 @@ impl TreeCache {
     /// Like [`TreeCache::new`], but limited to `depth`: 0 caches only the node, and 1 adds its
     /// children.
     pub fn to_depth(client: &Client, path: &str, depth: usize) -> TreeCache {
-        TreeCache::start(client, path, depth, has_admin_secret(client))
+        TreeCache::start(client, path, depth, None)
     }
 
-    pub(crate) fn start(client: &Client, path: &str, depth: usize, polls: bool) -> TreeCache {
+    pub(crate) fn start(
+        client: &Client,
+        path: &str,
+        depth: usize,
+        serving: Option<ServingMode>,
+    ) -> TreeCache {
         let shared = Arc::new(SharedCache::default());
         let (told, freshness) = watch::channel(CacheStatus::Loading);
         let follow = updater::run(
             client.clone(),
             path.to_owned(),
             depth,
-            polls,
+            serving,
             shared.clone(),
             told,
         );

@@ -1,11 +1,26 @@
 //! Items for Zooid's own crates. They are not offered to other programs, and any release may change them.
 
-use zooid_client::Client;
+use std::time::Duration;
+
+use tokio::sync::watch;
+use tokio::time::Instant;
+use zooid_client::{Client, Error};
 
 use crate::TreeCache;
+use crate::cache::ServingMode;
 
 /// Like [`TreeCache::to_depth`], but also reloads periodically, to notice the changes whose events an ACL has suppressed.
 /// That load suits a few servers, not every host of a fleet.
-pub fn polling_cache(client: &Client, path: &str, depth: usize) -> TreeCache {
-    TreeCache::start(client, path, depth, true)
+///
+/// If an administrator is denied descendants, the cache stays current and omits them after `keep`. The receiver then has
+/// the start and the cause of that denial.
+pub fn serving_cache(
+    client: &Client,
+    path: &str,
+    depth: usize,
+    keep: Duration,
+) -> (TreeCache, watch::Receiver<Option<(Instant, Error)>>) {
+    let (denial, receiver) = watch::channel(None);
+    let mode = Some(ServingMode { keep, denial });
+    (TreeCache::start(client, path, depth, mode), receiver)
 }

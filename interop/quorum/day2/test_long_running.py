@@ -42,11 +42,11 @@ def register(client, service, is_private):
     assert transaction.commit()[0] == f"/services/{service}"
 
 
-def resolve(service):
+def resolve(service, port=5353):
     name = b"".join(bytes([len(label)]) + label.encode() for label in (service, "example", "org", ""))
     with socket.socket(type=socket.SOCK_DGRAM) as udp:
         udp.settimeout(DEADLINE_S)
-        udp.sendto(struct.pack(">6H", 1, 0, 1, 0, 0, 0) + name + struct.pack(">2H", 1, 1), ("127.0.0.1", 5353))
+        udp.sendto(struct.pack(">6H", 1, 0, 1, 0, 0, 0) + name + struct.pack(">2H", 1, 1), ("127.0.0.1", port))
         return {0: "NOERROR", 2: "SERVFAIL", 3: "NXDOMAIN"}[udp.recv(512)[3] & 15]
 
 
@@ -166,10 +166,11 @@ def test_an_administrator_that_started_on_java_moves_to_zooid(deploy):
     d.wait_ready()
     client = d.kazoo([other], auth_data=[("digest", "app:secret")])
     register(client, "first", is_private=True)
+    register(client, "public", is_private=False)
     servers = ["--server", f"{java.address},{used.address}", "--admin-file", d.dir / "admin.token"]
     dns = d.spawn("dns", "--zone", "example.org", *servers)
-    wait_for_message(dns, "cannot read the services")
-    assert resolve("first") == "SERVFAIL"
+    wait_for_message(dns, "cannot read some services")
+    assert (resolve("first"), resolve("public")) == ("SERVFAIL", "NOERROR")
     members = other.zooid("members", "--watch", "/services/first", "--server", other.address, check=False)
     assert members.returncode == 125 and "/services/first" in members.stderr
     job = [*servers, "/services/first/one/lock", "true"]
@@ -179,11 +180,14 @@ def test_an_administrator_that_started_on_java_moves_to_zooid(deploy):
     used.start()
     assert lock.wait(DEADLINE_S) == 0
     eventually(lambda: resolve("first") == "NOERROR", "it has moved by itself")
+    brief = d.spawn("dns", "--zone", "example.org", "--listen", "127.0.0.1:5354", "--keep", "1s", *servers)
+    wait_for_message(brief, "services loaded")
+    wait_for_message(dns, "up to date again")
     used.stop()
-    wait_for_message(dns, "services loaded")
-    wait_for_message(dns, "cannot read the services")
+    wait_for_message(dns, "cannot read some services")
     register(client, "second", is_private=True)
     assert (resolve("first"), resolve("second")) == ("NOERROR", "SERVFAIL")
+    eventually(lambda: (resolve("first", 5354), resolve("public", 5354)) == ("SERVFAIL", "NOERROR"), "only denied records expire")
     used.start()
     eventually(lambda: resolve("second") == "NOERROR", "it has returned")
     eventually(lambda: resolve("third") == "NXDOMAIN", "the services are complete")
@@ -209,7 +213,7 @@ def test_an_administrator_whose_only_server_becomes_java_reports_what_it_cannot_
     registration = client.exists(f"/group/{member}")
     used.stop()
     used.start_java()
-    wait_for_message(dns, "cannot read the services")
+    wait_for_message(dns, "cannot read some services")
     wait_for_message(command, "waiting for a Zooid member")
     register(client, "public", is_private=False)
     eventually(lambda: resolve("public") == "NOERROR", "readable services still follow")
@@ -239,7 +243,7 @@ def test_an_administrator_finds_zooid_behind_a_load_balancer(deploy):
     register(d.kazoo([other], auth_data=[("digest", "app:secret")]), "private", is_private=True)
     with load_balancer([(host.ip, d.port) for host in (java, java, used)]) as address:
         dns = d.spawn("dns", "--zone", "example.org", "--server", address, "--admin-file", d.dir / "admin.token")
-        wait_for_message(dns, "cannot read the services")
+        wait_for_message(dns, "cannot read some services")
         used.start()
         eventually(lambda: resolve("private") == "NOERROR", "it has moved by itself")
 

@@ -70,11 +70,33 @@ enum FetchResult {
 
 type PendingFutures<T> = FuturesUnordered<Pin<Box<dyn Future<Output = T> + Send>>>;
 
+/// Configures a cache that polls, and stays current for the readable nodes while an administrator is denied others.
+#[derive(Clone)]
+pub(crate) struct ServingMode {
+    /// How long a denied node keeps its last known value.
+    pub(crate) keep: Duration,
+    /// Publishes the start and the cause of such a denial.
+    pub(crate) denial: watch::Sender<Option<(Instant, ClientError)>>,
+}
+
+impl ServingMode {
+    fn report(&self, error: Option<ClientError>) {
+        if error.is_some() != self.denial.borrow().is_some() {
+            self.denial
+                .send_replace(error.map(|it| (Instant::now(), it)));
+        }
+    }
+
+    fn has_expired(&self) -> bool {
+        matches!(&*self.denial.borrow(), Some((since, _)) if since.elapsed() >= self.keep)
+    }
+}
+
 pub(super) async fn run(
     mut client: Client,
     root: String,
     depth: usize,
-    polls: bool,
+    serving: Option<ServingMode>,
     shared: Arc<SharedCache>,
     told: watch::Sender<CacheStatus>,
 ) {
@@ -83,7 +105,7 @@ pub(super) async fn run(
             client: client.clone(),
             root: root.clone(),
             depth,
-            polls,
+            serving: serving.clone(),
             shared: shared.clone(),
             status: told.clone(),
             watches: PendingFutures::new(),
@@ -147,8 +169,7 @@ struct CacheUpdater {
     root: String,
     /// The maximum depth below the root.
     depth: usize,
-    /// Whether to reload periodically while ACLs apply, because they suppress watch events.
-    polls: bool,
+    serving: Option<ServingMode>,
     shared: Arc<SharedCache>,
     status: watch::Sender<CacheStatus>,
     watches: PendingFutures<Result<WatchedEvent, ClientError>>,
@@ -239,12 +260,15 @@ impl CacheUpdater {
     }
 
     fn on_idle(&mut self) {
-        let status = match self.unreadable.clone() {
-            Some(error) => CacheStatus::Refused(error.into()),
-            None => CacheStatus::Current,
-        };
+        let mut error = self.unreadable.clone();
+        if let Some(serving) = &self.serving {
+            serving.report(error.take());
+        }
+        let status = error.map_or(CacheStatus::Current, |it| CacheStatus::Refused(it.into()));
         publish(&self.status, status);
-        if self.unreadable.is_some() || self.polls && !is_administrator(&self.client) {
+        // ACLs suppress watch events.
+        let polls = self.serving.is_some() || has_admin_secret(&self.client);
+        if self.unreadable.is_some() || polls && !is_administrator(&self.client) {
             let nodes = self.watched_paths.len() + self.denied_reads;
             let seconds = nodes as u64 / RELOADED_NODES_PER_SECOND;
             let interval = MIN_RELOAD_INTERVAL.max(Duration::from_secs(seconds));
@@ -324,8 +348,10 @@ impl CacheUpdater {
                 self.denied_reads += 1;
                 // An administrator's cache must be complete, so the last known value stays.
                 if has_admin_secret(&self.client) {
-                    self.unreadable.get_or_insert(error);
-                    return;
+                    self.unreadable.get_or_insert(error.clone());
+                    if !self.serving.as_ref().is_some_and(ServingMode::has_expired) {
+                        return;
+                    }
                 }
                 match self.shared.get(&path) {
                     Some(_) => tracing::warn!(%error, "omitting a node that has become unreadable"),
