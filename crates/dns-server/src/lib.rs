@@ -8,6 +8,7 @@ mod instance;
 mod limits;
 mod metrics;
 mod probe;
+mod records;
 mod registry;
 mod responder;
 mod sockets;
