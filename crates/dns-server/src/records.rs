@@ -1,35 +1,109 @@
 //! Applies the changes of the cached nodes to the served records.
 
-use zooid_recipes::Change;
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use tokio::time::Instant;
+use zooid_dns::Instance;
+use zooid_dns::internal::is_only_instance;
+use zooid_recipes::{Change, Node, TreeCache};
 
 use crate::responder::Responder;
 
-pub(crate) fn apply(change: &Change, prefix: &str, responder: &Responder) {
-    let Some((service, id)) = parts(&change.path, prefix) else {
-        if let Some(service) = below(&change.path, prefix).filter(|name| !name.is_empty()) {
-            let czxid = change.new.as_ref().map(|node| node.stat.czxid);
-            if let Some((owner, hidden)) = responder.set_created(service, czxid) {
-                tracing::warn!(
-                    ?owner,
-                    ?hidden,
-                    "two services have the same DNS name; serving the one with the older node"
-                );
-            }
+/// How often deferred removals are checked. The cache reports no change for a listing.
+const CHECK_INTERVAL: Duration = Duration::from_millis(10);
+
+/// Limits the wait for a successor, which may be unreadable.
+const SUCCESSOR_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// The cache learns of a deletion at once, but must read a new node. A service's last instance therefore stays until
+/// any successor is known, or resolvers would cache NXDOMAIN for a service that was never empty.
+pub(crate) struct RecordUpdater<'a> {
+    prefix: &'a str,
+    responder: &'a Responder,
+    /// The ID and the deadline of each service's deferred removal.
+    deferred: BTreeMap<String, (String, Instant)>,
+    checked: Instant,
+}
+
+impl<'a> RecordUpdater<'a> {
+    pub(crate) fn new(prefix: &'a str, responder: &'a Responder) -> RecordUpdater<'a> {
+        RecordUpdater {
+            prefix,
+            responder,
+            deferred: BTreeMap::new(),
+            checked: Instant::now(),
         }
-        return;
-    };
-    let data = change.new.as_ref().map(|node| node.data.as_deref());
-    let instance = data.and_then(|data| {
-        responder
-            .read(data.unwrap_or_default())
-            .inspect_err(
-                |why| tracing::debug!(path = ?change.path, ?why, "ignoring an invalid instance"),
-            )
-            .ok()?
-    });
-    if !responder.set(service, id, instance) {
-        tracing::debug!(?service, "the service name is not a valid DNS label");
     }
+
+    pub(crate) fn apply(&mut self, change: &Change) {
+        let (path, node) = (&change.path, change.new.as_deref());
+        if let Some((service, id)) = parts(path, self.prefix) {
+            self.set(
+                service,
+                id,
+                node.and_then(|it| instance(self.responder, path, it)),
+            );
+        } else if let Some(service) = below(path, self.prefix).filter(|name| !name.is_empty())
+            && let Some((owner, hidden)) = self
+                .responder
+                .set_created(service, node.map(|it| it.stat.czxid))
+        {
+            tracing::warn!(
+                ?owner,
+                ?hidden,
+                "two services have the same DNS name; serving the one with the older node"
+            );
+        }
+    }
+
+    fn set(&mut self, service: &str, id: &str, instance: Option<Instance>) {
+        let is_served = instance.is_some();
+        if !is_served && is_only_instance(&self.responder.services(), service, id) {
+            let removal = (id.to_owned(), Instant::now() + SUCCESSOR_TIMEOUT);
+            self.deferred.entry(service.to_owned()).or_insert(removal);
+        } else if !self.responder.set(service, id, instance) {
+            tracing::debug!(?service, "the service name is not a valid DNS label");
+        } else if is_served
+            && let Some((old, _)) = self.deferred.remove(service)
+            && old != id
+        {
+            self.responder.set(service, &old, None);
+        }
+    }
+
+    /// When [`RecordUpdater::remove_deferred`] is due.
+    pub(crate) fn next_check(&self) -> Option<Instant> {
+        (!self.deferred.is_empty()).then(|| self.checked + CHECK_INTERVAL)
+    }
+
+    /// Removes the last instance of each service that has no successor.
+    pub(crate) fn remove_deferred(&mut self, cache: &TreeCache) {
+        self.deferred.retain(|service, (id, deadline)| {
+            let path = format!("{}/{service}", self.prefix.trim_end_matches('/'));
+            let children = cache.children(&path);
+            // The stat is that of the last listing.
+            let listed = cache.get(&path).map_or(0, |it| it.stat.num_children);
+            let may_have_successor = usize::try_from(listed) != Ok(children.len())
+                || children
+                    .iter()
+                    .any(|(path, node)| instance(self.responder, path, node).is_some());
+            let stays = may_have_successor && Instant::now() < *deadline;
+            if !stays {
+                self.responder.set(service, id, None);
+            }
+            stays
+        });
+        self.checked = Instant::now();
+    }
+}
+
+/// Returns the instance in a node, unless it is invalid or disabled.
+fn instance(responder: &Responder, path: &str, node: &Node) -> Option<Instance> {
+    responder
+        .read(node.data.as_deref().unwrap_or_default())
+        .inspect_err(|why| tracing::debug!(?path, ?why, "ignoring an invalid instance"))
+        .ok()?
 }
 
 /// Splits an instance's path into its service name and instance ID.

@@ -9,7 +9,7 @@ use zooid_client::Client;
 use zooid_recipes::CacheStatus;
 use zooid_recipes::internal::serving_cache;
 
-use crate::records::apply;
+use crate::records::RecordUpdater;
 use crate::responder::Responder;
 
 /// The depth to track: services, then their instances.
@@ -25,23 +25,18 @@ pub(crate) async fn follow(
 ) -> anyhow::Result<()> {
     let (mut cache, mut denials) = serving_cache(client, prefix, CACHE_DEPTH, keep);
     let mut changes = cache.changes();
+    let mut records = RecordUpdater::new(prefix, responder);
     let mut previous = CacheStatus::Loading;
     let mut was_denied = false;
     let mut was_ready = false;
     let mut until = None;
     let mut stale_since = None;
     loop {
-        let too_old = async {
-            match until {
-                Some(until) => sleep_until(until).await,
-                None => pending().await,
-            }
-        };
         tokio::select! {
             biased;
             change = changes.next() => match change {
                 Some(change) => {
-                    apply(&change, prefix, responder);
+                    records.apply(&change);
                     continue;
                 }
                 None => match cache.freshness() {
@@ -51,7 +46,11 @@ pub(crate) async fn follow(
             },
             _ = cache.freshness_changed() => {}
             Ok(()) = denials.changed() => {}
-            () = too_old => {
+            () = reached(records.next_check()), if previous == CacheStatus::Current => {
+                records.remove_deferred(&cache);
+                continue;
+            }
+            () = reached(until) => {
                 let stale_s = keep.as_secs();
                 tracing::error!(stale_s, "the cached services are too stale; DNS queries fail until they can be read");
                 responder.set_loaded(false);
@@ -62,12 +61,13 @@ pub(crate) async fn follow(
         // The cache publishes changes, then a denial, then its status. Reading in reverse keeps NXDOMAIN from coming early.
         let (now, denial) = (cache.freshness(), denials.borrow_and_update().clone());
         while let Some(change) = changes.try_next() {
-            apply(&change, prefix, responder);
+            records.apply(&change);
         }
         let is_denied = denial.is_some();
         responder.set_incomplete(is_denied || matches!(now, CacheStatus::Refused(_)));
         match &now {
             CacheStatus::Current => {
+                records.remove_deferred(&cache);
                 until = None;
                 stale_since = denial.as_ref().map(|(since, _)| *since);
                 responder.set_loaded(true);
@@ -100,5 +100,12 @@ pub(crate) async fn follow(
         }
         responder.counts.stale_since(stale_since);
         previous = now;
+    }
+}
+
+async fn reached(deadline: Option<Instant>) {
+    match deadline {
+        Some(deadline) => sleep_until(deadline).await,
+        None => pending().await,
     }
 }

@@ -99,7 +99,7 @@ impl LabeledInstance {
 /// The instances of one node.
 #[derive(Debug, Default)]
 pub(crate) struct Service {
-    instances: BTreeMap<String, LabeledInstance>,
+    pub(crate) instances: BTreeMap<String, LabeledInstance>,
     /// Round-robin counters, one per record type. Clients alternate A and AAAA queries, so with a
     /// shared counter each type would skip instances.
     turns: [AtomicUsize; 4],
@@ -135,7 +135,7 @@ impl Service {
 #[derive(Debug, Default)]
 pub struct Services {
     /// The services by label and then by node name, because several nodes can map to one label.
-    labels: BTreeMap<String, BTreeMap<String, Service>>,
+    pub(crate) labels: BTreeMap<String, BTreeMap<String, Service>>,
     /// The `czxid` of each service node, with or without instances, in the same layout.
     created: BTreeMap<String, BTreeMap<String, i64>>,
     /// A change counter, which is the SOA serial.

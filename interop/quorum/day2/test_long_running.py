@@ -8,6 +8,7 @@ import socket
 import socketserver
 import struct
 import threading
+import time
 from pathlib import Path
 
 import pytest
@@ -43,7 +44,7 @@ def register(client, service, is_private):
 
 
 def resolve(service, port=5353):
-    name = b"".join(bytes([len(label)]) + label.encode() for label in (service, "example", "org", ""))
+    name = b"".join(bytes([len(label)]) + label.encode() for label in f"{service}.example.org.".split("."))
     with socket.socket(type=socket.SOCK_DGRAM) as udp:
         udp.settimeout(DEADLINE_S)
         udp.sendto(struct.pack(">6H", 1, 0, 1, 0, 0, 0) + name + struct.pack(">2H", 1, 1), ("127.0.0.1", port))
@@ -109,6 +110,31 @@ def test_dns_notices_acl_changes(deploy):
     assert (resolve("first"), resolve("second")) == ("NXDOMAIN", "NOERROR")
     client.set_acls("/services/first", OPEN_ACL_UNSAFE)
     eventually(lambda: resolve("first") == "NOERROR", "the service is published again")
+
+
+def test_dns_resolves_a_service_while_its_only_instance_is_replaced(deploy):
+    d = deploy(members=1)
+    client = d.kazoo()
+    register(client, "web", is_private=False)
+    wait_for_message(d.spawn("dns", "--zone", "example.org"), "services loaded")
+    old, data = "one", client.get("/services/web/one")[0]
+    for new in range(100):
+        transaction = client.transaction()
+        if new % 2:
+            transaction.delete(f"/services/web/{old}")
+        transaction.create(f"/services/web/{new}", data)
+        if not new % 2:
+            transaction.set_data(f"/services/web/{old}", json.dumps(json.loads(data) | {"enabled": False}).encode())
+        transaction.commit_async()
+        deadline = time.monotonic() + DEADLINE_S
+        while (resolve(f"{old}.web"), resolve(f"{new}.web")) != ("NXDOMAIN", "NOERROR"):
+            assert resolve("web") == "NOERROR" and time.monotonic() < deadline, new
+        old = new
+    client.create("/services/web/unreadable", data, acl=[make_digest_acl("app", "secret", all=True)])
+    anonymous = d.spawn("dns", "--zone", "example.org", "--listen", "127.0.0.1:5354", "--server", d.hosts[1].address)
+    wait_for_message(anonymous, "services loaded")
+    client.delete(f"/services/web/{old}")
+    eventually(lambda: resolve("web", 5354) == "NXDOMAIN", "the wait for a successor ends")
 
 
 def test_the_wait_of_a_lock_includes_its_first_connection(deploy):
