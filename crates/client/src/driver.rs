@@ -319,6 +319,12 @@ impl Driver {
     fn fall_back_to_java(&mut self) {
         let is_move = self.move_retries.take().is_some();
         let mut failures = self.hosts.iter().flat_map(|host| &host.failures);
+        // Several rounds also find a Zooid member behind a load balancer.
+        if self.failures >= REPORTED_ROUND * self.hosts.len()
+            && failures.clone().all(|it| it.reason == IGNORES_SECRET)
+        {
+            self.session.rights.stop_expecting_zooid();
+        }
         let is_exhausted =
             self.failures >= self.hosts.len() && failures.any(|it| it.reason == IGNORES_SECRET);
         if self.session.rights.need == RightsNeed::Preferred && (is_move || is_exhausted) {

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use crate::session::administrator::DenialWait;
 use crate::{Client, Error, ErrorCode, NoReplyReason, Security};
 
 const RENEWAL_INTERVAL: Duration = Duration::from_secs(1);
@@ -58,11 +59,12 @@ pub fn is_administrator(client: &Client) -> bool {
     client.is_administrator()
 }
 
-/// Makes an administrator's client wait for a Zooid member if a server that ignores the secret denies a request. Unless
-/// `from_start`, it must first have had the rights. The whole session waits, which suits only a command with one task.
+/// Makes an administrator's client wait for a Zooid member if a server that ignores the secret denies a request. It must
+/// first have had the rights or, with `from_start`, have a server that may run Zooid.
+/// The whole session waits, which suits only a command with one task.
 pub fn wait_if_denied(security: &mut Security, from_start: bool) {
     if let Some(login) = &mut security.login {
-        login.waits_if_denied = Some(Arc::new(from_start.into()));
+        login.waits_if_denied = Some(Arc::new(DenialWait::new(from_start)));
     }
 }
 

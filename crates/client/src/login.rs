@@ -2,7 +2,6 @@
 
 use std::fmt;
 use std::sync::Arc;
-use std::sync::atomic::AtomicBool;
 
 use tokio::task::{JoinHandle, spawn_blocking};
 use zooid_proto::Secret;
@@ -24,7 +23,7 @@ pub struct Login {
     /// It is here because the released `Security` cannot gain a field.
     pub(crate) administrator: Option<AdminSecret>,
     /// Shared by the successive sessions of a client that may wait for an administrator's rights.
-    pub(crate) waits_if_denied: Option<Arc<AtomicBool>>,
+    pub(crate) waits_if_denied: Option<Arc<crate::session::administrator::DenialWait>>,
 }
 
 impl Login {

@@ -113,6 +113,10 @@ def test_an_administrators_link_protects_its_state_and_can_return_to_java(deploy
     wait_for_message(link, "no permission to replay an ACL")
     eventually(lambda: anonymous.exists("/app/last"), "the link continues")
     anonymous.stop()
+    # This link has never seen Zooid, so waiting would not help.
+    source.ensure_path("/denied/child")
+    denied = d.zooid("link", "run", "--name", "denied", "--map", "/denied", *run[-4:], "--acl", "world:anyone:r", check=False)
+    assert denied.returncode == 1 and "/denied/child" in denied.stderr
     d.zooid("link", "promote", "--name", "copy", "--force", "--context", "standby")
     assert link.wait(DEADLINE_S) == 0
     target.kill()

@@ -29,6 +29,29 @@ pub(crate) enum RightsNeed {
     Required,
 }
 
+/// Decides whether a denied request makes a client wait for a Zooid member. Its successive sessions share it.
+#[derive(Default)]
+pub(crate) struct DenialWait {
+    /// Set once a session has had the rights.
+    has_seen_zooid: AtomicBool,
+    /// Whether it also waits before that. Cleared once all its servers have turned out to ignore the secret.
+    expects_zooid: AtomicBool,
+}
+
+impl DenialWait {
+    #[cfg(any(test, feature = "internal"))]
+    pub(crate) fn new(expects_zooid: bool) -> DenialWait {
+        DenialWait {
+            has_seen_zooid: false.into(),
+            expects_zooid: expects_zooid.into(),
+        }
+    }
+
+    fn applies(&self) -> bool {
+        self.has_seen_zooid.load(Ordering::Relaxed) || self.expects_zooid.load(Ordering::Relaxed)
+    }
+}
+
 /// The rights that a session requests, and those that it has.
 #[derive(Default)]
 pub(crate) struct AdminRights {
@@ -36,8 +59,7 @@ pub(crate) struct AdminRights {
     /// Whether the last accepted connection had the rights.
     pub(crate) are_held: bool,
     pub(crate) need: RightsNeed,
-    /// Whether a denied request makes the client wait. If present, it is set once a session has had the rights.
-    pub(crate) waits_if_denied: Option<Arc<AtomicBool>>,
+    pub(crate) waits_if_denied: Option<Arc<DenialWait>>,
     /// Set for a second attempt on a server that closes the connection after `whoAmI`: it is too old, or requires a
     /// login first.
     pub(crate) omits_secret: bool,
@@ -62,7 +84,7 @@ impl AdminRights {
             err == code.code() || request.op == OpCode::Multi.code() && multi_fails_with(body, code)
         };
         if self.are_missing()
-            && (self.waits_if_denied.as_ref()).is_some_and(|it| it.load(Ordering::Relaxed))
+            && (self.waits_if_denied.as_ref()).is_some_and(|it| it.applies())
             && (!request.expects_denial && is_denied(ErrorCode::NoAuth)
                 || is_denied(ErrorCode::SessionClosedRequireSaslAuth))
         {
@@ -73,6 +95,20 @@ impl AdminRights {
             return Err(IGNORES_SECRET.to_owned());
         }
         Ok(())
+    }
+
+    /// Ends a wait for rights that the client has never had, so that its caller learns what was denied.
+    pub(crate) fn stop_expecting_zooid(&mut self) {
+        if let Some(wait) = self
+            .waits_if_denied
+            .as_ref()
+            .filter(|_| self.need == RightsNeed::Required)
+        {
+            wait.expects_zooid.store(false, Ordering::Relaxed);
+            if !wait.applies() {
+                self.need = RightsNeed::Preferred;
+            }
+        }
     }
 
     pub(crate) fn are_missing(&self) -> bool {
@@ -156,7 +192,9 @@ impl<T> Session<T> {
         if are_held {
             self.rights.need = RightsNeed::Preferred;
             if let Some(waits_if_denied) = &self.rights.waits_if_denied {
-                waits_if_denied.store(true, Ordering::Relaxed);
+                waits_if_denied
+                    .has_seen_zooid
+                    .store(true, Ordering::Relaxed);
             }
         }
         self.rights.omits_secret = false;

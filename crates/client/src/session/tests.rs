@@ -798,7 +798,7 @@ fn a_denial_makes_only_a_former_administrator_wait() {
 #[test]
 fn an_expected_denial_reaches_its_caller() {
     let mut session = administrator();
-    session.rights.waits_if_denied = Some(std::sync::Arc::new(true.into()));
+    session.rights.waits_if_denied = Some(administrator::DenialWait::new(true).into());
     session.rights.need = RightsNeed::Optional;
     let (path, watch) = (Some("/a".into()), false);
     let request = Request::GetData(GetDataRequest { path, watch });
