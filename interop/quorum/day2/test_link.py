@@ -92,7 +92,7 @@ def test_an_administrators_link_protects_its_state_and_can_return_to_java(deploy
     wait_for_message(standby, "waiting as a standby")
     standby.terminate()
     allowed = plan().stdout
-    assert "--trust" not in allowed and "stalls" in allowed
+    assert "--trust" not in allowed and "stalls" in allowed and "no change stream" in " ".join(allowed.split())
     target.stop()
     target.start_java()
     target.wait_ready()

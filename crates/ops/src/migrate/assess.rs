@@ -60,6 +60,12 @@ pub fn assess(inspection: &Inspection, to: Target) -> Vec<Finding> {
         findings.extend(inspection.links.clone());
         findings.push(Finding::new(
             Level::Note,
+            "features",
+            "Java has no change stream or continuous backup: they stop with the last Zooid member, as do links from this ensemble",
+            "if you use them, switch over or retire those links, and schedule `zooid backup`",
+        ));
+        findings.push(Finding::new(
+            Level::Note,
             "Java",
             "a Java server takes seconds to start, so each step takes longer. 3.9.4 and later do not have \
              the known synchronisation bugs",
