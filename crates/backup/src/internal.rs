@@ -27,3 +27,12 @@ pub async fn write_checkpoint(
 ) -> Result<(), BackupError> {
     archive.write_details(timeline, checkpoint, details).await
 }
+
+/// Returns a handle that encrypts to `keys`, or `None` if `archive` already does.
+pub fn with_other_keys(archive: &Archive, keys: EncryptionKeys) -> Option<Archive> {
+    (keys.names() != keys_of(archive).names()).then(|| {
+        let mut archive = archive.clone();
+        std::sync::Arc::make_mut(&mut archive.inner).keys = keys;
+        archive
+    })
+}

@@ -275,6 +275,25 @@ def test_a_new_key_alone_restores_an_idle_ensemble(backup, folder):
         backup.require_whole()
 
 
+@pytest.mark.parametrize("is_idle", [False, True])
+def test_a_replaced_key_file_applies_without_a_restart(backup, folder, is_idle):
+    old, new = backup.key("old"), backup.key("new")
+    with ensemble_with(folder, {**backup.settings, "backup.keyFile": f"{old}.pub"}) as ensemble:
+        backup.begin(*ensemble.members)
+        Path(f"{old}.pub").write_text("")
+        before = write(ensemble.members[0], "/before")
+        backup.reaches(before + 1, old)
+        shutil.copy(f"{new}.pub", f"{old}.pub")
+        if not is_idle:
+            write(ensemble.members[0], "/during")
+        backup.reaches("latest", new)
+        after = write(ensemble.members[0], "/after")
+        backup.reaches(after, new)
+        assert backup.restores(before, old) and not backup.restores(after, old)
+        assert not backup.restores(before)
+        backup.require_whole()
+
+
 def test_the_command_starts_a_full_backup_with_a_new_key(backup, folder):
     old, new = backup.key("old"), backup.key("new")
     with Server(f"{folder}/server") as server:
