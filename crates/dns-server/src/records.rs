@@ -60,6 +60,9 @@ impl<'a> RecordUpdater<'a> {
     fn set(&mut self, service: &str, id: &str, instance: Option<Instance>) {
         let is_served = instance.is_some();
         if !is_served && is_only_instance(&self.responder.services(), service, id) {
+            if self.deferred.is_empty() {
+                self.checked = Instant::now();
+            }
             let removal = (id.to_owned(), Instant::now() + SUCCESSOR_TIMEOUT);
             self.deferred.entry(service.to_owned()).or_insert(removal);
         } else if !self.responder.set(service, id, instance) {

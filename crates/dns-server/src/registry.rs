@@ -7,7 +7,7 @@ use anyhow::bail;
 use tokio::time::{Instant, sleep_until};
 use zooid_client::Client;
 use zooid_recipes::CacheStatus;
-use zooid_recipes::internal::serving_cache;
+use zooid_recipes::internal::{ready_change, serving_cache};
 
 use crate::records::RecordUpdater;
 use crate::responder::Responder;
@@ -60,7 +60,7 @@ pub(crate) async fn follow(
         }
         // The cache publishes changes, then a denial, then its status. Reading in reverse keeps NXDOMAIN from coming early.
         let (now, denial) = (cache.freshness(), denials.borrow_and_update().clone());
-        while let Some(change) = changes.try_next() {
+        while let Some(change) = ready_change(&mut changes) {
             records.apply(&change);
         }
         let is_denied = denial.is_some();

@@ -6,8 +6,8 @@ use tokio::sync::watch;
 use tokio::time::Instant;
 use zooid_client::{Client, Error};
 
-use crate::TreeCache;
 use crate::cache::ServingMode;
+use crate::{Change, Changes, TreeCache};
 
 /// Like [`TreeCache::to_depth`], but also reloads periodically, to notice the changes whose events an ACL has suppressed.
 /// That load suits a few servers, not every host of a fleet.
@@ -23,4 +23,9 @@ pub fn serving_cache(
     let (denial, receiver) = watch::channel(None);
     let mode = Some(ServingMode { keep, denial });
     (TreeCache::start(client, path, depth, mode), receiver)
+}
+
+/// Returns the next change without waiting.
+pub fn ready_change(changes: &mut Changes) -> Option<Change> {
+    changes.ready()
 }
