@@ -58,3 +58,6 @@ pub fn set_history(
 pub fn set_access(report: &mut crate::SelfReport, access: AccessReport) {
     report.access = Some(access);
 }
+
+/// Replaces a backup error that only an administrator may read.
+pub const HIDDEN_BACKUP_ERROR: &str = "ask as an administrator, or see its log";

@@ -1,9 +1,11 @@
-//! Reads the access rules and users that members show only to an administrator.
+//! Reads the access rules, users and backup errors that members show only to an administrator.
 
 use std::collections::BTreeMap;
 
 use zooid_client::Security;
-use zooid_health::internal::{access_of, observations_mut, set_access};
+use zooid_health::internal::{
+    HIDDEN_BACKUP_ERROR, access_of, backup_of, observations_mut, set_access, set_backup,
+};
 use zooid_health::{ReportRequest, SelfReport, Survey};
 use zooid_probe::{DEFAULT_TIMEOUT, control};
 use zooid_runtime::control::Operation as _;
@@ -23,7 +25,12 @@ pub async fn add_access_details(survey: &mut Survey, admin: Administrator, for_j
             || !one.unsaved.is_empty()
             || for_java && one.differs_under_java
     });
-    if lacks_details && let Ok((replies, _)) = admin.gather(&ReportRequest::default()).await {
+    let hides_backup_error = (survey.reports())
+        .filter_map(|(_, own)| backup_of(own)?.error.as_deref())
+        .any(|error| error == HIDDEN_BACKUP_ERROR);
+    if (lacks_details || hides_backup_error)
+        && let Ok((replies, _)) = admin.gather(&ReportRequest::default()).await
+    {
         for full in replies
             .iter()
             .filter_map(|(_, reply)| SelfReport::parse(&reply.srvr))
@@ -35,6 +42,7 @@ pub async fn add_access_details(survey: &mut Survey, admin: Administrator, for_j
                 (reports.find(|own| own.id == full.id), access_of(&full))
             {
                 set_access(own, access.clone());
+                set_backup(own, backup_of(&full).cloned());
             }
         }
     }

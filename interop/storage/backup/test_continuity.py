@@ -294,6 +294,14 @@ def test_a_replaced_key_file_applies_without_a_restart(backup, folder, is_idle):
         backup.require_whole()
 
 
+def test_the_local_administrator_sees_an_error_that_names_a_file(backup, folder):
+    Path(f"{folder}/empty").touch()
+    with ensemble_with(folder, {**backup.settings, "backup.keyFile": f"{folder}/empty"}) as ensemble:
+        member = ensemble.members[-1]
+        eventually(lambda: "as an administrator" in (status(member)["backup"]["error"] or ""), "others get no file name")
+        assert "contains no key" in zooid("status", "-c", member.config, "--json").stdout
+
+
 def test_the_command_starts_a_full_backup_with_a_new_key(backup, folder):
     old, new = backup.key("old"), backup.key("new")
     with Server(f"{folder}/server") as server:

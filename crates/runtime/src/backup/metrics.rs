@@ -106,7 +106,7 @@ impl BackupMetrics {
                         cause.kind()
                     )
                 }
-                _ => "see its log".to_owned(),
+                _ => zooid_health::internal::HIDDEN_BACKUP_ERROR.to_owned(),
             }),
         }
     }
