@@ -28,11 +28,9 @@ pub async fn write_checkpoint(
     archive.write_details(timeline, checkpoint, details).await
 }
 
-/// Returns a handle that encrypts to `keys`, or `None` if `archive` already does.
-pub fn with_other_keys(archive: &Archive, keys: EncryptionKeys) -> Option<Archive> {
-    (keys.names() != keys_of(archive).names()).then(|| {
-        let mut archive = archive.clone();
-        std::sync::Arc::make_mut(&mut archive.inner).keys = keys;
-        archive
-    })
+/// Replaces the keys, and returns whether the recipients have changed. It does nothing while the handle has a clone: a
+/// late upload with the old keys could pass for one with the new keys.
+pub fn replace_keys(archive: &mut Archive, keys: EncryptionKeys) -> bool {
+    std::sync::Arc::get_mut(&mut archive.inner)
+        .is_some_and(|it| std::mem::replace(&mut it.keys, keys).names() != it.keys.names())
 }

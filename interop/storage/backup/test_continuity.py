@@ -280,6 +280,13 @@ def test_a_replaced_key_file_applies_without_a_restart(backup, folder, is_idle):
     old, new = backup.key("old"), backup.key("new")
     with ensemble_with(folder, {**backup.settings, "backup.keyFile": f"{old}.pub"}) as ensemble:
         backup.begin(*ensemble.members)
+        # Only the writer's file changes, and a member with a lower ID could take over.
+        first = ensemble.members[0]
+        first.stop()
+        eventually(lambda: any(report(it)["writes"] for it in ensemble.members[1:]), "another member writes")
+        first.settings["backup.keyFile"] = shutil.copy(f"{old}.pub", f"{folder}/unchanged.pub")
+        first.start().wait_ready()
+        eventually(lambda: report(first)["is_ready"] and report(first)["has_log"], "it stands by")
         Path(f"{old}.pub").write_text("")
         before = write(ensemble.members[0], "/before")
         backup.reaches(before + 1, old)

@@ -7,7 +7,7 @@ use super::succession::{Peers, may_write, named};
 use super::tracked::TrackedTimeline;
 use super::writer::TimelineWriter;
 use super::writer_lease::catch_up_ms;
-use zooid_backup::internal::{KeyHistory, keys_of, require_encryption, with_other_keys};
+use zooid_backup::internal::{KeyHistory, keys_of, replace_keys, require_encryption};
 use zooid_backup::lineage::Ancestry;
 use zooid_backup::{BackupError, EncryptionKeys, Timeline};
 use zooid_node::feed;
@@ -72,23 +72,14 @@ impl Archiver {
 
     /// Adopts a changed key file. The loaded keys stay while it is invalid, as it can be during its replacement.
     fn reload_keys(&mut self) {
-        let writer = self.tracked.as_ref().and_then(|it| it.writer.as_ref());
-        // A late snapshot with the old keys could pass for the first with the new ones.
-        if !writer.is_some_and(|it| it.snapshots.is_uploading())
-            && let Some(file) = self
-                .context
-                .config
-                .key_file
-                .as_deref()
-                .filter(|it| it.is_file())
+        let file = self.context.config.key_file.as_deref();
+        if let Some(file) = file.filter(|it| it.is_file())
             && let Ok(keys) = EncryptionKeys::read(Some(file))
-            && let Some(archive) = with_other_keys(&self.context.archive, keys)
+            && replace_keys(&mut self.context.archive, keys)
         {
             tracing::info!(file = %file.display(), "loaded new backup keys");
-            self.context.archive = archive;
-            // The next takeover records the keys, and requires a snapshot.
             if let Some(tracked) = &mut self.tracked {
-                tracked.writer = None;
+                tracked.restart_writer();
             }
         }
     }

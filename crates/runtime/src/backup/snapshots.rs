@@ -90,10 +90,6 @@ impl SnapshotArchiver {
         self.newest >= self.log_from
     }
 
-    pub(super) fn is_uploading(&self) -> bool {
-        matches!(self.step, SnapshotPhase::Storing(..))
-    }
-
     /// Advances the current snapshot as far as it can without a long wait, leaving the rest to
     /// later rounds. Returns the snapshot once it is archived.
     pub(super) async fn advance(

@@ -31,6 +31,8 @@ pub(super) struct TrackedTimeline {
     monitor: CheckpointMonitor,
     /// Since when it has left the vacant lease to other members, in monotonic milliseconds.
     deferred_since_ms: Option<i64>,
+    /// Whether it was the writer until its keys changed, and so does not defer to other members.
+    is_restarting: bool,
     /// A commit point at the start of an epoch, and the last transaction before it.
     epoch_start: Option<(i64, i64)>,
 }
@@ -45,8 +47,14 @@ impl TrackedTimeline {
             lease: WriterLease::new(context.config.interval_ms.cast_signed(), context.writer_id),
             monitor: CheckpointMonitor::new(catch_up_ms(&context.config)),
             deferred_since_ms: None,
+            is_restarting: false,
             epoch_start: None,
         }
+    }
+
+    /// Makes a writer take over from itself, which records its keys and requires a snapshot with them.
+    pub(super) fn restart_writer(&mut self) {
+        self.is_restarting = self.writer.take().is_some();
     }
 
     pub(super) async fn advance(&mut self, round: Round<'_>) -> Result<Outcome, BackupError> {
@@ -122,6 +130,7 @@ impl TrackedTimeline {
             metrics,
             ..
         } = round.context;
+        let is_restarting = std::mem::take(&mut self.is_restarting);
         if lease == Lease::Renewed && server.member().is_none() {
             return Ok(ABANDON);
         }
@@ -186,7 +195,9 @@ impl TrackedTimeline {
             lease = Lease::Vacant;
         }
         let waits = peers.waits(Some(&self.timeline), local.has_log_after(archived));
-        if lease != Lease::Vacant || round.defers(&mut self.deferred_since_ms, waits) {
+        if lease != Lease::Vacant
+            || !is_restarting && round.defers(&mut self.deferred_since_ms, waits)
+        {
             return Ok(Outcome::Keep);
         }
         self.take_over(round, checkpoint).await
