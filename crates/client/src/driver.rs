@@ -142,6 +142,8 @@ pub(crate) struct Driver {
     attached: Option<Instant>,
     /// The moves to a Zooid member since the session last had the administrator's rights.
     failed_moves: u32,
+    /// The consecutive connection attempts that have reached a server that ignores the secret.
+    ignored_attempts: usize,
     /// The retries that remain during such a move.
     move_retries: Option<u8>,
 }
@@ -234,6 +236,7 @@ impl Driver {
             server: None,
             attached: None,
             failed_moves: 0,
+            ignored_attempts: 0,
             move_retries: None,
         }
     }
@@ -320,9 +323,7 @@ impl Driver {
         let is_move = self.move_retries.take().is_some();
         let mut failures = self.hosts.iter().flat_map(|host| &host.failures);
         // Several rounds also find a Zooid member behind a load balancer.
-        if self.failures >= REPORTED_ROUND * self.hosts.len()
-            && failures.clone().all(|it| it.reason == IGNORES_SECRET)
-        {
+        if self.ignored_attempts >= REPORTED_ROUND * failures.clone().count().max(1) {
             self.session.rights.stop_expecting_zooid();
         }
         let is_exhausted =
@@ -353,6 +354,10 @@ impl Driver {
 
     fn record_failure(&mut self, failure: ConnectFailure) {
         self.session.rights.omits_secret = false;
+        self.ignored_attempts = match failure.reason == IGNORES_SECRET {
+            true => self.ignored_attempts + 1,
+            false => 0,
+        };
         let host = &mut self.hosts[self.host];
         let reason = format!("{}: {}", host.name, failure.reason);
         if self.status.borrow().last_error.as_ref() != Some(&reason) {

@@ -267,10 +267,15 @@ def test_an_administrator_finds_zooid_behind_a_load_balancer(deploy):
     used.stop()
     d.wait_ready()
     register(d.kazoo([other], auth_data=[("digest", "app:secret")]), "private", is_private=True)
-    with load_balancer([(host.ip, d.port) for host in (java, java, used)]) as address:
-        dns = d.spawn("dns", "--zone", "example.org", "--server", address, "--admin-file", d.dir / "admin.token")
+    targets, login = [(host.ip, d.port) for host in (java, java, used)], ["--admin-file", d.dir / "admin.token"]
+    with load_balancer(targets) as first, load_balancer(targets) as second:
+        dns = d.spawn("dns", "--zone", "example.org", "--server", first, *login)
         wait_for_message(dns, "cannot read some services")
+        lock = d.spawn("lock", "--wait", "5m", "--session-timeout", "6s", "--server", second, *login, "/services/private/one/lock", "true")
+        # Its session has expired during the wait.
+        wait_for_message(lock, "trying again")
         used.start()
+        assert lock.wait(DEADLINE_S) == 0
         eventually(lambda: resolve("private") == "NOERROR", "it has moved by itself")
 
 
