@@ -6,6 +6,7 @@ use std::time::Duration;
 use tokio::time::Instant;
 use zooid_dns::Instance;
 use zooid_dns::internal::is_only_instance;
+use zooid_recipes::internal::is_reading;
 use zooid_recipes::{Change, Node, TreeCache};
 
 use crate::responder::Responder;
@@ -60,9 +61,6 @@ impl<'a> RecordUpdater<'a> {
     fn set(&mut self, service: &str, id: &str, instance: Option<Instance>) {
         let is_served = instance.is_some();
         if !is_served && is_only_instance(&self.responder.services(), service, id) {
-            if self.deferred.is_empty() {
-                self.checked = Instant::now();
-            }
             let removal = (id.to_owned(), Instant::now() + SUCCESSOR_TIMEOUT);
             self.deferred.entry(service.to_owned()).or_insert(removal);
         } else if !self.responder.set(service, id, instance) {
@@ -84,10 +82,12 @@ impl<'a> RecordUpdater<'a> {
     pub(crate) fn remove_deferred(&mut self, cache: &TreeCache) {
         self.deferred.retain(|service, (id, deadline)| {
             let path = format!("{}/{service}", self.prefix.trim_end_matches('/'));
+            let is_outdated = is_reading(cache, &path);
             let children = cache.children(&path);
-            // The stat is that of the last listing.
+            // The event of a deletion precedes that of its parent, whose stat is from the last listing.
             let listed = cache.get(&path).map_or(0, |it| it.stat.num_children);
-            let may_have_successor = usize::try_from(listed) != Ok(children.len())
+            let may_have_successor = is_outdated
+                || usize::try_from(listed) != Ok(children.len())
                 || children
                     .iter()
                     .any(|(path, node)| instance(self.responder, path, node).is_some());

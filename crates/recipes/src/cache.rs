@@ -128,6 +128,11 @@ impl TreeCache {
         }
     }
 
+    #[cfg(feature = "internal")]
+    pub(crate) fn is_reading(&self, path: &str) -> bool {
+        self.shared.is_pending(path)
+    }
+
     /// Waits for the initial load to finish.
     ///
     /// # Errors

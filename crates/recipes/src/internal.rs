@@ -29,3 +29,8 @@ pub fn serving_cache(
 pub fn ready_change(changes: &mut Changes) -> Option<Change> {
     changes.ready()
 }
+
+/// Whether a [`serving_cache`] knows of a change at or below `path` that it has not read yet.
+pub fn is_reading(cache: &TreeCache, path: &str) -> bool {
+    cache.is_reading(path)
+}

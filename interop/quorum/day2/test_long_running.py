@@ -122,9 +122,9 @@ def test_dns_resolves_a_service_while_its_only_instance_is_replaced(deploy):
         transaction = client.transaction()
         if new % 2:
             transaction.delete(f"/services/web/{old}")
-        transaction.create(f"/services/web/{new}", data)
-        if not new % 2:
+        else:
             transaction.set_data(f"/services/web/{old}", json.dumps(json.loads(data) | {"enabled": False}).encode())
+        transaction.create(f"/services/web/{new}", data)
         transaction.commit_async()
         deadline = time.monotonic() + DEADLINE_S
         while (resolve(f"{old}.web"), resolve(f"{new}.web")) != ("NXDOMAIN", "NOERROR"):

@@ -16,6 +16,8 @@ pub(super) struct SharedCache(Mutex<CacheState>);
 #[derive(Debug, Default)]
 struct CacheState {
     nodes: BTreeMap<String, Arc<Node>>,
+    /// The paths with a scheduled or running read. Only a serving cache tracks them.
+    pending: BTreeSet<String>,
     readers: BTreeMap<u64, UnreadChanges>,
     last_reader: u64,
     is_closed: bool,
@@ -89,6 +91,16 @@ impl SharedCache {
         children
             .map(|(path, node)| (path.clone(), node.clone()))
             .collect()
+    }
+
+    pub(super) fn update_pending(&self, update: impl FnOnce(&mut BTreeSet<String>)) {
+        update(&mut self.lock().pending);
+    }
+
+    #[cfg(feature = "internal")]
+    pub(super) fn is_pending(&self, path: &str) -> bool {
+        let state = self.lock();
+        state.pending.contains(path) || state.pending.range(below(path)).next().is_some()
     }
 
     pub(super) fn put(&self, path: &str, node: Node) {

@@ -68,6 +68,17 @@ enum FetchResult {
     Unreadable { path: String, error: ClientError },
 }
 
+impl FetchResult {
+    fn path(&self) -> Option<&String> {
+        match self {
+            FetchResult::Synced => None,
+            FetchResult::Node { path, .. }
+            | FetchResult::Missing { path, .. }
+            | FetchResult::Unreadable { path, .. } => Some(path),
+        }
+    }
+}
+
 type PendingFutures<T> = FuturesUnordered<Pin<Box<dyn Future<Output = T> + Send>>>;
 
 /// Configures a cache that polls, and stays current for the readable nodes while an administrator is denied others.
@@ -242,7 +253,11 @@ impl CacheUpdater {
                 while let Some(Some(event)) = self.watches.next().now_or_never() {
                     self.on_event(event?);
                 }
+                let path = self.serving.as_ref().and_then(|_| found.path().cloned());
                 self.apply(found);
+                if let Some(path) = path.filter(|it| !self.dirty.contains_key(it)) {
+                    self.shared.update_pending(|all| _ = all.remove(&path));
+                }
             }
             Some(()) = OptionFuture::from(self.reload_at.map(sleep_until)) => {
                 (self.needs_reload, self.reload_at) = (true, None);
@@ -262,6 +277,8 @@ impl CacheUpdater {
     fn on_idle(&mut self) {
         let mut error = self.unreadable.clone();
         if let Some(serving) = &self.serving {
+            // A reload or a new session abandons reads.
+            self.shared.update_pending(BTreeSet::clear);
             serving.report(error.take());
         }
         let status = error.map_or(CacheStatus::Current, |it| CacheStatus::Refused(it.into()));
@@ -298,6 +315,10 @@ impl CacheUpdater {
     }
 
     fn schedule_read(&mut self, path: String, part: ReadSelection) {
+        if self.serving.is_some() {
+            self.shared
+                .update_pending(|all| _ = all.insert(path.clone()));
+        }
         let wanted = self.dirty.entry(path).or_default();
         wanted.data |= part.data;
         wanted.children |= part.children;
