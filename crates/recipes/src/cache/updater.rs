@@ -84,7 +84,7 @@ type PendingFutures<T> = FuturesUnordered<Pin<Box<dyn Future<Output = T> + Send>
 /// Configures a cache that polls, and stays current for the readable nodes while an administrator is denied others.
 #[derive(Clone)]
 pub(crate) struct ServingMode {
-    /// How long a denied node keeps its last known value.
+    /// How long after the start of a denial the denied nodes keep their last known values.
     pub(crate) keep: Duration,
     /// Publishes the start and the cause of such a denial.
     pub(crate) denial: watch::Sender<Option<(Instant, ClientError)>>,
@@ -370,7 +370,11 @@ impl CacheUpdater {
                 // An administrator's cache must be complete, so the last known value stays.
                 if has_admin_secret(&self.client) {
                     self.unreadable.get_or_insert(error.clone());
-                    if !self.serving.as_ref().is_some_and(ServingMode::has_expired) {
+                    let Some(serving) = &self.serving else {
+                        return;
+                    };
+                    serving.report(Some(error.clone()));
+                    if !serving.has_expired() {
                         return;
                     }
                 }
