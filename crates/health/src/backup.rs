@@ -116,7 +116,8 @@ impl BackupStatus {
                     format_age(age)
                 ),
             )),
-            _ => (self.error.as_ref()).map(|_| (false, "a member cannot write it".to_owned())),
+            _ => (self.error.as_ref())
+                .map(|_| (false, "a member cannot write it as configured".to_owned())),
         };
         let problem = problem.map(|(is_risk, text)| {
             let advice = match &self.error {

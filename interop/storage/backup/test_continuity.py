@@ -285,9 +285,11 @@ def test_a_replaced_key_file_applies_without_a_restart(backup, folder, is_idle):
         first.stop()
         eventually(lambda: any(report(it)["writes"] for it in ensemble.members[1:]), "another member writes")
         first.settings["backup.keyFile"] = shutil.copy(f"{old}.pub", f"{folder}/unchanged.pub")
-        first.start().wait_ready()
+        ensemble.start(first)
+        first.wait_ready()
         eventually(lambda: report(first)["is_ready"] and report(first)["has_log"], "it stands by")
         Path(f"{old}.pub").write_text("")
+        eventually(lambda: report(ensemble.members[1])["error"], "the invalid file is reported")
         before = write(ensemble.members[0], "/before")
         backup.reaches(before + 1, old)
         shutil.copy(f"{new}.pub", f"{old}.pub")
@@ -298,6 +300,7 @@ def test_a_replaced_key_file_applies_without_a_restart(backup, folder, is_idle):
         backup.reaches(after, new)
         assert backup.restores(before, old) and not backup.restores(after, old)
         assert not backup.restores(before)
+        eventually(lambda: not report(ensemble.members[1])["error"], "the error clears")
         backup.require_whole()
 
 
@@ -307,6 +310,11 @@ def test_the_local_administrator_sees_an_error_that_names_a_file(backup, folder)
         member = ensemble.members[-1]
         eventually(lambda: "as an administrator" in (status(member)["backup"]["error"] or ""), "others get no file name")
         assert "contains no key" in zooid("status", "-c", member.config, "--json").stdout
+        key = backup.key("key")
+        shutil.copy(f"{key}.pub", f"{folder}/empty")
+        write(member, "/repaired")
+        backup.reaches("latest", key)
+        eventually(lambda: not report(member)["error"], "the error clears")
 
 
 def test_the_command_starts_a_full_backup_with_a_new_key(backup, folder):

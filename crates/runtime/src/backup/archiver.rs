@@ -73,10 +73,22 @@ impl Archiver {
     /// Adopts a changed key file. The loaded keys stay while it is invalid, as it can be during its replacement.
     fn reload_keys(&mut self) {
         let file = self.context.config.key_file.as_deref();
-        if let Some(file) = file.filter(|it| it.is_file())
-            && let Ok(keys) = EncryptionKeys::read(Some(file))
-            && replace_keys(&mut self.context.archive, keys)
-        {
+        // A pipe can be read only once.
+        let Some(file) = file.filter(|it| it.is_file() || !it.exists()) else {
+            return;
+        };
+        let keys = match EncryptionKeys::read(Some(file)) {
+            Ok(keys) => keys,
+            Err(error) => {
+                if self.context.metrics.progress().key_error.is_none() {
+                    tracing::warn!(%error, "cannot reload the backup keys; still using the previous ones");
+                }
+                self.context.metrics.progress().key_error = Some(error);
+                return;
+            }
+        };
+        self.context.metrics.progress().key_error = None;
+        if replace_keys(&mut self.context.archive, keys) {
             tracing::info!(file = %file.display(), "loaded new backup keys");
             if let Some(tracked) = &mut self.tracked {
                 tracked.restart_writer();

@@ -38,6 +38,8 @@ pub(crate) struct Progress {
     /// When the backup started or last knew of a restorable point, in monotonic milliseconds.
     pub(super) known_ms: Option<i64>,
     pub(super) error: Option<BackupError>,
+    /// Why the key file cannot be reread. The member still writes, with the loaded keys.
+    pub(super) key_error: Option<BackupError>,
 }
 
 /// A sample of the metrics.
@@ -84,6 +86,7 @@ impl BackupMetrics {
         let (seen, progress) = (self.view(), self.progress());
         let age = |unix_ms: i64| (now.wall_ms - unix_ms).max(0) / 1000;
         let unknown_ms = progress.known_ms.map_or(0, |ms| now.mono_ms - ms);
+        let error = progress.error.as_ref().or(progress.key_error.as_ref());
         BackupReport {
             timeline: progress.timeline.as_ref().map(Timeline::to_string),
             // Until its first round, the others must reckon with this member.
@@ -97,7 +100,7 @@ impl BackupMetrics {
             age_seconds: age(seen.restorable_ms.unwrap_or(0)),
             unknown_seconds: seen.restorable_ms.is_none().then_some(unknown_ms / 1000),
             gap_age_seconds: progress.gap_end_ms.map(age),
-            error: progress.error.as_ref().map(|error| match error {
+            error: error.map(|error| match error {
                 _ if is_administrator => error.to_string(),
                 BackupError::Usage(text) if !text.contains('/') => text.clone(),
                 BackupError::Io { doing, cause, .. } => {

@@ -96,13 +96,21 @@ pub fn start(server: &Arc<Server>) -> Option<BackupHandle> {
     let (stop, mut stopped) = oneshot::channel();
     let (ending, ended) = oneshot::channel();
     let run = async move {
-        let archive = match open(&config) {
-            Ok(archive) => archive,
+        let (archive, hold) = match open(&config) {
+            Ok(archive) => (archive, hold),
             Err(error) => {
+                drop(hold);
                 metrics.failed();
-                tracing::error!(%error, "cannot open the backup; fix the configuration and restart");
+                tracing::error!(%error, "cannot open the backup; repair its key file, or fix the configuration and restart");
                 metrics.progress().error = Some(error);
-                return;
+                let archive = tokio::select! {
+                    _ = &mut stopped => return,
+                    archive = retry_open(&config, &metrics) => archive,
+                };
+                (
+                    archive,
+                    Arc::new(LogRetentionHold::new(server.clone(), metrics.clone())),
+                )
             }
         };
         if let Some(warning) = archive.warning() {
@@ -145,6 +153,20 @@ pub fn start(server: &Arc<Server>) -> Option<BackupHandle> {
     });
     started.map_err(failed).ok()?;
     Some(BackupHandle { stop, ended })
+}
+
+/// Waits until the backup opens, as it does once its key file is repaired.
+async fn retry_open(config: &BackupConfig, metrics: &BackupMetrics) -> Archive {
+    loop {
+        tokio::time::sleep(Duration::from_millis(config.interval_ms)).await;
+        match open(config) {
+            Ok(archive) => {
+                metrics.progress().error = None;
+                return archive;
+            }
+            Err(error) => metrics.progress().error = Some(error),
+        }
+    }
 }
 
 fn runtime() -> io::Result<Runtime> {
