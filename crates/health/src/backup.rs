@@ -66,8 +66,9 @@ pub fn backup_health(survey: &Survey) -> Option<BackupStatus> {
     let released_writer = released.iter().find(|(_, it)| it.writes);
     reports.sort_by_key(|(_, it)| (it.age_seconds, !it.writes));
     let (_, newest) = reports.first()?;
-    let writer = (reports.iter())
-        .find(|(_, it)| it.writes && it.error.is_none() && it.unknown_seconds.is_none());
+    let writer = (reports.iter()).find(|(_, it)| {
+        it.writes && (it.is_ready || it.error.is_none()) && it.unknown_seconds.is_none()
+    });
     let mut eligible = reports.iter().filter(|(_, it)| it.may_write);
     // A member that cannot read the archive does not see that a gap was filled.
     let gaps = reports.iter().filter(|(_, it)| it.is_ready || it == newest);

@@ -290,6 +290,7 @@ def test_a_replaced_key_file_applies_without_a_restart(backup, folder, is_idle):
         eventually(lambda: report(first)["is_ready"] and report(first)["has_log"], "it stands by")
         Path(f"{old}.pub").write_text("")
         eventually(lambda: report(ensemble.members[1])["error"], "the invalid file is reported")
+        eventually(lambda: status(*ensemble.members)["backup"]["writer"], "the writer continues with its keys")
         before = write(ensemble.members[0], "/before")
         backup.reaches(before + 1, old)
         shutil.copy(f"{new}.pub", f"{old}.pub")
