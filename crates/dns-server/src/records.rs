@@ -14,7 +14,7 @@ use crate::responder::Responder;
 /// How often deferred removals are checked. The cache reports no change for a listing.
 const CHECK_INTERVAL: Duration = Duration::from_millis(10);
 
-/// Limits the wait for a successor, which may be unreadable.
+/// Limits the wait for a successor if the service never stops changing.
 const SUCCESSOR_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The cache learns of a deletion at once, but must read a new node. A service's last instance therefore stays until
@@ -82,13 +82,9 @@ impl<'a> RecordUpdater<'a> {
     pub(crate) fn remove_deferred(&mut self, cache: &TreeCache) {
         self.deferred.retain(|service, (id, deadline)| {
             let path = format!("{}/{service}", self.prefix.trim_end_matches('/'));
-            let is_outdated = is_reading(cache, &path);
-            let children = cache.children(&path);
-            // The event of a deletion precedes that of its parent, whose stat is from the last listing.
-            let listed = cache.get(&path).map_or(0, |it| it.stat.num_children);
-            let may_have_successor = is_outdated
-                || usize::try_from(listed) != Ok(children.len())
-                || children
+            let may_have_successor = is_reading(cache, &path)
+                || cache
+                    .children(&path)
                     .iter()
                     .any(|(path, node)| instance(self.responder, path, node).is_some());
             let stays = may_have_successor && Instant::now() < *deadline;

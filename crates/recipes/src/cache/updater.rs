@@ -23,7 +23,7 @@ use zooid_client::{
 
 use super::shared::{SharedCache, below};
 use super::{CacheStatus, Node};
-use crate::ephemeral::{join, with_retries};
+use crate::ephemeral::{join, parent, with_retries};
 use crate::error::Error;
 use crate::persistent_node::{RETRY_DELAY, renewed};
 
@@ -48,6 +48,11 @@ struct ReadSelection {
 
 const ALL: ReadSelection = ReadSelection {
     data: true,
+    children: true,
+};
+
+const CHILDREN: ReadSelection = ReadSelection {
+    data: false,
     children: true,
 };
 
@@ -300,11 +305,14 @@ impl CacheUpdater {
         }
         let part = match event.kind {
             // If the node is recreated, the parent's child watch adds it again.
-            EventKind::NodeDeleted if event.path != self.root => return self.forget(&event.path),
-            EventKind::NodeChildrenChanged => ReadSelection {
-                data: false,
-                children: true,
-            },
+            EventKind::NodeDeleted if event.path != self.root => {
+                // The parent's event may still be in flight, and its listing may have a successor.
+                if let Some(parent) = parent(&event.path).filter(|_| self.serving.is_some()) {
+                    self.schedule_read(parent.to_owned(), CHILDREN);
+                }
+                return self.forget(&event.path);
+            }
+            EventKind::NodeChildrenChanged => CHILDREN,
             EventKind::NodeDataChanged => ReadSelection {
                 data: true,
                 children: false,
