@@ -9,6 +9,17 @@ use crate::survey::Survey;
 /// The number of differing rules that a finding names.
 const MAX_DETAILS: usize = 5;
 
+/// Names the serving members that have yet to report the newest policy, so that their rules cannot be compared.
+pub fn behind_policy(survey: &Survey) -> Vec<String> {
+    let serving = survey.reports().filter(|(one, _)| one.report.is_ok());
+    let all = Vec::from_iter(serving.filter_map(|(one, own)| Some((one, own.access.as_ref()?))));
+    let newest = all.iter().map(|(_, it)| it.version).max();
+    let behind = all.iter().filter(|(_, it)| {
+        Some(it.version) < newest && it.invalid.is_none() && it.conflict.is_none()
+    });
+    behind.map(|(one, _)| one.name()).collect()
+}
+
 pub(crate) fn findings(survey: &Survey) -> Vec<Finding> {
     let serving = survey.members.iter().filter(|one| one.report.is_ok());
     let all = serving.map(|one| {
@@ -87,7 +98,15 @@ pub(crate) fn findings(survey: &Survey) -> Vec<Finding> {
             add(Level::Note, &text, advice);
         }
     }
-    // A member with an earlier version has yet to apply the change.
+    for name in behind_policy(survey) {
+        let text = "has not reported the newest policy, so its access rules were not compared";
+        findings.push(Finding::new(
+            Level::Note,
+            name,
+            text,
+            "if this persists, check its disk and its lag",
+        ));
+    }
     let newest = reports.clone().map(|it| it.1.version).max();
     let current = reports.filter(|it| {
         Some(it.1.version) == newest

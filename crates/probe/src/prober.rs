@@ -7,7 +7,9 @@ use std::time::Duration;
 use tokio::task::JoinSet;
 use tokio::time;
 use zooid_client::{Client, Options, Security};
-use zooid_health::internal::{EnsembleView, Observation, SurveyBuilder, observations_mut};
+use zooid_health::internal::{
+    EnsembleView, Observation, SurveyBuilder, behind_policy, observations_mut,
+};
 use zooid_health::{
     AnonymousAccess, DigestMismatchBaseline, MemberSample, ProbeFailure, ReportRequest, SelfReport,
     ServerReport, Survey, colocated_client_port, conf_membership, current_memberships,
@@ -151,6 +153,12 @@ impl Prober {
         let mut survey = self.survey_once().await;
         // Members that were sampled before and after a reconfiguration resemble two ensembles.
         if !survey.is_settled() || !survey.integrity().groups.is_empty() {
+            time::sleep(RESAMPLE_DELAY).await;
+            survey = self.survey_once().await;
+        }
+        // Each member reports a policy once it has saved it, and only equal versions reveal differing access rules.
+        let deadline = time::Instant::now() + self.timeout;
+        while !behind_policy(&survey).is_empty() && time::Instant::now() < deadline {
             time::sleep(RESAMPLE_DELAY).await;
             survey = self.survey_once().await;
         }

@@ -3,10 +3,12 @@
 `ZOOID_RELEASED=BINARY interop/run day2 -m slow -k policy` upgrades release 0.1.1. The suite `containers` covers `--peers`."""
 
 import contextlib
+import fcntl
 import json
 import os
 import re
 import shutil
+import signal
 import subprocess
 import urllib.request
 from functools import partial
@@ -391,6 +393,22 @@ def test_a_local_change_is_reported_until_all_members_have_it(deploy):
     assert [admits(one.ip, None) for one in d.running()] == [False, False, True]
     d.zooid("reload", "--set", f"{REQUIRE}=true", "--force")
     assert admits(host.ip, None) is False
+
+
+def test_status_compares_access_rules_after_a_slow_save_of_the_policy(deploy):
+    d = deploy(login=APP, read_only=True)
+    first, *others = d.running()
+    with contextlib.ExitStack() as stack:
+        stack.callback(signal.signal, signal.SIGIO, signal.signal(signal.SIGIO, signal.SIG_IGN))
+        # A lease blocks the member when it opens the file.
+        for host in others:
+            fcntl.fcntl(stack.enter_context((host.conf / "zoo.cfg").open()), fcntl.F_SETLEASE, fcntl.F_WRLCK)
+        first.zooid("reload", "--set", f"{REQUIRE}=true", "--local", "-c", CONFIG, "--force")
+        eventually(lambda: "access rules: differ" not in status(d), "only the first member has saved the new policy")
+        waiting = d.spawn("status", "--timeout", "60s")
+        meanwhile = status(d)
+    assert waiting.communicate(timeout=DEADLINE_S)[0].startswith("Degraded")
+    assert "were not compared" in meanwhile
 
 
 def test_users_are_listed_and_their_hashes_stay_on_the_members(deploy):
