@@ -1,6 +1,7 @@
 //! Reports the members whose access rules differ from the policy, or from those of the others.
 
 use std::collections::BTreeSet;
+use std::time::Duration;
 
 use crate::agreement::{differences, join};
 use crate::finding::{Finding, Level};
@@ -9,8 +10,17 @@ use crate::survey::Survey;
 /// The number of differing rules that a finding names.
 const MAX_DETAILS: usize = 5;
 
+const RESAMPLE_INTERVAL: Duration = Duration::from_millis(200);
+
+/// How long to wait before sampling again, while a new policy is reaching the members and `remaining` time is left.
+/// A verdict without this wait can be Degraded at any change of the policy.
+pub fn policy_resample_delay(survey: &Survey, remaining: Duration) -> Option<Duration> {
+    let delay = RESAMPLE_INTERVAL.min(remaining);
+    (!delay.is_zero() && !behind_policy(survey).is_empty()).then_some(delay)
+}
+
 /// Names the serving members that have yet to report the newest policy, so that their rules cannot be compared.
-pub fn behind_policy(survey: &Survey) -> Vec<String> {
+fn behind_policy(survey: &Survey) -> Vec<String> {
     let serving = survey.reports().filter(|(one, _)| one.report.is_ok());
     let all = Vec::from_iter(serving.filter_map(|(one, own)| Some((one, own.access.as_ref()?))));
     let newest = all.iter().map(|(_, it)| it.version).max();
@@ -101,10 +111,10 @@ pub(crate) fn findings(survey: &Survey) -> Vec<Finding> {
     for name in behind_policy(survey) {
         let text = "has not reported the newest policy, so its access rules were not compared";
         findings.push(Finding::new(
-            Level::Note,
+            Level::Risk,
             name,
             text,
-            "if this persists, check its disk and its lag",
+            "check its replication lag, and the disks that hold its zoo.cfg and dataDir",
         ));
     }
     let newest = reports.clone().map(|it| it.1.version).max();

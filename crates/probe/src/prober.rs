@@ -8,7 +8,7 @@ use tokio::task::JoinSet;
 use tokio::time;
 use zooid_client::{Client, Options, Security};
 use zooid_health::internal::{
-    EnsembleView, Observation, SurveyBuilder, behind_policy, observations_mut,
+    EnsembleView, Observation, SurveyBuilder, observations_mut, policy_resample_delay,
 };
 use zooid_health::{
     AnonymousAccess, DigestMismatchBaseline, MemberSample, ProbeFailure, ReportRequest, SelfReport,
@@ -156,10 +156,9 @@ impl Prober {
             time::sleep(RESAMPLE_DELAY).await;
             survey = self.survey_once().await;
         }
-        // Each member reports a policy once it has saved it, and only equal versions reveal differing access rules.
         let deadline = time::Instant::now() + self.timeout;
-        while !behind_policy(&survey).is_empty() && time::Instant::now() < deadline {
-            time::sleep(RESAMPLE_DELAY).await;
+        while let Some(delay) = policy_resample_delay(&survey, deadline - time::Instant::now()) {
+            time::sleep(delay).await;
             survey = self.survey_once().await;
         }
         self.check_trust(&mut survey).await;

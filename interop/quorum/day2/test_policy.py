@@ -3,14 +3,13 @@
 `ZOOID_RELEASED=BINARY interop/run day2 -m slow -k policy` upgrades release 0.1.1. The suite `containers` covers `--peers`."""
 
 import contextlib
-import fcntl
 import json
 import os
 import re
 import shutil
-import signal
 import subprocess
 import urllib.request
+from concurrent.futures import ThreadPoolExecutor
 from functools import partial
 from http.client import HTTPConnection
 
@@ -18,6 +17,7 @@ import pytest
 
 from harness.access_rules import AccessRules, admits, http_status
 from harness.expect import DEADLINE_S, eventually, require
+from harness.leases import block_opens
 
 from .deployment import CONF, CONFIG, DATA
 from .writer import PARENT, Writer
@@ -35,6 +35,15 @@ SAMPLED = [("wipe", True), ("regenerated", False), ("earlier restore", True)]
 
 def status(d):
     return " ".join(d.zooid("status", check=False).stdout.split())
+
+
+def http_get(host, path, secret):
+    request = urllib.request.Request(f"http://{host.ip}:8080{path}", headers={"Authorization": f"Bearer {secret}"})
+    return urllib.request.build_opener(urllib.request.ProxyHandler({})).open(request, timeout=DEADLINE_S).read()
+
+
+def members_view(d, host):
+    return json.loads(http_get(host, "/v1/members", (d.dir / "admin.token").read_text().strip()))
 
 
 def wait_for_agreement(d):
@@ -398,23 +407,30 @@ def test_a_local_change_is_reported_until_all_members_have_it(deploy):
 def test_status_compares_access_rules_after_a_slow_save_of_the_policy(deploy):
     d = deploy(login=APP, read_only=True)
     first, *others = d.running()
-    with contextlib.ExitStack() as stack:
-        stack.callback(signal.signal, signal.SIGIO, signal.signal(signal.SIGIO, signal.SIG_IGN))
-        # A lease blocks the member when it opens the file.
-        for host in others:
-            fcntl.fcntl(stack.enter_context((host.conf / "zoo.cfg").open()), fcntl.F_SETLEASE, fcntl.F_WRLCK)
+    with block_opens(host.conf / "zoo.cfg" for host in others):
         first.zooid("reload", "--set", f"{REQUIRE}=true", "--local", "-c", CONFIG, "--force")
         eventually(lambda: "access rules: differ" not in status(d), "only the first member has saved the new policy")
         waiting = d.spawn("status", "--timeout", "60s")
-        meanwhile = status(d)
+        meanwhile, view = status(d), members_view(d, first)
     assert waiting.communicate(timeout=DEADLINE_S)[0].startswith("Degraded")
-    assert "were not compared" in meanwhile
+    assert meanwhile.startswith("Degraded") and "were not compared" in meanwhile
+    assert view["state"] == "warning"
+
+
+def test_a_change_of_the_policy_raises_no_alarm(deploy):
+    d = deploy(login=APP)
+    eventually(lambda: status(d).startswith("Healthy"), lambda: status(d))
+    with ThreadPoolExecutor() as pool:
+        changes = pool.submit(lambda: [d.zooid("user", "add", f"user{it}", input="secret") for it in range(10)])
+        while not changes.done():
+            assert status(d).startswith("Healthy")
+            assert [members_view(d, host)["state"] for host in d.running()] == ["healthy"] * 3
+        changes.result()
 
 
 def test_users_are_listed_and_their_hashes_stay_on_the_members(deploy):
     def http(path):
-        request = urllib.request.Request(f"http://{host.ip}:8080{path}", headers={"Authorization": f"Bearer {secret}"})
-        return urllib.request.build_opener(urllib.request.ProxyHandler({})).open(request, timeout=DEADLINE_S).read()
+        return http_get(host, path, secret)
 
     d = deploy(members=1, login=APP)
     host, secret = d.hosts[1], d.zooid("admin", "create", "ann", "--output", "-", "--for", "12h").stdout.strip()

@@ -4,7 +4,7 @@ use crate::state::Server;
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 use tokio::sync::Mutex;
-use zooid_health::internal::{EnsembleView, observations_mut};
+use zooid_health::internal::{EnsembleView, observations_mut, policy_resample_delay};
 use zooid_health::{
     DigestMismatchBaseline, HealthState, MemberSample, MemberVerdict, ServerReport, Survey, Verdict,
 };
@@ -16,6 +16,9 @@ use zooid_runtime::admin::cluster;
 
 /// Limits how often requests can make this server query the others.
 const CACHE_TTL: Duration = Duration::from_millis(500);
+
+/// How long a request waits for the members to report a new policy.
+const POLICY_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The members view. Concurrent requests share one sample.
 #[derive(Default)]
@@ -41,6 +44,11 @@ impl MembersView {
         }
         let now_ms = server.clock.now().wall_ms;
         let mut survey = cluster::survey(server, |_| true).await;
+        let deadline = Instant::now() + POLICY_TIMEOUT;
+        while let Some(delay) = policy_resample_delay(&survey, deadline - Instant::now()) {
+            tokio::time::sleep(delay).await;
+            survey = cluster::survey(server, |_| true).await;
+        }
         for member in observations_mut(&mut survey) {
             let member = &mut member.sample;
             if let Ok(report) = &mut member.report
