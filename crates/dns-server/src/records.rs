@@ -7,14 +7,14 @@ use tokio::time::Instant;
 use zooid_dns::Instance;
 use zooid_dns::internal::is_only_instance;
 use zooid_recipes::internal::is_reading;
-use zooid_recipes::{Change, Node, TreeCache};
+use zooid_recipes::{CacheStatus, Change, Node, TreeCache};
 
 use crate::responder::Responder;
 
 /// How often deferred removals are checked. The cache reports no change for a listing.
 const CHECK_INTERVAL: Duration = Duration::from_millis(10);
 
-/// Limits the wait for a successor if the service never stops changing.
+/// How long a removed instance is served while its successor is unknown. Queries then get SERVFAIL.
 const SUCCESSOR_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The cache learns of a deletion at once, but must read a new node. A service's last instance therefore stays until
@@ -22,8 +22,9 @@ const SUCCESSOR_TIMEOUT: Duration = Duration::from_secs(5);
 pub(crate) struct RecordUpdater<'a> {
     prefix: &'a str,
     responder: &'a Responder,
-    /// The ID and the deadline of each service's deferred removal.
-    deferred: BTreeMap<String, (String, Instant)>,
+    /// The ID and the deadline of each service's deferred removal. An overdue one has no deadline.
+    deferred: BTreeMap<String, (String, Option<Instant>)>,
+    is_denied: bool,
     checked: Instant,
 }
 
@@ -33,6 +34,7 @@ impl<'a> RecordUpdater<'a> {
             prefix,
             responder,
             deferred: BTreeMap::new(),
+            is_denied: false,
             checked: Instant::now(),
         }
     }
@@ -61,39 +63,64 @@ impl<'a> RecordUpdater<'a> {
     fn set(&mut self, service: &str, id: &str, instance: Option<Instance>) {
         let is_served = instance.is_some();
         if !is_served && is_only_instance(&self.responder.services(), service, id) {
-            let removal = (id.to_owned(), Instant::now() + SUCCESSOR_TIMEOUT);
+            let removal = (id.to_owned(), Some(Instant::now() + SUCCESSOR_TIMEOUT));
             self.deferred.entry(service.to_owned()).or_insert(removal);
         } else if !self.responder.set(service, id, instance) {
             tracing::debug!(?service, "the service name is not a valid DNS label");
-        } else if is_served
-            && let Some((old, _)) = self.deferred.remove(service)
-            && old != id
-        {
-            self.responder.set(service, &old, None);
+        } else if is_served && let Some((old, _)) = self.deferred.remove(service) {
+            if old != id {
+                self.responder.set(service, &old, None);
+            }
+            self.publish_completeness();
         }
     }
 
-    /// When [`RecordUpdater::remove_deferred`] is due.
-    pub(crate) fn next_check(&self) -> Option<Instant> {
-        (!self.deferred.is_empty()).then(|| self.checked + CHECK_INTERVAL)
+    /// Records whether some services cannot be read.
+    pub(crate) fn set_denied(&mut self, is_denied: bool) {
+        self.is_denied = is_denied;
+        self.publish_completeness();
     }
 
-    /// Removes the last instance of each service that has no successor.
-    pub(crate) fn remove_deferred(&mut self, cache: &TreeCache) {
+    fn publish_completeness(&self) {
+        let is_overdue = self.deferred.values().any(|(_, it)| it.is_none());
+        self.responder.set_incomplete(self.is_denied || is_overdue);
+    }
+
+    /// When [`RecordUpdater::remove_deferred`] is due.
+    pub(crate) fn next_check(&self, status: &CacheStatus) -> Option<Instant> {
+        match status {
+            CacheStatus::Current if !self.deferred.is_empty() => {
+                Some(self.checked + CHECK_INTERVAL)
+            }
+            _ => self.deferred.values().filter_map(|(_, it)| *it).min(),
+        }
+    }
+
+    /// Removes the last instance of each service that has no successor, or whose deadline has passed.
+    pub(crate) fn remove_deferred(&mut self, cache: &TreeCache, is_denied: impl Fn() -> bool) {
+        self.checked = Instant::now();
+        let mut removed = Vec::new();
         self.deferred.retain(|service, (id, deadline)| {
             let path = format!("{}/{service}", self.prefix.trim_end_matches('/'));
-            let may_have_successor = is_reading(cache, &path)
+            let may_have_successor = cache.freshness() != CacheStatus::Current
+                || is_reading(cache, &path)
                 || cache
                     .children(&path)
                     .iter()
                     .any(|(path, node)| instance(self.responder, path, node).is_some());
-            let stays = may_have_successor && Instant::now() < *deadline;
-            if !stays {
-                self.responder.set(service, id, None);
+            if deadline
+                .take_if(|it| !may_have_successor || *it <= self.checked)
+                .is_some()
+            {
+                removed.push((service.clone(), id.clone()));
             }
-            stays
+            may_have_successor
         });
-        self.checked = Instant::now();
+        // A read may just have ended with a denial. SERVFAIL must apply before the records disappear.
+        self.set_denied(self.is_denied || is_denied());
+        for (service, id) in removed {
+            self.responder.set(&service, &id, None);
+        }
     }
 }
 

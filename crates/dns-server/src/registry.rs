@@ -46,8 +46,8 @@ pub(crate) async fn follow(
             },
             _ = cache.freshness_changed() => {}
             Ok(()) = denials.changed() => {}
-            () = reached(records.next_check()), if previous == CacheStatus::Current => {
-                records.remove_deferred(&cache);
+            () = reached(records.next_check(&previous)) => {
+                records.remove_deferred(&cache, || denials.borrow().is_some());
                 continue;
             }
             () = reached(until) => {
@@ -64,10 +64,10 @@ pub(crate) async fn follow(
             records.apply(&change);
         }
         let is_denied = denial.is_some();
-        responder.set_incomplete(is_denied || matches!(now, CacheStatus::Refused(_)));
+        records.set_denied(is_denied || matches!(now, CacheStatus::Refused(_)));
         match &now {
             CacheStatus::Current => {
-                records.remove_deferred(&cache);
+                records.remove_deferred(&cache, || denials.borrow().is_some());
                 until = None;
                 stale_since = denial.as_ref().map(|(since, _)| *since);
                 responder.set_loaded(true);

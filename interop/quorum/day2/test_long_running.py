@@ -52,13 +52,15 @@ def resolve(service, port=5353):
 
 
 @contextlib.contextmanager
-def load_balancer(targets):
+def load_balancer(targets, on_request=lambda _: None):
     """Yields an address whose connections go to the targets in turn."""
     turns = itertools.cycle(targets)
 
     def forward(client, *_):
         with contextlib.suppress(OSError), socket.create_connection(next(turns)) as server:
             while (ready := select.select([client, server], [], [], DEADLINE_S)[0]) and (data := ready[0].recv(65536)):
+                if ready[0] is client:
+                    on_request(data)
                 (server if ready[0] is client else client).sendall(data)
 
     with socketserver.ThreadingTCPServer(("127.0.0.1", 0), forward) as listener:
@@ -135,6 +137,31 @@ def test_dns_resolves_a_service_while_its_only_instance_is_replaced(deploy):
     wait_for_message(anonymous, "services loaded")
     client.delete(f"/services/web/{old}")
     eventually(lambda: resolve("web", 5354) == "NXDOMAIN", "the wait for a successor ends")
+
+
+@pytest.mark.parametrize(("disconnects", "has_successor"), [(False, True), (True, True), (True, False)])
+def test_dns_fails_queries_while_the_successor_of_a_last_instance_is_unknown(deploy, disconnects, has_successor):
+    def on_request(data):
+        if disconnects and not is_open.is_set() and not client.exists("/services/web/one"):
+            raise ConnectionError
+        if b"/services/web/two" in data:
+            is_open.wait(DEADLINE_S)
+
+    d = deploy(members=1)
+    client, is_open = d.kazoo(), threading.Event()
+    for service in "web", "other":
+        register(client, service, is_private=False)
+    with load_balancer([(d.hosts[1].ip, d.port)], on_request) as address:
+        wait_for_message(d.spawn("dns", "--zone", "example.org", "--server", address), "services loaded")
+        with client.transaction() as transaction:
+            transaction.delete("/services/web/one")
+            if has_successor:
+                transaction.create("/services/web/two", client.get("/services/web/one")[0])
+        eventually(lambda: resolve("web") != "NOERROR", "the deleted instance is withdrawn")
+        assert (resolve("web"), resolve("other")) == ("SERVFAIL", "NOERROR")
+        is_open.set()
+        eventually(lambda: resolve("one.web") == "NXDOMAIN", "the service is known again")
+        assert resolve("web") == ("NOERROR" if has_successor else "NXDOMAIN")
 
 
 def test_the_wait_of_a_lock_includes_its_first_connection(deploy):
