@@ -28,9 +28,22 @@ pub async fn write_checkpoint(
     archive.write_details(timeline, checkpoint, details).await
 }
 
-/// Replaces the keys, and returns whether the recipients have changed. It does nothing while the handle has a clone: a
-/// late upload with the old keys could pass for one with the new keys.
-pub fn replace_keys(archive: &mut Archive, keys: EncryptionKeys) -> bool {
-    std::sync::Arc::get_mut(&mut archive.inner)
-        .is_some_and(|it| std::mem::replace(&mut it.keys, keys).names() != it.keys.names())
+/// Replaces the keys, and returns whether the recipients have changed. New recipients are refused while the handle has a
+/// clone: a late upload with the old keys could pass for one with the new keys.
+pub fn replace_keys(archive: &mut Archive, keys: EncryptionKeys) -> Result<bool, BackupError> {
+    let has_changed = keys.names() != archive.inner.keys.names();
+    match std::sync::Arc::get_mut(&mut archive.inner) {
+        Some(inner) => inner.keys = keys,
+        None if has_changed => {
+            let why = "the new keys apply once a running transfer ends; if this persists, check backup.location";
+            return Err(BackupError::Usage(why.to_owned()));
+        }
+        None => {}
+    }
+    Ok(has_changed)
+}
+
+/// Tells sets of recipients apart. It is not a cryptographic hash.
+pub fn key_fingerprint(archive: &Archive) -> u32 {
+    crc32fast::hash(String::from_iter(archive.inner.keys.names()).as_bytes())
 }

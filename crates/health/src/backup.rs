@@ -4,6 +4,7 @@ use std::fmt;
 
 use serde::Serialize;
 
+use crate::agreement::{differences, join};
 use crate::ensemble::EnsembleView;
 use crate::finding::{Finding, Level};
 use crate::metrics::format_age;
@@ -34,6 +35,11 @@ pub struct BackupStatus {
     gap_age_seconds: Option<i64>,
     #[serde(skip)]
     is_overdue: bool,
+    /// The members whose key file is not in effect.
+    #[serde(skip)]
+    outdated_keys: Vec<String>,
+    #[serde(skip)]
+    key_differences: Option<String>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
@@ -69,7 +75,18 @@ pub fn backup_health(survey: &Survey) -> Option<BackupStatus> {
     let writer = (reports.iter()).find(|(_, it)| {
         it.writes && (it.is_ready || it.error.is_none()) && it.unknown_seconds.is_none()
     });
-    let mut eligible = reports.iter().filter(|(_, it)| it.may_write);
+    let outdated = reports.iter().filter(|(_, it)| it.has_outdated_keys);
+    let mut eligible = (reports
+        .iter()
+        .filter(|(_, it)| it.may_write && !it.has_outdated_keys))
+    .chain(outdated.clone());
+    let keys = survey.reports().filter_map(|(one, own)| {
+        let keys = match own.backup.as_ref()?.key_fingerprint? {
+            0 => "no key".to_owned(),
+            fingerprint => format!("fingerprint {fingerprint}"),
+        };
+        Some((one, keys))
+    });
     // A member that cannot read the archive does not see that a gap was filled.
     let gaps = reports.iter().filter(|(_, it)| it.is_ready || it == newest);
     Some(BackupStatus {
@@ -89,6 +106,8 @@ pub fn backup_health(survey: &Survey) -> Option<BackupStatus> {
         },
         error: eligible.find_map(|(name, it)| Some(format!("{name}: {}", it.error.as_ref()?))),
         gap_age_seconds: gaps.filter_map(|(_, it)| it.gap_age_seconds).min(),
+        outdated_keys: outdated.map(|(name, _)| name.clone()).collect(),
+        key_differences: differences(keys),
         is_overdue: match released_writer {
             // The location may be a directory on that member's host.
             Some((_, it)) => it.age_seconds > MAX_AGE_SECONDS,
@@ -117,6 +136,13 @@ impl BackupStatus {
                     format_age(age)
                 ),
             )),
+            _ if !self.outdated_keys.is_empty() => Some((
+                true,
+                format!(
+                    "the previous keys are still in use on {}",
+                    join(&self.outdated_keys)
+                ),
+            )),
             _ => (self.error.as_ref())
                 .map(|_| (false, "a member cannot write it as configured".to_owned())),
         };
@@ -138,7 +164,16 @@ impl BackupStatus {
                 "`zooid backup list` shows the gap; if a stopped or removed member has that log, run `zooid backup --data-dir` on it",
             )
         });
-        problem.into_iter().chain(gap).collect()
+        // Not a warning, which would stall a rolling restart that changes `backup.keyFile`.
+        let keys = self.key_differences.as_ref().map(|groups| {
+            Finding::new(
+                Level::Note,
+                "backup",
+                format!("the keys differ between members: {groups}"),
+                "give all members the same backup.keyFile; until then, a restore can need any of these keys",
+            )
+        });
+        problem.into_iter().chain(gap).chain(keys).collect()
     }
 }
 

@@ -123,6 +123,10 @@ pub struct BackupReport {
     pub unknown_seconds: Option<i64>,
     /// The time since the end of the timeline's newest gap.
     pub gap_age_seconds: Option<i64>,
+    /// Equal on members that encrypt for the same recipients, and 0 without encryption.
+    pub key_fingerprint: Option<u32>,
+    /// Whether it uses other keys than its key file has.
+    pub has_outdated_keys: bool,
     /// Its last failure since the backup last advanced.
     pub error: Option<String>,
 }

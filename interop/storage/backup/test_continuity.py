@@ -13,6 +13,7 @@ from pathlib import Path
 import pytest
 from harness.ensemble import Ensemble
 from harness.expect import eventually
+from harness.leases import block_opens
 from harness.server import ZOOID, Server
 
 from .tool import Place
@@ -291,6 +292,7 @@ def test_a_replaced_key_file_applies_without_a_restart(backup, folder, is_idle):
         Path(f"{old}.pub").write_text("")
         eventually(lambda: report(ensemble.members[1])["error"], "the invalid file is reported")
         eventually(lambda: status(*ensemble.members)["backup"]["writer"], "the writer continues with its keys")
+        assert "previous keys are still in use" in json.dumps(status(*ensemble.members)["warnings"])
         before = write(ensemble.members[0], "/before")
         backup.reaches(before + 1, old)
         shutil.copy(f"{new}.pub", f"{old}.pub")
@@ -303,6 +305,30 @@ def test_a_replaced_key_file_applies_without_a_restart(backup, folder, is_idle):
         assert not backup.restores(before)
         eventually(lambda: not report(ensemble.members[1])["error"], "the error clears")
         backup.require_whole()
+        assert "keys differ" in json.dumps(status(*ensemble.members))
+        shutil.copy(f"{new}.pub", f"{folder}/unchanged.pub")
+        eventually(lambda: "keys differ" not in json.dumps(status(*ensemble.members)), "all members have the new key")
+
+
+def test_a_key_that_waits_for_a_hung_upload_is_reported(backup, folder):
+    def use_new_key(name):
+        key = backup.key(name)
+        Path(f"{key}.pub").replace(f"{folder}/keys")
+        return key
+
+    use_new_key("first")
+    with Server(f"{folder}/server", settings={**backup.settings, "backup.keyFile": f"{folder}/keys"}) as server:
+        backup.begin(server)
+        backup.reaches(write(server, "/last") + 1, f"{folder}/first")
+        backup.reaches("latest", use_new_key("second"))
+        # The server is idle, so the next key uploads the same snapshot.
+        with block_opens(Path(server.data).glob("version-2/snapshot.*")) as is_blocking:
+            use_new_key("third")
+            eventually(is_blocking, "the upload hangs")
+            last = use_new_key("fourth")
+            eventually(lambda: "a running transfer" in json.dumps(status(server)["warnings"]), lambda: status(server))
+        backup.reaches("latest", last)
+        eventually(lambda: not status(server)["backup"]["error"], "the error clears")
 
 
 def test_the_local_administrator_sees_an_error_that_names_a_file(backup, folder):

@@ -7,7 +7,9 @@ use super::succession::{Peers, may_write, named};
 use super::tracked::TrackedTimeline;
 use super::writer::TimelineWriter;
 use super::writer_lease::catch_up_ms;
-use zooid_backup::internal::{KeyHistory, keys_of, replace_keys, require_encryption};
+use zooid_backup::internal::{
+    KeyHistory, key_fingerprint, keys_of, replace_keys, require_encryption,
+};
 use zooid_backup::lineage::Ancestry;
 use zooid_backup::{BackupError, EncryptionKeys, Timeline};
 use zooid_node::feed;
@@ -62,6 +64,7 @@ impl Archiver {
         let mut progress = metrics.progress();
         (progress.timeline, progress.has_log) = (tracked.map(|it| it.timeline.clone()), has_log);
         (progress.may_write, progress.is_named) = (Some(may_write), may_write && is_named);
+        progress.key_fingerprint = Some(key_fingerprint(&self.context.archive));
         let now_ms = server.clock.now().mono_ms;
         progress.overdue_ms = Some(now_ms.saturating_add(catch_up_ms(&self.context.config)));
         if metrics.view().restorable_ms.is_some() {
@@ -77,23 +80,22 @@ impl Archiver {
         let Some(file) = file.filter(|it| it.is_file() || !it.exists()) else {
             return;
         };
-        let keys = match EncryptionKeys::read(Some(file)) {
-            Ok(keys) => keys,
-            Err(error) => {
-                if self.context.metrics.progress().key_error.is_none() {
-                    tracing::warn!(%error, "cannot reload the backup keys; still using the previous ones");
+        let replaced = EncryptionKeys::read(Some(file))
+            .and_then(|keys| replace_keys(&mut self.context.archive, keys));
+        let had_error = self.context.metrics.progress().key_error.is_some();
+        match &replaced {
+            Ok(true) => {
+                tracing::info!(file = %file.display(), "loaded new backup keys");
+                if let Some(tracked) = &mut self.tracked {
+                    tracked.restart_writer();
                 }
-                self.context.metrics.progress().key_error = Some(error);
-                return;
             }
-        };
-        self.context.metrics.progress().key_error = None;
-        if replace_keys(&mut self.context.archive, keys) {
-            tracing::info!(file = %file.display(), "loaded new backup keys");
-            if let Some(tracked) = &mut self.tracked {
-                tracked.restart_writer();
+            Err(error) if !had_error => {
+                tracing::warn!(%error, "cannot reload the backup keys; still using the previous ones");
             }
+            _ => {}
         }
+        self.context.metrics.progress().key_error = replaced.err();
     }
 
     async fn advance(&mut self, is_last: bool) -> Result<(), BackupError> {

@@ -38,8 +38,9 @@ pub(crate) struct Progress {
     /// When the backup started or last knew of a restorable point, in monotonic milliseconds.
     pub(super) known_ms: Option<i64>,
     pub(super) error: Option<BackupError>,
-    /// Why the key file cannot be reread. The member still writes, with the loaded keys.
+    /// Why the key file is not in effect. The member still writes, with the loaded keys.
     pub(super) key_error: Option<BackupError>,
+    pub(super) key_fingerprint: Option<u32>,
 }
 
 /// A sample of the metrics.
@@ -100,6 +101,8 @@ impl BackupMetrics {
             age_seconds: age(seen.restorable_ms.unwrap_or(0)),
             unknown_seconds: seen.restorable_ms.is_none().then_some(unknown_ms / 1000),
             gap_age_seconds: progress.gap_end_ms.map(age),
+            key_fingerprint: progress.key_fingerprint,
+            has_outdated_keys: progress.key_error.is_some(),
             error: error.map(|error| match error {
                 _ if is_administrator => error.to_string(),
                 BackupError::Usage(text) if !text.contains('/') => text.clone(),
