@@ -3,6 +3,7 @@
 mod backup;
 mod bounds;
 mod certificates;
+mod embedded;
 mod history;
 mod passwd;
 mod restore;

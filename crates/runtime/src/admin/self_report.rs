@@ -161,6 +161,9 @@ fn access(server: &Server, is_administrator: bool) -> AccessReport {
         policy_state(&server.shared),
         server.runtime().access.read().clone(),
     );
+    // A program that cannot reload has no summary, and reports a conflict unless its files include the policy.
+    let version =
+        (summary.as_ref()).map_or_else(|| state.current().version, |it| it.report.version);
     let (known, blocked) = (
         &summary.unwrap_or_default().report,
         blocked_subjects(&server.shared, server.clock.now()),
@@ -175,7 +178,7 @@ fn access(server: &Server, is_administrator: bool) -> AccessReport {
         })
     };
     let mut report = AccessReport {
-        version: known.version,
+        version,
         has_access_rules: known.has_access_rules,
         fingerprint: known.fingerprint,
         is_closed: state.is_closed(),
