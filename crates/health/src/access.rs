@@ -1,7 +1,7 @@
 //! Reports the members whose access rules differ from the policy, or from those of the others.
 
 use std::collections::BTreeSet;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use crate::agreement::{differences, join};
 use crate::finding::{Finding, Level};
@@ -10,13 +10,39 @@ use crate::survey::Survey;
 /// The number of differing rules that a finding names.
 const MAX_DETAILS: usize = 5;
 
+/// How long members may take to report a new policy.
+const POLICY_TIMEOUT: Duration = Duration::from_secs(3);
 const RESAMPLE_INTERVAL: Duration = Duration::from_millis(200);
 
-/// How long to wait before sampling again, while a new policy is reaching the members and `remaining` time is left.
-/// A verdict without this wait can be Degraded at any change of the policy.
-pub fn policy_resample_delay(survey: &Survey, remaining: Duration) -> Option<Duration> {
-    let delay = RESAMPLE_INTERVAL.min(remaining);
-    (!delay.is_zero() && !behind_policy(survey).is_empty()).then_some(delay)
+/// Postpones a verdict while a new policy is reaching the members, so that an ordinary change raises no alarm.
+/// A lasting lag costs one timeout, however many verdicts follow.
+#[derive(Debug)]
+pub struct PolicyWait {
+    timeout: Duration,
+    deadline: Option<Instant>,
+}
+
+impl Default for PolicyWait {
+    fn default() -> PolicyWait {
+        PolicyWait::new(POLICY_TIMEOUT)
+    }
+}
+
+impl PolicyWait {
+    /// Waits for up to `timeout` per lag.
+    pub fn new(timeout: Duration) -> PolicyWait {
+        PolicyWait {
+            timeout,
+            deadline: None,
+        }
+    }
+
+    /// Returns how long to wait before sampling again, or `None` if the verdict is due.
+    pub fn delay(&mut self, survey: &Survey, now: Instant) -> Option<Duration> {
+        let is_lagging = !behind_policy(survey).is_empty();
+        self.deadline = is_lagging.then(|| self.deadline.unwrap_or(now + self.timeout));
+        (now < self.deadline?).then_some(RESAMPLE_INTERVAL)
+    }
 }
 
 /// Names the serving members that have yet to report the newest policy, so that their rules cannot be compared.
@@ -163,4 +189,33 @@ pub(crate) fn findings(survey: &Survey) -> Vec<Finding> {
         ));
     }
     findings
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::survey::observations_mut;
+
+    fn survey(versions: [i64; 3]) -> Survey {
+        let mut survey = Survey::new(crate::testing::ensemble());
+        for (member, version) in observations_mut(&mut survey).iter_mut().zip(versions) {
+            let own = member.own.get_or_insert_default();
+            own.access.get_or_insert_default().version = version;
+        }
+        survey
+    }
+
+    #[test]
+    fn each_lag_is_awaited_once() {
+        let (mut wait, start) = (PolicyWait::default(), Instant::now());
+        let mut waits = |versions, timeouts| {
+            wait.delay(&survey(versions), start + POLICY_TIMEOUT * timeouts)
+                .is_some()
+        };
+        assert!(waits([2, 1, 2], 0));
+        assert!(!waits([2, 1, 2], 1));
+        assert!(!waits([3, 1, 3], 2));
+        assert!(!waits([3, 3, 3], 3));
+        assert!(waits([4, 3, 3], 4));
+    }
 }

@@ -8,7 +8,7 @@ use crate::Survey;
 use crate::activity::Activity;
 use crate::ranking::Rankings;
 
-pub use crate::access::policy_resample_delay;
+pub use crate::access::PolicyWait;
 pub use crate::backup::{BackupStatus, backup_health};
 pub use crate::consistency::rolling_checks;
 pub use crate::elections::last_election;

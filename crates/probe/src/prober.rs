@@ -2,13 +2,13 @@
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::path::Path;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use tokio::task::JoinSet;
 use tokio::time;
 use zooid_client::{Client, Options, Security};
 use zooid_health::internal::{
-    EnsembleView, Observation, SurveyBuilder, observations_mut, policy_resample_delay,
+    EnsembleView, Observation, PolicyWait, SurveyBuilder, observations_mut,
 };
 use zooid_health::{
     AnonymousAccess, DigestMismatchBaseline, MemberSample, ProbeFailure, ReportRequest, SelfReport,
@@ -156,8 +156,8 @@ impl Prober {
             time::sleep(RESAMPLE_DELAY).await;
             survey = self.survey_once().await;
         }
-        let deadline = time::Instant::now() + self.timeout;
-        while let Some(delay) = policy_resample_delay(&survey, deadline - time::Instant::now()) {
+        let mut wait = PolicyWait::new(self.timeout);
+        while let Some(delay) = wait.delay(&survey, Instant::now()) {
             time::sleep(delay).await;
             survey = self.survey_once().await;
         }

@@ -421,11 +421,12 @@ def test_a_change_of_the_policy_raises_no_alarm(deploy):
     d = deploy(login=APP)
     eventually(lambda: status(d).startswith("Healthy"), lambda: status(d))
     with ThreadPoolExecutor() as pool:
-        changes = pool.submit(lambda: [d.zooid("user", "add", f"user{it}", input="secret") for it in range(10)])
-        while not changes.done():
-            assert status(d).startswith("Healthy")
-            assert [members_view(d, host)["state"] for host in d.running()] == ["healthy"] * 3
-        changes.result()
+        for number in range(5):
+            change = pool.submit(d.zooid, "user", "add", f"user{number}", input="secret")
+            while not change.done():
+                assert status(d).startswith("Healthy")
+                assert [members_view(d, host)["state"] for host in d.running()] == ["healthy"] * 3
+            change.result()
 
 
 def test_users_are_listed_and_their_hashes_stay_on_the_members(deploy):

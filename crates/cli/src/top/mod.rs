@@ -10,7 +10,7 @@ use clap::Args;
 use serde::Serialize;
 use tokio::time::{Instant, sleep_until};
 use zooid_health::activity::Activity;
-use zooid_health::internal::{EnsembleView, activity_between, rankings};
+use zooid_health::internal::{EnsembleView, PolicyWait, activity_between, rankings};
 use zooid_health::ranking::Rankings;
 use zooid_health::{HealthState, Survey};
 use zooid_ops::administrator::Administrator;
@@ -88,12 +88,22 @@ async fn discover(prober: &mut Prober, admin: Option<&Administrator>) -> Survey 
     survey
 }
 
+/// Samples again while a new policy is reaching the members.
+async fn settle(prober: &mut Prober, wait: &mut PolicyWait, survey: &mut Survey) {
+    while let Some(delay) = wait.delay(survey, Instant::now().into_std()) {
+        tokio::time::sleep(delay).await;
+        *survey = prober.collect(ProbeDepth::Live).await;
+    }
+}
+
 async fn top(
     args: &TopArgs,
     mut prober: Prober,
     admin: Option<&Administrator>,
 ) -> anyhow::Result<u8> {
     let mut survey = discover(&mut prober, admin).await;
+    let mut wait = PolicyWait::default();
+    settle(&mut prober, &mut wait, &mut survey).await;
     let mut sampled_at = Instant::now();
     let mut screen = Screen::open(!args.json && !args.once)?;
     let idle = activity_between(&survey, &survey, 0.0);
@@ -105,10 +115,11 @@ async fn top(
             () = sleep_until(deadline) => {}
             () = screen.quit_requested() => break,
         }
-        let next = match count % SAMPLES_PER_DISCOVERY {
+        let mut next = match count % SAMPLES_PER_DISCOVERY {
             0 => discover(&mut prober, admin).await,
             _ => prober.collect(ProbeDepth::Live).await,
         };
+        settle(&mut prober, &mut wait, &mut next).await;
         let mut activity = activity_between(&survey, &next, sampled_at.elapsed().as_secs_f64());
         (survey, sampled_at) = (next, Instant::now());
         for (row, member) in activity.members.iter_mut().zip(survey.members()) {

@@ -4,7 +4,7 @@ use crate::state::Server;
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 use tokio::sync::Mutex;
-use zooid_health::internal::{EnsembleView, observations_mut, policy_resample_delay};
+use zooid_health::internal::{EnsembleView, PolicyWait, observations_mut};
 use zooid_health::{
     DigestMismatchBaseline, HealthState, MemberSample, MemberVerdict, ServerReport, Survey, Verdict,
 };
@@ -17,9 +17,6 @@ use zooid_runtime::admin::cluster;
 /// Limits how often requests can make this server query the others.
 const CACHE_TTL: Duration = Duration::from_millis(500);
 
-/// How long a request waits for the members to report a new policy.
-const POLICY_TIMEOUT: Duration = Duration::from_secs(2);
-
 /// The members view. Concurrent requests share one sample.
 #[derive(Default)]
 pub(super) struct MembersView(Mutex<Cache>);
@@ -29,6 +26,7 @@ struct Cache {
     response: Option<(Instant, wire::EnsembleHealth)>,
     /// Each member's last two samples with different zxids, to tell whether its digest mismatches continue.
     baselines: BTreeMap<Option<i64>, [DigestMismatchBaseline; 2]>,
+    policy_wait: PolicyWait,
 }
 
 impl MembersView {
@@ -42,11 +40,11 @@ impl MembersView {
             response.traffic.take_if(|_| !with_traffic);
             return response;
         }
-        let now_ms = server.clock.now().wall_ms;
+        let mut now_ms = server.clock.now().wall_ms;
         let mut survey = cluster::survey(server, |_| true).await;
-        let deadline = Instant::now() + POLICY_TIMEOUT;
-        while let Some(delay) = policy_resample_delay(&survey, deadline - Instant::now()) {
+        while let Some(delay) = cache.policy_wait.delay(&survey, Instant::now()) {
             tokio::time::sleep(delay).await;
+            now_ms = server.clock.now().wall_ms;
             survey = cluster::survey(server, |_| true).await;
         }
         for member in observations_mut(&mut survey) {
