@@ -112,6 +112,9 @@ impl<'a> RecordUpdater<'a> {
                 .take_if(|it| !may_have_successor || *it <= self.checked)
                 .is_some()
             {
+                if may_have_successor {
+                    tracing::warn!(?service, "cannot reread an emptied service in time; unknown names return SERVFAIL meanwhile");
+                }
                 removed.push((service.clone(), id.clone()));
             }
             may_have_successor
