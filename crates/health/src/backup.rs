@@ -35,11 +35,14 @@ pub struct BackupStatus {
     gap_age_seconds: Option<i64>,
     #[serde(skip)]
     is_overdue: bool,
-    /// The members whose key file is not in effect.
+    /// The members whose settings or key file are not in effect.
     #[serde(skip)]
-    outdated_keys: Vec<String>,
+    misconfigured: Vec<String>,
     #[serde(skip)]
     key_differences: Option<String>,
+    /// The members that run release 0.1.1, if the backup is encrypted.
+    #[serde(skip)]
+    unknown_keys: Vec<String>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
@@ -75,11 +78,12 @@ pub fn backup_health(survey: &Survey) -> Option<BackupStatus> {
     let writer = (reports.iter()).find(|(_, it)| {
         it.writes && (it.is_ready || it.error.is_none()) && it.unknown_seconds.is_none()
     });
-    let outdated = reports.iter().filter(|(_, it)| it.has_outdated_keys);
+    let misconfigured = reports.iter().filter(|(_, it)| it.has_config_error);
     let mut eligible = (reports
         .iter()
-        .filter(|(_, it)| it.may_write && !it.has_outdated_keys))
-    .chain(outdated.clone());
+        .filter(|(_, it)| it.may_write && !it.has_config_error))
+    .chain(misconfigured.clone());
+    let is_encrypted = reports.iter().any(|(_, it)| it.key_fingerprint > Some(0));
     let keys = survey.reports().filter_map(|(one, own)| {
         let keys = match own.backup.as_ref()?.key_fingerprint? {
             0 => "no key".to_owned(),
@@ -106,7 +110,12 @@ pub fn backup_health(survey: &Survey) -> Option<BackupStatus> {
         },
         error: eligible.find_map(|(name, it)| Some(format!("{name}: {}", it.error.as_ref()?))),
         gap_age_seconds: gaps.filter_map(|(_, it)| it.gap_age_seconds).min(),
-        outdated_keys: outdated.map(|(name, _)| name.clone()).collect(),
+        misconfigured: misconfigured.map(|(name, _)| name.clone()).collect(),
+        unknown_keys: released
+            .iter()
+            .filter(|_| is_encrypted)
+            .map(|(name, _)| name.clone())
+            .collect(),
         key_differences: differences(keys),
         is_overdue: match released_writer {
             // The location may be a directory on that member's host.
@@ -136,11 +145,11 @@ impl BackupStatus {
                     format_age(age)
                 ),
             )),
-            _ if !self.outdated_keys.is_empty() => Some((
+            _ if !self.misconfigured.is_empty() => Some((
                 true,
                 format!(
-                    "the previous keys are still in use on {}",
-                    join(&self.outdated_keys)
+                    "the key file or the settings are not in effect on {}",
+                    join(&self.misconfigured)
                 ),
             )),
             _ => (self.error.as_ref())
@@ -148,6 +157,7 @@ impl BackupStatus {
         };
         let problem = problem.map(|(is_risk, text)| {
             let advice = match &self.error {
+                Some(error) if !self.misconfigured.is_empty() => format!("keep any previous keys, and see the error of {error}"),
                 Some(error) => format!("fix the error of {error}"),
                 None if is_risk => {
                     "check that the member that backup.member names runs and has backup.location, or search the server logs for \"backup\"".to_owned()
@@ -173,7 +183,20 @@ impl BackupStatus {
                 "give all members the same backup.keyFile; until then, a restore can need any of these keys",
             )
         });
-        problem.into_iter().chain(gap).chain(keys).collect()
+        let unknown_keys = self.unknown_keys.iter().map(|name| {
+            Finding::new(
+                Level::Note,
+                name,
+                "does not report its backup keys, and reads them only at startup",
+                "upgrade or restart it before you discard a previous key",
+            )
+        });
+        problem
+            .into_iter()
+            .chain(gap)
+            .chain(keys)
+            .chain(unknown_keys)
+            .collect()
     }
 }
 
@@ -237,10 +260,12 @@ mod tests {
         let backup = Some(BackupReport {
             age_seconds: 1_800_000_000,
             unknown_seconds: Some(3),
+            key_fingerprint: Some(7),
             ..BackupReport::default()
         });
         let reader = &mut crate::survey::observations_mut(&mut survey)[2];
         reader.own.get_or_insert_default().backup = backup;
         assert_eq!(backup_health(&survey).unwrap().state, BackupState::Unknown);
+        assert_eq!(backup_health(&survey).unwrap().unknown_keys.len(), 2);
     }
 }

@@ -125,8 +125,8 @@ pub struct BackupReport {
     pub gap_age_seconds: Option<i64>,
     /// Equal on members that encrypt for the same recipients, and 0 without encryption.
     pub key_fingerprint: Option<u32>,
-    /// Whether it uses other keys than its key file has.
-    pub has_outdated_keys: bool,
+    /// Whether its backup settings or its key file are not in effect.
+    pub has_config_error: bool,
     /// Its last failure since the backup last advanced.
     pub error: Option<String>,
 }

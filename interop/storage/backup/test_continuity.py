@@ -292,7 +292,7 @@ def test_a_replaced_key_file_applies_without_a_restart(backup, folder, is_idle):
         Path(f"{old}.pub").write_text("")
         eventually(lambda: report(ensemble.members[1])["error"], "the invalid file is reported")
         eventually(lambda: status(*ensemble.members)["backup"]["writer"], "the writer continues with its keys")
-        assert "previous keys are still in use" in json.dumps(status(*ensemble.members)["warnings"])
+        assert "not in effect" in json.dumps(status(*ensemble.members)["warnings"])
         before = write(ensemble.members[0], "/before")
         backup.reaches(before + 1, old)
         shutil.copy(f"{new}.pub", f"{old}.pub")
@@ -308,6 +308,10 @@ def test_a_replaced_key_file_applies_without_a_restart(backup, folder, is_idle):
         assert "keys differ" in json.dumps(status(*ensemble.members))
         shutil.copy(f"{new}.pub", f"{folder}/unchanged.pub")
         eventually(lambda: "keys differ" not in json.dumps(status(*ensemble.members)), "all members have the new key")
+        first.stop()
+        Path(f"{folder}/unchanged.pub").write_text("")
+        ensemble.start(first)
+        eventually(lambda: "not in effect" in json.dumps(status(*ensemble.members)["warnings"]), "a restart does not hide the error")
 
 
 def test_a_key_that_waits_for_a_hung_upload_is_reported(backup, folder):

@@ -48,6 +48,8 @@ impl Archiver {
         if !is_last {
             self.reload_keys();
         }
+        self.context.metrics.progress().key_fingerprint =
+            Some(key_fingerprint(&self.context.archive));
         let result = self.advance(is_last).await;
         let Context {
             server, metrics, ..
@@ -64,7 +66,6 @@ impl Archiver {
         let mut progress = metrics.progress();
         (progress.timeline, progress.has_log) = (tracked.map(|it| it.timeline.clone()), has_log);
         (progress.may_write, progress.is_named) = (Some(may_write), may_write && is_named);
-        progress.key_fingerprint = Some(key_fingerprint(&self.context.archive));
         let now_ms = server.clock.now().mono_ms;
         progress.overdue_ms = Some(now_ms.saturating_add(catch_up_ms(&self.context.config)));
         if metrics.view().restorable_ms.is_some() {
@@ -82,7 +83,7 @@ impl Archiver {
         };
         let replaced = EncryptionKeys::read(Some(file))
             .and_then(|keys| replace_keys(&mut self.context.archive, keys));
-        let had_error = self.context.metrics.progress().key_error.is_some();
+        let had_error = self.context.metrics.progress().config_error.is_some();
         match &replaced {
             Ok(true) => {
                 tracing::info!(file = %file.display(), "loaded new backup keys");
@@ -95,7 +96,7 @@ impl Archiver {
             }
             _ => {}
         }
-        self.context.metrics.progress().key_error = replaced.err();
+        self.context.metrics.progress().config_error = replaced.err();
     }
 
     async fn advance(&mut self, is_last: bool) -> Result<(), BackupError> {

@@ -38,8 +38,8 @@ pub(crate) struct Progress {
     /// When the backup started or last knew of a restorable point, in monotonic milliseconds.
     pub(super) known_ms: Option<i64>,
     pub(super) error: Option<BackupError>,
-    /// Why the key file is not in effect. The member still writes, with the loaded keys.
-    pub(super) key_error: Option<BackupError>,
+    /// Why the settings or the key file are not in effect. A member that has loaded keys still writes with them.
+    pub(super) config_error: Option<BackupError>,
     pub(super) key_fingerprint: Option<u32>,
 }
 
@@ -87,7 +87,7 @@ impl BackupMetrics {
         let (seen, progress) = (self.view(), self.progress());
         let age = |unix_ms: i64| (now.wall_ms - unix_ms).max(0) / 1000;
         let unknown_ms = progress.known_ms.map_or(0, |ms| now.mono_ms - ms);
-        let error = progress.error.as_ref().or(progress.key_error.as_ref());
+        let error = progress.error.as_ref().or(progress.config_error.as_ref());
         BackupReport {
             timeline: progress.timeline.as_ref().map(Timeline::to_string),
             // Until its first round, the others must reckon with this member.
@@ -102,7 +102,7 @@ impl BackupMetrics {
             unknown_seconds: seen.restorable_ms.is_none().then_some(unknown_ms / 1000),
             gap_age_seconds: progress.gap_end_ms.map(age),
             key_fingerprint: progress.key_fingerprint,
-            has_outdated_keys: progress.key_error.is_some(),
+            has_config_error: progress.config_error.is_some(),
             error: error.map(|error| match error {
                 _ if is_administrator => error.to_string(),
                 BackupError::Usage(text) if !text.contains('/') => text.clone(),

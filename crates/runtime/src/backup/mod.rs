@@ -102,7 +102,7 @@ pub fn start(server: &Arc<Server>) -> Option<BackupHandle> {
                 drop(hold);
                 metrics.failed();
                 tracing::error!(%error, "cannot open the backup; repair its key file, or fix the configuration and restart");
-                metrics.progress().error = Some(error);
+                metrics.progress().config_error = Some(error);
                 let archive = tokio::select! {
                     _ = &mut stopped => return,
                     archive = retry_open(&config, &metrics) => archive,
@@ -161,10 +161,10 @@ async fn retry_open(config: &BackupConfig, metrics: &BackupMetrics) -> Archive {
         tokio::time::sleep(Duration::from_millis(config.interval_ms)).await;
         match open(config) {
             Ok(archive) => {
-                metrics.progress().error = None;
+                metrics.progress().config_error = None;
                 return archive;
             }
-            Err(error) => metrics.progress().error = Some(error),
+            Err(error) => metrics.progress().config_error = Some(error),
         }
     }
 }
