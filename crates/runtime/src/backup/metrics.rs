@@ -107,8 +107,12 @@ impl BackupMetrics {
                 _ if is_administrator => error.to_string(),
                 BackupError::Usage(text) if !text.contains('/') => text.clone(),
                 BackupError::Io { doing, cause, .. } => {
+                    let file = match progress.error {
+                        Some(_) => "a file of the backup",
+                        None => "backup.keyFile or backup.location",
+                    };
                     format!(
-                        "cannot {doing} a file of the backup: {}; its log has the details",
+                        "cannot {doing} {file}: {}; its log has the details",
                         cause.kind()
                     )
                 }
