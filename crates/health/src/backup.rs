@@ -187,8 +187,8 @@ impl BackupStatus {
             Finding::new(
                 Level::Note,
                 name,
-                "does not report its backup keys, and reads them only at startup",
-                "upgrade or restart it before you discard a previous key",
+                "runs a release that cannot change backup keys safely",
+                "upgrade it first, and keep previous keys until `zooid backup list` shows a range from the new key",
             )
         });
         problem
