@@ -108,6 +108,10 @@ pub(crate) fn findings(survey: &Survey) -> Vec<Finding> {
             let advice = "start and upgrade all other members. If it still waits, repeat or undo their own changes of users and logins. \
                           `zooid reload --accept-policy -c zoo.cfg` on its host also ends the wait, but can bring back removed users";
             add(Level::Risk, text, advice);
+        } else if has_rules && report.fingerprint == 0 {
+            let text = "is embedded in a program that cannot reload, so its access rules were not compared";
+            let advice = "run it with `zooid serve`; until then, keep its own files as strict as those of the others";
+            add(Level::Risk, text, advice);
         }
         if let Some(why) = &report.save_error {
             let advice = "make the file writable; Apache ZooKeeper and earlier releases would start without the policy";
@@ -203,6 +207,22 @@ mod tests {
             own.access.get_or_insert_default().version = version;
         }
         survey
+    }
+
+    #[test]
+    fn rules_without_a_fingerprint_are_a_risk() {
+        let mut survey = survey([2, 2, 2]);
+        assert!(findings(&survey).is_empty());
+        for member in &mut observations_mut(&mut survey)[1..] {
+            let access = member
+                .own
+                .get_or_insert_default()
+                .access
+                .get_or_insert_default();
+            (access.version, access.has_access_rules, access.fingerprint) = (2, true, 7);
+        }
+        let levels = Vec::from_iter(findings(&survey).iter().map(|it| it.level));
+        assert_eq!(levels, [Level::Risk]);
     }
 
     #[test]
