@@ -4,7 +4,7 @@ use std::io;
 use zooid_store::StoreError;
 
 /// The error for an object that none of the secret keys decrypts.
-pub(crate) const OTHER_KEY: &str = "it is encrypted with another key, which is not in the key file: `zooid backup list` names the keys";
+pub(crate) const OTHER_KEY: &str = "it is encrypted with another key, which is not in the key file: `zooid backup list` names the recorded keys";
 
 /// Whether an object could not be read because none of the secret keys decrypts it.
 pub fn needs_other_key(error: &BackupError) -> bool {

@@ -130,6 +130,11 @@ pub fn backup_health(survey: &Survey) -> Option<BackupStatus> {
 }
 
 impl BackupStatus {
+    fn writer_with_unknown_keys(&self) -> Option<&String> {
+        let writer = self.health.writer.as_ref();
+        writer.filter(|name| self.unknown_keys.contains(name))
+    }
+
     pub(crate) fn findings(&self) -> Vec<Finding> {
         let level = |is_risk| if is_risk { Level::Risk } else { Level::Note };
         let age = self.health.restorable_age_seconds;
@@ -188,13 +193,23 @@ impl BackupStatus {
                 Level::Note,
                 name,
                 "runs a release that cannot change backup keys safely",
-                "upgrade it first, and keep previous keys until `zooid backup list` shows a range from the new key",
+                "upgrade all members before you change the key, and keep previous keys until their backups expire",
+            )
+        });
+        // Not a warning, which would stall every upgrade of an ensemble with an encrypted backup.
+        let unknown_writer = self.writer_with_unknown_keys().map(|_| {
+            Finding::new(
+                Level::Note,
+                "backup",
+                "the writer's keys are unknown; if the key was changed, a restore can need every key that was used",
+                "`zooid backup verify LOCATION --key-file FILE` shows how far a key restores",
             )
         });
         problem
             .into_iter()
             .chain(gap)
             .chain(keys)
+            .chain(unknown_writer)
             .chain(unknown_keys)
             .collect()
     }
@@ -203,6 +218,9 @@ impl BackupStatus {
 impl fmt::Display for BackupStatus {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self.state {
+            BackupState::Restorable if self.writer_with_unknown_keys().is_some() => {
+                write!(f, "{} with unknown keys", self.health)
+            }
             BackupState::Restorable => self.health.fmt(f),
             BackupState::Empty => f.write_str("Last backup: none, because nothing was written yet"),
             BackupState::Unknown => f.write_str("Last backup: none known"),
@@ -267,5 +285,31 @@ mod tests {
         reader.own.get_or_insert_default().backup = backup;
         assert_eq!(backup_health(&survey).unwrap().state, BackupState::Unknown);
         assert_eq!(backup_health(&survey).unwrap().unknown_keys.len(), 2);
+    }
+
+    #[test]
+    fn the_keys_of_a_released_writer_are_shown_as_unknown() {
+        for (is_released_writer, fingerprint, is_unknown) in
+            [(true, 7, true), (true, 0, false), (false, 7, false)]
+        {
+            let mut sample = ensemble();
+            let writes = if is_released_writer { "1" } else { "0" };
+            set_metric(&mut sample, 2, "backup_restorable_age_seconds", "3");
+            set_metric(&mut sample, 2, "backup_writes", writes);
+            let mut survey = Survey::new(sample);
+            let upgraded = &mut crate::survey::observations_mut(&mut survey)[2];
+            upgraded.own.get_or_insert_default().backup = Some(BackupReport {
+                writes: !is_released_writer,
+                key_fingerprint: Some(fingerprint),
+                ..BackupReport::default()
+            });
+            let status = backup_health(&survey).unwrap();
+            assert_eq!(
+                status.to_string().ends_with("with unknown keys"),
+                is_unknown
+            );
+            let mut findings = status.findings().into_iter();
+            assert_eq!(findings.any(|it| it.text.contains("every key")), is_unknown);
+        }
     }
 }

@@ -82,7 +82,7 @@ pub fn verify(archive: &Archive, catalog: &Catalog) -> Result<Verification, Back
     match verifier.undecryptable.pop_last() {
         Some((_, error)) if verifier.intact.is_empty() => return Err(error),
         Some(_) => verifier.result.problems.push(format!(
-            "objects that need another key were not verified: {count}; add the keys that `zooid backup list` names to the key file"
+            "objects that need another key were not verified: {count}; add all keys that this backup has used to the key file (`zooid backup list` names the recorded ones)"
         )),
         None => {}
     }
