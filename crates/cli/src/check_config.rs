@@ -2,6 +2,7 @@
 
 use std::process::ExitCode;
 
+use zooid_backup::EncryptionKeys;
 use zooid_config::{Config, ConfigSources, Problem, Warning, WarningSeverity};
 use zooid_server::StartError;
 use zooid_store::StoreError;
@@ -49,6 +50,14 @@ fn inspect(config: &Config) -> (Vec<Problem>, Vec<Warning>) {
         Err(error) => problems.push(problem(&error)),
     }
     for text in zooid_server::security::weak_certificates(config) {
+        add_warning(WarningSeverity::Warning, text);
+    }
+    // A server starts without its backup keys. A pipe is left for the server to read.
+    let key_file = config.backup.as_ref().and_then(|it| it.key_file.as_deref());
+    if let Err(error) =
+        EncryptionKeys::read(key_file.filter(|it| it.is_file() || it.is_dir() || !it.exists()))
+    {
+        let text = format!("the backup cannot use backup.keyFile: {error}");
         add_warning(WarningSeverity::Warning, text);
     }
     for text in zooid_config::exposure(config) {

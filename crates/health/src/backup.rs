@@ -162,7 +162,7 @@ impl BackupStatus {
         };
         let problem = problem.map(|(is_risk, text)| {
             let advice = match &self.error {
-                Some(error) if !self.misconfigured.is_empty() => format!("keep any previous keys, and see the error of {error}"),
+                Some(error) if !self.misconfigured.is_empty() => format!("keep any previous keys, test backup.keyFile with `zooid check-config`, and see the error of {error}"),
                 Some(error) => format!("fix the error of {error}"),
                 None if is_risk => {
                     "check that the member that backup.member names runs and has backup.location, or search the server logs for \"backup\"".to_owned()

@@ -314,6 +314,23 @@ def test_a_replaced_key_file_applies_without_a_restart(backup, folder, is_idle):
         eventually(lambda: "not in effect" in json.dumps(status(*ensemble.members)["warnings"]), "a restart does not hide the error")
 
 
+def test_check_config_names_the_fault_of_a_key_file(backup, folder):
+    def check(key):
+        config = Path(folder, "zoo.cfg")
+        config.write_text(f"dataDir={folder}/data\nclientPort=0\nbackup.location={backup.place}\nbackup.keyFile={key}\n")
+        result = zooid("check-config", str(config), "--json")
+        assert result.returncode == 0, result
+        return "\n".join(it for it in json.loads(result.stdout)["warnings"] if "backup.keyFile" in it)
+
+    Path(folder, "invalid").write_text("text\n")
+    os.mkfifo(f"{folder}/pipe")
+    assert f"{folder}/invalid: line 1 is not an age key" in check(f"{folder}/invalid")
+    assert f"{folder}/absent: No such file" in check(f"{folder}/absent")
+    assert "Is a directory" in check(folder)
+    assert not check(f"{backup.key('valid')}.pub")
+    assert not check(f"{folder}/pipe")
+
+
 def test_a_key_that_waits_for_a_hung_upload_is_reported(backup, folder):
     def use_new_key(name):
         key = backup.key(name)
