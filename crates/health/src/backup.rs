@@ -40,7 +40,7 @@ pub struct BackupStatus {
     misconfigured: Vec<String>,
     #[serde(skip)]
     key_differences: Option<String>,
-    /// The members that run release 0.1.1, if the backup is encrypted.
+    /// The members that run release 0.1.1, if the backup can be encrypted.
     #[serde(skip)]
     unknown_keys: Vec<String>,
 }
@@ -69,6 +69,18 @@ pub fn backup_health(survey: &Survey) -> Option<BackupStatus> {
         Some((member.name(), report))
     }));
     released.retain(|(name, _)| reports.iter().all(|(other, _)| other != name));
+    let unknown_keys = if reports.is_empty() {
+        // No member says whether the backup is encrypted.
+        let writers = survey.serving().filter(|(_, it)| {
+            it.metric("backup_writes") == Some(1)
+                && matches!(it.kind.zooid_version(), Some("0.1.0" | "0.1.1"))
+        });
+        writers.map(|(member, _)| member.name()).collect()
+    } else if reports.iter().any(|(_, it)| it.key_fingerprint > Some(0)) {
+        released.iter().map(|(name, _)| name.clone()).collect()
+    } else {
+        Vec::new()
+    };
     if reports.is_empty() {
         reports.append(&mut released);
     }
@@ -83,7 +95,6 @@ pub fn backup_health(survey: &Survey) -> Option<BackupStatus> {
         .iter()
         .filter(|(_, it)| it.may_write && !it.has_config_error))
     .chain(misconfigured.clone());
-    let is_encrypted = reports.iter().any(|(_, it)| it.key_fingerprint > Some(0));
     let keys = survey.reports().filter_map(|(one, own)| {
         let keys = match own.backup.as_ref()?.key_fingerprint? {
             0 => "no key".to_owned(),
@@ -111,11 +122,7 @@ pub fn backup_health(survey: &Survey) -> Option<BackupStatus> {
         error: eligible.find_map(|(name, it)| Some(format!("{name}: {}", it.error.as_ref()?))),
         gap_age_seconds: gaps.filter_map(|(_, it)| it.gap_age_seconds).min(),
         misconfigured: misconfigured.map(|(name, _)| name.clone()).collect(),
-        unknown_keys: released
-            .iter()
-            .filter(|_| is_encrypted)
-            .map(|(name, _)| name.clone())
-            .collect(),
+        unknown_keys,
         key_differences: differences(keys),
         is_overdue: match released_writer {
             // The location may be a directory on that member's host.
@@ -162,7 +169,7 @@ impl BackupStatus {
         };
         let problem = problem.map(|(is_risk, text)| {
             let advice = match &self.error {
-                Some(error) if !self.misconfigured.is_empty() => format!("keep any previous keys, test backup.keyFile with `zooid check-config`, and see the error of {error}"),
+                Some(error) if !self.misconfigured.is_empty() => format!("keep any previous keys, test backup.keyFile with `zooid check-config zoo.cfg` on that member, and see the error of {error}"),
                 Some(error) => format!("fix the error of {error}"),
                 None if is_risk => {
                     "check that the member that backup.member names runs and has backup.location, or search the server logs for \"backup\"".to_owned()
@@ -202,7 +209,7 @@ impl BackupStatus {
                 Level::Note,
                 "backup",
                 "the writer's keys are unknown; if the key was changed, a restore can need every key that was used",
-                "`zooid backup verify LOCATION --key-file FILE` shows how far a key restores",
+                "`zooid backup verify --backup LOCATION --key-file FILE` shows how far a key restores",
             )
         });
         problem
@@ -245,7 +252,8 @@ impl fmt::Display for BackupHealth {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::testing::{ensemble, set_metric};
+    use crate::report::ServerImplementation;
+    use crate::testing::{change, ensemble, set_metric};
 
     #[test]
     fn the_most_recent_report_counts() {
@@ -285,6 +293,20 @@ mod tests {
         reader.own.get_or_insert_default().backup = backup;
         assert_eq!(backup_health(&survey).unwrap().state, BackupState::Unknown);
         assert_eq!(backup_health(&survey).unwrap().unknown_keys.len(), 2);
+    }
+
+    #[test]
+    fn the_keys_are_unknown_before_the_first_member_is_upgraded() {
+        for (version, is_unknown) in [("0.1.1", true), ("0.1.2", false)] {
+            let mut sample = ensemble();
+            set_metric(&mut sample, 2, "backup_restorable_age_seconds", "3");
+            set_metric(&mut sample, 2, "backup_writes", "1");
+            change(&mut sample, 2, |it| {
+                it.kind = ServerImplementation::Zooid(version.to_owned())
+            });
+            let status = backup_health(&Survey::new(sample)).unwrap();
+            assert_eq!(status.writer_with_unknown_keys().is_some(), is_unknown);
+        }
     }
 
     #[test]
