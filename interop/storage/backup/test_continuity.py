@@ -264,7 +264,8 @@ def test_a_new_key_alone_restores_an_idle_ensemble(backup, folder):
         backup.reaches("latest", new)
         listed = backup.run("backup", "list").out
         assert f"key from zxid {before + 1:#x}: {Path(f'{new}.pub').read_text()}" in listed and Path(f"{old}.pub").read_text() in listed
-        assert "restorable up to" in backup.run("backup", "verify", "--key-file", new, code=1).out
+        verified = backup.run("backup", "verify", "--key-file", new, code=1).out
+        assert "restorable up to" in verified and "Some earlier points" in verified
         for member in ensemble.members:
             member.settings["backup.keyFile"] = None
         leader = ensemble.restart_all()

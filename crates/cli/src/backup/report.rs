@@ -94,6 +94,9 @@ pub(super) fn verification(location: &str, verification: &Verification) -> Strin
             range.to_zxid
         );
     }
+    if !verification.is_intact && !verification.restorable.is_empty() {
+        out.push_str("Some earlier points may not be restorable: see the problems above.\n");
+    }
     let state = if verification.is_intact {
         "intact"
     } else {
