@@ -103,8 +103,8 @@ selects the default, with a warning, and any value other than `true` is false.
 ## Validation
 
 `check-config` exits with 0 if a server would start, and otherwise with the exit code of the refused start. It loads
-key stores, trust stores, the JAAS file, keytabs and the user file. It also checks the directories, the audit log and
-the listen addresses. Run it on the server's host, as the server's user and with its environment. It ignores ports and
+key stores, trust stores, backup keys, the JAAS file, keytabs and the user file. It also checks the directories, audit log and
+listen addresses. Run it on the server's host, as the server's user and with its environment. It ignores ports and
 directories that a running server holds, contacts no KDC, and does not read the data (`zooid verify` does).
 
 An unknown key causes a warning that suggests the closest known key. If it looks like a security setting, the server
