@@ -109,6 +109,37 @@ def test_the_role_outlives_the_named_member_and_a_stopping_member_saves_its_log(
         backup.require_whole()
 
 
+@pytest.mark.parametrize("writer_id", [1, 3])
+def test_a_stopping_member_saves_the_first_writes_after_a_restart(backup, folder, writer_id):
+    """The archive has no transaction of the current epoch. If the leader, member 3, has started it, it has none at all."""
+    with ensemble_with(folder, {"reconfigEnabled": None}) as ensemble:
+        one, two, three = ensemble.members
+        writer = ensemble.members[writer_id - 1]
+        write(one, "/first")
+        ensemble.wait_in_sync()
+        for member in ensemble.members:
+            member.kill()
+            member.settings.update({**backup.settings, "backup.member": writer_id})
+        ensemble.start(one, three)
+        ensemble.wait_ready()
+        backup.reaches("latest")
+        eventually(lambda: report(writer)["timeline"], "the writer has finished a round")
+        # This member has only a first and a last round.
+        two.settings["backup.intervalInSeconds"] = 600
+        ensemble.start(two)
+        ensemble.wait_ready()
+        eventually(lambda: report(two)["timeline"], "it stands by")
+        [mark] = Path(backup.place).glob("archive-1/*/mark")
+        seen = mark.read_text()
+        eventually(lambda: mark.read_text() != seen, "the writer renews its lease")
+        writer.kill()
+        ensemble.wait_ready()
+        unarchived = write(two, "/unarchived")
+        two.stop()
+        assert backup.restores(unarchived)
+        backup.require_whole()
+
+
 @pytest.mark.full
 def test_a_writer_that_does_not_hear_its_leader_claims_no_later_point(backup, folder):
     with ensemble_with(folder, {**backup.settings, "backup.member": 1, "fastFailover": "false"}) as ensemble:

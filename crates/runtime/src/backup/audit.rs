@@ -5,7 +5,6 @@ use super::round::{ABANDON, Context, Outcome, Round};
 use super::segment_reader::{self, SegmentReadResult};
 use super::selection::{LocalHistory, end_of, entry, is_active};
 use super::writer::TimelineWriter;
-use super::writer_lease::Lease;
 use zooid_backup::internal::{keys_of, read_checkpoint, write_checkpoint};
 use zooid_backup::lineage::Ancestry;
 use zooid_backup::{BackupError, Catalog, Retention, Timeline, TimelineEntry, last_logged_before};
@@ -135,7 +134,7 @@ impl Audit {
 pub(super) async fn flush(
     round: Round<'_>,
     timeline: &Timeline,
-    lease: Lease,
+    has_unknown_writer: bool,
 ) -> Result<(), BackupError> {
     let Context {
         server,
@@ -152,7 +151,7 @@ pub(super) async fn flush(
     if !round.is_original(end) {
         let (checkpoint, details) = read_checkpoint(archive, timeline).await?;
         let has_more = last_logged_before(&server.dirs, i64::MAX)? > Some(end);
-        let Some(mut claim) = checkpoint.filter(|_| has_more && lease != Lease::Renewed) else {
+        let Some(mut claim) = checkpoint.filter(|_| has_more && !has_unknown_writer) else {
             return Ok(());
         };
         // This may be a clone. The claim makes the original check the timeline before it appends again.
@@ -177,8 +176,14 @@ async fn fill(
     } = round.context;
     let local = LocalHistory::read(server)?;
     missing.retain(|(after, _)| *after < local.committed);
-    if missing.is_empty() || round.ancestry(line).await? != Ancestry::Ancestor {
+    if missing.is_empty() {
         return Ok(false);
+    }
+    match round.ancestry(line).await? {
+        Ancestry::Ancestor => {}
+        // An idle leader starts a timeline without a transaction to compare.
+        Ancestry::Unknown if line.pieces.is_empty() && round.is_original(end_of(line).zxid) => {}
+        _ => return Ok(false),
     }
     let keys = read_checkpoint(archive, &line.timeline).await?.1.keys;
     missing.retain(|(after, _)| keys.matches(keys_of(archive), line, *after));

@@ -5,7 +5,7 @@ use crate::state::Server;
 use std::sync::Arc;
 use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
 use std::time::Duration;
-use zooid_backup::{BackupError, LogSegment};
+use zooid_backup::{BackupError, LogSegment, last_logged_before};
 use zooid_node::feed::{CommitFeedReader, Event};
 use zooid_node::link::ConnWaker;
 use zooid_proto::zxid::counter;
@@ -31,6 +31,28 @@ pub(super) fn next(
     upto: i64,
     cursor: &mut Option<LogPosition>,
 ) -> Result<SegmentReadResult, BackupError> {
+    let next = read_from(server, after, LogSegment::new(after), upto, cursor)?;
+    // The start of an idle epoch is in no log. The transaction before it shows whether anything is missing.
+    if matches!(next, SegmentReadResult::Gap(_))
+        && counter(after) == 0
+        && let Some(last) = last_logged_before(&server.dirs, after)?
+        && let SegmentReadResult::Segment(segment) =
+            read_from(server, last, LogSegment::new(after), upto, &mut None)?
+        && !segment.is_empty()
+    {
+        return Ok(SegmentReadResult::Segment(segment));
+    }
+    Ok(next)
+}
+
+/// Fills `piece` with the transactions after `after`.
+fn read_from(
+    server: &Server,
+    after: i64,
+    piece: LogSegment,
+    upto: i64,
+    cursor: &mut Option<LogPosition>,
+) -> Result<SegmentReadResult, BackupError> {
     let (waker, woken) = sync_channel(1);
     let files: Arc<dyn FileSystem> = Arc::new(OsFileSystem);
     let (shared, dirs) = (&server.shared, server.dirs.clone());
@@ -43,17 +65,17 @@ pub(super) fn next(
         Box::new(Waker(waker)),
     );
     let mut changes = changes.from_log_position(cursor.take());
-    let next = read(&mut changes, upto, &woken);
+    let next = read(&mut changes, piece, upto, &woken);
     *cursor = changes.log_position();
     next
 }
 
 fn read(
     changes: &mut CommitFeedReader,
+    mut piece: LogSegment,
     upto: i64,
     woken: &Receiver<()>,
 ) -> Result<SegmentReadResult, BackupError> {
-    let mut piece = LogSegment::new(changes.position());
     while changes.position() < upto && !piece.is_full() {
         match changes.next_event()? {
             Some(Event::Transaction(append)) => piece.push(&append.payload)?,

@@ -70,6 +70,22 @@ impl Peers {
             .any(|it| it.is_ready && it.is_empty)
     }
 
+    /// Whether the writer that a checkpoint of `timeline` names is a member of this ensemble.
+    pub(super) fn include_writer(&self, writer: &str, timeline: &Timeline) -> bool {
+        let report = writer
+            .parse()
+            .ok()
+            .and_then(|id: i64| self.reports.get(&id)?.as_ref());
+        // A writer reports its timeline only after its first round.
+        report.is_some_and(|it| {
+            it.writes
+                && it
+                    .timeline
+                    .as_ref()
+                    .is_none_or(|name| *name == timeline.to_string())
+        })
+    }
+
     /// Whether the writer that a checkpoint names is known to have stopped.
     pub(super) fn has_stopped(&self, writer: &str) -> bool {
         writer
@@ -170,6 +186,28 @@ mod tests {
                 [(0..5).find(|id| has_log(*id)).unwrap_or(0)]
             );
         }
+    }
+
+    #[test]
+    fn a_clone_does_not_mistake_the_original_writer_for_its_own_member() {
+        let (own, other) = (Timeline::begin(1), Timeline::begin(2));
+        let includes = |writer, writes, timeline| {
+            let reports = [
+                (
+                    1,
+                    Some(BackupReport {
+                        writes,
+                        ..ready(timeline, true)
+                    }),
+                ),
+                (3, None),
+            ]
+            .into();
+            Peers { own_id: 2, reports }.include_writer(writer, &own)
+        };
+        assert!(includes("1", true, Some(&own)) && includes("1", true, None));
+        assert!(!includes("1", false, Some(&own)) && !includes("1", true, Some(&other)));
+        assert!(!includes("2", true, Some(&own)) && !includes("3", true, Some(&own)));
     }
 
     #[test]

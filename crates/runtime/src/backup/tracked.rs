@@ -28,6 +28,8 @@ pub(super) struct TrackedTimeline {
     /// The zxid of the last checkpoint.
     pub(super) archived: Option<i64>,
     lease: WriterLease,
+    /// Whether the holder of the lease is known to be a member of this ensemble, and not of a clone.
+    is_holder_a_peer: bool,
     monitor: CheckpointMonitor,
     /// Since when it has left the vacant lease to other members, in monotonic milliseconds.
     deferred_since_ms: Option<i64>,
@@ -45,6 +47,7 @@ impl TrackedTimeline {
             audit: Audit::default(),
             archived: None,
             lease: WriterLease::new(context.config.interval_ms.cast_signed(), context.writer_id),
+            is_holder_a_peer: false,
             monitor: CheckpointMonitor::new(catch_up_ms(&context.config)),
             deferred_since_ms: None,
             is_restarting: false,
@@ -68,6 +71,7 @@ impl TrackedTimeline {
         }
         self.archived = checkpoint.map(|it| it.mark.zxid).or(self.archived);
         let lease = self.lease.observe(checkpoint, round.now.mono_ms);
+        self.is_holder_a_peer &= lease != Lease::Taken;
         let foreign = checkpoint.filter(|it| it.writer_id != Some(context.writer_id));
         if let Some((writer, foreign)) = self.writer.as_ref().zip(foreign) {
             // `zooid backup` takes no lease, and may have run on a clone.
@@ -135,9 +139,18 @@ impl TrackedTimeline {
             return Ok(ABANDON);
         }
         if round.is_last {
-            return audit::flush(round, &self.timeline, lease)
+            let has_unknown_writer = lease == Lease::Renewed && !self.is_holder_a_peer;
+            return audit::flush(round, &self.timeline, has_unknown_writer)
                 .await
                 .map(|()| Outcome::Keep);
+        }
+        // The last round needs this answer, and the writer may have failed by then.
+        if let Some(checkpoint) = checkpoint.filter(|it| !round.is_original(it.mark.zxid))
+            && matches!(lease, Lease::Taken | Lease::Renewed)
+            && !self.is_holder_a_peer
+        {
+            let peers = Peers::ask(server).await;
+            self.is_holder_a_peer = peers.include_writer(&checkpoint.mark.member, &self.timeline);
         }
         // The audit needs the log that the checkpoint releases.
         let audited = self
