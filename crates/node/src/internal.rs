@@ -155,6 +155,14 @@ pub fn record_disk_progress(member: &mut Member, now: ClockReading) {
     member.record_disk_progress(now)
 }
 
+pub fn request_barrier(member: &mut Member, id: u64) {
+    member.request_barrier(id)
+}
+
+pub fn has_passed_barrier(member: &Member, id: u64) -> bool {
+    member.has_passed_barrier(id)
+}
+
 pub fn record_output(
     member: &mut Member,
     conn: ConnId,

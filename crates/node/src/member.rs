@@ -286,6 +286,17 @@ impl Member {
         record_disk_progress(&mut self.peer, now.mono_ms as u64);
     }
 
+    /// Starts a `sync` that belongs to no session.
+    pub(crate) fn request_barrier(&mut self, id: u64) {
+        zooid_zab::internal::request_barrier(&mut self.peer, id);
+    }
+
+    /// Whether the tree has every transaction that was committed before that barrier, once all output is polled.
+    pub(crate) fn has_passed_barrier(&self, id: u64) -> bool {
+        zooid_zab::internal::completed_barrier(&self.peer) == Some(id)
+            && !self.failover.has_unconfirmed()
+    }
+
     /// Reports that the snapshot in transfer is not being stored. The driver must complete its
     /// [`DiskOp::InstallSnapshot`] without executing it: see [`Peer::abandon_install`].
     pub(crate) fn discard_snapshot(&mut self) {

@@ -1,5 +1,6 @@
 //! Connects an ensemble [`Member`] to its sockets and its disk.
 
+mod barrier;
 pub mod elections;
 pub mod entrance;
 pub mod invitations;
@@ -27,6 +28,7 @@ use crate::memory;
 use crate::state::{LeadershipRequest, MemberState, ObserverConnection, PacketCounts};
 use crate::systemd;
 use crate::wake::WakeQueue;
+use barrier::Barrier;
 use elections::ElectionLog;
 use members::MemberListeners;
 use net::PeerNetwork;
@@ -51,7 +53,7 @@ use zooid_node::recover::CommittedLogTail;
 use zooid_node::transfer::{IncomingSnapshot, OutgoingSnapshot};
 use zooid_node::{ClockReading, ServerState, Settings};
 use zooid_store::epochs::Epochs;
-use zooid_zab::internal::{is_stranded, is_suspected, is_sync_awaiting_disk, last_contact_ms};
+use zooid_zab::internal::{is_stranded, is_suspected, is_sync_awaiting_disk};
 use zooid_zab::{
     ConnId, DataState, DiskOp, DiskOpId, Effect, Input, LearnerStatus, LogSyncPolicy, PeerSettings,
     Port, RecoveredPeerState, Role, Sid, SyncReport,
@@ -194,6 +196,7 @@ pub struct EnsembleEngine {
     leadership_requests: mpsc::Receiver<LeadershipRequest>,
     /// A request received from `leadership_requests` but not yet handled.
     pending_leadership_request: Option<LeadershipRequest>,
+    barrier: Barrier,
     settings: Settings,
     links: BTreeMap<ConnId, PeerConnHandle>,
     /// The most recently closed connection, retained so that log lines can name its address.
@@ -229,6 +232,7 @@ impl EnsembleEngine {
         events: UnboundedReceiver<MemberInput>,
     ) -> EnsembleEngine {
         let (leadership, leadership_requests) = mpsc::channel(1);
+        let (barriers, barrier_requests) = mpsc::channel(1);
         let election_log = ElectionLog::new(member.peer().election_cause(), clock.now());
         let state = Arc::new(Mutex::new(MemberState {
             status: member.peer().status(),
@@ -242,7 +246,7 @@ impl EnsembleEngine {
             state,
             data: Mutex::new(Some(member.peer().data_status())),
             membership: Mutex::default(),
-            last_contact_ms: Mutex::default(),
+            barriers,
             hosts: net.entrance.hosts.clone(),
             leadership,
         });
@@ -265,6 +269,7 @@ impl EnsembleEngine {
             pending_inputs: Vec::with_capacity(MAX_INPUTS_PER_ITERATION),
             leadership_requests,
             pending_leadership_request: None,
+            barrier: Barrier::new(barrier_requests),
             links: BTreeMap::new(),
             last_closed: None,
             warnings: WarningLimiter::default(),
@@ -499,6 +504,7 @@ impl EnsembleEngine {
                 Effect::SnapshotAbort => self.incoming = None,
                 // The consensus layer logs the reason for the change.
                 Effect::Role(role) => {
+                    self.barrier.cancel();
                     self.ports.set_leading(matches!(role, Role::Leading { .. }));
                     self.show(true);
                     // Java or an earlier release may have left more logs than a cleanup job keeps.
@@ -568,7 +574,9 @@ impl StateMachine for EnsembleEngine {
         if now.mono_ms >= self.member.next_tick_ms(now) {
             self.member.tick(now);
         }
+        self.barrier.start(&mut self.member);
         self.execute_effects()?;
+        self.barrier.answer(&self.member);
         // Coalesce the turn's output into one batch for the log and one write per member.
         self.flush_appends();
         self.update_watchdog();
@@ -594,6 +602,7 @@ impl StateMachine for EnsembleEngine {
             biased;
             _ = self.events.recv_many(&mut self.pending_inputs, MAX_INPUTS_PER_ITERATION) => {}
             Some(request) = self.leadership_requests.recv() => self.pending_leadership_request = Some(request),
+            Some(()) = self.barrier.receive() => {}
         }
     }
 
@@ -829,7 +838,6 @@ impl EnsembleEngine {
             self.status.record_membership(&self.member.peer().config());
         }
         let peer = self.member.peer();
-        *self.status.last_contact_ms.lock() = last_contact_ms(peer);
         self.status.record_contacts(now.wall_ms, |sid| {
             // An observer may have no election connection, and those of a frozen member stay open.
             let is_learner = status.learners.iter().any(|it| it.sid == sid);

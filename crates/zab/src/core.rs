@@ -79,6 +79,8 @@ pub(crate) struct PeerContext {
     pub(crate) want_snapshot: bool,
     /// Whether clients stay connected while this server finds a leader.
     pub(crate) holds_clients: bool,
+    /// The ID of the last [barrier](crate::Peer::request_barrier) that has completed.
+    pub(crate) completed_barrier: Option<u64>,
     /// Whether the oracle currently allows this server to decide alone.
     pub(crate) oracle_grant: bool,
     /// Set while this server, stopped as leader, hands over. It exits at this time at the latest.
@@ -145,6 +147,7 @@ impl PeerContext {
             exit_error: None,
             want_snapshot: false,
             holds_clients: false,
+            completed_barrier: None,
             oracle_grant: false,
             hand_over_deadline: None,
             yield_deadline: None,

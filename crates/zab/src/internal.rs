@@ -58,8 +58,12 @@ pub fn is_suspected(peer: &Peer, sid: Sid) -> bool {
     peer.is_suspected(sid)
 }
 
-pub fn last_contact_ms(peer: &Peer) -> Option<u64> {
-    peer.last_contact_ms()
+pub fn request_barrier(peer: &mut Peer, id: u64) {
+    peer.request_barrier(id)
+}
+
+pub fn completed_barrier(peer: &Peer) -> Option<u64> {
+    peer.completed_barrier()
 }
 
 pub fn abandon_install(peer: &mut Peer, token: DiskOpId) {

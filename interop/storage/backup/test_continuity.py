@@ -141,13 +141,45 @@ def test_a_stopping_member_saves_the_first_writes_after_a_restart(backup, folder
 
 
 @pytest.mark.full
-def test_a_writer_that_does_not_hear_its_leader_claims_no_later_point(backup, folder):
-    with ensemble_with(folder, {**backup.settings, "backup.member": 1, "fastFailover": "false"}) as ensemble:
+@pytest.mark.parametrize("is_leader", [False, True])
+def test_a_writer_that_reads_old_messages_after_a_pause_claims_no_later_point(backup, folder, is_leader):
+    settings = {**backup.settings, "backup.member": 3 if is_leader else 1, "fastFailover": "false", "tickTime": 500, "syncLimit": 120}
+    with ensemble_with(folder, settings) as ensemble:
+        writer = ensemble.members[settings["backup.member"] - 1]
+        others = [it for it in ensemble.members if it is not writer]
+        if (ensemble.leader() is writer) != is_leader:
+            assert zooid("transfer-leader", "3", "-c", writer.config).returncode == 0
+            ensemble.wait_ready()
         backup.begin(*ensemble.members)
-        ensemble.leader().pause()
-        paused, [mark] = time.time(), Path(backup.place).glob("archive-1/*/mark")
-        eventually(lambda: mark.stat().st_mtime > paused + 2, "the writer stores further checkpoints")
-        assert json.loads(mark.read_text())["time_ms"] / 1000 < paused + 1
+        [mark] = Path(backup.place).glob("archive-1/*/mark")
+
+        def claimed():
+            return json.loads(mark.read_text())["time_ms"] / 1000
+
+        # The two sides run in turns, so each finds the other's pings or replies in its socket.
+        for paused, running in [(others, [writer]), ([writer], others), (others, [])]:
+            for member in paused:
+                member.pause()
+            for member in running:
+                member.resume()
+            time.sleep(0.6)
+        resumed = time.time()
+        writer.resume()
+        while time.time() < resumed + 3:
+            assert claimed() < resumed - 0.3
+            time.sleep(0.05)
+        for member in others:
+            member.resume()
+        eventually(lambda: claimed() > resumed + 3, "the backup continues")
+
+
+@pytest.mark.full
+@pytest.mark.parametrize("kinds", ["zjj", pytest.param("jjz", marks=pytest.mark.slow), pytest.param("jjj+z", marks=pytest.mark.slow)])
+def test_an_idle_backup_stays_current_among_java_members(backup, folder, kinds):
+    with Ensemble(kinds, f"{folder}/members", backup.settings) as ensemble:
+        backup.begin(ensemble.members[kinds.replace("+", "").index("z")])
+        idle, [mark] = time.time(), Path(backup.place).glob("archive-1/*/mark")
+        eventually(lambda: json.loads(mark.read_text())["restorable_ms"] / 1000 > idle + 2, "the restorable time advances")
 
 
 def test_followers_recognise_a_backup_that_an_idle_leader_starts(backup, folder):

@@ -109,7 +109,9 @@ impl Archiver {
         };
         let was_empty = std::mem::replace(&mut metrics.progress().is_empty, committed == 0);
         if committed == 0 {
-            metrics.restorable(now.wall_ms);
+            if !is_last && self.context.sync().await && feed::committed(shared) == Some(0) {
+                metrics.restorable(now.wall_ms);
+            }
             return Ok(());
         } else if was_empty {
             metrics.restorable(0);
@@ -217,7 +219,13 @@ impl Round<'_> {
         let is_empty = counter(local.committed) == 0
             && local.first_logged.is_none()
             && peers.have_no_transaction();
-        metrics.restorable(if is_empty { self.now.wall_ms } else { 0 });
+        if !is_empty {
+            metrics.restorable(0);
+        } else if self.context.sync().await
+            && feed::committed(&server.shared) == Some(local.committed)
+        {
+            metrics.restorable(self.now.wall_ms);
+        }
         metrics.progress().gap_end_ms = None;
         // After the location was emptied, the writer stores its timeline again.
         let may_return =

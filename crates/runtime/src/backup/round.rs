@@ -6,12 +6,16 @@ use super::selection::{ExcludedTimeline, LocalHistory};
 use super::writer_lease::catch_up_ms;
 use crate::state::Server;
 use std::sync::Arc;
+use std::time::Duration;
 use tokio::runtime::Handle;
 use zooid_backup::lineage::Ancestry;
 use zooid_backup::{Archive, BackupError, LogSegment, Timeline, TimelineEntry};
 use zooid_config::BackupConfig;
 use zooid_node::ClockReading;
 use zooid_proto::zxid::epoch;
+
+/// How long a round waits for the leader or the quorum, before it archives what it has without a checkpoint.
+const SYNC_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// What does not change while the backup runs.
 pub(super) struct Context {
@@ -25,6 +29,20 @@ pub(super) struct Context {
     /// This server's name in the checkpoint.
     pub(super) name: String,
     pub(super) writer_id: i64,
+}
+
+impl Context {
+    /// Returns whether the commit point, if read next, covers every write that was acknowledged before this call.
+    ///
+    /// Only then may a round claim its start as a restorable time. Recent traffic does not show this: after a pause,
+    /// a member reads messages that are as old as the pause.
+    pub(super) async fn sync(&self) -> bool {
+        let Some(member) = self.server.member() else {
+            return true;
+        };
+        self.server.shared.is_running()
+            && tokio::time::timeout(SYNC_TIMEOUT, member.sync()).await == Ok(true)
+    }
 }
 
 /// What a round has learned about the tracked timeline.

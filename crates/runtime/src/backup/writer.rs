@@ -78,13 +78,8 @@ impl TimelineWriter {
             ..
         } = round.context;
         disk_space::check(&config.place, server)?;
-        // The ensemble may have committed more since this member last heard it.
-        let contact_ms = match server.member() {
-            None => Some(round.now.mono_ms),
-            Some(_) if !round.may_write || !server.shared.is_running() => None,
-            Some(member) => member.last_contact_ms.lock().map(u64::cast_signed),
-        };
-        let complete_ms = contact_ms.map(|ms| round.now.wall_ms - (round.now.mono_ms - ms).max(0));
+        let is_current = server.member().is_none() || round.may_write && round.context.sync().await;
+        let complete_ms = is_current.then_some(round.now.wall_ms);
         self.upload_log(round).await?;
         let checkpointed = self.write_checkpoint(round.context, complete_ms).await;
         if !round.may_write {

@@ -54,7 +54,7 @@ impl Server {
                     state,
                     data: Mutex::default(),
                     membership: Mutex::default(),
-                    last_contact_ms: Mutex::default(),
+                    barriers: channel(1).0,
                     hosts: Arc::default(),
                     leadership: channel(1).0,
                 })

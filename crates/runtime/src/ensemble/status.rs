@@ -1,5 +1,6 @@
 //! Holds what an ensemble member publishes to the rest of the server.
 
+use super::barrier::BarrierRequest;
 use super::entrance::PeerHosts;
 use crate::leadership_request::LeadershipRequest;
 use crate::state::MemberState;
@@ -18,8 +19,7 @@ pub(crate) struct MemberStatus {
     /// The state of its data, once the engine has published it.
     pub data: Mutex<Option<DataStatus>>,
     pub membership: Mutex<MembershipHistory>,
-    /// When it last heard its leader or its quorum, in monotonic milliseconds.
-    pub last_contact_ms: Mutex<Option<u64>>,
+    pub barriers: Sender<BarrierRequest>,
     /// The hosts of the other members, also of those that the membership lists with a wildcard.
     pub hosts: Arc<PeerHosts>,
     /// Passes an operator's request to the engine.
@@ -37,6 +37,13 @@ pub(crate) struct MembershipHistory {
 }
 
 impl MemberStatus {
+    /// Waits until the tree has every transaction that was committed before this call. Returns `false` if the role
+    /// changes first.
+    pub(crate) async fn sync(&self) -> bool {
+        let (request, completed) = tokio::sync::oneshot::channel();
+        self.barriers.send(request).await.is_ok() && completed.await.is_ok()
+    }
+
     /// Records the text of the committed membership.
     pub(crate) fn record_membership(&self, text: &str) {
         let new = Membership::parse(text, true).unwrap_or_default();

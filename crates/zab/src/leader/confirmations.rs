@@ -28,6 +28,8 @@ pub(super) struct Confirmations {
     ordered: VecDeque<OrderedAnswer>,
     /// Renewals do not wait for proposals, so that a slow disk does not stop reads.
     renewals: VecDeque<PendingRenewal>,
+    /// The round that the driver's barrier waits for, and its ID.
+    barrier: Option<(i64, u64)>,
 }
 
 #[derive(Debug)]
@@ -71,7 +73,8 @@ impl Confirmations {
         let ordered = self.ordered.back().map(|answer| answer.round);
         let renewal = self.renewals.back().map(|renewal| renewal.round);
         let ordered = ordered.filter(|_| self.confirmed == self.started);
-        ordered.max(renewal) > Some(self.started)
+        let barrier = self.barrier.map(|(round, _)| round);
+        ordered.max(renewal).max(barrier) > Some(self.started)
     }
 }
 
@@ -79,6 +82,13 @@ impl Leader {
     /// Answers a `sync` once all proposals that precede it are committed.
     pub(crate) fn learner_sync(&mut self, conn: ConnId, core: &mut PeerContext) {
         self.answer_in_order(conn.direct(), LeaderPacket::Sync, core);
+    }
+
+    pub(crate) fn request_barrier(&mut self, id: u64, core: &mut PeerContext) {
+        if self.phase == Phase::Broadcast {
+            self.confirmations.barrier = Some((self.confirmations.started + 1, id));
+            self.advance_rounds(core);
+        }
     }
 
     /// Answers a REVALIDATE. With fast failover, the answer directly follows the commit of the last
@@ -206,6 +216,11 @@ impl Leader {
         let is_due =
             |answer: &OrderedAnswer| answer.round <= confirmed && answer.after_zxid < uncommitted;
         self.answer_while(is_due, core);
+        if let Some((_, id)) =
+            (self.confirmations.barrier).take_if(|(round, _)| *round <= confirmed)
+        {
+            core.completed_barrier = Some(id);
+        }
         while (self.confirmations.renewals.front()).is_some_and(|it| it.round <= confirmed)
             && let Some(PendingRenewal { conn, rejected, .. }) =
                 self.confirmations.renewals.pop_front()

@@ -36,6 +36,8 @@ pub(super) enum RequestOrigin {
 #[derive(Debug)]
 enum PendingSync {
     Request(RequestOrigin),
+    /// The driver's barrier with this ID.
+    Barrier(u64),
     /// UPTODATE for an observer, which must not serve before the leader knows its route.
     Registration(ConnId),
     /// The answer to an observer's REVALIDATE.
@@ -128,6 +130,10 @@ impl Learner {
         self.send_barrier(0, PendingSync::Registration(conn), core);
     }
 
+    pub(crate) fn request_barrier(&mut self, id: u64, core: &mut PeerContext) {
+        self.send_barrier(0, PendingSync::Barrier(id), core);
+    }
+
     /// Sends a `sync` on this server's own behalf.
     fn send_barrier(&mut self, session_id: i64, pending: PendingSync, core: &mut PeerContext) {
         if let State::Broadcast(forwarding) = &mut self.state {
@@ -173,6 +179,7 @@ impl Learner {
             Some(PendingSync::Request(RequestOrigin::Observer(conn))) => {
                 self.reply_to_observer(conn, &LeaderPacket::Sync, core)
             }
+            Some(PendingSync::Barrier(id)) => core.completed_barrier = Some(id),
             Some(PendingSync::Registration(conn)) => self.observers.send_up_to_date(conn, core),
             Some(PendingSync::Revalidation {
                 conn,

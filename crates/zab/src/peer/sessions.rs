@@ -87,12 +87,18 @@ impl Peer {
         }
     }
 
-    /// The time (ms) at which a learner last heard its leader, or a leader its quorum.
-    pub(crate) fn last_contact_ms(&self) -> Option<u64> {
-        match &self.state {
-            State::Learning(learner) => learner.last_received(),
-            _ => self.quorum_contact_ms(),
+    /// Starts a `sync` on this server's own behalf. It completes after the `Apply` of every transaction that was
+    /// committed before this call, unless the role ends first or another barrier replaces it.
+    pub(crate) fn request_barrier(&mut self, id: u64) {
+        match &mut self.state {
+            State::Leading(leader) => leader.request_barrier(id, &mut self.core),
+            State::Learning(learner) => learner.request_barrier(id, &mut self.core),
+            _ => {}
         }
+    }
+
+    pub(crate) fn completed_barrier(&self) -> Option<u64> {
+        self.core.completed_barrier
     }
 
     /// If suspicion ended the last serving role early, the time (ms) until which that role would have

@@ -1,6 +1,7 @@
 //! Checks a leader's packets byte for byte against those of 3.9.5.
 
 use std::sync::Arc;
+use zooid_zab::internal::{completed_barrier, request_barrier};
 use zooid_zab::{ConnId, Effect, Input, LearnerRequest, Port, Proposal, ReconfigRequest, Role};
 
 use crate::harness::{
@@ -123,6 +124,21 @@ fn leader_packets_in_an_empty_ensemble() {
         harness.take(conn),
         bare("00000006 ffffffffffffffff 00000009 0100001b57890000 01 ffffffff")
     );
+}
+
+#[test]
+fn only_a_reply_to_a_later_ping_completes_a_barrier() {
+    let mut harness = Harness::lead(boot(3, 3, &[]));
+    let conn = harness.join(1, 1, 0, 0, 0);
+    harness.give(conn, &ack(0x1_0000_0000));
+    harness.give(conn, &ack(0x1_0000_0000));
+    request_barrier(&mut harness.peer, 7);
+    request_barrier(&mut harness.peer, 8);
+    for (zxid, completed) in [(0x1_0000_0000_i64, None), (-1, None), (-2, Some(8))] {
+        harness.give(conn, &format!("00000005 {zxid:016x} 00000000 ffffffff"));
+        assert_eq!(completed_barrier(&harness.peer), completed, "{zxid}");
+    }
+    assert!(!harness.done.contains(&Effect::Synced));
 }
 
 #[test]
