@@ -109,6 +109,8 @@ pub struct BackupReport {
     pub is_named: bool,
     /// Whether it is the writer.
     pub writes: bool,
+    /// Identifies its process in the checkpoints that it writes.
+    pub writer_id: Option<i64>,
     /// Whether it has recently completed a round.
     pub is_ready: bool,
     /// Whether its log has all transactions that are not archived yet.

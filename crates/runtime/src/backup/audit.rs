@@ -151,9 +151,13 @@ pub(super) async fn flush(
     if !round.is_original(end) {
         let (checkpoint, details) = read_checkpoint(archive, timeline).await?;
         let has_more = last_logged_before(&server.dirs, i64::MAX)? > Some(end);
-        let Some(mut claim) = checkpoint.filter(|_| has_more && !has_unknown_writer) else {
+        let Some(mut claim) = checkpoint.filter(|_| has_more) else {
             return Ok(());
         };
+        if has_unknown_writer {
+            let why = "the backup's writer did not answer as a member of this ensemble, and may belong to a clone";
+            return Err(BackupError::Usage(why.to_owned()));
+        }
         // This may be a clone. The claim makes the original check the timeline before it appends again.
         (claim.mark.member, claim.writer_id) = (name.clone(), Some(*writer_id));
         write_checkpoint(archive, timeline, claim, details).await?;

@@ -27,6 +27,7 @@ pub struct BackupMetrics {
 pub(crate) struct Progress {
     pub(super) timeline: Option<Timeline>,
     pub(super) may_write: Option<bool>,
+    pub(super) writer_id: Option<i64>,
     pub(super) is_named: bool,
     pub(super) has_log: bool,
     pub(super) is_empty: bool,
@@ -94,6 +95,7 @@ impl BackupMetrics {
             may_write: progress.may_write.unwrap_or(true),
             is_named: progress.is_named,
             writes: seen.writes,
+            writer_id: progress.writer_id,
             is_ready: progress.error.is_none() && Some(now.mono_ms) < progress.overdue_ms,
             has_log: progress.has_log,
             is_empty: progress.is_empty,

@@ -93,6 +93,7 @@ pub fn start(server: &Arc<Server>) -> Option<BackupHandle> {
     // The hold is dropped with the thread, which releases the log to the purge.
     let hold = Arc::new(LogRetentionHold::new(server.clone(), metrics.clone()));
     metrics.progress().known_ms = Some(server.started.mono_ms);
+    metrics.progress().writer_id = Some(writer_id);
     let (stop, mut stopped) = oneshot::channel();
     let (ending, ended) = oneshot::channel();
     let run = async move {
@@ -137,7 +138,9 @@ pub fn start(server: &Arc<Server>) -> Option<BackupHandle> {
             _ = &mut stopped => {}
             () = run_rounds(&mut archiver) => {}
         }
-        let _ = archiver.round(true).await;
+        if let Err(error) = archiver.round(true).await {
+            tracing::warn!(%error, "cannot archive the last transactions; keep this server's data until `zooid backup list` shows them");
+        }
     };
     let thread = std::thread::Builder::new().name("backup".to_owned());
     let started = thread.spawn(move || {

@@ -70,20 +70,14 @@ impl Peers {
             .any(|it| it.is_ready && it.is_empty)
     }
 
-    /// Whether the writer that a checkpoint of `timeline` names is a member of this ensemble.
-    pub(super) fn include_writer(&self, writer: &str, timeline: &Timeline) -> bool {
-        let report = writer
-            .parse()
-            .ok()
-            .and_then(|id: i64| self.reports.get(&id)?.as_ref());
-        // A writer reports its timeline only after its first round.
-        report.is_some_and(|it| {
-            it.writes
-                && it
-                    .timeline
-                    .as_ref()
-                    .is_none_or(|name| *name == timeline.to_string())
-        })
+    /// Whether the process that wrote a checkpoint is a member of this ensemble. A clone has the same server IDs.
+    pub(super) fn include_writer(&self, writer_id: Option<i64>) -> bool {
+        writer_id.is_some()
+            && self
+                .reports
+                .values()
+                .flatten()
+                .any(|it| it.writer_id == writer_id)
     }
 
     /// Whether the writer that a checkpoint names is known to have stopped.
@@ -190,24 +184,16 @@ mod tests {
 
     #[test]
     fn a_clone_does_not_mistake_the_original_writer_for_its_own_member() {
-        let (own, other) = (Timeline::begin(1), Timeline::begin(2));
-        let includes = |writer, writes, timeline| {
-            let reports = [
-                (
-                    1,
-                    Some(BackupReport {
-                        writes,
-                        ..ready(timeline, true)
-                    }),
-                ),
-                (3, None),
-            ]
-            .into();
-            Peers { own_id: 2, reports }.include_writer(writer, &own)
+        // This member is starting its own timeline, which it does not report yet.
+        let writer = BackupReport {
+            writes: true,
+            writer_id: Some(7),
+            ..ready(None, true)
         };
-        assert!(includes("1", true, Some(&own)) && includes("1", true, None));
-        assert!(!includes("1", false, Some(&own)) && !includes("1", true, Some(&other)));
-        assert!(!includes("2", true, Some(&own)) && !includes("3", true, Some(&own)));
+        let reports = [(1, Some(writer)), (3, Some(ready(None, true))), (4, None)].into();
+        let peers = Peers { own_id: 2, reports };
+        assert!(peers.include_writer(Some(7)));
+        assert!(!peers.include_writer(Some(8)) && !peers.include_writer(None));
     }
 
     #[test]

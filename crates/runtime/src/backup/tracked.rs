@@ -150,7 +150,7 @@ impl TrackedTimeline {
             && !self.is_holder_a_peer
         {
             let peers = Peers::ask(server).await;
-            self.is_holder_a_peer = peers.include_writer(&checkpoint.mark.member, &self.timeline);
+            self.is_holder_a_peer = peers.include_writer(checkpoint.writer_id);
         }
         // The audit needs the log that the checkpoint releases.
         let audited = self
