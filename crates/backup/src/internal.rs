@@ -11,6 +11,11 @@ pub fn keys_of(archive: &Archive) -> &EncryptionKeys {
     &archive.inner.keys
 }
 
+/// Reads a key file that the server also reads at startup. Returns `None` for a pipe, which can be read only once.
+pub fn reread_keys(file: &std::path::Path) -> Option<Result<EncryptionKeys, BackupError>> {
+    (file.is_file() || file.is_dir() || !file.exists()).then(|| EncryptionKeys::read(Some(file)))
+}
+
 /// Reads a timeline's checkpoint. Without one, the details are empty.
 pub async fn read_checkpoint(
     archive: &Archive,

@@ -2,7 +2,7 @@
 
 use std::process::ExitCode;
 
-use zooid_backup::EncryptionKeys;
+use zooid_backup::internal::reread_keys;
 use zooid_config::{Config, ConfigSources, Problem, Warning, WarningSeverity};
 use zooid_server::StartError;
 use zooid_store::StoreError;
@@ -52,11 +52,9 @@ fn inspect(config: &Config) -> (Vec<Problem>, Vec<Warning>) {
     for text in zooid_server::security::weak_certificates(config) {
         add_warning(WarningSeverity::Warning, text);
     }
-    // A server starts without its backup keys. A pipe is left for the server to read.
+    // A server starts without its backup keys.
     let key_file = config.backup.as_ref().and_then(|it| it.key_file.as_deref());
-    if let Err(error) =
-        EncryptionKeys::read(key_file.filter(|it| it.is_file() || it.is_dir() || !it.exists()))
-    {
+    if let Some(Err(error)) = key_file.and_then(reread_keys) {
         let text = format!("the backup cannot use backup.keyFile: {error}");
         add_warning(WarningSeverity::Warning, text);
     }

@@ -378,6 +378,17 @@ def test_a_replaced_key_file_applies_without_a_restart(backup, folder, is_idle):
         eventually(lambda: "not in effect" in json.dumps(status(*ensemble.members)["warnings"]), "a restart does not hide the error")
 
 
+def test_a_key_file_that_becomes_a_directory_is_reported(backup, folder):
+    key = Path(f"{backup.key('key')}.pub")
+    link = Path(folder, "current")
+    link.symlink_to(key)
+    with Server(f"{folder}/server", settings={**backup.settings, "backup.keyFile": link}) as server:
+        backup.begin(server)
+        Path(folder, "next").symlink_to(folder)
+        Path(folder, "next").replace(link)
+        eventually(lambda: report(server)["has_config_error"], "the key file is reported", 20)
+
+
 def test_check_config_names_the_fault_of_a_key_file(backup, folder):
     def check(key):
         config = Path(folder, "zoo.cfg")

@@ -8,10 +8,10 @@ use super::tracked::TrackedTimeline;
 use super::writer::TimelineWriter;
 use super::writer_lease::catch_up_ms;
 use zooid_backup::internal::{
-    KeyHistory, key_fingerprint, keys_of, replace_keys, require_encryption,
+    KeyHistory, key_fingerprint, keys_of, replace_keys, require_encryption, reread_keys,
 };
 use zooid_backup::lineage::Ancestry;
-use zooid_backup::{BackupError, EncryptionKeys, Timeline};
+use zooid_backup::{BackupError, Timeline};
 use zooid_node::feed;
 use zooid_proto::zxid::counter;
 
@@ -77,12 +77,10 @@ impl Archiver {
     /// Adopts a changed key file. The loaded keys stay while it is invalid, as it can be during its replacement.
     fn reload_keys(&mut self) {
         let file = self.context.config.key_file.as_deref();
-        // A pipe can be read only once.
-        let Some(file) = file.filter(|it| it.is_file() || !it.exists()) else {
+        let Some((file, keys)) = file.zip(file.and_then(reread_keys)) else {
             return;
         };
-        let replaced = EncryptionKeys::read(Some(file))
-            .and_then(|keys| replace_keys(&mut self.context.archive, keys));
+        let replaced = keys.and_then(|keys| replace_keys(&mut self.context.archive, keys));
         let had_error = self.context.metrics.progress().config_error.is_some();
         match &replaced {
             Ok(true) => {
