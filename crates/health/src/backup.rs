@@ -3,6 +3,7 @@
 use std::fmt;
 
 use serde::Serialize;
+use zooid_proto::zxid::counter;
 
 use crate::agreement::{differences, join};
 use crate::ensemble::EnsembleView;
@@ -115,7 +116,11 @@ pub fn backup_health(survey: &Survey) -> Option<BackupStatus> {
         {
             false => BackupState::Unknown,
             true if newest.timeline.is_none() && reports.iter().any(|(_, it)| it.is_empty) => {
-                BackupState::Empty
+                // A member reports an empty tree until its next round.
+                match survey.serving().any(|(_, it)| counter(it.zxid) > 0) {
+                    true => BackupState::Unknown,
+                    false => BackupState::Empty,
+                }
             }
             true => BackupState::Restorable,
         },
