@@ -182,6 +182,55 @@ def test_an_idle_backup_stays_current_among_java_members(backup, folder, kinds):
         eventually(lambda: json.loads(mark.read_text())["restorable_ms"] / 1000 > idle + 2, "the restorable time advances")
 
 
+def run_clone(original, backup, folder):
+    """Starts copies of members 2 and 3, writes once and stops them. Returns their logs."""
+    clone = Ensemble("zzz", f"{folder}/clone", {**backup.settings, "backup.member": 1, "backup.intervalInSeconds": 600})
+    copies = clone.members[1:]
+    for member, copy in zip(original.members[1:], copies, strict=True):
+        member.pause()
+        shutil.copytree(f"{member.data}/version-2", f"{copy.data}/version-2", dirs_exist_ok=True)
+        member.resume()
+    try:
+        clone.start(*copies)
+        clone.wait_ready()
+        eventually(lambda: all(report(it)["timeline"] for it in copies), "the clone finds the timeline")
+        write(copies[0], "/clone")
+        for copy in copies:
+            copy.stop()
+        return "".join(it.log() for it in copies)
+    finally:
+        clone.end()
+
+
+def test_a_stopping_clone_uploads_nothing_between_two_checkpoints(backup, folder):
+    with Ensemble("zzz", f"{folder}/members", {**backup.settings, "backup.member": 1}) as ensemble:
+        backup.begin(*ensemble.members)
+        backup.reaches(write(ensemble.members[0], "/last") + 1)
+        ensemble.wait_in_sync()
+        ensemble.members[0].pause()
+        logs = run_clone(ensemble, backup, folder)
+        ensemble.members[0].resume()
+        assert "archived transactions" not in logs and "a clone needs its own backup.location" in logs
+        ensemble.wait_ready()
+        backup.reaches(write(ensemble.members[1], "/later"))
+        backup.require_whole()
+
+
+def test_the_backup_continues_after_a_clone_has_extended_its_timeline(backup, folder):
+    with Ensemble("zzz", f"{folder}/members", {**backup.settings, "backup.member": 1}) as ensemble:
+        writer = ensemble.members[0]
+        backup.begin(*ensemble.members)
+        ensemble.wait_in_sync()
+        writer.stop()
+        ensemble.wait_ready()
+        assert "archived transactions" in run_clone(ensemble, backup, folder)
+        ensemble.start(writer)
+        ensemble.wait_ready()
+        later = write(writer, "/later")
+        eventually(lambda: len(backup.listed()) == 2 and backup.listed()[1]["restorable"], "a new timeline starts")
+        eventually(lambda: int(backup.listed()[1]["restorable"][-1]["to_zxid"], 16) >= later, "it has the later write")
+
+
 def test_followers_recognise_a_backup_that_an_idle_leader_starts(backup, folder):
     with ensemble_with(folder, {"reconfigEnabled": None}) as ensemble:
         write(ensemble.members[0], "/first")
@@ -208,6 +257,13 @@ def test_an_emptied_location_gets_no_second_timeline(backup, folder):
         os.rename(backup.place, f"{folder}/away")
         backup.reaches(write(others[0], "/later"))
         assert [line["timeline"] for line in backup.listed()] == [mark.parent.name]
+
+
+def test_a_backup_is_empty_only_until_the_first_write(backup, folder):
+    with Server(f"{folder}/server", settings={**backup.settings, "backup.intervalInSeconds": 600}) as server:
+        eventually(lambda: status(server)["backup"]["state"] == "empty", "the first round ends")
+        write(server, "/first")
+        assert status(server)["backup"]["state"] == "unknown"
 
 
 def test_a_backup_that_never_worked_is_unknown(backup, folder):

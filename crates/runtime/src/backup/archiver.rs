@@ -193,7 +193,7 @@ impl Round<'_> {
         // The catalog is read second, so that it has every timeline that a peer has started here.
         let peers = match self.is_last {
             true => Peers::default(),
-            false => Peers::ask(server).await,
+            false => Peers::ask(self.context).await,
         };
         let catalog = archive.catalog().await?;
         let mut lines = Vec::from_iter(&catalog.timelines);

@@ -7,7 +7,9 @@ use super::selection::{LocalHistory, end_of, entry, is_active};
 use super::writer::TimelineWriter;
 use zooid_backup::internal::{keys_of, read_checkpoint, write_checkpoint};
 use zooid_backup::lineage::Ancestry;
-use zooid_backup::{BackupError, Catalog, Retention, Timeline, TimelineEntry, last_logged_before};
+use zooid_backup::{
+    BackupError, Catalog, Retention, TOOL_WRITER, Timeline, TimelineEntry, last_logged_before,
+};
 
 /// The most rounds between two listings.
 const MAX_AUDIT_ROUNDS: u32 = 60;
@@ -68,6 +70,10 @@ impl Audit {
         if let Some(line) = entry(&catalog, timeline) {
             if !line.conflicts().is_empty() {
                 return Ok(ABANDON);
+            }
+            if is_ahead(round.context, line).await? {
+                let until_zxid = end_of(line).zxid + 1;
+                return Ok(Outcome::Abandon { until_zxid });
             }
             let gaps = line.gaps.iter().map(|gap| (gap.from, gap.upto));
             if fill(round, line, gaps.collect()).await? {
@@ -130,6 +136,20 @@ impl Audit {
     }
 }
 
+/// Whether a timeline ends after everything that this ensemble has committed. A clone has then extended it, and may
+/// have stopped before a checkpoint showed that.
+async fn is_ahead(context: &Context, line: &TimelineEntry) -> Result<bool, BackupError> {
+    // `zooid backup` can store a transaction before its commit.
+    let is_from_tool = (line.mark.as_ref()).is_some_and(|it| it.member.starts_with(TOOL_WRITER));
+    let is_reached =
+        || LocalHistory::read(&context.server).map(|it| it.has_reached(end_of(line).zxid));
+    Ok(context.server.member().is_some()
+        && !is_from_tool
+        && !is_reached()?
+        && context.sync().await
+        && !is_reached()?)
+}
+
 /// Uploads the log after the timeline's end. A member that stops may have the last copy, and may never return.
 pub(super) async fn flush(
     round: Round<'_>,
@@ -155,7 +175,7 @@ pub(super) async fn flush(
             return Ok(());
         };
         if has_unknown_writer {
-            let why = "the backup's writer did not answer as a member of this ensemble, and may belong to a clone";
+            let why = "the backup's writer is not known to be a member of this ensemble; a clone needs its own backup.location";
             return Err(BackupError::Usage(why.to_owned()));
         }
         // This may be a clone. The claim makes the original check the timeline before it appends again.

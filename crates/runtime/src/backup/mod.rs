@@ -133,13 +133,14 @@ pub fn start(server: &Arc<Server>) -> Option<BackupHandle> {
             metrics,
             server_runtime,
             writer_id,
+            peer_writer_ids: Default::default(),
         });
         tokio::select! {
             _ = &mut stopped => {}
             () = run_rounds(&mut archiver) => {}
         }
         if let Err(error) = archiver.round(true).await {
-            tracing::warn!(%error, "cannot archive the last transactions; keep this server's data until `zooid backup list` shows them");
+            tracing::warn!(%error, "cannot archive the last transactions; they remain in this server's log");
         }
     };
     let thread = std::thread::Builder::new().name("backup".to_owned());

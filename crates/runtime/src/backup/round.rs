@@ -5,11 +5,13 @@ use super::metrics::BackupMetrics;
 use super::selection::{ExcludedTimeline, LocalHistory};
 use super::writer_lease::catch_up_ms;
 use crate::state::Server;
+use parking_lot::Mutex;
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::runtime::Handle;
 use zooid_backup::lineage::Ancestry;
-use zooid_backup::{Archive, BackupError, LogSegment, Timeline, TimelineEntry};
+use zooid_backup::{Archive, BackupError, LogSegment, StoredCheckpoint, Timeline, TimelineEntry};
 use zooid_config::BackupConfig;
 use zooid_node::ClockReading;
 use zooid_proto::zxid::epoch;
@@ -17,7 +19,7 @@ use zooid_proto::zxid::epoch;
 /// How long a round waits for the leader or the quorum, before it archives what it has without a checkpoint.
 const SYNC_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// What does not change while the backup runs.
+/// What all rounds share.
 pub(super) struct Context {
     pub(super) server: Arc<Server>,
     pub(super) config: BackupConfig,
@@ -29,9 +31,16 @@ pub(super) struct Context {
     /// This server's name in the checkpoint.
     pub(super) name: String,
     pub(super) writer_id: i64,
+    /// The writer IDs that members of this ensemble have reported to this process.
+    pub(super) peer_writer_ids: Mutex<BTreeSet<i64>>,
 }
 
 impl Context {
+    /// Whether a member of this ensemble is known to have written a checkpoint. A clone has the same server IDs.
+    pub(super) fn is_from_peer(&self, checkpoint: &StoredCheckpoint) -> bool {
+        (checkpoint.writer_id).is_some_and(|id| self.peer_writer_ids.lock().contains(&id))
+    }
+
     /// Returns whether the commit point, if read next, covers every write that was acknowledged before this call.
     ///
     /// Only then may a round claim its start as a restorable time. Recent traffic does not show this: after a pause,

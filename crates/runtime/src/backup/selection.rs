@@ -49,6 +49,10 @@ impl LocalHistory {
         })
     }
 
+    pub(super) fn has_reached(&self, zxid: i64) -> bool {
+        zxid <= self.committed.max(self.epoch_start)
+    }
+
     /// Whether the log has the transactions after `zxid`.
     pub(super) fn has_log_after(&self, zxid: i64) -> bool {
         zxid >= self.committed || self.first_logged.is_some_and(|first| first <= zxid + 1)

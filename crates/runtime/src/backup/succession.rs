@@ -3,6 +3,7 @@
 //! The choice needs no consensus. Two members that write for a while store the same transactions, and the
 //! [audit](super::audit) fills a gap that a wrong choice leaves.
 
+use super::round::Context;
 use crate::admin::cluster;
 use crate::state::Server;
 use std::collections::BTreeMap;
@@ -25,7 +26,9 @@ pub(super) struct Peers {
 }
 
 impl Peers {
-    pub(super) async fn ask(server: &Server) -> Peers {
+    /// Collects the reports, and records their writer IDs in `context`.
+    pub(super) async fn ask(context: &Context) -> Peers {
+        let server = &context.server;
         let Some(own_id) = server.config().ensemble.as_ref().map(|own| own.sid) else {
             return Peers::default();
         };
@@ -50,6 +53,8 @@ impl Peers {
             reports.extend(member.id.zip(backup_of(own).cloned().map(Some)));
         }
         reports.remove(&own_id);
+        let writer_ids = reports.values().flatten().filter_map(|it| it.writer_id);
+        context.peer_writer_ids.lock().extend(writer_ids);
         Peers { own_id, reports }
     }
 
@@ -68,16 +73,6 @@ impl Peers {
             .values()
             .flatten()
             .any(|it| it.is_ready && it.is_empty)
-    }
-
-    /// Whether the process that wrote a checkpoint is a member of this ensemble. A clone has the same server IDs.
-    pub(super) fn include_writer(&self, writer_id: Option<i64>) -> bool {
-        writer_id.is_some()
-            && self
-                .reports
-                .values()
-                .flatten()
-                .any(|it| it.writer_id == writer_id)
     }
 
     /// Whether the writer that a checkpoint names is known to have stopped.
@@ -180,20 +175,6 @@ mod tests {
                 [(0..5).find(|id| has_log(*id)).unwrap_or(0)]
             );
         }
-    }
-
-    #[test]
-    fn a_clone_does_not_mistake_the_original_writer_for_its_own_member() {
-        // This member is starting its own timeline, which it does not report yet.
-        let writer = BackupReport {
-            writes: true,
-            writer_id: Some(7),
-            ..ready(None, true)
-        };
-        let reports = [(1, Some(writer)), (3, Some(ready(None, true))), (4, None)].into();
-        let peers = Peers { own_id: 2, reports };
-        assert!(peers.include_writer(Some(7)));
-        assert!(!peers.include_writer(Some(8)) && !peers.include_writer(None));
     }
 
     #[test]

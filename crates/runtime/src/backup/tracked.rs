@@ -28,8 +28,6 @@ pub(super) struct TrackedTimeline {
     /// The zxid of the last checkpoint.
     pub(super) archived: Option<i64>,
     lease: WriterLease,
-    /// Whether the holder of the lease is known to be a member of this ensemble, and not of a clone.
-    is_holder_a_peer: bool,
     monitor: CheckpointMonitor,
     /// Since when it has left the vacant lease to other members, in monotonic milliseconds.
     deferred_since_ms: Option<i64>,
@@ -47,7 +45,6 @@ impl TrackedTimeline {
             audit: Audit::default(),
             archived: None,
             lease: WriterLease::new(context.config.interval_ms.cast_signed(), context.writer_id),
-            is_holder_a_peer: false,
             monitor: CheckpointMonitor::new(catch_up_ms(&context.config)),
             deferred_since_ms: None,
             is_restarting: false,
@@ -71,7 +68,6 @@ impl TrackedTimeline {
         }
         self.archived = checkpoint.map(|it| it.mark.zxid).or(self.archived);
         let lease = self.lease.observe(checkpoint, round.now.mono_ms);
-        self.is_holder_a_peer &= lease != Lease::Taken;
         let foreign = checkpoint.filter(|it| it.writer_id != Some(context.writer_id));
         if let Some((writer, foreign)) = self.writer.as_ref().zip(foreign) {
             // `zooid backup` takes no lease, and may have run on a clone.
@@ -138,19 +134,19 @@ impl TrackedTimeline {
         if lease == Lease::Renewed && server.member().is_none() {
             return Ok(ABANDON);
         }
+        let has_unknown_writer =
+            lease != Lease::Vacant && !checkpoint.is_some_and(|it| round.context.is_from_peer(it));
         if round.is_last {
-            let has_unknown_writer = lease == Lease::Renewed && !self.is_holder_a_peer;
             return audit::flush(round, &self.timeline, has_unknown_writer)
                 .await
                 .map(|()| Outcome::Keep);
         }
-        // The last round needs this answer, and the writer may have failed by then.
-        if let Some(checkpoint) = checkpoint.filter(|it| !round.is_original(it.mark.zxid))
-            && matches!(lease, Lease::Taken | Lease::Renewed)
-            && !self.is_holder_a_peer
+        // The last round must recognise the writer, which may have failed by then.
+        if has_unknown_writer
+            && lease != Lease::Overdue
+            && checkpoint.is_some_and(|it| !round.is_original(it.mark.zxid))
         {
-            let peers = Peers::ask(server).await;
-            self.is_holder_a_peer = peers.include_writer(checkpoint.writer_id);
+            Peers::ask(round.context).await;
         }
         // The audit needs the log that the checkpoint releases.
         let audited = self
@@ -201,7 +197,7 @@ impl TrackedTimeline {
             self.deferred_since_ms = None;
             return Ok(Outcome::Keep);
         }
-        let (peers, archived) = (Peers::ask(server).await, self.archived.unwrap_or(0));
+        let (peers, archived) = (Peers::ask(round.context).await, self.archived.unwrap_or(0));
         if round.is_original(archived)
             && checkpoint.is_some_and(|it| peers.has_stopped(&it.mark.member))
         {
