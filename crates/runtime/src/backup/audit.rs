@@ -174,8 +174,10 @@ pub(super) async fn flush(
         let Some(mut claim) = checkpoint.filter(|_| has_more) else {
             return Ok(());
         };
+        // Until the lease expires, an ensemble that has crashed looks like a copy of one that still runs.
         if has_unknown_writer {
-            let why = "the backup's writer is not known to be a member of this ensemble; a clone needs its own backup.location";
+            let why = "an unknown process holds the writer's lease; after a recent restart this is expected, and the next \
+                       writer archives them; a clone needs its own backup.location";
             return Err(BackupError::Usage(why.to_owned()));
         }
         // This may be a clone. The claim makes the original check the timeline before it appends again.
