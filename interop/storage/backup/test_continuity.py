@@ -15,6 +15,7 @@ from harness.ensemble import Ensemble
 from harness.expect import eventually
 from harness.leases import block_opens
 from harness.server import ZOOID, Server
+from quorum.observers.masters import use_own_address, with_observer_masters
 
 from .tool import Place
 
@@ -59,6 +60,10 @@ class Backup(Place):
     def begin(self, *members):
         write(members[0], "/first")
         eventually(lambda: all(report(it)["timeline"] and report(it)["unknown_seconds"] is None for it in members), "all see a backup")
+
+    def mark(self):
+        [mark] = Path(self.place).glob("archive-1/*/mark")
+        return json.loads(mark.read_text())
 
     def require_whole(self):
         assert [line["gaps"] for line in self.listed()] == [[]]
@@ -151,10 +156,9 @@ def test_a_writer_that_reads_old_messages_after_a_pause_claims_no_later_point(ba
             assert zooid("transfer-leader", "3", "-c", writer.config).returncode == 0
             ensemble.wait_ready()
         backup.begin(*ensemble.members)
-        [mark] = Path(backup.place).glob("archive-1/*/mark")
 
         def claimed():
-            return json.loads(mark.read_text())["time_ms"] / 1000
+            return backup.mark()["time_ms"] / 1000
 
         # The two sides run in turns, so each finds the other's pings or replies in its socket.
         for paused, running in [(others, [writer]), ([writer], others), (others, [])]:
@@ -174,12 +178,49 @@ def test_a_writer_that_reads_old_messages_after_a_pause_claims_no_later_point(ba
 
 
 @pytest.mark.full
-@pytest.mark.parametrize("kinds", ["zjj", pytest.param("jjz", marks=pytest.mark.slow), pytest.param("jjj+z", marks=pytest.mark.slow)])
+@pytest.mark.parametrize("kinds", ["zjj", "jjz"])
 def test_an_idle_backup_stays_current_among_java_members(backup, folder, kinds):
-    with Ensemble(kinds, f"{folder}/members", backup.settings) as ensemble:
-        backup.begin(ensemble.members[kinds.replace("+", "").index("z")])
-        idle, [mark] = time.time(), Path(backup.place).glob("archive-1/*/mark")
-        eventually(lambda: json.loads(mark.read_text())["restorable_ms"] / 1000 > idle + 2, "the restorable time advances")
+    with Ensemble(kinds, f"{folder}/members", backup.settings, setup=use_own_address) as ensemble:
+        writer = ensemble.members[kinds.index("z")]
+        backup.begin(writer)
+        zxid, idle = ensemble.wait_in_sync(), time.time()
+        eventually(lambda: backup.mark()["restorable_ms"] / 1000 > idle + 2, "the restorable time advances")
+        assert writer.zxid() == zxid
+
+
+@pytest.mark.full
+@pytest.mark.parametrize("kinds", ["zzzzz", "zzzzj", "zzj+z"])
+def test_a_writer_whose_leader_has_no_quorum_claims_no_later_point(backup, folder, kinds):
+    """These leaders answer a `sync` alone, although the others could have replaced them."""
+    writer_id = 4 if "+" in kinds else 1
+    settings = {**backup.settings, "backup.member": writer_id, "fastFailover": "false", "syncLimit": 60}
+    with Ensemble(kinds, f"{folder}/members", settings, setup=use_own_address) as ensemble:
+        writer, leader = ensemble.members[writer_id - 1], ensemble.leader()
+        others = [it for it in ensemble.members if it not in (writer, leader)]
+        backup.begin(writer)
+        for member in others:
+            member.pause()
+        paused_ms, since = time.time() * 1000, writer.log_size()
+        eventually(lambda: "waiting for a quorum" in writer.log(since) or backup.mark()["time_ms"] > paused_ms, "a round ends")
+        assert backup.mark()["time_ms"] <= paused_ms
+        for member in others:
+            member.resume()
+        resumed_ms = time.time() * 1000
+        eventually(lambda: backup.mark()["restorable_ms"] > resumed_ms, "the backup continues")
+        backup.require_whole()
+        backup.run("backup", "verify")
+
+
+@pytest.mark.full
+def test_an_observer_keeps_the_backup_current_through_a_java_master(backup, folder):
+    with with_observer_masters("jj+z", f"{folder}/members", backup.settings) as ensemble:
+        [writer] = ensemble.observers
+        backup.begin(writer)
+        idle = time.time()
+        eventually(lambda: backup.mark()["restorable_ms"] / 1000 > idle + 2, "the restorable time advances")
+        for member in ensemble.members:
+            backup.reaches(write(member, f"/{member.sid}"))
+        backup.run("backup", "verify")
 
 
 def run_clone(original, backup, folder):

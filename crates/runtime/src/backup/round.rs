@@ -49,8 +49,14 @@ impl Context {
         let Some(member) = self.server.member() else {
             return true;
         };
-        self.server.shared.is_running()
-            && tokio::time::timeout(SYNC_TIMEOUT, member.sync()).await == Ok(true)
+        if !self.server.shared.is_running() {
+            return false;
+        }
+        let synced = tokio::time::timeout(SYNC_TIMEOUT, member.sync()).await;
+        synced.unwrap_or_else(|_| {
+            tracing::warn!(timeout = ?SYNC_TIMEOUT, "the backup is waiting for a quorum to answer");
+            false
+        })
     }
 }
 

@@ -22,6 +22,11 @@ use crate::{reconfig, renewal};
 /// The body of a `sync` for the root.
 const SYNC_ROOT: &[u8] = b"\0\0\0\x01/";
 
+/// The body of a multi without operations: only the header that ends the list.
+const EMPTY_MULTI: &[u8] = b"\xff\xff\xff\xff\x01\xff\xff\xff\xff";
+/// A Java observer master matches commits by session and cxid, so no other kind of request may use this.
+const EMPTY_MULTI_CXID: i32 = i32::MIN + 2;
+
 /// The source of a forwarded request, which is where its reply goes.
 #[derive(Debug, Default, Clone, Copy, PartialEq, Eq)]
 pub(super) enum RequestOrigin {
@@ -36,8 +41,11 @@ pub(super) enum RequestOrigin {
 #[derive(Debug)]
 enum PendingSync {
     Request(RequestOrigin),
-    /// The driver's barrier with this ID.
-    Barrier(u64),
+    /// The driver's barrier.
+    Barrier {
+        id: u64,
+        follows_write: bool,
+    },
     /// UPTODATE for an observer, which must not serve before the leader knows its route.
     Registration(ConnId),
     /// The answer to an observer's REVALIDATE.
@@ -130,8 +138,28 @@ impl Learner {
         self.send_barrier(0, PendingSync::Registration(conn), core);
     }
 
+    /// Any leader answers a `sync` only after the earlier proposals, so an empty write makes it wait for a quorum.
     pub(crate) fn request_barrier(&mut self, id: u64, core: &mut PeerContext) {
-        self.send_barrier(0, PendingSync::Barrier(id), core);
+        let follows_write = !self.sync_proves_quorum(core);
+        if follows_write {
+            let request = ForwardedRequest {
+                session_id: 0,
+                cxid: EMPTY_MULTI_CXID,
+                op: OpCode::Multi.code(),
+                body: EMPTY_MULTI.into(),
+                authinfo: None,
+            };
+            self.send_request(request, RequestOrigin::Local, core);
+        }
+        self.send_barrier(0, PendingSync::Barrier { id, follows_write }, core);
+    }
+
+    /// Whether an answered `sync` rules out a later leader. Without fast failover, a leader answers it alone.
+    fn sync_proves_quorum(&self, core: &PeerContext) -> bool {
+        let mut tracker = core.tracker();
+        tracker.add(self.leader());
+        tracker.add(core.params.sid);
+        self.has_fast_failover || tracker.is_decided(None)
     }
 
     /// Sends a `sync` on this server's own behalf.
@@ -179,7 +207,13 @@ impl Learner {
             Some(PendingSync::Request(RequestOrigin::Observer(conn))) => {
                 self.reply_to_observer(conn, &LeaderPacket::Sync, core)
             }
-            Some(PendingSync::Barrier(id)) => core.completed_barrier = Some(id),
+            Some(PendingSync::Barrier { id, follows_write }) => {
+                // The membership may have grown since the request.
+                match follows_write || self.sync_proves_quorum(core) {
+                    true => core.completed_barrier = Some(id),
+                    false => self.request_barrier(id, core),
+                }
+            }
             Some(PendingSync::Registration(conn)) => self.observers.send_up_to_date(conn, core),
             Some(PendingSync::Revalidation {
                 conn,

@@ -2,6 +2,7 @@
 //! masters fail and return.
 
 use std::sync::Arc;
+use zooid_zab::internal::{completed_barrier, request_barrier};
 use zooid_zab::{ConnId, Effect, Input, LearnerRequest, Port, RecoveredPeerState, Role, Sid};
 
 use crate::harness::{Harness, UPTODATE, ack, bare, boot, commit, hex, newleader, proposal};
@@ -428,4 +429,34 @@ fn dialed(harness: &Harness) -> (ConnId, Sid) {
         _ => None,
     });
     masters.next().expect("it has dialed")
+}
+
+#[test]
+fn a_barrier_needs_a_write_once_the_leader_and_this_follower_are_no_quorum() {
+    let mut params = boot(1, 3, &[(0x1_0000_0001, 0x1_0000_0003)]);
+    params.params.reconfig = true;
+    let (mut harness, leader) = Harness::follow(params);
+    begin_epoch_2(&mut harness, leader, DIFF_3);
+    harness.take(leader);
+    let sync = bare(
+        "00000001 ffffffffffffffff 00000015 0000000000000000 80000000 00000009 000000012f ffffffff",
+    );
+    let multi = bare(
+        "00000001 ffffffffffffffff 00000019 0000000000000000 80000002 0000000e ffffffff01ffffffff ffffffff",
+    );
+    let done = "00000007 0000000000000000 ffffffff ffffffff";
+    request_barrier(&mut harness.peer, 1);
+    harness.give(leader, done);
+    assert_eq!(harness.take(leader), sync);
+    assert_eq!(completed_barrier(&harness.peer), Some(1));
+
+    request_barrier(&mut harness.peer, 2);
+    let five = config_txn(0x2_0000_0001, &config(5, 0, 0x2_0000_0001));
+    harness.give(leader, &proposal(&five));
+    harness.take(leader);
+    harness.give(leader, done);
+    assert_eq!(harness.take(leader), multi + &sync);
+    assert_eq!(completed_barrier(&harness.peer), Some(1));
+    harness.give(leader, done);
+    assert_eq!(completed_barrier(&harness.peer), Some(2));
 }
