@@ -236,6 +236,7 @@ impl Round<'_> {
             || self.defers(deferred_since_ms, waits)
             || local.first_logged.is_none()
                 && undecided.iter().any(|it| is_active(it, self.now.wall_ms))
+            || !self.context.sync().await
         {
             return Ok(None);
         }

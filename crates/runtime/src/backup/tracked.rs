@@ -186,6 +186,10 @@ impl TrackedTimeline {
                     return self.take_over(round, Some(checkpoint)).await;
                 }
                 CheckpointStatus::Unverified | CheckpointStatus::Stalled => {}
+                // To a member that is cut off with its leader, the majority looks like a clone.
+                CheckpointStatus::Foreign if !round.context.sync().await => {
+                    return Ok(Outcome::Keep);
+                }
                 CheckpointStatus::Foreign => {
                     return Ok(Outcome::Abandon {
                         until_zxid: last_commit,
