@@ -223,6 +223,30 @@ def test_an_observer_keeps_the_backup_current_through_a_java_master(backup, fold
         backup.run("backup", "verify")
 
 
+def test_a_final_upload_that_hangs_is_logged(backup, folder):
+    with Server(f"{folder}/server", settings=backup.settings) as server:
+        backup.begin(server)
+        server.stop()
+        with block_opens(Path(backup.place).glob("archive-1/*/mark")) as is_blocking:
+            server.start()
+            eventually(is_blocking, "the storage hangs")
+            server.stop()
+        assert "the final backup upload failed" in server.log()
+
+
+def test_a_stopping_member_with_other_keys_logs_why_it_uploads_nothing(backup, folder):
+    ensemble = ensemble_with(folder, {**backup.settings, "backup.member": 1, "backup.keyFile": f"{backup.key('usual')}.pub"})
+    one, two, _ = ensemble.members
+    two.settings["backup.keyFile"] = f"{backup.key('other')}.pub"
+    with ensemble:
+        backup.begin(*ensemble.members)
+        one.stop()
+        ensemble.wait_ready()
+        write(two, "/last")
+        two.stop()
+        assert "keys differ from the writer's" in two.log() and "final backup upload" not in one.log()
+
+
 def run_clone(original, backup, folder):
     """Starts copies of members 2 and 3, writes once and stops them. Returns their logs."""
     clone = Ensemble("zzz", f"{folder}/clone", {**backup.settings, "backup.member": 1, "backup.intervalInSeconds": 600})

@@ -184,7 +184,15 @@ pub(super) async fn flush(
         (claim.mark.member, claim.writer_id) = (name.clone(), Some(*writer_id));
         write_checkpoint(archive, timeline, claim, details).await?;
     }
-    fill(round, line, vec![(end, i64::MAX)]).await.map(drop)
+    let committed = LocalHistory::read(server)?.committed;
+    if !fill(round, line, vec![(end, i64::MAX)]).await?
+        && committed > end
+        && last_logged_before(&server.dirs, committed + 1)? > Some(end)
+    {
+        let why = "this server's keys differ from the writer's, or its log does not continue the timeline";
+        return Err(BackupError::Usage(why.to_owned()));
+    }
+    Ok(())
 }
 
 /// Uploads the local transactions in the ranges `(after, upto]`, and returns whether there were any. All members have

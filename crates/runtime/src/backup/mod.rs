@@ -50,6 +50,9 @@ const LEADER_POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// How long shutdown waits for the last transactions to be archived.
 const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(2);
 
+const FINAL_UPLOAD_FAILED: &str =
+    "the final backup upload failed; any unarchived transactions remain in this server's log";
+
 /// The running backup of a server.
 pub struct BackupHandle {
     stop: oneshot::Sender<()>,
@@ -140,7 +143,7 @@ pub fn start(server: &Arc<Server>) -> Option<BackupHandle> {
             () = run_rounds(&mut archiver) => {}
         }
         if let Err(error) = archiver.round(true).await {
-            tracing::warn!(%error, "cannot archive the last transactions; they remain in this server's log");
+            tracing::warn!(%error, "{FINAL_UPLOAD_FAILED}");
         }
     };
     let thread = std::thread::Builder::new().name("backup".to_owned());
@@ -187,7 +190,9 @@ impl BackupHandle {
     /// Archives the last committed transactions after the server has stopped, with a short timeout.
     pub async fn end(self) {
         let _ = self.stop.send(());
-        let _ = tokio::time::timeout(SHUTDOWN_TIMEOUT, self.ended).await;
+        if let Err(error) = tokio::time::timeout(SHUTDOWN_TIMEOUT, self.ended).await {
+            tracing::warn!(%error, timeout = ?SHUTDOWN_TIMEOUT, "{FINAL_UPLOAD_FAILED}");
+        }
     }
 }
 
