@@ -116,7 +116,7 @@ pub fn backup_health(survey: &Survey) -> Option<BackupStatus> {
         {
             false => BackupState::Unknown,
             true if newest.timeline.is_none() && reports.iter().any(|(_, it)| it.is_empty) => {
-                // A member reports an empty tree until its next round.
+                // A member that lags still has an empty tree.
                 match survey.serving().any(|(_, it)| counter(it.zxid) > 0) {
                     true => BackupState::Unknown,
                     false => BackupState::Empty,

@@ -328,7 +328,8 @@ def test_a_backup_is_empty_only_until_the_first_write(backup, folder):
     with Server(f"{folder}/server", settings={**backup.settings, "backup.intervalInSeconds": 600}) as server:
         eventually(lambda: status(server)["backup"]["state"] == "empty", "the first round ends")
         write(server, "/first")
-        assert status(server)["backup"]["state"] == "unknown"
+        told = status(server)["backup"]
+        assert told["state"] == "unknown" and told["restorable_age_seconds"] > 10**9
 
 
 def test_a_backup_that_never_worked_is_unknown(backup, folder):

@@ -128,7 +128,7 @@ fn describe(server: &Server, is_administrator: bool) -> SelfReport {
     let backup = server.backup.as_ref();
     set_backup(
         &mut own,
-        backup.map(|it| it.report(server.clock.now(), is_administrator)),
+        backup.map(|it| it.report(&server.shared, server.clock.now(), is_administrator)),
     );
     let contacts = (server.member()).map(|it| it.membership.lock().contacts.clone());
     set_history(&mut own, events::list(server), contacts.unwrap_or_default());

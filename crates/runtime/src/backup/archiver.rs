@@ -105,14 +105,13 @@ impl Archiver {
         let Some(committed) = feed::committed(shared).filter(|_| !is_recovering) else {
             return Ok(());
         };
-        let was_empty = std::mem::replace(&mut metrics.progress().is_empty, committed == 0);
+        metrics.observe_commit(committed);
         if committed == 0 {
+            metrics.progress().empty_at = Some(0);
             if !is_last && self.context.sync().await && feed::committed(shared) == Some(0) {
-                metrics.restorable(now.wall_ms);
+                metrics.empty(0, now.wall_ms);
             }
             return Ok(());
-        } else if was_empty {
-            metrics.restorable(0);
         }
         if let Some(member) = server.member_state().filter(|_| shared.is_running()) {
             self.first_epoch = self.first_epoch.or(Some(member.status.current_epoch));
@@ -222,7 +221,7 @@ impl Round<'_> {
         } else if self.context.sync().await
             && feed::committed(&server.shared) == Some(local.committed)
         {
-            metrics.restorable(self.now.wall_ms);
+            metrics.empty(local.committed, self.now.wall_ms);
         }
         metrics.progress().gap_end_ms = None;
         // After the location was emptied, the writer stores its timeline again.

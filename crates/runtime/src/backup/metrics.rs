@@ -4,7 +4,7 @@ use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use zooid_backup::{BackupError, Timeline};
 use zooid_health::internal::BackupReport;
-use zooid_node::ClockReading;
+use zooid_node::{ClockReading, ServerState, feed};
 
 /// The backup's progress and its counters since startup.
 #[derive(Debug, Default)]
@@ -30,7 +30,8 @@ pub(crate) struct Progress {
     pub(super) writer_id: Option<i64>,
     pub(super) is_named: bool,
     pub(super) has_log: bool,
-    pub(super) is_empty: bool,
+    /// The commit point at which the ensemble had no transaction, and so needed no backup.
+    pub(super) empty_at: Option<i64>,
     pub(super) is_unreadable: bool,
     /// The end of the newest gap, in Unix milliseconds.
     pub(crate) gap_end_ms: Option<i64>,
@@ -84,7 +85,15 @@ impl BackupMetrics {
     }
 
     /// Only an administrator learns the names of files and buckets from an error.
-    pub(crate) fn report(&self, now: ClockReading, is_administrator: bool) -> BackupReport {
+    pub(crate) fn report(
+        &self,
+        shared: &ServerState,
+        now: ClockReading,
+        is_administrator: bool,
+    ) -> BackupReport {
+        if let Some(committed) = feed::committed(shared) {
+            self.observe_commit(committed);
+        }
         let (seen, progress) = (self.view(), self.progress());
         let age = |unix_ms: i64| (now.wall_ms - unix_ms).max(0) / 1000;
         let unknown_ms = progress.known_ms.map_or(0, |ms| now.mono_ms - ms);
@@ -98,7 +107,7 @@ impl BackupMetrics {
             writer_id: progress.writer_id,
             is_ready: progress.error.is_none() && Some(now.mono_ms) < progress.overdue_ms,
             has_log: progress.has_log,
-            is_empty: progress.is_empty,
+            is_empty: progress.empty_at == Some(0),
             is_unreadable: progress.is_unreadable,
             age_seconds: age(seen.restorable_ms.unwrap_or(0)),
             unknown_seconds: seen.restorable_ms.is_none().then_some(unknown_ms / 1000),
@@ -121,6 +130,25 @@ impl BackupMetrics {
                 _ => zooid_health::internal::HIDDEN_BACKUP_ERROR.to_owned(),
             }),
         }
+    }
+
+    /// An empty backup counts as restorable only until the next commit.
+    pub(super) fn observe_commit(&self, committed: i64) {
+        let mut progress = self.progress();
+        if progress
+            .empty_at
+            .take_if(|zxid| *zxid != committed)
+            .is_some()
+        {
+            self.restorable(0);
+        }
+    }
+
+    /// Records that there was nothing to back up at a commit point and a Unix time.
+    pub(super) fn empty(&self, committed: i64, ms: i64) {
+        let mut progress = self.progress();
+        progress.empty_at = Some(committed);
+        self.restorable(ms);
     }
 
     pub(super) fn stored(&self, bytes: u64, now_ms: i64) {
