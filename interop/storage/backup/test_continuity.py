@@ -275,7 +275,7 @@ def test_a_stopping_clone_uploads_nothing_between_two_checkpoints(backup, folder
         ensemble.members[0].pause()
         logs = run_clone(ensemble, backup, folder)
         ensemble.members[0].resume()
-        assert "archived transactions" not in logs and "a clone needs its own backup.location" in logs
+        assert "missing from the backup" not in logs and "a clone needs its own backup.location" in logs
         ensemble.wait_ready()
         backup.reaches(write(ensemble.members[1], "/later"))
         backup.require_whole()
@@ -288,7 +288,7 @@ def test_the_backup_continues_after_a_clone_has_extended_its_timeline(backup, fo
         ensemble.wait_in_sync()
         writer.stop()
         ensemble.wait_ready()
-        assert "archived transactions" in run_clone(ensemble, backup, folder)
+        assert "missing from the backup" in run_clone(ensemble, backup, folder)
         ensemble.start(writer)
         ensemble.wait_ready()
         later = write(writer, "/later")
