@@ -332,6 +332,12 @@ def test_a_backup_is_empty_only_until_the_first_write(backup, folder):
         assert told["state"] == "unknown" and told["restorable_age_seconds"] > 10**9
 
 
+def test_the_backup_writes_nothing_to_an_empty_ensemble(backup, folder):
+    with Ensemble("zz+z", f"{folder}/members", {**backup.settings, "fastFailover": "false"}) as ensemble:
+        eventually(lambda: all(report(it)["unknown_seconds"] is None for it in ensemble.members), "all members end a round")
+        assert status(*ensemble.members)["backup"]["state"] == "empty" and ensemble.observers[0].zxid() == 0
+
+
 def test_a_backup_that_never_worked_is_unknown(backup, folder):
     Path(backup.place).touch()
     with ensemble_with(folder, backup.settings) as ensemble:

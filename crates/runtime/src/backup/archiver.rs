@@ -107,10 +107,7 @@ impl Archiver {
         };
         metrics.observe_commit(committed);
         if committed == 0 {
-            metrics.progress().empty_at = Some(0);
-            if !is_last && self.context.sync().await && feed::committed(shared) == Some(0) {
-                metrics.empty(0, now.wall_ms);
-            }
+            self.context.report_empty(0, now);
             return Ok(());
         }
         if let Some(member) = server.member_state().filter(|_| shared.is_running()) {
@@ -216,12 +213,9 @@ impl Round<'_> {
         let is_empty = counter(local.committed) == 0
             && local.first_logged.is_none()
             && peers.have_no_transaction();
-        if !is_empty {
-            metrics.restorable(0);
-        } else if self.context.sync().await
-            && feed::committed(&server.shared) == Some(local.committed)
-        {
-            metrics.empty(local.committed, self.now.wall_ms);
+        match is_empty {
+            true => self.context.report_empty(local.committed, self.now),
+            false => metrics.restorable(0),
         }
         metrics.progress().gap_end_ms = None;
         // After the location was emptied, the writer stores its timeline again.

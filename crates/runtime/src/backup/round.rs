@@ -41,6 +41,14 @@ impl Context {
         (checkpoint.writer_id).is_some_and(|id| self.peer_writer_ids.lock().contains(&id))
     }
 
+    /// Reports that there is nothing to back up. This claims no stored point, and a [`Context::sync`] could commit the
+    /// first transaction, which would make an ensemble that has lost its data start a timeline.
+    pub(super) fn report_empty(&self, committed: i64, now: ClockReading) {
+        if !self.server.shared.is_read_only() {
+            self.metrics.empty(committed, now.wall_ms);
+        }
+    }
+
     /// Returns whether the commit point, if read next, covers every write that was acknowledged before this call.
     ///
     /// Only then may a round claim its start as a restorable time. Recent traffic does not show this: after a pause,
