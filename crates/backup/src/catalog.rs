@@ -115,7 +115,7 @@ const SUPERSEDED_RETENTION_MS: i64 = 6 * 3_600_000;
 
 /// A timeline that ended less than this many milliseconds before another may belong to a failed
 /// ensemble whose backup is now needed.
-const TIMELINE_AMBIGUITY_MS: i64 = 7 * 86_400_000;
+pub(crate) const TIMELINE_AMBIGUITY_MS: i64 = 7 * 86_400_000;
 
 impl Catalog {
     pub(crate) fn new(

@@ -1,5 +1,6 @@
 //! Items for Zooid's own crates. They are not offered to other programs, and any release may change them.
 
+pub use crate::archive::has_displaced;
 pub use crate::checkpoint::CheckpointDetails;
 pub use crate::error::needs_other_key;
 pub use crate::key_history::{KeyHistory, KeyRange, require_encryption};

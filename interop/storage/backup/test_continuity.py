@@ -338,6 +338,36 @@ def test_the_backup_writes_nothing_to_an_empty_ensemble(backup, folder):
         assert status(*ensemble.members)["backup"]["state"] == "empty" and ensemble.observers[0].zxid() == 0
 
 
+@pytest.mark.parametrize("has_shared_epoch", [False, True])
+def test_a_restore_asks_after_a_wiped_ensemble_has_passed_the_old_zxid(backup, folder, has_shared_epoch):
+    with ensemble_with(folder, backup.settings) as ensemble:
+        one = ensemble.members[0]
+        backup.begin(*ensemble.members)
+        original = report(one)["timeline"]
+
+        def restart(settings, wipe):
+            ensemble.end()
+            for member in ensemble.members:
+                member.settings.update(settings)
+                if wipe:
+                    member.wipe()
+            ensemble.start()
+            ensemble.wait_ready()
+
+        restart(dict.fromkeys(backup.settings), wipe=True)
+        if has_shared_epoch:
+            write(one, "/early")
+            write(one, "/past-the-old-zxid")
+        restart(backup.settings, wipe=False)
+        backup.begin(*ensemble.members)
+        ensemble.end()
+        assert f"--timeline {original}" in backup.run("restore", "--data-dir", f"{folder}/asks", code=1).said
+        backup.run("restore", "--data-dir", f"{folder}/restored/data", "--timeline", original)
+        with Server(f"{folder}/restored", settings=backup.settings) as server:
+            backup.reaches(write(server, "/restored"))
+        assert backup.restores("latest")
+
+
 def test_a_backup_that_never_worked_is_unknown(backup, folder):
     Path(backup.place).touch()
     with ensemble_with(folder, backup.settings) as ensemble:

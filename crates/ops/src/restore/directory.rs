@@ -166,7 +166,11 @@ async fn fill(
     for stored in catalog.timelines.iter().flat_map(TimelineEntry::objects) {
         used.add(zxid::epoch(stored.upto()), Some(stored.time_ms()));
     }
-    let mut selection = SelectedObjects::new(catalog, at, backup)?;
+    let select = {
+        let (archive, at, backup) = (archive.clone(), *at, backup.clone());
+        move || SelectedObjects::new(&archive, catalog, &at, &backup)
+    };
+    let mut selection = tokio::task::spawn_blocking(select).await??;
     selection.require_complete(|point| {
         let (backup, target) = (backup.options(), options.words());
         format!("run:\n  zooid restore {backup} {point} {target}")

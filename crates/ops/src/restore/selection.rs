@@ -5,7 +5,7 @@ use std::path::PathBuf;
 
 use anyhow::bail;
 use serde::Serialize;
-use zooid_backup::internal::needs_other_key;
+use zooid_backup::internal::{has_displaced, needs_other_key};
 use zooid_backup::{
     Archive, BackupError, BackupObject, BackupObjectKind, Catalog, EncryptionKeys, PointInTime,
     RestoreChain, Timeline, TimelineEntry,
@@ -91,9 +91,12 @@ pub(super) struct SelectedObjects {
 }
 
 impl SelectedObjects {
+    /// This call blocks.
+    ///
     /// # Errors
     /// No timeline covers `at`, or several do and `backup` does not choose one.
     pub(super) fn new(
+        archive: &Archive,
         catalog: Catalog,
         at: &PointInTime,
         backup: &BackupSource,
@@ -109,7 +112,7 @@ impl SelectedObjects {
             is_verified: false,
         };
         if timeline.is_none() {
-            selection.require_unambiguous()?;
+            selection.require_unambiguous(archive)?;
         }
         Ok(selection)
     }
@@ -185,23 +188,26 @@ impl SelectedObjects {
         line.expect("the chain is from this catalog")
     }
 
-    fn require_unambiguous(&self) -> anyhow::Result<()> {
+    fn require_unambiguous(&self, archive: &Archive) -> anyhow::Result<()> {
         let chosen = self.line();
         // Timelines are ordered by their end times, which then say nothing about which is the latest.
         let now_ms = jiff::Timestamp::now().as_millisecond();
         let ends_in_future = chosen.last_ms() > now_ms + MAX_CLOCK_SKEW_MS;
-        let is_candidate = |other: &&TimelineEntry| {
-            other.timeline != chosen.timeline
+        let mut others = Vec::new();
+        for other in self.catalog.timelines.iter().rev() {
+            let is_candidate = other.timeline != chosen.timeline
                 && !other.is_continued()
                 && match self.chain.at {
                     PointInTime::Latest if ends_in_future => !other.spans.is_empty(),
                     PointInTime::Latest => {
-                        other.may_be_latest(chosen) || restarts_at_lower_zxid(chosen, other)
+                        other.may_be_latest(chosen)
+                            || restarts_at_lower_zxid(chosen, other)
+                            || has_displaced(archive, chosen, other)?
                     }
                     at => self.catalog.chain(&at, Some(&other.timeline)).is_ok(),
-                }
-        };
-        let others = self.catalog.timelines.iter().rev().filter(is_candidate);
+                };
+            others.extend(is_candidate.then_some(other));
+        }
         let choices: Vec<String> = std::iter::once(chosen)
             .chain(others)
             .map(|line| {

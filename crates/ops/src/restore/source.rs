@@ -95,7 +95,8 @@ impl Source {
         let (state, timeline, hint) = match self {
             Source::Backup(backup) => {
                 let archive = backup.open()?;
-                let mut selection = SelectedObjects::new(archive.catalog_now()?, at, backup)?;
+                let mut selection =
+                    SelectedObjects::new(&archive, archive.catalog_now()?, at, backup)?;
                 // The live tree may have the missing writes, and the restore would revert them.
                 selection.require_complete(|point| format!("restore that with {point}"))?;
                 let state = loop {
