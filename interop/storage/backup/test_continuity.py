@@ -324,6 +324,26 @@ def test_an_emptied_location_gets_no_second_timeline(backup, folder):
         assert [line["timeline"] for line in backup.listed()] == [mark.parent.name]
 
 
+def test_a_timeline_that_has_only_its_checkpoint_gets_no_twin(backup, folder):
+    def run_first_round(member):
+        member.stop()
+        member.settings.update({**backup.settings, "backup.intervalInSeconds": 600})
+        ensemble.start(member)
+        ensemble.wait_ready()
+        eventually(lambda: report(member)["is_ready"], "the first round ends")
+
+    with ensemble_with(folder, {"reconfigEnabled": None}) as ensemble:
+        one, two, _ = ensemble.members
+        ensemble.wait_in_sync()
+        run_first_round(one)
+        [timeline] = Path(backup.place).glob("archive-1/*")
+        # This is the state of an idle leader's timeline during its first upload.
+        for stored in [*timeline.glob("log.*"), *timeline.glob("snapshot.*")]:
+            stored.unlink(missing_ok=True)
+        run_first_round(two)
+        assert list(timeline.parent.iterdir()) == [timeline]
+
+
 def test_a_backup_is_empty_only_until_the_first_write(backup, folder):
     with Server(f"{folder}/server", settings={**backup.settings, "backup.intervalInSeconds": 600}) as server:
         eventually(lambda: status(server)["backup"]["state"] == "empty", "the first round ends")

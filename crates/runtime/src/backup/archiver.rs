@@ -8,7 +8,8 @@ use super::tracked::TrackedTimeline;
 use super::writer::TimelineWriter;
 use super::writer_lease::catch_up_ms;
 use zooid_backup::internal::{
-    KeyHistory, key_fingerprint, keys_of, replace_keys, require_encryption, reread_keys,
+    KeyHistory, key_fingerprint, keys_of, read_checkpoint, replace_keys, require_encryption,
+    reread_keys,
 };
 use zooid_backup::lineage::Ancestry;
 use zooid_backup::{BackupError, Timeline};
@@ -218,6 +219,15 @@ impl Round<'_> {
             false => metrics.restorable(0),
         }
         metrics.progress().gap_end_ms = None;
+        // The catalog omits a new timeline while it has only a checkpoint.
+        for timeline in peers
+            .active_timelines()
+            .filter(|it| entry(&catalog, it).is_none())
+        {
+            if read_checkpoint(archive, &timeline).await?.0.is_some() {
+                return Ok(None);
+            }
+        }
         // After the location was emptied, the writer stores its timeline again.
         let may_return =
             previous.is_some_and(|it| entry(&catalog, it).is_none() && peers.vouch_for(it));

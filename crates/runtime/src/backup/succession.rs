@@ -67,6 +67,12 @@ impl Peers {
             .any(|it| it.timeline == name)
     }
 
+    /// The timelines that other members write without an error.
+    pub(super) fn active_timelines(&self) -> impl Iterator<Item = Timeline> {
+        let writers = (self.reports.values().flatten()).filter(|it| it.writes && it.is_ready);
+        writers.filter_map(|it| it.timeline.as_ref()?.parse().ok())
+    }
+
     /// Whether a member serves the empty tree of a new ensemble.
     pub(super) fn have_no_transaction(&self) -> bool {
         self.reports
