@@ -384,7 +384,8 @@ def test_a_restore_asks_after_a_wiped_ensemble_has_passed_the_old_zxid(backup, f
         assert f"--timeline {original}" in backup.run("restore", "--data-dir", f"{folder}/asks", code=1).said
         backup.run("restore", "--data-dir", f"{folder}/restored/data", "--timeline", original)
         with Server(f"{folder}/restored", settings=backup.settings) as server:
-            backup.reaches(write(server, "/restored"))
+            write(server, "/restored")
+            eventually(lambda: status(server)["backup"]["state"] == "restorable", "the restored server stores a snapshot")
         assert backup.restores("latest")
 
 
