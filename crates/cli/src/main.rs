@@ -3,10 +3,10 @@
 // The print macros panic when the output is closed or full.
 #![deny(clippy::print_stdout, clippy::print_stderr)]
 
-#[cfg(feature = "jemalloc")]
 mod admin;
 mod admin_args;
 mod advice;
+#[cfg(feature = "jemalloc")]
 mod allocator;
 mod argv;
 mod backup;
