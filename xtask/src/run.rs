@@ -6,7 +6,7 @@ use std::ffi::OsStr;
 use std::fs::{self, File};
 use std::path::PathBuf;
 use std::process::Command;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result};
 
@@ -60,7 +60,7 @@ pub(crate) struct Output {
     pub(crate) failures: Vec<String>,
     /// The lines that name a skipped check.
     pub(crate) skips: Vec<String>,
-    /// The CPU time of the part's processes, including its install.
+    /// The CPU time of the part's processes.
     pub(crate) cpu: Duration,
 }
 
@@ -118,7 +118,10 @@ pub(crate) fn execute(
 ) -> Result<(Tally, State)> {
     match &part.kind {
         Kind::Tidy => {
+            let start = Instant::now();
             let report = tidy::check()?;
+            // It has no process to measure, but it keeps one thread busy.
+            output.cpu += start.elapsed();
             let state = match report.problems.as_slice() {
                 [] => State::Passed,
                 problems => State::Failed(problems.join("\n       ")),

@@ -1,5 +1,6 @@
 //! `cargo xtask test`: runs the selected parts.
 
+mod budget;
 mod options;
 mod report;
 
@@ -10,6 +11,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result};
 
+use self::budget::BudgetScale;
 use self::options::Options;
 use self::report::{Outcome, describe, print_table};
 use crate::parts::{PARTS, Part};
@@ -53,7 +55,7 @@ pub(crate) fn test(arguments: &[&str]) -> Result<bool> {
     schedule::run(&options.parts, options.lanes, &progress);
     let mut outcomes = lock(&progress.outcomes);
     outcomes.sort_by_key(|outcome| PARTS.iter().position(|part| part.name == outcome.name));
-    print_table(&outcomes, start.elapsed());
+    print_table(&outcomes, start.elapsed(), BudgetScale::measure());
     Ok(!outcomes.iter().any(Outcome::failed))
 }
 
@@ -133,6 +135,7 @@ fn run_prepared(prepared: Prepared, options: &Options) -> Outcome {
         state,
         took,
     } = prepared;
+    let install_cpu = std::mem::take(&mut output.cpu);
     let start = Instant::now();
     let (mut tally, mut state) = match state {
         State::Passed => run::execute(part, options.suites, &mut output)
@@ -160,8 +163,16 @@ fn run_prepared(prepared: Prepared, options: &Options) -> Outcome {
         name: part.name,
         tally,
         state,
-        took: took + start.elapsed(),
+        took: start.elapsed(),
         cpu: output.cpu,
+        install_took: took,
+        install_cpu,
+        // A full run does more work than the budget covers.
+        budget_s: if options.suites.is_sampled {
+            part.budget_s
+        } else {
+            0
+        },
         failures: output.failures,
         skips: output.skips,
     };
