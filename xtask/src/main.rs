@@ -26,11 +26,15 @@ use std::process::ExitCode;
 use anyhow::{Result, bail};
 
 const HELP: &str = "\
-cargo xtask test [PART...] [--list] [--full|--sample] [--against java] [--lanes COUNT]
-    installs what the tests need and runs them: all parts, or the named ones.
+cargo xtask test [PART...] [--rest|--all] [--list] [--full|--sample] [--against java] [--lanes COUNT]
+    installs what the tests need and runs them: the named parts, or else the first tier, which is
+    the lints, the crates' tests, the simulators and the main suites with real clients
     quick             only the crates' tests; needs just Rust and a C compiler
-    --list            lists the parts
-    --full            runs every test, seed and layout; the default if parts are named
+    --rest            runs the second tier: every other part that CI runs
+    --all             runs both tiers
+    --list            lists the selected parts, or else all, and runs nothing
+    --full            runs every test, seed and layout of the selected parts, or else of both tiers;
+                      the default if only named parts are selected
     --sample          limits each part to a sample; the default otherwise
     --against java    runs the suites of interop/ on Apache ZooKeeper instead, to validate
                       the suites themselves

@@ -14,9 +14,19 @@ pub(crate) struct Part {
     pub(crate) budget_s: u32,
     /// Its `install` uses the workspace's build. Other installs run during the build.
     pub(crate) installs_after_build: bool,
-    /// It runs when no part is named.
-    pub(crate) is_default: bool,
+    pub(crate) tier: Tier,
     tools: &'static [&'static str],
+}
+
+/// Which command runs a part.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Tier {
+    /// `cargo xtask test`.
+    First,
+    /// `--rest`, or `--changed` if a change can affect it.
+    Second,
+    /// Only a command that names it.
+    ByName,
 }
 
 /// When a part runs. Nothing compiles after `Checks`.
@@ -95,8 +105,13 @@ impl Part {
         self
     }
 
+    const fn first_tier(mut self) -> Part {
+        self.tier = Tier::First;
+        self
+    }
+
     const fn only_by_name(mut self) -> Part {
-        self.is_default = false;
+        self.tier = Tier::ByName;
         self
     }
 }
@@ -144,7 +159,7 @@ const fn part(
         stage,
         budget_s,
         installs_after_build: false,
-        is_default: true,
+        tier: Tier::Second,
         tools,
     }
 }
@@ -166,18 +181,18 @@ const fn suite(
 #[rustfmt::skip]
 pub(crate) const PARTS: &[Part] = &[
     part(Build, "tidy", 0, &[], Kind::Tidy,
-        "repository rules: dependency directions, file sizes, links and hostnames"),
+        "repository rules: dependency directions, file sizes, links and hostnames").first_tier(),
     part(Build, "fmt", 0, &["rustfmt"], Kind::Command(&["sh", "-c", FMT]),
-        "rustfmt"),
+        "rustfmt").first_tier(),
     part(Build, "build", 0, WORKSPACE_TOOLS, Kind::Build,
-        "the server, the simulator and other programs that suites run"),
+        "the server, the simulator and other programs that suites run").first_tier(),
     part(Crates, "unit", 0, WORKSPACE_TOOLS, Kind::Tests { packages: &[], doctests: true },
-        "the crates' tests"),
+        "the crates' tests").first_tier(),
 
     part(Checks, "oracle", 0, JAVA, Kind::Install,
-        "Apache ZooKeeper, the reference implementation"),
+        "Apache ZooKeeper, the reference implementation").first_tier(),
     part(Checks, "oracle38", 0, JAVA, Kind::Install,
-        "Apache ZooKeeper 3.8, for ensembles"),
+        "Apache ZooKeeper 3.8, for ensembles").first_tier(),
     suite(Checks, "interface", 0, &[],
         "the released interface: commands, routes, JSON keys, metrics, settings, Python and Rust names").after_build(),
     suite(Checks, "macos", 0, &["ps", "lsof"],
@@ -185,18 +200,18 @@ pub(crate) const PARTS: &[Part] = &[
     part(Checks, "fuzz", 0, &["c++", "clippy"], Kind::Checks(&["cargo", "xtask", "fuzz"]),
         "fuzz targets on the saved corpus"),
     suite(Checks, "typecheck", 0, &[],
-        "mypy on the suites' Python source"),
+        "mypy on the suites' Python source").first_tier(),
     part(Checks, "ruff", 0, &["python3", "ruff"], Kind::Command(RUFF),
-        "Python lints"),
+        "Python lints").first_tier(),
     part(Checks, "deny", 0, &["cargo-deny"], Kind::Command(DENY),
-        "dependency licences, bans and sources"),
+        "dependency licences, bans and sources").first_tier(),
     part(Checks, "clippy", 0, WORKSPACE_TOOLS, Kind::Warnings(&["test", "--no-run"]),
-        "clippy, including the restrictions on pure crates"),
+        "clippy, including the restrictions on pure crates").first_tier(),
 
     suite(Background, "simulation", 0, &[],
-        "simulated ensembles with fault injection, with and without protocol safety checks").after_build(),
+        "simulated ensembles with fault injection, with and without protocol safety checks").after_build().first_tier(),
     suite(Background, "crashpoints", 0, &[],
-        "a simulated server crashed at every disk operation").after_build(),
+        "a simulated server crashed at every disk operation").after_build().first_tier(),
 
     // Measures how long writes stall.
     suite(Exclusive, "move", 0, &["java", "mvn", "go"],
@@ -209,18 +224,18 @@ pub(crate) const PARTS: &[Part] = &[
     suite(Exclusive, "curator", 0, JAVA,
         "Curator and its recipes"),
     suite(Exclusive, "java", 0, JAVA,
-        "the official Java client"),
+        "the official Java client").first_tier(),
     suite(Exclusive, "rust", 0, &[],
         "the crate zookeeper-client"),
     suite(Exclusive, "python", 0, &[],
-        "kazoo and its recipes"),
+        "kazoo and its recipes").first_tier(),
     suite(Exclusive, "c", 0, &["gcc", "apt-get"],
         "the C client and its shell"),
     suite(Exclusive, "go", 0, &["go"],
         "go-zookeeper/zk"),
 
     suite(Heavy, "ensemble", 0, JAVA,
-        "Zooid, Apache ZooKeeper 3.9 and 3.8, and mixed ensembles"),
+        "Zooid, Apache ZooKeeper 3.9 and 3.8, and mixed ensembles").first_tier(),
     suite(Heavy, "sample-310", 0, &["java", "mvn", "apt-get"],
         "tests of differential, disk, ensemble, secure-ensemble and migrate with Apache ZooKeeper 3.10").after_build(),
     suite(Heavy, "link-kafka", 0, JAVA,
@@ -242,7 +257,7 @@ pub(crate) const PARTS: &[Part] = &[
     suite(Heavy, "kafka-ensemble", 0, JAVA,
         "two Kafka brokers during migration, rollback and leader crashes"),
     suite(Heavy, "disk", 0, JAVA,
-        "data directories moved from Java to Zooid and back"),
+        "data directories moved from Java to Zooid and back").first_tier(),
     suite(Heavy, "console", 0, &["npm", "chromium", "nginx", "openssl-cli"],
         "the web console in Chromium during leader failure; type checks, lints and built assets"),
     suite(Heavy, "operators", 0, &["java", "mvn", "go", "tmux", "ip", "unshare"],
@@ -250,15 +265,15 @@ pub(crate) const PARTS: &[Part] = &[
     suite(Heavy, "recipes", 0, JAVA,
         "Curator, kazoo and Zooid's recipes contending for the same locks under faults").after_build(),
     suite(Heavy, "kubelet", 0, &["java", "mvn", "go", "gcc", "ip", "nft", "unshare", "apt-get", "micromamba"],
-        "only by name: the image and the chart on a real kubelet, and their publication").only_by_name(),
+        "the image and the chart on a real kubelet, and their publication").only_by_name(),
     suite(Heavy, "spark", 0, ISOLATED_JAVA,
-        "only by name: Spark's standalone master failover during migration and leader kills").only_by_name(),
+        "Spark's standalone master failover during migration and leader kills").only_by_name(),
     suite(Heavy, "hadoop", 0, ISOLATED_JAVA,
-        "only by name: HDFS NameNode failover during migration and leader kills").only_by_name(),
+        "HDFS NameNode failover during migration and leader kills").only_by_name(),
     suite(Heavy, "solr", 0, ISOLATED_JAVA,
-        "only by name: SolrCloud during migration and leader kills").only_by_name(),
+        "SolrCloud during migration and leader kills").only_by_name(),
     suite(Heavy, "clickhouse-replicas", 0, &["java", "mvn", "ip", "unshare", "apt-get"],
-        "only by name: ClickHouse ReplicatedMergeTree during migration and leader kills").only_by_name(),
+        "ClickHouse ReplicatedMergeTree during migration and leader kills").only_by_name(),
 
     suite(Parallel, "shell", 0, &["apt-get", "java", "mvn", "tmux"],
         "zooid cli"),
@@ -281,9 +296,9 @@ pub(crate) const PARTS: &[Part] = &[
     suite(Parallel, "capacity", 0, &["apt-get", "ip", "mkfs.btrfs", "mkfs.xfs", "unshare"],
         "small disks and memory limits, up to the capacity alarm and back"),
     suite(Parallel, "crash", 0, &["gcc"],
-        "killed servers, full disks and malformed input"),
+        "killed servers, full disks and malformed input").first_tier(),
     suite(Parallel, "differential", 0, JAVA,
-        "identical random requests to Apache ZooKeeper and Zooid").after_build(),
+        "identical random requests to Apache ZooKeeper and Zooid").after_build().first_tier(),
     suite(Parallel, "security", 0, &["java", "mvn", "go", "gcc", "apt-get"],
         "clients in five languages with TLS and each authentication scheme; invalid and rotated certificates"),
     suite(Parallel, "scripts", 0, JAVA,
@@ -307,7 +322,7 @@ pub(crate) const PARTS: &[Part] = &[
     suite(Parallel, "client", 0, JAVA,
         "the Rust client against Zooid and Apache ZooKeeper").after_build(),
     suite(Parallel, "readme", 0, &["zsh", "ip", "unshare"],
-        "the commands of README.md and docs/, pasted into bash and zsh"),
+        "the commands of README.md and docs/, pasted into bash and zsh").first_tier(),
     suite(Parallel, "app-tests", 0, &["java", "mvn", "go", "npm"],
         "the Java, Go and Node.js examples of the guide to application tests"),
     suite(Parallel, "dns", 0, &["apt-get", "micromamba", "ip", "unshare", "dig", "dnsmasq"],
@@ -325,7 +340,7 @@ pub(crate) const PARTS: &[Part] = &[
     suite(Parallel, "chart", 0, &["go", "micromamba"],
         "the Helm chart: rendering, value validation and a real Kubernetes API server"),
     suite(Parallel, "words", 0, JAVA,
-        "four-letter words"),
+        "four-letter words").first_tier(),
     suite(Parallel, "zk310", 0, &["java", "mvn", "openssl-cli"],
         "the settings, TLS stores, member lines, commands and metrics of ZooKeeper 3.10"),
     suite(Parallel, "book", 0, &["micromamba"],
@@ -351,7 +366,8 @@ pub(crate) const QUICK: Part = part(
         doctests: false,
     },
     "the tests of all crates but zooid-kafka",
-);
+)
+.only_by_name();
 
 /// Benchmarks in `interop/`, which are run manually.
 const MEASUREMENTS: &[&str] = &["failover"];

@@ -14,7 +14,7 @@ use anyhow::{Context, Result};
 use self::budget::BudgetScale;
 use self::options::Options;
 use self::report::{Outcome, describe, print_table};
-use crate::parts::{PARTS, Part};
+use crate::parts::{PARTS, Part, Tier};
 use crate::run::{self, Output, State};
 use crate::schedule::{self, Steps};
 use crate::summary::Tally;
@@ -32,16 +32,7 @@ struct Prepared {
 pub(crate) fn test(arguments: &[&str]) -> Result<bool> {
     let options = Options::parse(arguments)?;
     if options.list {
-        let width = options.parts.iter().map(|part| part.name.len()).max();
-        let width = width.unwrap_or_default();
-        for part in &options.parts {
-            println!(
-                "{:<width$} {} (at most {} min)",
-                part.name,
-                part.about,
-                part.timeout_s() / 60
-            );
-        }
+        print_list(&options.parts);
         return Ok(true);
     }
     let logs = run::logs();
@@ -57,6 +48,22 @@ pub(crate) fn test(arguments: &[&str]) -> Result<bool> {
     outcomes.sort_by_key(|outcome| PARTS.iter().position(|part| part.name == outcome.name));
     print_table(&outcomes, start.elapsed(), BudgetScale::measure());
     Ok(!outcomes.iter().any(Outcome::failed))
+}
+
+fn print_list(parts: &[&Part]) {
+    println!("{:<22}{:<9}tests", "part", "tier");
+    for part in parts {
+        let tier = match part.tier {
+            Tier::First => "first",
+            Tier::Second => "second",
+            Tier::ByName => "by name",
+        };
+        let minutes = part.timeout_s() / 60;
+        println!(
+            "{:<22}{tier:<9}{} (at most {minutes} min)",
+            part.name, part.about
+        );
+    }
 }
 
 /// The parts that are installed, and those that have finished.

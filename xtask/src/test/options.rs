@@ -2,7 +2,7 @@
 
 use anyhow::{Context, Result, bail};
 
-use crate::parts::{PARTS, Part, QUICK};
+use crate::parts::{PARTS, Part, QUICK, Tier};
 use crate::run::SuiteOptions;
 
 /// Options from the command line and the environment.
@@ -19,6 +19,13 @@ pub(super) struct Options {
 /// Suites spend most of their time waiting.
 const LANES: usize = 3;
 
+/// The parts that the command line asks for.
+#[derive(Default)]
+struct Selection<'a> {
+    tiers: Vec<Tier>,
+    names: Vec<&'a str>,
+}
+
 impl Options {
     pub(super) fn parse(arguments: &[&str]) -> Result<Options> {
         let mut options = Options {
@@ -32,12 +39,14 @@ impl Options {
             ci: std::env::var("CI").is_ok_and(|value| value == "true"),
             lanes: LANES,
         };
-        let mut names = Vec::new();
+        let mut selection = Selection::default();
         let mut is_sampled = None;
-        let mut words = arguments.iter();
-        while let Some(&word) = words.next() {
+        let mut words = arguments.iter().copied();
+        while let Some(word) = words.next() {
             match word {
                 "--list" => options.list = true,
+                "--all" => selection.tiers.extend([Tier::First, Tier::Second]),
+                "--rest" => selection.tiers.push(Tier::Second),
                 "--full" => is_sampled = Some(false),
                 "--sample" => is_sampled = Some(true),
                 "--lanes" => {
@@ -45,39 +54,61 @@ impl Options {
                     options.lanes = count.context("--lanes needs a number")?;
                 }
                 "--against" => match words.next() {
-                    Some(&"java") => options.suites.server = "java",
-                    Some(&"zooid") => options.suites.server = "zooid",
+                    Some("java") => options.suites.server = "java",
+                    Some("zooid") => options.suites.server = "zooid",
                     _ => bail!("--against needs a kind of server: java or zooid"),
                 },
-                name if name == QUICK.name => names.push(name),
-                name if PARTS.iter().any(|part| part.name == name) => names.push(name),
+                name if all_parts().any(|part| part.name == name) => selection.names.push(name),
                 option if option.starts_with('-') => {
                     bail!("unknown option {option}; `cargo xtask help` lists the options");
                 }
                 _ => {
-                    let known: Vec<&str> = PARTS.iter().map(|part| part.name).collect();
-                    bail!("unknown part {word}; there are: quick {}", known.join(" "));
+                    let known: Vec<&str> = all_parts().map(|part| part.name).collect();
+                    bail!("unknown part {word}; there are: {}", known.join(" "));
                 }
             }
         }
+        let has_only_names = selection.tiers.is_empty() && !selection.names.is_empty();
         // The samples name layouts that a run against Java does not have.
         options.suites.is_sampled =
-            is_sampled.unwrap_or(names.is_empty() && options.suites.server == "zooid");
-        let named = |part: &Part| {
-            names.contains(&part.name) || names.is_empty() && (part.is_default || options.list)
-        };
-        options.suites.builds_tests = names.is_empty() || names.contains(&"unit");
-        // A suite must not test a stale binary.
-        let server = std::env::var_os("ZOOID").is_none()
-            && PARTS.iter().any(|part| named(part) && part.needs_server());
-        let lists_all = options.list && names.is_empty();
-        options.parts = PARTS
-            .iter()
-            .filter(|part| named(part) || server && part.name == "build")
-            .chain((names.contains(&QUICK.name) || lists_all).then_some(&QUICK))
-            .collect();
+            is_sampled.unwrap_or(!has_only_names && options.suites.server == "zooid");
+        if selection.tiers.is_empty() && selection.names.is_empty() {
+            selection.tiers = options.default_tiers();
+        }
+        options.parts = selection.parts();
+        options.suites.builds_tests = options.parts.iter().any(|part| part.name == "unit");
         Ok(options)
     }
+
+    /// The tiers of a command that selects nothing.
+    fn default_tiers(&self) -> Vec<Tier> {
+        if self.list {
+            vec![Tier::First, Tier::Second, Tier::ByName]
+        } else if self.suites.is_sampled {
+            vec![Tier::First]
+        } else {
+            vec![Tier::First, Tier::Second]
+        }
+    }
+}
+
+impl Selection<'_> {
+    fn contains(&self, part: &Part) -> bool {
+        self.tiers.contains(&part.tier) || self.names.contains(&part.name)
+    }
+
+    /// The selected parts, with `build` if a suite would otherwise test a stale binary.
+    fn parts(&self) -> Vec<&'static Part> {
+        let needs_build = std::env::var_os("ZOOID").is_none()
+            && all_parts().any(|part| self.contains(part) && part.needs_server());
+        all_parts()
+            .filter(|part| self.contains(part) || needs_build && part.name == "build")
+            .collect()
+    }
+}
+
+fn all_parts() -> impl Iterator<Item = &'static Part> {
+    PARTS.iter().chain([&QUICK])
 }
 
 #[cfg(test)]
@@ -99,10 +130,10 @@ mod tests {
     }
 
     #[test]
-    fn the_default_run_omits_only_the_systems_and_quick() {
+    fn the_two_tiers_omit_only_the_systems_and_quick() {
         let mut omitted = names(&["--list"]);
         assert_eq!(omitted.len(), PARTS.len() + 1);
-        omitted.retain(|name| !names(&[]).contains(name));
+        omitted.retain(|name| !names(&[]).contains(name) && !names(&["--rest"]).contains(name));
         assert_eq!(
             omitted,
             [
@@ -118,6 +149,20 @@ mod tests {
     }
 
     #[test]
+    fn no_test_runs_in_both_tiers() {
+        let first = names(&[]);
+        let rest = names(&["--rest"]);
+        assert!(first.contains(&"unit") && rest.contains(&"kafka"));
+        for name in names(&["--all"]) {
+            assert!(
+                name == "build" || first.contains(&name) != rest.contains(&name),
+                "{name}"
+            );
+        }
+        assert_eq!(names(&["--full"]), names(&["--all"]));
+    }
+
+    #[test]
     fn quick_runs_only_by_name_and_builds_no_server() {
         assert_eq!(names(&["quick"]), ["quick"]);
         assert!(!names(&[]).contains(&"quick"));
@@ -125,9 +170,10 @@ mod tests {
     }
 
     #[test]
-    fn only_a_run_of_all_parts_is_sampled_by_default() {
+    fn only_a_run_of_a_tier_is_sampled_by_default() {
         let is_sampled = |arguments: &[&str]| Options::parse(arguments).unwrap().suites.is_sampled;
         assert!(is_sampled(&[]) && is_sampled(&["simulation", "--sample"]));
+        assert!(is_sampled(&["--rest"]) && is_sampled(&["--all"]));
         for arguments in [&["simulation"][..], &["--full"], &["--against", "java"]] {
             assert!(!is_sampled(arguments), "{arguments:?}");
         }
