@@ -12,7 +12,7 @@ use std::time::Instant;
 
 use anyhow::{Context, Result, bail};
 
-use crate::parts::BUILD;
+use crate::parts::{BUILD, TEST_FEATURES};
 use crate::test::duration;
 use crate::{checked, lanes, repo, target, tools};
 
@@ -211,7 +211,7 @@ fn build(is_sampled: bool) -> Result<()> {
     };
     let mut cargo = Command::new("cargo");
     cargo
-        .arg("build")
+        .args(["build", TEST_FEATURES])
         .args(BUILD)
         .env("RUSTC_WORKSPACE_WRAPPER", repo().join(wrapper))
         .current_dir(repo());

@@ -15,6 +15,8 @@ pub(crate) struct Part {
     /// Its `install` uses the workspace's build. Other installs run during the build.
     pub(crate) installs_after_build: bool,
     pub(crate) tier: Tier,
+    /// The Cargo targets that `build` compiles for it.
+    pub(crate) programs: &'static [&'static str],
     tools: &'static [&'static str],
 }
 
@@ -74,8 +76,7 @@ pub(crate) enum Kind {
 }
 
 impl Part {
-    /// True if it tests the built server.
-    pub(crate) fn needs_server(&self) -> bool {
+    pub(crate) fn is_suite(&self) -> bool {
         matches!(self.kind, Kind::Suite)
     }
 
@@ -102,6 +103,11 @@ impl Part {
 
     const fn after_build(mut self) -> Part {
         self.installs_after_build = true;
+        self
+    }
+
+    const fn uses(mut self, programs: &'static [&'static str]) -> Part {
+        self.programs = programs;
         self
     }
 
@@ -140,6 +146,14 @@ pub(crate) const BUILD: [&str; 4] = [
     "--features=zooid-sim/mutations",
 ];
 
+/// Gives a build of programs the features of the tests.
+pub(crate) const TEST_FEATURES: &str = "--example=test_features";
+
+pub(crate) const ZOOID: &str = "--bin=zooid";
+const KAFKA: &str = "--bin=zooid-kafka";
+const DIFFERENTIAL: &str = "--bin=zooid-differential";
+const SIMULATOR: &str = "--example=simulator";
+
 const WORKSPACE_TOOLS: &[&str] = &["clippy", "c++", "openssl"];
 const JAVA: &[&str] = &["java", "mvn"];
 const ISOLATED_JAVA: &[&str] = &["java", "mvn", "ip", "unshare"];
@@ -160,6 +174,7 @@ const fn part(
         budget_s,
         installs_after_build: false,
         tier: Tier::Second,
+        programs: &[],
         tools,
     }
 }
@@ -171,7 +186,7 @@ const fn suite(
     tools: &'static [&'static str],
     about: &'static str,
 ) -> Part {
-    part(stage, name, budget_s, tools, Kind::Suite, about)
+    part(stage, name, budget_s, tools, Kind::Suite, about).uses(&[ZOOID])
 }
 
 /// All parts, each with its stage, name, CPU budget in seconds and tools.
@@ -185,33 +200,33 @@ pub(crate) const PARTS: &[Part] = &[
     part(Build, "fmt", 0, &["rustfmt"], Kind::Command(&["sh", "-c", FMT]),
         "rustfmt").first_tier(),
     part(Build, "build", 0, WORKSPACE_TOOLS, Kind::Build,
-        "the server, the simulator and other programs that suites run").first_tier(),
+        "the programs that the selected parts use; alone, the server").first_tier(),
     part(Crates, "unit", 0, WORKSPACE_TOOLS, Kind::Tests { packages: &[], doctests: true },
-        "the crates' tests").first_tier(),
+        "the crates' tests").first_tier().uses(&["--tests"]),
 
     part(Checks, "oracle", 0, JAVA, Kind::Install,
         "Apache ZooKeeper, the reference implementation").first_tier(),
     part(Checks, "oracle38", 0, JAVA, Kind::Install,
         "Apache ZooKeeper 3.8, for ensembles").first_tier(),
     suite(Checks, "interface", 0, &[],
-        "the released interface: commands, routes, JSON keys, metrics, settings, Python and Rust names").after_build(),
+        "the released interface: commands, routes, JSON keys, metrics, settings, Python and Rust names").after_build().uses(&[ZOOID, KAFKA]),
     suite(Checks, "macos", 0, &["ps", "lsof"],
-        "type check for macOS, and the code that replaces /proc there"),
+        "type check for macOS, and the code that replaces /proc there").uses(&[]),
     part(Checks, "fuzz", 0, &["c++", "clippy"], Kind::Checks(&["cargo", "xtask", "fuzz"]),
         "fuzz targets on the saved corpus"),
     suite(Checks, "typecheck", 0, &[],
-        "mypy on the suites' Python source").first_tier(),
+        "mypy on the suites' Python source").first_tier().uses(&[]),
     part(Checks, "ruff", 0, &["python3", "ruff"], Kind::Command(RUFF),
         "Python lints").first_tier(),
     part(Checks, "deny", 0, &["cargo-deny"], Kind::Command(DENY),
         "dependency licences, bans and sources").first_tier(),
     part(Checks, "clippy", 0, WORKSPACE_TOOLS, Kind::Warnings(&["test", "--no-run"]),
-        "clippy, including the restrictions on pure crates").first_tier(),
+        "clippy, including the restrictions on pure crates").first_tier().uses(&["--tests", "--examples"]),
 
     suite(Background, "simulation", 0, &[],
-        "simulated ensembles with fault injection, with and without protocol safety checks").after_build().first_tier(),
+        "simulated ensembles with fault injection, with and without protocol safety checks").after_build().first_tier().uses(&[SIMULATOR]),
     suite(Background, "crashpoints", 0, &[],
-        "a simulated server crashed at every disk operation").after_build().first_tier(),
+        "a simulated server crashed at every disk operation").after_build().first_tier().uses(&[SIMULATOR]),
 
     // Measures how long writes stall.
     suite(Exclusive, "move", 0, &["java", "mvn", "go"],
@@ -237,9 +252,9 @@ pub(crate) const PARTS: &[Part] = &[
     suite(Heavy, "ensemble", 0, JAVA,
         "Zooid, Apache ZooKeeper 3.9 and 3.8, and mixed ensembles").first_tier(),
     suite(Heavy, "sample-310", 0, &["java", "mvn", "apt-get"],
-        "tests of differential, disk, ensemble, secure-ensemble and migrate with Apache ZooKeeper 3.10").after_build(),
+        "tests of differential, disk, ensemble, secure-ensemble and migrate with Apache ZooKeeper 3.10").after_build().uses(&[ZOOID, DIFFERENTIAL]),
     suite(Heavy, "link-kafka", 0, JAVA,
-        "an ensemble mirrored through Kafka, while members, brokers and links are killed"),
+        "an ensemble mirrored through Kafka, while members, brokers and links are killed").uses(&[ZOOID, KAFKA]),
     suite(Heavy, "observers", 0, JAVA,
         "observer masters and two-voter oracle quorums in mixed ensembles"),
     suite(Heavy, "kafka", 0, &["java", "mvn", "openssl-cli"],
@@ -253,7 +268,7 @@ pub(crate) const PARTS: &[Part] = &[
     suite(Heavy, "sessions", 0, JAVA,
         "local sessions and read-only mode in mixed ensembles"),
     suite(Heavy, "differential-ensemble", 0, JAVA,
-        "identical random requests to every member of mixed and Apache ZooKeeper ensembles").after_build(),
+        "identical random requests to every member of mixed and Apache ZooKeeper ensembles").after_build().uses(&[ZOOID, DIFFERENTIAL]),
     suite(Heavy, "kafka-ensemble", 0, JAVA,
         "two Kafka brokers during migration, rollback and leader crashes"),
     suite(Heavy, "disk", 0, JAVA,
@@ -263,7 +278,7 @@ pub(crate) const PARTS: &[Part] = &[
     suite(Heavy, "operators", 0, &["java", "mvn", "go", "tmux", "ip", "unshare"],
         "HTTP commands, metrics, audit log and tools of Zooid and Java, in every role"),
     suite(Heavy, "recipes", 0, JAVA,
-        "Curator, kazoo and Zooid's recipes contending for the same locks under faults").after_build(),
+        "Curator, kazoo and Zooid's recipes contending for the same locks under faults").after_build().uses(&[ZOOID, "--example=party"]),
     suite(Heavy, "kubelet", 0, &["java", "mvn", "go", "gcc", "ip", "nft", "unshare", "apt-get", "micromamba"],
         "the image and the chart on a real kubelet, and their publication").only_by_name(),
     suite(Heavy, "spark", 0, ISOLATED_JAVA,
@@ -286,7 +301,7 @@ pub(crate) const PARTS: &[Part] = &[
     suite(Parallel, "wheel", 0, &[],
         "the Python package: types, tests, and its wheel in an empty project").after_build(),
     suite(Parallel, "packages", 0, &["apt-get", "unshare", "ip", "java", "mvn"],
-        "an image started by podman, the Debian package under systemd, wheels, manual pages, completions, compose files with Kafka"),
+        "an image started by podman, the Debian package under systemd, wheels, manual pages, completions, compose files with Kafka").uses(&[ZOOID, KAFKA]),
     suite(Parallel, "link", 0, JAVA,
         "one-way, two-way and ring links to Zooid and Java under crashes; switchover under load"),
     suite(Parallel, "backup", 0, &["java", "mvn", "minio"],
@@ -298,7 +313,7 @@ pub(crate) const PARTS: &[Part] = &[
     suite(Parallel, "crash", 0, &["gcc"],
         "killed servers, full disks and malformed input").first_tier(),
     suite(Parallel, "differential", 0, JAVA,
-        "identical random requests to Apache ZooKeeper and Zooid").after_build().first_tier(),
+        "identical random requests to Apache ZooKeeper and Zooid").after_build().first_tier().uses(&[ZOOID, DIFFERENTIAL]),
     suite(Parallel, "security", 0, &["java", "mvn", "go", "gcc", "apt-get"],
         "clients in five languages with TLS and each authentication scheme; invalid and rotated certificates"),
     suite(Parallel, "scripts", 0, JAVA,
@@ -318,9 +333,9 @@ pub(crate) const PARTS: &[Part] = &[
     suite(Parallel, "rights", 0, JAVA,
         "every operation, ACL permission and scheme, compared with Apache ZooKeeper"),
     suite(Parallel, "chains", 0, JAVA,
-        "generated certificate chains and CRLs: the same refusals and acceptances as Java").after_build(),
+        "generated certificate chains and CRLs: the same refusals and acceptances as Java").after_build().uses(&[ZOOID, "--example=verify_chains"]),
     suite(Parallel, "client", 0, JAVA,
-        "the Rust client against Zooid and Apache ZooKeeper").after_build(),
+        "the Rust client against Zooid and Apache ZooKeeper").after_build().uses(&[ZOOID, "--example=client_checks"]),
     suite(Parallel, "readme", 0, &["zsh", "ip", "unshare"],
         "the commands of README.md and docs/, pasted into bash and zsh").first_tier(),
     suite(Parallel, "app-tests", 0, &["java", "mvn", "go", "npm"],
@@ -336,7 +351,7 @@ pub(crate) const PARTS: &[Part] = &[
     suite(Parallel, "clickhouse", 0, JAVA,
         "ClickHouse Keeper's extensions in mixed ensembles; `interop/run clickhouse -m slow` runs ClickHouse itself"),
     suite(Parallel, "kerberos", 0, &["apt-get", "java", "mvn"],
-        "authentication with a real KDC, MIT's client, and Java clients and servers").after_build(),
+        "authentication with a real KDC, MIT's client, and Java clients and servers").after_build().uses(&[ZOOID, "--example=exchanges"]),
     suite(Parallel, "chart", 0, &["go", "micromamba"],
         "the Helm chart: rendering, value validation and a real Kubernetes API server"),
     suite(Parallel, "words", 0, JAVA,
@@ -346,9 +361,9 @@ pub(crate) const PARTS: &[Part] = &[
     suite(Parallel, "book", 0, &["micromamba"],
         "the documentation site: build, command reference, search index and links"),
     suite(Parallel, "bench", 0, &[],
-        "the accuracy of the load generator's counts").after_build(),
+        "the accuracy of the load generator's counts").after_build().uses(&[ZOOID, "--example=load_checks", "--example=limit"]),
     suite(Parallel, "workflows", 0, &["micromamba"],
-        "the GitHub Actions workflows: actionlint and permissions"),
+        "the GitHub Actions workflows: actionlint and permissions").uses(&[]),
 ];
 
 /// The crate tests that need only Rust and a C compiler. It runs only by name, because `unit` includes them.

@@ -2,6 +2,7 @@
 
 mod binaries;
 
+use std::collections::BTreeSet;
 use std::ffi::OsStr;
 use std::fs::{self, File};
 use std::path::PathBuf;
@@ -11,7 +12,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result};
 
 use crate::job::{self, Ended};
-use crate::parts::{BUILD, Kind, Part, Stage};
+use crate::parts::{BUILD, Kind, Part, Stage, TEST_FEATURES, ZOOID};
 use crate::summary::{self, Tally};
 use crate::test::duration;
 use crate::{repo, target, tested, tidy, tools};
@@ -26,13 +27,6 @@ const MAX_LISTED_FAILURES: usize = 40;
 const MARK: &str = "XTASK_SUITE";
 /// A script that runs its arguments, and then prints their CPU time.
 const TIMED: &str = r#""$@"; status=$?; times; exit $status"#;
-/// The programs that suites run.
-const PROGRAMS: [&str; 4] = [
-    "--examples",
-    "--bin=zooid",
-    "--bin=zooid-kafka",
-    "--bin=zooid-differential",
-];
 
 /// The outcome of a part, with the reason if it failed or was skipped.
 pub(crate) enum State {
@@ -42,14 +36,13 @@ pub(crate) enum State {
 }
 
 /// How the parts run.
-#[derive(Clone, Copy)]
 pub(crate) struct SuiteOptions {
     /// The kind of server that they run on.
     pub(crate) server: &'static str,
     /// Limits each part to its sample.
     pub(crate) is_sampled: bool,
-    /// The build includes the crates' tests, which keep all CPUs busy while the last crates compile.
-    pub(crate) builds_tests: bool,
+    /// The Cargo targets of all selected parts. One Cargo run builds them, which keeps all CPUs busy.
+    pub(crate) programs: BTreeSet<&'static str>,
 }
 
 /// Buffers the output of a part until it finishes, so that parallel parts do not interleave.
@@ -92,7 +85,7 @@ fn log_path(name: &str) -> PathBuf {
 ///
 /// # Errors
 /// When the install cannot be started.
-pub(crate) fn prepare(part: &Part, options: SuiteOptions, output: &mut Output) -> Result<State> {
+pub(crate) fn prepare(part: &Part, options: &SuiteOptions, output: &mut Output) -> Result<State> {
     // Name every missing tool, because a part may need both a package and root.
     let missing: Vec<String> = part
         .tools()
@@ -113,7 +106,7 @@ pub(crate) fn prepare(part: &Part, options: SuiteOptions, output: &mut Output) -
 /// When it failed before it could be counted.
 pub(crate) fn execute(
     part: &Part,
-    options: SuiteOptions,
+    options: &SuiteOptions,
     output: &mut Output,
 ) -> Result<(Tally, State)> {
     match &part.kind {
@@ -137,9 +130,9 @@ pub(crate) fn execute(
             finish(part, part.name, command, summary::of_suite, output)
         }
         Kind::Build => {
-            let mut command = cargo(options, &["build"]);
-            command.args(PROGRAMS);
-            command.args(options.builds_tests.then_some("--tests"));
+            let mut command = cargo(options, &["build", TEST_FEATURES]);
+            command.args(&options.programs);
+            command.args(options.programs.is_empty().then_some(ZOOID));
             finish(part, part.name, command, uncounted, output)
         }
         Kind::Tests { packages, doctests } => {
@@ -154,7 +147,7 @@ pub(crate) fn execute(
     }
 }
 
-fn install(part: &Part, options: SuiteOptions, output: &mut Output) -> Result<State> {
+fn install(part: &Part, options: &SuiteOptions, output: &mut Output) -> Result<State> {
     let mut command = interop(part, options, &["./run", "--install"]);
     if std::env::var_os("JAVA_TOOL_OPTIONS").is_none() {
         // Maven and javac run for seconds, so optimising compilation would cost more than it saves.
@@ -167,7 +160,7 @@ fn install(part: &Part, options: SuiteOptions, output: &mut Output) -> Result<St
     })
 }
 
-fn suite(part: &Part, options: SuiteOptions, output: &mut Output) -> Result<(Tally, State)> {
+fn suite(part: &Part, options: &SuiteOptions, output: &mut Output) -> Result<(Tally, State)> {
     let mark = format!("{}.{}", part.name, std::process::id());
     let words: &[&str] = match part.stage {
         // Unlike a nice process, an idle one yields its CPU as soon as a server wakes up.
@@ -193,7 +186,7 @@ fn uncounted(_log: &str) -> Option<Tally> {
 }
 
 /// Builds a command with the environment that all parts share.
-fn command(options: SuiteOptions, words: &[impl AsRef<OsStr>]) -> Command {
+fn command(options: &SuiteOptions, words: &[impl AsRef<OsStr>]) -> Command {
     let mut command = Command::new("sh");
     command
         .args(["-c", TIMED, "sh"])
@@ -210,12 +203,12 @@ fn command(options: SuiteOptions, words: &[impl AsRef<OsStr>]) -> Command {
 }
 
 /// Builds the cargo command for the build that all tests share.
-fn cargo(options: SuiteOptions, words: &[&str]) -> Command {
+fn cargo(options: &SuiteOptions, words: &[&str]) -> Command {
     command(options, &[&["cargo"], words, &BUILD].concat())
 }
 
 /// Builds the command that installs or runs a suite. `words` precede the suite's name.
-fn interop(part: &Part, options: SuiteOptions, words: &[&str]) -> Command {
+fn interop(part: &Part, options: &SuiteOptions, words: &[&str]) -> Command {
     let mut command = command(options, words);
     command
         .arg(part.name)

@@ -120,7 +120,7 @@ mod tests {
         ];
         let installs = PARTS.iter().map(|part| format!("install {}", part.name));
         let suites = PARTS.iter().filter(|part| {
-            part.needs_server() && part.stage != Stage::Background && !runs.contains(&part.name)
+            part.is_suite() && part.stage != Stage::Background && !runs.contains(&part.name)
         });
         for step in installs.chain(runs.map(str::to_owned)) {
             for Part { name, .. } in suites.clone() {

@@ -88,8 +88,8 @@ impl Steps for Progress<'_> {
         let build_failed = lock(&self.outcomes)
             .iter()
             .any(|o| o.name == "build" && o.failed());
-        let prepared = if build_failed && part.needs_server() {
-            Prepared::failed(part, "there is no server to test")
+        let prepared = if build_failed && !part.programs.is_empty() {
+            Prepared::failed(part, "the build failed")
         } else if lock(&self.prepared).contains_key(part.name) {
             return;
         } else {
@@ -113,7 +113,7 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 fn prepare(part: &'static Part, options: &Options) -> Prepared {
     let start = Instant::now();
     let mut output = Output::default();
-    let state = run::prepare(part, options.suites, &mut output)
+    let state = run::prepare(part, &options.suites, &mut output)
         .unwrap_or_else(|error| State::Failed(format!("{error:#}")));
     Prepared {
         part,
@@ -145,7 +145,7 @@ fn run_prepared(prepared: Prepared, options: &Options) -> Outcome {
     let install_cpu = std::mem::take(&mut output.cpu);
     let start = Instant::now();
     let (mut tally, mut state) = match state {
-        State::Passed => run::execute(part, options.suites, &mut output)
+        State::Passed => run::execute(part, &options.suites, &mut output)
             .unwrap_or_else(|error| (Tally::default(), State::Failed(format!("{error:#}")))),
         state => (Tally::default(), state),
     };

@@ -108,13 +108,13 @@ def test_the_example_of_the_readme_passes(folder):
         ("workflows", {"SERVER": "jav"}, "SERVER=jav: expected zooid or java"),
         ("workflows", {"REFERENCE": "3.10"}, "REFERENCE=3.10: expected a release"),
         ("workflows -k nothing_has_this_name", {}, "no test matches"),
-        ("workflows", {"ZOOID": "/missing", "SERVER": "zooid"}, "there is no zooid binary at /missing"),
-        ("workflows", {"ZOOID": "relative", "SERVER": "zooid"}, "there is no zooid binary at /"),
+        ("words", {"ZOOID": "/missing", "SERVER": "zooid"}, "there is no zooid binary at /missing"),
+        ("words", {"ZOOID": "relative", "SERVER": "zooid"}, "there is no zooid binary at /"),
     ],
 )
 def test_a_mistake_is_named(words, environment, expected):
     command = [INTEROP / "run", *words.split()]
-    environment = os.environ | {"INTEROP_INSTALLED": "workflows"} | environment
+    environment = os.environ | {"INTEROP_INSTALLED": words.split()[0]} | environment
     done = subprocess.run(command, env=environment, capture_output=True, text=True, timeout=300)
     assert done.returncode != 0 and expected in done.stdout + done.stderr
 

@@ -29,7 +29,7 @@ struct TestBinary {
 /// Runs the tests that the Cargo arguments select. Each binary has a log in the part's directory.
 pub(super) fn run(
     part: &Part,
-    options: SuiteOptions,
+    options: &SuiteOptions,
     packages: &[&str],
     doctests: bool,
     output: &mut Output,

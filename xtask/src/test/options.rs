@@ -1,5 +1,7 @@
 //! Parses the arguments of `cargo xtask test`, and selects the parts.
 
+use std::collections::BTreeSet;
+
 use anyhow::{Context, Result, bail};
 
 use crate::parts::{PARTS, Part, QUICK, Tier};
@@ -34,7 +36,7 @@ impl Options {
             suites: SuiteOptions {
                 server: "zooid",
                 is_sampled: false,
-                builds_tests: false,
+                programs: BTreeSet::new(),
             },
             ci: std::env::var("CI").is_ok_and(|value| value == "true"),
             lanes: LANES,
@@ -76,7 +78,8 @@ impl Options {
             selection.tiers = options.default_tiers();
         }
         options.parts = selection.parts();
-        options.suites.builds_tests = options.parts.iter().any(|part| part.name == "unit");
+        let programs = options.parts.iter().flat_map(|part| part.programs);
+        options.suites.programs = programs.copied().collect();
         Ok(options)
     }
 
@@ -100,7 +103,7 @@ impl Selection<'_> {
     /// The selected parts, with `build` if a suite would otherwise test a stale binary.
     fn parts(&self) -> Vec<&'static Part> {
         let needs_build = std::env::var_os("ZOOID").is_none()
-            && all_parts().any(|part| self.contains(part) && part.needs_server());
+            && all_parts().any(|part| self.contains(part) && !part.programs.is_empty());
         all_parts()
             .filter(|part| self.contains(part) || needs_build && part.name == "build")
             .collect()
@@ -160,6 +163,14 @@ mod tests {
             );
         }
         assert_eq!(names(&["--full"]), names(&["--all"]));
+    }
+
+    #[test]
+    fn a_suite_builds_only_its_programs() {
+        let programs = |name| Vec::from_iter(Options::parse(&[name]).unwrap().suites.programs);
+        assert_eq!(programs("words"), ["--bin=zooid"]);
+        assert_eq!(programs("simulation"), ["--example=simulator"]);
+        assert_eq!(names(&["typecheck"]), ["typecheck"]);
     }
 
     #[test]

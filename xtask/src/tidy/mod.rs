@@ -95,7 +95,7 @@ fn suites() -> Result<Vec<String>> {
             ));
         }
     }
-    for part in PARTS.iter().filter(|part| part.needs_server()) {
+    for part in PARTS.iter().filter(|part| part.is_suite()) {
         if !there.iter().any(|name| name == part.name) {
             problems.push(format!(
                 "xtask/src/parts.rs: there is no suite {} in interop/",
