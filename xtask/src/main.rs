@@ -4,6 +4,7 @@
 //! timeouts, `summary` parses logs, `tools` finds or installs programs, and `tidy` checks repository rules.
 
 mod bench;
+mod changed;
 mod demo;
 mod dist;
 mod fuzz;
@@ -26,10 +27,12 @@ use std::process::ExitCode;
 use anyhow::{Result, bail};
 
 const HELP: &str = "\
-cargo xtask test [PART...] [--rest|--all] [--list] [--full|--sample] [--against java] [--lanes COUNT]
+cargo xtask test [PART...] [--changed [REV]|--rest|--all] [--list] [--full|--sample] [--against java] [--lanes COUNT]
     installs what the tests need and runs them: the named parts, or else the first tier, which is
     the lints, the crates' tests, the simulators and the main suites with real clients
     quick             only the crates' tests; needs just Rust and a C compiler
+    --changed [REV]   runs the first tier, and the parts that the changes since REV can affect, committed
+                      or not; REV defaults to origin/main
     --rest            runs the second tier: every other part that CI runs
     --all             runs both tiers
     --list            lists the selected parts, or else all, and runs nothing

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use anyhow::{Context, Result, bail};
 
+use crate::changed;
 use crate::parts::{PARTS, Part, QUICK, Tier};
 use crate::run::SuiteOptions;
 
@@ -20,6 +21,9 @@ pub(super) struct Options {
 
 /// Suites spend most of their time waiting.
 const LANES: usize = 3;
+
+/// What `--changed` compares with.
+const DEFAULT_BASE: &str = "origin/main";
 
 /// The parts that the command line asks for.
 #[derive(Default)]
@@ -43,12 +47,19 @@ impl Options {
         };
         let mut selection = Selection::default();
         let mut is_sampled = None;
-        let mut words = arguments.iter().copied();
+        let mut words = arguments.iter().copied().peekable();
         while let Some(word) = words.next() {
             match word {
                 "--list" => options.list = true,
                 "--all" => selection.tiers.extend([Tier::First, Tier::Second]),
                 "--rest" => selection.tiers.push(Tier::Second),
+                "--changed" => {
+                    let revision = words.next_if(|word| !word.starts_with('-'));
+                    selection.tiers.push(Tier::First);
+                    selection
+                        .names
+                        .extend(changed::affected_parts(revision.unwrap_or(DEFAULT_BASE))?);
+                }
                 "--full" => is_sampled = Some(false),
                 "--sample" => is_sampled = Some(true),
                 "--lanes" => {

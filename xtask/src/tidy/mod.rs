@@ -16,6 +16,8 @@ use crate::fuzz;
 use crate::parts::{PARTS, suites_on_disk};
 use crate::summary::Tally;
 
+pub(crate) use self::text::read_all;
+
 /// The result of the checks.
 pub(crate) struct Report {
     /// The number of rules that passed and failed.

@@ -44,14 +44,14 @@ const LOCK_FILE: &str = "Cargo.lock";
 const WORKTREE: &str = ".git";
 
 /// A text file of the repository.
-pub(super) struct File {
+pub(crate) struct File {
     /// Relative to the repository root.
-    pub(super) path: PathBuf,
-    pub(super) text: String,
+    pub(crate) path: PathBuf,
+    pub(crate) text: String,
 }
 
 /// All text files of the repository.
-pub(super) fn read_all() -> Result<Vec<File>> {
+pub(crate) fn read_all() -> Result<Vec<File>> {
     let root = repo();
     let mut files = Vec::new();
     let mut dirs = vec![root.clone()];

@@ -1,0 +1,106 @@
+//! Maps paths outside the suites to the parts of the second tier that read or run them.
+//!
+//! Code that every server runs has no rule, and neither have manifests, the harness and the test runner.
+//! They select everything.
+
+use std::collections::BTreeSet;
+
+/// Both fields are separated by spaces. A path is a file or a directory, and may start a component with `*`.
+struct Rule {
+    paths: &'static str,
+    parts: &'static str,
+}
+
+const fn rule(paths: &'static str, parts: &'static str) -> Rule {
+    Rule { paths, parts }
+}
+
+/// A path selects the parts of all rules that match it.
+#[rustfmt::skip]
+const RULES: &[Rule] = &[
+    // The first tier covers these.
+    rule("crates/*/tests crates/microbench/src crates/microbench/examples crates/sim/examples bench", ""),
+    rule("clippy.toml deny.toml rustfmt.toml xtask/src/bench xtask/src/changed xtask/src/tidy", ""),
+
+    rule("*.md */*.md interop/*/*/*.md docs", "book"),
+    rule("README.md CHANGELOG.md LICENSE python/README.md", "packages wheel"),
+    rule("docs/guides", "day2"),
+    rule("docs/guides/testing.md docs/guides/recipes.md", "app-tests client packages wheel"),
+    rule("docs/reference/alerts.md", "day2 prometheus"),
+    rule("docs/reference/metrics.md", "prometheus"),
+    rule("docs/reference/configuration.md docs/reference/containers.md docs/reference/rust-compatibility.md", "interface"),
+    rule("docs/reference/console.md", "console"),
+    rule("docs/reference/limits.md", "operators"),
+    rule("docs/reference/python.md", "wheel"),
+
+    rule(".github", "workflows"),
+    rule("bin", "book operators packages"),
+    rule("console", "book console"),
+    rule("deploy/chart", "book chart selftest"),
+    rule("deploy/compose deploy/debian xtask/src/dist", "book day2 packages"),
+    rule("deploy/grafana deploy/prometheus", "book chart day2 packages prometheus"),
+    rule("fuzz/corpus fuzz/fuzz_targets fuzz/src xtask/src/fuzz.rs", "fuzz"),
+    rule("python/src python/tests python/zooid", "availability interface macos wheel"),
+
+    rule("crates/sim/src", "interface"),
+    rule("crates/backup/src crates/runtime/src/backup crates/ops/src/restore crates/cli/src/backup crates/cli/src/restore",
+        "backup beside book capacity changes chart console day2 disasters interface link link-kafka macos operators \
+         packages partitions prometheus reconfig repair security soak"),
+    rule("crates/link/src crates/cli/src/link crates/cli/src/changes",
+        "bench book capacity changes console day2 disasters interface link link-kafka macos packages prometheus repair \
+         security shell soak"),
+    rule("crates/kafka/src", "book interface link-kafka packages"),
+    rule("crates/dns/src crates/dns-server/src crates/cli/src/dns.rs", "book day2 dns fuzz interface macos"),
+    rule("crates/mount/src crates/cli/src/mount.rs", "book capacity day2 interface macos mount"),
+    rule("crates/template/src", "book capacity day2 interface macos scripts"),
+    rule("crates/ops/src/migrate crates/cli/src/migrate",
+        "book capacity day2 interface macos migrate operators sample-310 shell soak"),
+];
+
+/// Returns `None` if no rule matches the path.
+pub(super) fn parts_for(path: &str) -> Option<BTreeSet<&'static str>> {
+    let applies = |rule: &&Rule| rule.paths.split(' ').any(|pattern| matches(pattern, path));
+    let mut rules = RULES.iter().filter(applies).peekable();
+    rules.peek()?;
+    Some(
+        rules
+            .flat_map(|rule| rule.parts.split_whitespace())
+            .collect(),
+    )
+}
+
+fn matches(pattern: &str, path: &str) -> bool {
+    let mut names = path.split('/');
+    pattern.split('/').all(|expected| {
+        names
+            .next()
+            .is_some_and(|name| match expected.strip_prefix('*') {
+                Some(suffix) => name.ends_with(suffix),
+                None => name == expected,
+            })
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::parts::PARTS;
+    use crate::tidy;
+
+    #[test]
+    fn every_part_and_path_of_a_rule_exists() {
+        let files = tidy::read_all().unwrap();
+        let paths: Vec<_> = files.iter().filter_map(|file| file.path.to_str()).collect();
+        for rule in RULES {
+            for name in rule.parts.split_whitespace() {
+                assert!(PARTS.iter().any(|part| part.name == name), "no part {name}");
+            }
+            for pattern in rule.paths.split(' ') {
+                assert!(
+                    paths.iter().any(|path| matches(pattern, path)),
+                    "no file in {pattern}"
+                );
+            }
+        }
+    }
+}
