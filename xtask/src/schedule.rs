@@ -1,5 +1,7 @@
 //! Orders the installs and runs of the test parts, so that no suite competes with a compiler.
 
+use std::collections::BTreeMap;
+use std::sync::OnceLock;
 use std::thread::{Scope, scope};
 
 use crate::lanes;
@@ -7,40 +9,75 @@ use crate::parts::{Part, Stage};
 
 /// The work that is scheduled. Installs never overlap, because they share apt and directories.
 pub(crate) trait Steps: Sync {
-    /// Installs what parts need ahead of `install`, which reports any failure.
+    /// Installs the tools of several parts at once, ahead of `install`, which reports any failure.
     fn prefetch(&self, parts: &[&'static Part]);
     fn install(&self, part: &'static Part);
     fn run(&self, part: &'static Part);
 }
 
+/// Set once a step has ended.
+type Event = OnceLock<()>;
+
+/// Sets an event when it is dropped, so that a panic leaves no thread waiting.
+struct SetOnDrop<'a>(&'a Event);
+
+impl Drop for SetOnDrop<'_> {
+    fn drop(&mut self) {
+        let _ = self.0.set(());
+    }
+}
+
 /// Installs and runs each part once. With one lane, no two parts run at the same time.
 pub(crate) fn run(parts: &[&'static Part], lanes: usize, steps: &impl Steps) {
+    let built = Event::new();
+    let installed: BTreeMap<_, _> = parts.iter().map(|part| (part.name, Event::new())).collect();
     let run_stages = |stages: &[Stage], lanes| {
         let selected = parts.iter().filter(|part| stages.contains(&part.stage));
         let is_heavy = |part: &&Part| part.stage == Stage::Heavy;
         lanes::run(lanes, selected.copied().collect(), is_heavy, |part| {
+            installed[part.name].wait();
             steps.run(part)
         });
     };
-    let (early, late): (Vec<_>, Vec<_>) = (parts.iter().copied())
-        .partition(|part| matches!(part.stage, Stage::Build | Stage::Crates));
-
-    early.iter().for_each(|part| steps.install(part));
     scope(|scope| {
-        let prefetch = scope.spawn(|| steps.prefetch(&late));
+        let pending = parts
+            .iter()
+            .map(|part| (*part, SetOnDrop(&installed[part.name])));
+        let installer = scope.spawn(|| install_all(pending.collect(), &built, steps));
+        let building = SetOnDrop(&built);
         run_stages(&[Stage::Build], lanes);
-        start(scope, lanes, || run_stages(&[Stage::Crates], 1));
-        prefetch.join().expect("an install does not panic");
-        // In reverse, `wheel` builds the Python package before the suites that would build it too.
-        late.iter().rev().for_each(|part| steps.install(part));
-    });
-    scope(|scope| {
+        drop(building);
         start(scope, lanes, || run_stages(&[Stage::Background], 1));
+        run_stages(&[Stage::Crates], 1);
         run_stages(&[Stage::Checks], lanes);
+        installer.join().expect("an install does not panic");
         // These leave the most CPU time idle, so they run while the background still has work.
         run_stages(&[Stage::Exclusive], 1);
         run_stages(&[Stage::Heavy, Stage::Parallel], lanes);
     });
+}
+
+/// Installs the parts in their order. During the build, it passes over those that need its result.
+fn install_all(mut pending: Vec<(&'static Part, SetOnDrop)>, built: &Event, steps: &impl Steps) {
+    for (part, _installing) in pending.extract_if(.., |(part, _)| part.stage == Stage::Build) {
+        steps.install(part);
+    }
+    steps.prefetch(&pending.iter().map(|(part, _)| *part).collect::<Vec<_>>());
+    // It replaces the Python package, which other suites use.
+    pending.sort_by_key(|(part, _)| part.name != "wheel");
+    while !pending.is_empty() {
+        let is_built = built.get().is_some();
+        match pending
+            .iter()
+            .position(|(part, _)| is_built || !part.installs_after_build)
+        {
+            Some(next) => {
+                let (part, _installing) = pending.remove(next);
+                steps.install(part);
+            }
+            None => *built.wait(),
+        }
+    }
 }
 
 /// Runs `work` concurrently with the rest of the scope, or before it if there is only one lane.
@@ -126,6 +163,9 @@ mod tests {
             for Part { name, .. } in suites.clone() {
                 assert!(steps.precedes(&step, name), "{step}, {name}");
             }
+        }
+        for Part { name, .. } in PARTS {
+            assert!(steps.precedes(&format!("install {name}"), name), "{name}");
         }
         assert!(steps.precedes("build", "install wheel"));
         assert!(steps.precedes("install wheel", "install interface"));

@@ -76,33 +76,37 @@ struct Progress<'a> {
 impl Steps for Progress<'_> {
     fn prefetch(&self, parts: &[&'static Part]) {
         tools::provide_all(&parts.iter().flat_map(|part| part.tools()).collect());
-        for part in parts.iter().filter(|part| !part.installs_after_build) {
-            let prepared = prepare(part, self.options);
-            if matches!(prepared.state, State::Passed) {
-                lock(&self.prepared).insert(part.name, prepared);
-            }
-        }
     }
 
     fn install(&self, part: &'static Part) {
-        let build_failed = lock(&self.outcomes)
-            .iter()
-            .any(|o| o.name == "build" && o.failed());
-        let prepared = if build_failed && !part.programs.is_empty() {
-            Prepared::failed(part, "the build failed")
-        } else if lock(&self.prepared).contains_key(part.name) {
+        if self.lacks_programs(part) {
             return;
-        } else {
-            prepare(part, self.options)
-        };
+        }
+        let mut prepared = prepare(part, self.options);
+        // A download can fail once.
+        if !matches!(prepared.state, State::Passed) {
+            prepared = prepare(part, self.options);
+        }
         lock(&self.prepared).insert(part.name, prepared);
     }
 
     fn run(&self, part: &'static Part) {
         println!("       {}: {}", part.name, part.about);
-        let prepared = lock(&self.prepared).remove(part.name);
-        let outcome = run_prepared(prepared.expect("a part is installed first"), self.options);
+        let prepared = if self.lacks_programs(part) {
+            Prepared::failed(part, "the build failed")
+        } else {
+            let prepared = lock(&self.prepared).remove(part.name);
+            prepared.expect("a part is installed first")
+        };
+        let outcome = run_prepared(prepared, self.options);
         lock(&self.outcomes).push(outcome);
+    }
+}
+
+impl Progress<'_> {
+    fn lacks_programs(&self, part: &Part) -> bool {
+        let is_failed_build = |outcome: &Outcome| outcome.name == "build" && outcome.failed();
+        !part.programs.is_empty() && lock(&self.outcomes).iter().any(is_failed_build)
     }
 }
 
