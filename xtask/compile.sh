@@ -1,10 +1,13 @@
 #!/bin/sh
 # Compiles a crate of the workspace for the tests. Cargo calls it in place of rustc: `RUSTC_WORKSPACE_WRAPPER`.
-# Clippy is the compiler, so that no crate is checked a second time. The code of tests is not optimised, which a profile
-# cannot say: that would take five times as long, and tests spend their time in the libraries.
+# Clippy is the compiler once for each source file, so that no separate lint pass is needed.
 case " $* " in
-*" --test "*) exec clippy-driver "$@" -Copt-level=0 -Ccodegen-units=4 ;;
+# The code of tests is not optimised, which a profile cannot say: that would take five times as long, and tests spend
+# their time in the libraries.
+*" --test "*) exec clippy-driver "$@" -Copt-level=0 ;;
 # libFuzzer refuses to run a program without any instrumentation.
 *" fuzz/fuzz_targets/"*) exec fuzz/instrument.sh "$@" ;;
+# The build of their tests lints these. Clippy is not incremental, and it disables the optimisation of MIR.
+*" crates/"*"/src/lib.rs "* | *" crates/"*"/src/main.rs "*) exec "$@" ;;
 *) exec clippy-driver "$@" ;;
 esac
