@@ -118,6 +118,8 @@ pub(super) fn reproducible(program: &str, plan: &Plan, path: &OsStr, time: u64) 
     let mut command = Command::new(program);
     command
         .env("PATH", path)
+        // Packages get the C libraries' own builds, without the shortcuts of `.cargo/config.toml`.
+        .env("MAKEFLAGS", "")
         .env("SOURCE_DATE_EPOCH", time.to_string())
         .env("CFLAGS", flags("-ffile-prefix-map", " "))
         .env(
