@@ -12,6 +12,11 @@ from .deployment import Live
 UNKNOWN = "--no-such-option"
 
 
+def aliases(text: str) -> list[str]:
+    """The visible aliases in a part of the help."""
+    return " ".join(re.findall(r"\[alias(?:es)?:\s+([^\]]*)\]", text)).replace(",", " ").split()
+
+
 class Commands(Area):
     """A fact is a command, alone or with `--flag`, `--option=VALUE`, or one of the fixed values of an argument.
 
@@ -51,6 +56,7 @@ class Commands(Area):
         for listing in re.findall(r"^(?:C|[\w -]+ c)ommands:\n((?:  .*\n)+)", text, re.M):
             for name in set(re.findall(r"^  ([a-z][\w-]*)", listing, re.M)) - {"help"}:
                 yield from self._walk(f"{command} {name}")
+            yield from (f"{command} {alias}" for alias in aliases(listing))
         for entry in re.split(r"^(?=  -\w[, \n]|      --\w|  [<\[]|\S)", text, flags=re.M):
             values = re.findall(r"^ {10}- ([\w-]+)(?::|$)", entry, re.M)
             for listed in re.findall(r"\[possible\s+values:\s+([^\]]*)\]", entry):
@@ -58,7 +64,7 @@ class Commands(Area):
             if entry.startswith(("  <", "  [")):
                 yield from (f"{command} {value}" for value in values)
             elif option := re.match(r" +(-\w)?(?:, )?(--[\w-]+)?(?:\.\.\.)?( <| \[<|\[=<)?", entry):
-                for name in filter(None, option.group(1, 2)):
+                for name in [*filter(None, option.group(1, 2)), *aliases(entry)]:
                     yield f"{command} {name}{'=VALUE' if option[3] else ''}"
                     yield from (f"{command} {name}={value}" for value in values)
 

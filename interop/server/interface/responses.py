@@ -80,6 +80,13 @@ member list --data-dir {member}
 session list --data-dir {member}
 rebalance --dry-run --data-dir {member}
 transfer-leader {leader} --data-dir {member}
+check-config {config}
+verify {out}/restored
+reload --dry-run --data-dir {member}
+user add billing --data-dir {member}
+user list --data-dir {member}
+user remove billing --data-dir {member}
+member add 127.0.0.1:1:2;3 --dry-run --data-dir {member}
 """.strip().splitlines()
 SHELL_COMMANDS = """
 create /shell one, set -s /shell two, get -s /shell, get /app/binary, stat /shell, ls -s /app, getAcl /shell,
@@ -114,7 +121,7 @@ class Http(Shapes):
     excluded = (
         r"/monitor .*(_\d+_|_per_namespace)|/system_properties .* \.zookeeper\.| \.user\."
         r"|/hash .*\[\]|/v1/links .*\.(\w+_ms|place) |/v1/metrics/history .*\[\]"
-        r"|/v1/members\S* .*\.(notes|rates|warnings)\[\]"
+        r"|/v1/members\S* .*\.(events|notes|rates|warnings)\[\]"
     )
 
     def discover(self) -> set[str]:
@@ -181,7 +188,7 @@ class CommandJson(Shapes):
 
     name = "json"
     excluded = (
-        r"\.(findings|notes|steps|warnings)\[\]|^top .* \.(clients|paths|stages|watchers|\w+_loads)\[\]|^bench .*_us"
+        r"\.(events|findings|notes|steps|warnings)\[\]|^top .* \.(clients|paths|stages|watchers|\w+_loads)\[\]|^bench .*_us"
         r"|^link .*\.(head|lag\w+|lastChange|place|sourceHeard) "
     )
 
@@ -190,12 +197,12 @@ class CommandJson(Shapes):
         server = deployment.standalone
         values = {"server": server.connect_string, "http": f"127.0.0.1:{server.admin_port}", "data": server.data,
                   "ensemble": deployment.leader.connect_string, "out": deployment.folder,
-                  "member": deployment.leader.data, "leader": deployment.leader.sid}
+                  "member": deployment.leader.data, "leader": deployment.leader.sid, "config": deployment.leader.config}
         contexts = {"ZOOID_CONTEXT_FILE": str(deployment.folder / "contexts")}
         output(ZOOID, "context", "add", "test", "--server", server.connect_string, env=contexts)
         for command in COMMANDS + [f"cli -server {{server}} {command}" for command in SHELL_COMMANDS]:
             # Exit code 1 is a verdict, such as a difference or a warning.
-            done = execute(ZOOID, *(word.format(**values) for word in command.split()), "--json",
+            done = execute(ZOOID, *(word.format(**values) for word in command.split()), "--json", stdin="password",
                            env=contexts if command.startswith("context") else None)
             require(done.returncode in (0, 1), f"{command} exited with {done.returncode}: {done.stderr}")
             text = done.stdout.strip()
