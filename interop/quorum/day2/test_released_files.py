@@ -1,4 +1,4 @@
-"""This build opens the files in testdata/zooid-0.1.1, and everything stored in them still takes effect."""
+"""This build opens the files in testdata/zooid-VERSION, and everything stored in them still takes effect."""
 
 import json
 import os
@@ -19,17 +19,18 @@ from harness.server import REPO, ZOOID, Server
 # The files contain this path and fixed ports.
 pytestmark = [pytest.mark.namespaces, pytest.mark.usefixtures("bridge")]
 ROOT = Path("/dev/shm/zooid")
-SAMPLES = Path(REPO, "testdata/zooid-0.1.1")
+RELEASES = ["0.1.1", "0.1.2"]
+since_0_1_2 = pytest.mark.parametrize("files", RELEASES[1:], indirect=True)
 
 RULES = {"ip:127.0.0.7": "block", "digest:batch": "rate=100", "quotas": "enforce"}
 NO_AUTH, QUOTA_EXCEEDED = -102, -125
 
 
-@pytest.fixture(autouse=True)
-def files():
-    shutil.copytree(SAMPLES, ROOT)
+@pytest.fixture(autouse=True, params=RELEASES)
+def files(request):
+    shutil.copytree(Path(REPO, f"testdata/zooid-{request.param}"), ROOT)
     # Git does not keep these modes.
-    for private in [*ROOT.glob("*.token"), *ROOT.rglob("zooid.users")]:
+    for private in [*ROOT.glob("*.token"), *ROOT.glob("*.key"), *ROOT.rglob("*.users")]:
         private.chmod(0o600)
     yield
     kill_all()
@@ -66,7 +67,7 @@ def check_tree(server):
     """The nodes, the quota, the limit rules and the credentials."""
     at = f"--server {server.connect_string}"
     alice = f"{at} --admin-file alice.token"
-    same(zooid(f"cli {alice} export /app"), (SAMPLES / "app.json").read_text())
+    same(zooid(f"cli {alice} export /app"), (ROOT / "app.json").read_text())
 
     same({rule["subject"]: rule["rule"] for rule in json.loads(zooid(f"limit list --json {alice}"))}, RULES)
     with patch("socket.create_connection", partial(socket.create_connection, source_address=("127.0.0.7", 0))):
@@ -84,7 +85,7 @@ def check_tree(server):
 
 
 def check_settings(server):
-    """The overrides and the users, which a backup does not include."""
+    """The overrides and the users, which a backup of 0.1.1 does not include."""
     client = server.client(timeout_ms=600_000)
     same(client.timeout_ms, 50_000)
     client.close()
@@ -149,4 +150,44 @@ def test_export_imports():
     start("standalone").wait_ready()
     cli = "cli --server 127.0.0.1:2181 --admin-file carol.token"
     zooid(f"{cli} import app.json")
-    same(zooid(f"{cli} export /app"), (SAMPLES / "app.json").read_text())
+    same(zooid(f"{cli} export /app"), (ROOT / "app.json").read_text())
+
+
+@since_0_1_2
+def test_policy_applies_from_the_tree_alone():
+    check_settings(start("restored").wait_ready())
+    assert "watches.session=7000 (policy)" in zooid("reload --dry-run --config restored/zoo.cfg")
+
+
+@since_0_1_2
+def test_policy_in_a_writable_configuration():
+    same(start("writable").wait_ready().client(timeout_ms=600_000).timeout_ms, 50_000)
+    same(zooid("get /app --server 127.0.0.1:2181 --sasl billing"), "color=green\n")
+
+
+@since_0_1_2
+def test_unreplicated_setting_still_applies():
+    assert "api.access=none" in zooid("check-config unreplicated/zoo.cfg")
+
+
+@since_0_1_2
+def test_encrypted_backup_names_its_key_and_restores():
+    assert (ROOT / "backup.pub").read_text().strip() in zooid("backup list --backup encrypted --json")
+    shutil.rmtree(ROOT / "restored/data")
+    zooid("restore --backup encrypted --key-file backup.key --data-dir restored/data")
+    same(start("restored").wait_ready().read("/app"), b"color=green")
+
+
+@since_0_1_2
+def test_reset_member_rejoins():
+    shutil.rmtree(ROOT / "member-2")
+    (ROOT / "member-2-reset").rename(ROOT / "member-2")
+    start("member-1")
+    check_tree(start("member-2", 2).wait_ready())
+
+
+@since_0_1_2
+def test_logs_that_were_set_aside_return_with_the_missing_one():
+    shutil.copytree(ROOT / "cut-missing", ROOT / "cut-1/data", dirs_exist_ok=True)
+    start("cut-1")
+    same(start("cut-2", 2).wait_ready().client().children("/"), ["first", "second", "third", "zookeeper"])
