@@ -51,7 +51,7 @@ jobs:
       # .ci/run installs the system packages. Each run has its own range of seeds.
       script: |
         .ci/run soak
-        git fetch --depth 1 origin 965cb20fdac0e06a53d6eae6f115740aa3150422
+        git fetch --depth 1 origin 4c5ed80190a90863bc482fcf1800bae638a28bde
         git worktree add /tmp/released FETCH_HEAD
         (cd /tmp/released && cargo build --locked --release --package zooid-cli)
         cargo build --locked --release --package zooid-cli
@@ -77,9 +77,13 @@ jobs:
       fail-fast: false
       matrix:
         include:
+          - release: 0.1.2
+            commit: 4c5ed80190a90863bc482fcf1800bae638a28bde
+            suites: repair availability backup soak
+          # The last release without a replicated policy.
           - release: 0.1.1
             commit: 965cb20fdac0e06a53d6eae6f115740aa3150422
-            suites: repair availability day2 backup soak
+            suites: repair availability day2 backup
           # Later releases purge in time, so they cannot fill a disk.
           - release: 0.1.0
             commit: 457aac33c0597ccfaf340d384c60db2c7d20134d

@@ -119,8 +119,6 @@ def is_supported(steps: list[Step], profile: Profile, voters: int) -> bool:
         # The protections against storage faults need this release on all voters.
         or (count(*SWAPS) and count(*DATA_LOSS, *MEMBERSHIP, "fill"))
         or (count("user", "limit:block") and not profile.users)
-        # Release 0.1.1 retains no log for the backup with less than 256 MiB free, as the upgrade guide warns.
-        or (count("release") and profile.small_volumes)
         # Java must keep its quorum: see `Server.may_keep_uncommitted`.
         or (count("java") and (not profile.admits_java or 1 + count(*OUTAGES) > (voters - 1) // 2))
     )

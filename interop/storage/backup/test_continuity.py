@@ -1,6 +1,6 @@
 """The continuous backup stays whole, and reports the truth, when writers, disks and keys change.
 
-`ZOOID_RELEASED=BINARY interop/run backup -m slow -k release` shares a location with release 0.1.1."""
+`ZOOID_RELEASED=BINARY interop/run backup -m slow -k release` shares a location with an earlier release."""
 
 import json
 import os
