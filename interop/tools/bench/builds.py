@@ -1,0 +1,110 @@
+"""Compares the speed of two builds of Zooid, such as before and after a change of the release profile.
+
+The builds take turns on the same data, and the baseline generates all load. Use an idle machine."""
+
+import argparse
+import json
+import os
+import shutil
+import statistics
+import subprocess
+import tempfile
+import time
+from collections.abc import Callable
+from functools import partial
+
+from harness.expect import DEADLINE_S, same
+from harness.process import kill_all
+from harness.server import ZOOID, Server
+
+Measure = Callable[[str], float]
+"""Returns the seconds that a binary needs for a fixed amount of work."""
+
+
+def timed(binary: str, *arguments: str) -> float:
+    start = time.monotonic()
+    subprocess.run([binary, *arguments], stdout=subprocess.DEVNULL, check=True)
+    return time.monotonic() - start
+
+
+class Workloads:
+    """A data directory with its backup, and the work that is measured."""
+
+    def __init__(self, folder: str, baseline: str, nodes: int) -> None:
+        self.baseline = baseline
+        self.backup = f"{folder}/backup"
+        self.scratch = f"{folder}/scratch"
+        # Without a snapshot, the backup and the log have every node's transaction.
+        with self.server(baseline, f"{folder}/source", snapCount=4 * nodes) as source:
+            self.load(source, "fill", "--keys", str(nodes), "--per-parent", "1000")
+            source.stop()
+        self.data = source.data
+        timed(baseline, "backup", "--backup", self.backup, "--data-dir", self.data)
+
+    @staticmethod
+    def server(binary: str, folder: str, **settings: object) -> Server:
+        server = Server(folder, "z", settings)
+        server.binary = binary
+        return server
+
+    def load(self, server: Server, *arguments: str) -> float:
+        """Returns the requests per second."""
+        command = [self.baseline, "bench", *arguments, "--json", "--server", server.connect_string]
+        result = json.loads(subprocess.check_output(command, timeout=DEADLINE_S))
+        same(result["errors"], 0, "failed requests")
+        return float(result["rate"])
+
+    def requests(self, operation: str, binary: str) -> float:
+        with self.server(binary, self.scratch) as server:
+            return 1e6 / self.load(server, operation, "--warm-up", "0.3", "--seconds", "1.5")
+
+    def startup(self, binary: str) -> float:
+        server = self.server(binary, self.scratch)
+        shutil.copytree(self.data, server.data)
+        os.sync()
+        start = time.monotonic()
+        with server:
+            return time.monotonic() - start
+
+    def measures(self) -> dict[str, Measure]:
+        return {
+            "gets": partial(self.requests, "get"),
+            "sets": partial(self.requests, "set"),
+            "startup": self.startup,
+            "restore": lambda binary: timed(binary, "restore", "--backup", self.backup, "--data-dir", self.scratch),
+            "txnlog": lambda binary: timed(binary, "txnlog", self.data),
+        }
+
+    def compare(self, measure: Measure, rounds: int) -> str:
+        old: list[float] = []
+        new: list[float] = []
+        turns = [(self.baseline, old), (ZOOID, new)]
+        for _ in range(rounds):
+            for binary, samples in turns:
+                samples.append(measure(binary))
+                shutil.rmtree(self.scratch, ignore_errors=True)
+            turns.reverse()
+        speeds = [before / after for before, after in zip(old, new, strict=True)]
+        medians = "".join(f"{statistics.median(values):12.3f}" for values in (old, new, speeds))
+        return f"{medians}   {min(speeds):.2f} to {max(speeds):.2f}"
+
+
+def main() -> None:
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("--baseline", required=True, type=os.path.abspath, help="the binary to compare $ZOOID with")
+    parser.add_argument("--nodes", type=int, default=1_000_000, help="the size of the data for startup, restore and txnlog")
+    parser.add_argument("--rounds", type=int, default=7)
+    options = parser.parse_args()
+    with tempfile.TemporaryDirectory(prefix="zooid-builds-") as folder:
+        try:
+            workloads = Workloads(folder, options.baseline, options.nodes)
+            print("Medians. The times of gets and sets are for a million requests.")
+            print(f"{'':8}{'baseline, s':>12}{'this, s':>12}{'speed':>12}   range")
+            for name, measure in workloads.measures().items():
+                print(f"{name:8}{workloads.compare(measure, options.rounds)}", flush=True)
+        finally:
+            kill_all()
+
+
+if __name__ == "__main__":
+    main()
