@@ -6,8 +6,6 @@
 mod admin;
 mod admin_args;
 mod advice;
-#[cfg(feature = "jemalloc")]
-mod allocator;
 mod argv;
 mod backup;
 mod bench;
@@ -71,10 +69,6 @@ use container::probe::{self, Question};
 use output::exit_code;
 use server_args::{CheckConfigArgs, VerifyArgs};
 use server_config::ServeArgs;
-
-#[cfg(feature = "jemalloc")]
-#[global_allocator]
-static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
 
 /// A drop-in replacement for the Apache ZooKeeper 3.9.5 server.
 ///
@@ -189,7 +183,7 @@ fn parse(words: &[OsString]) -> Result<Cli, clap::Error> {
 
 fn main() -> ExitCode {
     #[cfg(feature = "jemalloc")]
-    zooid_server::disk::set_memory_release(allocator::release_freed_memory);
+    zooid_server::disk::set_memory_release(zooid_allocator::internal::release_freed_memory);
     let words = argv::normalize(std::env::args_os().collect());
     match parse(&words) {
         Ok(cli) => exit_code(run(cli.command.unwrap_or(Command::Serve(cli.serve)))),

@@ -9,7 +9,7 @@ use zooid_config::{ActiveValues, ConfigSources, WarningSeverity};
 /// Runs a server and returns the process exit code. `level` overrides the configured log level.
 pub(crate) fn run(sources: ConfigSources, level: Option<String>) -> ExitCode {
     #[cfg(feature = "jemalloc")]
-    crate::allocator::disable_huge_pages();
+    zooid_allocator::internal::disable_huge_pages();
     let (mut loaded, values) = match ActiveValues::load(sources) {
         Ok(loaded) => loaded,
         Err(error) => {

@@ -108,6 +108,8 @@ pub(super) const LAYERS: &[Layer] = &[
             "the archive format, encryption, retention, and the ancestry of positions"),
         ordinary("health", &["model", "proto", "zab"],
             "one parser of server reports and one verdict, without I/O"),
+        ordinary("allocator", &[],
+            "jemalloc as the global allocator, and its release of freed memory"),
         ordinary("ports", &[],
             "loopback ports that concurrent tests do not share"),
     ] },
@@ -161,7 +163,7 @@ pub(super) const LAYERS: &[Layer] = &[
                 "store", "tls", "tree", "zab"],
             "the runtime plus the HTTP application: AdminServer, `/v1`, console")
             .tests_use(&["client", "ports"]),
-        ordinary("cli", &["backup", "bench", "client", "config", "dns", "dns-server", "health", "history", "http",
+        ordinary("cli", &["allocator", "backup", "bench", "client", "config", "dns", "dns-server", "health", "history", "http",
                 "inspect", "link", "model", "mount", "node", "ops", "options", "pki", "probe", "proto", "recipes",
                 "sasl", "server", "store", "subtree", "template", "tls", "tree"],
             "the `zooid` binary: arguments, terminal output, the shell, child processes")

@@ -13,7 +13,6 @@ const CLI: &str = "crates/cli/src/";
 const CLI_SHARED: &[&str] = &[
     "admin_args",
     "advice",
-    "allocator",
     "context_update",
     "ensemble",
     "executor",

@@ -1,11 +1,13 @@
 //! Makes jemalloc return freed memory to the operating system.
+//!
+//! These items are not offered to other programs, and any release may change them.
 #![allow(unsafe_code)]
 
 use std::ptr::null_mut;
 
 /// Releases the unused pages of all arenas. They would otherwise stay resident for ten seconds or
 /// longer, and only threads of the same arena could reuse them.
-pub(crate) fn release_freed_memory() {
+pub fn release_freed_memory() {
     // 4096 is MALLCTL_ARENAS_ALL.
     let name = c"arena.4096.purge";
     // SAFETY: the name is NUL-terminated, and this control neither reads nor writes a value, for
@@ -15,7 +17,7 @@ pub(crate) fn release_freed_memory() {
 
 /// Turns transparent huge pages off for this process. Each arena and thread stack would otherwise
 /// take 2 MiB at a time, and the kernel would fill released pages again.
-pub(crate) fn disable_huge_pages() {
+pub fn disable_huge_pages() {
     #[cfg(target_os = "linux")]
     {
         let (on, unused): (libc::c_ulong, libc::c_ulong) = (1, 0);
