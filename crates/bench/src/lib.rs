@@ -36,6 +36,7 @@ use connection::{Connection, SessionConnector};
 pub use outcome::BenchResult;
 pub use plan::{BenchConfig, Operation};
 use progress::Progress;
+use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -90,26 +91,40 @@ async fn load(
     report: impl FnOnce(&BenchResult) -> anyhow::Result<()>,
     held: impl Future<Output = ()>,
 ) -> anyhow::Result<BenchResult> {
-    if plan.creates_nodes() {
-        nodes::create_nodes(plan, target, progress).await?;
-    }
-    progress.phase("load");
     let mut open = Vec::new();
-    let outcome = match plan.operation {
-        Operation::Fill => nodes::fill(plan, target, progress).await?,
-        Operation::Fanout => fanout::run(plan, target, progress).await?,
-        Operation::Storm => sessions::storm(plan, target, progress, &mut open).await?,
-        Operation::Churn => sessions::churn(plan, target, progress).await?,
-        Operation::Watches => watches::run(plan, target, progress, &mut open).await?,
-        _ if plan.rate.is_some() => open_loop::run(plan, target, progress).await?,
-        _ => closed_loop::run(plan, target, progress).await?,
-    };
+    let outcome = generate(plan, target, progress, &mut open).await?;
     report(&outcome)?;
     if plan.hold {
         sessions::hold(&mut open, held).await?;
     }
     sessions::close(open, plan.connections).await?;
     Ok(outcome)
+}
+
+/// Creates the nodes and runs the workload. `open` receives the sessions that outlive it.
+///
+/// Boxing compiles the future in this crate. An `async fn` is compiled in its caller's, which may be unoptimised.
+fn generate<'a>(
+    plan: &'a BenchConfig,
+    target: &'a Arc<SessionConnector>,
+    progress: &'a Progress,
+    open: &'a mut Vec<Connection>,
+) -> Pin<Box<dyn Future<Output = anyhow::Result<BenchResult>> + Send + 'a>> {
+    Box::pin(async move {
+        if plan.creates_nodes() {
+            nodes::create_nodes(plan, target, progress).await?;
+        }
+        progress.phase("load");
+        match plan.operation {
+            Operation::Fill => nodes::fill(plan, target, progress).await,
+            Operation::Fanout => fanout::run(plan, target, progress).await,
+            Operation::Storm => sessions::storm(plan, target, progress, open).await,
+            Operation::Churn => sessions::churn(plan, target, progress).await,
+            Operation::Watches => watches::run(plan, target, progress, open).await,
+            _ if plan.rate.is_some() => open_loop::run(plan, target, progress).await,
+            _ => closed_loop::run(plan, target, progress).await,
+        }
+    })
 }
 
 /// Applies the timeout `limit` to an operation, and names the operation in the error.

@@ -70,11 +70,13 @@ fn logs(args: &LogDump) -> anyhow::Result<Vec<PathBuf>> {
 }
 
 /// Dumps one log, and returns whether it is intact.
+///
+/// A generic function would be compiled in the caller's crate, which may be unoptimised.
 fn dump_one(
     path: &Path,
     args: &LogDump,
-    out: &mut impl Write,
-    warn: &mut impl FnMut(String),
+    out: &mut dyn Write,
+    mut warn: &mut dyn FnMut(String),
 ) -> anyhow::Result<bool> {
     let mut log = open(path)?;
     let is_text = args.format == Format::Text;
@@ -130,5 +132,5 @@ fn dump_one(
         writeln!(out, "EOF reached after {count} txns.")?;
     }
     out.flush()?;
-    Ok(ends_complete(&log, warn) && intact)
+    Ok(ends_complete(&log, &mut warn) && intact)
 }

@@ -31,6 +31,16 @@ pub fn dump_snapshot(
     with_data: bool,
     out: &mut impl Write,
 ) -> anyhow::Result<()> {
+    dump(path, format, with_data, out)
+}
+
+/// A generic function would be compiled in the caller's crate, which may be unoptimised.
+fn dump(
+    path: &Path,
+    format: Format,
+    with_data: bool,
+    mut out: &mut dyn Write,
+) -> anyhow::Result<()> {
     match format {
         Format::Text => {
             // Java counts the root twice, under both its names.
@@ -41,7 +51,7 @@ pub fn dump_snapshot(
         Format::Json => {}
     }
     let mut printer = Printer {
-        out: &mut *out,
+        out: &mut out,
         format,
         with_data,
         acls: HashMap::new(),
