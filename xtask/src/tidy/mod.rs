@@ -5,6 +5,7 @@ mod crate_index;
 mod cycles;
 mod internal;
 mod manual;
+mod profiles;
 mod replaced;
 mod shared_build;
 mod text;
@@ -55,6 +56,7 @@ pub(crate) fn check() -> Result<Report> {
         manual::length(&files),
         bench::summary::stale()?,
         shared_build::feature_differences()?,
+        profiles::unoptimised_crates()?,
         suites()?,
         fuzz::differences()?,
     ];

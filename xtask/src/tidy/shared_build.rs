@@ -28,7 +28,7 @@ pub(super) fn feature_differences() -> Result<Vec<String>> {
 }
 
 /// Returns a line `NAME VERSION|FEATURES` for each library that is compiled for the target.
-fn libraries<'a>(arguments: impl IntoIterator<Item = &'a str>) -> Result<String> {
+pub(super) fn libraries<'a>(arguments: impl IntoIterator<Item = &'a str>) -> Result<String> {
     let output = Command::new("cargo")
         .args(["tree", "--prefix=none", "--color=never", "--format={p}|{f}"])
         .args(arguments)
