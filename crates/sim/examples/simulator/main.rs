@@ -3,6 +3,7 @@
 
 mod compare;
 mod crash_points;
+mod detecting_seeds;
 mod ensemble;
 mod failover;
 #[cfg(feature = "mutations")]

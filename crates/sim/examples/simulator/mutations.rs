@@ -1,4 +1,4 @@
-//! Takes the guards of the protocol away one by one, and counts the seeds until that is found.
+//! Takes the guards of the protocol away one by one, and finds a seed that detects it.
 //!
 //! `simulator mutations [--seeds N]`: at most N seeds for each guard (2000). Needs the feature `mutations`.
 //! `--only NAME` selects guards by name, and `--only repair` the rules of self-repair.
@@ -9,6 +9,7 @@ use zooid_sim::ensemble::failover::failover_scenario;
 use zooid_sim::ensemble::scenarios::{SCENARIOS, Safeguard, WATCHED, scenario};
 use zooid_sim::ensemble::world::SimulationStats;
 
+use crate::detecting_seeds::search_order;
 use crate::parallel::on_all_processors;
 
 pub(crate) fn main(mut args: impl Iterator<Item = String>) -> ExitCode {
@@ -27,11 +28,11 @@ pub(crate) fn main(mut args: impl Iterator<Item = String>) -> ExitCode {
     }
     std::panic::set_hook(Box::new(|_| {}));
     let mut missed = if only.is_empty() { scenarios() } else { 0 };
-    println!("{:<34} {:>8} {:>6}  found as", "guard", "scenario", "seeds");
+    println!("{:<34} {:>8} {:>6}  found as", "guard", "scenario", "seed");
     let mut watched = mutations();
     watched.retain(|(guard, _)| guard_name(guard).contains(&only));
     let found = on_all_processors(&watched, |(guard, detector)| {
-        (1..=seeds).find_map(|seed| {
+        search_order(&guard_name(guard), seeds).find_map(|seed| {
             let outcome = match detector.parse() {
                 Ok(number) => scenario(number).run(seed, Some(*guard)),
                 Err(_) => failover_scenario(detector)?.run(seed, Some(*guard)),

@@ -1,8 +1,9 @@
-//! Disables each rule of self-repair in turn, and counts the seeds until a scenario detects that.
+//! Disables each rule of self-repair in turn, and finds a seed with which a scenario detects that.
 
 use zooid_sim::ensemble::storage::{StorageRun, StorageScenario};
 use zooid_zab::mutations::RepairSafeguard::{self, *};
 
+use crate::detecting_seeds::search_order;
 use crate::parallel::on_all_processors;
 
 /// Each rule, followed by those that would mask its absence, and the scenario that must detect it.
@@ -47,7 +48,8 @@ pub(crate) fn detect(only: &str, seeds: u64) -> Vec<bool> {
             .into_iter()
             .find(|one| one.to_string() == *name)
             .expect("the scenario exists");
-        let found = (1..=seeds).find_map(|seed| {
+        let rule = format!("{:?}", rules[0]);
+        let found = search_order(&rule, seeds).find_map(|seed| {
             let run = scenario.setup(seed);
             let why = run_without(&run, rules)?;
             // The failure must be due to the first rule.
@@ -55,7 +57,6 @@ pub(crate) fn detect(only: &str, seeds: u64) -> Vec<bool> {
                 .is_none()
                 .then(|| format!("{seed:>6}  {why}"))
         });
-        let rule = format!("{:?}", rules[0]);
         println!(
             "{rule:<34} {name} {}",
             found.as_deref().unwrap_or("NOT FOUND")
