@@ -33,17 +33,22 @@ pub(crate) fn main(mut args: impl Iterator<Item = String>) -> ExitCode {
     watched.retain(|(guard, _)| guard_name(guard).contains(&only));
     let found = on_all_processors(&watched, |(guard, detector)| {
         search_order(&guard_name(guard), seeds).find_map(|seed| {
-            let outcome = match detector.parse() {
-                Ok(number) => scenario(number).run(seed, Some(*guard)),
-                Err(_) => failover_scenario(detector)?.run(seed, Some(*guard)),
+            let failure = |without| match detector.parse() {
+                Ok(number) => scenario(number).run(seed, without).failure,
+                Err(_) => failover_scenario(detector)?.run(seed, without).failure,
             };
-            Some((seed, outcome.failure?))
+            // The second run shows that the mutation causes the failure.
+            Some((seed, failure(Some(*guard))?, failure(None)))
         })
     });
     for ((guard, detector), found) in watched.iter().zip(found) {
         let name = guard_name(guard);
         match found {
-            Some((seed, why)) => {
+            Some((seed, _, Some(why))) => {
+                missed += 1;
+                println!("FAIL {detector}, seed {seed}, also with {name}: {why}");
+            }
+            Some((seed, why, None)) => {
                 let why = why.lines().next().unwrap_or_default();
                 println!("{name:<34} {detector:>8} {seed:>6}  {why}");
             }

@@ -1,5 +1,5 @@
-//! Fast failover in simulated ensembles: each scenario holds with all safeguards, and fails without
-//! the one that it targets. `docs/internals/simulation.md` lists the invariants.
+//! Fast failover in simulated ensembles: each scenario holds with all safeguards. `simulator mutations`
+//! checks that it fails without the one that it targets. `docs/internals/simulation.md` lists the invariants.
 
 use zooid_sim::ensemble::failover::{FAILOVER_SCENARIOS, failover_scenario};
 use zooid_sim::ensemble::parity::DISTURBANCES;
@@ -101,23 +101,5 @@ fn recovery_is_fast_enough_for_short_sessions() {
             .expect("the disturbance exists")
             .run(seed, false);
         assert_eq!(outcome.failure, None, "{name}, seed {seed}");
-    }
-}
-
-#[cfg(feature = "mutations")]
-#[test]
-fn every_missing_safeguard_is_detected() {
-    use zooid_sim::ensemble::failover::FAILOVER_SAFEGUARDS;
-    use zooid_sim::ensemble::plan::Safeguard;
-
-    const MAX_MUTATION_SEEDS: u64 = 200;
-    for (guards, name) in FAILOVER_SAFEGUARDS {
-        let scenario = failover_scenario(name).expect("the scenario exists");
-        let without = Some(Safeguard::Peer(guards));
-        let fails = |seed: &u64| scenario.run(*seed, without).failure.is_some();
-        let seed = (1..=MAX_MUTATION_SEEDS).find(fails);
-        let seed = seed.unwrap_or_else(|| panic!("{name} passes without {guards:?}"));
-        let failure = scenario.run(seed, None).failure;
-        assert_eq!(failure, None, "{name}, seed {seed}, with {guards:?}");
     }
 }
