@@ -4,7 +4,7 @@
 case " $* " in
 # The code of tests is not optimised, which a profile cannot say: that would take five times as long, and tests spend
 # their time in the libraries.
-*" --test "*) exec clippy-driver "$@" -Copt-level=0 ;;
+*" --test "* | *" --crate-name client_checks "*) exec clippy-driver "$@" -Copt-level=0 ;;
 # libFuzzer refuses to run a program without any instrumentation.
 *" fuzz/fuzz_targets/"*) exec fuzz/instrument.sh "$@" ;;
 # The build of their tests lints these. Clippy is not incremental, and it disables the optimisation of MIR.
