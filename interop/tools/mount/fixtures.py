@@ -210,7 +210,8 @@ class Mount(Process):
     def shell(self, script: str, *, succeeds: bool = True) -> str:
         """Runs a script in the mount. Returns its standard output, or its standard error if it must fail."""
         environment = {**os.environ, "LC_ALL": "C", "OUTSIDE": str(self.outside), "HOME": str(self.outside)}
-        done = subprocess.run(["bash", "-ec", script], cwd=self.directory, env=environment, stdin=subprocess.DEVNULL,
+        # With `cwd=`, Python before 3.11.5 blocks the proxy's threads while the child waits for the mount.
+        done = subprocess.run(["env", "-C", self.directory, "bash", "-ec", script], env=environment, stdin=subprocess.DEVNULL,
                               capture_output=True, text=True, timeout=DEADLINE_S)
         require((done.returncode == 0) == succeeds, f"{script}: exit code {done.returncode}: {done.stdout}{done.stderr}")
         # `close` does not wait for the release of a file, but the mount handles it before this request.
