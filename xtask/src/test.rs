@@ -42,11 +42,13 @@ pub(crate) fn test(arguments: &[&str]) -> Result<bool> {
         options: &options,
         prepared: Mutex::default(),
         outcomes: Mutex::default(),
+        scales: Mutex::new(vec![BudgetScale::measure()]),
     };
     schedule::run(&options.parts, options.lanes, &progress);
     let mut outcomes = lock(&progress.outcomes);
     outcomes.sort_by_key(|outcome| PARTS.iter().position(|part| part.name == outcome.name));
-    print_table(&outcomes, start.elapsed(), BudgetScale::measure());
+    let scale = BudgetScale::mean(&lock(&progress.scales));
+    print_table(&outcomes, start.elapsed(), scale);
     Ok(!outcomes.iter().any(Outcome::failed))
 }
 
@@ -71,6 +73,7 @@ struct Progress<'a> {
     options: &'a Options,
     prepared: Mutex<BTreeMap<&'static str, Prepared>>,
     outcomes: Mutex<Vec<Outcome>>,
+    scales: Mutex<Vec<BudgetScale>>,
 }
 
 impl Steps for Progress<'_> {
@@ -100,6 +103,7 @@ impl Steps for Progress<'_> {
         };
         let outcome = run_prepared(prepared, self.options);
         lock(&self.outcomes).push(outcome);
+        lock(&self.scales).push(BudgetScale::measure());
     }
 }
 

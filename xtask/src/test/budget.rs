@@ -5,10 +5,10 @@ use std::hint::black_box;
 use std::time::{Duration, Instant};
 
 /// The time of [`workload`] on the reference machine, a 2.0 GHz Xeon (Skylake), in xtask's unoptimised build.
-const REFERENCE_TIME: Duration = Duration::from_micros(1_000);
+const REFERENCE_TIME: Duration = Duration::from_micros(700);
 
 /// Each run is shorter than a time slice, so the fastest one was not preempted, even on a busy machine.
-const CALIBRATION_RUNS: usize = 200;
+const CALIBRATION_RUNS: usize = 20;
 
 /// The CPU time that this machine needs for one second of the reference machine's work.
 #[derive(Clone, Copy)]
@@ -23,6 +23,12 @@ impl BudgetScale {
             fastest = fastest.min(start.elapsed());
         }
         BudgetScale(fastest.div_duration_f64(REFERENCE_TIME))
+    }
+
+    /// The speed of a shared CPU varies by half from one second to the next, so a run measures it after each part.
+    pub(super) fn mean(samples: &[BudgetScale]) -> BudgetScale {
+        let sum: f64 = samples.iter().map(|sample| sample.0).sum();
+        BudgetScale(sum / samples.len() as f64)
     }
 
     /// Returns a part's budget on this machine, if it has one.
