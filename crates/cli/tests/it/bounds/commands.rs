@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::io::{BufRead as _, BufReader};
+use std::sync::LazyLock;
 
 use super::*;
 
@@ -97,7 +98,12 @@ fn text(bytes: &[u8]) -> String {
 }
 
 /// Returns the help of every command that `zooid help` leads to.
-fn all_commands() -> BTreeMap<String, String> {
+fn all_commands() -> &'static BTreeMap<String, String> {
+    static COMMANDS: LazyLock<BTreeMap<String, String>> = LazyLock::new(read_commands);
+    &COMMANDS
+}
+
+fn read_commands() -> BTreeMap<String, String> {
     let mut commands = BTreeMap::new();
     let mut pending = vec![String::new()];
     while let Some(command) = pending.pop() {
