@@ -2,7 +2,7 @@
 
 from harness.control import Control
 from harness.program import RunChecks
-from harness.server import INTEROP_OUT, ORACLE, Server, Settings
+from harness.server import INTEROP_OUT, ORACLE, QUICK, Server, Settings
 
 SETTINGS: Settings = {"tickTime": 500}
 """Sessions can be as short as 1 s, and expire within half a second."""
@@ -14,4 +14,4 @@ def run_suite(run_checks: RunChecks, main: str, servers: list[Server], *class_pa
     ports = [str(server.wait_ready().port) for server in servers]
     path = ":".join([*class_path, f"{INTEROP_OUT}/java/classes", ORACLE, f"{ORACLE}/*"])
     with Control(*servers) as control:
-        run_checks(["java", "-Dzookeeper.log.level=OFF", "-cp", path, f"zooid.interop.{main}", *ports], control.env)
+        run_checks(["java", QUICK, "-Dzookeeper.log.level=OFF", "-cp", path, f"zooid.interop.{main}", *ports], control.env)
