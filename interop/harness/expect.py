@@ -21,6 +21,9 @@ LAST_PORT_FILE = f"/tmp/zooid-ports-{os.getuid()}"
 DEADLINE_S = 120
 """The polling timeout. It is long because a machine that stalls for seconds must not fail a test."""
 
+MIN_POLL_INTERVAL_S = 0.02
+MAX_POLL_INTERVAL_S = 0.2
+
 T = TypeVar("T")
 What = str | Callable[[], str]
 """A message, or a function that builds it on failure."""
@@ -55,10 +58,13 @@ def same(got: object, want: object, what: str = "value") -> None:
 def eventually(condition: Callable[[], T], what: What, deadline_s: float = DEADLINE_S) -> T:
     """Polls until `condition()` is true and returns its value."""
     end = time.monotonic() + deadline_s
-    while not (value := condition()):
+    while True:
+        start = time.monotonic()
+        if value := condition():
+            return value
         require(time.monotonic() < end, lambda: f"not in {deadline_s} s: {what() if callable(what) else what}")
-        time.sleep(0.02)
-    return value
+        # A condition that starts a process must leave CPU time to the servers that it waits for.
+        time.sleep(min(max(time.monotonic() - start, MIN_POLL_INTERVAL_S), MAX_POLL_INTERVAL_S))
 
 
 def free_ports(count: int) -> list[int]:
