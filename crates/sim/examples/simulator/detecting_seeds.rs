@@ -12,7 +12,7 @@ const KNOWN: &[(&str, u64)] = &[
     ("EpochAboveAll", 5),
     ("EpochGapsDetected", 44),
     ("MostCompleteWins", 60),
-    ("NoSecondPromise", 30),
+    ("NoSecondPromise", 39),
     ("NonVoterEndsRound", 81),
     ("PromisesInherited", 19),
     ("QuietBeforeVote", 5),

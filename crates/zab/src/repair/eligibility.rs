@@ -6,6 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use zooid_proto::provenance::{Position, RecoveryCause};
+use zooid_proto::zxid;
 
 use super::report::DataReport;
 use crate::io::Sid;
@@ -119,6 +120,10 @@ impl VotingEvidence<'_> {
             return Eligibility::Waiting(absent);
         }
         if let Some(committed) = missing_commit(best) {
+            // The report of a serving member lags, so its next one may show the commit.
+            if related().any(|it| it.is_serving && it.position.epoch == zxid::epoch(committed)) {
+                return Eligibility::Waiting(absent);
+            }
             return Eligibility::KnownLoss {
                 available: best.position.zxid,
                 committed,
@@ -170,5 +175,53 @@ impl VotingEvidence<'_> {
                 !it.is_serving && witnesses.any(|other| it.is_outdated_for(sid, other));
             !it.is_recovering() && !is_outdated
         })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn serving_at(counter: u32) -> DataReport {
+        DataReport {
+            position: Position::new(5, zxid::make(5, counter)),
+            is_serving: true,
+            electorate: BTreeSet::from([1, 2, 3]),
+            ..DataReport::default()
+        }
+    }
+
+    fn eligibility_of_wiped_member(leader: &DataReport, follower: &DataReport) -> Eligibility {
+        let mut own = DataReport::default();
+        own.electorate.clone_from(&leader.electorate);
+        own.provenance.recovery = Some(RecoveryCause::Empty);
+        let evidence = VotingEvidence {
+            sid: 1,
+            reports: BTreeMap::from([(1, &own), (2, leader), (3, follower)]),
+            max_acknowledged: None,
+            is_versioned: false,
+            is_uninitialised: false,
+        };
+        evidence.eligibility(|sids| sids.len() >= 2)
+    }
+
+    #[test]
+    fn a_delayed_report_of_a_serving_member_proves_no_loss() {
+        let (mut leader, mut follower) = (serving_at(3), serving_at(7));
+        let commit = serving_at(11).position;
+        follower.provenance.witnessed.insert(2, commit);
+        assert_eq!(
+            eligibility_of_wiped_member(&leader, &follower),
+            Eligibility::Waiting(Vec::new())
+        );
+
+        (leader.is_serving, follower.is_serving) = (false, false);
+        assert_eq!(
+            eligibility_of_wiped_member(&leader, &follower),
+            Eligibility::KnownLoss {
+                available: follower.position.zxid,
+                committed: commit.zxid,
+            }
+        );
     }
 }
