@@ -29,18 +29,17 @@ use crate::text::{self, ColumnAlignment, table};
 use crate::{executor, output, server_config};
 
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(5);
-/// Without `--max-nodes`, a larger subtree of a Zooid server is sampled. Reading this many takes five seconds.
-const MAX_EXACT_NODES: usize = 50_000;
+/// The default of `--max-nodes`. A sample cannot find the largest nodes, so only a larger subtree is sampled.
+const MAX_EXACT_NODES: usize = 1_000_000;
 const SAMPLE_NODES: usize = 20_000;
-/// The default of `--max-nodes` for a server that cannot be sampled.
-const MAX_WALKED_NODES: usize = 1_000_000;
 /// The width of the tables.
 const WIDTH: usize = 80;
 
 /// Show the largest subtrees, the widest nodes and the largest nodes.
 ///
 /// From a server, it lists the children of each node but reads no data. If a Zooid server has more nodes than
-/// --max-nodes, it estimates the sizes from a sample of each directory. With --file, it is exact and needs no server.
+/// --max-nodes, it estimates the sizes from a sample, which can miss large nodes. With --file, it is exact and needs
+/// no server.
 #[derive(Args)]
 #[command(after_help = "Examples:
   zooid du                                    the current context, or the server on this host
@@ -66,7 +65,7 @@ pub(crate) struct DuArgs {
     /// Number of lines in each list.
     #[arg(short = 'n', long, value_name = "LINES", default_value_t = 10)]
     top: usize,
-    /// Maximum number of nodes to read from a server [default: 50000, or 1000000 from Apache ZooKeeper].
+    /// Maximum number of nodes to read from a server [default: 1000000].
     #[arg(long, value_name = "NODES")]
     max_nodes: Option<usize>,
     /// Maximum number of nodes to read per second from a server.
@@ -151,7 +150,7 @@ async fn from_server(
         let walker = Walker::new(&client, &args.path)
             .allow_missing_root()
             .rate_limit(args.rate)
-            .breadth_first(args.max_nodes.unwrap_or(MAX_WALKED_NODES));
+            .breadth_first(args.max_nodes.unwrap_or(MAX_EXACT_NODES));
         usage.add_walk(walker, progress).await?;
     }
     let _ = tokio::time::timeout(CLOSE_TIMEOUT, client.close()).await;
@@ -242,7 +241,7 @@ fn format_report(source: &str, root: &str, usage: &Usage, is_estimate: bool) -> 
         let read = usage.total.nodes - usage.unvisited;
         let _ = writeln!(
             out,
-            "Sizes are estimated from {read} nodes, and the lists may miss others.\nFor exact results, raise --max-nodes or use --file."
+            "Sizes are estimated from {read} nodes, so the lists can miss large nodes.\nFor exact results, raise --max-nodes or use --file."
         );
     }
     let subtrees = usage.subtrees().into_iter();
