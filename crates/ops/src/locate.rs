@@ -8,7 +8,7 @@ use anyhow::{Context as _, bail, ensure};
 use zooid_client::{Security, Tls};
 use zooid_config::{AdminHttps, Config};
 use zooid_health::Survey;
-use zooid_health::internal::{EnsembleView, Observation};
+use zooid_health::internal::{EnsembleView, Observation, has_capacity_alarm};
 use zooid_probe::hosts::{self, host_of};
 use zooid_probe::internal::observe;
 use zooid_proto::internal::is_loopback;
@@ -137,6 +137,13 @@ pub async fn first_serving(servers: &str, tls: Option<&Tls>) -> anyhow::Result<O
         };
     }
     bail!("no member serves: see `zooid status`{failures}")
+}
+
+/// Whether the first of `servers` that has a quorum reports a capacity alarm.
+pub async fn has_alarm(servers: &str, tls: Option<&Tls>) -> bool {
+    let member = first_serving(servers, tls).await;
+    let report = member.ok().and_then(|it| it.sample.report.ok());
+    report.is_some_and(|it| has_capacity_alarm(&it))
 }
 
 /// Returns each member's client address, and whether it serves there. It is empty unless a leader confirms a

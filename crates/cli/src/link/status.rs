@@ -6,12 +6,10 @@ use std::process::ExitCode;
 use clap::Args;
 use serde::Serialize;
 use serde_json::Value;
-use zooid_health::internal::has_capacity_alarm;
 use zooid_link::status::{self, LinkCondition, LinkStatus, WriteFence};
 use zooid_model::id::HexId;
 use zooid_model::link::Problems;
-use zooid_ops::internal::locate::first_serving;
-use zooid_options::Connection;
+use zooid_ops::internal::locate::has_alarm;
 use zooid_subtree::display::json_line;
 
 use super::print::timestamp;
@@ -102,7 +100,9 @@ pub(super) fn run(args: &StatusArgs) -> anyhow::Result<ExitCode> {
     }
     let is_behind =
         |it: &LinkStatus| !it.has_ended && (!it.is_healthy() || it.state.lag().transactions > 0);
-    let is_refused = links.iter().any(is_behind) && executor::block_on(has_alarm(&connection))?;
+    // A link cannot record an alarm, because that write is refused too.
+    let alarm = has_alarm(&connection.servers, connection.security.tls.as_ref());
+    let is_refused = links.iter().any(is_behind) && executor::block_on(alarm)?;
     if is_refused {
         print_error(
             "zooid: the target has a capacity alarm, so its links wait and their state may be outdated: run `zooid status` there",
@@ -111,13 +111,6 @@ pub(super) fn run(args: &StatusArgs) -> anyhow::Result<ExitCode> {
     Ok(exit_code(
         !is_refused && links.iter().all(LinkStatus::is_healthy),
     ))
-}
-
-/// A link cannot record an alarm, because that write is refused too.
-async fn has_alarm(target: &Connection) -> bool {
-    let member = first_serving(&target.servers, target.security.tls.as_ref()).await;
-    let report = member.ok().and_then(|it| it.sample.report.ok());
-    report.is_some_and(|it| has_capacity_alarm(&it))
 }
 
 fn json(link: &LinkStatus) -> LinkJson<'_> {
