@@ -123,6 +123,17 @@ pub(super) fn run(
     lifetime: CommandLifetime,
     work: impl AsyncFnOnce(&Client, &mut Signals) -> anyhow::Result<Termination>,
 ) -> anyhow::Result<Termination> {
+    run_with_connection(server, lifetime, async |_, client, signals| {
+        work(client, signals).await
+    })
+}
+
+/// Like [`run`], but also passes the addresses and credentials.
+pub(super) fn run_with_connection(
+    server: &RecipeConnectionArgs,
+    lifetime: CommandLifetime,
+    work: impl AsyncFnOnce(&Connection, &Client, &mut Signals) -> anyhow::Result<Termination>,
+) -> anyhow::Result<Termination> {
     let mut connection = server.resolve()?;
     let may_wait = lifetime.until().is_none_or(|it| it > Instant::now());
     wait_if_denied(&mut connection.security, may_wait);
@@ -130,7 +141,7 @@ pub(super) fn run(
     block_on(async {
         let signals = &mut Signals::new(lifetime == CommandLifetime::Daemon)?;
         let client = connect(&connection, lifetime, signals).await?;
-        let mut result = work(&client, signals).await;
+        let mut result = work(&connection, &client, signals).await;
         let close = async {
             // If the first session expired, the nodes belong to its successor.
             match client.renew_session().await {

@@ -24,7 +24,7 @@ use super::child::{self, ChildCommand, Termination};
 use super::connect::{self, CommandLifetime, RecipeConnectionArgs, host_name};
 use super::signals::Signals;
 use crate::output::{print, print_error};
-use crate::retry::outlast;
+use crate::retry::{outlast, outlast_unless_over_quota};
 use crate::text::shown;
 
 /// Register a group member or a service instance.
@@ -138,10 +138,10 @@ impl RegisterArgs {
 }
 
 pub(super) fn register(args: &RegisterArgs) -> anyhow::Result<Termination> {
-    connect::run(
+    connect::run_with_connection(
         &args.server,
         CommandLifetime::Daemon,
-        async |client, signals| {
+        async |connection, client, signals| {
             let attempt = async || {
                 let mut listing = pin!(args.list(client));
                 if let Ok(listed) = timeout(SLOW_REGISTRATION_THRESHOLD, &mut listing).await {
@@ -153,7 +153,8 @@ pub(super) fn register(args: &RegisterArgs) -> anyhow::Result<Termination> {
                 );
                 listing.await
             };
-            let listed = signals.interruptible(outlast(None, attempt)).await??;
+            let listing = outlast_unless_over_quota(connection, None, attempt);
+            let listed = signals.interruptible(listing).await??;
             let ended = match args.command.is_empty() {
                 true => match signals.interruptible(final_error(client)).await {
                     Ok(error) => Err(error.into()),

@@ -15,7 +15,7 @@ use super::child::{self, ChildCommand, HeldResource, Termination};
 use super::connect::{self, CommandLifetime, RecipeConnectionArgs, WaitTimeoutArgs};
 use super::signals::Signals;
 use crate::output::{print, print_error, print_json};
-use crate::retry::outlast;
+use crate::retry::{outlast, outlast_unless_over_quota};
 use crate::text::shown;
 
 /// Run a command while holding a lock.
@@ -176,19 +176,16 @@ impl LockRequest<'_> {
         }
     }
 
-    /// Acquires the recipe, retrying after outages and session expiry. A retry loses the position in the wait queue.
-    async fn acquire_with_retries(
+    /// Acquires the recipe, in a new session after an expiry. Each call joins the end of the wait queue.
+    async fn acquire(
         &self,
         client: &Client,
         until: Option<Instant>,
-    ) -> anyhow::Result<Option<(Client, Hold)>> {
-        let attempt = async || {
-            let limit = until.map(|until| until.saturating_duration_since(Instant::now()));
-            let client = client.renew_session().await?;
-            let hold = self.take(&client, limit).await?;
-            Ok::<_, Error>(hold.map(|hold| (client, hold)))
-        };
-        outlast(until, attempt).await
+    ) -> Result<Option<(Client, Hold)>, Error> {
+        let limit = until.map(|until| until.saturating_duration_since(Instant::now()));
+        let client = client.renew_session().await?;
+        let hold = self.take(&client, limit).await?;
+        Ok(hold.map(|hold| (client, hold)))
     }
 
     async fn show(&self, client: &Client, signals: &mut Signals) -> anyhow::Result<Termination> {
@@ -259,12 +256,13 @@ fn once(
     let CommonLockArgs { server, list, .. } = request.common;
     let until = wait_limit.until();
     let lifetime = until.map_or(CommandLifetime::OneShot, CommandLifetime::Until);
-    connect::run(server, lifetime, async |client, signals| {
+    connect::run_with_connection(server, lifetime, async |connection, client, signals| {
         if *list {
             return request.show(client, signals).await;
         }
+        let attempt = async || request.acquire(client, until).await;
         let got = signals
-            .interruptible(request.acquire_with_retries(client, until))
+            .interruptible(outlast_unless_over_quota(connection, until, attempt))
             .await??;
         let Some((client, hold)) = got else {
             return Ok(wait_limit.timed_out());
@@ -289,14 +287,15 @@ pub(super) fn elect(args: &ElectArgs) -> anyhow::Result<Termination> {
         true => CommandLifetime::OneShot,
         false => CommandLifetime::Daemon,
     };
-    connect::run(&args.common.server, lifetime, async |client, signals| {
+    let server = &args.common.server;
+    connect::run_with_connection(server, lifetime, async |connection, client, signals| {
         if args.common.list {
             return request.show(client, signals).await;
         }
+        let attempt = async || request.acquire(client, None).await;
+        let first = outlast_unless_over_quota(connection, None, attempt);
+        let mut got = signals.interruptible(first).await??;
         loop {
-            let got = signals
-                .interruptible(request.acquire_with_retries(client, None))
-                .await??;
             let (client, hold) = got.expect("an acquire without a timeout returns a hold");
             let ended = request.run(&client, &hold, signals).await?;
             // Release before the pause, so that the next host takes over at once.
@@ -309,6 +308,7 @@ pub(super) fn elect(args: &ElectArgs) -> anyhow::Result<Termination> {
                 "zooid: the command {ended}: rejoining the election in {pause} s"
             ));
             signals.interruptible(sleep(args.pause)).await?;
+            got = signals.interruptible(outlast(None, attempt)).await??;
         }
     })
 }

@@ -10,6 +10,7 @@ use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep};
 use zooid_client::Client;
 use zooid_model::units;
+use zooid_options::Connection;
 use zooid_recipes::{Error, Item, Queue};
 
 use super::child::{self, ChildCommand, HeldResource, Termination};
@@ -17,7 +18,7 @@ use super::connect::{self, CommandLifetime, RecipeConnectionArgs, WaitTimeoutArg
 use super::exec::ExecArgs;
 use super::signals::Signals;
 use crate::output::print_error;
-use crate::retry::{RETRY_DELAY, outlast};
+use crate::retry::{RETRY_DELAY, outlast_unless_over_quota};
 
 /// A worker retries its failed items after this many successful ones, even if other items are waiting.
 const RETRY_AFTER_ITEMS: usize = 100;
@@ -229,12 +230,13 @@ fn take(args: &TakeArgs) -> anyhow::Result<Termination> {
     } else {
         CommandLifetime::OneShot
     };
-    connect::run(&args.queue.server, lifetime, async |client, signals| {
+    let server = &args.queue.server;
+    connect::run_with_connection(server, lifetime, async |connection, client, signals| {
         let queue = args.queue.queue(client, &args.path);
         let mut failed = Vec::new();
         let mut done = 0;
         loop {
-            let item = next_item(&queue, args.wait_limit.until(), &mut failed);
+            let item = next_item(connection, &queue, args.wait_limit.until(), &mut failed);
             let Some(item) = signals.interruptible(item).await?? else {
                 return Ok(match args.repeat {
                     true => Termination::Exited(0),
@@ -282,6 +284,7 @@ fn take(args: &TakeArgs) -> anyhow::Result<Termination> {
 
 /// Takes the next item, retrying after outages. Failed items come last. Returns `None` on timeout.
 async fn next_item(
+    connection: &Connection,
     queue: &Queue,
     until: Option<Instant>,
     failed: &mut Vec<String>,
@@ -297,7 +300,7 @@ async fn next_item(
         Some(limit) if limit.is_zero() => queue.try_take().await,
         Some(limit) => queue.take_within(limit).await,
     };
-    outlast(until, attempt).await
+    outlast_unless_over_quota(connection, until, attempt).await
 }
 
 /// Returns whether an outage caused the error, so that the worker can continue with the next item.
