@@ -10,11 +10,12 @@ use jiff::Timestamp;
 use serde::Serialize;
 use zooid_model::units::seconds;
 use zooid_node::limits::{Action, Rule, Subject};
-use zooid_ops::internal::{LimitPreview, canonical_subject};
+use zooid_ops::internal::{LimitPreview, canonical_subject, is_mistyped_network};
 use zooid_ops::limits;
 
 use crate::admin_args::{AdminArgs, warn_of_members};
 use crate::output::{print, print_error, print_json};
+use crate::prompt;
 use crate::text::{self, ColumnAlignment, counted, table};
 
 /// Throttle or block a client on all members, or enforce hard quotas, without a restart.
@@ -60,7 +61,8 @@ enum LimitCommand {
 #[derive(Args)]
 struct SetArgs {
     /// ip:ADDRESS, ip:NETWORK/BITS, digest:USER, sasl:USER or x509:SUBJECT; or quotas, to enforce hard quotas.
-    subject: Subject,
+    #[arg(value_parser = typed_subject)]
+    subject: TypedSubject,
     /// Delay the subject's requests to this cost per second on each member, in the unit of zooid top; at least 1.
     #[arg(long, value_name = "COST", conflicts_with = "block", value_parser = rate)]
     rate: Option<NonZeroU32>,
@@ -70,7 +72,7 @@ struct SetArgs {
     /// End the rule after this time, such as 30m or 1h [default: never].
     #[arg(long = "for", value_name = "DURATION", value_parser = seconds)]
     duration: Option<Duration>,
-    /// Block a network even if it has connected clients, or is wider than /8.
+    /// Block a network without asking, even if its prefix length looks mistyped.
     #[arg(long)]
     force: bool,
     /// Show the sessions that the rule matches, without setting it.
@@ -86,6 +88,20 @@ struct RemoveArgs {
     subject: Subject,
     #[command(flatten)]
     target: AdminArgs,
+}
+
+/// A subject, with the spelling on the command line.
+#[derive(Clone)]
+struct TypedSubject {
+    text: String,
+    parsed: Subject,
+}
+
+fn typed_subject(text: &str) -> Result<TypedSubject, &'static str> {
+    Ok(TypedSubject {
+        text: text.to_owned(),
+        parsed: text.parse()?,
+    })
 }
 
 fn rate(text: &str) -> Result<NonZeroU32, &'static str> {
@@ -141,11 +157,12 @@ fn set(args: &SetArgs) -> anyhow::Result<()> {
         (None, true) => Action::Block,
         (None, false) => Action::Enforce,
     };
-    Rule::encode(&args.subject, action, None).map_err(anyhow::Error::msg)?;
+    let subject = &args.subject.parsed;
+    Rule::encode(subject, action, None).map_err(anyhow::Error::msg)?;
     args.target.run(async |admin| {
         let subject = match action {
-            Action::Enforce => args.subject.clone(),
-            _ => review(LimitPreview::new(admin, &args.subject, action).await?, args)?,
+            Action::Enforce => subject.clone(),
+            _ => review(LimitPreview::new(admin, subject, action).await?, args)?,
         };
         if args.dry_run {
             return Ok(print("Dry run: nothing was changed.\n")?);
@@ -165,7 +182,7 @@ fn set(args: &SetArgs) -> anyhow::Result<()> {
     })
 }
 
-/// Prints whom a rule matches, and returns its subject unless it needs `--force`.
+/// Prints whom a rule matches, and returns its subject unless the operator has made a mistake.
 fn review(preview: LimitPreview, args: &SetArgs) -> anyhow::Result<Subject> {
     let LimitPreview {
         subject,
@@ -187,12 +204,23 @@ fn review(preview: LimitPreview, args: &SetArgs) -> anyhow::Result<Subject> {
             print(&crate::ensemble::sessions::list_text(&sessions))?;
         }
     }
-    match objection.filter(|_| !args.force) {
-        Some(why) => anyhow::bail!(
-            "nothing was changed: the network {subject} {why}. Check its prefix length, or add --force"
-        ),
-        None => Ok(subject),
+    if let Some(why) = objection.filter(|_| !args.force) {
+        confirm_block(&subject, why, args)?;
     }
+    Ok(subject)
+}
+
+/// A script only gets a warning, because 0.1.1 blocked any network.
+fn confirm_block(subject: &Subject, why: &str, args: &SetArgs) -> anyhow::Result<()> {
+    let typed = &args.subject.text;
+    ensure!(
+        !is_mistyped_network(typed, subject),
+        "nothing was changed: {typed} means the network {subject}. Check its prefix length, or add --force"
+    );
+    print_error(&format!("zooid: warning: the network {subject} {why}"));
+    let is_confirmed = args.dry_run || prompt::ask("Block it?").unwrap_or(true);
+    ensure!(is_confirmed, "nothing was changed");
+    Ok(())
 }
 
 fn remove(args: &RemoveArgs, must_exist: bool) -> anyhow::Result<()> {

@@ -33,6 +33,7 @@ mod output;
 mod passwd;
 mod peers;
 mod progress;
+mod prompt;
 mod rebalance;
 mod recipes;
 mod recover;

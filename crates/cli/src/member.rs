@@ -1,6 +1,5 @@
 //! `zooid member`: lists, adds, removes and replaces the members of an ensemble.
 
-use std::io::{IsTerminal as _, stdin};
 use std::path::PathBuf;
 use std::process::ExitCode;
 use std::time::Duration;
@@ -15,7 +14,7 @@ use zooid_ops::membership::{Change, MAX_INVITATION_TTL, Roster};
 use crate::admin_args::AdminArgs;
 use crate::context_update;
 use crate::ensemble::args::seconds_up_to;
-use crate::output::{print, print_error, print_json};
+use crate::output::{print, print_json};
 use crate::text::{ColumnAlignment, table};
 
 /// List, add, remove and replace the members of a running ensemble.
@@ -224,12 +223,6 @@ fn apply(change: &Change, invitation: InvitationArgs, args: ChangeArgs) -> anyho
 }
 
 fn confirm_reconfig() -> bool {
-    let mut answer = String::new();
-    if stdin().is_terminal() {
-        print_error(
-            "Reconfiguration is disabled. Enable it on all members, without a restart? [y/N]",
-        );
-        let _ = stdin().read_line(&mut answer);
-    }
-    matches!(answer.trim(), "y" | "Y" | "yes")
+    let question = "Reconfiguration is disabled. Enable it on all members, without a restart?";
+    crate::prompt::ask(question).unwrap_or(false)
 }

@@ -166,7 +166,7 @@ pub(crate) fn run(args: &PasswdArgs) -> anyhow::Result<()> {
     if let Some(file) = args
         .file
         .as_deref()
-        .filter(|it| !it.exists() && is_probable_mistake(it))
+        .filter(|it| !it.exists() && is_probable_mistake(it, args))
     {
         let file = file.display();
         bail!(
@@ -177,11 +177,14 @@ pub(crate) fn run(args: &PasswdArgs) -> anyhow::Result<()> {
     edit(args, args.delete.then_some(true))
 }
 
-/// Recognises `passwd add bob`, and a person who types `passwd bob PASSWORD`. A script may give a new file any other name.
-fn is_probable_mistake(file: &Path) -> bool {
+/// Recognises `passwd add bob`, and asks a person who may have typed `passwd bob PASSWORD`.
+fn is_probable_mistake(file: &Path, args: &PasswdArgs) -> bool {
     let name = file.to_string_lossy();
+    let question = format!("There is no password file {name}. Create it?");
     ["add", "create", "set", "list", "remove", "rm", "delete"].contains(&&*name)
-        || !name.contains(['/', '.']) && std::io::stdin().is_terminal()
+        || !name.contains(['/', '.'])
+            && args.new_password_file.is_none()
+            && crate::prompt::ask(&question) == Some(false)
 }
 
 /// `must_exist` is `None` if the user may be new or known.

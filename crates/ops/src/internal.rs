@@ -2,7 +2,7 @@
 
 pub use crate::access_details::{add_access_details, known_users};
 pub use crate::backup::list::ListingWithKeys;
-pub use crate::limit_preview::{LimitPreview, canonical_subject};
+pub use crate::limit_preview::{LimitPreview, canonical_subject, is_mistyped_network};
 pub use crate::readable_secrets::check as check_readable_secrets;
 pub use crate::recover::choices::RecoveryChoices;
 pub use crate::restore::directory::RestoreChoices;

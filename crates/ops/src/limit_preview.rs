@@ -1,6 +1,7 @@
 //! Compares a new limit rule with the connected clients.
 
 use std::collections::BTreeSet;
+use std::net::IpAddr;
 
 use zooid_node::internal::subject_matches;
 use zooid_node::limits::{Action, Subject};
@@ -9,7 +10,7 @@ use crate::administrator::Administrator;
 use crate::limits;
 use crate::sessions::{self, Session};
 
-/// A shorter network prefix covers more than any one organisation has, so it is probably a typing mistake.
+/// A shorter network prefix covers more than any one organisation has, so it may be a typing mistake.
 const MIN_PLAUSIBLE_PREFIX: u32 = 8;
 
 /// What a rule would affect.
@@ -52,10 +53,7 @@ impl LimitPreview {
         let is_repeated = rules
             .iter()
             .any(|it| it.subject == subject && it.action == action && it.is_active(now_ms));
-        let prefix: Option<u32> = subject
-            .to_string()
-            .strip_prefix("ip:")
-            .and_then(|it| it.split_once('/')?.1.parse().ok());
+        let prefix = network(&subject.to_string()).map(|(_, bits)| bits);
         let objection = match prefix.filter(|_| action == Action::Block && !is_repeated) {
             Some(_) if !sessions.is_empty() => {
                 Some("has connected clients, which would be locked out")
@@ -71,6 +69,18 @@ impl LimitPreview {
             objection,
         })
     }
+}
+
+/// Returns the address and the prefix length of a subject that is a network.
+fn network(subject: &str) -> Option<(IpAddr, u32)> {
+    let (address, bits) = subject.strip_prefix("ip:")?.split_once('/')?;
+    Some((address.parse().ok()?, bits.parse().ok()?))
+}
+
+/// Whether an implausibly short prefix has cut off the address that was typed, as in `ip:10.0.0.0/2` for `/24`.
+pub fn is_mistyped_network(typed: &str, subject: &Subject) -> bool {
+    let typed = network(typed).filter(|(_, bits)| *bits < MIN_PLAUSIBLE_PREFIX);
+    typed.is_some() && typed != network(&subject.to_string())
 }
 
 /// No rule applies to an administrator.

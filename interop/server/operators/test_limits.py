@@ -1,6 +1,8 @@
 """`zooid limit` and the reserved connections, on default settings."""
 
 import json
+import os
+import pty
 import socket
 import struct
 import subprocess
@@ -13,7 +15,7 @@ import pytest
 
 from harness import wire
 from harness.ensemble import Ensemble
-from harness.expect import eventually, require, same
+from harness.expect import DEADLINE_S, eventually, require, same
 from harness.plugin import zooid_only
 from harness.server import ZOOID, Server
 
@@ -73,7 +75,7 @@ def test_probes_and_operators_pass_a_connection_leak(folder, limit):
             says(zooid("doctor", server.connect_string, "--admin-port", 0).stdout, "client connections open")
         else:
             says(zooid("status", server.connect_string, "--admin-port", 0).stdout, "have reached maxClientCnxns: 1")
-        for words in (["set", "ip:0.0.0.0/0", "--block", "--force"], ["rm", "ip:0.0.0.0/0"]):
+        for words in (["set", "ip:0.0.0.0/0", "--block"], ["rm", "ip:0.0.0.0/0"]):
             succeeds("limit", *words, "--data-dir", server.data)
 
 
@@ -167,3 +169,19 @@ def test_nodes_written_under_java_are_not_rules(folder):
         switch("z")
         same(listed(), ["sasl:bob"])
         connect(server).get("/")
+
+
+@zooid_only
+def test_a_block_of_connected_clients_asks_on_a_terminal(folder):
+    with Server(folder) as server, ExitStack() as stack:
+        keyboard, terminal = pty.openpty()
+        stack.callback(os.close, keyboard)
+        stack.callback(os.close, terminal)
+        client = server.client()
+        client.get("/")
+        block = [ZOOID, "limit", "set", "ip:127.0.0.0/24", "--block", "-c", server.config]
+        for answer, code in ((b"\n", 1), (b"y\n", 0)):
+            os.write(keyboard, answer)
+            done = subprocess.run(block, stdin=terminal, stdout=terminal, stderr=terminal, timeout=DEADLINE_S)
+            rules = zooid("limit", "list", "-c", server.config).stdout
+            assert (done.returncode, "127.0.0.0/24" in rules) == (code, code == 0)

@@ -21,6 +21,7 @@ const CLI_SHARED: &[&str] = &[
     "output",
     "peers",
     "progress",
+    "prompt",
     "reload_args",
     "repair_output",
     "retry",

@@ -56,14 +56,16 @@ fn a_change_is_compared_with_the_clients_and_users() {
         .unwrap();
     let mut events = BufReader::new(watcher.stdout.take().unwrap());
     events.read_line(&mut String::new()).unwrap();
-    let refused = fixture.run("limit set ip:127.0.0.7/24 --block -c zoo.cfg");
+    let warned = fixture.run("limit set ip:127.0.0.7/24 --block -c zoo.cfg");
     watcher.kill().unwrap();
     watcher.wait().unwrap();
     assert!(
-        !refused.status.success()
-            && String::from_utf8_lossy(&refused.stdout).contains("127.0.0.1:"),
-        "{refused:?}"
+        warned.status.success()
+            && String::from_utf8_lossy(&warned.stdout).contains("127.0.0.1:")
+            && String::from_utf8_lossy(&warned.stderr).contains("has connected clients"),
+        "{warned:?}"
     );
+    run(&fixture, 0, "limit rm ip:127.0.0.0/24 -c zoo.cfg");
     assert!(
         run(&fixture, 1, "limit set ip:10.0.0.7/2 --block -c zoo.cfg")
             .1
