@@ -18,8 +18,8 @@ use crate::restore::{BackupSource, DirectoryOptions, DirectoryRestoreResult, Res
 /// Finds the addresses of an ensemble.
 pub mod locate {
     pub use crate::locate::{
-        current_addresses, first_serving, has_alarm, has_live_token, local_http, local_member,
-        members,
+        client_addresses, current_addresses, first_serving, has_alarm, has_live_token, local_http,
+        local_member, members,
     };
 }
 

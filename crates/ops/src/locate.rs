@@ -1,5 +1,6 @@
 //! Finds the addresses of an ensemble, and the TLS settings for them, in a member's files or in a survey.
 
+use std::collections::BTreeMap;
 use std::net::TcpStream;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -11,6 +12,7 @@ use zooid_health::Survey;
 use zooid_health::internal::{EnsembleView, Observation, has_capacity_alarm};
 use zooid_probe::hosts::{self, host_of};
 use zooid_probe::internal::observe;
+use zooid_probe::{ProbeDepth, Prober};
 use zooid_proto::internal::is_loopback;
 use zooid_runtime::admin_token::TOKEN_FILE;
 use zooid_runtime::internal::read_current_token;
@@ -144,6 +146,25 @@ pub async fn has_alarm(servers: &str, tls: Option<&Tls>) -> bool {
     let member = first_serving(servers, tls).await;
     let report = member.ok().and_then(|it| it.sample.report.ok());
     report.is_some_and(|it| has_capacity_alarm(&it))
+}
+
+/// Returns the client address of each member that `zooid status` would locate, by server ID.
+///
+/// # Errors
+/// An address is invalid.
+pub async fn client_addresses(
+    servers: &str,
+    security: &Security,
+    auth: &[(String, Vec<u8>)],
+) -> anyhow::Result<BTreeMap<i64, String>> {
+    let prober =
+        Prober::new(Some(servers), None, 0, security.clone()).map_err(anyhow::Error::msg)?;
+    let mut prober = prober.with_auth(auth.to_vec()).best_effort(PROBE_TIMEOUT);
+    let survey = prober.collect(ProbeDepth::All).await;
+    let located = survey.members().filter(|one| !one.address.is_empty());
+    Ok(located
+        .filter_map(|one| Some((one.id?, one.address.clone())))
+        .collect())
 }
 
 /// Returns each member's client address, and whether it serves there. It is empty unless a leader confirms a

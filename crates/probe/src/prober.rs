@@ -95,7 +95,8 @@ impl Prober {
                 None => "the configuration file names no member with a client port: name the members as host:port,...".to_owned(),
             });
         }
-        // A `server.N` line may omit the TLS port.
+        // A `server.N` line may omit either port.
+        let client_port = file.client_port.or(common_port(&addresses));
         let secure_port = file.secure_port.or(common_port(&addresses));
         Ok(Prober {
             addresses,
@@ -105,7 +106,7 @@ impl Prober {
             membership: None,
             views: BTreeMap::new(),
             configured: Some(file.membership).filter(|all| !all.members.is_empty()),
-            client_port: file.client_port,
+            client_port,
             file_client_port: file.client_port,
             secure_port: secure_port.filter(|_| uses_tls),
             admin_port: Some(admin_port).filter(|port| *port > 0),
@@ -116,10 +117,9 @@ impl Prober {
         })
     }
 
-    /// Configures the prober for monitoring: it waits at most `timeout` per step, assumes that all members use the
-    /// same client port, and falls back to HTTP if a client port does not respond.
+    /// Configures the prober for monitoring: it waits at most `timeout` per step, and falls back to HTTP if a
+    /// client port does not respond.
     pub fn best_effort(mut self, timeout: Duration) -> Prober {
-        self.client_port = self.client_port.or(common_port(&self.addresses));
         self.timeout = timeout;
         self.is_best_effort = true;
         self
@@ -335,10 +335,7 @@ impl Prober {
             }
         }
         let mut strays = Vec::new();
-        if self.is_best_effort
-            && self.is_reconfigurable()
-            && self.listed().all(|one| self.is_located(one.id))
-        {
+        if self.is_reconfigurable() && self.listed().all(|one| self.is_located(one.id)) {
             // A context or a connect string can still name a member that was removed and stopped.
             let silent = members.extract_if(.., |one| {
                 one.id.is_none()

@@ -63,7 +63,7 @@ enum MigrateCommand {
 
 #[derive(Args)]
 struct CommonArgs {
-    /// Client addresses of the members. One is enough if the ensemble's configuration has the others.
+    /// Client addresses of the members. One is enough if they share a port, or the configuration lists their ports.
     #[arg(value_name = "HOST:PORT,...")]
     servers: Option<String>,
     /// zoo.cfg of a member, for its settings and its list of members.

@@ -1,8 +1,13 @@
 //! `config` and `reconfig`, with the messages of zkCli.sh.
 
+use std::collections::BTreeMap;
+
 use zooid_client::{Reconfig, Stat, WatchKind};
 use zooid_config::{Member, Membership, properties};
 use zooid_model::id::parse_hex;
+use zooid_ops::internal::locate::client_addresses;
+use zooid_options::Connection;
+use zooid_probe::hosts;
 use zooid_proto::ErrorCode;
 use zooid_proto::path::CONFIG;
 use zooid_proto::text::decode_lossy;
@@ -28,7 +33,10 @@ pub(super) async fn config(shell: &mut Shell, args: Args) -> ShellResult {
     let text = String::from_utf8_lossy(data.as_deref().unwrap_or_default());
     match (shell.out.is_json, args.has("c")) {
         (true, _) => return Ok(shell.out.json(&config_reply(&text, &stat))?),
-        (_, true) => shell.out.data(connect_string(&text).as_bytes())?,
+        (_, true) => {
+            let located = locate_unlisted(&shell.connection, &text).await?;
+            shell.out.data(connect_string(&text, &located).as_bytes())?;
+        }
         _ => shell.out.data(data.as_deref().unwrap_or(b"null"))?,
     }
     Ok(shell.out.stat_text(args.has("s").then_some(&stat))?)
@@ -156,16 +164,39 @@ fn read_members(file: &str) -> ShellResult<String> {
         .to_string())
 }
 
+/// Finds the client addresses if a line has none, as after `zooid init`.
+async fn locate_unlisted(
+    connection: &Connection,
+    text: &str,
+) -> ShellResult<BTreeMap<i64, String>> {
+    let members = Membership::parse(text, true).unwrap_or_default().members;
+    if members.values().all(|member| member.client.is_some()) {
+        return Ok(BTreeMap::new());
+    }
+    let located =
+        client_addresses(&connection.servers, &connection.security, &connection.auth).await;
+    located.map_err(|error| ShellError::Message(format!("{error:#}")))
+}
+
 /// Returns the version and the client addresses (`ConfigUtils.getClientConfigStr`).
-fn connect_string(text: &str) -> String {
+fn connect_string(text: &str, located: &BTreeMap<i64, String>) -> String {
     let (mut version, mut addresses) = (String::new(), Vec::new());
     for entry in properties::parse_text(text).unwrap_or_default() {
         let value = entry.value.trim();
         if entry.key == "version" {
             version = value.to_owned();
-        } else if entry.key.starts_with("server.")
-            && let Ok(member) = Member::parse(-1, value, true)
+        } else if let Some(Ok(id)) = entry.key.strip_prefix("server.").map(str::parse)
+            && let Ok(member) = Member::parse(id, value, true)
         {
+            if member.client.is_none()
+                && let Some(address) = located.get(&id)
+            {
+                // This command may have reached the member as localhost, which other clients cannot use.
+                addresses.extend(hosts::client_address(
+                    &member,
+                    hosts::port_of(address).parse().ok(),
+                ));
+            }
             let client = member.plaintext_client();
             addresses.extend(client.map(|client| format!("{}:{}", client.host, client.port)));
         }
@@ -180,7 +211,9 @@ mod tests {
     #[test]
     fn clients_get_a_connect_string() {
         let text = "server.1=a:1:2:participant;b:3\nserver.2=a:1:2\nserver.3=a:1:2;4\nversion=1f";
-        assert_eq!(connect_string(text), "1f b:3,0.0.0.0:4");
-        assert_eq!(connect_string(""), " ");
+        assert_eq!(connect_string(text, &BTreeMap::new()), "1f b:3,0.0.0.0:4");
+        let located = BTreeMap::from([1, 2].map(|id| (id, "localhost:5".to_owned())));
+        assert_eq!(connect_string(text, &located), "1f b:3,a:5,0.0.0.0:4");
+        assert_eq!(connect_string("", &located), " ");
     }
 }
