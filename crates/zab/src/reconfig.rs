@@ -130,13 +130,15 @@ fn apply_changes(
     for sid in split_list(request.leaving) {
         members.remove(&parse_sid(sid)?);
     }
+    // Java always requires a client address, and so rejects lines like those that it lists itself.
+    let requires_client = before.members.values().all(|it| it.client.is_some());
     for line in split_list(request.joining) {
         let (key, value) = line.split_once('=').ok_or(ErrorCode::BadArguments)?;
         // Java ignores everything before the last dot.
         let key = key.trim();
         let sid = parse_sid(key.rsplit_once('.').map_or(key, |(_, sid)| sid))?;
         let member = Member::parse(sid, value.trim(), true).map_err(|_| ErrorCode::BadArguments)?;
-        if member.client.is_none() {
+        if member.client.is_none() && requires_client {
             return Err(ErrorCode::BadArguments);
         }
         members.remove(&sid);

@@ -164,7 +164,6 @@ def test_refusals_and_dry_runs_change_nothing(deploy):
     same((membership(d), list(new.conf.iterdir())), (before, []))
 
     refused(up, "WRITE permission", "cli", "reconfig", "-remove", 9)
-    refused(d, "server.4 has no client port", "cli", "reconfig", "-add", "server.4=zk4:2888:3888")
     require("server.9 was not a member" in d.zooid("cli", "reconfig", "-remove", 9).stderr, "a warning")
 
 

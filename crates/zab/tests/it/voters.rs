@@ -290,3 +290,14 @@ fn wiped_founders_wait_for_the_voters_that_were_added() {
     (1..=3).for_each(|sid| world.start(sid));
     assert!(world.settle(10_000) > 3);
 }
+
+#[test]
+fn a_new_line_needs_no_client_port_if_another_has_none() {
+    let (world, leader) = serving(&[member(1), member(2), "server.3=127.0.0.1:3:4".to_owned()]);
+    let peer = world.servers[&leader].peer.as_ref().unwrap();
+    let change = request(Some("server.4=127.0.0.1:1:2"), None);
+    assert_eq!(
+        peer.reconfigure(&change, world.next_zxid(leader)).err(),
+        None
+    );
+}

@@ -104,7 +104,7 @@ fn explain(error: zooid_client::Error, change: &Reconfig<'_>) -> ShellError {
         }
         (Some(ErrorCode::BadArguments), Some(Member { id, .. })) => {
             format!(
-                "server.{id} has no client port: end its line with one, such as ;2181. If the other lines have none, use -members or `zooid member add`"
+                "server.{id} has no client port, which the leader may require: end its line with one, such as ;2181, or use `zooid member add`"
             )
         }
         _ => return error.into(),
