@@ -21,8 +21,8 @@ pub fn set_has_hidden_data(options: &mut PeerOptions, has_hidden_data: bool) {
     options.has_hidden_data = has_hidden_data;
 }
 
-pub fn set_was_reset(options: &mut PeerOptions, was_reset: bool) {
-    options.was_reset = was_reset;
+pub fn set_awaits_all_voters(options: &mut PeerOptions, awaits_all_voters: bool) {
+    options.awaits_all_voters = awaits_all_voters;
 }
 
 pub fn set_stored_membership(options: &mut PeerOptions, text: String) {

@@ -32,8 +32,8 @@ pub struct PeerOptions {
     pub max_acknowledged: Option<Position>,
     /// Whether the log is acknowledged without a sync (`forceSync=no`).
     pub skips_sync: bool,
-    /// Whether the server has set a database aside, so that it founds none while a voter is absent.
-    pub(crate) was_reset: bool,
+    /// Whether the server founds no ensemble while a voter is absent, which may still have its former data.
+    pub(crate) awaits_all_voters: bool,
     /// The newest stored membership. If it omits this server, the server starts with a copy that lists
     /// it, which no other member may take for a committed one.
     pub(crate) stored_membership: Option<String>,

@@ -46,8 +46,8 @@ pub(super) struct DataMonitor {
     is_service_recorded: bool,
     /// Set once a blank member has waited long enough for the other voters.
     may_found: bool,
-    /// Set if it has had a database, which an absent voter may still serve.
-    was_reset: bool,
+    /// See `PeerOptions::awaits_all_voters`.
+    awaits_all_voters: bool,
     has_yielded_to_data: bool,
     next_divergence_repair: u64,
     /// The connected servers whose history conflicts with this one.
@@ -63,7 +63,7 @@ impl DataMonitor {
     pub(super) fn new(options: &PeerOptions, now: u64) -> DataMonitor {
         DataMonitor {
             started_at: now,
-            was_reset: options.was_reset,
+            awaits_all_voters: options.awaits_all_voters,
             stored: options.provenance.clone().unwrap_or_default(),
             max_acknowledged: options.max_acknowledged,
             ..DataMonitor::default()
@@ -359,7 +359,7 @@ impl Peer {
         let is_awaited = |&sid: &Sid| {
             let is_down = core.elections.is_down(sid);
             let ticks = if is_down { 1 } else { core.params.init_limit };
-            self.data.was_reset || waited_ms < core.ticks(ticks)
+            self.data.awaits_all_voters || waited_ms < core.ticks(ticks)
         };
         let awaited: Vec<Sid> = absent.filter(is_awaited).collect();
         // Voters that a reconfiguration has added are in no list here, but they keep dialling this server.

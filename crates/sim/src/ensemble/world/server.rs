@@ -13,7 +13,7 @@ use zooid_node::{ClockReading, ServerState, Settings};
 use zooid_proto::zxid::counter;
 use zooid_store::layout::DirLocks;
 use zooid_tree::{Tree, TreeOptions};
-use zooid_zab::internal::{set_stored_membership, set_was_reset};
+use zooid_zab::internal::{set_awaits_all_voters, set_stored_membership};
 use zooid_zab::{
     ConnId, DataState, DiskOp, Effect, Input, LogSyncPolicy, Peer, PeerOptions, PeerSettings,
     RecoveredPeerState, Role,
@@ -346,7 +346,7 @@ impl Simulation {
         if let Some((_, Some(stored))) = stored.filter(|_| self.profile.has_read_only_config) {
             set_stored_membership(&mut options, stored.to_string());
         }
-        set_was_reset(&mut options, self.servers[s].disk.volume.was_reset);
+        set_awaits_all_voters(&mut options, self.servers[s].disk.volume.was_reset);
         shared.storage.configure(&mut options);
         let peer = new_peer(&self.plan, s, boot, &options, now);
         if fast_failover && self.profile.linearizable_reads {

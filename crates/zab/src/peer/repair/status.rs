@@ -150,7 +150,7 @@ impl Peer {
             );
         }
         // The other members need a moment to connect after a start.
-        let is_overdue = (new.state != DataState::Founding || self.data.was_reset)
+        let is_overdue = (new.state != DataState::Founding || self.data.awaits_all_voters)
             && matches!(self.state, super::State::Looking)
             && core.now >= self.looking_since + core.params.tick_ms;
         if is_overdue && self.data.logged_wait != new.waiting_for {
