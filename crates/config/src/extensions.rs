@@ -9,7 +9,7 @@ use crate::java::strict_bool;
 use crate::keys::Key;
 use crate::read::only;
 use crate::tls::{OutboundStores, TlsScope};
-use crate::values::{Values, java_trim};
+use crate::values::{Values, is_all_voters, java_trim};
 
 /// The settings that [`Config::extensions`](crate::Config::extensions) returns. Every new setting is a
 /// field here.
@@ -18,6 +18,8 @@ use crate::values::{Values, java_trim};
 pub struct Extensions {
     /// The names of the configured administrators, by the hash of their secret.
     pub administrators: BTreeMap<String, String>,
+    /// Whether `db.autocreate` is `all-voters`. Java and earlier releases read that as `false`, which is stricter.
+    pub(crate) autocreates_with_all_voters: bool,
     /// The server's availability zone, if one is configured.
     pub availability_zone: Option<String>,
     /// Whether the log bypasses the page cache where that is possible.
@@ -56,6 +58,9 @@ impl Extensions {
         let snap_count = v.text(Key::SnapCount);
         Extensions {
             administrators: administrators(v),
+            autocreates_with_all_voters: v
+                .text(Key::DbAutocreate)
+                .is_some_and(|text| is_all_voters(&text)),
             availability_zone: availability_zone(v),
             direct_log_writes: v.bool(Key::DirectLogWrites),
             fast_failover: v.bool(Key::FastFailover),
@@ -208,6 +213,18 @@ mod tests {
             let is_file_key =
                 matches!(spec.form, SettingScope::File | SettingScope::FileOrProperty);
             assert!(!is_file_key && !spec.name.ends_with('*'), "{}", spec.name);
+        }
+    }
+
+    #[test]
+    fn only_its_own_value_autocreates_with_all_voters() {
+        for (value, expected) in [("all-voters", true), ("false", false), ("true", false)] {
+            let loaded = Config::load(sources(&format!("db.autocreate={value}"))).unwrap();
+            assert_eq!(loaded.warnings, []);
+            assert_eq!(
+                loaded.config.parse_extensions().autocreates_with_all_voters,
+                expected
+            );
         }
     }
 

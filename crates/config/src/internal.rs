@@ -34,6 +34,11 @@ pub fn parse_extensions(config: &crate::Config) -> crate::Extensions {
     config.parse_extensions()
 }
 
+/// Whether `db.autocreate` is `all-voters`.
+pub fn autocreates_with_all_voters(config: &crate::Config) -> bool {
+    !config.db_autocreate && config.parse_extensions().autocreates_with_all_voters
+}
+
 pub fn read_password_file(sasl: &SaslConfig) -> Result<Option<Vec<u8>>, String> {
     sasl.read_password_file().map_err(|error| error.to_string())
 }

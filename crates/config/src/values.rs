@@ -633,10 +633,18 @@ impl Values {
     }
 }
 
+/// Whether this is the value of `db.autocreate` that only Zooid has.
+pub(crate) fn is_all_voters(text: &str) -> bool {
+    java_trim(text).eq_ignore_ascii_case("all-voters")
+}
+
 /// Describes a value that Java accepts but interprets in a surprising way.
 fn surprising_interpretation(spec: &KeySpec, text: &str, parsed: &ParsedValue) -> Option<String> {
     // A misspelt value of these keys is an error instead.
     if matches!(spec.key, Key::FastFailover | Key::LinearizableReads) {
+        return None;
+    }
+    if spec.key == Key::DbAutocreate && is_all_voters(text) {
         return None;
     }
     let read_as = match (spec.kind, parsed) {

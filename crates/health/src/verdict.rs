@@ -422,9 +422,9 @@ fn failed_member(
         (ProbeFailure::NotServing, _) => (
             Level::Blocker,
             "is running and waiting for a quorum".to_owned(),
-            "start the other voters; if they are running, check its log. With db.autocreate=false, an empty member votes \
-             only if it has the file `initialize`. Members that were reset wait for all voters: to start empty without \
-             one, remove version-2/zooid-was-reset from each dataDir, and restart them",
+            "start the other voters; if they are running, check its log. If they are lost for good, see \
+             docs/guides/quorum-loss.md. Empty members may wait for all voters: see \
+             docs/reference/durability.md#the-ensemble-waits",
         ),
         (ProbeFailure::Unexpected(_), _) => {
             (Level::Blocker, failure.to_string(), "check the address")

@@ -228,3 +228,8 @@ pub fn has_writes_in_flight(member: &Member) -> bool {
 pub fn pending_events(link: &crate::ConnHandle) -> u64 {
     link.peek(|mailbox| mailbox.events)
 }
+
+/// Keeps an empty member from founding an ensemble while a voter is absent. Call it before its peer is configured.
+pub fn await_all_voters(shared: &ServerState) {
+    shared.storage.await_all_voters();
+}

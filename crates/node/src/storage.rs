@@ -17,6 +17,7 @@ use zooid_store::recover::{LogExtent, RecoveryBase, RecoveryResult};
 use zooid_store::truncate::TruncationResult;
 use zooid_store::{DataDirs, FileSystem, StoreError};
 use zooid_zab::PeerOptions;
+use zooid_zab::internal::set_awaits_all_voters;
 use zooid_zab::mutations::RepairSafeguard;
 
 /// The number of snapshots that the record lists.
@@ -29,6 +30,7 @@ pub struct StorageState {
     pub(crate) recorder: OnceLock<Recorder>,
     /// Never locked during I/O.
     pub(crate) inventory: Mutex<Inventory>,
+    awaits_all_voters: AtomicBool,
 }
 
 /// The results of scrubbing since startup.
@@ -48,6 +50,9 @@ pub struct ScrubStats {
 impl StorageState {
     /// Passes what startup has found to a member's peer.
     pub fn configure(&self, options: &mut PeerOptions) {
+        if self.awaits_all_voters.load(SeqCst) {
+            set_awaits_all_voters(options, true);
+        }
         if let Some(recorder) = self.recorder.get() {
             let record = &recorder.written.lock().record;
             options.provenance = Some(record.provenance.clone());
@@ -59,6 +64,10 @@ impl StorageState {
     /// Returns the results of scrubbing.
     pub fn scrub_stats(&self) -> ScrubStats {
         self.inventory.lock().stats
+    }
+
+    pub(crate) fn await_all_voters(&self) {
+        self.awaits_all_voters.store(true, SeqCst);
     }
 }
 

@@ -43,8 +43,7 @@ use zooid_node::{ServerCore, ServerState};
 use zooid_store::layout::DirLocks;
 use zooid_store::log::{LogOptions, LogWriter};
 use zooid_zab::internal::{
-    set_awaits_all_voters, set_configured_line, set_has_hidden_data, set_host_check,
-    set_stored_membership,
+    set_configured_line, set_has_hidden_data, set_host_check, set_stored_membership,
 };
 use zooid_zab::{DiskOp, Peer, PeerOptions};
 
@@ -357,8 +356,6 @@ impl CoreDependencies<'_> {
             crate::nested_database::explain(config, dirs).is_some(),
         );
         set_host_check(&mut options, ensemble::members::is_local);
-        let marker = files.stat(&crate::open::reset_marker(dirs));
-        set_awaits_all_voters(&mut options, !matches!(marker, Ok(None)));
         if let Some(stored) = stored {
             set_stored_membership(&mut options, stored.to_string());
         }

@@ -17,9 +17,10 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 use zooid_backup::lineage::Lineage;
 use zooid_config::Config;
-use zooid_config::internal::parse_extensions;
+use zooid_config::internal::{autocreates_with_all_voters, parse_extensions};
 use zooid_node::ServerState;
 use zooid_node::disk::SnapshotFormat;
+use zooid_node::internal::await_all_voters;
 use zooid_node::recover::{CommittedLogTail, RecoveryProgress};
 use zooid_node::startup::{self, OpenedData, Redundancy, StartupError, StartupOptions};
 use zooid_proto::members::Role;
@@ -81,8 +82,13 @@ pub async fn open(setup: &StartupContext) -> Result<OpenedStorage, StartError> {
         ensure_free_space(setup, &extensions).await?;
     }
     let start_ms = setup.clock.now().mono_ms;
+    // Reading the data removes the file `initialize`.
+    let needs_all_voters = founding_needs_all_voters(setup);
     let (locks, opened, loaded_at_ms) = read(setup, locks).await?;
     let (shared, recovered) = (opened.shared, opened.recovered);
+    if needs_all_voters {
+        await_all_voters(&shared);
+    }
     if let Some(zone) = extensions.availability_zone {
         shared.availability_zone.get_or_init(|| zone);
     }
@@ -252,6 +258,14 @@ pub(crate) fn reset_marker(dirs: &DataDirs) -> std::path::PathBuf {
     dirs.snap_dir().join("zooid-was-reset")
 }
 
+/// Whether this member, if it is empty, may found an ensemble only together with all voters.
+fn founding_needs_all_voters(setup: &StartupContext) -> bool {
+    let (files, dirs) = (&setup.files, &setup.dirs);
+    let was_reset = !matches!(files.stat(&reset_marker(dirs)), Ok(None));
+    let is_declared_new = matches!(files.stat(&dirs.initialize_marker()), Ok(Some(_)));
+    was_reset || autocreates_with_all_voters(&setup.config) && !is_declared_new
+}
+
 /// Returns the files in which a member persists its membership, if any.
 pub fn config_files(config: &Config, files: &dyn FileSystem) -> Option<ConfigFiles> {
     let (file, member) = (config.file.as_deref(), config.ensemble.as_ref()?);
@@ -270,7 +284,7 @@ pub fn snapshot_format(config: &Config) -> SnapshotFormat {
 pub fn recover_options(config: &Config) -> RecoverOptions {
     RecoverOptions {
         trust_empty: config.snapshot.trust_empty,
-        autocreate: config.db_autocreate,
+        autocreate: config.db_autocreate || autocreates_with_all_voters(config),
         max_payload: i32::MAX as usize,
         max_unsynced: if config.log.force_sync {
             MAX_UNSYNCED

@@ -4,6 +4,7 @@ use std::io;
 
 use zooid_config::Config;
 use zooid_runtime::internal::has_data;
+use zooid_runtime::open::recover_options;
 use zooid_runtime::owners::PENDING;
 use zooid_store::layout::INITIALIZE;
 
@@ -19,7 +20,8 @@ pub fn prepare_data_dir(config: &mut Config) -> io::Result<()> {
     // As in Bitnami's image, one server assigns the initial ACLs, once. The marker makes the next
     // start finish an interrupted assignment.
     let pending = config.data_dir.join(PENDING);
-    let may_initialise = config.db_autocreate || config.data_log_dir.join(INITIALIZE).exists();
+    let may_initialise =
+        recover_options(config).autocreate || config.data_log_dir.join(INITIALIZE).exists();
     if config.my_id == Some(1) && may_initialise && !has_data(config).map_err(io::Error::other)? {
         write_atomically(&pending, "")?;
     } else if !pending.exists() {

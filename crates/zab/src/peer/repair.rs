@@ -352,7 +352,16 @@ impl Peer {
     fn founding_eligibility(&self) -> Eligibility {
         let core = &self.core;
         let waited_ms = core.now - self.data.started_at;
-        let voters = core.committed.voters();
+        let mut voters = core.committed.voters().clone();
+        if self.data.awaits_all_voters {
+            // The configuration of an emptied member may predate the growth of its ensemble.
+            voters.extend(
+                core.elections
+                    .reports
+                    .reporting()
+                    .flat_map(|(_, it)| &it.electorate),
+            );
+        }
         let absent = voters.iter().copied().filter(|&sid| {
             sid != core.params.sid && !core.elections.reports.connected().any(|it| it.0 == sid)
         });

@@ -4,7 +4,9 @@ use std::collections::BTreeSet;
 
 use zooid_proto::members::Member;
 use zooid_proto::provenance::Provenance;
-use zooid_zab::internal::{set_configured_line, set_host_check, set_stored_membership};
+use zooid_zab::internal::{
+    set_awaits_all_voters, set_configured_line, set_host_check, set_stored_membership,
+};
 use zooid_zab::{ConnId, DataState, Input, PeerSettings, Port, Sid};
 
 use crate::members::{member, reconfig, request};
@@ -300,4 +302,17 @@ fn a_new_line_needs_no_client_port_if_another_has_none() {
         peer.reconfigure(&change, world.next_zxid(leader)).err(),
         None
     );
+}
+
+#[test]
+fn an_emptied_founder_awaits_the_voters_that_another_member_lists() {
+    let (mut world, lines) = (World::empty(), [1, 2, 3].map(member));
+    for (sid, listed) in [(1, 1), (2, 3), (3, 3)] {
+        add(&mut world, sid, &lines[..listed]);
+        set_awaits_all_voters(&mut world.servers.get_mut(&sid).unwrap().options, true);
+    }
+    world.start(2);
+    world.start(1);
+    world.pass(100_000);
+    assert!(!world.serves(1) && !world.serves(2));
 }

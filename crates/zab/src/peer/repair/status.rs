@@ -160,7 +160,7 @@ impl Peer {
                     sid,
                     members = ?new.waiting_for,
                     "waiting for members that may have the only copy of acknowledged writes: start them, or \
-                     run `zooid status` for the command that accepts their loss"
+                     run `zooid status` for the next step"
                 );
             }
         }

@@ -1,0 +1,72 @@
+"""When the empty members of `zooid init` found an ensemble."""
+
+import pytest
+
+from harness.expect import eventually
+
+from .packaged import MEMBERS
+
+pytestmark = pytest.mark.namespaces
+
+
+def start_emptied(site, *hosts):
+    for host in hosts:
+        site.equip(host)
+        site.run(f"echo {host[-1]} > /var/lib/zooid/myid && systemctl start zooid", host)
+
+
+def wait_for_refusal(site):
+    # A member logs this after the time in which it would otherwise have waited for an absent voter.
+    eventually(lambda: "waiting for members" in site.log("zk1"), lambda: site.log("zk1"))
+    assert "Empty members may wait for all voters" in site.status()
+
+
+def test_a_majority_of_emptied_members_founds_nothing(site):
+    site.deploy()
+    site.run("zooid create /app kept --server zk3")
+    site.kill(*MEMBERS)
+    site.run("rm journal", "zk1")
+    start_emptied(site, "zk1", "zk2")
+    wait_for_refusal(site)
+    assert site.shell("zooid lock --wait 5s /lock true").returncode != 0
+    site.run("systemctl start zooid", "zk3")
+    site.wait_healthy()
+    assert site.run("zooid get /app --server zk1") == "kept\n"
+
+
+@pytest.mark.full
+def test_the_file_initialize_lets_a_majority_found(site):
+    site.deploy()
+    site.kill(*MEMBERS)
+    start_emptied(site, "zk1", "zk2")
+    wait_for_refusal(site)
+    for host in ("zk1", "zk2"):
+        site.run("touch /var/lib/zooid/initialize && systemctl restart zooid", host)
+    eventually(lambda: "2 of 3 voters up" in site.status(), site.status)
+
+
+@pytest.mark.full
+def test_an_operators_own_setting_keeps_the_meaning_of_java(site):
+    site.deploy()
+    site.kill(*MEMBERS)
+    for host in MEMBERS:
+        site.run("echo db.autocreate=false >> /etc/zooid/zoo.cfg", host)
+    start_emptied(site, *MEMBERS)
+    assert site.shell("zooid lock --wait 5s /lock true").returncode != 0
+    assert "votes only for a member that has data" in site.log("zk1")
+
+
+@pytest.mark.parametrize("options", [pytest.param("", marks=pytest.mark.full), "--tls"], ids=["plain", "tls"])
+def test_an_emptied_founder_that_lists_only_itself_joins_the_others(site, options):
+    site.run(f"zooid init zk1 --name prod {options} && zooid context use prod")
+    site.install("zk1")
+    for count in (1, 2):
+        site.wait_for_voters(*MEMBERS[:count])
+        site.join(MEMBERS[count], site.run(f"zooid member add {MEMBERS[count]}"))
+    site.wait_for_voters(*MEMBERS)
+    site.run("zooid create /app kept")
+    site.kill("zk1")
+    eventually(lambda: "2 of 3 voters up" in site.status(), site.status)
+    start_emptied(site, "zk1")
+    assert site.run("zooid cli -waitforconnection -c /etc/zooid/zoo.cfg get /app", "zk1").endswith("kept\n")
+    site.wait_healthy()
