@@ -4,7 +4,7 @@ use super::text::{File, problems};
 
 const USER_DIRS: &[&str] = &["docs/guides", "docs/reference"];
 
-/// The budget for all pages in `docs`. A word is a token with a letter or digit.
+/// The budget for all pages in `docs`, without generated text. A word is a token with a letter or digit.
 const MAX_WORDS: usize = 60_000;
 
 /// Text that identifies a command, a file or a seed of Zooid's own tests.
@@ -39,12 +39,20 @@ pub(super) fn length(files: &[File]) -> Vec<String> {
         .iter()
         .filter(|file| file.path.starts_with("docs"))
         .filter(|file| file.path.extension().is_some_and(|it| it == "md"))
-        .flat_map(|file| file.text.split_whitespace())
+        .flat_map(|file| written_parts(&file.text))
+        .flat_map(str::split_whitespace)
         .filter(|token| token.contains(char::is_alphanumeric))
         .count();
     Vec::from_iter((words > MAX_WORDS).then(|| {
         format!("docs: {words} words, more than {MAX_WORDS}; delete what another page already says")
     }))
+}
+
+/// Returns the text before and after the generated part of a page.
+fn written_parts(page: &str) -> [&str; 2] {
+    let (before, rest) = page.split_once("<!-- Generated").unwrap_or((page, ""));
+    let (_, after) = rest.split_once("<!-- End of generated").unwrap_or_default();
+    [before, after]
 }
 
 #[cfg(test)]
@@ -65,6 +73,16 @@ mod tests {
         });
         assert_eq!(length(&files).len(), 1);
         assert!(length(&files[1..]).is_empty());
+    }
+
+    #[test]
+    fn generated_text_is_not_counted() {
+        assert_eq!(written_parts("a"), ["a", ""]);
+        assert_eq!(written_parts("a<!-- Generated -->b"), ["a", ""]);
+        assert_eq!(
+            written_parts("a<!-- Generated -->b<!-- End of generated -->c"),
+            ["a", " -->c"]
+        );
     }
 
     #[test]
