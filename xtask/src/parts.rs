@@ -310,6 +310,8 @@ pub(crate) const PARTS: &[Part] = &[
         "damaged, wiped, foreign and diverged members; growth from one server; upgrades without false alarms"),
     suite(Parallel, "capacity", 0, &["apt-get", "ip", "mkfs.btrfs", "mkfs.xfs", "unshare"],
         "small disks and memory limits, up to the capacity alarm and back"),
+    suite(Parallel, "replay", 60, &["ip", "nft", "unshare", "jq", "dig", "faketime"],
+        "the examples of earlier releases, with their recorded exit codes and JSON keys"),
     suite(Parallel, "crash", 0, &["gcc"],
         "killed servers, full disks and malformed input").first_tier(),
     suite(Parallel, "differential", 0, JAVA,

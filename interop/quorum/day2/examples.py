@@ -17,7 +17,7 @@ from tools.book import reference
 
 from .packaged import HERE, HOSTS, PROGRAMS, ROOT, Site, overlay
 
-ALIASES = {"a": "zk1", "b": "zk2", "a1": "zk1", "a2": "zk2", "b1": "zk4"}
+ALIASES = {"a": "zk1", "b": "zk2", "a1": "zk1", "a2": "zk2", "a3": "zk3", "b1": "zk4", "b2": "zk4", "b3": "zk4", "c1": "zk5", "zk1.example": "zk1"}
 TERMINATED = 128 + signal.SIGTERM
 STAND_INS = Path("/dev/shm/stand-ins")
 SCRIPTS = {
@@ -60,37 +60,50 @@ def prepare() -> None:
 
 
 class Job:
-    """A command line in a process group of its own."""
+    """A command line in a process group of its own. Without a host, it runs on the workstation."""
 
-    def __init__(self, line: str, host: str, env: Mapping[str, str], log: Path) -> None:
-        self.line, self._log = line, log
+    def __init__(self, line: str, host: str | None, env: Mapping[str, str], log: Path) -> None:
+        self.line, self.log = line, log
         # The trap makes the shell outlive SIGTERM, and report the command's exit code.
         script = f"set -eo pipefail; trap : TERM; {line}"
+        shell = [str(HERE / "programs/ssh"), host] if host else ["bash", "-c"]
         with log.open("wb") as output:
-            self._process = subprocess.Popen([HERE / "programs/ssh", host, script], env=env, process_group=0,
+            self._process = subprocess.Popen([*shell, script], env=env, cwd=env.get("HOME"), process_group=0,
                                              stdin=subprocess.DEVNULL, stdout=output, stderr=output)
-        self.root = f"/proc/{self._process.pid}/root"
+        self.pid = self._process.pid
+        self.root = f"/proc/{self.pid}/root"
         """The root directory with the job's own mounts."""
 
     def __str__(self) -> str:
         return f"`{self.line}` (exit code {self._process.poll()}): {self.output()[-1000:]}"
 
     def output(self) -> str:
-        return self._log.read_text(errors="replace")
+        return self.log.read_text(errors="replace")
 
     def expect(self, pattern: str) -> None:
         """Waits until the output matches."""
         eventually(lambda: self._process.poll() is not None or re.search(pattern, self.output()), lambda: f"{pattern!r} from {self}")
         require(re.search(pattern, self.output()), f"no {pattern!r} from {self}")
 
+    def is_running(self) -> bool:
+        return self._process.poll() is None
+
+    def exit_code(self) -> int:
+        """Waits for the command's end."""
+        try:
+            return self._process.wait(DEADLINE_S)
+        except subprocess.TimeoutExpired:
+            raise Failure(f"no exit of {self}") from None
+
     def wait(self, code: int = 0) -> None:
-        with contextlib.suppress(subprocess.TimeoutExpired):
-            self._process.wait(DEADLINE_S)
-        require(self._process.returncode == code, f"expected exit code {code} from {self}")
+        require(self.exit_code() == code, f"expected exit code {code} from {self}")
+
+    def terminate(self) -> None:
+        require(self.is_running(), f"early exit of {self}")
+        os.killpg(self._process.pid, signal.SIGTERM)
 
     def stop(self, code: int = 0) -> None:
-        require(self._process.poll() is None, f"early exit of {self}")
-        os.killpg(self._process.pid, signal.SIGTERM)
+        self.terminate()
         self.wait(code)
 
     def kill(self) -> None:

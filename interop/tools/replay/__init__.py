@@ -1,0 +1,1 @@
+"""Replays the recorded examples of each release on this build."""
