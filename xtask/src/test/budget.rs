@@ -5,7 +5,7 @@ use std::hint::black_box;
 use std::time::{Duration, Instant};
 
 /// The time of [`workload`] on the reference machine, a 2.0 GHz Xeon (Skylake), in xtask's unoptimised build.
-const REFERENCE_TIME: Duration = Duration::from_micros(700);
+const REFERENCE_TIME: Duration = Duration::from_micros(460);
 
 /// Each run is shorter than a time slice, so the fastest one was not preempted, even on a busy machine.
 const CALIBRATION_RUNS: usize = 20;

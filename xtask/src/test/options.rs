@@ -177,6 +177,13 @@ mod tests {
     }
 
     #[test]
+    fn every_part_of_a_tier_has_a_budget() {
+        for part in Options::parse(&["--all"]).unwrap().parts {
+            assert!(part.budget_s > 0, "{}", part.name);
+        }
+    }
+
+    #[test]
     fn a_suite_builds_only_its_programs() {
         let programs = |name| Vec::from_iter(Options::parse(&[name]).unwrap().suites.programs);
         assert_eq!(programs("words"), ["--bin=zooid"]);
