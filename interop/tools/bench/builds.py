@@ -1,6 +1,6 @@
-"""Compares the speed of two builds of Zooid, such as before and after a change of the release profile.
+"""Compares the startup and the tools of two builds, such as before and after a change of the release profile.
 
-The builds take turns on the same data, and the baseline generates all load. Use an idle machine."""
+The builds take turns on the same data. Use an idle machine. `interop/run bench pair` compares their requests."""
 
 import argparse
 import json
@@ -11,7 +11,6 @@ import subprocess
 import tempfile
 import time
 from collections.abc import Callable
-from functools import partial
 
 from harness.expect import DEADLINE_S, same
 from harness.process import kill_all
@@ -36,7 +35,8 @@ class Workloads:
         self.scratch = f"{folder}/scratch"
         # Without a snapshot, the backup and the log have every node's transaction.
         with self.server(baseline, f"{folder}/source", snapCount=4 * nodes) as source:
-            self.load(source, "fill", "--keys", str(nodes), "--per-parent", "1000")
+            fill = ["fill", "--keys", str(nodes), "--per-parent", "1000", "--json", "--server", source.connect_string]
+            same(json.loads(subprocess.check_output([baseline, "bench", *fill], timeout=DEADLINE_S))["errors"], 0, "failed requests")
             source.stop()
         self.data = source.data
         timed(baseline, "backup", "--backup", self.backup, "--data-dir", self.data)
@@ -46,17 +46,6 @@ class Workloads:
         server = Server(folder, "z", settings)
         server.binary = binary
         return server
-
-    def load(self, server: Server, *arguments: str) -> float:
-        """Returns the requests per second."""
-        command = [self.baseline, "bench", *arguments, "--json", "--server", server.connect_string]
-        result = json.loads(subprocess.check_output(command, timeout=DEADLINE_S))
-        same(result["errors"], 0, "failed requests")
-        return float(result["rate"])
-
-    def requests(self, operation: str, binary: str) -> float:
-        with self.server(binary, self.scratch) as server:
-            return 1e6 / self.load(server, operation, "--warm-up", "0.3", "--seconds", "1.5")
 
     def startup(self, binary: str) -> float:
         server = self.server(binary, self.scratch)
@@ -68,8 +57,6 @@ class Workloads:
 
     def measures(self) -> dict[str, Measure]:
         return {
-            "gets": partial(self.requests, "get"),
-            "sets": partial(self.requests, "set"),
             "startup": self.startup,
             "restore": lambda binary: timed(binary, "restore", "--backup", self.backup, "--data-dir", self.scratch),
             "txnlog": lambda binary: timed(binary, "txnlog", self.data),
@@ -98,7 +85,7 @@ def main() -> None:
     with tempfile.TemporaryDirectory(prefix="zooid-builds-") as folder:
         try:
             workloads = Workloads(folder, options.baseline, options.nodes)
-            print("Medians. The times of gets and sets are for a million requests.")
+            print("Medians:")
             print(f"{'':8}{'baseline, s':>12}{'this, s':>12}{'speed':>12}   range")
             for name, measure in workloads.measures().items():
                 print(f"{name:8}{workloads.compare(measure, options.rounds)}", flush=True)
