@@ -21,7 +21,7 @@ pub(crate) fn affected_parts(revision: &str) -> Result<BTreeSet<&'static str>> {
     let mut selected = BTreeSet::new();
     for path in &paths {
         let Some(mut parts) = affected_by(path, &suites) else {
-            println!("       {path} can affect every part");
+            println!("       {path} has no rule, and so selects every part");
             return Ok(second_tier().collect());
         };
         parts.retain(|part| selected.insert(*part));

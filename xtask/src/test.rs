@@ -62,7 +62,7 @@ fn print_list(parts: &[&Part]) {
         };
         let minutes = part.timeout_s() / 60;
         println!(
-            "{:<22}{tier:<9}{} (at most {minutes} min)",
+            "{:<22}{tier:<9}{} (timeout {minutes} min)",
             part.name, part.about
         );
     }

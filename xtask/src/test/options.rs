@@ -86,7 +86,7 @@ impl Options {
         options.suites.is_sampled =
             is_sampled.unwrap_or(!has_only_names && options.suites.server == "zooid");
         if selection.tiers.is_empty() && selection.names.is_empty() {
-            selection.tiers = options.default_tiers();
+            selection.tiers = options.default_tiers(is_sampled.is_some());
         }
         options.parts = selection.parts();
         let programs = options.parts.iter().flat_map(|part| part.programs);
@@ -94,9 +94,9 @@ impl Options {
         Ok(options)
     }
 
-    /// The tiers of a command that selects nothing.
-    fn default_tiers(&self) -> Vec<Tier> {
-        if self.list {
+    /// The tiers of a command that selects nothing. `has_scope` is set by `--full` or `--sample`.
+    fn default_tiers(&self, has_scope: bool) -> Vec<Tier> {
+        if self.list && !has_scope {
             vec![Tier::First, Tier::Second, Tier::ByName]
         } else if self.suites.is_sampled {
             vec![Tier::First]
@@ -174,6 +174,7 @@ mod tests {
             );
         }
         assert_eq!(names(&["--full"]), names(&["--all"]));
+        assert_eq!(names(&["--list", "--full"]), names(&["--all"]));
     }
 
     #[test]
