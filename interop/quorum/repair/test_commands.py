@@ -7,7 +7,7 @@ import time
 from pathlib import Path
 
 from harness.expect import eventually
-from harness.server import Server
+from harness.server import REPO, Server
 
 from . import faults
 from .cluster import count, fill, require_not_serving, succeed, zooid
@@ -105,7 +105,8 @@ def test_only_a_reset_makes_empty_members_wait(cluster):
     cluster.start(*two)
     require_not_serving(*two)
     eventually(lambda: all("waiting for members" in one.log() for one in two), two[0].log_tail)
-    (marker,) = set(re.findall(r"remove (\S+) from each dataDir", cluster.findings()))
+    (page,) = set(re.findall(r"(docs/\S+)#the-ensemble-waits", cluster.findings()))
+    (marker,) = re.findall(r"remove any `(\S+)`", Path(REPO, page).read_text())
 
     cluster.stop()
     Path(two[0].data, marker).unlink()
