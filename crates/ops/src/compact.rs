@@ -10,7 +10,7 @@ use anyhow::{Context as _, ensure};
 use zooid_config::Config;
 use zooid_node::disk::write_snapshot;
 use zooid_node::{ClockReading, ServerState, startup};
-use zooid_runtime::{claim, open, space};
+use zooid_runtime::{claim, space, storage_options};
 use zooid_store::compact::{PendingCompaction, keep_only, staging_dirs};
 use zooid_store::layout::ZxidFile;
 use zooid_store::{DataDirs, FileSystem, OsFileSystem, StoreError};
@@ -21,7 +21,7 @@ use crate::verify::offline_options;
 /// Compacts the data and returns the snapshot. If that does not fit beside the old files, it waits
 /// in `scratch`. After an interruption, repeat the call with the same `scratch`.
 pub fn compact(config: &Config, scratch: &Path) -> anyhow::Result<ZxidFile> {
-    let (files, dirs) = (&OsFileSystem, &open::directories(config));
+    let (files, dirs) = (&OsFileSystem, &storage_options::directories(config));
     ensure!(
         dirs.snap_dir().is_dir(),
         "{} has no version-2 directory: specify the dataDir of a server",
@@ -47,7 +47,14 @@ pub fn compact(config: &Config, scratch: &Path) -> anyhow::Result<ZxidFile> {
 fn replace_files(config: &Config, dirs: &DataDirs, scratch: &Path) -> anyhow::Result<ZxidFile> {
     let files: Arc<dyn FileSystem> = Arc::new(OsFileSystem);
     let state = load(config, dirs)?;
-    let write = |into| write_snapshot(&files, into, &state, open::snapshot_format(config));
+    let write = |into| {
+        write_snapshot(
+            &files,
+            into,
+            &state,
+            storage_options::snapshot_format(config),
+        )
+    };
     match write(dirs) {
         Err(StoreError::Io { source, .. }) if space::is_out_of_space(&source) => {}
         written => {

@@ -28,7 +28,7 @@ pub fn from_config_file(file: &Path) -> anyhow::Result<DataDirs> {
     };
     match examine(sources).config {
         Some(config) if !config.data_dir.as_os_str().is_empty() => {
-            Ok(zooid_runtime::open::directories(&config))
+            Ok(zooid_runtime::storage_options::directories(&config))
         }
         _ => bail!(
             "{} is invalid or does not set dataDir: run `zooid check-config {}`",
@@ -84,7 +84,7 @@ impl RecoveredState {
         };
         let mut config = Config::load(sources)?.config;
         config.settings.digest = digest;
-        let options = zooid_runtime::open::recover_options(&config);
+        let options = zooid_runtime::storage_options::recover_options(&config);
         let mut recovery = Recovery::new(&config.settings, |_| {});
         recovery.retain_tail(1, usize::MAX);
         let recovered = recover(&OsFileSystem, dirs, &options, &mut recovery)?;

@@ -31,7 +31,7 @@ pub struct Reset<'a> {
 impl Reset<'_> {
     /// Prepares the reset of the server with this configuration, without reading anything.
     pub fn new(config: &Config) -> Reset<'_> {
-        let dirs = zooid_runtime::open::directories(config);
+        let dirs = zooid_runtime::storage_options::directories(config);
         Reset { config, dirs }
     }
 

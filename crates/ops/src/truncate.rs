@@ -35,7 +35,10 @@ pub struct Truncation {
 /// After an interruption the server still refuses to start, and the call can be repeated.
 pub fn truncate(config: &Config, is_confirmed: bool) -> anyhow::Result<Option<Truncation>> {
     let files: Arc<dyn FileSystem> = Arc::new(OsFileSystem);
-    let (dirs, settings) = (&zooid_runtime::open::directories(config), &config.settings);
+    let (dirs, settings) = (
+        &zooid_runtime::storage_options::directories(config),
+        &config.settings,
+    );
     let dir = dirs.data_dir().display();
     if !dirs.snap_dir().is_dir() {
         bail!("{dir} has no version-2 directory: specify the dataDir of a server");

@@ -428,7 +428,7 @@ pub(crate) fn offline_options(
     dirs: &DataDirs,
     config: &Config,
 ) -> Result<startup::StartupOptions, StoreError> {
-    let mut options = zooid_runtime::open::startup_options(config);
+    let mut options = zooid_runtime::storage_options::startup_options(config);
     if config.file.is_none()
         && let Some(record) = zooid_store::record::read(files, dirs)?.newest
         && record.epochs.is_some()
@@ -451,7 +451,7 @@ fn simulate_startup(
     repair: &mut RepairState,
 ) -> Result<StartupState, Failure> {
     dirs.check_separation(files)?;
-    match zooid_runtime::open::check(config, files) {
+    match zooid_runtime::check(config, files) {
         Ok(()) => {}
         Err(StartError::Directories(error @ StoreError::NotWritable { .. })) => {
             warnings.push(Warning::NotWritable(error));

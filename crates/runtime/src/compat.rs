@@ -95,6 +95,10 @@ pub(crate) mod ensemble_entrance {
     };
 }
 
+pub(crate) mod ensemble_logins {
+    pub use crate::logins::check_member_keys as check;
+}
+
 pub(crate) mod ensemble_members {
     pub use crate::config_files::ConfigFiles;
     pub use crate::ensemble::members::MemberListeners as Ports;
@@ -191,6 +195,10 @@ pub(crate) mod net_wire {
 
 pub(crate) mod open {
     pub use crate::open::{OpenedStorage as Opened, StartupContext as Setup};
+    pub use crate::preflight::check;
+    pub use crate::storage_options::{
+        config_files, directories, recover_options, snapshot_format, startup_options,
+    };
 }
 
 pub(crate) mod operator {

@@ -6,7 +6,7 @@
 
 use crate::error::StartError;
 use crate::net::listen::probe;
-use crate::open::preflight;
+use crate::preflight::preflight;
 use crate::security::TlsContexts;
 use rustix::fs::{Access, access};
 use std::io;

@@ -46,11 +46,11 @@ pub fn read_current_token(data_dir: &Path) -> io::Result<AdminToken> {
 }
 
 pub fn explain_nested_database(config: &Config) -> Option<String> {
-    crate::nested_database::explain(config, &crate::open::directories(config))
+    crate::nested_database::explain(config, &crate::storage_options::directories(config))
 }
 
 pub fn has_data(config: &Config) -> Result<bool, StoreError> {
-    crate::nested_database::has_data(&crate::open::directories(config))
+    crate::nested_database::has_data(&crate::storage_options::directories(config))
 }
 
 pub fn reset_marker(dirs: &zooid_store::DataDirs) -> std::path::PathBuf {

@@ -2,7 +2,6 @@
 
 #[doc(hidden)]
 pub use crate::compat::logins::*;
-use crate::ensemble;
 use crate::error::StartError;
 pub use crate::file_stamp::{FileStamp, stamp};
 use crate::security::leave_no_core_dumps;
@@ -12,7 +11,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::Semaphore;
 use zooid_config::internal::{Policy, logins_under, read_password_file};
-use zooid_config::{Config, SaslConfig};
+use zooid_config::{AcceptedPeerCredentials, Config, MemberLogin, MembersSasl, SaslConfig};
 use zooid_kerberos as kerberos;
 use zooid_node::auth::sasl::SaslAcceptorFactory;
 use zooid_node::internal::{PolicyState, policy_state};
@@ -57,7 +56,27 @@ const KERBEROS: u8 = 0x60;
 pub fn check(config: &Config) -> Result<(), StartError> {
     ActiveCredentials::read(&config.sasl, Arc::default()).map_err(StartError::Logins)?;
     let members = config.ensemble.as_ref().and_then(|own| own.sasl.as_ref());
-    members.map_or(Ok(()), ensemble::logins::check)
+    members.map_or(Ok(()), check_member_keys)
+}
+
+/// Checks that the Kerberos keys for connections between members can be loaded.
+pub fn check_member_keys(config: &MembersSasl) -> Result<(), StartError> {
+    let accepts = match &config.server {
+        AcceptedPeerCredentials::Kerberos(own) => Some(own),
+        AcceptedPeerCredentials::Users(_) => None,
+    };
+    let connects = match &config.learner {
+        Some(MemberLogin::Kerberos(own)) => Some(own).filter(|own| own.keytab.is_some()),
+        _ => None,
+    };
+    for own in accepts.into_iter().chain(connects) {
+        kerberos::Service::open(own).map_err(unusable_member_keys)?;
+    }
+    Ok(())
+}
+
+pub(crate) fn unusable_member_keys(error: impl std::fmt::Display) -> StartError {
+    StartError::Tls(format!("Kerberos between members: {error}"))
 }
 
 /// Enables SASL if any credentials are configured, and watches their files until shutdown.

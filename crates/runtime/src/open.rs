@@ -5,30 +5,25 @@ use crate::claim::claim;
 use crate::clock::Clock;
 #[doc(hidden)]
 pub use crate::compat::open::*;
-use crate::config_files::ConfigFiles;
-use crate::ensemble;
 use crate::error::StartError;
 use crate::net::wire::Filters;
 use crate::security::TlsContexts;
 use crate::snapshots::Snapshotter;
-use crate::{logins, nested_database, purge, reclaim, space};
-use std::hash::{BuildHasher, RandomState};
+use crate::storage_options;
+use crate::{nested_database, purge, reclaim, space};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 use zooid_backup::lineage::Lineage;
 use zooid_config::Config;
 use zooid_config::internal::{autocreates_with_all_voters, parse_extensions};
 use zooid_node::ServerState;
-use zooid_node::disk::SnapshotFormat;
 use zooid_node::internal::await_all_voters;
 use zooid_node::recover::{CommittedLogTail, RecoveryProgress};
-use zooid_node::startup::{self, OpenedData, Redundancy, StartupError, StartupOptions};
-use zooid_proto::members::Role;
+use zooid_node::startup::{self, OpenedData, StartupError};
 use zooid_store::layout::DirLocks;
-use zooid_store::log::MAX_UNSYNCED;
 use zooid_store::purge::{Retention, verify};
-use zooid_store::recover::{Progress, RecoverOptions, RecoveryBase};
-use zooid_store::{DataDirs, FileSystem, StoreError, epochs};
+use zooid_store::recover::{Progress, RecoveryBase};
+use zooid_store::{DataDirs, FileSystem, StoreError};
 
 /// The interval between progress messages during recovery.
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(1);
@@ -96,7 +91,7 @@ pub async fn open(setup: &StartupContext) -> Result<OpenedStorage, StartError> {
     let loaded = i64::try_from(recovered.log.entries).unwrap_or(i64::MAX);
     events.startup_txns.add(loaded);
     events.startup_ms.add(loaded_at_ms - start_ms);
-    let format = snapshot_format(config);
+    let format = storage_options::snapshot_format(config);
     let snapshots = Arc::new(Snapshotter::new(
         shared.clone(),
         files.clone(),
@@ -144,91 +139,6 @@ fn fits_snapshot(dirs: &DataDirs, shared: &ServerState) -> bool {
     !space::writable(&dirs.snap_dir()).is_ok_and(|free| free.bytes < wanted)
 }
 
-/// Checks that a server could use the files in this configuration, without starting it.
-pub fn check(config: &Config, files: &dyn FileSystem) -> Result<(), StartError> {
-    preflight(config, files).map(drop)
-}
-
-/// Loads the key stores, trust stores, JAAS file, user file and keytabs, and checks the directories.
-///
-/// A start runs it before it takes a port or changes a data directory.
-pub(crate) fn preflight(
-    config: &Config,
-    files: &dyn FileSystem,
-) -> Result<TlsContexts, StartError> {
-    let security = TlsContexts::load(config)?;
-    logins::check(config)?;
-    check_data(config, files)?;
-    Ok(security)
-}
-
-/// Checks that the directories are usable, before startup modifies anything.
-fn check_data(config: &Config, files: &dyn FileSystem) -> Result<(), StartError> {
-    let dirs = directories(config);
-    let checked = dirs.check(files, config.datadir_autocreate);
-    checked.map_err(StartError::Directories)?;
-    check_restore_finished(&dirs, files)?;
-    // A member with peers can still join them.
-    let would_found = startup_options(config).redundancy != Redundancy::Replicated
-        || dirs.initialize_marker().exists();
-    if let Some(why) = nested_database::explain(config, &dirs).filter(|_| would_found) {
-        return Err(std::io::Error::other(why).into());
-    }
-    if config.ensemble.is_some() {
-        match epochs::read_both(files, &dirs.snap_dir()) {
-            Err(StoreError::Epoch { path, mut what })
-                if startup_options(config).redundancy == Redundancy::SoleVoter =>
-            {
-                what +=
-                    "; restore the file from a backup, or start a new epoch with `zooid truncate`";
-                return Err(StoreError::Epoch { path, what }.into());
-            }
-            // A member with peers repairs invalid content.
-            Ok(_) | Err(StoreError::Epoch { .. }) => {}
-            Err(error) => return Err(error.into()),
-        }
-    }
-    let Some(config_files) = config_files(config, files).filter(|_| config.settings.reconfig)
-    else {
-        return Ok(());
-    };
-    match config_files.check(files) {
-        // Java starts with such a file and logs each membership that it fails to write.
-        Err(error) if config.dynamic_config_file.is_some() => tracing::warn!("{error}"),
-        checked => checked.map_err(StartError::Directories)?,
-    }
-    Ok(())
-}
-
-/// Fails if `zooid restore` started writing to the directories and did not finish. The server would
-/// otherwise serve an empty or partial tree, and back it up as the newest timeline.
-fn check_restore_finished(dirs: &DataDirs, files: &dyn FileSystem) -> Result<(), StartError> {
-    let path = dirs.data_dir().join(zooid_backup::RESTORED);
-    let record: serde_json::Value = match std::fs::read(&path) {
-        Ok(bytes) => serde_json::from_slice(&bytes).unwrap_or_default(),
-        Err(error) if error.kind() == std::io::ErrorKind::NotFound => return Ok(()),
-        Err(error) => {
-            let text = format!("cannot read {}: {error}", path.display());
-            return Err(std::io::Error::new(error.kind(), text).into());
-        }
-    };
-    let is_finished = match record["finished"].as_bool() {
-        Some(is_finished) => is_finished,
-        // Version 0.1.0 lists the files only on success, but also starts without that list. A
-        // snapshot then shows that a server has been using the directory since.
-        None => record["files"].is_array() || !dirs.snapshots(files)?.is_empty(),
-    };
-    if is_finished {
-        return Ok(());
-    }
-    Err(StartError::Io(std::io::Error::other(format!(
-        "a restore into {} did not finish: run `zooid restore` again; to start on the directory as it is, \
-         remove {}",
-        dirs.data_dir().display(),
-        path.display()
-    ))))
-}
-
 /// Returns the epoch to vote with, if this member holds a restore that has never been in a quorum.
 ///
 /// A restore takes its epoch from the clock, so a member that was restored later would outvote the
@@ -246,12 +156,6 @@ pub(crate) fn unused_restore_epoch(
     (current_epoch == fork.epoch && lowest < fork.epoch).then_some(lowest)
 }
 
-/// The directories of a configuration.
-pub fn directories(config: &Config) -> DataDirs {
-    let log_dir = (config.data_log_dir != config.data_dir).then(|| config.data_log_dir.clone());
-    DataDirs::new(config.data_dir.clone(), log_dir)
-}
-
 /// The file that keeps a member that was reset from founding an ensemble while a voter is absent. It is
 /// among the snapshots, so a script that removes `version-2` starts afresh as it does with Java.
 pub(crate) fn reset_marker(dirs: &DataDirs) -> std::path::PathBuf {
@@ -264,57 +168,6 @@ fn founding_needs_all_voters(setup: &StartupContext) -> bool {
     let was_reset = !matches!(files.stat(&reset_marker(dirs)), Ok(None));
     let is_declared_new = matches!(files.stat(&dirs.initialize_marker()), Ok(Some(_)));
     was_reset || autocreates_with_all_voters(&setup.config) && !is_declared_new
-}
-
-/// Returns the files in which a member persists its membership, if any.
-pub fn config_files(config: &Config, files: &dyn FileSystem) -> Option<ConfigFiles> {
-    let (file, member) = (config.file.as_deref(), config.ensemble.as_ref()?);
-    Some(ConfigFiles::find(file, &config.data_dir, member.sid, files))
-}
-
-/// How a server with this configuration writes snapshots.
-pub fn snapshot_format(config: &Config) -> SnapshotFormat {
-    SnapshotFormat {
-        compression: config.snapshot.compression,
-        last_zxid_section: config.snapshot.serialize_last_processed_zxid,
-    }
-}
-
-/// How a server with this configuration reads its data.
-pub fn recover_options(config: &Config) -> RecoverOptions {
-    RecoverOptions {
-        trust_empty: config.snapshot.trust_empty,
-        autocreate: config.db_autocreate || autocreates_with_all_voters(config),
-        max_payload: i32::MAX as usize,
-        max_unsynced: if config.log.force_sync {
-            MAX_UNSYNCED
-        } else {
-            u64::MAX
-        },
-    }
-}
-
-/// How a server with this configuration opens its data.
-pub fn startup_options(config: &Config) -> StartupOptions {
-    let has_other_voter = |sid| {
-        let mut servers = config
-            .membership
-            .iter()
-            .flat_map(|members| members.members.values());
-        servers.any(|server| server.id != sid && server.role == Role::Participant)
-    };
-    let redundancy = match &config.ensemble {
-        None => Redundancy::Standalone,
-        Some(member) if has_other_voter(member.sid) => Redundancy::Replicated,
-        Some(_) => Redundancy::SoleVoter,
-    };
-    let mut options = StartupOptions::new(redundancy, RandomState::new().hash_one(0));
-    options.recover = recover_options(config);
-    options.format = snapshot_format(config);
-    if let Some(member) = &config.ensemble {
-        options.tail = (ensemble::history_entries(member), ensemble::history_bytes());
-    }
-    options
 }
 
 /// Converts an error of startup, and adds the operator's options if the data is damaged.
@@ -383,7 +236,7 @@ async fn ensure_free_space(
         && let Some(retain) = purge::retain_range(config, extensions)
     {
         // A refused start must purge nothing.
-        let options = startup_options(config);
+        let options = storage_options::startup_options(config);
         startup::assess(&**files, dirs, &config.settings, &options, &mut |_| {})
             .and_then(|found| found.admit(&options))
             .map_err(|error| explain_refusal(error, config))?;
@@ -417,7 +270,7 @@ async fn read(
     locks: DirLocks,
 ) -> Result<(DirLocks, OpenedData, i64), StartError> {
     let (mut options, settings) = (
-        startup_options(&setup.config),
+        storage_options::startup_options(&setup.config),
         setup.config.settings.clone(),
     );
     if let Some(why) = nested_database::explain(&setup.config, &setup.dirs) {

@@ -16,13 +16,15 @@ use crate::joining;
 use crate::net::clients::spawn_accept;
 use crate::net::listen::BoundPort;
 use crate::net::wire::Filters;
-use crate::open::{self, StartupContext, directories, open};
+use crate::open::{StartupContext, open};
 use crate::owners;
+use crate::preflight::preflight;
 use crate::purge;
 use crate::reload::with_reloader;
 use crate::security::leave_no_core_dumps;
 use crate::space;
 use crate::state::Server;
+use crate::storage_options::directories;
 use crate::systemd;
 use std::future::Future;
 use std::io;
@@ -88,7 +90,7 @@ async fn serve_audited<A: Future>(
     audit: Option<Arc<AuditLog>>,
 ) -> Result<(), StartError> {
     let compact_command = purge::compact_command(&config);
-    let security = open::preflight(&config, &OsFileSystem);
+    let security = preflight(&config, &OsFileSystem);
     let security = security.map_err(|error| explain(error, &dirs, &compact_command))?;
     let setup = StartupContext {
         config,

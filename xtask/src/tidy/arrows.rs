@@ -165,7 +165,7 @@ pub(super) const LAYERS: &[Layer] = &[
             .tests_use(&["client", "ports"]),
         ordinary("cli", &["allocator", "backup", "bench", "client", "config", "dns", "dns-server", "health", "history", "http",
                 "inspect", "link", "model", "mount", "node", "ops", "options", "pki", "probe", "proto", "recipes",
-                "sasl", "server", "store", "subtree", "template", "tls", "tree"],
+                "runtime", "sasl", "server", "store", "subtree", "template", "tls", "tree"],
             "the `zooid` binary: arguments, terminal output, the shell, child processes")
             .tests_use(&["ports"]),
         ordinary("kafka", &["client", "link", "model", "options"],

@@ -13,7 +13,7 @@ const NONE: &str = "n/a";
 pub fn fields() -> Fields {
     let system = uname();
     let lossy = |text: &CStr| text.to_string_lossy().into_owned();
-    let (name, home) = (user_name(), builtin_property("user.home"));
+    let (name, home) = (builtin_property("user.name"), builtin_property("user.home"));
     let current = std::env::current_dir();
     // Java reports its heap here.
     let (free, total) = crate::platform::machine_memory();
@@ -64,11 +64,6 @@ fn architecture() -> &'static str {
         "x86" => "i386",
         other => other,
     }
-}
-
-/// The name of the user that the process runs as.
-pub(crate) fn user_name() -> Option<String> {
-    builtin_property("user.name")
 }
 
 fn megabytes(bytes: Option<u64>) -> String {

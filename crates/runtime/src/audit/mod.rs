@@ -5,7 +5,6 @@
 mod file;
 mod formatter;
 
-use crate::admin::environment;
 use crate::clock;
 use crate::error::StartError;
 use file::{AuditFile, RotationPolicy};
@@ -16,7 +15,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::mpsc::{Receiver, channel};
 use std::time::Duration;
-use zooid_config::{AuditConfig, Config};
+use zooid_config::{AuditConfig, Config, builtin_property};
 use zooid_node::audit::{AuditEntry, Auditor, Operation, Outcome};
 
 /// The buffer limit in bytes. Beyond it, lines are dropped or writes are rejected.
@@ -79,7 +78,7 @@ impl AuditLog {
         if !audit.enabled {
             return Ok(None);
         }
-        let own_user = environment::user_name().unwrap_or_else(|| "<NA>".to_owned());
+        let own_user = builtin_property("user.name").unwrap_or_else(|| "<NA>".to_owned());
         let form = AuditLineFormat {
             is_json: audit.is_json,
             is_dated: audit.file.is_some(),

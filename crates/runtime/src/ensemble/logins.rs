@@ -3,8 +3,11 @@
 
 use super::entrance::QuorumSasl;
 use super::sasl::{AcceptorFactory, InitiatorFactory};
+#[doc(hidden)]
+pub use crate::compat::ensemble_logins::*;
 use crate::error::StartError;
 use crate::file_stamp::{FileStamp, stamp};
+use crate::logins::unusable_member_keys;
 use parking_lot::Mutex;
 use std::sync::Arc;
 use zooid_config::{AcceptedPeerCredentials, MemberLogin, MembersSasl};
@@ -27,22 +30,6 @@ impl QuorumSasl {
             principals: matches!(config.server, AcceptedPeerCredentials::Kerberos(_)),
         })
     }
-}
-
-/// Checks that the Kerberos keys can be loaded.
-pub fn check(config: &MembersSasl) -> Result<(), StartError> {
-    let accepts = match &config.server {
-        AcceptedPeerCredentials::Kerberos(own) => Some(own),
-        AcceptedPeerCredentials::Users(_) => None,
-    };
-    let connects = match &config.learner {
-        Some(MemberLogin::Kerberos(own)) => Some(own).filter(|own| own.keytab.is_some()),
-        _ => None,
-    };
-    for own in accepts.into_iter().chain(connects) {
-        zooid_kerberos::Service::open(own).map_err(unusable)?;
-    }
-    Ok(())
 }
 
 /// The current passwords from the file. An invalid file leaves the previous ones active.
@@ -111,7 +98,7 @@ fn acceptor(
         AcceptedPeerCredentials::Kerberos(login) => {
             let service =
                 zooid_kerberos::Service::open_with_replay_cache(login, config.replay_cache())
-                    .map_err(unusable)?;
+                    .map_err(unusable_member_keys)?;
             Ok(Arc::new(move || Box::new(service.acceptor())))
         }
     }
@@ -137,7 +124,7 @@ fn initiator(
         }
         MemberLogin::Kerberos(own) => {
             let principal = principal.to_owned();
-            let login = zooid_kerberos::Login::open(&own).map_err(unusable)?;
+            let login = zooid_kerberos::Login::open(&own).map_err(unusable_member_keys)?;
             Ok(Arc::new(move |host| {
                 let initiator = login.initiator(&principal_at(&principal, host));
                 Ok(Box::new(initiator.map_err(|error| error.to_string())?))
@@ -154,10 +141,6 @@ fn principal_at(principal: &str, host: &str) -> String {
         Some((primary, ANY_HOST)) => format!("{primary}/{}{realm}", host.to_lowercase()),
         _ => principal.to_owned(),
     }
-}
-
-fn unusable(error: impl std::fmt::Display) -> StartError {
-    StartError::Tls(format!("Kerberos between members: {error}"))
 }
 
 fn random<const N: usize>() -> [u8; N] {

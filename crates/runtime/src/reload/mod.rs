@@ -12,7 +12,7 @@ pub use messages::{Change, Edits, LockedOutClient, Plan, UserEdit};
 use crate::admin::cluster::membership;
 use crate::file_stamp::{FileStamp, stamp};
 use crate::state::Server;
-use crate::{config_files, log_level, logins, memory, open};
+use crate::{config_files, log_level, logins, memory, preflight};
 use files::{EditedFiles, PASSWORD_FILE, SASL_PROVIDER_KEY, user_names};
 use messages::PolicyPlan;
 use parking_lot::MutexGuard;
@@ -463,7 +463,7 @@ fn check(
         );
     }
     if next.changes.iter().any(|change| change.needs_restart)
-        && let Err(error) = open::check(&next.stored, &OsFileSystem)
+        && let Err(error) = preflight::check(&next.stored, &OsFileSystem)
     {
         warnings.push(format!("the next start would fail: {error}"));
     }
