@@ -10,7 +10,7 @@ use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::mpsc;
 use tracing_subscriber::EnvFilter;
 use zooid_config::{Config, ConfigSources, WarningSeverity};
-use zooid_server::net::wire::Filters;
+use zooid_runtime::net::filtered_socket::Filters;
 use zooid_test::PartitionSwitch;
 
 /// Serves until SIGTERM or SIGINT. With `governed`, the parent controls the server through stdin: `cut` drops all

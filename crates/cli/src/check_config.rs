@@ -41,7 +41,7 @@ fn inspect(config: &Config) -> (Vec<Problem>, Vec<Warning>) {
             text,
         });
     };
-    match zooid_server::dry_run(config) {
+    match zooid_runtime::dry_run(config) {
         Ok(security) => {
             if let Some(danger) = security.danger() {
                 add_warning(WarningSeverity::Danger, danger);
@@ -49,7 +49,7 @@ fn inspect(config: &Config) -> (Vec<Problem>, Vec<Warning>) {
         }
         Err(error) => problems.push(problem(&error)),
     }
-    for text in zooid_server::security::weak_certificates(config) {
+    for text in zooid_runtime::security::certificates::weak_certificates(config) {
         add_warning(WarningSeverity::Warning, text);
     }
     // A server starts without its backup keys.

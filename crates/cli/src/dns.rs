@@ -13,7 +13,7 @@ use zooid_dns::{Name, Strategy, Zone, domain};
 use zooid_model::units;
 use zooid_options::Connection;
 use zooid_proto::path;
-use zooid_server::systemd;
+use zooid_runtime::platform::systemd;
 
 use crate::logging;
 use crate::retry::outlast;

@@ -15,7 +15,7 @@ use zooid_health::{
 };
 use zooid_ops::internal::{check_readable_secrets, open_subtrees};
 use zooid_probe::internal::check_exposure;
-use zooid_server::security::TlsContexts;
+use zooid_runtime::security::certificates::TlsContexts;
 use zooid_store::AtomicFile;
 
 use crate::ensemble::args::{EnsembleArgs, finish, state_code};

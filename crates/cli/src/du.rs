@@ -201,7 +201,7 @@ fn from_file(file: &Path, args: &DuArgs, usage: &mut Usage) -> anyhow::Result<St
         ..ConfigSources::default()
     };
     let config = server_config::load(sources)?.config;
-    let options = zooid_runtime::storage_options::recover_options(&config);
+    let options = zooid_runtime::settings::storage_options::recover_options(&config);
     let mut recovery = Recovery::new(&config.settings, |_| {});
     recover(&OsFileSystem, &dirs, &options, &mut recovery)?;
     usage.add_tree(&recovery.finish()?.tree);

@@ -184,7 +184,9 @@ fn parse(words: &[OsString]) -> Result<Cli, clap::Error> {
 
 fn main() -> ExitCode {
     #[cfg(feature = "jemalloc")]
-    zooid_server::disk::set_memory_release(zooid_allocator::internal::release_freed_memory);
+    zooid_runtime::storage::disk::set_memory_release(
+        zooid_allocator::internal::release_freed_memory,
+    );
     let words = argv::normalize(std::env::args_os().collect());
     match parse(&words) {
         Ok(cli) => exit_code(run(cli.command.unwrap_or(Command::Serve(cli.serve)))),

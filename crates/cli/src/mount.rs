@@ -9,7 +9,7 @@ use zooid_client::Options;
 use zooid_config::{LogFormat, MessagesConfig};
 use zooid_model::units;
 use zooid_mount::Settings;
-use zooid_server::systemd;
+use zooid_runtime::platform::systemd;
 
 use crate::executor::block_on;
 use crate::target::{Reach, TargetArgs};

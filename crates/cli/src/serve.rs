@@ -47,7 +47,7 @@ pub(crate) fn run(sources: ConfigSources, level: Option<String>) -> ExitCode {
     };
     tracing::info!(
         threads = runtime.metrics().num_workers(),
-        memory_mib = zooid_server::memory::at_most(usize::MAX, 1) >> 20,
+        memory_mib = zooid_runtime::resources::memory_limit::at_most(usize::MAX, 1) >> 20,
         "detected CPU and memory limits"
     );
     let ended = runtime.block_on(async {

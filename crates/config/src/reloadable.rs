@@ -17,7 +17,7 @@ pub const OVERRIDES_FILE: &str = "zooid.overrides.cfg";
 const FORMAT_2: &[u8] = b"#format2 ";
 
 /// Returns the prefix of a key's line in [`OVERRIDES_FILE`], or `None` if the key is not reloadable.
-/// Every use of these settings must read the live configuration, or be updated by `runtime/reload`.
+/// Every use of these settings must read the live configuration, or be updated by `runtime/settings/reload`.
 fn override_prefix(key: Key) -> Option<&'static [u8]> {
     match key {
         // The keys that 0.1.1 reloads. Add new ones to the next arm.

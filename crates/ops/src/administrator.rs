@@ -19,10 +19,10 @@ pub use zooid_probe::control::CallError;
 use zooid_probe::internal::with_secure_port;
 use zooid_probe::{ProbeDepth, Prober, control};
 use zooid_proto::admin::AdminSecret;
-use zooid_runtime::admin_token::TOKEN_FILE;
 use zooid_runtime::control::Operation;
 use zooid_runtime::control::credentials::{ListCredentials, ListedCredential};
 use zooid_runtime::internal::read_current_token;
+use zooid_runtime::security::admin_token::TOKEN_FILE;
 
 use crate::credentials;
 

@@ -15,7 +15,7 @@ use crate::guarded::{create_parent, explain};
 /// # Errors
 /// The system's random number generator fails.
 pub fn generate() -> anyhow::Result<AdminSecret> {
-    Ok(zooid_runtime::admin_token::generate_secret()?)
+    Ok(zooid_runtime::security::admin_token::generate_secret()?)
 }
 
 /// Returns the line of `zoo.cfg` that makes the holder of `secret` the administrator `name`.

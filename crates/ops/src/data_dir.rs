@@ -27,9 +27,9 @@ pub fn from_config_file(file: &Path) -> anyhow::Result<DataDirs> {
         ..ConfigSources::default()
     };
     match examine(sources).config {
-        Some(config) if !config.data_dir.as_os_str().is_empty() => {
-            Ok(zooid_runtime::storage_options::directories(&config))
-        }
+        Some(config) if !config.data_dir.as_os_str().is_empty() => Ok(
+            zooid_runtime::settings::storage_options::directories(&config),
+        ),
         _ => bail!(
             "{} is invalid or does not set dataDir: run `zooid check-config {}`",
             file.display(),
@@ -84,7 +84,7 @@ impl RecoveredState {
         };
         let mut config = Config::load(sources)?.config;
         config.settings.digest = digest;
-        let options = zooid_runtime::storage_options::recover_options(&config);
+        let options = zooid_runtime::settings::storage_options::recover_options(&config);
         let mut recovery = Recovery::new(&config.settings, |_| {});
         recovery.retain_tail(1, usize::MAX);
         let recovered = recover(&OsFileSystem, dirs, &options, &mut recovery)?;

@@ -14,8 +14,8 @@ use zooid_probe::hosts::{self, host_of};
 use zooid_probe::internal::observe;
 use zooid_probe::{ProbeDepth, Prober};
 use zooid_proto::internal::is_loopback;
-use zooid_runtime::admin_token::TOKEN_FILE;
 use zooid_runtime::internal::read_current_token;
+use zooid_runtime::security::admin_token::TOKEN_FILE;
 
 use crate::administrator::{Administrator, member_tls};
 use crate::endpoint::local_address;
@@ -116,7 +116,7 @@ pub fn local_http(config: &Config) -> anyhow::Result<(String, Option<PathBuf>, O
     let trust = admin
         .tls
         .as_ref()
-        .and_then(|it| zooid_runtime::security::settings(it).trust);
+        .and_then(|it| zooid_runtime::security::certificates::settings(it).trust);
     Ok((
         format!("https://{address}"),
         token,

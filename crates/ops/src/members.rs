@@ -15,7 +15,7 @@ use zooid_model::api::integrity::MemberDataState;
 use zooid_probe::hosts::{self, ConfigHosts};
 use zooid_probe::internal::observe;
 use zooid_proto::members::Member;
-use zooid_runtime::security;
+use zooid_runtime::security::certificates;
 use zooid_tls::Context;
 
 /// A member that accepts connections on its election port.
@@ -45,7 +45,11 @@ pub(crate) fn client_tls(file: &Path) -> Option<Tls> {
         ..ConfigSources::default()
     };
     let port = examine(sources).config?.clients_tls?;
-    Some(Context::load(security::settings(&port.tls)).ok()?.into())
+    Some(
+        Context::load(certificates::settings(&port.tls))
+            .ok()?
+            .into(),
+    )
 }
 
 /// Probes all members concurrently.

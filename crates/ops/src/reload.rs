@@ -10,7 +10,7 @@ use anyhow::{Context as _, anyhow, bail, ensure};
 use zooid_config::internal::is_replicated;
 use zooid_runtime::control::reload::{ApplyReload, PlanReload, RevertReload};
 use zooid_runtime::internal::{AcceptPolicy, CommitPolicy, FinishReload, ListUsers, policy_plan};
-pub use zooid_runtime::reload::{Change, Edits, LockedOutClient, Plan, UserEdit, enable};
+pub use zooid_runtime::settings::reload::{Change, Edits, LockedOutClient, Plan, UserEdit, enable};
 
 use crate::administrator::{Administrator, CallError, Member};
 

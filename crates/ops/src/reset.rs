@@ -7,8 +7,8 @@ use anyhow::{Context as _, bail};
 use zooid_backup::RESTORED;
 use zooid_backup::lineage::LINEAGE;
 use zooid_config::{Config, Membership, Role};
-use zooid_runtime::claim;
 use zooid_runtime::internal::reset_marker;
+use zooid_runtime::startup::claim;
 use zooid_store::error::IoContext as _;
 use zooid_store::truncate::finish_emptying;
 use zooid_store::{DataDirs, FileSystem as _, OsFileSystem, kept, record};
@@ -31,7 +31,7 @@ pub struct Reset<'a> {
 impl Reset<'_> {
     /// Prepares the reset of the server with this configuration, without reading anything.
     pub fn new(config: &Config) -> Reset<'_> {
-        let dirs = zooid_runtime::storage_options::directories(config);
+        let dirs = zooid_runtime::settings::storage_options::directories(config);
         Reset { config, dirs }
     }
 

@@ -8,7 +8,7 @@ use zooid_config::Config;
 use zooid_node::ClockReading;
 use zooid_node::startup::{self, Damage, Redundancy};
 use zooid_proto::path::CONFIG;
-use zooid_runtime::claim;
+use zooid_runtime::startup::claim;
 use zooid_store::{DataDirs, FileSystem, OsFileSystem, kept};
 
 use crate::data_dir::RecoveredState;
@@ -36,7 +36,7 @@ pub struct Truncation {
 pub fn truncate(config: &Config, is_confirmed: bool) -> anyhow::Result<Option<Truncation>> {
     let files: Arc<dyn FileSystem> = Arc::new(OsFileSystem);
     let (dirs, settings) = (
-        &zooid_runtime::storage_options::directories(config),
+        &zooid_runtime::settings::storage_options::directories(config),
         &config.settings,
     );
     let dir = dirs.data_dir().display();

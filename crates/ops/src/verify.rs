@@ -428,7 +428,7 @@ pub(crate) fn offline_options(
     dirs: &DataDirs,
     config: &Config,
 ) -> Result<startup::StartupOptions, StoreError> {
-    let mut options = zooid_runtime::storage_options::startup_options(config);
+    let mut options = zooid_runtime::settings::storage_options::startup_options(config);
     if config.file.is_none()
         && let Some(record) = zooid_store::record::read(files, dirs)?.newest
         && record.epochs.is_some()
@@ -467,7 +467,7 @@ fn simulate_startup(
                 dir: dir.clone(),
                 reason,
             },
-            error => match zooid_runtime::open::explain_refusal(error, config) {
+            error => match zooid_runtime::startup::open::explain_refusal(error, config) {
                 StartError::Store(source) | StartError::Data { source, .. } => source.into(),
                 error => Failure::Startup(error),
             },

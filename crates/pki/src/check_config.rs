@@ -6,7 +6,7 @@ use zooid_config::internal::parse_extensions;
 use zooid_config::{Config, ConfigSources, TlsConfig};
 use zooid_proto::address::is_wildcard;
 use zooid_proto::members::MemberAddress;
-use zooid_runtime::security;
+use zooid_runtime::security::certificates;
 use zooid_tls::{CertificateSummary, Context, weak_certificates};
 
 use crate::handshake;
@@ -75,7 +75,7 @@ pub fn check(path: &Path, sources: ConfigSources, report: &mut Report) {
 /// Loads the stores for client or quorum connections, and reports this member's certificate.
 fn load(path: &Path, of: &str, tls: &TlsConfig, report: &mut Report) -> Option<Context> {
     let name = format!("{}, TLS with {of}", path.display());
-    let settings = security::settings(tls);
+    let settings = certificates::settings(tls);
     match Context::load(settings.clone()) {
         Ok(context) => {
             match weak_certificates(&settings) {

@@ -1,16 +1,16 @@
 //! Items for Zooid's own crates. They are not offered to other programs, and any release may change them.
 
 pub use crate::control::policy::{AcceptPolicy, CommitPolicy, FinishReload, ListUsers};
-pub use crate::file_modes::{is_in_private_directory, readable_secrets};
-pub use crate::memory_monitor::monitor_memory;
-pub use crate::reload::messages::PolicyPlan;
-pub use crate::stateful_set::StatefulSet;
-pub use crate::used_invitation::record as record_used_invitation;
+pub use crate::resources::memory_monitor::monitor_memory;
+pub use crate::security::file_modes::{is_in_private_directory, readable_secrets};
+pub use crate::settings::reload::messages::PolicyPlan;
+pub use crate::startup::stateful_set::StatefulSet;
+pub use crate::startup::used_invitation::record as record_used_invitation;
 
-use crate::admin_token::AdminToken;
-use crate::inbox::{CoreMessage, RestoreRequest};
-use crate::reload::Reloader;
+use crate::security::admin_token::AdminToken;
+use crate::settings::reload::Reloader;
 use crate::state::Server;
+use crate::tasks::inbox::{CoreMessage, RestoreRequest};
 use std::io;
 use std::path::Path;
 use zooid_config::{ActiveValues, Config, Membership};
@@ -38,7 +38,7 @@ pub fn is_member(server: &Server) -> bool {
 /// Allows reloading a server whose configuration was loaded together with `values`.
 pub fn enable_reload(server: &std::sync::Arc<Server>, values: ActiveValues) {
     *server.runtime().reloader.lock() = Some(Reloader::new(values));
-    crate::policy_task::start(server);
+    crate::settings::policy_task::start(server);
 }
 
 pub fn read_current_token(data_dir: &Path) -> io::Result<AdminToken> {
@@ -46,19 +46,24 @@ pub fn read_current_token(data_dir: &Path) -> io::Result<AdminToken> {
 }
 
 pub fn explain_nested_database(config: &Config) -> Option<String> {
-    crate::nested_database::explain(config, &crate::storage_options::directories(config))
+    crate::storage::nested_database::explain(
+        config,
+        &crate::settings::storage_options::directories(config),
+    )
 }
 
 pub fn has_data(config: &Config) -> Result<bool, StoreError> {
-    crate::nested_database::has_data(&crate::storage_options::directories(config))
+    crate::storage::nested_database::has_data(&crate::settings::storage_options::directories(
+        config,
+    ))
 }
 
 pub fn reset_marker(dirs: &zooid_store::DataDirs) -> std::path::PathBuf {
-    crate::open::reset_marker(dirs)
+    crate::startup::open::reset_marker(dirs)
 }
 
 pub fn write_membership(base: &Path, members: &Membership) -> Result<(), StoreError> {
-    crate::config_files::write_membership(&OsFileSystem, base, members)
+    crate::ensemble::config_files::write_membership(&OsFileSystem, base, members)
 }
 
 pub fn retire_memberships(
@@ -66,10 +71,10 @@ pub fn retire_memberships(
     label: &str,
     is_selected: impl Fn(i64) -> bool,
 ) -> Result<(), StoreError> {
-    crate::config_files::retire(&OsFileSystem, base, label, None, is_selected)
+    crate::ensemble::config_files::retire(&OsFileSystem, base, label, None, is_selected)
 }
 
-pub fn policy_plan(plan: &crate::reload::Plan) -> Option<&PolicyPlan> {
+pub fn policy_plan(plan: &crate::settings::reload::Plan) -> Option<&PolicyPlan> {
     plan.policy.as_ref()
 }
 
@@ -79,5 +84,5 @@ pub fn awaits_data(server: &Server) -> bool {
 
 /// Whether the volume of `dir` can take `bytes` without becoming low.
 pub fn has_room(dir: &std::path::Path, bytes: u64) -> bool {
-    crate::reclaim::has_room(dir, bytes)
+    crate::storage::reclaim::has_room(dir, bytes)
 }

@@ -2,7 +2,7 @@
 
 use zooid_config::{ActiveValues, Config};
 use zooid_runtime::StartError;
-use zooid_runtime::net::wire::Filters;
+use zooid_runtime::net::filtered_socket::Filters;
 
 /// Like [`serve`](crate::serve), for a server that can reload and has the process to itself.
 /// `config` was loaded together with `values`.
@@ -16,5 +16,5 @@ pub async fn serve(
         zooid_runtime::internal::monitor_memory(&server);
         async move { crate::admin::http::start(&server).await }
     };
-    zooid_runtime::run::serve(config, Filters::default(), stop, application).await
+    zooid_runtime::startup::run::serve(config, Filters::default(), stop, application).await
 }

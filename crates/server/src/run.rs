@@ -3,7 +3,7 @@
 use zooid_config::Config;
 #[doc(hidden)]
 pub use zooid_runtime::StartError;
-use zooid_runtime::net::wire::Filters;
+use zooid_runtime::net::filtered_socket::Filters;
 
 use crate::admin::http;
 
@@ -20,5 +20,5 @@ pub async fn serve_with(
     stop: impl Future<Output = ()>,
 ) -> Result<(), StartError> {
     let application = |server| async move { http::start(&server).await };
-    zooid_runtime::run::serve(config, filters, stop, application).await
+    zooid_runtime::startup::run::serve(config, filters, stop, application).await
 }

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use zooid_proto::filter::{Filter, FilterError};
-use zooid_server::net::wire::{ConnectionDirection, FilterFactory, Filters};
+use zooid_runtime::net::filtered_socket::{ConnectionDirection, FilterFactory, Filters};
 
 /// A switch that partitions all connections of a server.
 #[derive(Debug, Clone, Default)]

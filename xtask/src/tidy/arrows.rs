@@ -170,11 +170,11 @@ pub(super) const LAYERS: &[Layer] = &[
             .tests_use(&["ports"]),
         ordinary("kafka", &["client", "link", "model", "options"],
             "the `zooid-kafka` binary: a link through Kafka, with librdkafka"),
-        ordinary("test", &["ports", "proto", "client", "config", "server"],
+        ordinary("test", &["ports", "proto", "client", "config", "runtime", "server"],
             "real servers for Rust tests"),
         // The last five are listed only to unify their features with the other test builds.
         ordinary("python", &["model", "subtree", "client", "recipes", "server", "config", "test", "backup", "health",
-                "history", "node", "zab"],
+                "history", "node", "runtime", "zab"],
             "the Python package"),
     ] },
     Layer { name: "Development tools", about: "Test, measure and package the other crates.", crates: &[

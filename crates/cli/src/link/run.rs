@@ -9,7 +9,7 @@ use zooid_link::supervisor::Shutdown;
 use zooid_link::{PathMap, direct};
 use zooid_options::SourceArgs;
 use zooid_options::link::{ListenArgs, PreviousSourceArgs, ReplicationArgs};
-use zooid_server::systemd;
+use zooid_runtime::platform::systemd;
 
 use super::TargetArgs;
 use crate::{executor, logging, signals};

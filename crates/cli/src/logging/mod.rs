@@ -8,7 +8,7 @@ use std::io::IsTerminal;
 use std::sync::{Mutex, MutexGuard, OnceLock};
 use tracing_subscriber::EnvFilter;
 use zooid_config::MessagesConfig;
-use zooid_server::log_level::LogLevel;
+use zooid_runtime::settings::log_level::LogLevel;
 
 /// The level if none is configured.
 const DEFAULT_LEVEL: &str = "info";
@@ -142,7 +142,7 @@ pub(crate) fn start(level: Option<String>, config: &MessagesConfig, my_id: Optio
         }),
         preferred,
     });
-    zooid_server::log_level::control(Box::new(HttpLevelControl));
+    zooid_runtime::settings::log_level::control(Box::new(HttpLevelControl));
     for (name, text, why) in invalid {
         tracing::warn!("{name}={text:?} is not a valid log level: {why}; expected {EXPECTED}");
     }

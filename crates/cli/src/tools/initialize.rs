@@ -8,7 +8,7 @@ use std::process::ExitCode;
 use anyhow::Context;
 use clap::Args;
 use zooid_config::examine;
-use zooid_server::claim;
+use zooid_runtime::startup::claim;
 use zooid_store::layout::INITIALIZE;
 use zooid_store::{DataDirs, OsFileSystem};
 

@@ -8,7 +8,8 @@ use std::process::ExitCode;
 use anyhow::bail;
 use clap::Args;
 use zooid_config::{ConfigSources, examine};
-use zooid_server::{StartError, claim};
+use zooid_runtime::startup::claim;
+use zooid_server::StartError;
 use zooid_store::layout::DirLocks;
 use zooid_store::{DataDirs, FileSystem, OsFileSystem, StoreError, purge};
 

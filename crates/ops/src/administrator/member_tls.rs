@@ -14,7 +14,7 @@ use zooid_probe::hosts::{ConfigHosts, client_address, host_of, secure_address};
 use zooid_proto::address;
 use zooid_proto::filter::{Filter, FilterError};
 use zooid_proto::internal::is_loopback;
-use zooid_runtime::security;
+use zooid_runtime::security::certificates;
 use zooid_tls::{ClientAuth, Context};
 
 use crate::container::probe::unverified_context;
@@ -79,7 +79,7 @@ pub(crate) fn for_all(
     let Some(port) = &config.clients_tls else {
         return given.context("the server accepts only TLS: pass its --config, or --tls-ca");
     };
-    let settings = security::settings(&port.tls);
+    let settings = certificates::settings(&port.tls);
     let verified = match given {
         Some(tls) if settings.client_auth == ClientAuth::Need => return Ok(tls),
         Some(tls) => tls,
@@ -119,7 +119,7 @@ pub(super) fn for_other_hosts(
     };
     let verified = given.or_else(|| {
         // The port's stores serve a client only if they accept their own certificate.
-        let context = Context::load(security::settings(&clients.tls)).ok()?;
+        let context = Context::load(certificates::settings(&clients.tls)).ok()?;
         context.verify_chain(&context.client_chain(), None).ok()?;
         // If it does not name this member's listed host, those of the others would fail verification too.
         let own = config.membership.as_ref()?.members.get(&config.my_id?);

@@ -18,7 +18,7 @@ use tokio::time::{sleep, timeout};
 use zooid_config::Config;
 use zooid_probe::four_letter_word;
 use zooid_proto::defaults::CLIENT_PORT;
-use zooid_runtime::security;
+use zooid_runtime::security::certificates;
 
 use super::negotiation::PeerState;
 use super::peer_set::{MAX_MEMBERS, PeerSet};
@@ -89,7 +89,7 @@ impl ClientPort {
 /// A context that can produce a ClientHello, also in an image without the system's CA certificates.
 fn hello_context(config: &Config) -> anyhow::Result<zooid_tls::Context> {
     let clients = config.clients_tls.as_ref().context("TLS is off")?;
-    let mut settings = security::settings(&clients.tls);
+    let mut settings = certificates::settings(&clients.tls);
     settings.trust = settings.trust.or_else(|| settings.keys.clone());
     Ok(zooid_tls::Context::load(settings)?)
 }

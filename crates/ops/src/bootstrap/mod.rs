@@ -3,7 +3,7 @@
 //! A member with data starts with the membership in its data directory. An empty member first
 //! probes its peers:
 //!
-//! - If a peer has data, the member starts as an observer, and `zooid_runtime::joining` promotes it
+//! - If a peer has data, the member starts as an observer, and `zooid_runtime::startup::joining` promotes it
 //!   once it has synchronised.
 //! - If all initial members are empty, they form a new ensemble. Each waits until it has seen all
 //!   the others waiting, so empty members never outvote an unreachable one that may have data.
@@ -31,7 +31,7 @@ use zooid_proto::defaults::CLIENT_PORT;
 use zooid_proto::zxid;
 use zooid_runtime::internal::{StatefulSet, has_data};
 use zooid_runtime::internal::{explain_nested_database, retire_memberships, write_membership};
-use zooid_runtime::joining::{LEAVE, LEAVE_ID};
+use zooid_runtime::startup::joining::{LEAVE, LEAVE_ID};
 use zooid_store::layout::INITIALIZE;
 
 use crate::container::probe::Probe;

@@ -4,8 +4,8 @@ use std::io;
 
 use zooid_config::Config;
 use zooid_runtime::internal::has_data;
-use zooid_runtime::owners::PENDING;
-use zooid_runtime::storage_options::recover_options;
+use zooid_runtime::settings::storage_options::recover_options;
+use zooid_runtime::startup::initial_acls::PENDING;
 use zooid_store::layout::INITIALIZE;
 
 use crate::files::{create_dirs, write_atomically};

@@ -9,7 +9,7 @@ use zooid_config::{AdminHttps, Config, TlsConfig};
 use zooid_health::{srvr_data_fault, srvr_mode};
 use zooid_http::client::Request;
 use zooid_probe::four_letter_word;
-use zooid_runtime::security;
+use zooid_runtime::security::certificates;
 use zooid_tls::{ClientAuth, Context};
 
 use crate::bootstrap::discovery::is_waiting;
@@ -144,7 +144,7 @@ fn readyz_mode(status: u16, body: &str) -> Option<&str> {
 /// The port's trust store holds the clients' CAs, so it cannot verify the server, and a probe sends
 /// nothing confidential. The key store is used only if the port requires a certificate.
 pub(crate) fn unverified_context(server: &TlsConfig) -> anyhow::Result<Context> {
-    let mut settings = security::settings(server);
+    let mut settings = certificates::settings(server);
     settings.keys = settings
         .keys
         .filter(|_| settings.client_auth == ClientAuth::Need);

@@ -12,13 +12,13 @@ use zooid_config::{
     with_dynamic_file_for, with_setting,
 };
 use zooid_proto::address;
-use zooid_runtime::admission::{ADMISSION_FILE, Admission};
-use zooid_runtime::claim;
-use zooid_runtime::config_files::ConfigFiles;
 use zooid_runtime::control::export_settings::{SCRIPTS, SettingsTemplate};
+use zooid_runtime::ensemble::config_files::ConfigFiles;
 use zooid_runtime::internal::has_data;
 use zooid_runtime::internal::record_used_invitation;
-use zooid_runtime::storage_options::directories;
+use zooid_runtime::settings::storage_options::directories;
+use zooid_runtime::startup::admission::{ADMISSION_FILE, Admission};
+use zooid_runtime::startup::claim;
 use zooid_store::{AtomicFile, OsFileSystem};
 
 use super::invitation::{Invitation, JoinToken};

@@ -8,9 +8,9 @@ use anyhow::bail;
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use serde::{Deserialize, Serialize};
 use sha2::{Digest as _, Sha256};
-use zooid_runtime::admission::Admission;
 use zooid_runtime::control::export_settings::SettingsTemplate;
 use zooid_runtime::ensemble::invitations::{InvitationId, fetch};
+use zooid_runtime::startup::admission::Admission;
 
 /// How long each member may take to send the invitation.
 const FETCH_TIMEOUT: Duration = Duration::from_secs(10);

@@ -7,7 +7,7 @@ use anyhow::{Context as _, Error, bail, ensure};
 use zooid_config::{Member, Membership, Role};
 use zooid_health::internal::BackupReport;
 use zooid_proto::address;
-use zooid_runtime::admission::{Admission, remove_member};
+use zooid_runtime::startup::admission::{Admission, remove_member};
 use zooid_zab::is_quorum;
 
 /// A session ID has one byte for the server ID, and TTL nodes reserve 255.

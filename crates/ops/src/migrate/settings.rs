@@ -6,7 +6,7 @@ use zooid_config::{
     Config, ConfigSources, StoreConfig, TlsConfig, WarningSeverity, examine, exposure,
 };
 use zooid_proto::address::is_wildcard;
-use zooid_runtime::security::{self, TlsContexts};
+use zooid_runtime::security::certificates::{self, TlsContexts};
 use zooid_tls::{Context, TlsError};
 
 /// A setting that Zooid rejects or treats differently from Java.
@@ -70,7 +70,7 @@ pub fn check_settings(mut sources: ConfigSources) -> Vec<SettingIssue> {
 
 /// Returns the risks of a configuration that Zooid starts with.
 fn risks(config: &Config) -> Vec<String> {
-    let mut risks = Vec::from_iter(security::weak_certificates(config));
+    let mut risks = Vec::from_iter(certificates::weak_certificates(config));
     if let Ok(security) = TlsContexts::load(config) {
         risks.extend(security.danger());
         if risks.is_empty() {
@@ -109,10 +109,10 @@ fn refused_member_certificate(config: &Config, security: &TlsContexts) -> Option
 
 /// Loads the key stores and trust stores of every port. One that is readable here and rejected stops the start.
 fn stores(config: &Config) -> Vec<SettingIssue> {
-    let rejected = security::tls_configs(config)
+    let rejected = certificates::tls_configs(config)
         .into_iter()
         .filter_map(|(port, tls)| {
-            let error = Context::load(security::settings(&tls)).err()?;
+            let error = Context::load(certificates::settings(&tls)).err()?;
             Some(match is_conclusive(&tls, &error) {
                 true => SettingIssue {
                     severity: Severity::Refused,

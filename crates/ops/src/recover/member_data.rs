@@ -6,7 +6,7 @@ use std::io::ErrorKind;
 use anyhow::{Context as _, bail};
 use zooid_proto::path::CONFIG;
 use zooid_proto::zxid;
-use zooid_runtime::claim;
+use zooid_runtime::startup::claim;
 use zooid_store::{DataDirs, OsFileSystem, epochs, record};
 
 use crate::data_dir::{RECOVERED, RecoveredState, is_unmodified_restore};

@@ -16,7 +16,7 @@ use zooid_probe::hosts::ConfigHosts;
 use zooid_proto::members::{Member, Membership, Role};
 use zooid_proto::path::CONFIG;
 use zooid_proto::zxid;
-use zooid_runtime::claim;
+use zooid_runtime::startup::claim;
 use zooid_store::{DataDirs, OsFileSystem};
 
 use crate::data_dir::{self, RECOVERED, RecoveredState};

@@ -17,7 +17,7 @@ use zooid_proto::members::Membership;
 use zooid_proto::path::CONFIG;
 use zooid_proto::provenance::Provenance;
 use zooid_proto::zxid;
-use zooid_runtime::claim;
+use zooid_runtime::startup::claim;
 use zooid_store::{DataDirs, FileSystem as _, OsFileSystem, epochs};
 
 use super::selection::{BackupSource, RestorePoint, RestoreWarning, SelectedObjects};

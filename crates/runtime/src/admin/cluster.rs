@@ -18,7 +18,7 @@ use zooid_proto::address;
 use zooid_proto::members::{Member, Membership};
 use zooid_zab::Role;
 
-use crate::admin::others::{CandidateAddress, candidate_addresses};
+use crate::admin::peer_queries::{CandidateAddress, candidate_addresses};
 use crate::admin::{data_metrics, health_metrics, member, mntr, self_report};
 use crate::state::{MemberState, Server};
 pub use compat::{observe_peers, sample};

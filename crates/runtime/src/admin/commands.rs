@@ -1,6 +1,6 @@
 //! Defines the table of four-letter words and AdminServer commands.
 
-use crate::admin::ask::CommandContext;
+use crate::admin::context::CommandContext;
 use crate::admin::json_responses;
 use crate::admin::responses::{
     configuration, digests, directories, monitor, reset_connections, reset_server, server_stats,

@@ -1,6 +1,6 @@
 //! Describes connections and sessions for `cons`, `stat` and `dump`.
 
-use crate::admin::ask::CommandContext;
+use crate::admin::context::CommandContext;
 use crate::admin::value::{Fields, Value, fields};
 #[doc(hidden)]
 pub use crate::compat::admin_connections::*;

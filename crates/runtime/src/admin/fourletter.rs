@@ -1,7 +1,7 @@
 //! Checks four-letter words against the whitelist and runs them.
 
-use crate::admin::ask::CommandContext;
 use crate::admin::commands::{self, ServingRequirement};
+use crate::admin::context::CommandContext;
 use crate::admin::responses;
 use crate::admin::text::NOT_SERVING;
 use crate::admin::{keeper, listing, self_report};

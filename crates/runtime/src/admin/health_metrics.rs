@@ -4,7 +4,7 @@
 
 use crate::admin::metrics::{METRICS, MetricSource, MetricsSnapshot};
 use crate::admin::value::Fields;
-use crate::admin::{own, text};
+use crate::admin::{text, zooid_metrics};
 use crate::platform::is_volatile;
 use crate::state::Server;
 use zooid_health::Metrics;
@@ -123,7 +123,10 @@ pub(super) fn by_name(metrics: &Fields) -> Metrics {
 }
 
 fn add_own(at: &MetricsSnapshot<'_>, names: &[&str], out: &mut Fields) {
-    for metric in own::OWN.iter().filter(|own| names.contains(&own.name)) {
+    for metric in zooid_metrics::OWN
+        .iter()
+        .filter(|own| names.contains(&own.name))
+    {
         for sample in (metric.samples)(at) {
             let mut name = metric.name.to_owned();
             write_labels(&mut name, &sample.labels, "");

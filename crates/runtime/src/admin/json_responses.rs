@@ -1,6 +1,6 @@
 //! Builds the responses that are HTTP-only or differ from those of the four-letter words.
 
-use crate::admin::ask::CommandContext;
+use crate::admin::context::CommandContext;
 use crate::admin::query::query;
 use crate::admin::responses::{directories, has_zooid_argument, server_stats, set_mask};
 use crate::admin::value::{Fields, Value, fields};

@@ -1,8 +1,8 @@
 //! Generates the metrics reference from the metric tables.
 
 use crate::admin::metrics::{METRICS, Metric};
-use crate::admin::own::OWN;
 use crate::admin::process::FIGURES;
+use crate::admin::zooid_metrics::OWN;
 use std::fmt::Write as _;
 
 const INTRODUCTION: &str = "\

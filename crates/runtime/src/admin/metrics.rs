@@ -8,8 +8,8 @@ pub use crate::admin::mntr::dump;
 use crate::admin::value::{Fields, Value};
 #[doc(hidden)]
 pub use crate::compat::admin_metrics::*;
+use crate::security::visibility::ReadPermissions;
 use crate::state::{MemberState, Server};
-use crate::visibility::ReadPermissions;
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
 use zooid_config::{MetricsConfig, MetricsProvider};

@@ -1,6 +1,6 @@
 //! Builds the `mntr` response.
 
-use crate::admin::ask::CommandContext;
+use crate::admin::context::CommandContext;
 use crate::admin::metrics::{MetricsSnapshot, add_all};
 use crate::admin::prometheus;
 use crate::admin::value::Fields;

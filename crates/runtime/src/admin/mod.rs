@@ -1,24 +1,24 @@
 //! Implements the admin commands and metrics of a running server.
 //!
-//! - [`commands`]: the command table; each command returns a [`value`] (`answers`, `mntr`)
+//! - [`commands`]: the command table; each command returns a [`value`] (`responses`, `mntr`)
 //! - [`text`]: text responses; [`java`]: Java's number, address and date formats
 //! - [`fourletter`]: the whitelist and dispatch of four-letter words; `keeper`: ClickHouse
 //!   Keeper's words
 //! - `json_responses`: the responses that differ over HTTP
-//! - [`metrics`]: Java's metrics; [`own`]: Zooid-specific metrics; [`process`]: process metrics
+//! - [`metrics`]: Java's metrics; [`zooid_metrics`]: Zooid-specific metrics; [`process`]: process metrics
 //! - [`prometheus`]: the Prometheus format; [`scrape`]: the `/metrics` endpoint
 //! - [`cluster`]: the reports of all members; `self_report`, `health_metrics`: this server's
-//! - [`quit`]: the state dump on `SIGQUIT`; [`shed`]: disconnecting clients
+//! - [`state_dump`]: the state dump on `SIGQUIT`; [`shed`]: disconnecting clients
 //! - [`connections`], [`environment`], [`member`]: parts of responses
-//! - [`others`]: queries to other members
+//! - [`peer_queries`]: queries to other members
 
 #![allow(missing_docs)]
 
-pub mod ask;
 mod capacity_metrics;
 pub mod cluster;
 pub mod commands;
 pub mod connections;
+pub mod context;
 mod data_metrics;
 mod election_metrics;
 pub mod environment;
@@ -34,20 +34,23 @@ pub mod member;
 mod metric_family;
 pub mod metrics;
 mod mntr;
-pub mod others;
-pub mod own;
+pub mod peer_queries;
 pub mod process;
 pub mod prometheus;
 pub mod query;
-pub mod quit;
 mod ranking_metrics;
 mod responses;
 pub mod scrape;
 pub(crate) mod self_report;
 mod sequences;
 pub mod shed;
+pub mod state_dump;
 pub mod text;
 pub mod value;
+pub mod zooid_metrics;
 
 #[cfg(test)]
 mod testing;
+
+#[doc(hidden)]
+pub use crate::compat::paths::in_admin::*;

@@ -5,7 +5,8 @@ use crate::admin::metric_family::{Labels, MetricFamily, MetricType, Sample};
 use crate::admin::metrics::{MetricsSnapshot, files_allowed, open_files};
 #[doc(hidden)]
 pub use crate::compat::admin_process::*;
-use crate::{memory, platform};
+use crate::platform;
+use crate::resources::memory_limit;
 
 /// The operating system's statistics for this process. Values that it does not report are absent.
 struct ProcessStats {
@@ -113,7 +114,7 @@ impl ProcessStats {
             resident: size.resident_bytes,
             virtual_size: size.virtual_bytes,
             threads: size.threads,
-            memory: memory::at_most(usize::MAX, 1) as f64,
+            memory: memory_limit::at_most(usize::MAX, 1) as f64,
             open_files: open_files() as f64,
             files_allowed: files_allowed() as f64,
         }

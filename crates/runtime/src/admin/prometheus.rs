@@ -5,7 +5,7 @@ use crate::admin::java;
 pub use crate::admin::metric_family::{Labels, MetricFamily, MetricType, Sample, histogram};
 use crate::admin::metrics::{METRICS, Metric, MetricSource, MetricsSnapshot};
 use crate::admin::value::{Fields, Value};
-use crate::admin::{own, process};
+use crate::admin::{process, zooid_metrics};
 #[doc(hidden)]
 pub use crate::compat::admin_prometheus::*;
 use std::borrow::Cow;
@@ -27,7 +27,7 @@ pub enum MetricNamingVersion {
 /// Renders a scrape response. `only` selects samples by name, and an empty list selects all.
 pub fn page(at: &MetricsSnapshot<'_>, names: MetricNamingVersion, only: &[String]) -> String {
     let mut families = java_families(at, names);
-    families.extend(own::families(at));
+    families.extend(zooid_metrics::families(at));
     if at.config().export_jvm_info {
         families.extend(process::families(at));
     }
@@ -40,7 +40,9 @@ pub fn select(at: &MetricsSnapshot<'_>, wanted: &[&str]) -> Vec<MetricFamily> {
         .iter()
         .filter(|metric| wanted.contains(&metric.name));
     let java = java.filter_map(|metric| family(at, metric, MetricNamingVersion::V3_9));
-    let own = own::OWN.iter().filter(|own| wanted.contains(&own.name));
+    let own = zooid_metrics::OWN
+        .iter()
+        .filter(|own| wanted.contains(&own.name));
     let own = own.map(|own| MetricFamily {
         name: own.name,
         help: own.help,
@@ -63,7 +65,11 @@ pub fn lines(at: &MetricsSnapshot<'_>, out: &mut Fields) {
 
 /// Like [`lines`], for the Zooid-specific metrics.
 pub fn zooid_lines(at: &MetricsSnapshot<'_>, out: &mut Fields) {
-    add_lines(&own::families(at), MetricNamingVersion::of(at), out);
+    add_lines(
+        &zooid_metrics::families(at),
+        MetricNamingVersion::of(at),
+        out,
+    );
 }
 
 impl MetricNamingVersion {

@@ -1,7 +1,7 @@
 //! Builds the structured responses of the admin commands.
 
 use crate::COMPATIBLE_VERSION;
-use crate::admin::ask::CommandContext;
+use crate::admin::context::CommandContext;
 use crate::admin::value::{Fields, Value, fields};
 use crate::admin::{connections, health_metrics, java, member, metrics, mntr};
 use std::path::Path;

@@ -3,8 +3,8 @@
 use crate::admin::metrics::MetricsSnapshot;
 use crate::admin::prometheus::{CONTENT_TYPE, MetricNamingVersion, page};
 use crate::admin::query::query;
-use crate::descriptors;
 use crate::net::listen::BoundPort;
+use crate::resources::descriptors;
 use crate::state::Server;
 use std::io;
 use std::sync::Arc;

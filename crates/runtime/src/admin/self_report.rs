@@ -16,12 +16,12 @@ use zooid_proto::path::CONFIG;
 use zooid_store::OsFileSystem;
 use zooid_zab::Role;
 
-use crate::admin::ask::CommandContext;
+use crate::admin::context::CommandContext;
 use crate::admin::metrics::MetricsSnapshot;
 use crate::admin::{data_metrics, health_metrics, member, prometheus, responses, sequences, text};
-use crate::events;
+use crate::security::visibility::ReadPermissions;
 use crate::state::Server;
-use crate::visibility::ReadPermissions;
+use crate::state::events;
 
 /// Returns what another member would collect from this one.
 pub(super) fn observe(server: &Server, address: String) -> Observation {
@@ -252,7 +252,7 @@ mod tests {
 
     #[test]
     fn a_server_observes_itself_as_others_do() {
-        let server = crate::testing::server(&[]);
+        let server = crate::state::testing::server(&[]);
         let own = observe(&server, "zk1:2181".to_owned());
         let parsed = Observation::parse("zk1:2181", &srvr(&server, true));
         let [own, parsed] = [own, parsed].map(|mut one| {

@@ -2,12 +2,12 @@
 
 mod metrics;
 
-use crate::admin::ask::CommandContext;
 use crate::admin::commands::{COMMANDS, find};
+use crate::admin::context::CommandContext;
 use crate::admin::fourletter::answer;
 use crate::admin::value::Value;
 use crate::state::Server;
-use crate::testing::{server, server_in, server_with};
+use crate::state::testing::{server, server_in, server_with};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use zooid_node::{ConnHandle, ConnWaker};

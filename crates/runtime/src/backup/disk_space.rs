@@ -1,7 +1,7 @@
 //! Stops a backup directory from filling a disk that it shares with the data.
 
 use crate::state::Server;
-use crate::{reclaim, space};
+use crate::storage::{reclaim, space};
 use std::path::{Path, PathBuf};
 use zooid_backup::BackupError;
 use zooid_node::capacity::Level;

@@ -1,9 +1,9 @@
 //! Protects log files from the purge until they are archived. Retention is bounded, so that a long
 //! storage outage cannot fill the disk.
 
-use super::metrics::BackupMetrics;
 use crate::state::Server;
-use crate::{purge, reclaim, space};
+use crate::state::backup_metrics::BackupMetrics;
+use crate::storage::{purge, reclaim, space};
 use parking_lot::Mutex;
 use std::os::unix::fs::MetadataExt;
 use std::sync::Arc;

@@ -3,14 +3,13 @@
 //!
 //! [`archiver`] runs each [`round`], and picks a timeline with [`selection`]. [`tracked`] learns from [`writer_lease`] whether that has a
 //! writer, and agrees on the next one with [`succession`]. It then either uploads ([`writer`], [`segment_reader`],
-//! [`snapshots`]) or verifies the other writer ([`monitor`]). Every member runs the [`audit`]. [`log_retention`] retains
+//! [`snapshots`]) or verifies the other writer ([`monitor`]). Every member runs the [`inventory`]. [`log_retention`] retains
 //! the unarchived log, and [`disk_space`] protects a disk shared with the data.
 
 mod archiver;
-mod audit;
 mod disk_space;
+mod inventory;
 mod log_retention;
-pub(crate) mod metrics;
 mod monitor;
 mod round;
 mod segment_reader;
@@ -21,7 +20,7 @@ mod tracked;
 mod writer;
 mod writer_lease;
 
-pub use metrics::{BackupMetrics, BackupMetricsSnapshot};
+pub use crate::state::backup_metrics::{BackupMetrics, BackupMetricsSnapshot};
 
 #[doc(hidden)]
 pub use crate::compat::backup::*;

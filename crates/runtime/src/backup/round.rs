@@ -1,10 +1,10 @@
 //! Defines the inputs and the outcome of one round of the backup.
 
 use super::log_retention::LogRetentionHold;
-use super::metrics::BackupMetrics;
 use super::selection::{ExcludedTimeline, LocalHistory};
 use super::writer_lease::catch_up_ms;
 use crate::state::Server;
+use crate::state::backup_metrics::BackupMetrics;
 use parking_lot::Mutex;
 use std::collections::BTreeSet;
 use std::sync::Arc;

@@ -1,6 +1,6 @@
 //! Follows the ensemble's timeline, as its writer or on standby, and changes between the two.
 
-use super::audit::{self, Audit};
+use super::inventory::{self, Audit};
 use super::monitor::{CheckpointMonitor, CheckpointStatus};
 use super::round::{ABANDON, Context, Outcome, Round};
 use super::selection::{LocalHistory, end_of, entry};
@@ -137,7 +137,7 @@ impl TrackedTimeline {
         let has_unknown_writer =
             lease != Lease::Vacant && !checkpoint.is_some_and(|it| round.context.is_from_peer(it));
         if round.is_last {
-            return audit::flush(round, &self.timeline, has_unknown_writer)
+            return inventory::flush(round, &self.timeline, has_unknown_writer)
                 .await
                 .map(|()| Outcome::Keep);
         }

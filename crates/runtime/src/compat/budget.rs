@@ -2,8 +2,10 @@
 //! [`ConnFlow`](zooid_node::conn::ConnFlow). The server does not use them.
 
 use super::fields::Keepalive;
-use crate::net::room::{ConnectionBudget, LARGE_REQUEST_BYTES, MemoryPermit, POLL_INTERVAL};
-use crate::net::wire::MAX_UNREAD_BYTES;
+use crate::net::filtered_socket::MAX_UNREAD_BYTES;
+use crate::net::memory_budget::{
+    ConnectionBudget, LARGE_REQUEST_BYTES, MemoryPermit, POLL_INTERVAL,
+};
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 use tokio::sync::MutexGuard;
@@ -82,7 +84,7 @@ mod tests {
 
     #[tokio::test]
     async fn a_released_driver_gets_keepalives_and_then_its_turn() {
-        let server = crate::testing::server(&[]);
+        let server = crate::state::testing::server(&[]);
         let link = ConnHandle::new(1, ([127, 0, 0, 1], 1).into(), 0, Box::new(NoopWake));
         let others = server.room.hold(server.room.sums()[0].1 as usize + 1);
         let mut budget = ConnectionBudget::new(&server.room);

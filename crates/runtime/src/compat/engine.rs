@@ -1,12 +1,12 @@
 //! Adapts the released inbox and [`Engine`] to those of the event loop.
 
 use super::fields::CoreInput;
-use crate::clock::Clock;
 use crate::core::{StandaloneEngine, StateMachine, drive};
-use crate::disk::{DiskThread, DiskThreadContext};
 use crate::ensemble::EnsembleEngine;
-use crate::error::StartError;
-use crate::inbox::{CoreMessage, CoreSender, RestoreRequest};
+use crate::platform::clock::Clock;
+use crate::state::error::StartError;
+use crate::storage::disk::{DiskThread, DiskThreadContext};
+use crate::tasks::inbox::{CoreMessage, CoreSender, RestoreRequest};
 use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
 use zooid_node::internal::{Submission, released_disk_job};
 use zooid_node::transfer::IncomingSnapshot;

@@ -1,6 +1,6 @@
 //! Defines the types of the fields that only the adapters use.
 
-use crate::inbox::RestoreRequest;
+use crate::tasks::inbox::RestoreRequest;
 use tokio::sync::mpsc::UnboundedSender;
 use tokio::time::Instant;
 use zooid_node::CoreRequest;

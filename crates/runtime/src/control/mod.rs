@@ -13,7 +13,7 @@ pub mod sessions;
 
 pub use operation::{Caller, Operation};
 
-use crate::net::wire::FilteredSocket;
+use crate::net::filtered_socket::FilteredSocket;
 use crate::state::Server;
 use bytes::BytesMut;
 use serde::Serialize;

@@ -2,9 +2,9 @@
 
 use super::operation::{Caller, Operation};
 use super::reload::describe;
-use crate::reload::commit::{Commit, PolicyChange};
-use crate::reload::messages::PolicyPlan;
-use crate::reload::{Edits, Reloader, run_step};
+use crate::settings::reload::commit::{Commit, PolicyChange};
+use crate::settings::reload::messages::PolicyPlan;
+use crate::settings::reload::{Edits, Reloader, run_step};
 use crate::state::Server;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;

@@ -1,7 +1,7 @@
 //! The three steps with which `zooid reload` changes the members' own files: on all of them, or on none.
 
 use super::operation::{Caller, Operation};
-use crate::reload::{Edits, Plan, run_step};
+use crate::settings::reload::{Edits, Plan, run_step};
 use crate::state::Server;
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;

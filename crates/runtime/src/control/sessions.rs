@@ -2,8 +2,8 @@
 
 use super::operation::{Caller, Operation};
 use crate::admin::shed::disconnect;
-use crate::operator;
 use crate::state::Server;
+use crate::tasks::local_client;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
@@ -159,7 +159,7 @@ impl Operation for CloseSession {
         if !server.shared.is_running() {
             return Err("this member has no quorum: see zooid status".to_owned());
         }
-        operator::close_session(server, self.0.0).await
+        local_client::close_session(server, self.0.0).await
     }
 }
 

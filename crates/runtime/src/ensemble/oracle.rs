@@ -1,6 +1,6 @@
 //! Polls the oracle file (`oraclePath`), which can allow one of two voters to continue alone.
 
-use crate::inbox::MemberInput;
+use crate::tasks::inbox::MemberInput;
 use std::fs::File;
 use std::io::{self, Read};
 use std::path::{Path, PathBuf};

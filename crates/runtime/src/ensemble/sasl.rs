@@ -6,7 +6,7 @@
 
 #[doc(hidden)]
 pub use crate::compat::ensemble_sasl::*;
-use crate::net::wire::FilteredSocket;
+use crate::net::filtered_socket::FilteredSocket;
 use bytes::{Buf, BytesMut};
 use std::sync::Arc;
 use tokio::io::AsyncWriteExt;
@@ -189,7 +189,7 @@ pub async fn receive_bytes(wire: &mut FilteredSocket, input: &mut BytesMut) -> R
 /// Removes one packet from the input. Returns `None` if it is incomplete.
 fn parse(input: &mut BytesMut) -> Result<Option<Packet>, String> {
     if begins(input) == Some(DetectedProtocol::Otherwise) {
-        return Err(match super::remarks::name(input) {
+        return Err(match super::warning_limiter::name(input) {
             Some(who) => format!("it looks like {who}"),
             None => "it does not speak SASL (see quorum.auth.enableSasl there)".to_owned(),
         });

@@ -1,7 +1,7 @@
 //! Orders the backlog of a connection between members, so that lease renewals do not wait behind
 //! transactions on a slow link.
 
-use crate::link::SendJob;
+use crate::tasks::peer_connection::SendJob;
 use std::collections::VecDeque;
 use zooid_proto::quorum::{QuorumPacket, kind};
 use zooid_proto::{Jute, Reader};

@@ -1,8 +1,8 @@
 //! Holds what an ensemble member publishes to the rest of the server.
 
 use super::barrier::BarrierRequest;
-use super::entrance::PeerHosts;
-use crate::leadership_request::LeadershipRequest;
+use super::peer_auth::PeerHosts;
+use crate::ensemble::leadership_request::LeadershipRequest;
 use crate::state::MemberState;
 use parking_lot::Mutex;
 use std::collections::{BTreeMap, BTreeSet};

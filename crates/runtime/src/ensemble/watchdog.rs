@@ -4,8 +4,8 @@
 //! operation, and also a core that waits for a CPU. Deadlocked threads sleep, and a frozen process stops
 //! the watchdog too, so both fall silent.
 
-use crate::link::SideSender;
 use crate::platform;
+use crate::tasks::peer_connection::SideSender;
 use parking_lot::Mutex;
 use std::future::poll_fn;
 use std::sync::atomic::{AtomicU32, Ordering};

@@ -2,7 +2,7 @@
 
 #[doc(hidden)]
 pub use crate::compat::net_handshakes::*;
-use crate::net::refusals::RejectionLogLimiter;
+use crate::net::rejection_log::RejectionLogLimiter;
 use parking_lot::Mutex;
 use std::collections::HashMap;
 use std::net::{IpAddr, SocketAddr};

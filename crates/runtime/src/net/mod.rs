@@ -1,14 +1,17 @@
-//! Listeners, connections and client resource limits.
+//! Provides the sockets of clients and members: listeners, name resolution, TLS, and the limits on connections and buffers.
+//!
+//! The protocols on them belong to `clients` and `ensemble`.
 
-pub mod clients;
-mod early;
-pub mod greet;
+pub mod connection_limits;
+mod during_load;
+pub mod filtered_socket;
+pub mod foreign_protocols;
 pub mod handshakes;
-mod keeper_stream;
 pub mod listen;
-pub mod names;
-pub mod places;
-mod port_moves;
-pub mod refusals;
-pub mod room;
-pub mod wire;
+pub mod memory_budget;
+pub mod rejection_log;
+pub mod resolver;
+pub mod tls_accept;
+
+#[doc(hidden)]
+pub use crate::compat::paths::in_net::*;

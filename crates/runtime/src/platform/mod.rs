@@ -1,12 +1,15 @@
-//! Isolates what differs between operating systems, for the server, `zooid-ops` and the `zooid` binary.
+//! Wraps the operating system, with its clocks and its service manager, for the server, `zooid-ops` and the `zooid` binary.
 //!
 //! `linux` and `portable` export the same items. `portable` serves macOS, and is also compiled on Linux for its tests.
 
+pub mod clock;
+pub(crate) mod file_stamp;
 #[cfg(target_os = "linux")]
 mod linux;
 #[cfg(any(test, not(target_os = "linux")))]
 #[cfg_attr(target_os = "linux", allow(dead_code, unreachable_pub))]
 mod portable;
+pub mod systemd;
 
 #[cfg(target_os = "linux")]
 pub use linux::{files::*, listener::*, processes::*, resources::*, system::*, writeback::*};

@@ -8,7 +8,7 @@ use std::sync::{Arc, mpsc};
 use std::time::{Duration, Instant};
 use tokio::runtime::{Builder, Runtime};
 use zooid_config::{Config, ConfigSources};
-use zooid_runtime::net::wire::Filters;
+use zooid_runtime::net::filtered_socket::Filters;
 use zooid_runtime::state::Server;
 use zooid_zab::Role;
 
@@ -41,7 +41,7 @@ fn start(dir: &Path, sid: usize, ports: &[u16]) -> (Runtime, Arc<Server>) {
         .unwrap();
     let (started, server) = mpsc::channel();
     let application = |server| async move { started.send(server).unwrap() };
-    runtime.spawn(zooid_runtime::run::serve(
+    runtime.spawn(zooid_runtime::startup::run::serve(
         config,
         Filters::default(),
         std::future::pending(),

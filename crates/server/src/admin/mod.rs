@@ -4,4 +4,4 @@ pub mod http;
 
 pub use zooid_runtime::admin::*;
 #[cfg(test)]
-pub(crate) use zooid_runtime::testing;
+pub(crate) use zooid_runtime::state::testing;

@@ -39,7 +39,7 @@ pub(crate) struct Principal {
     pub(crate) peer: SocketAddr,
 }
 
-impl zooid_runtime::visibility::Identities for Principal {
+impl zooid_runtime::security::visibility::Identities for Principal {
     fn all_ids(&self) -> Vec<Id<'static>> {
         Principal::all_ids(self)
     }

@@ -36,7 +36,7 @@ use zooid_http::axum::http::StatusCode;
 use zooid_http::axum::middleware::from_fn_with_state;
 use zooid_http::axum::routing::any;
 use zooid_proto::{Jute, OpCode};
-pub(crate) use zooid_runtime::visibility;
+pub(crate) use zooid_runtime::security::visibility;
 
 /// The state that all handlers share.
 pub(crate) struct ApiState {

@@ -25,7 +25,7 @@ use zooid_proto::client::{
 };
 use zooid_proto::records::Id;
 use zooid_proto::{ErrorCode, Jute, OpCode, Reader, Writer};
-use zooid_runtime::net::clients::await_turn;
+use zooid_runtime::clients::await_turn;
 use zooid_tree::WatchType;
 
 /// The pool size. When it is full, a new caller evicts an idle session or is rejected.

@@ -16,7 +16,9 @@ use zooid_config::{Config, ConfigSources};
 use zooid_ports::free_address;
 use zooid_proto::filter::{Filter, FilterError};
 use zooid_proto::records::Id;
-use zooid_server::net::wire::{ConnectionDirection, FilterFactory, FilteredSocket, Filters};
+use zooid_runtime::net::filtered_socket::{
+    ConnectionDirection, FilterFactory, FilteredSocket, Filters,
+};
 use zooid_server::{StartError, serve_with};
 
 const DEADLINE: Duration = Duration::from_secs(120);

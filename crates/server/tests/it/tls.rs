@@ -18,7 +18,7 @@ use tokio::task::JoinHandle;
 use tracing::subscriber::{DefaultGuard, NoSubscriber};
 use zooid_client::{Client, ErrorCode, Options, Security};
 use zooid_config::{Config, ConfigSources};
-use zooid_server::net::wire::FilteredSocket;
+use zooid_runtime::net::filtered_socket::FilteredSocket;
 use zooid_server::{StartError, serve};
 use zooid_tls::{Context, Settings, StoreFile};
 

@@ -2,13 +2,13 @@
 
 use super::access::SEND_SECRET;
 use super::{AdminState, authorize};
-use crate::log_level;
 use axum::body::to_bytes;
 use axum::extract::{Request, State};
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
 use std::sync::Arc;
 use zooid_http::{Caller, axum};
+use zooid_runtime::settings::log_level;
 
 /// The maximum filter length in bytes, which is enough for a directive per module.
 const MAX_FILTER_BYTES: usize = 1024;

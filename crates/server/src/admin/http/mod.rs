@@ -14,8 +14,8 @@ mod shed;
 mod testing;
 mod transfer;
 
-use crate::admin::ask::CommandContext;
 use crate::admin::commands::{self, Command, CommandEffect, ServingRequirement};
+use crate::admin::context::CommandContext;
 use crate::admin::listing;
 use crate::admin::query::decoded;
 use crate::admin::scrape;
@@ -24,10 +24,7 @@ use crate::api;
 #[doc(hidden)]
 pub use crate::compat::admin_http::*;
 use crate::console;
-use crate::descriptors;
-use crate::memory;
 use crate::net::listen::BoundPort;
-use crate::net::refusals::RejectionLogLimiter;
 use crate::state::Server;
 pub use crate::state::SnapshotTransferMetrics;
 use axum::Router;
@@ -47,6 +44,9 @@ use tokio::task::spawn_blocking;
 use transfer::SnapshotTransfers;
 use zooid_config::{AdminHttps, Config};
 use zooid_http::{AcceptedProtocols, Caller, HttpServer, Options, axum};
+use zooid_runtime::net::rejection_log::RejectionLogLimiter;
+use zooid_runtime::resources::descriptors;
+use zooid_runtime::resources::memory_limit;
 
 /// The error of a command that requires a serving server.
 const NOT_SERVING: &str = "This ZooKeeper instance is not currently serving requests";
@@ -96,7 +96,7 @@ async fn serve(server: &Arc<Server>) -> std::io::Result<HttpServer> {
         connections: descriptors::for_http(),
         names: names(server.config()),
     };
-    let http = HttpServer::start()?.with_max_active_requests(memory::for_http());
+    let http = HttpServer::start()?.with_max_active_requests(memory_limit::for_http());
     http.serve(sockets, router(server.clone()), options)?;
     Ok(http)
 }
@@ -239,7 +239,7 @@ async fn command(State(admin): State<Arc<AdminState>>, request: Request) -> Resp
         return refusal(StatusCode::FORBIDDEN, name, why);
     }
     let (entries, word) = (listing::entries(&admin.server, command.word), command.word);
-    let max_entries = memory::at_most(usize::MAX, 16) / ENTRY_BYTES;
+    let max_entries = memory_limit::at_most(usize::MAX, 16) / ENTRY_BYTES;
     if entries > max_entries {
         let why = format!(
             "{entries} entries exceed the {max_entries} that this server has memory for over HTTP: use \
@@ -251,7 +251,7 @@ async fn command(State(admin): State<Arc<AdminState>>, request: Request) -> Resp
         true => Some(admin.listings.wait().await),
         false => None,
     };
-    let max_bytes = memory::at_most(MAX_PATH_BYTES, 64);
+    let max_bytes = memory_limit::at_most(MAX_PATH_BYTES, 64);
     if listing::paths_exceed(&admin.server, word, max_bytes) {
         let why = format!(
             "the paths exceed the {max_bytes} bytes that HTTP shows: use the four-letter word {word} \

@@ -2,7 +2,6 @@
 
 use super::{LARGE_LISTING_ENTRIES, LARGE_LISTING_INTERVAL, router};
 use crate::admin::testing::{server, server_with};
-use crate::log_level::{self, LogLevel};
 use crate::state::Server;
 use axum::body::{Body, to_bytes};
 use axum::http::{Request, StatusCode};
@@ -16,6 +15,7 @@ use zooid_http::{Caller, axum};
 use zooid_node::auth::digest_of;
 use zooid_proto::records::{Acl, Id, perms};
 use zooid_proto::txn::{SetAclTxn, Txn, TxnHeader};
+use zooid_runtime::settings::log_level::{self, LogLevel};
 use zooid_tree::Mode;
 
 struct TestRequest {

@@ -6,8 +6,6 @@ use super::{AdminState, json, json_response};
 use crate::admin::commands::Command;
 use crate::admin::query::query;
 use crate::admin::value::{Fields, fields};
-use crate::inbox::RestoreRequest;
-use crate::space;
 use axum::body::Body;
 use axum::http::StatusCode;
 use axum::http::header::{CONTENT_TYPE, HeaderValue};
@@ -30,6 +28,8 @@ use zooid_proto::internal::POLICY;
 use zooid_proto::records::Acl;
 use zooid_proto::reserved::ADMINISTRATORS;
 use zooid_runtime::internal;
+use zooid_runtime::storage::space;
+use zooid_runtime::tasks::inbox::RestoreRequest;
 use zooid_store::files::unfinished;
 use zooid_store::snapshot::{SnapshotNode, SnapshotSink, read_any};
 
@@ -334,10 +334,10 @@ mod tests {
     use crate::admin::commands::by_name;
     use crate::admin::http::access;
     use crate::admin::testing::{server, server_in};
-    use crate::net::refusals::RejectionLogLimiter;
     use std::pin::pin;
     use std::task::{Context, Waker};
     use zooid_node::administrators::hash;
+    use zooid_runtime::net::rejection_log::RejectionLogLimiter;
 
     fn by() -> CallerInfo {
         CallerInfo {

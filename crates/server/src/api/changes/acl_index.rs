@@ -4,7 +4,6 @@ use super::cursor::Cursor;
 use super::error::StreamError;
 use super::restrictions::{ReadRestrictions, RestrictedAcl, may_read};
 use crate::api::visibility::ReadPermissions;
-use crate::memory;
 use anyhow::anyhow;
 use std::collections::{BTreeSet, HashMap};
 use std::hash::{BuildHasher, Hash, Hasher, RandomState};
@@ -16,6 +15,7 @@ use zooid_node::recover::Recovery;
 use zooid_proto::path;
 use zooid_proto::records::{Acl, Stat, perms};
 use zooid_proto::txn::{LogEntry, TxnHeader};
+use zooid_runtime::resources::memory_limit;
 use zooid_store::recover::RecoveryTarget as _;
 use zooid_store::snapshot::{SnapshotMeta, SnapshotNode, SnapshotSink};
 use zooid_tree::Tree;
@@ -29,7 +29,7 @@ const MAX_BYTES: usize = 256 << 20;
 pub(super) fn size_limit() -> SizeLimit {
     SizeLimit {
         nodes: MAX_NODES,
-        bytes: memory::at_most(MAX_BYTES, 4) as i64,
+        bytes: memory_limit::at_most(MAX_BYTES, 4) as i64,
     }
 }
 

@@ -27,7 +27,6 @@ use super::context::RequestContext;
 use super::problem::Problem;
 use super::query::Query;
 use super::response::reply;
-use crate::memory;
 use crate::state::Server;
 use cursor::Cursor;
 use error::StreamError;
@@ -57,6 +56,7 @@ use zooid_node::{ConnWaker, feed};
 use zooid_proto::client::Empty;
 use zooid_proto::zxid::counter;
 use zooid_proto::{OpCode, path};
+use zooid_runtime::resources::memory_limit;
 use zooid_tree::visit::is_below;
 
 /// The threads that read files. Each task reads one page, so readers take turns.
@@ -100,13 +100,13 @@ impl ChangeStreamState {
             .max_blocking_threads(FILE_THREADS)
             .thread_name("changes-files")
             .build()?;
-        let readers = memory::at_most(CATCH_UP_SLOTS * CATCH_UP_BYTES, 16) / CATCH_UP_BYTES;
+        let readers = memory_limit::at_most(CATCH_UP_SLOTS * CATCH_UP_BYTES, 16) / CATCH_UP_BYTES;
         Ok(Arc::new(ChangeStreamState {
             server: server.clone(),
             rings: [false, true].map(|with_tree| PageRing::new(server.clone(), with_tree)),
             catch_up: [readers.max(1), CATCH_UP_TREE_SLOTS]
                 .map(|slots| Arc::new(Semaphore::new(slots))),
-            send_budget: SendBudget::new(memory::at_most(MAX_IN_FLIGHT_BYTES, 16)),
+            send_budget: SendBudget::new(memory_limit::at_most(MAX_IN_FLIGHT_BYTES, 16)),
             files: Some(files),
         }))
     }

@@ -6,7 +6,6 @@ use super::error::StreamError;
 use super::page::ChangePage;
 use super::restrictions::ReadRestrictions;
 use super::source::{PageSource, SourceStart};
-use crate::memory;
 use crate::state::Server;
 use parking_lot::{Mutex, RwLock};
 use std::collections::VecDeque;
@@ -18,6 +17,7 @@ use std::time::{Duration, Instant};
 use tokio::sync::watch;
 use zooid_node::ConnWaker;
 use zooid_node::feed::committed;
+use zooid_runtime::resources::memory_limit;
 
 /// The memory limit for transactions and their events. Lagging readers fall back to the log.
 const MAX_BYTES: usize = 64 << 20;
@@ -318,7 +318,7 @@ impl Buffer {
     fn push(&mut self, page: ChangePage, used_bytes: &AtomicUsize) {
         self.head = page.upto;
         self.pages.push_back(Arc::new(page));
-        while used_bytes.load(Ordering::Relaxed) > memory::at_most(MAX_BYTES, 16)
+        while used_bytes.load(Ordering::Relaxed) > memory_limit::at_most(MAX_BYTES, 16)
             && self.pages.len() > 1
             && let Some(oldest) = self.pages.pop_front()
         {

@@ -7,7 +7,6 @@ use super::{acl, bad, text_body};
 use crate::api::context::{RequestContext, check};
 use crate::api::problem::Problem;
 use crate::api::response::json;
-use crate::memory;
 use axum::Extension;
 use axum::body::Body;
 use axum::http::StatusCode;
@@ -24,6 +23,7 @@ use zooid_proto::OpCode;
 use zooid_proto::client::{
     CheckVersionRequest, DeleteRequest, MultiOp, MultiRequest, SetDataRequest,
 };
+use zooid_runtime::resources::memory_limit;
 
 /// The memory that a byte of the body can take. An operation of 32 bytes costs up to 2 KiB on its way through the server.
 const MEMORY_PER_BODY_BYTE: usize = 64;
@@ -39,7 +39,7 @@ pub(super) struct MultiBudget {
 
 impl MultiBudget {
     pub(super) fn new() -> MultiBudget {
-        let bytes = memory::at_most(MAX_LARGE_MULTI_BYTES, 16);
+        let bytes = memory_limit::at_most(MAX_LARGE_MULTI_BYTES, 16);
         MultiBudget {
             available: Semaphore::new(bytes),
             bytes,

@@ -7,8 +7,8 @@ use zooid_node::administrators::hash;
 use zooid_node::limits::Rule;
 use zooid_proto::admin::{CONTROL_GREETING, CONTROL_WORD};
 use zooid_proto::reserved::{ADMINISTRATORS, LIMITS};
-use zooid_runtime::admin_token::AdminToken;
 use zooid_runtime::control::OPERATIONS;
+use zooid_runtime::security::admin_token::AdminToken;
 
 /// The secret of a configured administrator.
 pub(super) const SECRET: &str = "000102030405060708090a0b0c0d0e0f";

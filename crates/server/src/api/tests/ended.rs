@@ -11,7 +11,7 @@ use zooid_node::administrators::{REVOKED, hash};
 use zooid_node::limits::Rule;
 use zooid_proto::admin::CONTROL_WORD;
 use zooid_proto::reserved::{ADMINISTRATORS, LIMITS};
-use zooid_runtime::admin_token::{AdminToken, TOKEN_FILE};
+use zooid_runtime::security::admin_token::{AdminToken, TOKEN_FILE};
 
 const SUPER_DIGEST: &str = "DigestAuthenticationProvider.superDigest";
 

@@ -6,7 +6,7 @@ use zooid_client::ErrorCode;
 use zooid_node::limits::Rule;
 use zooid_proto::admin::AdminSecret;
 use zooid_proto::reserved::LIMITS;
-use zooid_runtime::admin_token::{AdminToken, TOKEN_FILE};
+use zooid_runtime::security::admin_token::{AdminToken, TOKEN_FILE};
 
 /// Checks that only the data directory's token and the super user can change rules, and that a block
 /// of every address spares them.

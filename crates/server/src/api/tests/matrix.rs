@@ -8,7 +8,7 @@ use rcgen::{
 };
 use std::collections::BTreeSet;
 use zooid_client::acl::open;
-use zooid_runtime::admin_token::AdminToken;
+use zooid_runtime::security::admin_token::AdminToken;
 use zooid_tls::{Settings, StoreFile};
 
 /// The data of `/private`.

@@ -10,7 +10,6 @@ mod support;
 mod visibility;
 
 use crate::StartError;
-use crate::net::wire::FilteredSocket;
 use bytes::BytesMut;
 use serde_json::Value;
 use std::io;
@@ -24,6 +23,7 @@ use tokio::task::JoinHandle;
 use tokio::time::{sleep, timeout};
 use zooid_client::{Acl, Client, CreateMode, Options, Security};
 use zooid_config::{ActiveValues, ConfigSources};
+use zooid_runtime::net::filtered_socket::FilteredSocket;
 use zooid_tls::Context;
 
 const DEADLINE: Duration = Duration::from_secs(120);

@@ -2,8 +2,8 @@
 
 use crate::api::problem::Problem;
 use crate::api::visibility::ReadPermissions;
+use crate::backup;
 use crate::state::Server;
-use crate::{backup, memory};
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
@@ -15,6 +15,7 @@ use zooid_model::api::backups::{
     Span,
 };
 use zooid_model::id::HexId;
+use zooid_runtime::resources::memory_limit;
 
 /// How long a listing is reused. Listing an object store costs time and money.
 const LISTING_TTL: Duration = Duration::from_secs(10);
@@ -146,7 +147,7 @@ pub(super) fn preview(
     let shared = &server.shared;
     let limit = SizeLimit {
         nodes: MAX_NODES,
-        bytes: memory::at_most(MAX_BYTES, 4) as i64,
+        bytes: memory_limit::at_most(MAX_BYTES, 4) as i64,
     };
     if !limit.allows(&shared.tree.read()) {
         return Err(too_large());

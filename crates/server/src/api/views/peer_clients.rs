@@ -4,7 +4,7 @@
 //! and otherwise `/commands/connections` on its HTTP port.
 
 use crate::admin::member;
-use crate::admin::others::{CandidateAddress, candidate_addresses};
+use crate::admin::peer_queries::{CandidateAddress, candidate_addresses};
 use crate::state::Server;
 use serde::Deserialize;
 use serde::de::DeserializeOwned;

@@ -3,11 +3,11 @@
 use crate::admin::http::access::SEND_SECRET;
 use crate::api::context::RequestContext;
 use crate::api::problem::Problem;
-use crate::operator;
 use axum::http::StatusCode;
 use std::sync::Arc;
 use zooid_http::axum;
 use zooid_node::audit::{AuditEntry, Operation, Outcome};
+use zooid_runtime::tasks::local_client;
 
 pub(in crate::api::views) async fn close(context: &RequestContext, id: i64) -> Result<(), Problem> {
     let (who, server) = (&context.principal, &context.api.server);
@@ -15,7 +15,7 @@ pub(in crate::api::views) async fn close(context: &RequestContext, id: i64) -> R
         let why = format!("closing another client's session requires all permissions on /: {why}; {SEND_SECRET}");
         Problem::new(status, why)
     })?;
-    let ended = match operator::close_session(server, id).await {
+    let ended = match local_client::close_session(server, id).await {
         Ok(false) => return Err(super::super::no_session(id)),
         result => result.map(drop),
     };

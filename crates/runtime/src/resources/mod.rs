@@ -1,0 +1,5 @@
+//! Measures the memory and the file descriptors that the process may use, and divides them.
+
+pub mod descriptors;
+pub mod memory_limit;
+pub(crate) mod memory_monitor;

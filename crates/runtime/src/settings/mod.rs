@@ -1,0 +1,7 @@
+//! Checks a configuration, and changes it while the server runs: by a reload, or from the replicated policy.
+
+pub mod log_level;
+pub(crate) mod policy_task;
+pub(crate) mod preflight;
+pub mod reload;
+pub mod storage_options;

@@ -1,0 +1,95 @@
+//! Checks that a server could start with a configuration, without changing a file.
+
+use crate::security::certificates::TlsContexts;
+use crate::security::logins;
+use crate::settings::storage_options::{config_files, directories, startup_options};
+use crate::state::error::StartError;
+use crate::storage::nested_database;
+use zooid_config::Config;
+use zooid_node::startup::Redundancy;
+use zooid_store::{DataDirs, FileSystem, StoreError, epochs};
+
+/// Checks that a server could use the files in this configuration, without starting it.
+pub fn check(config: &Config, files: &dyn FileSystem) -> Result<(), StartError> {
+    preflight(config, files).map(drop)
+}
+
+/// Loads the key stores, trust stores, JAAS file, user file and keytabs, and checks the directories.
+///
+/// A start runs it before it takes a port or changes a data directory.
+pub(crate) fn preflight(
+    config: &Config,
+    files: &dyn FileSystem,
+) -> Result<TlsContexts, StartError> {
+    let security = TlsContexts::load(config)?;
+    logins::check(config)?;
+    check_data(config, files)?;
+    Ok(security)
+}
+
+/// Checks that the directories are usable, before startup modifies anything.
+fn check_data(config: &Config, files: &dyn FileSystem) -> Result<(), StartError> {
+    let dirs = directories(config);
+    let checked = dirs.check(files, config.datadir_autocreate);
+    checked.map_err(StartError::Directories)?;
+    check_restore_finished(&dirs, files)?;
+    // A member with peers can still join them.
+    let would_found = startup_options(config).redundancy != Redundancy::Replicated
+        || dirs.initialize_marker().exists();
+    if let Some(why) = nested_database::explain(config, &dirs).filter(|_| would_found) {
+        return Err(std::io::Error::other(why).into());
+    }
+    if config.ensemble.is_some() {
+        match epochs::read_both(files, &dirs.snap_dir()) {
+            Err(StoreError::Epoch { path, mut what })
+                if startup_options(config).redundancy == Redundancy::SoleVoter =>
+            {
+                what +=
+                    "; restore the file from a backup, or start a new epoch with `zooid truncate`";
+                return Err(StoreError::Epoch { path, what }.into());
+            }
+            // A member with peers repairs invalid content.
+            Ok(_) | Err(StoreError::Epoch { .. }) => {}
+            Err(error) => return Err(error.into()),
+        }
+    }
+    let Some(config_files) = config_files(config, files).filter(|_| config.settings.reconfig)
+    else {
+        return Ok(());
+    };
+    match config_files.check(files) {
+        // Java starts with such a file and logs each membership that it fails to write.
+        Err(error) if config.dynamic_config_file.is_some() => tracing::warn!("{error}"),
+        checked => checked.map_err(StartError::Directories)?,
+    }
+    Ok(())
+}
+
+/// Fails if `zooid restore` started writing to the directories and did not finish. The server would
+/// otherwise serve an empty or partial tree, and back it up as the newest timeline.
+fn check_restore_finished(dirs: &DataDirs, files: &dyn FileSystem) -> Result<(), StartError> {
+    let path = dirs.data_dir().join(zooid_backup::RESTORED);
+    let record: serde_json::Value = match std::fs::read(&path) {
+        Ok(bytes) => serde_json::from_slice(&bytes).unwrap_or_default(),
+        Err(error) if error.kind() == std::io::ErrorKind::NotFound => return Ok(()),
+        Err(error) => {
+            let text = format!("cannot read {}: {error}", path.display());
+            return Err(std::io::Error::new(error.kind(), text).into());
+        }
+    };
+    let is_finished = match record["finished"].as_bool() {
+        Some(is_finished) => is_finished,
+        // Version 0.1.0 lists the files only on success, but also starts without that list. A
+        // snapshot then shows that a server has been using the directory since.
+        None => record["files"].is_array() || !dirs.snapshots(files)?.is_empty(),
+    };
+    if is_finished {
+        return Ok(());
+    }
+    Err(StartError::Io(std::io::Error::other(format!(
+        "a restore into {} did not finish: run `zooid restore` again; to start on the directory as it is, \
+         remove {}",
+        dirs.data_dir().display(),
+        path.display()
+    ))))
+}

@@ -1,0 +1,192 @@
+//! Holds what all components of a running server share: the [`Server`], its private state and its fatal errors.
+//!
+//! It has a field for each component, so it may name the types of every folder, and every folder may use it.
+
+pub(crate) mod backup_metrics;
+pub mod error;
+pub(crate) mod events;
+pub(crate) mod runtime_state;
+#[doc(hidden)]
+pub mod testing;
+
+#[doc(hidden)]
+pub use crate::compat::state::*;
+pub use crate::ensemble::leadership_request::LeadershipRequest;
+use crate::ensemble::roles::RoleHistory;
+use crate::net::filtered_socket::FilterFactory;
+use crate::net::handshakes::TlsHandshakeTracker;
+use crate::net::memory_budget::MemoryBudget;
+use crate::platform::clock::Clock;
+use crate::security::certificates::TlsContexts;
+use crate::state::backup_metrics::BackupMetrics;
+use crate::storage::disk::DiskStats;
+use crate::storage::snapshots::Snapshotter;
+use parking_lot::{Mutex, RwLock};
+use std::collections::BTreeMap;
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use zooid_config::Config;
+use zooid_health::Leadership;
+use zooid_node::{ClockReading, ServerState};
+use zooid_store::DataDirs;
+use zooid_zab::ConnId;
+
+/// A running server. Programs build it with a literal, so new state goes in `RuntimeState`.
+pub struct Server {
+    /// Its configuration at startup. Read reloadable settings through [`Server::config()`].
+    pub config: Config,
+    /// The state that connections and the core share.
+    pub shared: Arc<ServerState>,
+    /// The clocks.
+    pub clock: Clock,
+    /// When it started.
+    pub started: ClockReading,
+    /// Where its files are.
+    pub dirs: DataDirs,
+    /// The address of the TLS-only client port at startup, if any.
+    pub secure_address: Option<SocketAddr>,
+    /// Certificates.
+    pub security: TlsContexts,
+    /// Client TLS handshakes.
+    pub handshakes: TlsHandshakeTracker,
+    /// The clients' memory budget.
+    pub room: MemoryBudget,
+    /// The filter for client connections.
+    pub filter: Option<FilterFactory>,
+    /// The address of the client port, if any.
+    pub client_address: RwLock<Option<SocketAddr>>,
+    /// The core's inbox.
+    pub core: crate::compat::fields::ReleasedSender,
+    /// The log thread's metrics.
+    pub disk: Arc<DiskStats>,
+    /// The snapshot writer.
+    pub snapshots: Arc<Snapshotter>,
+    /// The backup's metrics, if this server takes part in backups.
+    pub backup: Option<Arc<BackupMetrics>>,
+    /// Snapshots that operators took and restored over HTTP.
+    pub transferred: SnapshotTransferMetrics,
+    /// The last published ensemble status, or `None` on a standalone server.
+    pub ensemble: Option<Arc<Mutex<MemberState>>>,
+}
+
+/// Metrics of the snapshot and restore commands on the HTTP port.
+#[derive(Debug, Default)]
+pub struct SnapshotTransferMetrics {
+    /// Plaintext requests on a port that also accepts TLS.
+    pub plain: AtomicU64,
+    /// Snapshots that failed.
+    pub snapshot_errors: AtomicU64,
+    /// Snapshots rejected by the rate limit.
+    pub snapshots_limited: AtomicU64,
+    /// Restores that failed.
+    pub restore_errors: AtomicU64,
+    /// Restores rejected by the rate limit.
+    pub restores_limited: AtomicU64,
+    /// How long restores took, ms.
+    pub restore_ms: zooid_node::stats::Summary,
+}
+
+impl SnapshotTransferMetrics {
+    /// Resets the metrics.
+    pub fn reset(&self) {
+        for counter in [
+            &self.plain,
+            &self.snapshot_errors,
+            &self.snapshots_limited,
+            &self.restore_errors,
+            &self.restores_limited,
+        ] {
+            counter.store(0, Ordering::Relaxed);
+        }
+        self.restore_ms.reset();
+    }
+}
+
+/// A member of an ensemble, as operators see it.
+#[derive(Debug, Clone)]
+pub struct MemberState {
+    /// The consensus status.
+    pub status: zooid_zab::Status,
+    /// When this member began serving as leader, in monotonic milliseconds.
+    pub leading_since_ms: Option<i64>,
+    /// The number of elections that it has entered.
+    pub elections: u64,
+    /// Its role history.
+    pub roles: RoleHistory,
+    /// Connections to its observers.
+    pub observers: Vec<ObserverConnection>,
+    /// The observers' counters at the last reset.
+    pub counted_before: BTreeMap<ConnId, PacketCounts>,
+}
+
+/// The connection to an observer.
+#[derive(Debug, Clone, Copy)]
+pub struct ObserverConnection {
+    /// The connection.
+    pub conn: ConnId,
+    /// The observer's server ID.
+    pub sid: i64,
+    /// Whether it is up to date.
+    pub synced: bool,
+    /// Its address.
+    pub peer: Option<SocketAddr>,
+    /// When it connected, in Unix milliseconds.
+    pub since_ms: i64,
+    /// Proposals that it has not acknowledged.
+    pub lag: u64,
+    /// Bytes queued for it.
+    pub queued_bytes: usize,
+    /// The last zxid sent to it.
+    pub last_zxid: i64,
+    /// Packets.
+    pub counts: PacketCounts,
+}
+
+/// Packets from and to a member.
+#[derive(Debug, Clone, Copy, Default)]
+pub struct PacketCounts {
+    /// Packets received.
+    pub received: u64,
+    /// Packets sent.
+    pub sent: u64,
+    /// Client requests among the packets received.
+    pub requests: u64,
+}
+
+impl ObserverConnection {
+    /// Returns the counters relative to `before`, their values at the last reset.
+    pub fn since(mut self, before: PacketCounts) -> ObserverConnection {
+        let counts = &mut self.counts;
+        counts.received = counts.received.saturating_sub(before.received);
+        counts.sent = counts.sent.saturating_sub(before.sent);
+        counts.requests = counts.requests.saturating_sub(before.requests);
+        if counts.sent == 0 {
+            self.last_zxid = -1;
+        }
+        self
+    }
+}
+
+impl Server {
+    /// Returns the current address of the TLS-only client port.
+    pub(crate) fn tls_address(&self) -> Option<SocketAddr> {
+        *self.runtime().tls_address.read()
+    }
+
+    /// Returns the ensemble status, or `None` on a standalone server.
+    pub fn member_state(&self) -> Option<MemberState> {
+        self.member().map(|member| member.state.lock().clone())
+    }
+
+    /// Returns the leader under which this member serves, if it does.
+    pub fn leadership(&self) -> Option<Leadership> {
+        self.member()?.state.lock().roles.election_log.leadership()
+    }
+
+    /// Queues a request to move leadership. Returns `false` on a standalone server, or if a request
+    /// is already queued. Only the member's role shows whether the request has succeeded.
+    pub fn change_leadership(&self, request: LeadershipRequest) -> bool {
+        (self.member()).is_some_and(|member| member.leadership.try_send(request).is_ok())
+    }
+}

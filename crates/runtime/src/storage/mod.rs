@@ -1,0 +1,9 @@
+//! Runs the threads that write, check and purge the data files, and keeps disk space free for them.
+
+pub mod disk;
+pub(crate) mod nested_database;
+pub mod purge;
+pub(crate) mod reclaim;
+pub(crate) mod scrub;
+pub mod snapshots;
+pub mod space;

@@ -1,0 +1,206 @@
+//! Periodically removes old snapshots and logs (`DatadirCleanupManager` in Java).
+
+#[doc(hidden)]
+pub use crate::compat::purge::*;
+use crate::storage::snapshots::Snapshotter;
+use crate::tasks::inbox::MemberInput;
+use std::ops::RangeInclusive;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::sync::mpsc::UnboundedSender;
+use zooid_config::{Config, Extensions};
+use zooid_store::layout::ZxidFile;
+use zooid_store::{DataDirs, FileSystem, purge};
+
+const DEFAULT_INTERVAL: Duration = Duration::from_secs(3600);
+
+/// How often a member checks for externally removed logs.
+pub const LOG_CHECK_INTERVAL: Duration = Duration::from_secs(30);
+
+/// Returns the purge interval, or `None` if purging is disabled. Unlike in Java it is enabled by
+/// default, because a full disk stops the server.
+pub(crate) fn period(config: &Config, extensions: &Extensions) -> Option<Duration> {
+    let default = (!config.purge.interval_is_set).then_some(DEFAULT_INTERVAL);
+    extensions.purge_interval.or(default)
+}
+
+/// Returns how many snapshots a nearly full disk may be left with, or `None` if purging is disabled.
+pub(crate) fn retain_range(
+    config: &Config,
+    extensions: &Extensions,
+) -> Option<RangeInclusive<usize>> {
+    let max = (config.purge.retain as usize).max(purge::MIN_RETAIN);
+    let min = if extensions.has_snap_retain_count {
+        max
+    } else {
+        1
+    };
+    period(config, extensions).map(|_| min..=max)
+}
+
+/// Purges because space is low, and logs the lost history. If anything was removed, returns the
+/// zxid of the oldest remaining snapshot.
+pub(crate) fn for_space(
+    files: &dyn FileSystem,
+    dirs: &DataDirs,
+    retention: purge::Retention,
+    is_good: impl FnMut(&ZxidFile) -> bool,
+) -> Option<i64> {
+    let purged = retention
+        .purge(files, dirs, is_good)
+        .inspect_err(|error| tracing::warn!(%error, "cannot purge old snapshots and logs"))
+        .ok()?;
+    let oldest = purged.oldest_kept.filter(|_| !purged.removed.is_empty())?;
+    tracing::warn!(
+        removed = purged.removed.len(),
+        history_from = format_args!("0x{oldest:x}"),
+        "purged old snapshots and logs early to free disk space"
+    );
+    Some(oldest)
+}
+
+/// Returns the command that compacts this server's data, for messages.
+pub(crate) fn compact_command(config: &Config) -> String {
+    let target = match &config.file {
+        Some(file) => format!("--config {}", file.display()),
+        None => format!(
+            "{} {}",
+            config.data_log_dir.display(),
+            config.data_dir.display()
+        ),
+    };
+    format!("zooid purge {target} --compact DIR")
+}
+
+/// Purges now and at every `interval` until shutdown. After each purge, notifies a member of where
+/// its log starts.
+pub async fn run(
+    files: Arc<dyn FileSystem>,
+    dirs: DataDirs,
+    snapshots: Arc<Snapshotter>,
+    retain: usize,
+    interval: Duration,
+    member: Option<UnboundedSender<MemberInput>>,
+) {
+    let mut ticks = tokio::time::interval(interval);
+    loop {
+        ticks.tick().await;
+        let snapshots = snapshots.clone();
+        let needed = snapshots.shared.feed.log_retained_after();
+        let known = move |file: &ZxidFile| snapshots.is_known_good(file);
+        once(&files, &dirs, retain, needed, known).await;
+        if let Some(member) = &member
+            && let Some(first) = log_start(&dirs, &*files)
+        {
+            let _ = member.send(MemberInput::LogStartsAt(first));
+        }
+    }
+}
+
+pub(crate) fn log_start(dirs: &DataDirs, files: &dyn FileSystem) -> Option<i64> {
+    let logs = dirs.logs(files).ok()?;
+    logs.iter().map(|log| log.zxid).min()
+}
+
+/// Notifies a member when another program, such as `zkCleanup.sh`, removes old logs. The member
+/// would otherwise keep offering them to learners. Runs until shutdown.
+pub async fn watch(
+    files: Arc<dyn FileSystem>,
+    dirs: DataDirs,
+    member: UnboundedSender<MemberInput>,
+    look_every: Duration,
+) {
+    let mut known = log_start(&dirs, &*files);
+    while !member.is_closed() {
+        tokio::time::sleep(look_every).await;
+        let first = log_start(&dirs, &*files);
+        if let Some(zxid) = first
+            && known.replace(zxid).is_some_and(|before| before < zxid)
+        {
+            let _ = member.send(MemberInput::LogStartsAt(zxid));
+        }
+    }
+}
+
+/// Purges once, retaining the logs from zxid `needed` onwards. Snapshots not `known` to be valid
+/// are verified by reading them.
+pub async fn once(
+    files: &Arc<dyn FileSystem>,
+    dirs: &DataDirs,
+    retain: usize,
+    needed: Option<i64>,
+    known: impl Fn(&ZxidFile) -> bool + Send + 'static,
+) {
+    let (files, dirs) = (files.clone(), dirs.clone());
+    let done = tokio::task::spawn_blocking(move || {
+        purge::purge_before(&*files, &dirs, retain, needed, |file| {
+            known(file) || purge::verify(&*files, file)
+        })
+    })
+    .await;
+    match done {
+        Ok(Ok(purged)) if purged.removed.is_empty() => {}
+        Ok(Ok(purged)) => tracing::info!(
+            removed = purged.removed.len(),
+            retain,
+            "purged old snapshots and logs"
+        ),
+        Ok(Err(error)) => tracing::warn!(%error, "cannot purge old snapshots and logs"),
+        Err(error) => {
+            tracing::warn!(%error, "the purge of old snapshots and logs ended unexpectedly")
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use zooid_store::OsFileSystem;
+
+    #[test]
+    fn only_explicit_settings_limit_a_purge_for_space() {
+        for (line, expected) in [
+            ("", Some(1..=3)),
+            ("autopurge.purgeInterval=24", Some(1..=3)),
+            ("autopurge.purgeInterval=0", None),
+            ("autopurge.snapRetainCount=3", Some(3..=3)),
+            ("autopurge.snapRetainCount=10", Some(10..=10)),
+        ] {
+            let sources = zooid_config::ConfigSources {
+                text: Some(format!("dataDir=/data\nclientPort=2181\n{line}").into()),
+                ..Default::default()
+            };
+            let config = Config::load(sources).unwrap().config;
+            assert_eq!(
+                retain_range(&config, &zooid_config::internal::parse_extensions(&config)),
+                expected,
+                "{line}"
+            );
+        }
+    }
+
+    #[tokio::test]
+    async fn a_member_is_notified_of_externally_removed_logs() {
+        let dir = tempfile::tempdir().unwrap();
+        let dirs = DataDirs::new(dir.path(), None);
+        std::fs::create_dir(dirs.log_dir()).unwrap();
+        let log = |zxid: i64| dirs.log_dir().join(format!("log.{zxid:x}"));
+        for zxid in [1, 0x10] {
+            std::fs::write(log(zxid), "").unwrap();
+        }
+        let (member, mut inbox) = tokio::sync::mpsc::unbounded_channel();
+        let files: Arc<dyn FileSystem> = Arc::new(OsFileSystem);
+        let every = Duration::from_millis(1);
+        let mut watching = Box::pin(watch(files, dirs.clone(), member, every));
+        // The first poll records the initial logs.
+        let first = std::future::poll_fn(|context| {
+            std::task::Poll::Ready(watching.as_mut().poll(context).is_pending())
+        });
+        assert!(first.await);
+        std::fs::remove_file(log(1)).unwrap();
+        tokio::select! {
+            () = watching => panic!("the watch ended"),
+            heard = inbox.recv() => assert!(matches!(heard, Some(MemberInput::LogStartsAt(0x10)))),
+        }
+    }
+}
