@@ -4,7 +4,6 @@
 mod administrator;
 mod auth;
 mod burst;
-mod confirmation;
 mod dialect;
 mod flow;
 mod frame;
@@ -14,6 +13,7 @@ mod operator;
 mod pacing;
 mod pings;
 mod queued_reads;
+mod reply_gate;
 mod request;
 mod sampled;
 mod slow_reads;

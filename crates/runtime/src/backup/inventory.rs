@@ -12,7 +12,7 @@ use zooid_backup::{
 };
 
 /// The most rounds between two listings.
-const MAX_AUDIT_ROUNDS: u32 = 60;
+const MAX_PAUSE_ROUNDS: u32 = 60;
 
 /// How many rounds the other members have to fill a gap before it is reported.
 const GAP_GRACE_ROUNDS: u32 = 3;
@@ -24,17 +24,17 @@ const DAY_MS: i64 = 86_400_000;
 
 /// Listing a bucket costs money, so the pause doubles for as long as nothing unusual happens.
 #[derive(Default)]
-pub(super) struct Audit {
+pub(super) struct Inventory {
     /// The latest restorable time, if the objects do not reach the checkpoint.
     pub(super) restorable_limit_ms: Option<i64>,
-    /// The zxid before the newest gap, and how many audits have found it.
+    /// The zxid before the newest gap, and how many inventories have found it.
     gap_start: Option<i64>,
     gap_sightings: u32,
     pause_rounds: u32,
     skipped_rounds: u32,
 }
 
-impl Audit {
+impl Inventory {
     pub(super) fn reset(&mut self) {
         self.pause_rounds = 0;
     }
@@ -45,11 +45,11 @@ impl Audit {
     }
 
     fn complete(&mut self) {
-        self.pause_rounds = (self.pause_rounds * 2).clamp(1, MAX_AUDIT_ROUNDS);
+        self.pause_rounds = (self.pause_rounds * 2).clamp(1, MAX_PAUSE_ROUNDS);
         self.skipped_rounds = 0;
     }
 
-    /// Runs an audit if one is due.
+    /// Takes an inventory if one is due.
     pub(super) async fn run(
         &mut self,
         round: Round<'_>,

@@ -1,7 +1,7 @@
 //! Chooses the next writer from the members' reports: the lowest server ID among those that have the unarchived log.
 //!
 //! The choice needs no consensus. Two members that write for a while store the same transactions, and the
-//! [audit](super::inventory) fills a gap that a wrong choice leaves.
+//! [inventory](super::inventory) fills a gap that a wrong choice leaves.
 
 use super::round::Context;
 use crate::admin::cluster;

@@ -1,6 +1,6 @@
 //! Follows the ensemble's timeline, as its writer or on standby, and changes between the two.
 
-use super::inventory::{self, Audit};
+use super::inventory::{self, Inventory};
 use super::monitor::{CheckpointMonitor, CheckpointStatus};
 use super::round::{ABANDON, Context, Outcome, Round};
 use super::selection::{LocalHistory, end_of, entry};
@@ -24,7 +24,7 @@ pub(super) struct TrackedTimeline {
     pub(super) timeline: Timeline,
     /// Set while this server writes it.
     pub(super) writer: Option<TimelineWriter>,
-    audit: Audit,
+    inventory: Inventory,
     /// The zxid of the last checkpoint.
     pub(super) archived: Option<i64>,
     lease: WriterLease,
@@ -42,7 +42,7 @@ impl TrackedTimeline {
         TrackedTimeline {
             timeline,
             writer: None,
-            audit: Audit::default(),
+            inventory: Inventory::default(),
             archived: None,
             lease: WriterLease::new(context.config.interval_ms.cast_signed(), context.writer_id),
             monitor: CheckpointMonitor::new(catch_up_ms(&context.config)),
@@ -85,7 +85,7 @@ impl TrackedTimeline {
         // A new writer, or one that needs a snapshot, may have left a gap.
         let is_complete = checkpoint.is_some_and(|it| it.mark.restorable_ms >= it.mark.time_ms);
         if lease == Lease::Taken || !is_complete {
-            self.audit.reset();
+            self.inventory.reset();
         }
         if self.writer.is_none() {
             let outcome = self.stand_by(round, lease, checkpoint, details).await?;
@@ -94,14 +94,14 @@ impl TrackedTimeline {
             }
         } else if !round.is_last && self.archived.is_some() {
             // A failed listing must not stop the uploads.
-            let audited = self
-                .audit
+            let outcome = self
+                .inventory
                 .run(round, &self.timeline, self.writer.as_mut())
                 .await;
-            if !matches!(audited, Ok(Outcome::Search | Outcome::Abandon { .. })) {
+            if !matches!(outcome, Ok(Outcome::Search | Outcome::Abandon { .. })) {
                 self.write(round).await?;
             }
-            return audited;
+            return outcome;
         }
         self.write(round).await.map(|()| Outcome::Keep)
     }
@@ -148,13 +148,13 @@ impl TrackedTimeline {
         {
             Peers::ask(round.context).await;
         }
-        // The audit needs the log that the checkpoint releases.
-        let audited = self
-            .audit
+        // The inventory needs the log that the checkpoint releases.
+        let outcome = self
+            .inventory
             .run(round, &self.timeline, self.writer.as_mut())
             .await?;
-        if audited != Outcome::Keep {
-            return Ok(audited);
+        if outcome != Outcome::Keep {
+            return Ok(outcome);
         }
         // Read the commit point after the checkpoint, so that the checkpoint is rarely ahead of it.
         let local = LocalHistory::read(server)?;
@@ -178,7 +178,7 @@ impl TrackedTimeline {
                         && keys_of(&round.context.archive).encrypt();
                     let restorable_ms = if has_unknown_keys { 0 } else { restorable_ms };
                     metrics.restorable(
-                        restorable_ms.min(self.audit.restorable_limit_ms.unwrap_or(i64::MAX)),
+                        restorable_ms.min(self.inventory.restorable_limit_ms.unwrap_or(i64::MAX)),
                     );
                 }
                 CheckpointStatus::Stalled if round.may_write => {

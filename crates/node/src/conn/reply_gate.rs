@@ -1,4 +1,4 @@
-//! Makes a connection's replies wait for confirmation from the ensemble: the renewal of the
+//! Holds a connection's replies until the ensemble has answered: the renewal of the
 //! session's lease, or the barrier of a linearizable read.
 
 use super::{Conn, FrameResult, ReceiveContext, RequestKind, State, Submission};
