@@ -35,7 +35,7 @@ const CLI_SHARED: &[&str] = &[
 const CLI_DISPATCH: &[&str] = &["argv", "server_args"];
 
 /// A module, by its names from the root of the crate.
-type Module<'a> = Vec<&'a str>;
+pub(super) type Module<'a> = Vec<&'a str>;
 
 /// The modules that each module imports.
 type Graph<'a> = BTreeMap<Module<'a>, BTreeSet<Module<'a>>>;
@@ -80,7 +80,7 @@ pub(super) fn command_imports(files: &[File]) -> Vec<String> {
 }
 
 /// The import graph of each source directory.
-fn graphs(files: &[File]) -> BTreeMap<&str, Graph<'_>> {
+pub(super) fn graphs(files: &[File]) -> BTreeMap<&str, Graph<'_>> {
     let mut roots: BTreeMap<&str, BTreeMap<Module, &str>> = BTreeMap::new();
     for file in files {
         if let Some((root, module)) = file.path.to_str().and_then(module) {
@@ -141,7 +141,7 @@ fn typescript_paths<'a>(own: &Module<'a>, text: &'a str) -> Vec<Module<'a>> {
 }
 
 /// The paths in the code of a file, above its tests, from the root of the crate. Those of other crates name no file.
-fn paths<'a>(own: &Module<'a>, text: &'a str) -> Vec<Module<'a>> {
+pub(super) fn paths<'a>(own: &Module<'a>, text: &'a str) -> Vec<Module<'a>> {
     let code = text.split("#[cfg(test)]\nmod tests {").next();
     let lines = code.into_iter().flat_map(str::lines);
     // A re-export only keeps a released path working.

@@ -3,6 +3,7 @@
 mod arrows;
 mod crate_index;
 mod cycles;
+mod folders;
 mod internal;
 mod manual;
 mod profiles;
@@ -46,6 +47,8 @@ pub(crate) fn check() -> Result<Report> {
         text::blind(&files, arrows::blind_sources()),
         cycles::import_cycles(&files),
         cycles::command_imports(&files),
+        folders::order(&files),
+        folders::former_paths(&files),
         replaced::lints(&files),
         text::long_files(&files),
         text::foreign_hosts(&files),

@@ -1,0 +1,172 @@
+//! Checks the order of the runtime's folders, and that our code uses no path that only `compat` keeps.
+
+use std::collections::BTreeSet;
+use std::path::Path;
+
+use super::cycles::{Module, graphs, paths};
+use super::text::File;
+
+const RUNTIME: &str = "crates/runtime/src/";
+const RELEASED_PATHS: &str = "crates/runtime/src/compat/paths.rs";
+
+/// The lowest comes first. Outside its tests, a folder uses only those that precede it.
+const ORDER: &[&str] = &[
+    "platform",
+    "resources",
+    "net",
+    "tasks",
+    "security",
+    "storage",
+    "core",
+    "ensemble",
+    "admin",
+    "backup",
+    "settings",
+    "control",
+    "clients",
+    "startup",
+];
+
+/// `state` has a field for each component, and the other two export items from all folders.
+const UNORDERED: &[&str] = &["state", "compat", "internal"];
+
+/// The program that shows that the released paths still work.
+const RELEASED_PROGRAM: &str = "crates/server/tests/it/compat.rs";
+
+/// Reports each import of a later folder, and each top-level module that has no place in the order.
+pub(super) fn order(files: &[File]) -> Vec<String> {
+    let graph = graphs(files).remove(RUNTIME).unwrap_or_default();
+    let rank = |module: &Module| ORDER.iter().position(|it| module.first() == Some(it));
+    let mut problems = BTreeSet::new();
+    if graph.is_empty() {
+        problems.insert(format!("{RUNTIME}: has no source files"));
+    }
+    for (from, imports) in &graph {
+        let Some(own) = rank(from) else {
+            let unknown = from.first().filter(|name| !UNORDERED.contains(name));
+            problems.extend(unknown.map(|name| {
+                format!(
+                    "{RUNTIME}{name}: move it into a folder, or add it to ORDER in {}",
+                    file!()
+                )
+            }));
+            continue;
+        };
+        for to in imports.iter().filter(|to| rank(to) > Some(own)) {
+            let (from, to) = (from.join("::"), to.join("::"));
+            problems.insert(format!(
+                "{RUNTIME}: {from} uses {to}, whose folder comes later"
+            ));
+        }
+    }
+    Vec::from_iter(problems)
+}
+
+/// Reports each use of a former path of a runtime module.
+pub(super) fn former_paths(files: &[File]) -> Vec<String> {
+    let released = files.iter().find(|it| it.path == Path::new(RELEASED_PATHS));
+    let former = released.map_or_else(Vec::new, |file| reexported_modules(&file.text));
+    let mut problems = BTreeSet::new();
+    if former.is_empty() {
+        problems.insert(format!("{RELEASED_PATHS}: lists no released path"));
+    }
+    let is_checked = |file: &&File| {
+        file.path.extension().is_some_and(|it| it == "rs")
+            && !file.path.starts_with("xtask")
+            && file.path != Path::new(RELEASED_PROGRAM)
+    };
+    for file in files.iter().filter(is_checked) {
+        // A relative path starts with the two names of this placeholder, so it matches nothing.
+        for path in paths(&vec!["", ""], &file.text) {
+            let is_runtime = |name: &&str| ["zooid_runtime", "zooid_server"].contains(name);
+            let within = match path.iter().position(is_runtime) {
+                Some(at) => &path[at + 1..],
+                None if file.path.starts_with(RUNTIME) => &path[..],
+                None => continue,
+            };
+            for old in former.iter().filter(|old| within.starts_with(old)) {
+                let (file, old) = (file.path.display(), old.join("::"));
+                problems.insert(format!(
+                    "{file}: {old} has moved; {RELEASED_PATHS} has its new path"
+                ));
+            }
+        }
+    }
+    Vec::from_iter(problems)
+}
+
+/// Reads the former paths from the modules `at_root` and `in_FOLDER`.
+fn reexported_modules(text: &str) -> Vec<Module<'_>> {
+    let (mut found, mut folder) = (Vec::new(), None);
+    for line in text.lines().map(str::trim) {
+        if let Some(name) = line.strip_prefix("pub(crate) mod ") {
+            folder = name.trim_end_matches([' ', '{']).strip_prefix("in_");
+        } else if let Some(path) = line
+            .strip_prefix("pub use ")
+            .and_then(|it| it.strip_suffix(';'))
+        {
+            let name = path.rsplit([' ', ':']).next();
+            found.push(folder.into_iter().chain(name).collect());
+        }
+    }
+    found
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn files(sources: &[(&str, &str)]) -> Vec<File> {
+        let file = |&(path, text): &(&str, &str)| File {
+            path: format!("crates/{path}").into(),
+            text: text.to_owned(),
+        };
+        sources.iter().map(file).collect()
+    }
+
+    #[test]
+    fn a_later_folder_and_a_loose_module_are_reported() {
+        let found = order(&files(&[
+            (
+                "runtime/src/net/listen.rs",
+                "use crate::startup::run::serve;\nuse crate::state::Server;",
+            ),
+            (
+                "runtime/src/startup/run.rs",
+                "use crate::net::listen::listen;",
+            ),
+            (
+                "runtime/src/state/mod.rs",
+                "use crate::startup::run::serve;",
+            ),
+            ("runtime/src/loose.rs", ""),
+        ]));
+        assert_eq!(found.len(), 2, "{found:?}");
+        assert!(found[0].contains("net::listen uses startup::run"));
+        assert!(found[1].contains("loose: move it"));
+        assert_eq!(order(&[]).len(), 1);
+    }
+
+    #[test]
+    fn a_former_path_is_reported_in_any_crate() {
+        let released = "pub(crate) mod at_root {\n    pub use crate::storage::disk;\n}\n\
+                        pub(crate) mod in_net {\n    pub use crate::net::resolver as names;\n}";
+        let found = former_paths(&files(&[
+            ("runtime/src/compat/paths.rs", released),
+            ("runtime/src/core/mod.rs", "use crate::disk::DiskThread;"),
+            (
+                "runtime/src/storage/mod.rs",
+                "use crate::storage::disk;\nuse disk::DiskThread;",
+            ),
+            (
+                "ops/src/lib.rs",
+                "use zooid_runtime::net::{names::DnsResolver, resolver};",
+            ),
+            ("node/src/lib.rs", "use crate::disk::Disk;"),
+        ]));
+        assert_eq!(found.len(), 2, "{found:?}");
+        assert!(found[0].starts_with("crates/ops/src/lib.rs: net::names has moved"));
+        assert!(found[1].starts_with("crates/runtime/src/core/mod.rs: disk has moved"));
+        assert_eq!(former_paths(&[]).len(), 1);
+    }
+}
