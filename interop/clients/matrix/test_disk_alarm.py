@@ -5,7 +5,7 @@ import contextlib
 import pytest
 from harness import network
 from harness.plugin import full, zooid_only
-from storage.capacity.volumes import Volume
+from harness.volumes import Volume
 
 from .driver import QUOTA_EXCEEDED
 from .servers import running, wait_for_code

@@ -13,7 +13,7 @@ from typing import Any
 from harness import manual, network
 from harness.expect import DEADLINE_S, eventually, require
 from harness.server import INTEROP_OUT, REPO, ZOOID
-from storage.capacity.volumes import Volume
+from harness.volumes import Volume
 
 from .deployment import kazoo_client
 

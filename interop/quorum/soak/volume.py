@@ -1,39 +1,16 @@
 """An ext4 volume in memory, whose loop device is released with the mount namespace."""
 
 import errno
-import fcntl
 import os
 import shutil
-import stat
-import struct
 from pathlib import Path
 
 from harness.network import command
+from harness.volumes import mount_image
 
 MIB = 1 << 20
 BLOCK = 4096
 BALLAST = "ballast"
-LOOP_MAJOR, LOOP_CTL_GET_FREE, LOOP_CONFIGURE, LO_FLAGS_AUTOCLEAR = 7, 0x4C82, 0x4C0A, 4
-LOOP_CONFIG = struct.Struct("=I56xI240x")
-"""The backing file's descriptor and the flags in `struct loop_config`."""
-
-
-def mount_image(image: Path, path: Path, kind: str = "ext4", options: str = "noatime,noinit_itable,discard") -> None:
-    """Unlike `mount -o loop`, this also works in a container, whose /dev does not show new loop devices."""
-    node = image.with_suffix(".device")
-    with open("/dev/loop-control", "rb", 0) as control, image.open("r+b") as backing:
-        while not path.is_mount():
-            os.mknod(node, stat.S_IFBLK | 0o600, os.makedev(LOOP_MAJOR, fcntl.ioctl(control, LOOP_CTL_GET_FREE)))
-            try:
-                with node.open("r+b", 0) as device:
-                    fcntl.ioctl(device, LOOP_CONFIGURE, LOOP_CONFIG.pack(backing.fileno(), LO_FLAGS_AUTOCLEAR))
-                    command("mount", "-t", kind, "-o", options, str(node), str(path))
-            except OSError as error:
-                # A parallel run may take the device first.
-                if error.errno != errno.EBUSY:
-                    raise
-            finally:
-                node.unlink()
 
 
 def clear(folder: Path) -> None:

@@ -15,8 +15,7 @@ from harness.ensemble import Ensemble
 from harness.expect import eventually, require
 from harness.plugin import full
 from harness.server import AGAINST_JAVA, ZOOID, Server
-
-from .volumes import MIB, Volume
+from harness.volumes import MIB, Volume
 
 pytestmark = [pytest.mark.namespaces, pytest.mark.skipif(AGAINST_JAVA, reason="Apache ZooKeeper exits on a full disk")]
 

@@ -12,11 +12,11 @@ from harness.ensemble import Ensemble
 from harness.expect import eventually
 from harness.plugin import full
 from harness.server import Server
+from harness.volumes import MIB, Image
 
 from . import test_disk
 from .test_disk import FULL, LOW, PER_MIB, VALUE, accepted, running, until_refused
 from .test_memory import metric, zooid
-from .volumes import MIB, Image
 
 pytestmark = [*test_disk.pytestmark, pytest.mark.root]
 mount, namespaces = test_disk.mount, test_disk.namespaces

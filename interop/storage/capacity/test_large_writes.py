@@ -14,8 +14,7 @@ from harness.ensemble import Ensemble
 from harness.expect import eventually
 from harness.plugin import full
 from harness.server import AGAINST_JAVA, INTEROP_OUT, ZOOID, Server
-
-from .volumes import MIB, Volume
+from harness.volumes import MIB, Volume
 
 pytestmark = [pytest.mark.namespaces, pytest.mark.skipif(AGAINST_JAVA, reason="Apache ZooKeeper exits on a full disk")]
 

@@ -2,13 +2,19 @@
 
 from __future__ import annotations
 
+import errno
+import fcntl
 import os
+import stat
+import struct
 from pathlib import Path
 
-from harness.network import command
-from quorum.soak.volume import mount_image
+from .network import command
 
 MIB = 1 << 20
+LOOP_MAJOR, LOOP_CTL_GET_FREE, LOOP_CONFIGURE, LO_FLAGS_AUTOCLEAR = 7, 0x4C82, 0x4C0A, 4
+LOOP_CONFIG = struct.Struct("=I56xI240x")
+"""The backing file's descriptor and the flags in `struct loop_config`."""
 
 
 class Volume:
@@ -66,3 +72,21 @@ class Image(Volume):
     def unfill(self) -> None:
         super().unfill()
         command("sync", "-f", str(self.path))
+
+
+def mount_image(image: Path, path: Path, kind: str = "ext4", options: str = "noatime,noinit_itable,discard") -> None:
+    """Unlike `mount -o loop`, this also works in a container, whose /dev does not show new loop devices."""
+    node = image.with_suffix(".device")
+    with open("/dev/loop-control", "rb", 0) as control, image.open("r+b") as backing:
+        while not path.is_mount():
+            os.mknod(node, stat.S_IFBLK | 0o600, os.makedev(LOOP_MAJOR, fcntl.ioctl(control, LOOP_CTL_GET_FREE)))
+            try:
+                with node.open("r+b", 0) as device:
+                    fcntl.ioctl(device, LOOP_CONFIGURE, LOOP_CONFIG.pack(backing.fileno(), LO_FLAGS_AUTOCLEAR))
+                    command("mount", "-t", kind, "-o", options, str(node), str(path))
+            except OSError as error:
+                # A parallel run may take the device first.
+                if error.errno != errno.EBUSY:
+                    raise
+            finally:
+                node.unlink()
