@@ -83,7 +83,7 @@ jobs:
           # The last release without a replicated policy.
           - release: 0.1.1
             commit: 965cb20fdac0e06a53d6eae6f115740aa3150422
-            suites: repair availability day2 backup
+            suites: repair availability policy backup
           # Later releases purge in time, so they cannot fill a disk.
           - release: 0.1.0
             commit: 457aac33c0597ccfaf340d384c60db2c7d20134d

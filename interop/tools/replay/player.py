@@ -15,10 +15,11 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from harness.expect import Failure, eventually
-from quorum.day2 import examples, packaged
-from quorum.day2.examples import Job
-from quorum.day2.packaged import HOSTS, PROGRAMS, ROOT, Site
+from harness.hosts import packaged
+from harness.hosts.packaged import HOSTS, PROGRAMS, ROOT, Site
 from server.interface.responses import shape
+from tools.guides import examples
+from tools.guides.examples import Job
 
 from .scenario import Step
 

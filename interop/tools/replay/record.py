@@ -10,7 +10,7 @@ from pathlib import Path
 
 from harness import manual, namespaces
 from harness.server import REPO, ZOOID
-from quorum.day2 import examples
+from tools.guides import examples
 
 from . import player, scenario
 from .scenario import CHECKSUMS, RELEASED, Step

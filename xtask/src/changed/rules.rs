@@ -24,9 +24,10 @@ const RULES: &[Rule] = &[
 
     rule("*.md */*.md interop/*/*/*.md docs", "book"),
     rule("README.md CHANGELOG.md LICENSE python/README.md", "packages replay wheel"),
-    rule("docs/guides", "day2"),
+    rule("docs/guides", "guides"),
+    rule("docs/guides/deploy.md", "members"),
     rule("docs/guides/testing.md docs/guides/recipes.md", "app-tests client packages wheel"),
-    rule("docs/reference/alerts.md", "day2 prometheus"),
+    rule("docs/reference/alerts.md", "guides prometheus"),
     rule("docs/reference/metrics.md", "prometheus"),
     rule("docs/reference/configuration.md docs/reference/containers.md docs/reference/rust-compatibility.md", "interface"),
     rule("docs/reference/console.md", "console"),
@@ -37,24 +38,25 @@ const RULES: &[Rule] = &[
     rule("bin", "book operators packages"),
     rule("console", "book console"),
     rule("deploy/chart", "book chart selftest"),
-    rule("deploy/compose deploy/debian xtask/src/dist", "book day2 packages replay"),
-    rule("deploy/grafana deploy/prometheus", "book chart day2 packages prometheus"),
+    rule("deploy/compose deploy/debian xtask/src/dist", "book guides members packages replay"),
+    rule("deploy/grafana deploy/prometheus", "book chart guides packages prometheus"),
     rule("fuzz/corpus fuzz/fuzz_targets fuzz/src xtask/src/fuzz.rs", "fuzz"),
     rule("python/src python/tests python/zooid", "availability interface macos wheel"),
 
     rule("crates/sim/src", "interface"),
     rule("crates/backup/src crates/runtime/src/backup crates/ops/src/restore crates/cli/src/backup crates/cli/src/restore",
-        "backup beside book capacity changes chart console day2 disasters interface link link-kafka macos operators \
-         packages partitions prometheus reconfig repair replay security soak"),
+        "backup beside book capacity changes chart console disasters formats guides interface link link-kafka macos \
+         members operators packages partitions policy prometheus reconfig repair replay security soak"),
     rule("crates/link/src crates/cli/src/link crates/cli/src/changes",
-        "bench book capacity changes console day2 disasters interface link link-kafka macos packages prometheus repair \
-         replay security shell soak"),
+        "bench book capacity changes console disasters guides interface link link-kafka macos members packages policy \
+         prometheus repair replay security shell soak"),
     rule("crates/kafka/src", "book interface link-kafka packages"),
-    rule("crates/dns/src crates/dns-server/src crates/cli/src/dns.rs", "book day2 dns fuzz interface macos replay"),
-    rule("crates/mount/src crates/cli/src/mount.rs", "book capacity day2 interface macos mount replay"),
-    rule("crates/template/src", "book capacity day2 interface macos replay scripts"),
+    rule("crates/dns/src crates/dns-server/src crates/cli/src/dns.rs",
+        "book commands dns fuzz guides interface macos replay"),
+    rule("crates/mount/src crates/cli/src/mount.rs", "book capacity guides interface macos mount replay"),
+    rule("crates/template/src", "book capacity commands guides interface macos replay scripts"),
     rule("crates/ops/src/migrate crates/cli/src/migrate",
-        "book capacity day2 interface macos migrate operators replay sample-310 shell soak"),
+        "book capacity guides interface macos members migrate operators policy replay sample-310 shell soak"),
 ];
 
 /// Returns `None` if no rule matches the path.

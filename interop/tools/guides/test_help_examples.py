@@ -8,11 +8,11 @@ import shutil
 import pytest
 
 from harness.expect import eventually, same
+from harness.hosts.packaged import MEMBERS, ROOT
 from tools.mount.fixtures import has_fuse
 
 from . import examples
 from .examples import TERMINATED, matches
-from .packaged import MEMBERS, ROOT
 
 pytestmark = pytest.mark.namespaces
 

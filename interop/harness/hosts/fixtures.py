@@ -1,4 +1,6 @@
-"""The fixtures `deploy` and `site`. A file uses one of them, and has the marker `namespaces`."""
+"""The fixtures `deploy` and `site`. A file uses one of them, and has the marker `namespaces`.
+
+A suite imports them in its conftest.py, with `bridge` for `deploy` and `package` for `site`."""
 
 import contextlib
 import os
@@ -16,7 +18,7 @@ from . import packaged
 from .deployment import ROOT, Deployment
 
 # kazoo looks for its SASL library when it is first imported.
-sys.path.append(os.path.join(INTEROP_OUT, "day2", "site"))
+sys.path.append(os.path.join(INTEROP_OUT, "hosts", "site"))
 
 
 @pytest.fixture(scope="module")

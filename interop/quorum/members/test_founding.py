@@ -3,8 +3,7 @@
 import pytest
 
 from harness.expect import eventually
-
-from .packaged import MEMBERS
+from harness.hosts.packaged import MEMBERS
 
 pytestmark = pytest.mark.namespaces
 

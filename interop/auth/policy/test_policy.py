@@ -1,6 +1,6 @@
 """Access rules travel with the data: every way to get a member, with every kind of rule.
 
-`ZOOID_RELEASED=BINARY interop/run day2 -m slow -k policy` upgrades release 0.1.1. The suite `containers` covers `--peers`."""
+`ZOOID_RELEASED=BINARY interop/run policy -m slow` upgrades release 0.1.1. The suite `containers` covers `--peers`."""
 
 import contextlib
 import json
@@ -17,10 +17,9 @@ import pytest
 
 from harness.access_rules import AccessRules, admits, http_status
 from harness.expect import DEADLINE_S, eventually, require
+from harness.hosts.deployment import CONF, CONFIG, DATA
+from harness.hosts.writer import PARENT, Writer
 from harness.leases import block_opens
-
-from .deployment import CONF, CONFIG, DATA
-from .writer import PARENT, Writer
 
 pytestmark = pytest.mark.namespaces
 full = pytest.mark.full

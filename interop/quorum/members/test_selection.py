@@ -5,8 +5,8 @@ import json
 import pytest
 
 from harness.expect import eventually
+from harness.hosts.deployment import CONFIG
 
-from .deployment import CONFIG
 from .test_members import wait_for_voters
 
 pytestmark = pytest.mark.namespaces

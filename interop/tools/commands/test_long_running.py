@@ -15,9 +15,8 @@ import pytest
 from kazoo.security import CREATOR_ALL_ACL, OPEN_ACL_UNSAFE, make_digest_acl
 
 from harness.expect import DEADLINE_S, eventually
+from harness.hosts.deployment import CONFIG
 from harness.process import wait_for_message
-
-from .deployment import CONFIG
 
 pytestmark = pytest.mark.namespaces
 

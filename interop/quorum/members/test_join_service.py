@@ -2,7 +2,7 @@
 
 import pytest
 
-from .packaged import MEMBERS
+from harness.hosts.packaged import MEMBERS
 
 pytestmark = [pytest.mark.namespaces, pytest.mark.full]
 

@@ -6,9 +6,8 @@ import ssl
 import pytest
 
 from harness.expect import eventually
+from harness.hosts.deployment import CONFIG
 from harness.plugin import full
-
-from .deployment import CONFIG
 
 pytestmark = pytest.mark.namespaces
 

@@ -10,10 +10,9 @@ import pytest
 from kazoo.security import make_acl
 
 from harness.expect import DEADLINE_S, eventually
+from harness.hosts.deployment import CONF, DATA
 from harness.process import wait_for_message
 from harness.server import REPO
-
-from .deployment import CONF, DATA
 
 pytestmark = pytest.mark.namespaces
 

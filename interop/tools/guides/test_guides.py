@@ -9,9 +9,8 @@ from unittest.mock import patch
 import pytest
 from harness import wire
 from harness.expect import eventually
-
-from .packaged import APPLICATION, MEMBERS
-from .writer import PARENT, Writer
+from harness.hosts.packaged import APPLICATION, MEMBERS
+from harness.hosts.writer import PARENT, Writer
 
 pytestmark = pytest.mark.namespaces
 

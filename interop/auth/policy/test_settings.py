@@ -11,8 +11,7 @@ import pytest
 
 from harness import wire
 from harness.expect import DEADLINE_S, eventually
-
-from .deployment import CONFIG, DATA
+from harness.hosts.deployment import CONFIG, DATA
 
 pytestmark = pytest.mark.namespaces
 

@@ -1,4 +1,4 @@
-"""`zooid member`: the membership rows of the day-2 table, the guards, and interrupted changes."""
+"""`zooid member`: each kind of membership change, the guards, and interrupted changes."""
 
 import json
 import re
@@ -8,8 +8,7 @@ import time
 import pytest
 
 from harness.expect import DEADLINE_S, eventually, require, same
-
-from .deployment import CONFIG, ROOT
+from harness.hosts.deployment import CONFIG, ROOT
 
 pytestmark = pytest.mark.namespaces
 full = pytest.mark.full

@@ -12,10 +12,9 @@ from pathlib import Path
 
 from harness import network
 from harness.expect import DEADLINE_S, Failure, eventually, require, same
+from harness.hosts.packaged import HERE, HOSTS, PROGRAMS, ROOT, Site, overlay
 from harness.server import ZOOID
 from tools.book import reference
-
-from .packaged import HERE, HOSTS, PROGRAMS, ROOT, Site, overlay
 
 ALIASES = {"a": "zk1", "b": "zk2", "a1": "zk1", "a2": "zk2", "a3": "zk3", "b1": "zk4", "b2": "zk4", "b3": "zk4", "c1": "zk5", "zk1.example": "zk1"}
 TERMINATED = 128 + signal.SIGTERM

@@ -8,8 +8,7 @@ from http.client import HTTPConnection
 import pytest
 
 from harness.expect import DEADLINE_S, eventually, same
-
-from .deployment import CONFIG
+from harness.hosts.deployment import CONFIG
 
 pytestmark = pytest.mark.namespaces
 

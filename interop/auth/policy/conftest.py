@@ -1,0 +1,3 @@
+from harness.hosts.fixtures import bridge, deploy
+
+__all__ = ["bridge", "deploy"]

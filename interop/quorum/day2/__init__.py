@@ -1,1 +1,0 @@
-"""Day-2 operations on ensembles that `zooid init` creates, while a client writes."""

@@ -1,0 +1,1 @@
+"""Founding an ensemble and changing its members, while a client writes."""

@@ -1,0 +1,1 @@
+"""The files that released versions wrote, opened by this build."""

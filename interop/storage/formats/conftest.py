@@ -1,0 +1,3 @@
+from harness.hosts.fixtures import bridge
+
+__all__ = ["bridge"]

@@ -1,0 +1,1 @@
+"""Commands that inspect an ensemble, manage its clients or keep running, and `zooid dev`."""
