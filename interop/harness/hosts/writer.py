@@ -6,7 +6,7 @@ from typing import Any
 
 from harness.expect import DEADLINE_S, eventually, require, same
 
-PARENT = "/day2-writes"
+PARENT = "/test-writes"
 WRITE_INTERVAL_S = 0.05
 
 

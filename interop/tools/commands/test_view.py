@@ -79,7 +79,7 @@ def test_only_an_administrator_sees_addresses_and_traffic_under_sasl(deploy):
     same([secret for secret in ("zk2", "hot_", "skipACL") if secret in public], [])
     until(lambda: top(first), lambda screen: "shown only to an administrator" in screen)
     for caller, words in ((d, []), (first, ["-c", CONFIG])):
-        until(lambda: top(caller, *words), lambda screen: "/day2-writes" in screen and "shown only" not in screen)
+        until(lambda: top(caller, *words), lambda screen: "/test-writes" in screen and "shown only" not in screen)
     until(lambda: ask(first, "status", "-c", CONFIG), lambda status: status["survives_one_loss"])
 
 
