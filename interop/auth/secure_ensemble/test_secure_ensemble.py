@@ -16,6 +16,7 @@ from harness.expect import eventually, note, same
 from harness.kdc import Kdc
 from harness.plugin import java_mark, zooid_only
 from harness.server import AGAINST_JAVA, KIND, Server
+from harness.writer import wait_for_writes
 from quorum.ensemble import checks
 
 from .certificates import Authority, read, replace, shown
@@ -51,17 +52,12 @@ class Load:
     """Clients that write all the time, each with one session."""
 
     def __init__(self, ensemble: Ensemble) -> None:
-        self.writers = [checks.Writer(ensemble, first, f"/writer-{next(numbers)}", pace_s=0.005) for first in range(2)]
+        self.writers = [checks.CounterWriter(ensemble, first, f"/writer-{next(numbers)}", pace_s=0.005) for first in range(2)]
         for writer in self.writers:
-            writer.thread.start()
+            writer.start()
 
     def goes_on(self) -> None:
-        before = [writer.acknowledged for writer in self.writers]
-        eventually(lambda: all(writer.wrong or writer.acknowledged > seen + 20
-                               for writer, seen in zip(self.writers, before, strict=True)), "writes go on")
-        for writer in self.writers:
-            if writer.wrong:
-                raise writer.wrong
+        wait_for_writes(self.writers, 21)
 
     def come_back(self, tls: ssl.SSLContext | None) -> None:
         """All connections end; the sessions go on over new ones."""
@@ -72,8 +68,8 @@ class Load:
         self.goes_on()
 
     def __str__(self) -> str:
-        writes = sum(writer.acknowledged for writer in self.writers)
-        return f"{writes} writes, the longest gap {max(writer.gap for writer in self.writers):.1f} s"
+        writes = sum(writer.value for writer in self.writers)
+        return f"{writes} writes, the longest gap {max(writer.longest_gap_s() for writer in self.writers):.1f} s"
 
 
 @contextlib.contextmanager
@@ -85,9 +81,9 @@ def load(ensemble: Ensemble) -> Iterator[Load]:
         own.goes_on()
     finally:
         for writer in own.writers:
-            writer.ending.set()
+            writer.stopping.set()
     for writer in own.writers:
-        writer.end()
+        writer.close()
         for member in ensemble.running():
             writer.settle(member)
     checks.same_trees(ensemble)

@@ -1,13 +1,12 @@
 """Assertions and workloads for ensembles, which other suites also use."""
 
 import os
-import threading
-import time
 
 from harness import wire
 from harness.expect import Failure, require, same
 from harness.process import pause_together
 from harness.wire import Session
+from harness.writer import Writer
 from storage.changes import logs
 
 NO_NODE = -101
@@ -150,44 +149,35 @@ def serves(ensemble, path):
         client.close()
 
 
-class Writer:
-    """A client that remembers what was acknowledged, and goes from member to member with its session."""
+class CounterWriter(Writer[int]):
+    """Increments a node, and creates a sequential child at every tenth value. It resumes its session on the next member."""
 
     def __init__(self, ensemble, number, path, pace_s=0):
-        self.ensemble, self.number = ensemble, number
-        self.path, self.pace_s = path, pace_s
-        self.acknowledged = self.sent = 0
+        super().__init__(path, pace_s, tolerated=(wire.Gone,), retry_interval_s=0.02)
+        self.ensemble, self.number, self.path = ensemble, number, path
+        self.value = self.sent = 0
+        """The last value that is known to be stored, and the last one that was sent."""
         self.names = []
         self.unsure = 0
         self.session = (0, bytes(16))
         self.client = None
-        self.wrong = None
-        self.gap = self.zxid = 0
-        self.times = []
-        self.ending = threading.Event()
-        self.thread = threading.Thread(target=self._run, daemon=True)
+        self.is_connected = False
+        self.zxid = 0
 
-    def _run(self):
-        try:
-            last = time.monotonic()
-            while not self.ending.is_set():
+    def write(self):
+        # Only a failed connection attempt delays the next one, so a gap measures the ensemble.
+        while not self.stopping.is_set():
+            if not self.is_connected:
                 try:
-                    client = self.client = self._connect()
-                except (wire.Gone, OSError):
-                    # Nobody is there: as a client does, not at full speed.
-                    self.ending.wait(0.02)
-                    continue
-                try:
-                    while not self.ending.is_set():
-                        self._write(client)
-                        now = time.monotonic()
-                        self.gap, last = max(self.gap, now - last), now
-                        self.times.append(now)
-                        self.ending.wait(self.pace_s)
-                except wire.Gone:
-                    client.drop()
-        except Exception as error:
-            self.wrong = error
+                    self.client, self.is_connected = self._connect(), True
+                except OSError as error:
+                    raise wire.Gone(str(error)) from error
+            try:
+                self._increment(self.client)
+                return
+            except wire.Gone:
+                self.client.drop()
+                self.is_connected = False
 
     def _connect(self):
         members = self.ensemble.members
@@ -205,37 +195,31 @@ class Writer:
         # A write without an answer may have happened or not, but none that was answered is missing.
         data = client.read(self.path)[0]
         found = int(data or b"0")
-        require(self.acknowledged <= found <= self.sent, "%s holds %d, acknowledged are %d, sent %d" % (
-            self.path, found, self.acknowledged, self.sent))
-        self.acknowledged = self.sent = found
+        require(self.value <= found <= self.sent, "%s holds %d, acknowledged are %d, sent %d" % (
+            self.path, found, self.value, self.sent))
+        self.value = self.sent = found
         return client
 
-    def _write(self, client):
+    def _increment(self, client):
         self.sent += 1
         client.send(wire.SET, wire.set_data(self.path, b"%d" % self.sent))
         reply = client.receive()
         require(reply.code == 0, "a set of %s: error %d" % (self.path, reply.code))
         require(reply.zxid > self.zxid, "zxid 0x%x behind 0x%x" % (reply.zxid, self.zxid))
-        self.acknowledged, self.zxid = self.sent, reply.zxid
+        self.value, self.zxid = self.sent, reply.zxid
         if self.sent % 10 == 0:
             self.unsure += 1
             name = client.create(self.path + "/n-", flags=wire.SEQUENTIAL)
             self.unsure -= 1
             self.names.append(name.rpartition("/")[2])
-
-    def end(self):
-        self.ending.set()
-        self.thread.join(120)
-        require(not self.thread.is_alive(), "%s hangs" % self.path)
-        if self.wrong:
-            raise self.wrong
+        self.acknowledge(self.value)
 
     def settle(self, member):
         client = member.client()
         client.sync()
         found = int(client.read(self.path)[0] or b"0")
-        require(self.acknowledged <= found <= self.sent, "%s holds %d, acknowledged are %d" % (
-            self.path, found, self.acknowledged))
+        require(self.value <= found <= self.sent, "%s holds %d, acknowledged are %d" % (
+            self.path, found, self.value))
         names = client.children(self.path)
         lost = set(self.names) - set(names)
         require(not lost, "acknowledged and lost: %s" % sorted(lost)[:5])

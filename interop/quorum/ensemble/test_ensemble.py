@@ -17,9 +17,10 @@ from harness.ensemble import SYNC_LIMIT, TICK_MS, Ensemble
 from harness.expect import Failure, eventually, note, require, same
 from harness.plugin import full, on, zooid_only
 from harness.server import ZOOID
+from harness.writer import wait_for_writes
 from quorum.repair.cluster import advice, follow
 
-from .checks import Writer, fill, is_logged, no_session, refused, same_trees, send_without_a_quorum, serves, sync, tree
+from .checks import CounterWriter, fill, is_logged, no_session, refused, same_trees, send_without_a_quorum, serves, sync, tree
 from .role_log import both_tell, sizes_of, verify_role_changes
 
 SESSION_MOVED = -118
@@ -651,18 +652,12 @@ ROUNDS = 6
 def test_random_kills(ensemble, seed, rounds, sampled):
     """Acknowledged writes survive kills, pauses and stops of random members, up to all of them."""
     dice = random.Random("%d %s" % (seed, ensemble.kinds))
-    writers = [Writer(ensemble, number, "/writer-%d" % number) for number in range(4)]
+    writers = [CounterWriter(ensemble, number, "/writer-%d" % number) for number in range(4)]
     for writer in writers:
-        writer.thread.start()
+        writer.start()
     try:
         for at in range(rounds or (3 if sampled else ROUNDS)):
-            before = [writer.acknowledged for writer in writers]
-            eventually(lambda: all(
-                writer.wrong or writer.acknowledged >= seen + 20 for writer, seen in zip(writers, before)),
-                "writes go on: %s" % ensemble.state())
-            for writer in writers:
-                if writer.wrong:
-                    raise writer.wrong
+            wait_for_writes(writers, 20)
             # The moment is what this is about, not a wait for anything.
             time.sleep(dice.uniform(0, 0.3))
             victims = dice.sample(ensemble.voters, dice.choice((1, 1, 1, 2, len(ensemble.voters))))
@@ -678,14 +673,14 @@ def test_random_kills(ensemble, seed, rounds, sampled):
             ensemble.wait_ready()
     finally:
         for writer in writers:
-            writer.ending.set()
+            writer.stopping.set()
     for writer in writers:
-        writer.end()
+        writer.close()
         for member in ensemble.running():
             writer.settle(member)
     same_trees(ensemble)
     note("%d writes acknowledged, longest gap %.1f s" % (
-        sum(writer.acknowledged for writer in writers), max(writer.gap for writer in writers)))
+        sum(writer.value for writer in writers), max(writer.longest_gap_s() for writer in writers)))
 
 
 VALUE = b"the only copy"

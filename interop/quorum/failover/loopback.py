@@ -6,7 +6,6 @@ import itertools
 import json
 import random
 import signal
-import threading
 import time
 from collections import defaultdict
 from collections.abc import Sequence
@@ -14,8 +13,9 @@ from pathlib import Path
 
 from harness import wire
 from harness.ensemble import Ensemble
-from harness.expect import eventually, note, require
+from harness.expect import note, require
 from harness.server import SESSION_MS, Server
+from harness.writer import Writer
 
 from .ensembles import production_ensemble, secure
 from .report import NAMES, longest_gap, median_and_worst, section
@@ -28,50 +28,31 @@ RECONNECT_INTERVAL_S = 0.002
 """The client shares the cores with the servers."""
 
 
-class Writer(threading.Thread):
+class FailoverWriter(Writer[None]):
     """Writes continuously with one request in flight. After a disconnect, it resumes its session on the next member."""
 
     def __init__(self, members: Sequence[Server]) -> None:
-        super().__init__(daemon=True)
-        self.acknowledged: list[float] = []
-        self.is_closing = False
-        self.error: Exception | None = None
+        super().__init__("/failover")
         self.ports = itertools.cycle(member.port for member in members)
         self.session = wire.Session(next(self.ports), SESSION_MS)
         self.session.send(wire.CREATE, wire.create("/failover"))
         require(self.session.receive().code in (0, -110), "no node to write to")
-        self.start()
 
-    def run(self) -> None:
+    def write(self) -> None:
         try:
-            while not self.is_closing:
-                try:
-                    self.session.set("/failover", b"x")
-                    self.acknowledged.append(time.monotonic())
-                except wire.Gone:
-                    self.reconnect(self.session)
-        except Exception as error:
-            self.error = error
+            self.session.set("/failover", b"x")
+            self.acknowledge(None)
+        except wire.Gone:
+            self.reconnect(self.session)
 
     def reconnect(self, old: wire.Session) -> None:
         old.drop()
-        while self.session is old and not self.is_closing:
+        while self.session is old and not self.stopping.is_set():
             try:
                 self.session = wire.Session(next(self.ports), SESSION_MS, session=(old.id, old.password), timeout_s=20)
             except wire.Gone:
                 time.sleep(RECONNECT_INTERVAL_S)
         require(self.session.id == old.id, "the session is lost")
-
-    def wait_for(self, writes: int) -> None:
-        goal = len(self.acknowledged) + writes
-        eventually(lambda: self.error or len(self.acknowledged) >= goal, f"{writes} more writes")
-        if self.error:
-            raise self.error
-
-    def close(self) -> None:
-        self.is_closing = True
-        self.join(60)
-        self.wait_for(0)
 
 
 def one_round(ensemble: Ensemble, fault: str) -> float:
@@ -79,7 +60,7 @@ def one_round(ensemble: Ensemble, fault: str) -> float:
     leader, (first, second) = ensemble.wait_ready(), ensemble.followers()
     victim, survivor = (first, leader) if fault == "kill-follower" else (leader, first)
     is_unplanned_election = fault in ("kill-leader", "pause-leader")
-    with contextlib.closing(Writer([second, survivor])) as writer:
+    with FailoverWriter([second, survivor]) as writer:
         writer.wait_for(WRITES_BEFORE)
         start = time.monotonic()
         victim.child.send_signal(FAULTS[fault])
@@ -97,7 +78,7 @@ def one_round(ensemble: Ensemble, fault: str) -> float:
     victim.kill()
     ensemble.start(victim)
     ensemble.wait_ready()
-    gap, end = longest_gap([start, *(at for at in writer.acknowledged if at > start)])
+    gap, end = longest_gap([start, *(at for at in writer.times if at > start)])
     return 1000 * (end - start if is_unplanned_election else gap)
 
 
@@ -121,19 +102,19 @@ def failover(options: argparse.Namespace, base: str) -> str:
 
 def planned(options: argparse.Namespace, base: str) -> str:
     generator, gaps = random.Random(options.seed), defaultdict(list)
-    with production_ensemble("jjj", base) as ensemble, contextlib.closing(Writer(ensemble.members)) as writer:
+    with production_ensemble("jjj", base) as ensemble, FailoverWriter(ensemble.members) as writer:
         for move in MOVES * options.move_rounds:
             note(f"planned steps: {move}")
             for member in generator.sample(ensemble.members, 3):
                 is_leader = ensemble.wait_ready() is member
                 writer.wait_for(WRITES_BEFORE)
-                since = len(writer.acknowledged) - 1
+                since = len(writer.times) - 1
                 member.stop()
                 member.kind = move[1]
                 ensemble.start(member)
                 ensemble.wait_ready()
                 writer.wait_for(WRITES_AFTER)
-                gaps[move, is_leader].append(1000 * longest_gap(writer.acknowledged[since:])[0])
+                gaps[move, is_leader].append(1000 * longest_gap(writer.times[since:])[0])
     text = f"""The longest gap between writes, as median (worst) in ms, while one member is stopped with SIGTERM and restarted on its
         data. Each of {options.move_rounds} rounds restarts all members in random order."""
     rows = (

@@ -6,7 +6,7 @@ import struct
 import time
 
 from harness.expect import eventually, require
-from quorum.ensemble.checks import Writer, same_trees
+from quorum.ensemble.checks import CounterWriter, same_trees
 
 from .parties import Keeper, Locks, Watcher, programs
 
@@ -35,16 +35,16 @@ class Step:
 class Move:
     def __init__(self, ensemble, dice):
         self.ensemble, self.dice = ensemble, dice
-        self.writers = [Writer(ensemble, number, "/mover-%d" % number, PACE_S) for number in range(WRITERS)]
+        self.writers = [CounterWriter(ensemble, number, "/mover-%d" % number, PACE_S) for number in range(WRITERS)]
         self.watcher = Watcher(ensemble, 3, "/mover-0")
-        self.parties = self.writers + [Keeper(ensemble, 1), Keeper(ensemble, 2), self.watcher]
+        self.parties = [Keeper(ensemble, 1), Keeper(ensemble, 2), self.watcher]
         self.programs, self.locks = [], None
 
     def begin(self):
         for writer in self.writers:
-            writer.thread.start()
+            writer.start()
         self.go_on()
-        for party in self.parties[WRITERS:]:
+        for party in self.parties:
             party.thread.start()
         self.programs = programs(self.ensemble, self.ensemble.folder)
         for program in self.programs:
@@ -86,7 +86,8 @@ class Move:
         self.ensemble.start(member)
         self.go_on()
         quiet = self.quiet()
-        return Step(member, before, role, quiet, max(writer.gap for writer in self.writers), self.said(*quiet))
+        client_gap = max(writer.longest_gap_s(self.since) for writer in self.writers)
+        return Step(member, before, role, quiet, client_gap, self.said(*quiet))
 
     def kill(self, member, kind):
         """A member is replaced, and one is killed: itself, or another one before, while or after it is away."""
@@ -120,13 +121,10 @@ class Move:
 
     def mark(self):
         self.since = time.monotonic()
-        for writer in self.writers:
-            writer.gap = 0
-            writer.times.clear()
 
     def quiet(self):
         """The longest time since the mark in which nobody's write was acknowledged: its begin and its end."""
-        times = sorted([self.since] + [at for writer in self.writers for at in list(writer.times)])
+        times = sorted([self.since] + [at for writer in self.writers for at in list(writer.times) if at > self.since])
         return max(zip(times, times[1:]), key=lambda pair: pair[1] - pair[0])
 
     def said(self, begin, end):
@@ -143,15 +141,16 @@ class Move:
         return [line for _, line in sorted(lines, key=lambda pair: pair[0])]
 
     def wrong(self):
-        return next((party.wrong for party in self.parties + self.programs if party.wrong), None)
+        errors = [writer.error for writer in self.writers] + [party.wrong for party in self.parties + self.programs]
+        return next(filter(None, errors), None)
 
     def go_on(self):
         """The ensemble is whole, and all clients go on."""
         if self.ensemble.running():
             self.ensemble.wait_ready()
-        before = [writer.acknowledged for writer in self.writers]
+        before = [writer.value for writer in self.writers]
         eventually(lambda: self.wrong() or all(
-            writer.acknowledged > seen + 20 for writer, seen in zip(self.writers, before)), "writes go on")
+            writer.value > seen + 20 for writer, seen in zip(self.writers, before)), "writes go on")
         if self.wrong():
             raise self.wrong()
         if self.locks:
@@ -170,11 +169,11 @@ class Move:
     def end(self):
         """Everything that was acknowledged is there, no session was lost, no event was lost or came twice."""
         for writer in self.writers:
-            writer.end()
+            writer.close()
         self.watcher_follows()
         found = [program.ask("end", "ok") for program in self.programs]
         self.locks.end()
-        for party in self.parties:
+        for party in self.writers + self.parties:
             for member in self.ensemble.running():
                 party.settle(member)
         same_trees(self.ensemble)
@@ -182,7 +181,7 @@ class Move:
         for party in self.parties:
             party.end()
         count = continuous(self.ensemble)
-        writes = sum(writer.acknowledged for writer in self.writers) + sum(each["writes"] for each in found)
+        writes = sum(writer.value for writer in self.writers) + sum(each["writes"] for each in found)
         events = self.watcher.events + sum(each["events"] for each in found)
         locks = sum(each["locks"] for each in found)
         return "%d acknowledged writes, %d events, %d turns with locks, %d transactions without a hole" % (
@@ -202,6 +201,8 @@ class Move:
         return version
 
     def close(self):
+        for writer in self.writers:
+            writer.stopping.set()
         for party in self.parties:
             party.ending.set()
         for program in self.programs:

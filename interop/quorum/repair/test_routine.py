@@ -7,7 +7,7 @@ import pytest
 
 from harness.expect import eventually
 from harness.plugin import full
-from quorum.ensemble.checks import Writer
+from quorum.ensemble.checks import CounterWriter
 from quorum.observers.test_oracle_quorum import add_oracle, set_oracle, write
 
 from . import faults
@@ -20,19 +20,14 @@ def test_crashes_under_load(folder, seed, rounds, sampled, setting):
     chance = random.Random(seed)
     cluster = Cluster(folder, settings={} if setting == "defaults" else dict([setting.split("=")]))
     cluster.begin()
-    writer = Writer(cluster, 0, "/writer", pace_s=0.005)
-    writer.thread.start()
-    try:
+    with CounterWriter(cluster, 0, "/writer", pace_s=0.005) as writer:
         for _ in range(rounds or (3 if sampled else 10)):
-            target = writer.acknowledged + chance.randint(1, 60)
-            eventually(lambda: writer.wrong or writer.acknowledged >= target, "writes")
+            writer.wait_for(chance.randint(1, 60))
             victims = chance.sample(cluster.members, chance.randint(1, 3))
             for member in victims:
                 member.kill()
             cluster.serve(*victims)
             cluster.require_no_alarm()
-    finally:
-        writer.end()
     writer.settle(cluster.leader())
 
 
