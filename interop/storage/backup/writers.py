@@ -1,12 +1,12 @@
 """Clients that write without a pause, survive every server, and remember what was acknowledged, and when."""
 
 import random
-import threading
 import time
 from collections.abc import Callable
 from typing import NamedTuple, Self
 
 from harness import wire
+from harness.writer import Writer
 
 SESSION_MS = 10_000
 NAMES = 60
@@ -23,43 +23,33 @@ class Acknowledged(NamedTuple):
     """Seconds since 1970, when the reply came."""
 
 
-class Writer(threading.Thread):
+class PipelinedWriter(Writer[Acknowledged]):
     """One session after the other, on one of the servers that answer. Each kind of transaction comes up."""
 
     def __init__(self, name: str, ports: Callable[[], list[int]], seed: str, pause_s: float = 0) -> None:
-        super().__init__(name=name, daemon=True)
+        # `IndexError` means that no server is running.
+        super().__init__(name, tolerated=(wire.Gone, IndexError), retry_interval_s=0.05)
         self.top = "/" + name
         self.ports = ports
         self.pause_s = pause_s
         self.random = random.Random(seed)
-        self.acknowledged: list[Acknowledged] = []
-        self.done = threading.Event()
-        self.wrong: Exception | None = None
 
-    def run(self) -> None:
-        try:
-            while not self.done.is_set():
-                try:
-                    self.session(wire.Client(self.random.choice(self.ports()), SESSION_MS, timeout_s=10))
-                except (wire.Gone, IndexError):
-                    # No server, or none that lets anybody in: the next one is asked soon.
-                    self.done.wait(0.05)
-        except Exception as error:
-            self.wrong = error
+    def write(self) -> None:
+        self.session(wire.Client(self.random.choice(self.ports()), SESSION_MS, timeout_s=10))
 
     def session(self, client: wire.Client) -> None:
         """Until the server goes; at times the session ends, and its nodes with it."""
         try:
-            self.write(client, [(wire.CREATE, wire.create(self.top))])
+            self.pipeline(client, [(wire.CREATE, wire.create(self.top))])
             client.auth("digest", "writer:secret")
-            while not self.done.wait(self.pause_s) and self.random.random() > 0.01:
-                self.write(client, [self.request() for _ in range(WINDOW)])
+            while not self.stopping.wait(self.pause_s) and self.random.random() > 0.01:
+                self.pipeline(client, [self.request() for _ in range(WINDOW)])
             client.send(wire.CLOSE)
             self.note(client.receive())
         finally:
             client.drop()
 
-    def write(self, client: wire.Client, requests: list[tuple[int, bytes]]) -> None:
+    def pipeline(self, client: wire.Client, requests: list[tuple[int, bytes]]) -> None:
         for request in requests:
             client.send(*request)
         for _ in requests:
@@ -68,7 +58,7 @@ class Writer(threading.Thread):
     def note(self, reply: wire.Reply) -> None:
         # Others are in the log as well, but change nothing.
         if reply.code == 0:
-            self.acknowledged.append(Acknowledged(reply.zxid, time.time()))
+            self.acknowledge(Acknowledged(reply.zxid, time.time()))
 
     def request(self) -> tuple[int, bytes]:
         """Which nodes there are is left to chance: the server refuses some."""
@@ -95,7 +85,7 @@ class Load:
     """Some writers, each with nodes of its own."""
 
     def __init__(self, ports: Callable[[], list[int]], seed: int, writers: int = 3, pause_s: float = 0) -> None:
-        self.writers = [Writer(f"writer{at}", ports, f"{seed} {at}", pause_s) for at in range(writers)]
+        self.writers = [PipelinedWriter(f"writer{at}", ports, f"{seed} {at}", pause_s) for at in range(writers)]
         for writer in self.writers:
             writer.start()
 
@@ -108,15 +98,13 @@ class Load:
     def count(self) -> int:
         """Writes that were acknowledged so far."""
         for writer in self.writers:
-            if writer.wrong:
-                raise writer.wrong
+            writer.check()
         return sum(len(writer.acknowledged) for writer in self.writers)
 
     def end(self) -> list[Acknowledged]:
         """All that was acknowledged, in order."""
         for writer in self.writers:
-            writer.done.set()
+            writer.stopping.set()
         for writer in self.writers:
             writer.join()
-        self.count()
         return sorted(one for writer in self.writers for one in writer.acknowledged)

@@ -7,6 +7,7 @@ from harness import wire
 from harness.expect import eventually, require
 from harness.wire import (AS_CONTAINER, CHECK, CONTAINER, CREATE, CREATE2, DELETE, EPHEMERAL, EPHEMERAL_SEQUENTIAL, MULTI,
                           OPEN, PERSISTENT, SEQUENTIAL, SET, SET_ACL, TTL)
+from harness.writer import Writer
 
 from .servers import LONG_SESSION_MS, superuser
 
@@ -33,44 +34,37 @@ class Load:
         self.sessions = {}
         self.in_doubt = {}
         """Sessions with an unacknowledged close, which a killed server may or may not have logged."""
-        self.acknowledged = 0
-        self.acknowledged_zxid = 0
-        self.errors = []
-        self._lists = lists
-        self._stopping = threading.Event()
         self._lock = threading.Lock()
-        self._threads = [
-            threading.Thread(target=self._run, args=(number, random.Random("%s %d" % (seed, number))), daemon=True)
-            for number in range(CLIENTS)]
+        self._writers = [RandomWriter(self, number, random.Random("%s %d" % (seed, number)), lists) for number in range(CLIENTS)]
+
+    @property
+    def acknowledged(self):
+        return sum(len(writer.acknowledged) for writer in self._writers)
+
+    @property
+    def acknowledged_zxid(self):
+        return max((zxid for writer in self._writers for zxid in writer.acknowledged), default=0)
 
     def start(self):
-        for thread in self._threads:
-            thread.start()
+        for writer in self._writers:
+            writer.start()
 
     def wait_for(self, writes):
         goal = self.acknowledged + writes
-        eventually(lambda: self.acknowledged >= goal or self.errors, "%d acknowledged writes" % writes, deadline_s=120)
-        require(not self.errors, "a client of the load failed: %s" % self.errors[:1])
+        eventually(lambda: self.acknowledged >= goal or any(writer.error for writer in self._writers), "%d acknowledged writes" % writes)
+        for writer in self._writers:
+            writer.check()
 
     def join(self):
         """Waits for the clients, whose server is gone."""
-        for thread in self._threads:
-            thread.join(60)
-            require(not thread.is_alive(), "a client of the load hangs")
-        require(not self.errors, "a client of the load failed: %s" % self.errors[:1])
+        for writer in self._writers:
+            writer.join(60)
 
     def stop(self):
         """Lets every client wait for its replies and leave its session to its timeout."""
-        self._stopping.set()
+        for writer in self._writers:
+            writer.stopping.set()
         self.join()
-
-    def _run(self, number, rng):
-        try:
-            Writer(self, number, rng, self._lists).run(self._stopping)
-        except wire.Gone:
-            pass
-        except Exception as error:
-            self.errors.append(repr(error))
 
     def opened(self, client):
         with self._lock:
@@ -84,31 +78,33 @@ class Load:
         with self._lock:
             del self.in_doubt[session]
 
-    def note(self, replies):
-        with self._lock:
-            self.acknowledged += len(replies)
-            self.acknowledged_zxid = max(self.acknowledged_zxid, max(reply.zxid for reply in replies))
 
-
-class Writer:
-    """One client at a time of the load, with a directory of its own and one that all share."""
+class RandomWriter(Writer[int]):
+    """One client at a time of the load, with a directory of its own and one that all share. It records the zxid of each reply."""
 
     def __init__(self, load, number, rng, lists):
+        super().__init__("load-%d" % number)
         self._load, self._rng, self._lists = load, rng, lists
         self._number = number
         self._own = "/load/own-%d" % number
         self._known = []
         self._client = None
 
-    def run(self, stopping):
+    def write(self):
+        try:
+            self._write_until_stopped()
+        except wire.Gone:
+            self.stopping.set()
+
+    def _write_until_stopped(self):
         self._open()
-        while not stopping.is_set():
+        while not self.stopping.is_set():
             if self._rng.random() < 0.02:
                 self._change_session()
             requests = [self._request() for _ in range(self._rng.randint(1, WINDOW))]
             replies = self._client.pipeline(requests, WINDOW)
-            self._load.note(replies)
             for (op, _), reply in zip(requests, replies):
+                self.acknowledge(reply.zxid)
                 if reply.code == 0 and op in (CREATE, CREATE2, CONTAINER, TTL):
                     self._known.append(reply.text())
             del self._known[:-200]

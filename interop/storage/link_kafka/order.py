@@ -6,7 +6,7 @@ from collections.abc import Callable
 
 from harness import wire
 from harness.expect import require, same
-from storage.backup.writers import Writer
+from storage.backup.writers import PipelinedWriter
 from storage.changes.follower import Follower, changes
 
 TOP = "/counted"
@@ -23,7 +23,7 @@ def prepare(client: wire.Client) -> None:
     client.close()
 
 
-class Counter(Writer):
+class Counter(PipelinedWriter):
     """Sets nodes to the next number, written with 100 digits."""
 
     def __init__(self, ports: Callable[[], list[int]], seed: int, pause_s: float) -> None:
@@ -35,19 +35,14 @@ class Counter(Writer):
         paths = (f"{TOP}/n{self.random.randrange(NODES)}" for _ in range(MULTI))
         return wire.MULTI, wire.multi([(wire.SET, wire.set_data(path, b"%0100d" % next(self.numbers))) for path in paths])
 
-    def write(self, client: wire.Client, requests: list[tuple[int, bytes]]) -> None:
-        super().write(client, requests)
+    def pipeline(self, client: wire.Client, requests: list[tuple[int, bytes]]) -> None:
+        super().pipeline(client, requests)
         self.sets += MULTI * sum(op == wire.MULTI for op, _ in requests)
 
     def count(self) -> int:
         """Sets that were acknowledged so far."""
-        if self.wrong:
-            raise self.wrong
+        self.check()
         return self.sets
-
-    def end(self) -> None:
-        self.done.set()
-        self.join()
 
 
 def values(follower: Follower) -> dict[str, list[int]]:

@@ -116,7 +116,7 @@ class World:
             self.cluster.serve()
 
     def end(self) -> None:
-        self.bulk.done.set()
+        self.bulk.stopping.set()
         for process in (self.consumer, *self.followers, self.to, self.back):
             process.kill()
 
@@ -145,7 +145,7 @@ def inject_faults(world: World) -> None:
         eventually(lambda: world.bulk.count() >= due, lambda: f"writes in bulk go on: {world.source.state()}")
         world.trouble(step)
     world.load.end()
-    world.bulk.end()
+    world.bulk.stop()
     client = superuser(world.source)
     # The second one comes alone, after all that a comparison of whole trees writes.
     for path in (END, order.END):
