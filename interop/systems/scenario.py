@@ -2,16 +2,14 @@
 
 import itertools
 import socket
-import threading
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Sequence
-from concurrent.futures import ThreadPoolExecutor
-from typing import Self
 
 from harness import network
 from harness.ensemble import Ensemble
-from harness.expect import eventually, note, same
+from harness.expect import note, same
 from harness.server import KIND, Settings
+from harness.writer import Writer
 
 from .daemon import Daemon, Unavailable, expect, when_available
 
@@ -60,52 +58,31 @@ def expect_keys(stored: list[int], acknowledged: set[int]) -> None:
     expect(acknowledged <= set(stored), f"acknowledged writes are missing: {sorted(acknowledged - set(stored))}")
 
 
-class Writer:
-    """Writes consecutive keys in a thread, and never retries one."""
+class KeyWriter(Writer[int]):
+    """Writes consecutive keys, and never retries one."""
 
     def __init__(self, system: System) -> None:
+        super().__init__(type(system).__name__, WRITE_INTERVAL_S, tolerated=(Unavailable,))
         self.system = system
-        self.acknowledged: list[int] = []
-        self.errors: list[Unavailable] = []
-        self._stop, self._pool = threading.Event(), ThreadPoolExecutor(1)
+        self._keys = itertools.count()
 
-    def __enter__(self) -> Self:
-        self._task = self._pool.submit(self._write)
-        return self
-
-    def __exit__(self, *_: object) -> None:
-        self._stop.set()
-        self._pool.shutdown()
-        self._task.result()
-
-    def _write(self) -> None:
-        keys = itertools.count()
-        while not self._stop.wait(WRITE_INTERVAL_S):
-            try:
-                self.system.write(key := next(keys))
-                self.acknowledged.append(key)
-            except Unavailable as error:
-                self.errors.append(error)
-
-    def wait_for_writes(self) -> None:
-        count = len(self.acknowledged) + WRITES_PER_STEP
-        eventually(lambda: self._task.done() or len(self.acknowledged) >= count, lambda: f"writes succeed: {self.errors[-1:]}")
-        if self._task.done():
-            self._task.result()
+    def write(self) -> None:
+        self.system.write(key := next(self._keys))
+        self.acknowledge(key)
 
     def verify(self, step: str) -> None:
-        self.wait_for_writes()
+        self.wait_for(WRITES_PER_STEP)
         keys = set(self.acknowledged)
         when_available(lambda: self.system.check(keys))
         primary = when_available(self.system.primary)
-        note(f"{step}: primary {primary}; {len(self.acknowledged)} writes acknowledged and {len(self.errors)} failed so far")
+        note(f"{step}: primary {primary}; {len(self.acknowledged)} writes acknowledged and {len(self.failures)} failed so far")
 
 
 def run_scenario(folder: str, start: Callable[[str, Ensemble], System], settings: Settings | None = None) -> None:
     """Needs the marker `namespaces`. Only loopback exists there, so the systems can use fixed ports."""
     network.prepare()
     network.set_hosts(dict.fromkeys(["localhost", socket.gethostname()], ["127.0.0.1"]))
-    with Ensemble("jjj", folder, {**SETTINGS, **(settings or {})}) as ensemble, Writer(start(folder, ensemble)) as writer:
+    with Ensemble("jjj", folder, {**SETTINGS, **(settings or {})}) as ensemble, KeyWriter(start(folder, ensemble)) as writer:
         system = writer.system
         writer.verify("on Apache ZooKeeper")
         for member in sorted(ensemble.members, key=lambda member: member.mode() == "leader"):
@@ -121,7 +98,7 @@ def run_scenario(folder: str, start: Callable[[str, Ensemble], System], settings
             leader = ensemble.leader()
             leader.kill()
             ensemble.wait_ready()
-            writer.wait_for_writes()
+            writer.wait_for(WRITES_PER_STEP)
             ensemble.start(leader)
             ensemble.wait_ready()
             writer.verify("killed the ensemble's leader")
@@ -130,7 +107,7 @@ def run_scenario(folder: str, start: Callable[[str, Ensemble], System], settings
             for daemon in daemons:
                 daemon.kill()
             when_available(system.primary)
-            writer.wait_for_writes()
+            writer.wait_for(WRITES_PER_STEP)
             for daemon in daemons:
                 daemon.start()
             writer.verify("killed the system's primary")

@@ -18,7 +18,7 @@ import pytest
 from harness.access_rules import AccessRules, admits, http_status
 from harness.expect import DEADLINE_S, eventually, require
 from harness.hosts.deployment import CONF, CONFIG, DATA
-from harness.hosts.writer import PARENT, Writer
+from harness.hosts.writer import PARENT, SessionWriter as Writer
 from harness.leases import block_opens
 
 pytestmark = pytest.mark.namespaces

@@ -6,7 +6,6 @@ import os
 import shutil
 import socket
 import tempfile
-import threading
 from collections.abc import Callable, Iterator
 from typing import Any
 
@@ -16,6 +15,7 @@ from kazoo.handlers.threading import SequentialThreadingHandler
 
 from harness.expect import eventually, note, require, same
 from harness.server import AGAINST_JAVA, Server
+from harness.writer import Writer
 
 from .authority import Authority, Leaf
 from .clients import Way, kazoo_options
@@ -25,6 +25,7 @@ from .servers import secure_port, secured, serving
 pytestmark = pytest.mark.java
 
 WRITERS = 4
+WRITES_PER_STEP = 20
 KEPT = "cannot reload the changed TLS certificates"
 
 
@@ -39,40 +40,33 @@ class Line(SequentialThreadingHandler):
         self.socket_now.shutdown(socket.SHUT_RDWR)
 
 
-class Writer:
+class EphemeralWriter(Writer[int]):
     """Writes without a pause in one session."""
 
     def __init__(self, options: dict[str, Any], number: int) -> None:
+        self.path = f"/writer-{number}"
+        super().__init__(self.path)
         self.line = Line()
         self.zk = KazooClient(handler=self.line, **options)
         self.states: list[str] = []
         self.zk.add_listener(self.states.append)
         self.zk.start(timeout=60)
         self.session = self.zk.client_id[0]
-        self.path = f"/writer-{number}"
         self.zk.create(self.path, ephemeral=True)
-        self.count = 0
-        self.ends = threading.Event()
-        self.thread = threading.Thread(target=self.write, daemon=True)
-        self.thread.start()
+        self.start()
 
     def write(self) -> None:
-        while not self.ends.is_set():
-            # A write whose answer is lost with its connection is done again.
-            self.zk.retry(self.zk.set, self.path, b"%d" % self.count)
-            self.count += 1
-
-    def goes_on(self) -> None:
-        goal = self.count + 20
-        eventually(lambda: self.count >= goal, f"{self.path} is written")
+        value = len(self.acknowledged)
+        # A write whose answer is lost with its connection is done again.
+        self.zk.retry(self.zk.set, self.path, b"%d" % value)
+        self.acknowledge(value)
 
     def is_back(self) -> bool:
         """Connected, suspended, connected."""
         return len(self.states) >= 3
 
     def end(self) -> None:
-        self.ends.set()
-        self.thread.join()
+        self.stop()
         self.zk.stop()
         self.zk.close()
 
@@ -157,28 +151,28 @@ def changes(lab: Lab, name: str, files: Files, change: Callable[..., None]) -> s
         change(server, lab.ca, second)
         eventually(lambda: accepts(one, second, client), "the renewed certificate is shown")
         for writer in writers:
-            writer.goes_on()
+            writer.wait_for(WRITES_PER_STEP)
             same(writer.states, ["CONNECTED"], f"states of {writer.path}")
         for writer in writers:
             writer.line.cut()
             eventually(writer.is_back, f"{writer.path} comes back")
-            writer.goes_on()
+            writer.wait_for(WRITES_PER_STEP)
             same(writer.zk.client_id[0], writer.session, "session")
             require("LOST" not in writer.states, f"{writer.path} lost its session: {writer.states}")
         change(server, second)
         eventually(lambda: not accepts(one, second, lab.alice), "the first authority is trusted no more")
         for writer in writers:
-            writer.goes_on()
-        return f"{sum(writer.count for writer in writers)} writes"
+            writer.wait_for(WRITES_PER_STEP)
+        return f"{sum(len(writer.acknowledged) for writer in writers)} writes"
 
 
 @contextlib.contextmanager
-def writing(server: Server, lab: Lab, trust: str) -> Iterator[list[Writer]]:
+def writing(server: Server, lab: Lab, trust: str) -> Iterator[list[EphemeralWriter]]:
     options = kazoo_options(Way(secure_port(server), lab.ca, lab.alice)) | {"ca": trust}
-    writers: list[Writer] = []
+    writers: list[EphemeralWriter] = []
     try:
         for number in range(WRITERS):
-            writers.append(Writer(options, number))
+            writers.append(EphemeralWriter(options, number))
         yield writers
     finally:
         for writer in writers:

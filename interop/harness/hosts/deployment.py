@@ -18,7 +18,7 @@ from harness.expect import DEADLINE_S, eventually, require, same
 from harness.process import Process
 from harness.server import ZOOID, Settings, installed_library, java_command
 
-from .writer import Writer
+from .writer import SessionWriter
 
 ROOT = "/dev/shm/host"
 """Where each host sees its own files."""
@@ -140,7 +140,7 @@ class Host(Process):
 class Deployment:
     """The hosts `zk1`, `zk2` and so on. The test process is the workstation, and runs the clients."""
 
-    writer: Writer
+    writer: SessionWriter
 
     def __init__(self, folder: Path, hosts: int, secure: bool) -> None:
         self.folder, self.secure, self.port = folder, secure, 2281 if secure else 2181
@@ -174,7 +174,7 @@ class Deployment:
                 host.protect_configuration()
             host.start()
         self.wait_ready()
-        self.writer = Writer(self.kazoo(None, **self._login))
+        self.writer = SessionWriter(self.kazoo(None, **self._login))
 
     def provision(self, spare: Host) -> None:
         """Gives a spare host its certificate and the members' other files, except for the configuration."""

@@ -10,7 +10,7 @@ import pytest
 from harness import wire
 from harness.expect import eventually
 from harness.hosts.packaged import APPLICATION, MEMBERS
-from harness.hosts.writer import PARENT, Writer
+from harness.hosts.writer import PARENT, SessionWriter
 
 pytestmark = pytest.mark.namespaces
 
@@ -85,7 +85,7 @@ def test_deploy_and_manage_tls(site):
 
 
 def change_the_members(site):
-    writer = Writer(site.kazoo())
+    writer = SessionWriter(site.kazoo())
     site.run("systemctl start zooid", "zk4")
     with site.guide("guides/members") as guide:
         guide.run("member list", varies="leader|voter", poll=True)
@@ -103,7 +103,7 @@ def test_change_the_members(site):
 
 
 def replace_a_disk(site, **login):
-    writer = Writer(site.kazoo(**login))
+    writer = SessionWriter(site.kazoo(**login))
     with site.guide("guides/replace-disk", "Replace a disk") as guide:
         guide.run("systemctl stop")
         site.replace_disk("zk2")
@@ -294,7 +294,7 @@ def test_change_settings_and_restart(site):
     site.deploy()
     # Each client's other server is the restarted member, which makes the result of the rebalance certain.
     clients = [site.kazoo(host, "zk1", randomize_hosts=False) for host in ["zk2", "zk3"] * 3]
-    writer = Writer(clients[0])
+    writer = SessionWriter(clients[0])
     with site.guide("guides/maintenance") as guide:
         guide.run("restart")
         site.wait_healthy()
@@ -347,7 +347,7 @@ def test_repair_a_grown_ensemble(site):
     for host in MEMBERS:
         site.run("! setpriv --reuid zooid --regid zooid --clear-groups test -w /etc/zooid/zoo.cfg", host)
 
-    writer = Writer(site.kazoo())
+    writer = SessionWriter(site.kazoo())
     with site.guide("guides/replace-disk", "Reset a member") as guide:
         report = guide.run("zooid reset")
         guide.run("systemctl start")
