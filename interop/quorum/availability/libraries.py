@@ -54,7 +54,7 @@ class Program(Process):
             self.lines.append(line.strip())
 
 
-class Writer(Program):
+class LibraryClient(Program):
     """A library's client that knows only one member."""
 
     def __init__(self, library: str, member: Server, folder: str) -> None:
@@ -99,7 +99,7 @@ class Libraries:
         with closing(self._member.client()) as client:
             client.create(SIGNAL)
         self._signal_version = 0
-        self.writers = [Writer(library, member, folder) for library in COMMANDS for member in members]
+        self.writers = [LibraryClient(library, member, folder) for library in COMMANDS for member in members]
 
     def verify(self) -> None:
         """Requires that all writers still write and get events, and that none has seen an error or a change of state."""
