@@ -74,7 +74,7 @@ const JSON_RUNS: &[(&str, &str)] = &[
     ("rm", "/a"),
 ];
 
-/// Their `--json` needs an ensemble, which the `operators` and `day2` suites have.
+/// Their `--json` needs an ensemble, which the `operators` and `members` suites have.
 const NEEDS_ENSEMBLE: [&str; 5] = [
     "transfer-leader",
     "member list",
