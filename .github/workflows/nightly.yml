@@ -79,7 +79,7 @@ jobs:
         include:
           - release: 0.1.2
             commit: 4c5ed80190a90863bc482fcf1800bae638a28bde
-            suites: repair availability backup soak
+            suites: repair availability policy backup soak
           # The last release without a replicated policy.
           - release: 0.1.1
             commit: 965cb20fdac0e06a53d6eae6f115740aa3150422

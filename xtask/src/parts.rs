@@ -296,7 +296,7 @@ pub(crate) const PARTS: &[Part] = &[
         "the commands of the task guides, the runbooks and the help, on hosts in network namespaces"),
     suite(Parallel, "backup", 110, &["java", "mvn", "minio"],
         "backups to S3 with storage faults and killed members; Apache ZooKeeper on restored files"),
-    suite(Parallel, "policy", 45, &["ip", "unshare"],
+    suite(Parallel, "policy", 55, &["ip", "unshare"],
         "users, access rules and settings: reloads, and their replication to new and restored members"),
     suite(Parallel, "commands", 45, ISOLATED_JAVA,
         "status, top, sessions, rebalance and dev; long-running commands after a refusal"),

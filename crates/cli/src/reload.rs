@@ -18,19 +18,19 @@ use crate::reload_args::{Mode, ReloadOptions};
   zooid reload --set log.level=debug
   zooid reload --set sessionRequireClientSASLAuth=true --dry-run")]
 pub(crate) struct ReloadArgs {
-    /// Save this setting on every member first. Can be repeated.
+    /// Override this setting on every member. zoo.cfg does not change. Can be repeated.
     #[arg(long, value_name = "KEY=VALUE", value_parser = setting)]
     set: Vec<(String, String)>,
-    /// Remove this setting on every member first. Can be repeated.
+    /// End the override of this setting, so that zoo.cfg or the default applies. Can be repeated.
     #[arg(long, value_name = "KEY")]
     unset: Vec<String>,
     /// Validate and show the changes, without saving or applying them.
     #[arg(long)]
     dry_run: bool,
-    /// Replace an invalid policy with the last valid one, or else with the members' files.
+    /// Replace an invalid policy with the last valid one, or else with what a member has saved.
     #[arg(long, conflicts_with_all = ["set", "unset", "dry_run"])]
     reset_policy: bool,
-    /// Let unconfirmed members admit clients. This can bring back removed users.
+    /// Let waiting members of release 0.1.2 admit clients. This can bring back removed users.
     #[arg(long, conflicts_with_all = ["set", "unset", "dry_run", "reset_policy"])]
     accept_policy: bool,
     #[command(flatten)]

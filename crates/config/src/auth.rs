@@ -154,7 +154,7 @@ pub(crate) fn enforced_schemes(v: &mut Values, auth: &AuthSettings, digest: bool
 }
 
 /// Splits a comma-separated list as Java does, and trims each item.
-fn listed(text: &str) -> Vec<String> {
+pub(crate) fn listed(text: &str) -> Vec<String> {
     let parts = java::split(text, ',');
     parts.iter().map(|part| part.trim().to_owned()).collect()
 }

@@ -3,13 +3,14 @@
 use std::path::Path;
 
 pub use crate::ensemble::MembershipError;
-pub use crate::member_config::{MemberConfig, describe_settings};
-pub use crate::policy::{
-    ADMINISTRATORS_KEY, Policy, PolicyEntry, is_access_setting, is_replicated,
+pub use crate::member_config::{MemberConfig, PolicyConflict};
+pub use crate::member_sources::{
+    MemberSources, OverriddenLine, PolicyEdits, describe_saved, password_text_under,
 };
-pub use crate::policy_files::{ConfigTexts, has_marker, users_in};
-pub use crate::reload::is_overridden;
-pub use crate::reloadable::with_override;
+pub use crate::policy::{Policy, PolicyEntry, is_replicated};
+pub use crate::precedence::{Changes, Lines, comparable_hash};
+pub use crate::reloadable::USERS_FILE;
+pub use crate::saved_files::{LAST_READ_FILE, PASSWORD_FILE_KEY, SavedFiles, has_marker};
 pub use crate::stored_membership::{
     CARRIED_OVER, MembershipChoice, StoredVersions, choose_membership, list_as_observer,
     membership_file, read_stored_versions, void_marker, void_versions,
@@ -43,14 +44,12 @@ pub fn read_password_file(sasl: &SaslConfig) -> Result<Option<Vec<u8>>, String> 
     sasl.read_password_file().map_err(|error| error.to_string())
 }
 
-/// Loads the credentials under `policy`. `passwords` is the content of the password file.
-pub fn logins_under(
-    policy: &Policy,
+/// Loads the credentials, with `passwords` as the content of the password file.
+pub fn logins_with(
     sasl: &SaslConfig,
     passwords: Option<&[u8]>,
     seed: [u8; 32],
 ) -> Result<SaslCredentials, String> {
-    let updated = policy.update_users(passwords.unwrap_or_default());
-    let logins = sasl.logins_with(updated.as_deref().or(passwords), &Default::default(), seed);
+    let logins = sasl.logins_with(passwords, &Default::default(), seed);
     logins.map_err(|error| error.to_string())
 }

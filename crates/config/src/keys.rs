@@ -268,7 +268,7 @@ keys! {
         EnsembleAuthName, "ensembleAuthName", Property, List, "", "default: every name", Honoured, "Names that the `ensemble` scheme accepts. A client that presents another name is disconnected, so that it tries another server.";
         UseXForwardedFor, "IPAuthenticationProvider.usexforwardedfor", Property, Bool, "false", "", Honoured, "Makes the admin server read the client address from the X-Forwarded-For header.";
         SaslServerConfig, "sasl.serverconfig", Property, Text, "Server", "", Honoured, "JAAS section that authenticates clients. If this is set, the section must exist.";
-        SaslPasswordFile, "sasl.passwordFile", Property, Path, "", "", Honoured, "File of SASL users and password hashes, written by `zooid passwd`. Only in Zooid.";
+        SaslPasswordFile, "sasl.passwordFile", Property, Path, "", "", Honoured, "File of SASL users and password hashes, which `zooid passwd FILE` edits. Only in Zooid.";
         SaslKeytab, "sasl.keytab", Property, Path, "", "", Honoured, "Keytab for authenticating Kerberos clients, unless a JAAS file specifies one. Only in Zooid.";
         SaslPrincipal, "sasl.principal", Property, Text, "", "as in zookeeper/host@REALM", Honoured, "This server's principal in the keytab.";
         LoginConfig, "java.security.auth.login.config", CommandLine, Path, "", "", Honoured, "JAAS file. Setting it enables SASL.";

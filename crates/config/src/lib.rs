@@ -32,12 +32,14 @@ mod lookup;
 mod manual;
 #[cfg(feature = "internal")]
 mod member_config;
+mod member_sources;
 mod metrics;
+mod misspelling;
 mod os;
 #[cfg(feature = "internal")]
 mod policy;
 #[cfg(feature = "internal")]
-mod policy_files;
+mod precedence;
 mod problem;
 mod quorum_sasl;
 mod read;
@@ -47,6 +49,7 @@ mod reload;
 mod reloadable;
 mod rewrite;
 mod sasl;
+mod saved_files;
 mod secrets;
 mod security_keys;
 mod settings;

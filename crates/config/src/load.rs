@@ -7,7 +7,9 @@ use crate::config::{self, Config};
 use crate::container::{ImageConfig, Setting};
 use crate::flags::{self, SystemProperty};
 use crate::keys::Key;
+use crate::member_sources::{MemberSources, OverriddenLine};
 use crate::os;
+use crate::policy::Policy;
 use crate::problem::{ConfigError, Problem, ValueOrigin, Warning, WarningSeverity};
 use crate::read;
 use crate::reloadable::{OVERRIDES_FILE, add_overrides};
@@ -120,7 +122,11 @@ pub fn check_with(
         Some(file) => file.display().to_string(),
         None => "no configuration file".to_owned(),
     };
-    let (mut values, config) = gather(sources);
+    let Gathered {
+        mut values,
+        config,
+        member_sources,
+    } = gather_all(sources);
     if let Some(config) = config.filter(|_| values.problems.is_empty()) {
         let (problems, warnings) = preflight(&config);
         values.problems = problems;
@@ -140,6 +146,10 @@ pub fn check_with(
     }
     let mut different = String::new();
     for (spec, value) in values.all() {
+        let sources = member_sources.as_ref();
+        let Some(value) = sources.map_or_else(|| Some(value.clone()), |it| it.shown(value)) else {
+            continue;
+        };
         let same = spec.parse(&value.text).ok() == spec.default_value();
         let default = match spec.effective_default() {
             None => String::new(),
@@ -189,27 +199,91 @@ pub fn config_file_from_environment(env: &[(String, String)]) -> Option<PathBuf>
 }
 
 /// Where the content of [`OVERRIDES_FILE`] comes from.
+#[derive(Clone, Copy)]
 pub(crate) enum Overrides<'a> {
     Ignored,
     Stored,
+    /// Like `Stored`, without the policy's settings that do not concern access.
+    Essential,
+    /// Like `Stored`, in the data directory of a running server.
+    StoredIn(&'a Path),
     Text(&'a [u8]),
 }
 
-impl Overrides<'_> {
-    fn add_to(&self, values: &mut Values) {
-        let Some(dir) = values.value(Key::DataDir) else {
-            return;
-        };
-        // Warnings about the path are reported when the configuration is built.
-        let path = read::path_of(&mut Values::default(), dir).join(OVERRIDES_FILE);
-        match self {
-            Overrides::Ignored => {}
-            Overrides::Text(text) => add_overrides(values, &path, text),
-            Overrides::Stored => match os::read_if_file(&path).transpose() {
-                Ok(text) => add_overrides(values, &path, &text.unwrap_or_default()),
-                Err(error) => values.problem(None, format!("{}: {error}", path.display())),
-            },
+/// What the sources of a configuration yield.
+pub(crate) struct Gathered {
+    pub(crate) values: Values,
+    /// `None` if the configuration file is unreadable or malformed.
+    pub(crate) config: Option<Config>,
+    /// The files behind the reloadable values, if the overrides came from the disk and those files are valid.
+    pub(crate) member_sources: Option<MemberSources>,
+}
+
+impl Gathered {
+    fn failed(values: Values) -> Gathered {
+        Gathered {
+            values,
+            config: None,
+            member_sources: None,
         }
+    }
+}
+
+impl Overrides<'_> {
+    /// `config` is the content of `file`.
+    fn add_to(
+        self,
+        values: &mut Values,
+        file: Option<&Path>,
+        config: &[u8],
+    ) -> Option<MemberSources> {
+        let dir = match self {
+            Overrides::Ignored => return None,
+            Overrides::StoredIn(dir) => dir.to_owned(),
+            // Warnings about the path are reported when the configuration is built.
+            _ => read::path_of(&mut Values::default(), values.value(Key::DataDir)?),
+        };
+        if let Overrides::Text(text) = self {
+            add_overrides(values, &dir.join(OVERRIDES_FILE), text);
+            return None;
+        }
+        let sources = MemberSources::read_settings(values, file, config, &dir);
+        let sources = sources.map_err(|error| values.problem(None, error)).ok()?;
+        self.add_stored(values, &dir, sources)
+    }
+
+    fn add_stored(
+        self,
+        values: &mut Values,
+        dir: &Path,
+        mut sources: MemberSources,
+    ) -> Option<MemberSources> {
+        // A reload refuses such an edit instead.
+        if !matches!(self, Overrides::StoredIn(_)) {
+            sources.discard_misspelt_edits();
+        }
+        // The tree is not loaded yet, so the saved values stand for the policy.
+        let (users, policy) = (sources.read_users(), Policy::default());
+        let text = match self {
+            Overrides::Essential => sources.essential_overrides(&policy),
+            _ => sources.overrides(&policy),
+        };
+        add_overrides(values, &dir.join(OVERRIDES_FILE), &text);
+        for (key, text) in sources.explain_edits() {
+            values.warn(WarningSeverity::Note, None, Some(&key), text);
+        }
+        if let Err(error) = users {
+            // Otherwise the check of the logins reports the same file.
+            if sources.names_users_file() {
+                values.problem(None, error);
+            }
+            return None;
+        }
+        let overridden = sources.overridden_users(&policy);
+        values
+            .warnings
+            .extend(overridden.iter().map(OverriddenLine::warning));
+        Some(sources)
     }
 }
 
@@ -217,22 +291,48 @@ impl Overrides<'_> {
 pub(crate) fn values_of(file: &Path, text: &[u8]) -> Values {
     let mut values = Values::default();
     values.add_file(file, text);
-    Overrides::Stored.add_to(&mut values);
+    Overrides::Stored.add_to(&mut values, None, text);
     values
 }
 
 pub(crate) fn gather(sources: ConfigSources) -> (Values, Option<Config>) {
+    let gathered = gather_all(sources);
+    (gathered.values, gathered.config)
+}
+
+fn gather_all(sources: ConfigSources) -> Gathered {
     // A tool that is given only a data directory lacks the settings on which the overrides depend.
     match sources.file.is_some() || sources.text.is_some() || sources.variables.is_some() {
-        true => gather_with(sources, Overrides::Stored),
+        true => gather_stored(sources),
         false => gather_with(sources, Overrides::Ignored),
     }
 }
 
-pub(crate) fn gather_with(
-    sources: ConfigSources,
-    overrides: Overrides<'_>,
-) -> (Values, Option<Config>) {
+/// Applies the stored overrides. One that conflicts with the configuration prevents a start only if it concerns access.
+pub(crate) fn gather_stored(sources: ConfigSources) -> Gathered {
+    let all = gather_with(sources.clone(), Overrides::Stored);
+    let has_overrides =
+        (all.member_sources.as_ref()).is_some_and(|it| !it.saved().overrides.is_empty());
+    if all.values.problems.is_empty() || !has_overrides {
+        return all;
+    }
+    let mut essential = gather_with(sources, Overrides::Essential);
+    if !essential.values.problems.is_empty() {
+        return all;
+    }
+    for problem in all.values.problems {
+        let text = format!(
+            "a run-time change conflicts with the configuration, and does not apply: {problem}. Correct the configuration, or \
+             run `zooid reload --unset KEY`"
+        );
+        essential
+            .values
+            .warn(WarningSeverity::Warning, None, None, text);
+    }
+    essential
+}
+
+pub(crate) fn gather_with(sources: ConfigSources, overrides: Overrides<'_>) -> Gathered {
     let mut values = Values::default();
     let file = sources.file.as_deref();
     values.is_remote = sources.is_afar;
@@ -269,7 +369,7 @@ pub(crate) fn gather_with(
                     text,
                     exit_code: 2,
                 });
-                return (values, None);
+                return Gathered::failed(values);
             }
         },
     };
@@ -277,7 +377,7 @@ pub(crate) fn gather_with(
         values.add_file(file.unwrap_or(Path::new("zoo.cfg")), text);
         if !values.problems.is_empty() {
             // Java reads no settings from a malformed file, so further errors would only be noise.
-            return (values, None);
+            return Gathered::failed(values);
         }
     }
     let text = text.or(made);
@@ -321,7 +421,7 @@ pub(crate) fn gather_with(
             &zooid_proto::defaults::CLIENT_PORT.to_string(),
         );
     }
-    overrides.add_to(&mut values);
+    let member_sources = overrides.add_to(&mut values, file, text.as_deref().unwrap_or_default());
     values.validate();
     let config = config::build(&mut values, file, text.as_deref().unwrap_or_default());
     let jaas = config.sasl.login_config.as_ref();
@@ -340,7 +440,11 @@ pub(crate) fn gather_with(
         values.problems.extend(values.lost.take());
     }
     sort(&mut values);
-    (values, Some(config))
+    Gathered {
+        values,
+        config: Some(config),
+        member_sources,
+    }
 }
 
 /// Sorts errors and warnings by their position in the sources.

@@ -58,7 +58,7 @@ const SOURCES_AND_SYNTAX: &str = "
 In order of precedence:
 
 1. `--data-dir` and `--client-port` on the command line.
-2. `zooid.overrides.cfg` in `dataDir`, which [`zooid reload --set`](reload.md) writes if the configuration file is read-only.
+2. `zooid.overrides.cfg` in `dataDir`, which has the [changes of `zooid reload --set`](reload.md#which-value-applies).
 3. The configuration file.
 4. System properties (`-Dname=value`), read in the order of the next table. The last definition wins.
 

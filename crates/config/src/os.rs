@@ -38,6 +38,13 @@ pub(crate) fn exists(path: &Path) -> bool {
     path.exists()
 }
 
+/// Whether this process may change the file. It writes nothing.
+pub(crate) fn is_writable(path: &Path) -> bool {
+    let is_suitable = |file: std::fs::Metadata| file.is_file() && !file.permissions().readonly();
+    path.metadata().is_ok_and(is_suitable)
+        && std::fs::File::options().append(true).open(path).is_ok()
+}
+
 /// Whether a path is not known to be absent. This includes a dangling link and a file in an inaccessible directory.
 pub fn may_exist(path: &Path) -> bool {
     let is_absent = |kind| matches!(kind, io::ErrorKind::NotFound | io::ErrorKind::NotADirectory);

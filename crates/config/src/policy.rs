@@ -5,14 +5,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use zooid_proto::internal::POLICY_MAGIC;
 use zooid_proto::{JuteError, Reader, Writer};
 
+use crate::auth::listed;
 use crate::keys::Key;
 use crate::lookup;
 use crate::reloadable::is_reloadable;
 
 const FORMAT: i32 = 1;
-
-/// The key of the configured administrators.
-pub const ADMINISTRATORS_KEY: &str = "administrators";
 
 /// The users and settings that travel with the data. The default stands for a tree without a policy.
 #[derive(Clone, Default, PartialEq, Eq)]
@@ -36,8 +34,8 @@ pub struct PolicyEntry {
     pub version: i64,
     /// `None` after a removal, which outdated files must still learn of.
     pub value: Option<String>,
-    /// The [`fingerprint`]s of the values in `zoo.cfg` that the changes have replaced.
-    pub replaced: BTreeSet<i64>,
+    /// Only members that run release 0.1.2 supply and read these fingerprints of their own lines.
+    pub hints_for_0_1_2: BTreeSet<i64>,
 }
 
 /// Whether the policy holds this setting. The other reloadable ones can differ between members.
@@ -69,29 +67,37 @@ pub(crate) fn is_login_setting(name: &str) -> bool {
 }
 
 /// Whether a reloadable setting decides who has access.
-pub fn is_access_setting(name: &str) -> bool {
+pub(crate) fn is_access_setting(name: &str) -> bool {
     is_login_setting(name)
         || [Key::ApiAccess, Key::Administrators]
             .map(|key| key.spec().name)
             .contains(&name)
 }
 
-/// Whether a line admits more clients than its absence does.
-pub(crate) fn grants_access(name: &str, value: &str) -> bool {
+/// Whether the operator's `line` would refuse a client that the other value of this setting admits.
+pub(crate) fn is_stricter(name: &str, line: &str, in_force: &str) -> bool {
+    let is_on = |value: &str| value.eq_ignore_ascii_case("true");
+    let has_more = || {
+        listed(in_force)
+            .iter()
+            .any(|it| !it.is_empty() && !listed(line).contains(it))
+    };
+    let reach = |value: &str| match &*value.to_ascii_lowercase() {
+        "none" => 0,
+        "all" => 2,
+        _ => 1,
+    };
     lookup::find(name).is_some_and(|spec| match spec.key {
-        Key::SuperDigest
-        | Key::SaslSuperUser
-        | Key::Administrators
-        | Key::AllowSaslFailedClients => true,
-        Key::ApiAccess => value.eq_ignore_ascii_case("all"),
+        Key::SessionRequireClientSaslAuth | Key::EnforceAuthEnabled => {
+            is_on(line) && !is_on(in_force)
+        }
+        Key::AllowSaslFailedClients => is_on(in_force) && !is_on(line),
+        Key::EnforceAuthSchemes | Key::SuperDigest | Key::SaslSuperUser | Key::Administrators => {
+            has_more()
+        }
+        Key::ApiAccess => reach(line) < reach(in_force),
         _ => false,
     })
-}
-
-/// Identifies a replaced value. Only administrators see it.
-pub(crate) fn fingerprint(value: &str) -> i64 {
-    let mix = |hash, byte| zooid_proto::random::mix(hash ^ u64::from(byte));
-    value.bytes().fold(0, mix) as i64
 }
 
 impl Policy {
@@ -161,8 +167,8 @@ impl Policy {
                 to.buf(Some(name.as_bytes()));
                 to.i64(entry.version);
                 to.buf(entry.value.as_deref().map(str::as_bytes));
-                to.count(Some(entry.replaced.len()));
-                entry.replaced.iter().for_each(|&it| to.i64(it));
+                to.count(Some(entry.hints_for_0_1_2.len()));
+                entry.hints_for_0_1_2.iter().for_each(|&it| to.i64(it));
             }
         }
         bytes
@@ -194,14 +200,14 @@ impl Policy {
         for entries in [&mut policy.settings, &mut policy.users] {
             for _ in 0..from.count()?.unwrap_or(0) {
                 let (name, version, value) = (text(from)?, from.i64()?, text(from)?);
-                let replaced = (0..from.count()?.unwrap_or(0)).map(|_| from.i64());
-                let replaced = replaced.collect::<Result<_, _>>()?;
+                let hints = (0..from.count()?.unwrap_or(0)).map(|_| from.i64());
+                let hints_for_0_1_2 = hints.collect::<Result<_, _>>()?;
                 entries.insert(
                     name.unwrap_or_default(),
                     PolicyEntry {
                         version,
                         value,
-                        replaced,
+                        hints_for_0_1_2,
                     },
                 );
             }

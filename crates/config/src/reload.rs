@@ -2,17 +2,19 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
+use std::sync::Arc;
 
 use crate::admin::AdminConfig;
 use crate::audit::MessagesConfig;
 use crate::config::{Config, four_letter_words};
 use crate::ensemble::IMPLIED_BY_MEMBERSHIP;
-use crate::java::strict_bool;
 use crate::keys::Key;
-use crate::load::{ConfigSources, LoadedConfig, Overrides, gather_with};
+use crate::load::{ConfigSources, LoadedConfig, Overrides, gather_stored, gather_with};
+use crate::member_sources::MemberSources;
+use crate::misspelling::reject_misspelt;
 use crate::problem::{ConfigError, ValueOrigin, Warning, WarningSeverity};
 use crate::read::positive;
-use crate::registry::{SupportLevel, ValueType};
+use crate::registry::SupportLevel;
 use crate::reloadable::is_reloadable;
 use crate::sasl::{self, SaslConfig};
 use crate::settings::{Settings, check_session_timeouts};
@@ -24,6 +26,8 @@ use crate::{lookup, secrets};
 pub struct ActiveValues {
     pub(crate) sources: ConfigSources,
     pub(crate) values: Values,
+    /// The files as they were at the start.
+    pub(crate) member_sources: Arc<MemberSources>,
     /// Whether the policy has users, which the password file may not have yet.
     pub(crate) has_policy_users: bool,
 }
@@ -55,13 +59,6 @@ pub struct ReloadedConfig {
     pub changes: Vec<SettingChange>,
     /// The warnings about the sources.
     pub warnings: Vec<Warning>,
-    /// The `warnings` that report a value which an override hides.
-    overridden: Vec<Warning>,
-}
-
-/// Whether one of a reload's warnings reports a value that an override hides.
-pub fn is_overridden(reloaded: &ReloadedConfig, warning: &Warning) -> bool {
-    reloaded.overridden.contains(warning)
 }
 
 impl ActiveValues {
@@ -70,13 +67,21 @@ impl ActiveValues {
     /// # Errors
     /// As [`Config::load`].
     pub fn load(sources: ConfigSources) -> Result<(LoadedConfig, ActiveValues), ConfigError> {
-        let (values, config) = valid(gather_with(sources.clone(), Overrides::Stored))?;
+        let gathered = gather_stored(sources.clone());
+        let (mut values, config) = valid((gathered.values, gathered.config))?;
+        let member_sources = gathered.member_sources.map(Arc::new).ok_or_else(|| {
+            values.problem_key(Key::SaslPasswordFile, "the file changed while it was read");
+            ConfigError {
+                problems: values.problems.clone(),
+            }
+        })?;
         let warnings = values.warnings.clone();
         Ok((
             LoadedConfig { config, warnings },
             ActiveValues {
                 sources,
                 values,
+                member_sources,
                 has_policy_users: false,
             },
         ))
@@ -119,7 +124,8 @@ impl ActiveValues {
             text,
             ..self.sources.clone()
         };
-        let (new, stored) = valid(gather_with(sources, Overrides::Text(overrides)))?;
+        let gathered = gather_with(sources, Overrides::Text(overrides));
+        let (new, stored) = valid((gathered.values, gathered.config))?;
         let (mut merged, mut changes) = (self.values.clone(), Vec::new());
         let all = self.values.all().chain(new.all());
         let honoured = all.filter(|(spec, _)| spec.class == SupportLevel::Honoured);
@@ -166,12 +172,12 @@ impl ActiveValues {
             values: ActiveValues {
                 sources,
                 values,
+                member_sources: self.member_sources.clone(),
                 has_policy_users: self.has_policy_users,
             },
             stored,
             changes,
             warnings,
-            overridden: new.overridden,
         })
     }
 }
@@ -225,51 +231,6 @@ fn follows_membership(key: Key, stored: &Config) -> bool {
     is_listed && stored.settings.reconfig && stored.dynamic_config_file.is_some()
 }
 
-/// A start follows Java and falls back to the default. In a reload, that would let a typing mistake
-/// switch authentication off.
-fn reject_misspelt(v: &mut Values, key: Key) {
-    let spec = key.spec();
-    if let Some(text) = v.text(key)
-        && (spec.parse(&text).is_err()
-            || spec.kind == ValueType::Bool && strict_bool(&text).is_none())
-    {
-        return v.problem_key(key, format!("expected {}", spec.expected()));
-    }
-    let known = v.warnings.len();
-    match key {
-        Key::ApiAccess => drop(AdminConfig::read(v)),
-        Key::FourLetterWhitelist => drop(four_letter_words(v)),
-        Key::SuperDigest
-            if v.text(key)
-                .is_some_and(|it| !it.is_empty() && !is_digest(&it)) =>
-        {
-            v.problem_key(
-                key,
-                "expected USER:HASH, where HASH is the output of: printf USER:PASSWORD | openssl sha1 -binary | base64",
-            )
-        }
-        _ => {}
-    }
-    for warning in v.warnings.split_off(known) {
-        if warning.key.as_deref() == Some(spec.name) && warning.text.contains("expected") {
-            v.problem_key(
-                key,
-                warning.text.split("; using").next().unwrap_or_default(),
-            );
-        }
-    }
-}
-
-/// Whether `text` is a user name with the Base64 form of a supported hash.
-fn is_digest(text: &str) -> bool {
-    let hash = text.split_once(':').map_or("", |it| it.1);
-    let is_base64 = |c: char| c.is_ascii_alphanumeric() || "+/".contains(c);
-    let digits = hash.trim_end_matches('=');
-    [22, 27, 38, 43, 64, 86].contains(&digits.len())
-        && hash.len().is_multiple_of(4)
-        && digits.chars().all(is_base64)
-}
-
 /// Reads again the parts of the configuration that depend on reloadable keys.
 pub(crate) fn rebuild(v: &mut Values, running: &Config) -> Config {
     let mut clients_tls = running.clients_tls.clone();
@@ -316,23 +277,4 @@ pub(crate) fn rebuild(v: &mut Values, running: &Config) -> Config {
     };
     check_session_timeouts(v, &config.settings);
     config
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_hidden_value_is_distinguished_from_other_warnings_about_its_key() {
-        let text = Some(b"dataDir=/data\nclientPort=2181\nmaxCnxns=1\nmaxCnxns=2".to_vec());
-        let sources = ConfigSources {
-            text: text.clone(),
-            ..ConfigSources::default()
-        };
-        let (loaded, values) = ActiveValues::load(sources).unwrap();
-        let next = values.reload(&loaded.config, text, b"maxCnxns=3").unwrap();
-        let warnings = (next.warnings.iter()).filter(|it| it.key.as_deref() == Some("maxCnxns"));
-        let hidden = Vec::from_iter(warnings.map(|it| is_overridden(&next, it)));
-        assert_eq!(hidden, [false, true]);
-    }
 }

@@ -4,13 +4,16 @@ use std::path::Path;
 
 use crate::keys::Key;
 use crate::lookup;
-use crate::problem::{ValueOrigin, Warning, WarningSeverity};
+use crate::problem::{ValueOrigin, WarningSeverity};
 use crate::properties::Entry;
 use crate::rewrite::{natural_lines, with_setting};
-use crate::values::Values;
+use crate::values::{Values, display_value};
 
-/// The file in `dataDir` in which a server saves settings if it cannot write its configuration file.
+/// The file in `dataDir` in which a server saves the settings that override its configuration file.
 pub const OVERRIDES_FILE: &str = "zooid.overrides.cfg";
+
+/// The file in `dataDir` with all users in force, once they differ from the operator's password file.
+pub const USERS_FILE: &str = "zooid.users";
 
 /// Version 0.1.1 does not start if [`OVERRIDES_FILE`] sets a key that it cannot reload. The lines of
 /// such keys therefore have this prefix, which it reads as a comment.
@@ -73,7 +76,7 @@ pub(crate) fn is_reloadable(key: Key) -> bool {
 }
 
 /// Like [`with_setting`], for the content of [`OVERRIDES_FILE`].
-pub fn with_override(text: &[u8], key: &str, value: Option<&str>) -> Vec<u8> {
+pub(crate) fn with_override(text: &[u8], key: &str, value: Option<&str>) -> Vec<u8> {
     if lookup::find(key).and_then(|spec| override_prefix(spec.key)) != Some(FORMAT_2) {
         return with_setting(text, key, value);
     }
@@ -92,9 +95,31 @@ pub fn with_override(text: &[u8], key: &str, value: Option<&str>) -> Vec<u8> {
 
 /// Returns the content of [`OVERRIDES_FILE`] as lines of a configuration file.
 pub(crate) fn override_lines(text: &[u8]) -> Vec<u8> {
-    let text = text.strip_prefix("\u{feff}".as_bytes()).unwrap_or(text);
-    let lines = natural_lines(text).into_iter();
+    let lines = natural_lines(without_bom(text)).into_iter();
     Vec::from_iter(lines.map(|line| line.strip_prefix(FORMAT_2).unwrap_or(line))).concat()
+}
+
+/// Whether a value of `sasl.passwordFile` in the overrides is the server's own file. Its directory may have moved.
+pub(crate) fn is_users_file(value: &str) -> bool {
+    Path::new(value).ends_with(USERS_FILE)
+}
+
+pub(crate) fn without_bom(text: &[u8]) -> &[u8] {
+    text.strip_prefix("\u{feff}".as_bytes()).unwrap_or(text)
+}
+
+/// Returns a value as messages show it, which hides a secret.
+pub(crate) fn shown(name: &str, value: &str) -> String {
+    lookup::find(name).map_or_else(|| value.to_owned(), |spec| display_value(spec, value))
+}
+
+/// Says why the operator's line of `name` has no effect, and how it applies again.
+pub(crate) fn explain_override(name: &str, in_force: &str) -> String {
+    format!(
+        "has no effect, because a run-time change has set {name}={}. To keep that value, delete or correct this line. To \
+         use this line, run `zooid reload --unset {name}`",
+        shown(name, in_force)
+    )
 }
 
 /// Adds the content of [`OVERRIDES_FILE`], which takes precedence over the sources added so far.
@@ -109,24 +134,11 @@ pub(crate) fn add_overrides(values: &mut Values, path: &Path, text: &[u8]) {
             continue;
         };
         let weaker = values.value_named(spec.key, &key);
-        if let Some(weaker) = weaker.filter(|weaker| weaker.text != value).cloned() {
-            let text = match spec.key {
-                // Unsetting this key would discard every change of `zooid passwd`.
-                Key::SaslPasswordFile => format!(
-                    "has no effect: the users are in {value}, which {OVERRIDES_FILE} in dataDir names"
-                ),
-                _ => format!(
-                    "has no effect: {OVERRIDES_FILE} in dataDir takes precedence until `zooid reload --unset {key}`"
-                ),
-            };
-            let warning = Warning {
-                level: WarningSeverity::Warning,
-                origin: Some(weaker.origin),
-                key: Some(key.clone()),
-                text,
-            };
-            values.overridden.push(warning.clone());
-            values.warnings.push(warning);
+        // The server's own file has the users of the operator's.
+        let extends_line = spec.key == Key::SaslPasswordFile && is_users_file(&value);
+        if let Some(weaker) = weaker.filter(|weaker| weaker.text != value && !extends_line) {
+            let (origin, text) = (weaker.origin.clone(), explain_override(&key, &value));
+            values.warn(WarningSeverity::Warning, Some(&origin), Some(&key), text);
         }
         values.add_file_entry(key, value, origin);
     }

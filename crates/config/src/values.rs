@@ -32,8 +32,6 @@ pub(crate) struct Values {
     /// The data directory, once it is known.
     pub(crate) data_dir: PathBuf,
     pub(crate) warnings: Vec<Warning>,
-    /// The `warnings` that report a value which an override hides.
-    pub(crate) overridden: Vec<Warning>,
     pub(crate) problems: Vec<Problem>,
     /// A key that Java would not recognise. It is reported as a likely cause if there are other
     /// errors.

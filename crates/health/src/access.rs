@@ -5,6 +5,7 @@ use std::time::{Duration, Instant};
 
 use crate::agreement::{differences, join};
 use crate::finding::{Finding, Level};
+use crate::self_report::AccessReport;
 use crate::survey::Survey;
 
 /// The number of differing rules that a finding names.
@@ -70,72 +71,20 @@ pub(crate) fn findings(survey: &Survey) -> Vec<Finding> {
     let has_rules = reports.clone().any(|it| it.1.has_access_rules);
     let mut findings = Vec::new();
     for (member, report) in all {
-        let mut add = |level, text: &str, advice| {
+        let mut add = |level, text: &str, advice: &str| {
             findings.push(Finding::new(level, member.name(), text, advice))
         };
-        let Some(report) = report else {
-            if has_rules {
-                let text = "ignores the replicated users and login settings, so it may admit other clients";
-                add(
-                    Level::Risk,
-                    text,
-                    "run this release on it; until then, keep its own files as strict as the policy",
-                );
+        match report {
+            Some(report) => {
+                check_policy(report, has_rules, &mut add);
+                check_files(report, &mut add);
             }
-            continue;
-        };
-        let effect = match report.is_closed {
-            true => "admits only administrators",
-            false => "keeps its previous access rules",
-        };
-        if let Some(why) = &report.invalid {
-            let advice = "upgrade it if a later release wrote the policy; otherwise run `zooid reload --reset-policy -c zoo.cfg`";
-            add(
+            None if has_rules => add(
                 Level::Risk,
-                &format!("{effect}, because the policy is invalid: {why}"),
-                advice,
-            );
-        } else if let Some(why) = &report.conflict {
-            let advice =
-                "correct its zoo.cfg and restart it, or run `zooid reload --unset KEY -c zoo.cfg`";
-            add(
-                Level::Risk,
-                &format!("{effect}, because it cannot apply the policy: {why}"),
-                advice,
-            );
-        } else if report.unconfirmed_after.is_some() {
-            let text = "admits only administrators, because it may have missed a change of the others' access rules";
-            let advice = "start and upgrade all other members. If it still waits, repeat or undo their own changes of users and logins. \
-                          `zooid reload --accept-policy -c zoo.cfg` on its host also ends the wait, but can bring back removed users";
-            add(Level::Risk, text, advice);
-        } else if has_rules && report.fingerprint == 0 {
-            let text = "is embedded in a program that cannot reload, so its access rules were not compared";
-            let advice = "run it with `zooid serve`; until then, keep its own files as strict as those of the others";
-            add(Level::Risk, text, advice);
-        }
-        if let Some(why) = &report.save_error {
-            let advice = "make the file writable; Apache ZooKeeper and earlier releases would start without the policy";
-            add(
-                Level::Note,
-                &format!("cannot save the policy in its files: {why}"),
-                advice,
-            );
-        }
-        if !report.unsaved.is_empty() {
-            let text = format!(
-                "the policy overrides its files for {}",
-                join(report.unsaved.iter().take(MAX_DETAILS))
-            );
-            let advice = "change these with `zooid reload` or `zooid user`. An earlier release would use the files";
-            add(Level::Note, &text, advice);
-        }
-        if !report.local_changes.is_empty() {
-            let text = format!(
-                "has changes that a new disk would lose: {}",
-                join(report.local_changes.keys())
-            );
-            let advice = "they join the policy once all members have them. Otherwise repeat or undo them with `zooid reload` or `zooid user`";
-            add(Level::Note, &text, advice);
+                "ignores the replicated users and login settings, so it may admit other clients",
+                "upgrade it to this release of Zooid; until then, keep its own files as strict as the policy",
+            ),
+            None => {}
         }
     }
     for name in behind_policy(survey) {
@@ -148,11 +97,8 @@ pub(crate) fn findings(survey: &Survey) -> Vec<Finding> {
         ));
     }
     let newest = reports.clone().map(|it| it.1.version).max();
-    let current = reports.filter(|it| {
-        Some(it.1.version) == newest
-            && (!it.1.is_closed || it.1.unconfirmed_after.is_some())
-            && it.1.fingerprint != 0
-    });
+    let current = reports
+        .filter(|it| Some(it.1.version) == newest && !it.1.is_closed && it.1.fingerprint != 0);
     let fingerprints = current
         .clone()
         .map(|(member, it)| (member, format!("fingerprint {}", it.fingerprint)));
@@ -178,11 +124,7 @@ pub(crate) fn findings(survey: &Survey) -> Vec<Finding> {
             details => details,
         }
     });
-    let opposed = join(current.filter(|it| it.1.is_opposed).map(|it| it.0.name()));
-    let passwords = (!opposed.is_empty()).then(|| {
-        format!("a password or another change is not the same on {opposed} as on another member")
-    });
-    if let Some(text) = text.or(passwords) {
+    if let Some(text) = text {
         let advice =
             "set the intended value with `zooid reload --set` or `zooid user`, or in every zoo.cfg";
         findings.push(Finding::new(
@@ -193,6 +135,94 @@ pub(crate) fn findings(survey: &Survey) -> Vec<Finding> {
         ));
     }
     findings
+}
+
+/// Reports why a member does not enforce the policy.
+fn check_policy(report: &AccessReport, has_rules: bool, add: &mut impl FnMut(Level, &str, &str)) {
+    let effect = |otherwise| {
+        if report.is_closed {
+            "admits only administrators"
+        } else {
+            otherwise
+        }
+    };
+    if let Some(why) = &report.invalid {
+        add(
+            Level::Risk,
+            &format!(
+                "{}, because the policy is invalid: {why}",
+                effect("keeps its previous access rules")
+            ),
+            "upgrade it if a later release wrote the policy; otherwise run `zooid reload --reset-policy -c zoo.cfg`",
+        );
+    } else if let Some(why) = &report.conflict {
+        add(
+            Level::Risk,
+            &format!(
+                "{}, because it cannot apply the policy: {why}",
+                effect("ignores a setting")
+            ),
+            "correct its zoo.cfg and run `zooid reload`, or run `zooid reload --unset KEY -c zoo.cfg`",
+        );
+    } else if report.is_closed {
+        add(
+            Level::Risk,
+            "admits only administrators, because release 0.1.2 waits for the others to report the same access rules",
+            "upgrade it, or run `zooid reload --accept-policy -c zoo.cfg` on its host",
+        );
+    } else if has_rules && report.fingerprint == 0 {
+        add(
+            Level::Risk,
+            "is embedded in a program that cannot reload, so its access rules were not compared",
+            "run it with `zooid serve`; until then, keep its own files as strict as those of the others",
+        );
+    }
+}
+
+/// Reports where a member's files differ from the policy.
+fn check_files(report: &AccessReport, add: &mut impl FnMut(Level, &str, &str)) {
+    if !report.stricter.is_empty() {
+        add(
+            Level::Risk,
+            &format!(
+                "admits clients that its configuration would refuse, because a run-time change overrides {}",
+                join(&report.stricter)
+            ),
+            &format!(
+                "return to the configuration with `zooid reload --unset {}`. To keep the change, delete the line and reload",
+                report.stricter.join(" --unset ")
+            ),
+        );
+    }
+    let others = report
+        .overridden
+        .iter()
+        .filter(|name| !report.stricter.contains(name));
+    let others = join(others.take(MAX_DETAILS));
+    if !others.is_empty() {
+        add(
+            Level::Note,
+            &format!("run-time changes override its files for {others}"),
+            "`zooid reload --dry-run` shows the values in force, and how to return to the files",
+        );
+    }
+    if let Some(why) = &report.save_error {
+        add(
+            Level::Note,
+            &format!("cannot save its settings in dataDir: {why}"),
+            "make the file writable; an earlier release would start without the policy",
+        );
+    }
+    if !report.local_changes.is_empty() {
+        add(
+            Level::Note,
+            &format!(
+                "has changes that a new disk would lose: {}",
+                join(report.local_changes.keys())
+            ),
+            "they join the policy once all members have them. Otherwise repeat or undo them with `zooid reload` or `zooid user`",
+        );
+    }
 }
 
 #[cfg(test)]
@@ -223,6 +253,29 @@ mod tests {
         }
         let levels = Vec::from_iter(findings(&survey).iter().map(|it| it.level));
         assert_eq!(levels, [Level::Risk]);
+    }
+
+    fn change(survey: &mut Survey, index: usize, change: impl FnOnce(&mut AccessReport)) {
+        let own = observations_mut(survey)[index].own.get_or_insert_default();
+        change(own.access.get_or_insert_default());
+    }
+
+    #[test]
+    fn only_a_stricter_line_that_is_overridden_is_a_risk() {
+        let mut survey = survey([2, 2, 2]);
+        change(&mut survey, 0, |it| {
+            it.overridden = vec!["api.access".to_owned(), "maxCnxns".to_owned()]
+        });
+        assert_eq!(
+            Vec::from_iter(findings(&survey).iter().map(|it| it.level)),
+            [Level::Note]
+        );
+        change(&mut survey, 0, |it| {
+            it.stricter = vec!["api.access".to_owned()]
+        });
+        let found = findings(&survey);
+        assert!(found[0].level == Level::Risk && found[0].text.ends_with("overrides api.access"));
+        assert!(found[1].text.ends_with("files for maxCnxns"));
     }
 
     #[test]

@@ -69,22 +69,19 @@ pub struct AccessReport {
     pub fingerprint: u32,
     /// Whether it admits only administrators.
     pub is_closed: bool,
-    /// While the others do not confirm its access rules: the version that its files include, or -1 on a new disk.
-    pub unconfirmed_after: Option<i64>,
-    /// Without a policy, whether another member has changes that it does not enforce. This covers passwords.
-    pub is_opposed: bool,
     /// Why the policy in its tree is invalid.
     pub invalid: Option<String>,
     /// Why its configuration cannot take the policy.
     pub conflict: Option<String>,
     /// Why it could not save the policy in its files.
     pub save_error: Option<String>,
-    /// The settings and, for an administrator, the users that the policy overrides in its files.
-    pub unsaved: Vec<String>,
+    /// The settings and, for an administrator, the users whose lines in the operator's files have no effect.
+    #[serde(rename = "unsaved")]
+    pub overridden: Vec<String>,
+    /// Those of the settings whose lines would refuse clients that the member admits.
+    pub stricter: Vec<String>,
     /// The fingerprints of the changes that are not in the policy, by setting or for all `users`.
     pub local_changes: BTreeMap<String, u32>,
-    /// Likewise, those of all access settings in its files, without their names.
-    pub settings: Vec<u32>,
     /// Whether Apache ZooKeeper would have other access rules with its files.
     pub differs_under_java: bool,
     /// For an administrator: each rule, without secrets.

@@ -112,9 +112,6 @@ impl Member {
         let mut core = ServerCore::new(shared.clone(), now);
         // A new core serves as a standalone server. A member must not serve before it has a leader.
         core.stop_serving();
-        shared
-            .policy
-            .require_confirmation(&shared, !zooid_zab::internal::has_chosen_data(&peer));
         let member = Member {
             failover: FailoverState::new(peer.status().last_zxid),
             peer,
@@ -426,10 +423,10 @@ impl Member {
                 && !self.core.has_peer_output()
                 && !self.report_digest_change()
                 && !self.core.exchange_headroom(&mut self.peer)
-                && !self
-                    .shared
-                    .policy
-                    .exchange_reports(&self.shared, &mut self.peer)
+                && !zooid_zab::internal::set_policy_version(
+                    &mut self.peer,
+                    self.shared.policy.version(),
+                )
                 && !self.end_drain(now)
             {
                 self.shared.feed.logged(self.peer.logged());

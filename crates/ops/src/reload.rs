@@ -32,7 +32,7 @@ pub struct Reload {
     scope: Scope,
     /// Whether a member runs a server that cannot reload.
     has_older: bool,
-    /// The members that wait for the others to confirm their access rules.
+    /// The members that run release 0.1.2, and wait for the others to confirm their access rules.
     unconfirmed: Vec<Member>,
     /// The effect on each member, by ascending server ID.
     pub plans: Vec<(Member, Plan)>,
@@ -82,6 +82,7 @@ impl Reload {
         }
         plans.sort_by_key(|(member, _)| member.id);
         plans.dedup_by(|(a, _), (b, _)| a.id.is_some() && a.id == b.id);
+        check_unset(&edits, &plans)?;
         // The membership decides: discovery can miss a member, and a context can list a removed one.
         let missing = without_plan(&plans);
         let is_ensemble = scope != Scope::Local && plans[0].1.id.is_some();
@@ -353,6 +354,20 @@ pub(crate) async fn users(
         (name.clone(), source)
     });
     Ok((users.collect(), failures))
+}
+
+/// Refuses to unset a key that every member has only in its configuration.
+fn check_unset(edits: &Edits, plans: &[(Member, Plan)]) -> anyhow::Result<()> {
+    for key in edits.settings.keys() {
+        let is_only_in_file =
+            |plan| policy_plan(plan).is_some_and(|it| it.only_in_file.contains(key));
+        ensure!(
+            !plans.iter().all(|(_, plan)| is_only_in_file(plan)),
+            "nothing was changed: --unset returns to the configuration, which sets {key}. Remove {key} there and run \
+             `zooid reload`, or override it with --set"
+        );
+    }
+    Ok(())
 }
 
 fn is_unconfirmed(plan: &Plan) -> bool {

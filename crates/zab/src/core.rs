@@ -19,7 +19,6 @@ use crate::master_rotation::MasterRotation;
 use crate::mutations::{PeerSafeguard, without};
 use crate::outbox::Outbox;
 use crate::own_hosts::OwnHosts;
-use crate::policy_report::PolicyReport;
 use crate::quorum::{QuorumTracker, QuorumVerifier};
 use crate::reconfig;
 use crate::repair::RepairState;
@@ -60,7 +59,7 @@ pub(crate) struct PeerContext {
     pub(crate) repair: RepairState,
     pub(crate) headroom: HeadroomReport,
     /// For the data report.
-    pub(crate) policy: Option<PolicyReport>,
+    pub(crate) policy_version: i64,
     /// Election events that the peer has not handled yet.
     pub(crate) events: VecDeque<ElectionEvent>,
     /// The active configuration.
@@ -137,7 +136,7 @@ impl PeerContext {
             elections,
             repair: RepairState::default(),
             headroom: HeadroomReport::default(),
-            policy: None,
+            policy_version: 0,
             events: VecDeque::new(),
             committed,
             proposed_config,

@@ -6,7 +6,6 @@ use crate::{ConnId, DiskOpId, Peer, PeerOptions, Sid};
 
 pub use crate::log_limiter::LogLimiter;
 pub use crate::own_hosts::{IsLocalFn, OwnHosts};
-pub use crate::policy_report::{PolicyReport, PolicyWitnesses};
 pub use crate::repair::{DataReport, Eligibility, VotingEvidence, is_unlogged_proposal, reconcile};
 
 pub fn set_host_check(options: &mut PeerOptions, is_local: IsLocalFn) {
@@ -33,21 +32,9 @@ pub fn set_first_write(peer: &mut Peer, zxid: Option<i64>) {
     peer.set_first_write(zxid)
 }
 
-pub fn set_policy_report(peer: &mut Peer, report: PolicyReport) {
-    peer.set_policy_report(report)
-}
-
 #[inline]
-pub fn take_policy_review(peer: &mut Peer) -> bool {
-    peer.take_policy_review()
-}
-
-pub fn policy_witnesses(peer: &Peer) -> PolicyWitnesses {
-    peer.policy_witnesses()
-}
-
-pub fn has_chosen_data(peer: &Peer) -> bool {
-    peer.has_chosen_data()
+pub fn set_policy_version(peer: &mut Peer, version: i64) -> bool {
+    peer.set_policy_version(version)
 }
 
 pub fn is_stranded(peer: &Peer) -> bool {

@@ -41,7 +41,6 @@ mod options;
 mod outbox;
 mod own_hosts;
 mod peer;
-mod policy_report;
 mod quorum;
 mod reconfig;
 mod relay;

@@ -5,7 +5,6 @@ mod extensions;
 mod headroom;
 mod join_failures;
 mod monitor;
-mod policy;
 mod repair;
 mod sessions;
 mod status;

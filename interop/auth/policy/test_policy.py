@@ -1,8 +1,7 @@
 """Access rules travel with the data: every way to get a member, with every kind of rule.
 
-`ZOOID_RELEASED=BINARY interop/run policy -m slow` upgrades release 0.1.1. The suite `containers` covers `--peers`."""
+`ZOOID_RELEASED=BINARY interop/run policy -m slow` upgrades that release. The suite `containers` covers `--peers`."""
 
-import contextlib
 import json
 import os
 import re
@@ -11,14 +10,13 @@ import subprocess
 import urllib.request
 from concurrent.futures import ThreadPoolExecutor
 from functools import partial
-from http.client import HTTPConnection
 
 import pytest
 
 from harness.access_rules import AccessRules, admits, http_status
 from harness.expect import DEADLINE_S, eventually, require
 from harness.hosts.deployment import CONF, CONFIG, DATA
-from harness.hosts.writer import PARENT, SessionWriter as Writer
+from harness.hosts.writer import PARENT, SessionWriter
 from harness.leases import block_opens
 
 pytestmark = pytest.mark.namespaces
@@ -45,8 +43,15 @@ def members_view(d, host):
     return json.loads(http_get(host, "/v1/members", (d.dir / "admin.token").read_text().strip()))
 
 
-def wait_for_agreement(d):
-    eventually(lambda: not re.search("the policy (is|in)|only administrators|access rules|would lose|Unavailable", status(d)), lambda: status(d))
+def wait_for_agreement(d, faults="the policy (is|in)|only administrators|access rules|would lose|would refuse|Unavailable"):
+    eventually(lambda: not re.search(faults, status(d)), lambda: status(d))
+
+
+def wait_for_upgrade(d, read_only):
+    """Release 0.1.1 saves a command in a writable zoo.cfg and this one as an override, which remains a note."""
+    if read_only or release_has_policy():
+        wait_for_agreement(d)
+    eventually(lambda: status(d).startswith("Healthy"), lambda: status(d))
 
 
 def wipe(host):
@@ -54,16 +59,14 @@ def wipe(host):
     (host.data / "myid").write_text(str(host.sid))
 
 
-def snapshot_status(host):
-    with contextlib.closing(HTTPConnection(host.ip, 8080, timeout=DEADLINE_S)) as connection:
-        connection.request("GET", "/commands/snapshot", headers={"Authorization": "digest any:one"})
-        return connection.getresponse().status
-
-
 def released():
     path = os.environ.get("ZOOID_RELEASED", "")
     require(os.path.isfile(path), "set ZOOID_RELEASED to the absolute path of a released zooid binary")
     return path
+
+
+def release_has_policy():
+    return "--accept-policy" in subprocess.run([released(), "reload", "--help"], capture_output=True, text=True, check=True).stdout
 
 
 def run_released(d, *args, input=None):
@@ -134,7 +137,7 @@ def test_every_member_has_the_same_rules(deploy, way, read_only):
     wait_for_agreement(d)
     if forks:
         d.zooid("cli", "deleteall", PARENT)
-        d.writer = Writer(d.kazoo(None, **LOGIN))
+        d.writer = SessionWriter(d.kazoo(None, **LOGIN))
 
 
 @pytest.mark.slow
@@ -152,107 +155,90 @@ def test_upgrade_from_and_rollback_to_the_release(deploy, read_only):
     with rules.enforced_by(*(host.ip for host in members)):
         for host in members[1:]:
             switch(host, False)
-        wait_for_agreement(d)
+        wait_for_upgrade(d, read_only)
         members[2].stop()
         wipe(members[2])
         members[2].start()
     d.zooid("user", "add", "later", input="later")
     with rules.enforced_by(members[2].ip):
         switch(members[2], True)
-    assert admits(members[2].ip, ("later", "later")) and "ignores the replicated users" in status(d)
+    assert admits(members[2].ip, ("later", "later"))
+    assert ("ignores the replicated users" in status(d)) != release_has_policy()
+    if release_has_policy():
+        members[2].stop()
+        wipe(members[2])
+        with rules.enforced_by(members[2].ip):
+            switch(members[2], True)
+    with rules.enforced_by(*(host.ip for host in members)):
+        for is_old in True, False:
+            for host in members:
+                switch(host, is_old)
+    wait_for_upgrade(d, read_only)
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("old_peers, read_only, is_wiped", [(0, True, False), (1, False, False), (2, True, False), (2, False, True)])
-def test_an_upgrade_undoes_no_change_of_the_release(deploy, old_peers, read_only, is_wiped):
-    """The release changes only files, and leaves no trace of a removal on a member that has missed the user."""
+@pytest.mark.parametrize("old_peers, read_only", [(0, True), (1, False), (2, True), (2, False)])
+def test_an_upgrade_undoes_no_change_of_the_release(deploy, old_peers, read_only):
     d = deploy(login=APP, read_only=read_only)
     *peers, host = d.running()
     d.zooid("reload", "--set", f"{REQUIRE}=true")
-    host.stop()
-    d.wait_ready()
     d.zooid("reload", "--unset", REQUIRE)
     rules = AccessRules(d.zooid)
     for one in host, *peers[:old_peers]:
         restart(d, one, is_old=True)
     rules.zooid = partial(run_released, d)
     rules.change()
-    host.stop()
-    if is_wiped:
-        wipe(host)
-    with rules.enforced_by(host.ip):
-        restart(d, host)
-        for one in peers[:old_peers]:
-            assert "may have missed" in status(d)
+    with rules.enforced_by(*(one.ip for one in d.running())):
+        for one in host, *peers[:old_peers]:
             restart(d, one)
-    wait_for_agreement(d)
+    wait_for_upgrade(d, read_only)
 
 
 @pytest.mark.slow
-def test_a_skipped_member_does_not_undo_a_removal_by_the_release(deploy):
+def test_a_removal_by_the_release_on_a_member_that_has_missed_the_user_is_reported(deploy):
+    """Release 0.1.1 leaves no trace of that removal, so the member later gets the user from the policy."""
     d = deploy(login=APP, read_only=True)
-    old, wiped, skipped = d.running()
+    host = d.hosts[3]
+    host.stop()
+    d.wait_ready()
     d.zooid("user", "add", "guest", input="guest")
-    for one in old, wiped:
-        restart(d, one, is_old=True)
-    skipped.stop()
-    d.wait_ready()
-    run_released(d, "passwd", "guest", "--delete", "--partial")
-    restart(d, skipped)
-    wiped.stop()
-    wipe(wiped)
-    restart(d, wiped)
-    assert admits(wiped.ip, GUEST) is None
-    old.stop()
-    d.wait_ready()
-    assert admits(wiped.ip, GUEST) is None
-    restart(d, old)
-    eventually(lambda: not any(admits(one.ip, GUEST) for one in d.running()), "the skipped member learns of the removal")
-    d.zooid("user", "remove", "guest")
-    wait_for_agreement(d)
+    restart(d, host, is_old=True)
+    run_released(d, "passwd", "guest", "--delete")
+    restart(d, host)
+    if not release_has_policy():
+        eventually(lambda: re.match(r"Degraded.* user guest is .*set \(\w+\) on server\.3", status(d)), lambda: status(d))
+        d.zooid("user", "remove", "guest")
     assert [admits(one.ip, GUEST) for one in d.running()] == [False] * 3
+    wait_for_agreement(d)
 
 
 @pytest.mark.slow
-def test_an_upgrade_keeps_and_reports_a_members_own_password(deploy):
-    """A member that `--partial` has skipped has the same files as one that `--local` has changed."""
-    def hashes():
-        return [sorted(re.findall(r"^guest:[^$\n]+$", (one.data / "zooid.users").read_text(), re.MULTILINE)) for one in d.running()]
+@pytest.mark.parametrize("read_only", [True, False])
+def test_a_command_changes_a_line_on_the_members_of_the_release(deploy, read_only):
+    d = deploy(login=APP, read_only=read_only)
+    *peers, host = d.running()
+    for one in d.running():
+        one.configure({REQUIRE: "false"})
+        restart(d, one, is_old=one is not host)
+    d.zooid("reload", "--set", f"{REQUIRE}=true")
+    assert [admits(one.ip, None) for one in d.running()] == [False] * 3
 
+
+@pytest.mark.slow
+def test_an_upgrade_keeps_and_reports_a_password_that_the_release_has_changed_locally(deploy):
     d = deploy(login=APP, read_only=True)
-    first, second, host = d.running()
+    host = d.hosts[3]
     for one in d.running():
         restart(d, one, is_old=True)
     run_released(d, "passwd", "guest", input="new")
-    host.zooid("passwd", "guest", "--local", "-c", CONFIG, input="guest")
-    after_local = hashes()
-    run_released(d, "passwd", "guest", input="guest")
-    host.stop()
-    d.wait_ready()
-    run_released(d, "passwd", "guest", "--partial", input="new")
-    restart(d, host)
-    assert hashes() == after_local and after_local[0] != after_local[2]
-    for one in first, second:
+    subprocess.run([*host.prefix, released(), "passwd", "guest", "--local", "-c", CONFIG], env=host.env, input="guest", text=True, check=True)
+    for one in d.running():
         restart(d, one)
-        eventually(lambda: "access rules: differ" in status(d), lambda: status(d))
-        assert admits(host.ip, GUEST)
+    eventually(lambda: "access rules: differ" in status(d), lambda: status(d))
+    assert [admits(one.ip, GUEST) for one in d.running()] == [False, False, True]
     d.zooid("user", "passwd", "guest", input="new")
     wait_for_agreement(d)
     assert admits(host.ip, GUEST) is False
-
-
-def test_a_login_that_a_command_has_saved_in_the_configuration_reaches_a_new_host(deploy):
-    """The other members have a plain line, as release 0.1.1 writes it."""
-    d = deploy(login=APP, read_only=False)
-    first, second, host = d.running()
-    first.zooid("reload", "--set", f"{REQUIRE}=true", "--local", "-c", CONFIG, "--force")
-    second.configure({REQUIRE: "true"})
-    restart(d, second)
-    host.stop()
-    wipe(host)
-    host.start()
-    assert eventually(lambda: {admits(host.ip, None)} - {None}, "the member answers") == {False}
-    wait_for_agreement(d)
 
 
 @full
@@ -265,32 +251,9 @@ def test_two_new_disks_do_not_spread_a_local_change(deploy):
         host.stop()
         wipe(host)
         restart(d, host)
-    eventually(lambda: admits(host.ip, APP) or "until the other members confirm" in host.log(), "the member decides")
-    assert [admits(one.ip, None) for one in others] == [None, None]
+    assert [admits(one.ip, None) for one in d.running()] == [True, False, False]
     d.zooid("reload", "--set", f"{REQUIRE}=true", "--force")
     wait_for_agreement(d)
-
-
-@pytest.mark.slow
-def test_the_required_login_joins_the_policy_with_the_users_of_the_release(deploy):
-    d = deploy(login=APP, read_only=False)
-    d.writer.stop()
-    for host in d.running():
-        host.configure({"sasl.passwordFile": None, "authProvider.1": None})
-        restart(d, host, is_old=True)
-    shutil.copytree(host.conf, d.folder / "original")
-    run_released(d, "passwd", APP[0], input=APP[1])
-    run_released(d, "reload", "--set", f"{REQUIRE}=true", "--force")
-    for one in d.running()[:-1]:
-        restart(d, one)
-    host.stop()
-    wipe(host)
-    replace_tree(d.folder / "original", host.conf)
-    host.start()
-    assert eventually(lambda: {admits(host.ip, None)} - {None}, "the member answers") == {False}
-    assert admits(host.ip, APP)
-    d.zooid("cli", "deleteall", PARENT)
-    d.writer = Writer(d.kazoo(None, **LOGIN))
 
 
 def test_a_new_disk_does_not_reject_an_administrator_that_it_has_yet_to_learn(deploy):
@@ -309,18 +272,7 @@ def test_a_new_disk_does_not_reject_an_administrator_that_it_has_yet_to_learn(de
     assert [http_status(host.ip, "/v1/nodes/zookeeper", one) for one in (secret, secret[::-1])] == [200, 401]
 
 
-def test_a_change_that_another_member_has_in_its_configuration_causes_no_wait(deploy):
-    d = deploy(login=APP, read_only=True)
-    *peers, host = d.running()
-    for one in peers:
-        one.zooid("reload", "--set", f"{REQUIRE}=true", "--local", "-c", CONFIG, "--force")
-    host.configure({REQUIRE: "true"})
-    restart(d, host)
-    assert [admits(host.ip, login) for login in (APP, None)] == [True, False]
-
-
-@pytest.mark.parametrize("remedy", ["start", pytest.param("repeat", marks=full), pytest.param("accept", marks=full)])
-def test_a_missed_user_needs_a_confirmation(deploy, remedy):
+def test_a_member_that_has_missed_a_local_change_serves_and_is_reported(deploy):
     d = deploy(login=APP)
     first, second, host = d.running()
     host.stop()
@@ -328,58 +280,24 @@ def test_a_missed_user_needs_a_confirmation(deploy, remedy):
     d.zooid("user", "add", "guest", input="guest")
     for one in first, second:
         one.zooid("user", "remove", "guest", "--local", "-c", CONFIG)
-    second.stop()
     restart(d, host)
-    assert admits(host.ip, GUEST) is None and "may have missed" in status(d)
-    assert snapshot_status(host) == 503
-    # Neither another change nor a restart counts as a confirmation.
-    assert "--partial" in host.zooid("reload", "--set", "log.level=info", "--local", "-c", CONFIG, check=False).stderr
-    assert "it waits" in d.zooid("reload", "--set", "log.level=info", "--partial").stdout
-    assert "it waits" in d.zooid("reload", "--partial").stdout
-    host.zooid("reload", "--local", "-c", CONFIG)
-    with contextlib.closing(HTTPConnection(host.ip, 8080, timeout=DEADLINE_S)) as connection:
-        connection.request("GET", "/metrics")
-        assert b"\npolicy_fault 1" in connection.getresponse().read()
-    restart(d, host)
-    assert admits(host.ip, GUEST) is None
-    if remedy == "start":
-        restart(d, second)
-    elif remedy == "repeat":
-        d.zooid("user", "remove", "guest")
-    else:
-        assert "Skipped server.2" in host.zooid("reload", "--accept-policy", "-c", CONFIG).stderr
-    eventually(lambda: admits(host.ip, APP), "the member admits clients")
-    assert snapshot_status(host) == 403
-    assert admits(host.ip, GUEST) is (remedy == "accept")
-
-
-@pytest.mark.parametrize("has_policy", [False, pytest.param(True, marks=full)])
-def test_only_a_new_disk_adopts_what_the_others_have_in_their_files(deploy, has_policy):
-    d = deploy(login=APP, read_only=True)
-    *peers, host = d.running()
-    if has_policy:
-        d.zooid("user", "add", "guest", input="guest")
-    for one in peers:
-        one.zooid("reload", "--set", f"{REQUIRE}=true", "--local", "-c", CONFIG, "--force")
-    restart(d, host)
-    eventually(lambda: "until the other members confirm" in host.log(), "the member keeps waiting")
-    assert admits(host.ip, None) is None
-    host.stop()
-    wipe(host)
-    host.start()
-    assert eventually(lambda: {admits(host.ip, None)} - {None}, "the member answers") == {False}
+    assert [admits(one.ip, GUEST) for one in d.running()] == [False, False, True]
+    eventually(lambda: re.search(r"^Degraded.* user guest is .*set \(\w+\) on server\.3", status(d)), lambda: status(d))
+    assert json.loads(d.zooid("reload", "--accept-policy", "--json").stdout) == {"applied": False, "members": 0}
+    d.zooid("user", "remove", "guest")
     wait_for_agreement(d)
+    assert admits(host.ip, GUEST) is False
 
 
 @full
-def test_a_new_member_gets_the_password_file_that_a_copy_has_replaced(deploy):
-    """Its configuration names that file, and needs it on an empty disk."""
+def test_a_new_member_gets_the_password_file_and_the_users_of_the_policy(deploy):
     d = deploy(spares=1, login=APP, read_only=True)
-    d.zooid("user", "add", "bob", input="secret")
-    assert "has no effect" in d.zooid("reload").stdout and "Warnings" not in d.zooid("reload", "--set", "maxClientCnxns=99").stdout
+    d.zooid("user", "add", "guest", input="guest")
+    assert "Warnings" not in d.zooid("reload").stdout
     d.hosts[4].start(d.zooid("member", "add", "zk4").stdout.splitlines()[-1].strip())
     d.wait_ready()
-    assert (d.hosts[4].conf / "users").exists()
+    assert (d.hosts[4].conf / "users").read_text() == (d.hosts[1].conf / "users").read_text()
+    assert admits(d.hosts[4].ip, APP) and admits(d.hosts[4].ip, GUEST)
 
 
 def test_a_local_change_is_reported_until_all_members_have_it(deploy):

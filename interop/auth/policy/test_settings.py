@@ -90,7 +90,7 @@ def test_log_level_and_other_settings(deploy):
 
     # One invalid file stops the reload everywhere.
     for host in d.running():
-        host.configure({"maxClientCnxns": 300, "tickTime": 2500, "log.level": None})
+        host.configure({"maxClientCnxns": 300, "tickTime": 2500, "log.level": "info"})
     d.hosts[3].configure({"enforceQuota": "ture"})
     assert "server.3" in refused(d, "reload")
     assert "expected true or false" in refused(d.hosts[3], "reload", "--local", "--config", CONFIG)
@@ -169,11 +169,11 @@ def test_a_member_that_is_down_or_fails(deploy):
     d, command = deploy(), ("reload", "--set", "maxClientCnxns=200")
     last = d.hosts[3]
     # This file passes validation, but a rename cannot replace it.
-    restart(last, f"mount --bind {CONFIG} {CONFIG} && exec zooid serve --config {CONFIG}")
-    before = files(d)
+    overrides = f"{DATA}/zooid.overrides.cfg"
+    restart(last, f"touch {overrides} && mount --bind {overrides} {overrides} && exec zooid serve --config {CONFIG}")
     assert "All members have their previous settings" in refused(d, "reload", "--set", "log.level=debug")
     assert "reverted the last reload" in d.hosts[1].log()
-    assert files(d) == before
+    assert (d.hosts[1].data / "zooid.overrides.cfg").read_text() == ""
     assert "would lose it in a rollback" in refused(d, "reload", "--set", "maxClientCnxns=100")
     assert connection_limits(d) == [100] * 3
 
@@ -209,9 +209,9 @@ def test_the_first_user_enables_sasl_and_changes_survive_a_restart(deploy, mode)
             stack.callback(host.client().drop)
     restart(host)
     assert accepts(host, "app", "secret") and connection_limits(d) == [5]
-    assert (files(d) == before) == (mode == 0o444)
+    assert files(d) == before
     host.zooid("reload", "--unset", "maxClientCnxns", "--local", "--data-dir", DATA)
-    assert connection_limits(d) == [100 if mode == 0o444 else 60]
+    assert connection_limits(d) == [100]
 
 
 @pytest.mark.full
@@ -252,12 +252,13 @@ def test_a_former_super_user_and_a_read_only_password_file(deploy):
         root.get("/private")
 
     (host.conf / "users").chmod(0o400)
-    assert "a copy replaces it" in d.zooid("passwd", "other", input="secret").stdout
+    assert "Warnings" not in d.zooid("passwd", "other", input="secret").stdout
     assert accepts(host, "app", "secret") and accepts(host, "other", "secret")
-    eventually(lambda: "password file" not in d.zooid("user", "list").stdout, "the copy's users join the policy")
     d.zooid("reload", "--unset", "sasl.passwordFile")
-    assert accepts(host, "app", "secret")
-    d.zooid("reload", "--unset", "administrators")
+    assert accepts(host, "app", "secret") and accepts(host, "other", "secret")
+    assert "Remove administrators there" in refused(d, "reload", "--unset", "administrators")
+    host.configure({"administrators": None})
+    d.zooid("reload")
     assert "revoked" in refused(d, "reload")
 
 

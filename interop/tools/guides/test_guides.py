@@ -193,7 +193,7 @@ def test_move_the_users_out_of_the_overrides(site):
     site.deploy()
     site.run(REQUIRE_LOGIN)
     output = site.run("zooid reload")
-    assert "/var/lib/zooid/zooid.users" in output and "--unset" not in output
+    assert "sasl.passwordFile=/etc/zooid/" in output and "Warnings" not in output
     unset = "zooid reload --unset sasl.passwordFile"
     assert "removes" not in site.run(f"{unset} --dry-run"), "the policy has the user"
     for host in MEMBERS:

@@ -9,6 +9,7 @@ mod members;
 mod members_sasl;
 mod people;
 mod policy;
+mod precedence;
 mod properties;
 mod releases;
 mod reload;

@@ -182,13 +182,11 @@ fn access(server: &Server, is_administrator: bool) -> AccessReport {
         has_access_rules: known.has_access_rules,
         fingerprint: known.fingerprint,
         is_closed: state.is_closed(),
-        unconfirmed_after: state.unconfirmed_after(),
-        is_opposed: state.is_opposed_without_policy(),
         invalid: state.invalid(),
         conflict: hidden(state.conflict()),
         save_error: hidden(known.save_error.clone()),
         local_changes: known.local_changes.clone(),
-        settings: known.settings.clone(),
+        stricter: known.stricter.clone(),
         differs_under_java: [&known.java_lines, &known.java_users, &blocked]
             .iter()
             .any(|it| !it.is_empty()),
@@ -201,8 +199,8 @@ fn access(server: &Server, is_administrator: bool) -> AccessReport {
             "users".to_owned()
         }
     };
-    report.unsaved = known.unsaved.iter().map(shown).collect();
-    report.unsaved.dedup();
+    report.overridden = known.overridden.iter().map(shown).collect();
+    report.overridden.dedup();
     if is_administrator {
         (report.rules, report.blocked) = (known.rules.clone(), blocked);
         (report.java_lines, report.java_users) =

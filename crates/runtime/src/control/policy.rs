@@ -40,7 +40,7 @@ pub struct FinishReload {
     pub edits: Option<Edits>,
 }
 
-/// Applies the access rules that the member has missed, without another member's confirmation.
+/// Ends the wait of a member that runs release 0.1.2. Later releases have nothing to do.
 #[derive(Serialize, Deserialize)]
 pub struct AcceptPolicy {}
 
@@ -66,7 +66,7 @@ impl Operation for CommitPolicy {
             PolicyChange::of_edits(&self.edits, self.plans),
         );
         if self.is_reset && state.invalid().is_some() && !state.current().exists() {
-            change = run_step(server, |_, server| Ok(Reloader::read_saved_policy(server))).await?;
+            change = run_step(server, |_, server| Ok(Reloader::saved_policy(server))).await?;
         }
         for _ in 0..MAX_ATTEMPTS {
             if let Some(why) = state.invalid().filter(|_| !self.is_reset) {
@@ -112,7 +112,7 @@ impl Operation for FinishReload {
             tokio::time::sleep(REPLICATION_POLL_INTERVAL).await;
         }
         run_step(server, move |reloader, server| {
-            (self.edits).map_or(Ok(()), |edits| reloader.apply(server, &edits, None, 0))
+            reloader.finish(server, self.edits.as_ref(), self.version)
         })
         .await?;
         let summary = server.runtime().access.read().clone().unwrap_or_default();
@@ -132,9 +132,8 @@ impl Operation for AcceptPolicy {
         Some(String::new())
     }
 
-    async fn run(self, server: &Arc<Server>, _: &Caller) -> Result<(), String> {
-        policy_state(&server.shared).require_confirmation(&server.shared, false);
-        run_step(server, |_, _| Ok(())).await
+    async fn run(self, _: &Arc<Server>, _: &Caller) -> Result<(), String> {
+        Ok(())
     }
 }
 

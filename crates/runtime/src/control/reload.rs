@@ -73,7 +73,7 @@ impl Operation for ApplyReload {
 
     async fn run(self, server: &Arc<Server>, _: &Caller) -> Result<(), String> {
         run_step(server, move |reloader, server| {
-            reloader.apply(server, &self.edits, Some(&self.fingerprint), self.id)
+            reloader.apply(server, &self.edits, &self.fingerprint, self.id)
         })
         .await
     }

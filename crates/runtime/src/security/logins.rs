@@ -10,7 +10,9 @@ use std::fs;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::Semaphore;
-use zooid_config::internal::{Policy, logins_under, read_password_file};
+use zooid_config::internal::{
+    MemberSources, Policy, logins_with, password_text_under, read_password_file,
+};
 use zooid_config::{AcceptedPeerCredentials, Config, MemberLogin, MembersSasl, SaslConfig};
 use zooid_kerberos as kerberos;
 use zooid_node::auth::sasl::SaslAcceptorFactory;
@@ -44,9 +46,17 @@ struct SaslProvider {
 struct ActiveCredentials {
     users: Option<Arc<Users>>,
     kerberos: Option<kerberos::Service>,
-    /// The content of the password file, and the policy that was applied to it.
-    passwords: Option<Arc<[u8]>>,
+    /// What the users were made from.
+    passwords: Passwords,
     policy: Arc<Policy>,
+}
+
+#[derive(Clone)]
+enum Passwords {
+    /// The reloader reads and watches the files.
+    Member(Arc<MemberSources>),
+    /// The content of the password file of a server that cannot reload.
+    File(Option<Arc<[u8]>>),
 }
 
 /// The first byte of an initial Kerberos token. Password tokens are text.
@@ -54,7 +64,7 @@ const KERBEROS: u8 = 0x60;
 
 /// Checks that the Kerberos keys for clients and members can be loaded. Does not contact the KDC.
 pub fn check(config: &Config) -> Result<(), StartError> {
-    ActiveCredentials::read(&config.sasl, Arc::default()).map_err(StartError::Logins)?;
+    ActiveCredentials::read(&config.sasl, &PolicyState::default()).map_err(StartError::Logins)?;
     let members = config.ensemble.as_ref().and_then(|own| own.sasl.as_ref());
     members.map_or(Ok(()), check_member_keys)
 }
@@ -81,7 +91,7 @@ pub(crate) fn unusable_member_keys(error: impl std::fmt::Display) -> StartError 
 
 /// Enables SASL if any credentials are configured, and watches their files until shutdown.
 pub fn start(config: &Config, shared: &ServerState) -> Result<(), StartError> {
-    let current = ActiveCredentials::read(&config.sasl, policy_state(shared).current());
+    let current = ActiveCredentials::read(&config.sasl, policy_state(shared));
     let current = current.map_err(StartError::Logins)?;
     if !current.is_empty() {
         install(&config.sasl, current, shared);
@@ -107,7 +117,7 @@ pub(crate) fn reload(config: &Config, shared: &ServerState) -> Result<(), String
     }
     match shared.exchanges.get() {
         Some(provider) => provider.reload(&config.sasl),
-        None => ActiveCredentials::read(&config.sasl, policy_state(shared).current())
+        None => ActiveCredentials::read(&config.sasl, policy_state(shared))
             .map(|current| install(&config.sasl, current, shared)),
     }
 }
@@ -139,15 +149,21 @@ pub async fn verify_credentials(proof: AuthRequest) -> Result<AuthResult, String
 
 impl ActiveCredentials {
     /// Reads the files. Kerberos may block.
-    fn read(sasl: &SaslConfig, policy: Arc<Policy>) -> Result<ActiveCredentials, String> {
-        let passwords = read_password_file(sasl)?;
-        let found = logins_under(&policy, sasl, passwords.as_deref(), random())?;
+    fn read(sasl: &SaslConfig, state: &PolicyState) -> Result<ActiveCredentials, String> {
+        let (policy, passwords) = match state.sources() {
+            Some(sources) => (state.current(), Passwords::Member(sources)),
+            None => (
+                state.current(),
+                Passwords::File(read_password_file(sasl)?.map(Arc::from)),
+            ),
+        };
+        let found = logins_with(sasl, passwords.text(&policy).as_deref(), random())?;
         let open = |login| kerberos::Service::open_with_replay_cache(login, &sasl.replay_cache);
         let service = found.kerberos.as_ref().map(open);
         Ok(ActiveCredentials {
             users: found.users.map(Arc::new),
             kerberos: service.transpose().map_err(|error| error.to_string())?,
-            passwords: passwords.map(Arc::from),
+            passwords,
             policy,
         })
     }
@@ -157,17 +173,44 @@ impl ActiveCredentials {
     }
 }
 
+impl Passwords {
+    fn text(&self, policy: &Policy) -> Option<Vec<u8>> {
+        match self {
+            Passwords::Member(sources) => sources.password_text(policy),
+            Passwords::File(text) => password_text_under(policy, text.as_deref()),
+        }
+    }
+}
+
 impl SaslProvider {
-    /// Returns the credentials under the current policy, which the password file may not include yet.
+    /// Whether the credentials were made from the current policy and files.
+    fn is_current(&self) -> bool {
+        let (policy, sources) = (self.policy.current(), self.policy.sources());
+        let current = self.current.read();
+        let has_sources = sources.is_none_or(
+            |it| matches!(&current.passwords, Passwords::Member(own) if Arc::ptr_eq(own, &it)),
+        );
+        has_sources && Arc::ptr_eq(&current.policy, &policy)
+    }
+
+    /// Returns the credentials under the current policy, which the files may not include yet.
     fn credentials(&self) -> Result<ActiveCredentials, String> {
-        let is_current = || Arc::ptr_eq(&self.current.read().policy, &self.policy.current());
-        if !is_current()
+        if !self.is_current()
             && let config = self.config.lock()
-            && !is_current()
+            && !self.is_current()
         {
-            let (mut new, policy) = (self.current.read().clone(), self.policy.current());
-            let found = logins_under(&policy, &config, new.passwords.as_deref(), random())?;
-            (new.users, new.policy) = (found.users.map(Arc::new), policy);
+            let mut new = self.current.read().clone();
+            new.policy = self.policy.current();
+            new.passwords = self
+                .policy
+                .sources()
+                .map_or(new.passwords, Passwords::Member);
+            let found = logins_with(
+                &config,
+                new.passwords.text(&new.policy).as_deref(),
+                random(),
+            )?;
+            new.users = found.users.map(Arc::new);
             *self.current.write() = new;
         }
         Ok(self.current.read().clone())
@@ -195,12 +238,13 @@ impl SaslAcceptorFactory for SaslProvider {
     }
 
     fn is_enabled(&self) -> bool {
-        self.policy.current().has_users() || !self.current.read().is_empty()
+        let has_passwords = self.policy.sources().is_some_and(|it| it.has_passwords());
+        has_passwords || self.policy.current().has_users() || !self.current.read().is_empty()
     }
 
     fn reload(&self, new: &SaslConfig) -> Result<(), String> {
         let mut config = self.config.lock();
-        let current = ActiveCredentials::read(new, self.policy.current())?;
+        let current = ActiveCredentials::read(new, &self.policy)?;
         *self.current.write() = current;
         config.clone_from(new);
         Ok(())
@@ -239,7 +283,11 @@ fn names(sasl: &SaslConfig) -> PrincipalMapper {
 
 /// Reloads the files when they change. Invalid files leave the current credentials active.
 async fn watch(logins: Arc<SaslProvider>) {
-    let stamps = |config: &SaslConfig| Vec::from_iter(config.files().map(stamp));
+    let stamps = |config: &SaslConfig| {
+        let password_file =
+            (config.password_file.as_deref()).filter(|_| logins.policy.sources().is_none());
+        [config.login_config.as_deref(), password_file].map(|file| file.and_then(stamp))
+    };
     let mut seen = stamps(&logins.config.lock());
     loop {
         tokio::time::sleep(RELOAD_INTERVAL).await;
@@ -250,7 +298,7 @@ async fn watch(logins: Arc<SaslProvider>) {
         let logins = logins.clone();
         let read = tokio::task::spawn_blocking(move || {
             let config = logins.config.lock();
-            ActiveCredentials::read(&config, logins.policy.current())
+            ActiveCredentials::read(&config, &logins.policy)
                 .map(|current| *logins.current.write() = current)
         });
         match read.await.unwrap_or_else(|error| Err(error.to_string())) {

@@ -1,54 +1,26 @@
-//! Follows the policy in the background, and adds the changes to it that the members have made by themselves.
+//! Follows the policy in the background, and commits this member's own changes to it.
 //!
-//! Those come from release 0.1.1, from edited files, and from commands that found no quorum.
+//! Those are the operator's edits of names that the policy holds, and the local overrides that all members share.
 
 use crate::admin::cluster;
 use crate::security::certificates::leave_no_core_dumps;
 use crate::security::file_modes::restrict_data;
 use crate::settings::reload::commit::{Commit, PolicyChange};
-use crate::settings::reload::summary::USERS;
+use crate::settings::reload::summary::{AccessSummary, USERS};
 use crate::settings::reload::{run_step, with_reloader};
 use crate::state::Server;
 use crate::tasks::local_client::Waker;
 use std::sync::{Arc, Weak};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 use tokio::sync::Notify;
 use zooid_config::OVERRIDES_FILE;
-use zooid_health::internal::{AccessReport, access_of};
+use zooid_config::internal::{Policy, PolicyEdits};
+use zooid_health::Leadership;
+use zooid_health::internal::access_of;
 use zooid_node::internal::policy_state;
 
 /// How soon a member notices a leader, a changed file, or the agreement of the others.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
-
-/// A shorter wait for another member's confirmation is not logged.
-const CONFIRMATION_TIMEOUT: Duration = Duration::from_secs(3);
-
-/// Logs the start and the end of a wait for the other members' confirmation.
-#[derive(Default)]
-struct ConfirmationLog {
-    waiting_since: Option<Instant>,
-    has_warned: bool,
-}
-
-impl ConfirmationLog {
-    fn update(&mut self, is_unconfirmed: bool) {
-        if !is_unconfirmed {
-            if std::mem::take(self).has_warned {
-                tracing::info!("the access rules are confirmed; admitting clients");
-            }
-        } else if self
-            .waiting_since
-            .get_or_insert_with(Instant::now)
-            .elapsed()
-            >= CONFIRMATION_TIMEOUT
-            && !std::mem::replace(&mut self.has_warned, true)
-        {
-            tracing::warn!(
-                "admitting only administrators until the other members confirm the access rules; see `zooid status`"
-            );
-        }
-    }
-}
 
 /// Puts the policy into effect. Until then, a server whose tree has one admits only administrators.
 pub(crate) fn start(server: &Arc<Server>) {
@@ -67,126 +39,135 @@ pub(crate) fn start(server: &Arc<Server>) {
 }
 
 async fn run(server: Weak<Server>, changed: Arc<Notify>) {
-    let (mut version, mut fault, mut restricted) = (0, None, None);
-    let mut confirmation = ConfirmationLog::default();
+    let mut follower = PolicyFollower::default();
     while let Some(server) = server
         .upgrade()
         .filter(|it| !it.runtime().core.has_exited())
     {
+        follower.follow(&server).await;
+        drop(server);
+        let _ = tokio::time::timeout(CHECK_INTERVAL, changed.notified()).await;
+    }
+}
+
+/// What the task has last seen, so that it acts once on each change.
+#[derive(Default)]
+struct PolicyFollower {
+    version: i64,
+    fault: Option<String>,
+    /// The generation of the tree, and whether the server was running, when its files were last made private.
+    restricted: Option<(u64, bool)>,
+    /// A leader that runs Java or release 0.1.1. Each refused commit would cost a transaction.
+    unsupported: Option<Leadership>,
+}
+
+impl PolicyFollower {
+    async fn follow(&mut self, server: &Arc<Server>) {
         let state = policy_state(&server.shared);
-        let (policy, now) = (state.current(), state.invalid().or(state.conflict()));
-        if let Some(why) = now.as_ref().filter(|_| now != fault) {
+        let (policy, fault) = (state.current(), state.invalid().or(state.conflict()));
+        if let Some(why) = fault.as_ref().filter(|_| fault != self.fault) {
             tracing::error!(
                 why,
                 only_administrators = state.is_closed(),
                 "cannot apply the policy; see `zooid status`"
             );
         }
-        if server.shared.is_running() {
-            confirmation.update(state.is_unconfirmed());
-        }
-        if policy.version != version {
-            let later = policy.settings.iter().filter(|it| it.1.version > version);
-            let settings = Vec::from_iter(later.map(|it| it.0.as_str())).join(",");
-            let users = policy
-                .users
-                .values()
-                .filter(|it| it.version > version)
-                .count();
-            tracing::info!(version = policy.version, settings, users, "policy loaded");
-            if policy.has_hashes() {
-                leave_no_core_dumps();
-                if server
-                    .config()
-                    .backup
-                    .as_ref()
-                    .is_some_and(|it| it.key_file.is_none())
-                {
-                    tracing::warn!(
-                        "the backup has password hashes, and is not encrypted: set backup.keyFile"
-                    );
-                }
-            }
+        if policy.version != self.version {
+            announce(server, &policy, self.version);
         }
         // A repair replaces the tree, and may leave a new copy.
         let repairs = Some((server.shared.generation(), server.shared.is_running()));
-        if policy.has_hashes() && std::mem::replace(&mut restricted, repairs) != repairs {
+        if policy.has_hashes() && std::mem::replace(&mut self.restricted, repairs) != repairs {
             let dirs = server.dirs.clone();
             tokio::task::spawn_blocking(move || restrict_data(&dirs));
         }
-        (version, fault) = (policy.version, now);
-        if run_step(&server, |_, _| Ok(())).await.is_ok()
-            && server.shared.is_serving()
-            && state.is_settled()
-            && fault.is_none()
-        {
-            adopt_common_changes(&server).await;
+        (self.version, self.fault) = (policy.version, fault);
+        if run_step(server, |_, _| Ok(())).await.is_err() {
+            return;
         }
-        drop(server);
-        let _ = tokio::time::timeout(CHECK_INTERVAL, changed.notified()).await;
+        let summary = server.runtime().access.read().clone().unwrap_or_default();
+        let is_refused = self.unsupported.is_some() && self.unsupported == server.leadership();
+        if server.shared.is_running()
+            && server.shared.is_serving()
+            && state.invalid().is_none()
+            && !is_refused
+        {
+            self.commit_changes(server, &summary).await;
+        }
+    }
+
+    async fn commit_changes(&mut self, server: &Server, summary: &AccessSummary) {
+        let (edits, source) = if !summary.uncommitted_edits.is_empty() {
+            (summary.uncommitted_edits.clone(), "edited files")
+        } else if let Some(common) = common_changes(server, summary).await {
+            (common, "the overrides of all members")
+        } else {
+            return;
+        };
+        let changes = edits.describe();
+        match PolicyChange::of_files(edits)
+            .commit(server, summary.report.version)
+            .await
+        {
+            Ok(Commit::Done(_)) => {
+                tracing::info!(source, changes, "committed changes to the policy")
+            }
+            Ok(Commit::Conflict) => {}
+            Ok(Commit::Unsupported) => {
+                tracing::warn!(
+                    source,
+                    changes,
+                    "the leader cannot store a policy, so only this member has the changes"
+                );
+                self.unsupported = server.leadership();
+            }
+            Err(error) => tracing::debug!(error, source, "cannot commit changes to the policy"),
+        }
     }
 }
 
-async fn adopt_common_changes(server: &Server) {
-    let summary = server.runtime().access.read().clone().unwrap_or_default();
+/// Logs the entries of `policy` after the version `known`.
+fn announce(server: &Server, policy: &Policy, known: i64) {
+    let later = policy.settings.iter().filter(|it| it.1.version > known);
+    let settings = Vec::from_iter(later.map(|it| it.0.as_str())).join(",");
+    let users = policy
+        .users
+        .values()
+        .filter(|it| it.version > known)
+        .count();
+    tracing::info!(version = policy.version, settings, users, "policy loaded");
+    if policy.has_hashes() {
+        leave_no_core_dumps();
+        if (server.config().backup.as_ref()).is_some_and(|it| it.key_file.is_none()) {
+            tracing::warn!(
+                "the backup has password hashes, and is not encrypted: set backup.keyFile"
+            );
+        }
+    }
+}
+
+/// Returns the local overrides that every member has, so that committing them changes no value in force.
+///
+/// Without a policy, the members have no secret under which to compare values. An empty change then creates one.
+async fn common_changes(server: &Server, summary: &AccessSummary) -> Option<PolicyEdits> {
     let own = &summary.report;
     if own.local_changes.is_empty() {
-        return;
+        return None;
     }
-    let (mut common, survey) = (
-        own.local_changes.clone(),
-        cluster::survey(server, |_| true).await,
-    );
-    let members = server.member().map(|_| cluster::membership(server).members);
-    let reports = Vec::from_iter(members.unwrap_or_default().into_keys().map(|id| {
-        let report = survey.reports().find(|(_, it)| it.id == Some(id));
-        report
-            .and_then(|it| access_of(it.1))
-            .filter(|it| it.version == own.version)
-    }));
-    let policy = policy_state(&server.shared).current();
-    common.retain(|key, value| {
-        let users = policy.users.values().filter(|_| key == USERS);
-        let last_change = users
-            .chain(policy.settings.get(key))
-            .map(|it| it.version)
-            .fold(0, i64::max);
-        let has_change = |it: &AccessReport| {
-            it.local_changes.get(key) == Some(value) || it.settings.contains(value)
-        };
-        // A member that has lost or missed a value cannot object. Otherwise a restart would spread a `--local` change.
-        let has_missed = |it: &AccessReport| {
-            it.unconfirmed_after
-                .is_some_and(|saved| saved < last_change)
-        };
-        let holders = reports.iter().flatten().filter(|it| has_change(it)).count();
-        (server.member().is_none() || holders > reports.len() / 2)
-            && reports
-                .iter()
-                .all(|report| report.is_some_and(|it| has_change(it) || has_missed(it)))
-    });
-    if common.is_empty() {
-        return;
+    let mut common = own.local_changes.clone();
+    if server.member().is_some() {
+        let survey = cluster::survey(server, |_| true).await;
+        for id in cluster::membership(server).members.into_keys() {
+            let (_, report) = survey.reports().find(|(_, it)| it.id == Some(id))?;
+            let report = access_of(report).filter(|it| it.version == own.version)?;
+            common.retain(|key, value| report.local_changes.get(key) == Some(value));
+        }
     }
-    // Without a policy, all fingerprints are 0. An empty change creates the secret for the next round.
-    let keys = Vec::from_iter(
-        common
-            .iter()
-            .filter(|it| *it.1 != 0)
-            .map(|it| it.0.as_str()),
-    );
-    match PolicyChange::of_local(&summary, &keys)
-        .commit(server, own.version)
-        .await
-    {
-        Ok(Commit::Done(_)) if !keys.is_empty() => tracing::info!(
-            changes = keys.join(","),
-            "added the members' common changes to the policy"
-        ),
-        Ok(_) => {}
-        Err(error) => tracing::debug!(
-            error,
-            "cannot add the members' common changes to the policy"
-        ),
+    if policy_state(&server.shared).current().secret == [0; 32] {
+        return Some(PolicyEdits::default());
     }
+    let mut edits = summary.local_changes.clone();
+    edits.settings.retain(|key, _| common.contains_key(key));
+    edits.users.retain(|_, _| common.contains_key(USERS));
+    Some(edits).filter(|it| !it.is_empty())
 }

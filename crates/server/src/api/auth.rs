@@ -107,11 +107,6 @@ impl Access {
             self.shows_history || !(self.is_about_members || server.shared.is_read_only());
         let why = if administrator.is_none() && policy_state(&server.shared).is_closed() {
             "this member cannot apply the policy, and admits only administrators: see `zooid status`"
-        } else if !self.is_about_members
-            && !administrator.is_some_and(is_local_token)
-            && policy_state(&server.shared).is_unconfirmed()
-        {
-            "no other member confirms this member's access rules: use another member, or the token in zooid.admin"
         } else if needs_quorum && awaits_data(server) && !administrator.is_some_and(is_local_token)
         {
             "this member has not joined a quorum since it started, so its access rules may be outdated: use another \

@@ -93,10 +93,20 @@ impl Peer {
         self.core.elections.reports.needs_review = true;
     }
 
+    /// Sets the version in this member's data report. Returns whether it has changed, which can produce outputs.
+    #[inline]
+    pub(crate) fn set_policy_version(&mut self, version: i64) -> bool {
+        let has_changed = std::mem::replace(&mut self.core.policy_version, version) != version;
+        if has_changed {
+            self.core.elections.reports.needs_review = true;
+            self.run_transitions();
+        }
+        has_changed
+    }
+
     /// Applies all rules to the current evidence. Each is idempotent.
     pub(super) fn review_data(&mut self) {
         self.core.elections.reports.needs_review = false;
-        self.core.elections.reports.is_reviewed = true;
         self.data.next_review = self.core.now + REVIEW_INTERVAL_MS;
         if !self.core.repair.is_enabled || matches!(self.state, State::Stopped) {
             return;
@@ -436,7 +446,7 @@ impl Peer {
                 origin,
                 it.digests.has_mismatch(),
                 it.headroom,
-                it.policy,
+                it.policy_version,
                 it.electorate.clone(),
             )
         };

@@ -10,7 +10,6 @@ use super::digests::DigestTrace;
 use crate::headroom::HeadroomReport;
 use crate::io::Sid;
 use crate::mutations::RepairSafeguard;
-use crate::policy_report::PolicyReport;
 
 /// Starts a report, either as a frame of its own or at the end of a notification.
 const MAGIC: [u8; 4] = *b"ZDR1";
@@ -38,8 +37,8 @@ pub struct DataReport {
     pub proposal: Option<String>,
     /// When its detour began (Unix ms), if that is known to have only opened and closed sessions.
     pub(crate) unused_detour: Option<i64>,
-    /// `None` from release 0.1.1, and until the sender has read its files.
-    pub(crate) policy: Option<PolicyReport>,
+    /// Only release 0.1.2 reads it: with a new disk, that admits no clients until another member reports its policy.
+    pub(crate) policy_version: i64,
 }
 
 /// The `first_write` of a history that may have changed a node at any point.
@@ -237,9 +236,9 @@ impl DataReport {
         to.buf(self.proposal.as_deref().map(str::as_bytes));
         to.i64(self.unused_detour.unwrap_or(0));
         to.i64(self.headroom.own.measured_tree_bytes.cast_signed());
-        to.i64(self.policy.map_or(-1, |it| it.version));
-        to.i32(self.policy.map_or(0, |it| it.changes.cast_signed()));
-        to.i32(self.policy.map_or(0, |it| it.rules.cast_signed()));
+        to.i64(self.policy_version);
+        // Two fingerprints of access rules. With zeros, release 0.1.2 sees no objection to its own.
+        to.i64(0);
         let length = frame.len() as u32 - 4;
         frame[..4].copy_from_slice(&length.to_be_bytes());
     }
@@ -260,7 +259,7 @@ impl DataReport {
             first_write: Some(UNKNOWN_WRITE),
             proposal: None,
             unused_detour: None,
-            policy: None,
+            policy_version: 0,
         };
         if from.remaining() > 0 {
             let voters = (0..from.count()?.unwrap_or(0)).map(|_| from.i64());
@@ -270,15 +269,7 @@ impl DataReport {
             report.unused_detour = Some(from.i64()?).filter(|&ms| ms != 0);
             report.headroom.own.measured_tree_bytes =
                 from.i64().map_or(u64::MAX, i64::cast_unsigned);
-            if let (Ok(version @ 0..), Ok(changes), Ok(rules)) =
-                (from.i64(), from.i32(), from.i32())
-            {
-                report.policy = Some(PolicyReport {
-                    version,
-                    changes: changes.cast_unsigned(),
-                    rules: rules.cast_unsigned(),
-                });
-            }
+            report.policy_version = from.i64().unwrap_or(0);
         } else if report.provenance.is_unreplicated() && !report.is_empty() {
             // Version 0.1.1 ends its report here. No other member shares such a history yet.
             report.first_write = Some(report.provenance.committed.zxid.max(1));
@@ -300,17 +291,13 @@ mod tests {
         let trailer =
             b"\0\0\0\x02\0\0\0\0\0\0\0\x01\0\0\0\0\0\0\0\x07\0\0\0\x01\0\0\0\x02\0\0\0\x01m\0\0\0\0\0\0\0\x09";
         let second = b"\0\0\0\0\0\0\x01\0";
-        let third = b"\0\0\0\0\0\0\0\x05\0\0\0\x06\0\0\0\x07";
+        let third = b"\0\0\0\0\0\0\0\x05\0\0\0\0\0\0\0\0";
         let mut report = DataReport {
             electorate: [1, 7].into(),
             first_write: Some(0x1_0000_0002),
             proposal: Some("m".into()),
             unused_detour: Some(9),
-            policy: Some(PolicyReport {
-                version: 5,
-                changes: 6,
-                rules: 7,
-            }),
+            policy_version: 5,
             ..DataReport::default()
         };
         report.headroom.own.measured_tree_bytes = 256;
@@ -329,6 +316,6 @@ mod tests {
         assert_eq!(DataReport::decode(&later).unwrap(), report);
         let earlier = DataReport::decode(&[released, trailer].concat()).unwrap();
         assert_eq!(earlier.headroom.own.measured_tree_bytes, u64::MAX);
-        assert_eq!(earlier.policy, None);
+        assert_eq!(earlier.policy_version, 0);
     }
 }

@@ -33,8 +33,6 @@ pub(crate) struct MemberReports {
     members: BTreeMap<Sid, Entry>,
     /// Set when something has happened that the rules of `peer/repair` must see at once.
     pub(crate) needs_review: bool,
-    /// Set by each such review, until the access rules have been compared too.
-    pub(crate) is_reviewed: bool,
 }
 
 impl MemberReports {

@@ -4,7 +4,7 @@
 //! - P4: data that is committed after a revocation never reaches the revoked client.
 
 use crate::ensemble::{ClientId, Hello, Kind, NEW, World, create};
-use zooid_config::internal::{ConfigTexts, MemberConfig, Policy, PolicyEntry};
+use zooid_config::internal::{MemberConfig, Policy, PolicyEntry};
 use zooid_config::{ActiveValues, ConfigSources};
 use zooid_node::internal::{policy_state, read_policy, replace_policy};
 use zooid_proto::client::{
@@ -14,7 +14,6 @@ use zooid_proto::internal::POLICY;
 use zooid_proto::ops::Request;
 use zooid_proto::random::mix;
 use zooid_proto::{ErrorCode, Writer};
-use zooid_zab::internal::PolicyReport;
 
 const REQUIRE: &str = "sessionRequireClientSASLAuth";
 const CONFIG: &str = "dataDir=/data\nclientPort=2181\ntickTime=1000\nreadonlymode.enabled=true\n\
@@ -27,16 +26,11 @@ fn member_config(at: usize) -> MemberConfig {
     };
     let (mut loaded, values) = ActiveValues::load(sources).unwrap();
     loaded.config.settings.server_id = at as u8 + 1;
-    MemberConfig::new(loaded.config, values, ConfigTexts::default())
+    MemberConfig::new(loaded.config, values)
 }
 
 fn configure(world: &World, at: usize) {
     policy_state(world.shared(at)).configure(world.shared(at), member_config(at));
-    let unchanged = PolicyReport {
-        version: i64::MAX,
-        ..PolicyReport::default()
-    };
-    policy_state(world.shared(at)).set_deviation(world.shared(at), unchanged);
 }
 
 fn world(kind: Kind) -> World {
@@ -258,4 +252,27 @@ fn a_member_that_cannot_establish_the_policy_admits_only_administrators() {
         [false, true, true],
         "keeps its last policy"
     );
+}
+
+#[test]
+fn a_conflict_that_does_not_concern_access_closes_no_member() {
+    let mut world = world(Kind::Fast);
+    let operator = writer(&mut world, 2);
+    // This exceeds the maximum of 20 ticks.
+    for (key, value) in [
+        ("minSessionTimeout", "30000"),
+        ("maxClientCnxns", "7"),
+        (REQUIRE, "true"),
+    ] {
+        world.ask(operator, &[change(&world, 2, key, Some(value))]);
+        assert_eq!(
+            admits(&mut world, 0, login("sasl", "app")),
+            Some(true),
+            "{key}"
+        );
+    }
+    assert_eq!(admits(&mut world, 0, NEW), Some(false));
+    let state = policy_state(world.shared(0));
+    assert!(state.conflict().unwrap().contains("SessionTimeout"));
+    assert_eq!(state.snapshot().1.unwrap().config.max_client_cnxns, 7);
 }

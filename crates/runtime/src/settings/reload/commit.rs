@@ -1,12 +1,11 @@
 //! Commits a change of the policy as one transaction.
 
-use super::files::{SASL_PROVIDER, SASL_PROVIDER_KEY, stored_users};
+use super::edits::{SASL_PROVIDER, SASL_PROVIDER_KEY};
 use super::messages::{Edits, PolicyPlan};
-use super::summary::{AccessSummary, Changes, USERS};
 use crate::security::logins::random;
 use crate::state::Server;
 use crate::tasks::local_client::submit_multi;
-use zooid_config::internal::{MemberConfig, Policy, is_replicated};
+use zooid_config::internal::{Policy, PolicyEdits, is_replicated};
 use zooid_node::internal::{policy_state, policy_writer, replace_policy};
 use zooid_proto::ErrorCode;
 
@@ -16,8 +15,7 @@ const REQUEST_OVERHEAD_BYTES: usize = 1024;
 /// The entries that a transaction replaces.
 #[derive(Default)]
 pub(crate) struct PolicyChange {
-    settings: Changes,
-    users: Changes,
+    edits: PolicyEdits,
     plans: Vec<PolicyPlan>,
 }
 
@@ -38,46 +36,21 @@ impl PolicyChange {
         if plans.iter().any(|plan| plan.enables_sasl) {
             settings.insert(SASL_PROVIDER_KEY.to_owned(), Some(SASL_PROVIDER.to_owned()));
         }
-        let users = edits.user.iter().map(|user| {
-            let lines =
-                String::from_iter(user.hashes.iter().map(|it| format!("{}:{it}\n", user.name)));
-            (user.name.clone(), Some(lines).filter(|it| !it.is_empty()))
-        });
+        let users = edits
+            .user
+            .iter()
+            .map(|user| (user.name.clone(), user.lines()))
+            .collect();
         PolicyChange {
-            settings,
-            users: users.collect(),
+            edits: PolicyEdits { settings, users },
             plans,
         }
     }
 
-    /// This member's own changes with these keys.
-    pub(crate) fn of_local(summary: &AccessSummary, keys: &[&str]) -> PolicyChange {
-        let (mut settings, mut users) =
-            (summary.local_settings.clone(), summary.local_users.clone());
-        settings.retain(|key, _| keys.contains(&&**key));
-        users.retain(|_, _| keys.contains(&USERS));
+    /// A change that comes from this member's files.
+    pub(crate) fn of_files(edits: PolicyEdits) -> PolicyChange {
         PolicyChange {
-            settings,
-            users,
-            plans: Vec::new(),
-        }
-    }
-
-    /// All that a member may have saved of a policy.
-    pub(crate) fn of_files(member: &MemberConfig) -> PolicyChange {
-        let configured = member
-            .texts
-            .configured()
-            .into_iter()
-            .filter(|_| member.texts.is_config_writable);
-        let settings = configured
-            .chain(member.texts.overridden())
-            .filter(|it| is_replicated(&it.0));
-        let users = stored_users(&member.config.sasl, &Policy::default()).into_iter();
-        let set = |(name, value)| (name, Some(value));
-        PolicyChange {
-            settings: settings.map(set).collect(),
-            users: users.map(set).collect(),
+            edits,
             plans: Vec::new(),
         }
     }
@@ -96,8 +69,8 @@ impl PolicyChange {
             .saturating_add(1)
             .max(wall_ms);
         for (entries, changes) in [
-            (&mut new.settings, &self.settings),
-            (&mut new.users, &self.users),
+            (&mut new.settings, &self.edits.settings),
+            (&mut new.users, &self.edits.users),
         ] {
             for (name, value) in changes {
                 let entry = entries.entry(name.clone()).or_default();
@@ -105,10 +78,10 @@ impl PolicyChange {
             }
         }
         for (name, entry) in &mut new.settings {
-            entry.replaced.extend(
+            entry.hints_for_0_1_2.extend(
                 self.plans
                     .iter()
-                    .filter_map(|it| it.replaced.get(name))
+                    .filter_map(|it| it.hints_for_0_1_2.get(name))
                     .flatten(),
             );
         }

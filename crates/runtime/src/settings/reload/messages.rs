@@ -13,7 +13,7 @@ use zooid_sasl::{Service, users};
 pub struct Edits {
     /// New values by key. `None` removes the key.
     pub settings: BTreeMap<String, Option<String>>,
-    /// A change to the password file.
+    /// A change of a user.
     pub user: Option<UserEdit>,
     /// Refuses the reload if it would also apply other changes to the configuration file.
     pub is_exclusive: bool,
@@ -46,6 +46,15 @@ impl UserEdit {
             hashes: hashes.map(str::to_owned).collect(),
             decoy_seed: random,
         }
+    }
+
+    /// The user's lines of a password file, or `None` for a removal.
+    pub(super) fn lines(&self) -> Option<String> {
+        let lines = self
+            .hashes
+            .iter()
+            .map(|hash| format!("{}:{hash}\n", self.name));
+        Some(String::from_iter(lines)).filter(|it| !it.is_empty())
     }
 }
 
@@ -84,14 +93,17 @@ pub struct Plan {
 pub struct PolicyPlan {
     /// Whether it can submit the change.
     pub is_serving: bool,
-    /// Whether it waits for another member to confirm the policy.
+    /// Whether it runs release 0.1.2, and waits for another member to confirm the policy.
     pub is_unconfirmed: bool,
     /// The version that its files include. After a restore, that can be ahead of the policy.
     pub saved_version: i64,
     /// Whether the first user must also enable the scheme.
     pub enables_sasl: bool,
-    /// The fingerprints of the configured values that the change replaces, by key.
-    pub replaced: BTreeMap<String, BTreeSet<i64>>,
+    /// What a member that runs release 0.1.2 needs in the policy to change a line of its `zoo.cfg`, by key.
+    #[serde(rename = "replaced")]
+    pub hints_for_0_1_2: BTreeMap<String, BTreeSet<i64>>,
+    /// The keys to unset that only its configuration sets.
+    pub only_in_file: BTreeSet<String>,
     /// The value and the source of each reloadable setting afterwards, by key.
     pub sources: BTreeMap<String, (String, String)>,
 }

@@ -1,40 +1,36 @@
-//! Validates, applies and reverts a configuration reload on this server, and saves the policy in its files.
+//! Applies and reverts a configuration reload on this server, and saves the policy in its data directory.
 
 mod clients;
 pub(crate) mod commit;
+mod edits;
 mod files;
 pub(crate) mod messages;
+mod password_watch;
 pub(crate) mod summary;
+mod validation;
 
 pub use crate::compat::reload::*;
 pub use messages::{Change, Edits, LockedOutClient, Plan, UserEdit};
 
-use crate::admin::cluster::membership;
 use crate::ensemble::config_files;
-use crate::platform::file_stamp::{FileStamp, stamp};
+use crate::platform::file_stamp::stamp;
 use crate::resources::memory_limit;
 use crate::security::logins;
-use crate::settings::{log_level, preflight};
 use crate::state::Server;
-use files::{EditedFiles, PASSWORD_FILE, SASL_PROVIDER_KEY, user_names};
-use messages::PolicyPlan;
 use parking_lot::MutexGuard;
+use password_watch::{PasswordWatch, Stamps};
 use std::collections::BTreeSet;
-use std::hash::{BuildHasher, RandomState};
+use std::hash::RandomState;
 use std::sync::Arc;
+use std::time::Instant;
 use summary::AccessSummary;
+use validation::{Request, Validated, changed_level, outdates_invitations};
 use zooid_config::internal::{
-    ConfigTexts, MemberConfig, Policy, describe_settings, parse_extensions,
+    MemberConfig, MemberSources, OverriddenLine, Policy, parse_extensions,
 };
-use zooid_config::{ActiveValues, Config, ReloadedConfig, SettingChange};
+use zooid_config::{ActiveValues, Config};
 use zooid_node::internal::{AccessChange, policy_state};
 use zooid_node::throttle::ConnectionThrottle;
-use zooid_store::OsFileSystem;
-
-/// The number of locked-out clients that one member names.
-const MAX_NAMED_CLIENTS: usize = 100;
-
-const LOG_LEVEL: &str = "log.level";
 
 /// Runs one step of a reload. It blocks on file I/O.
 pub(crate) fn with_reloader<T>(
@@ -66,10 +62,15 @@ pub(crate) struct Reloader {
     initial: Option<ActiveValues>,
     /// The configuration that the components of the runtime have.
     activated: Option<Config>,
-    /// The last policy version that is in the files.
-    saved_version: i64,
+    /// The last committed policy, and the sources that include it.
+    settled: Option<(Arc<Policy>, Arc<MemberSources>)>,
+    /// The last sources whose files were written.
+    saved: Option<Arc<MemberSources>>,
+    passwords: PasswordWatch,
+    /// The overridden lines that the log has named.
+    logged: Vec<OverriddenLine>,
     /// The access version, the files and the error of the last [`AccessSummary`].
-    summarised: Option<(u64, Vec<Option<FileStamp>>, Option<String>)>,
+    summarised: Option<(u64, Stamps, Option<String>)>,
     /// Computes fingerprints. Every reload replaces it, which invalidates all earlier plans.
     hasher: RandomState,
     undo: Option<Undo>,
@@ -79,14 +80,8 @@ pub(crate) struct Reloader {
 struct Undo {
     id: u64,
     member: MemberConfig,
-    files: EditedFiles,
-}
-
-struct Validated {
-    plan: Plan,
-    next: MemberConfig,
-    files: EditedFiles,
-    removed_users: BTreeSet<String>,
+    /// The keys that the reload has set or removed.
+    keys: BTreeSet<String>,
 }
 
 fn current(server: &Server) -> (Arc<Policy>, MemberConfig) {
@@ -97,12 +92,22 @@ fn current(server: &Server) -> (Arc<Policy>, MemberConfig) {
     )
 }
 
+/// The policy, unless the member has no leader. Its tree can then lack changes, or have uncommitted ones.
+fn committed_policy(server: &Server) -> Option<Arc<Policy>> {
+    let state = policy_state(&server.shared);
+    let policy = state.current();
+    (server.shared.is_running() && Arc::ptr_eq(&policy, &state.current())).then_some(policy)
+}
+
 impl Reloader {
     pub(crate) fn new(values: ActiveValues) -> Reloader {
         Reloader {
             initial: Some(values),
             activated: None,
-            saved_version: 0,
+            settled: None,
+            saved: None,
+            passwords: PasswordWatch::default(),
+            logged: Vec::new(),
             summarised: None,
             hasher: RandomState::new(),
             undo: None,
@@ -114,27 +119,19 @@ impl Reloader {
         let (shared, state) = (&server.shared, policy_state(&server.shared));
         if let Some(values) = self.initial.take() {
             let config = self.activated.insert(server.config().clone()).clone();
-            let files = EditedFiles::read(&config, values.file())
-                .or_else(|_| EditedFiles::read(&config, None));
-            let texts = files.map(|it| it.texts()).unwrap_or_default();
             if shared.exchanges.get().is_none()
                 && let Err(error) = logins::reload(&config, shared)
             {
                 tracing::error!(error, "cannot load the SASL users");
             }
-            state.configure(shared, MemberConfig::new(config, values, texts));
+            let member = MemberConfig::new(config, values);
+            // They were among the warnings of the start.
+            self.logged = member.sources.overridden(&Policy::default());
+            state.configure(shared, member);
         }
-        let policy = state.current();
-        // The tree of a member without a leader can have an uncommitted policy.
-        let is_committed =
-            shared.is_running() && state.is_settled() && Arc::ptr_eq(&policy, &state.current());
-        let mut save_error = None;
-        if self.saved_version != policy.version && is_committed && !state.is_closed() {
-            match save_policy(server, &policy) {
-                Ok(()) => (self.saved_version, self.summarised) = (policy.version, None),
-                Err(error) => save_error = Some(error),
-            }
-        }
+        self.watch_passwords(server);
+        self.settle(server);
+        let save_error = self.save(server).err();
         let (version, config) = (shared.live_config.access_version(), server.config());
         if let Some(old) = self.activated.as_mut().filter(|old| *old != config) {
             update_components(server, old, config);
@@ -145,25 +142,106 @@ impl Reloader {
         if self.summarised != inputs {
             let (policy, member) = current(server);
             let mut summary = AccessSummary::new(&member, &policy);
-            state.set_deviation(shared, summary.deviation);
             summary.report.save_error = save_error;
-            if self.saved_version == policy.version {
-                summary.report.unsaved =
-                    summary::unsaved(&member.texts, &member.config.sasl, &policy);
+            for line in summary
+                .overridden
+                .iter()
+                .filter(|it| !self.logged.contains(it))
+            {
+                tracing::warn!("{}", line.warning());
             }
+            self.logged.clone_from(&summary.overridden);
             *server.runtime().access.write() = Some(summary.into());
             self.summarised = inputs;
         }
     }
 
-    /// The change that rebuilds a lost policy from this member's files.
-    pub(crate) fn read_saved_policy(server: &Server) -> commit::PolicyChange {
-        commit::PolicyChange::of_files(&current(server).1)
+    /// Reads the users again if their files have changed. That needs no reload.
+    fn watch_passwords(&mut self, server: &Server) {
+        let state = policy_state(&server.shared);
+        let Some(old) = state.sources() else { return };
+        let stamps = || Stamps::from_iter(old.user_files().map(|file| stamp(&file)));
+        let before = stamps();
+        // The files on the disk must not be older than those in memory.
+        let is_saved = self
+            .saved
+            .as_ref()
+            .is_some_and(|it| it.saved().users == old.saved().users);
+        if !(is_saved || old.saved().users.is_none())
+            || !self.passwords.is_due(&before, Instant::now())
+        {
+            return;
+        }
+        let mut new = MemberSources::clone(&old);
+        if let Err(error) = new.read_users() {
+            return tracing::error!(
+                error,
+                "cannot reload the SASL users; keeping the previous ones"
+            );
+        }
+        if stamps() == before && !new.has_same_users(&old) {
+            set_sources(server, new);
+            tracing::info!("reloaded the SASL users");
+        }
+    }
+
+    /// Includes a committed policy in the sources.
+    fn settle(&mut self, server: &Server) {
+        let state = policy_state(&server.shared);
+        let (Some(policy), Some(sources)) = (committed_policy(server), state.sources()) else {
+            return;
+        };
+        let is_settled = (self.settled.as_ref())
+            .is_some_and(|it| Arc::ptr_eq(&it.0, &policy) && Arc::ptr_eq(&it.1, &sources));
+        // A closed member would not start with the overrides of a policy that it cannot apply.
+        if !is_settled && !state.is_closed() {
+            let mut sources = Arc::unwrap_or_clone(sources);
+            sources.settle(&policy);
+            self.settled = Some((policy, set_sources(server, sources)));
+        }
+    }
+
+    /// Writes the server's own files, once after each change.
+    fn save(&mut self, server: &Server) -> Result<(), String> {
+        let Some(sources) = policy_state(&server.shared).sources() else {
+            return Ok(());
+        };
+        if self
+            .saved
+            .as_ref()
+            .is_none_or(|it| !Arc::ptr_eq(it, &sources))
+        {
+            files::save(&server.config().data_dir, sources.saved())?;
+            self.saved = Some(sources);
+        }
+        Ok(())
+    }
+
+    /// The change that rebuilds a lost policy from what this member has saved.
+    pub(crate) fn saved_policy(server: &Server) -> commit::PolicyChange {
+        let saved = current(server).1.sources.local_changes(&Policy::default());
+        commit::PolicyChange::of_files(saved)
+    }
+
+    fn validate(
+        &self,
+        server: &Server,
+        edits: &Edits,
+        committed: Option<i64>,
+    ) -> Result<Validated, String> {
+        let (policy, member) = current(server);
+        Request {
+            server,
+            policy: &policy,
+            member: &member,
+            edits,
+        }
+        .validate(committed, &self.hasher)
     }
 
     pub(crate) fn plan(&self, server: &Server, edits: &Edits) -> Result<Plan, String> {
-        let validated = self.validate(server, edits)?;
-        validated.files.check_writable()?;
+        let validated = self.validate(server, edits, None)?;
+        files::check_writable(&server.config().data_dir, validated.next.sources.saved())?;
         Ok(validated.plan)
     }
 
@@ -171,36 +249,61 @@ impl Reloader {
         &mut self,
         server: &Server,
         edits: &Edits,
-        fingerprint: Option<&str>,
+        fingerprint: &str,
+        id: u64,
+    ) -> Result<(), String> {
+        let validated = self.validate(server, edits, None)?;
+        if fingerprint != validated.plan.fingerprint {
+            return Err(
+                "the configuration changed during this reload: run the command again".to_owned(),
+            );
+        }
+        self.switch(server, edits, validated, id)
+    }
+
+    /// Completes a command that has committed `version`. `edits` are what remains for this member to reload.
+    pub(crate) fn finish(
+        &mut self,
+        server: &Server,
+        edits: Option<&Edits>,
+        version: i64,
+    ) -> Result<(), String> {
+        if let Some(edits) = edits {
+            let validated = self.validate(server, edits, Some(version))?;
+            return self.switch(server, edits, validated, 0);
+        }
+        // An edit of the same name would otherwise undo the command at the next start. This changes no value.
+        let no_edits = Edits {
+            is_exclusive: true,
+            ..Edits::default()
+        };
+        if let Ok(validated) = self.validate(server, &no_edits, Some(version)) {
+            policy_state(&server.shared).configure(&server.shared, validated.next);
+        }
+        Ok(())
+    }
+
+    fn switch(
+        &mut self,
+        server: &Server,
+        edits: &Edits,
+        validated: Validated,
         id: u64,
     ) -> Result<(), String> {
         let Validated {
             plan,
             next,
-            files,
+            keys,
             removed_users,
-        } = self.validate(server, edits)?;
-        if fingerprint.is_some_and(|it| it != plan.fingerprint) {
-            return Err(
-                "the configuration changed during this reload: run the command again".to_owned(),
-            );
-        }
-        let state = policy_state(&server.shared);
-        // Saving would mark the files as up to date.
-        if state.is_unconfirmed() && files.has_changes() {
-            return Err("it changes no file until the other members confirm its access rules: see `zooid status`. To change only \
-                 the others, use --partial without --local (and stop it first if the command is 0.1.1's)".to_owned());
-        }
-        // This change may supersede one that the member has yet to receive.
-        if server.member().is_some() && !server.shared.is_running() {
-            state.require_confirmation(&server.shared, true);
-        }
+        } = validated;
         let (_, previous) = current(server);
-        if let Err(error) = files.save().and_then(|()| activate(server, next, &files)) {
-            return Err(match files.restore() {
-                Ok(()) => error,
-                Err(other) => format!("{error}; the edits remain saved: {other}"),
-            });
+        if let Err(error) = activate(server, next, &keys) {
+            return Err(
+                match files::save(&server.config().data_dir, previous.sources.saved()) {
+                    Ok(()) => error,
+                    Err(other) => format!("{error}; the edits remain saved: {other}"),
+                },
+            );
         }
         let access = AccessChange {
             old: &previous.config.settings,
@@ -226,7 +329,7 @@ impl Reloader {
         self.undo = Some(Undo {
             id,
             member: previous,
-            files,
+            keys,
         });
         Ok(())
     }
@@ -238,256 +341,26 @@ impl Reloader {
         let Some(undo) = self.undo.take_if(|undo| undo.id == id) else {
             return Ok(false);
         };
-        undo.files.restore()?;
-        activate(server, undo.member, &undo.files)?;
+        activate(server, undo.member, &undo.keys)?;
         (server.runtime().events).record(server.clock.now().wall_ms, "reload_reverted", "");
         tracing::warn!("reverted the last reload, because it failed on another member");
         Ok(true)
     }
-
-    fn validate(&self, server: &Server, edits: &Edits) -> Result<Validated, String> {
-        let (policy, mut member) = current(server);
-        let running = &member.config;
-        let mut files = EditedFiles::read(running, member.values.file())?;
-        let on_disk = files.texts();
-        files.set_texts(on_disk.updated(&policy, &member.texts));
-        files.edit(running, &policy, edits)?;
-        let texts = files.texts();
-        let next = member
-            .values
-            .reload(running, texts.config.clone(), &texts.overrides);
-        let next = next.map_err(|error| error.to_string())?;
-        for SettingChange {
-            key, needs_restart, ..
-        } in &next.changes
-        {
-            match (needs_restart, files.keys.contains(key)) {
-                (true, true) => {
-                    return Err(format!(
-                        "this change of {key} needs a restart: edit the configuration file"
-                    ));
-                }
-                (false, false) if edits.is_exclusive => {
-                    return Err(format!(
-                        "{key} has changed in the configuration file: run `zooid reload` first"
-                    ));
-                }
-                _ => {}
-            }
-        }
-        let (old_users, mut users) = (
-            user_names(&running.sasl, &policy),
-            user_names(&next.live.sasl, &policy),
-        );
-        if let Some(user) = &edits.user {
-            users.clone_from(&old_users);
-            users.remove(&user.name);
-            users.extend(user.hashes.first().map(|_| user.name.clone()));
-        }
-        let removed_users = &old_users - &users;
-        let access = AccessChange {
-            old: &running.settings,
-            new: &next.live.settings,
-            removed_users: &removed_users,
-        };
-        let locked_out = access.locked_out(&server.shared);
-        let named = locked_out.iter().take(MAX_NAMED_CLIENTS);
-        let mut settings = next.values.shared_settings();
-        settings.insert(
-            "the number of SASL users".to_owned(),
-            users.len().to_string(),
-        );
-        let [changes, needs_restart] = [false, true].map(|needs_restart| {
-            let selected = next
-                .changes
-                .iter()
-                .filter(|it| it.needs_restart == needs_restart);
-            Vec::from_iter(selected.cloned().map(|it| Change {
-                key: it.key,
-                old: it.old,
-                new: it.new,
-            }))
-        });
-        let id = running.ensemble.as_ref().map(|own| own.sid);
-        let members = id.map(|_| membership(server).members);
-        let mut plan = Plan {
-            id,
-            members: members.unwrap_or_default().into_keys().collect(),
-            fingerprint: format!("{:x}", self.hasher.hash_one(&changes)),
-            changes,
-            needs_restart,
-            has_user: edits
-                .user
-                .as_ref()
-                .is_some_and(|user| old_users.contains(&user.name)),
-            locked_out_count: locked_out.len(),
-            locked_out: named
-                .map(|link| clients::describe(&server.shared, link))
-                .collect(),
-            warnings: check(running, &next, &files)?,
-            settings,
-            policy: Some(PolicyPlan {
-                is_serving: server.shared.is_serving() && server.shared.is_running(),
-                is_unconfirmed: policy_state(&server.shared).is_unconfirmed(),
-                enables_sasl: edits.user.is_some() && files.keys.contains(SASL_PROVIDER_KEY),
-                ..policy_plan(&policy, edits, [&on_disk, &member.texts], &next.values)
-            }),
-        };
-        // A command that changes one thing does not repeat the warnings about an unchanged file.
-        if (edits.user.is_some() || !edits.settings.is_empty())
-            && on_disk.config == member.texts.config
-            && let Ok(mut before) =
-                (member.values).reload(running, on_disk.config.clone(), &on_disk.overrides)
-        {
-            (before.warnings).retain(|it| {
-                it.key
-                    .as_ref()
-                    .is_none_or(|key| !edits.settings.contains_key(key))
-            });
-            (plan.warnings).retain(|text| before.warnings.iter().all(|it| it.to_string() != *text));
-        }
-        let slot = server.shared.live_config.reserve(&next.live);
-        slot.ok_or("this server has loaded too many different configurations: restart it")?;
-        if edits.user.is_none() && !removed_users.is_empty() {
-            let names = Vec::from_iter(removed_users.iter().map(String::as_str)).join(", ");
-            plan.warnings
-                .push(format!("this removes SASL users: {names}"));
-        }
-        if let Some(status) = server
-            .member()
-            .filter(|_| outdates_invitations(edits, &plan))
-        {
-            let pending = status.hosts.invitations.pending();
-            plan.warnings.extend(pending.iter().filter(|(_, it)| it.is_new).map(|(id, _)| {
-                format!(
-                    "unless the policy takes the whole change, this withdraws the invitation of server.{id}: stop that \
-                     server if it has started, and repeat the `zooid member` command"
-                )
-            }));
-        }
-        // The tool that generates a file would undo a needless change, and may then restart the server.
-        let can_start = || {
-            member
-                .values
-                .reload(running, on_disk.config.clone(), &on_disk.overrides)
-                .is_ok()
-        };
-        if texts == on_disk.updated(&policy, &on_disk) && (texts == on_disk || can_start()) {
-            files.set_texts(on_disk);
-        }
-        let unsaved = summary::unsaved(&files.texts(), &next.live.sasl, &policy).join(", ");
-        if !unsaved.is_empty() && edits.user.is_none() {
-            plan.warnings.push(format!(
-                "the policy overrides the files for {unsaved}: change those with --set, --unset or `zooid user`"
-            ));
-        }
-        (member.config, member.values, member.texts) = (next.live, next.values, files.texts());
-        Ok(Validated {
-            plan,
-            next: member,
-            files,
-            removed_users,
-        })
-    }
 }
 
-fn policy_plan(
-    policy: &Policy,
-    edits: &Edits,
-    texts: [&ConfigTexts; 2],
-    next: &ActiveValues,
-) -> PolicyPlan {
-    let replaced = edits.settings.iter().map(|(key, value)| {
-        let values = texts
-            .iter()
-            .filter_map(|it| it.replaced_by(key, value.is_none()));
-        (key.clone(), values.collect())
-    });
-    let stored = |key: &str| policy.settings.get(key)?.value.clone();
-    let files = texts[0].config.iter().chain([&texts[0].overrides]);
-    PolicyPlan {
-        saved_version: files.map(|it| policy.version_in(it)).fold(0, i64::max),
-        replaced: replaced.collect(),
-        sources: describe_settings(next, stored),
-        ..PolicyPlan::default()
-    }
+/// Replaces the sources of the running configuration.
+fn set_sources(server: &Server, sources: MemberSources) -> Arc<MemberSources> {
+    let (mut member, sources) = (current(server).1, Arc::new(sources));
+    member.sources = sources.clone();
+    policy_state(&server.shared).configure(&server.shared, member);
+    sources
 }
 
-/// Writes each version of the policy to the files once, for Java and earlier releases.
-fn save_policy(server: &Server, policy: &Policy) -> Result<(), String> {
-    let (_, mut member) = current(server);
-    let file = member
-        .values
-        .file()
-        .filter(|_| member.texts.config.is_some());
-    let mut files = EditedFiles::read(&member.config, file)?;
-    let on_disk = files.texts();
-    if policy.version_in(&on_disk.overrides) >= policy.version {
-        return Ok(());
-    }
-    files.set_texts(on_disk.updated(policy, &on_disk));
-    member.texts.is_config_writable = on_disk.is_config_writable;
-    member.texts = member.texts.updated(policy, &member.texts);
-    if let Some(path) = files.update_users(&member.config, policy)? {
-        member.texts.set(PASSWORD_FILE, Some(&path));
-    }
-    member.apply(policy).map_err(|error| error.to_string())?;
-    files.save()?;
-    activate(server, member, &files)
-}
-
-/// An invitation has a copy of the users and settings, so its server could admit clients that the others now refuse.
-fn outdates_invitations(edits: &Edits, plan: &Plan) -> bool {
-    edits.user.is_some() || plan.changes.iter().any(|it| it.key != LOG_LEVEL)
-}
-
-/// Runs the checks that depend on the process, and returns all warnings.
-fn check(
-    running: &Config,
-    next: &ReloadedConfig,
-    files: &EditedFiles,
-) -> Result<Vec<String>, String> {
-    let mut warnings = files.warnings.clone();
-    // An override that this reload sets hides the configured value on purpose.
-    let is_expected = |key: &String| files.keys.contains(key);
-    let unexpected = (next.warnings.iter()).filter(|it| {
-        !(it.key.as_ref().is_some_and(is_expected)
-            && zooid_config::internal::is_overridden(next, it))
-    });
-    warnings.extend(unexpected.map(ToString::to_string));
-    if let Some(control) = changed_level(running, &next.live, files) {
-        warnings.extend(control.check(next.live.messages.level.as_deref())?);
-    }
-    let schemes = &next.live.settings.enforced_schemes;
-    if !schemes.is_empty() && *schemes != running.settings.enforced_schemes {
-        warnings.push(
-            "the data API and the console also require a login; their callers are not listed"
-                .to_owned(),
-        );
-    }
-    if next.changes.iter().any(|change| change.needs_restart)
-        && let Err(error) = preflight::check(&next.stored, &OsFileSystem)
-    {
-        warnings.push(format!("the next start would fail: {error}"));
-    }
-    Ok(warnings)
-}
-
-/// Returns the log's control if the reload sets the level. Otherwise one that was set over HTTP stays.
-fn changed_level(
-    old: &Config,
-    new: &Config,
-    files: &EditedFiles,
-) -> Option<&'static dyn log_level::LogLevel> {
-    log_level::current()
-        .filter(|_| old.messages.level != new.messages.level || files.keys.contains(LOG_LEVEL))
-}
-
-/// Switches to `new`. After an error, nothing has changed.
-fn activate(server: &Server, new: MemberConfig, files: &EditedFiles) -> Result<(), String> {
-    // Users must be able to log in before they are required to.
+/// Saves the files of `new`, and switches to it. After an error, only those files may have changed.
+fn activate(server: &Server, new: MemberConfig, keys: &BTreeSet<String>) -> Result<(), String> {
+    files::save(&new.config.data_dir, new.sources.saved())?;
     logins::reload(&new.config, &server.shared)?;
-    if let Some(control) = changed_level(server.config(), &new.config, files) {
+    if let Some(control) = changed_level(server.config(), &new.config, keys) {
         control.configure(new.config.messages.level.as_deref());
     }
     policy_state(&server.shared).configure(&server.shared, new);

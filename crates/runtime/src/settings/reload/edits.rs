@@ -1,0 +1,75 @@
+//! Applies the edits of a command to a member's sources, in memory.
+
+use super::messages::{Edits, UserEdit};
+use std::collections::BTreeSet;
+use zooid_config::internal::{MemberSources, Policy, logins_with};
+use zooid_config::{Config, SaslConfig, check_reloadable};
+use zooid_sasl::{Users, users};
+
+pub(super) const SASL_PROVIDER_KEY: &str = "authProvider.sasl";
+pub(super) const SASL_PROVIDER: &str =
+    "org.apache.zookeeper.server.auth.SASLAuthenticationProvider";
+
+/// Makes the edits as local overrides. Returns the keys that were set or removed.
+pub(super) fn apply(
+    sources: &mut MemberSources,
+    edits: &Edits,
+    running: &Config,
+    policy: &Policy,
+) -> Result<BTreeSet<String>, String> {
+    let mut settings = edits.settings.clone();
+    if let Some(user) = &edits.user
+        && edit_user(sources, user, &running.sasl, policy)?
+        && !running.settings.auth.sasl
+    {
+        settings.insert(SASL_PROVIDER_KEY.to_owned(), Some(SASL_PROVIDER.to_owned()));
+    }
+    for (key, value) in &settings {
+        check_reloadable(key)?;
+        sources.set(key, value.as_deref(), policy)?;
+    }
+    Ok(settings.into_keys().collect())
+}
+
+/// Returns `false` for the removal of an unknown user.
+fn edit_user(
+    sources: &mut MemberSources,
+    user: &UserEdit,
+    sasl: &SaslConfig,
+    policy: &Policy,
+) -> Result<bool, String> {
+    let (name, lines) = (&user.name, user.lines());
+    if jaas_users(sasl).contains(name) {
+        return Err(format!(
+            "the JAAS file or superPassword defines the user {name}: change it there, and repeat this command if `zooid user list` shows another source too"
+        ));
+    }
+    if lines.is_none() && !sources.users(policy).contains_key(name) {
+        return Ok(false);
+    }
+    sources.set_user(name, lines.as_deref(), policy, &user.decoy_seed)?;
+    Ok(true)
+}
+
+/// Returns the users with a password.
+pub(super) fn user_names(
+    sources: &MemberSources,
+    sasl: &SaslConfig,
+    policy: &Policy,
+) -> BTreeSet<String> {
+    let mut names = jaas_users(sasl);
+    names.extend(sources.users(policy).into_keys());
+    names
+}
+
+/// Returns the users that Apache ZooKeeper would have too. An invalid file, which validation reports, has none.
+pub(super) fn jaas_users(sasl: &SaslConfig) -> BTreeSet<String> {
+    let users = logins_with(sasl, None, users::Seed::default())
+        .unwrap_or_default()
+        .users;
+    users
+        .iter()
+        .flat_map(Users::names)
+        .map(str::to_owned)
+        .collect()
+}

@@ -1,0 +1,161 @@
+"""The operator's files beside run-time changes: the last change wins, and an overridden line is named."""
+
+import json
+import os
+import re
+import subprocess
+import sys
+import urllib.error
+import urllib.request
+
+import pytest
+
+from harness.access_rules import admits
+from harness.expect import DEADLINE_S, eventually
+from harness.hosts.deployment import CONF, CONFIG
+
+pytestmark = pytest.mark.namespaces
+
+APP = ("app", "secret")
+REQUIRE = "sessionRequireClientSASLAuth"
+
+
+def status(d):
+    return " ".join(d.zooid("status", check=False).stdout.split())
+
+
+def get(host, path):
+    try:
+        with urllib.request.build_opener(urllib.request.ProxyHandler({})).open(f"http://{host.ip}:8080{path}", timeout=DEADLINE_S) as reply:
+            return reply.status, reply.read().decode()
+    except urllib.error.HTTPError as error:
+        return error.code, error.read().decode()
+
+
+def restart(host):
+    host.stop()
+    host.start()
+    host.deployment.wait_ready()
+
+
+def operator_files(d):
+    return [(host.conf / name).read_bytes() for host in d.running() for name in ("zoo.cfg", "users")]
+
+
+def connection_limits(d):
+    return [json.loads(get(host, "/commands/configuration")[1])["max_client_cnxns"] for host in d.running()]
+
+
+@pytest.mark.parametrize("read_only", [False, pytest.param(True, marks=pytest.mark.full)])
+def test_a_stricter_line_that_is_overridden_fails_status(deploy, read_only):
+    d = deploy(members=1, login=APP, read_only=read_only)
+    host, named = d.hosts[1], re.compile(f"{REQUIRE}: has no effect.*{REQUIRE}=false.*--unset {REQUIRE}")
+    host.configure({REQUIRE: "true"})
+    d.zooid("reload")
+    before = operator_files(d)
+    assert named.search(d.zooid("reload", "--set", f"{REQUIRE}=false").stdout)
+    eventually(lambda: named.search(host.log()), host.log_tail)
+    # The template is written again, which is no edit.
+    host.configure({REQUIRE: "true"})
+    restart(host)
+    assert admits(host.ip, None) and operator_files(d) == before
+    for text in host.log(), host.zooid("check-config", CONFIG).stdout, d.zooid("reload").stdout:
+        assert named.search(text), text
+    assert re.match(f"Degraded.* overrides {REQUIRE}", status(d)) and "\npolicy_fault 1" in get(host, "/metrics")[1]
+
+    d.zooid("reload", "--unset", REQUIRE, "--force")
+    assert admits(host.ip, None) is False and "\npolicy_fault 0" in get(host, "/metrics")[1]
+    d.zooid("reload", "--unset", REQUIRE)
+    assert "Remove administrators there" in d.zooid("reload", "--unset", "administrators", check=False).stderr
+    # A line that only the file has ends with that line, also after `user add`.
+    d.zooid("user", "add", "oncall", input="oncall")
+    host.configure({REQUIRE: None})
+    restart(host)
+    assert admits(host.ip, None) and "Warnings" not in d.zooid("reload").stdout
+
+
+def test_an_edit_of_a_line_in_the_policy_reaches_all_members(deploy):
+    d = deploy()
+    first, second, _ = d.running()
+    d.zooid("reload", "--set", "maxClientCnxns=200")
+    first.configure({"maxClientCnxns": 500, "maxCnxns": 900})
+    restart(first)
+    eventually(lambda: connection_limits(d) == [500] * 3, lambda: str(connection_limits(d)))
+    assert "maxCnxns differs" in d.zooid("reload", "--dry-run").stdout
+
+    for limit in 60, 70, 80:
+        for host in d.running():
+            host.configure({"maxClientCnxns": limit})
+        d.zooid("reload")
+        assert connection_limits(d) == [limit] * 3
+
+    # A command is later than an edit that a member has not read yet, whether it runs or not.
+    first.stop()
+    d.wait_ready()
+    for host in first, second:
+        host.configure({"maxClientCnxns": 90})
+    d.zooid("reload", "--set", "maxClientCnxns=100")
+    first.start()
+    d.wait_ready()
+    restart(second)
+    assert connection_limits(d) == [100] * 3 and re.match("Healthy.* override its files for maxClientCnxns", status(d))
+
+    # The advice for a local override works, although the other members have nothing to unset.
+    assert "`zooid reload --unset administrators`" in first.zooid("reload", "--set", "administrators=", "--local", "-c", CONFIG).stdout
+    second.zooid("reload", "--unset", "administrators", "-c", CONFIG)
+    assert "administrators: has no effect" not in d.zooid("reload").stdout
+
+
+def test_edits_of_the_password_file_apply_beside_the_users_of_the_policy(deploy):
+    def edit(host, user, *options):
+        host.zooid("passwd", f"{CONF}/users", user, *options, input="file")
+
+    def logins(*users):
+        return {admits(host.ip, user) for host in d.running() for user in users}
+
+    d = deploy(login=APP)
+    for host in d.running():
+        for user in "leaver", "rotated":
+            edit(host, user)
+    d.zooid("reload")
+    d.zooid("user", "add", "oncall", input="command")
+    assert "user rotated: its password in" in d.zooid("user", "passwd", "rotated", input="command").stdout
+    # Another salt is no edit.
+    for host in d.running():
+        edit(host, "rotated")
+        edit(host, "leaver", "--delete")
+        edit(host, "joiner")
+    eventually(lambda: logins(("joiner", "file")) == {True} and logins(("leaver", "file")) == {False}, "the members read the file")
+    assert logins(("oncall", "command"), ("rotated", "command"), APP) == {True}
+
+    edit(d.hosts[2], "rotated", "--delete")
+    eventually(lambda: logins(("rotated", "command"), ("rotated", "file")) == {False}, "the removal joins the policy")
+    users = {one["name"]: one["source"] for one in json.loads(d.zooid("user", "list", "--json").stdout)}
+    assert users == {"app": "password file", "joiner": "password file", "oncall": "policy"}
+
+
+@pytest.mark.full
+def test_a_playbook_that_templates_both_files_reports_no_change(deploy):
+    def changes():
+        site = os.path.join(os.environ["INTEROP_OUT"], "policy/site")
+        env = d.env | {"PYTHONPATH": site, "LC_ALL": "C.UTF-8", "ANSIBLE_REMOTE_TEMP": str(d.folder / "ansible")}
+        command = [sys.executable, "-m", "ansible", "playbook", "-i", "inventory", "playbook.json"]
+        done = subprocess.run(command, cwd=d.folder, env=env, stdin=subprocess.DEVNULL, capture_output=True, text=True, timeout=DEADLINE_S)
+        assert done.returncode == 0, done.stdout + done.stderr
+        return [int(count) for count in re.findall(r"changed=(\d+)", done.stdout)]
+
+    d = deploy(login=APP)
+    first = d.hosts[1]
+    (d.folder / "zoo.cfg.j2").write_text((first.conf / "zoo.cfg").read_text() + "maxClientCnxns={{ limit }}\n")
+    (d.folder / "users.j2").write_text("# {{ inventory_hostname }}\n" + (first.conf / "users").read_text())
+    (d.folder / "inventory").write_text("".join(f"{host.name} conf={host.conf}\n" for host in d.running()))
+    tasks = [{"template": {"src": f"{name}.j2", "dest": "{{ conf }}/" + name, "mode": "0640"}} for name in ("zoo.cfg", "users")]
+    variables = {"limit": 100, "ansible_python_interpreter": sys.executable}
+    (d.folder / "playbook.json").write_text(json.dumps([{"hosts": "all", "connection": "local", "gather_facts": False, "vars": variables, "tasks": tasks}]))
+    assert changes() == [2] * 3
+    d.zooid("reload")
+    d.zooid("reload", "--set", "maxClientCnxns=200", "--set", f"{REQUIRE}=true", "--set", "log.level=debug")
+    d.zooid("user", "add", "oncall", input="oncall")
+    restart(first)
+    assert changes() == [0] * 3
+    assert connection_limits(d) == [200] * 3 and admits(first.ip, ("oncall", "oncall"))
