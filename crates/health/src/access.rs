@@ -5,8 +5,11 @@ use std::time::{Duration, Instant};
 
 use crate::agreement::{differences, join};
 use crate::finding::{Finding, Level};
-use crate::self_report::AccessReport;
+use crate::self_report::{AccessReport, SelfReport};
 use crate::survey::Survey;
+
+/// Why a member that cannot establish its access rules is not ready.
+pub const REFUSES_CLIENTS: &str = "this member admits only administrators, because it cannot apply the policy. Run `zooid status -c zoo.cfg` for the next step";
 
 /// The number of differing rules that a finding names.
 const MAX_DETAILS: usize = 5;
@@ -44,6 +47,15 @@ impl PolicyWait {
         self.deadline = is_lagging.then(|| self.deadline.unwrap_or(now + self.timeout));
         (now < self.deadline?).then_some(RESAMPLE_INTERVAL)
     }
+}
+
+/// Whether a member admits only administrators, given its response to `srvr zooid`.
+pub fn srvr_refuses_clients(response: &str) -> bool {
+    SelfReport::parse(response).is_some_and(|own| refuses_clients(&own))
+}
+
+pub(crate) fn refuses_clients(own: &SelfReport) -> bool {
+    own.access.as_ref().is_some_and(|it| it.is_closed)
 }
 
 /// Names the serving members that have yet to report the newest policy, so that their rules cannot be compared.
@@ -276,6 +288,19 @@ mod tests {
         let found = findings(&survey);
         assert!(found[0].level == Level::Risk && found[0].text.ends_with("overrides api.access"));
         assert!(found[1].text.ends_with("files for maxCnxns"));
+    }
+
+    #[test]
+    fn a_voter_that_refuses_clients_cannot_replace_another() {
+        let mut survey = survey([2, 2, 2]);
+        let may_stop = |survey: &Survey| {
+            Vec::from_iter(survey.evaluate().members.iter().map(|it| it.may_stop))
+        };
+        assert_eq!(may_stop(&survey), [true; 4]);
+        change(&mut survey, 0, |it| it.is_closed = true);
+        assert_eq!(may_stop(&survey), [true, false, false, true]);
+        change(&mut survey, 1, |it| it.is_closed = true);
+        assert_eq!(may_stop(&survey), [true, true, false, true]);
     }
 
     #[test]

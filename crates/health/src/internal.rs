@@ -9,6 +9,7 @@ use crate::activity::Activity;
 use crate::ranking::Rankings;
 
 pub use crate::access::PolicyWait;
+pub use crate::access::{REFUSES_CLIENTS, srvr_refuses_clients};
 pub use crate::backup::{BackupStatus, backup_health};
 pub use crate::consistency::rolling_checks;
 pub use crate::elections::last_election;

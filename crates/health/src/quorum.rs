@@ -18,6 +18,8 @@ pub(crate) struct QuorumStatus {
     presence: BTreeMap<i64, Presence>,
     /// The members whose data is incomplete or may be wrong, even if they are up.
     doubtful: BTreeSet<i64>,
+    /// The members that admit only administrators.
+    closed: BTreeSet<i64>,
     /// Whether the servers belong to several ensembles, so that their numbers mean nothing.
     pub(crate) is_split: bool,
     /// Whether the ensemble processes requests.
@@ -32,6 +34,10 @@ impl QuorumStatus {
         let all = membership.members.keys();
         let mut presence: BTreeMap<_, _> = all.map(|id| (*id, Presence::Unknown)).collect();
         let mut doubtful = BTreeSet::new();
+        let closed = survey.members.iter().zip(&ids);
+        let closed =
+            closed.filter(|(one, _)| one.own.as_ref().is_some_and(crate::access::refuses_clients));
+        let closed = closed.filter_map(|(_, id)| *id).collect();
         for id in &survey.unknown {
             let fault = integrity.fault_of(Some(*id), None);
             doubtful.extend(fault.map(|_| *id));
@@ -68,6 +74,7 @@ impl QuorumStatus {
             ids,
             presence,
             doubtful,
+            closed,
             is_available: survey.has_quorum(),
             is_split: !integrity.groups.is_empty(),
             has_all_voters,
@@ -187,6 +194,14 @@ impl QuorumStatus {
         let mut up = self.voters(Presence::Up);
         up.retain(|id| Some(*id) != stopped && !self.doubtful.contains(id));
         zooid_zab::is_quorum(&self.membership, &up)
+    }
+
+    /// Whether clients can do without `stopped`: it admits none itself, or a quorum of the other voters does.
+    pub(crate) fn admits_clients_without(&self, stopped: Option<i64>) -> bool {
+        let mut up = self.voters(Presence::Up);
+        up.retain(|id| Some(*id) != stopped && !self.closed.contains(id));
+        stopped.is_some_and(|id| self.closed.contains(&id))
+            || zooid_zab::is_quorum(&self.membership, &up)
     }
 
     /// Whether the sample leaves the state of some voters open. That includes an ensemble that serves although the

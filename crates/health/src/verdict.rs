@@ -186,6 +186,8 @@ fn evaluate_member(
         (true, "it is already down")
     } else if !quorum.is_intact_without(id) {
         (false, "too few of the other voters have intact data")
+    } else if !quorum.admits_clients_without(id) {
+        (false, "too few of the other voters admit clients")
     } else if let Some(obstacle) = id.and_then(|id| successors::obstacle(survey, quorum, id)) {
         (false, obstacle)
     } else if member

@@ -134,6 +134,33 @@ def test_edits_of_the_password_file_apply_beside_the_users_of_the_policy(deploy)
     assert users == {"app": "password file", "joiner": "password file", "oncall": "policy"}
 
 
+def test_only_a_conflict_about_access_closes_a_member(deploy):
+    d = deploy(login=APP)
+    first, second, _ = d.running()
+    d.zooid("reload", "--set", "minSessionTimeout=30000")
+    first.configure({"tickTime": 1000})
+    assert "SessionTimeout" in first.zooid("check-config", CONFIG).stdout
+    restart(first)
+    assert admits(first.ip, None) and get(first, "/readyz")[0] == 200
+    assert re.match("Degraded.* ignores a setting.*SessionTimeout", status(d))
+    d.zooid("reload", "--unset", "minSessionTimeout")
+
+    # The first member lacks the line that the change needs, and misses its validation.
+    first.stop()
+    for host in d.running():
+        host.configure({"enforce.auth.schemes": "sasl"})
+    d.wait_ready()
+    d.zooid("reload", "--set", "enforce.auth.enabled=true")
+    first.start()
+    d.wait_ready()
+    assert admits(first.ip, APP) is None and get(first, "/readyz")[0] == 503
+    assert "only administrators" in first.zooid("ready", "-c", CONFIG, check=False).stderr
+    assert [d.zooid("status", "--may-stop", host.sid, check=False).returncode == 0 for host in (first, second)] == [True, False]
+    first.configure({"enforce.auth.schemes": "sasl"})
+    first.zooid("reload", "--local", "-c", CONFIG)
+    assert admits(first.ip, APP) and get(first, "/readyz")[0] == 200
+
+
 @pytest.mark.full
 def test_a_playbook_that_templates_both_files_reports_no_change(deploy):
     def changes():

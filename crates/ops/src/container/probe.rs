@@ -6,6 +6,7 @@ use std::time::Duration;
 use anyhow::{Context as _, bail};
 use zooid_client::{Tls, is_refusal};
 use zooid_config::{AdminHttps, Config, TlsConfig};
+use zooid_health::internal::{REFUSES_CLIENTS, srvr_refuses_clients};
 use zooid_health::{srvr_data_fault, srvr_mode};
 use zooid_http::client::Request;
 use zooid_probe::four_letter_word;
@@ -19,6 +20,9 @@ use crate::endpoint::{ClientEndpoint, local_address};
 const MAX_BODY_BYTES: usize = 64 << 10;
 /// Limit for the part of a server's answer that an error quotes.
 const MAX_QUOTED_CHARS: usize = 200;
+
+/// `srvr zooid` reads the disk, and a slow one must not fail the probe of a member that serves.
+const DETAILS_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// A container probe.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -61,10 +65,16 @@ impl Probe {
         });
         let ask = |word| four_letter_word(&address, word, tls.as_ref(), timeout);
         match ask("srvr").await {
-            // The longer response reads the disk, so it is requested only to explain a failure.
             Ok(answer) if self == Probe::Ready && srvr_mode(&answer).is_none() => {
                 let details = ask("srvr zooid\n").await.unwrap_or_default();
                 self.evaluate(None, &srvr_data_fault(&details).unwrap_or(answer))
+            }
+            Ok(answer) if self == Probe::Ready => {
+                let details = tokio::time::timeout(DETAILS_TIMEOUT, ask("srvr zooid\n")).await;
+                if matches!(details, Ok(Ok(details)) if srvr_refuses_clients(&details)) {
+                    bail!(REFUSES_CLIENTS);
+                }
+                self.evaluate(srvr_mode(&answer), &answer)
             }
             Ok(answer) => self.evaluate(srvr_mode(&answer), &answer),
             // A server that rejects the probe's certificate has answered.

@@ -17,10 +17,13 @@ pub(super) fn liveness(server: &Server) -> ProbeResult {
     }
 }
 
-/// Whether the server takes part in the ensemble. That includes a leader with `leaderServes=no`.
+/// Whether the server takes part in the ensemble, and can apply its access rules. That includes a leader with `leaderServes=no`.
 pub(super) fn is_ready(server: &Server) -> ProbeResult {
     let shared = &server.shared;
     if shared.is_serving() || shared.is_running() {
+        if zooid_node::internal::policy_state(shared).is_closed() {
+            return Err(zooid_health::internal::REFUSES_CLIENTS.to_owned());
+        }
         return Ok(format!("serves as {}", member::mode(server)));
     }
     if let Some(fault) = cluster::data_fault(server) {
