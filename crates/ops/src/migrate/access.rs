@@ -3,6 +3,23 @@
 use zooid_health::internal::{AccessReport, EnsembleView, access_of, merge};
 use zooid_health::{Finding, Level, Survey};
 
+/// Warns if Java has ignored a policy that the first Zooid member will apply again.
+pub(super) fn to_zooid(ensemble: &Survey, has_policy: bool) -> Option<Finding> {
+    let is_all_java = ensemble
+        .serving()
+        .all(|(_, server)| !server.kind.is_zooid());
+    (has_policy && is_all_java).then(|| {
+        Finding::new(
+            Level::Risk,
+            "access rules",
+            "the data has users or settings from an earlier run of Zooid. They apply again, even if you have since removed them \
+             from Java's files",
+            "run this command with --config on a member's host to list them. After the migration, remove outdated ones with \
+             `zooid user remove` and `zooid reload --unset`",
+        )
+    })
+}
+
 /// Blocks a rollback until Java would admit the same clients.
 pub(super) fn to_java(ensemble: &Survey) -> Vec<Finding> {
     let mut findings = Vec::new();

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use serde::Serialize;
 use zooid_client::{Client, Error, ErrorCode, Options, Security};
+use zooid_proto::internal::POLICY;
 use zooid_proto::reserved::CLOSED;
 use zooid_subtree::{NodeReadResult, Walker};
 
@@ -49,19 +50,19 @@ pub struct AclScanReport {
     pub error: Option<String>,
 }
 
-/// Walks breadth-first from the root through one member. Also returns whether [`CLOSED`] exists.
+/// Walks breadth-first from the root through one member. Also returns whether [`CLOSED`] and the policy exist.
 pub(super) async fn survey(
     address: &str,
     limits: &AclScanOptions,
     security: &Security,
     on_progress: &mut dyn FnMut(&AclScanReport),
-) -> (AclScanReport, Result<bool, String>) {
+) -> (AclScanReport, Result<bool, String>, bool) {
     let mut survey = AclScanReport::default();
     let client = match connect(address, &limits.auth, security).await {
         Ok(client) => client,
         Err(error) => {
             survey.error = Some(error.clone());
-            return (survey, Err(error));
+            return (survey, Err(error), false);
         }
     };
     let has_closed_node = match client.get_acl(CLOSED).await {
@@ -71,11 +72,12 @@ pub(super) async fn survey(
         Err(error) if error.code() == Some(ErrorCode::NoAuth) => Ok(true),
         Err(error) => Err(error.to_string()),
     };
+    let has_policy = client.get_acl(POLICY).await.is_ok();
     if let Err(error) = walk(&client, limits, &mut survey, on_progress).await {
         survey.error = Some(error.to_string());
     }
     let _ = tokio::time::timeout(CLOSE_TIMEOUT, client.close()).await;
-    (survey, has_closed_node)
+    (survey, has_closed_node, has_policy)
 }
 
 pub(super) async fn connect(

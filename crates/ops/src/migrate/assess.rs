@@ -54,6 +54,7 @@ pub fn assess(inspection: &Inspection, to: Target) -> Vec<Finding> {
         settings(inspection, &mut findings);
         schemes(inspection, &mut findings);
         findings.extend(closed_node(inspection));
+        findings.extend(super::access::to_zooid(ensemble, inspection.has_policy));
         memory(ensemble, &mut findings);
     } else {
         findings.extend(super::access::to_java(ensemble));

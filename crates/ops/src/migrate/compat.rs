@@ -51,6 +51,7 @@ impl Inspection {
 
     pub(super) fn convert(&self) -> inspection::Inspection {
         inspection::Inspection {
+            has_policy: false,
             ensemble: Survey::new(self.ensemble.clone()),
             acls: self.acls.clone(),
             has_closed_node: self.has_closed_node.clone(),

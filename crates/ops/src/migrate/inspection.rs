@@ -18,6 +18,8 @@ pub struct Inspection {
     pub acls: Option<AclScanReport>,
     /// Whether `/zooid/closed` exists, or why that is unknown. `None` if it was not checked.
     pub has_closed_node: Option<Result<bool, String>>,
+    /// Whether the tree has a policy, which Java keeps but ignores.
+    pub has_policy: bool,
     /// The issues in a member's configuration, or `None` if no file was given.
     pub settings: Option<Vec<SettingIssue>>,
     /// What a return to Java would do to the links into this ensemble.
@@ -37,6 +39,7 @@ impl Inspection {
             ensemble,
             acls: None,
             has_closed_node: None,
+            has_policy: false,
             settings: None,
             links: Vec::new(),
         })
@@ -63,9 +66,10 @@ impl Inspection {
         else {
             return;
         };
-        let (acls, has_closed_node) =
+        let (acls, has_closed_node, has_policy) =
             survey(&member.address, limits, prober.security(), &mut on_progress).await;
         self.acls = (limits.max_nodes > 0).then_some(acls);
         self.has_closed_node = Some(has_closed_node);
+        self.has_policy = has_policy;
     }
 }

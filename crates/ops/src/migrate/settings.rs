@@ -56,6 +56,14 @@ pub fn check_settings(mut sources: ConfigSources) -> Vec<SettingIssue> {
                 config.purge.retain
             ),
         }));
+        let saved = zooid_config::internal::describe_saved(&config.data_dir);
+        issues.extend((!saved.is_empty()).then(|| SettingIssue {
+            severity: Severity::Note,
+            text: format!(
+                "Zooid has stored these, and applies them although Java does not: {}",
+                saved.join(", ")
+            ),
+        }));
         issues.extend(risks(config).into_iter().map(|text| SettingIssue {
             severity: Severity::Danger,
             text,
