@@ -159,6 +159,7 @@ impl MemberConfig {
                 .iter()
                 .map(OverriddenLine::warning),
         );
+        reloaded.warnings.extend(sources.ignored_deletions(policy));
         reloaded.changes.retain(|it| {
             it.key != PASSWORD_FILE_KEY
                 || !it.old.iter().chain(&it.new).any(|path| is_users_file(path))

@@ -394,6 +394,21 @@ impl MemberSources {
         lines.collect()
     }
 
+    /// Warns of each setting that keeps its value although its line was deleted. [`MemberSources::settle`] forgets them.
+    pub fn ignored_deletions(&self, policy: &Policy) -> Vec<Warning> {
+        let deletions = self.settings.ignored_deletions(policy).into_iter();
+        let lines = deletions.map(|(name, value)| OverriddenLine {
+            explanation: format!(
+                "deleting this line has no effect, because the policy has the value {}. To remove it on all members, run \
+                 `zooid reload --unset {name}`",
+                shown(&name, &value)
+            ),
+            name,
+            is_stricter: false,
+        });
+        lines.map(|it| it.warning()).collect()
+    }
+
     /// Describes each edit that ends a saved override, before the policy is known.
     pub(crate) fn explain_edits(&self) -> impl Iterator<Item = (String, String)> {
         self.settings
@@ -406,10 +421,11 @@ impl MemberSources {
                     .as_ref()?
                     .get(&name)
                     .filter(|it| Some(*it) != line.as_deref())?;
-                let text = format!(
-                    "this edit replaces the run-time value {}, on all members if the policy has it",
-                    shown(&name, saved)
-                );
+                let saved = shown(&name, saved);
+                let text = match line {
+                    Some(_) => format!("this edit replaces the run-time value {saved}, on all members if the policy has it"),
+                    None => format!("deleting this line removes the run-time value {saved} on all members, unless a command has set it"),
+                };
                 Some((name, text))
             })
     }

@@ -12,6 +12,9 @@ use crate::reloadable::is_reloadable;
 
 const FORMAT: i32 = 1;
 
+/// Stores [`PolicyEntry::is_edit`] among the hints, where release 0.1.2 takes it for the fingerprint of no line.
+const EDIT_HINT: i64 = i64::from_be_bytes(*b"zpl-edit");
+
 /// The users and settings that travel with the data. The default stands for a tree without a policy.
 #[derive(Clone, Default, PartialEq, Eq)]
 pub struct Policy {
@@ -34,6 +37,8 @@ pub struct PolicyEntry {
     pub version: i64,
     /// `None` after a removal, which outdated files must still learn of.
     pub value: Option<String>,
+    /// Whether it came from an operator's file, so that deleting the line there removes a setting.
+    pub is_edit: bool,
     /// Only members that run release 0.1.2 supply and read these fingerprints of their own lines.
     pub hints_for_0_1_2: BTreeSet<i64>,
 }
@@ -167,8 +172,10 @@ impl Policy {
                 to.buf(Some(name.as_bytes()));
                 to.i64(entry.version);
                 to.buf(entry.value.as_deref().map(str::as_bytes));
-                to.count(Some(entry.hints_for_0_1_2.len()));
-                entry.hints_for_0_1_2.iter().for_each(|&it| to.i64(it));
+                let mut hints = Vec::from_iter(entry.hints_for_0_1_2.iter().copied());
+                hints.extend(entry.is_edit.then_some(EDIT_HINT));
+                to.count(Some(hints.len()));
+                hints.into_iter().for_each(|it| to.i64(it));
             }
         }
         bytes
@@ -201,12 +208,13 @@ impl Policy {
             for _ in 0..from.count()?.unwrap_or(0) {
                 let (name, version, value) = (text(from)?, from.i64()?, text(from)?);
                 let hints = (0..from.count()?.unwrap_or(0)).map(|_| from.i64());
-                let hints_for_0_1_2 = hints.collect::<Result<_, _>>()?;
+                let mut hints_for_0_1_2 = hints.collect::<Result<BTreeSet<_>, _>>()?;
                 entries.insert(
                     name.unwrap_or_default(),
                     PolicyEntry {
                         version,
                         value,
+                        is_edit: hints_for_0_1_2.remove(&EDIT_HINT),
                         hints_for_0_1_2,
                     },
                 );

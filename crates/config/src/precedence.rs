@@ -149,10 +149,28 @@ impl Layers {
         if self.kind == Kind::User {
             return true;
         }
-        // Deleting a setting that had no effect has none. Deleting a user always removes it.
+        !is_rewritten && (line.is_some() || self.has_set_value(name, policy))
+    }
+
+    /// Whether the setting in force came from the line that was last read. Only then does deleting that line unset it.
+    fn has_set_value(&self, name: &str, policy: &Policy) -> bool {
         let saved = self.fingerprint(self.saved.as_ref().and_then(|it| it.get(name)));
-        let was_overridden = saved.is_some() && saved != last_read;
-        !is_rewritten && (line.is_some() || !was_overridden)
+        let is_overridden =
+            saved.is_some() && saved != self.last_read.fingerprints.get(name).copied();
+        let entry = self.entries(policy).get(name);
+        let is_command = entry.is_some_and(|it| it.value.is_some() && !it.is_edit);
+        // Release 0.1.2 has saved its commands as lines of the file.
+        !is_overridden && (!is_command || self.file.marker != Marker::default())
+    }
+
+    /// The values that stay in force, although a line with the same value has just been deleted.
+    pub(crate) fn ignored_deletions(&self, policy: &Policy) -> Lines {
+        self.select(policy, |name| {
+            let last_read = *self.last_read.fingerprints.get(name)?;
+            let value = self.value(name, policy)?;
+            (self.file.get(name).is_none() && self.kind.fingerprint(value) == last_read)
+                .then(|| value.to_owned())
+        })
     }
 
     /// The local override of `name`: a saved value that differs from what was saved for the policy or the file.

@@ -206,6 +206,13 @@ fn check_files(report: &AccessReport, add: &mut impl FnMut(Level, &str, &str)) {
             ),
         );
     }
+    if let Some(why) = &report.users_error {
+        add(
+            Level::Risk,
+            &format!("keeps its previous users, because it cannot read its password file: {why}"),
+            "correct the file; the member reads it again within two seconds",
+        );
+    }
     let others = report
         .overridden
         .iter()

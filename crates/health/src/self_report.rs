@@ -75,6 +75,8 @@ pub struct AccessReport {
     pub conflict: Option<String>,
     /// Why it could not save the policy in its files.
     pub save_error: Option<String>,
+    /// Why it could not read its changed password file.
+    pub users_error: Option<String>,
     /// The settings and, for an administrator, the users whose lines in the operator's files have no effect.
     #[serde(rename = "unsaved")]
     pub overridden: Vec<String>,

@@ -22,6 +22,7 @@ pub async fn add_access_details(survey: &mut Survey, admin: Administrator, for_j
         one.fingerprint != all[0].fingerprint
             || one.conflict.is_some()
             || one.save_error.is_some()
+            || one.users_error.is_some()
             || !one.overridden.is_empty()
             || for_java && one.differs_under_java
     });

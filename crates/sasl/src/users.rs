@@ -88,7 +88,9 @@ impl Users {
         // Without a colon, any part of the line may be a secret, so the error repeats none of it.
         let (name, hash) = line.split_once(':').unwrap_or(("NAME", ""));
         let (name, hash) = (name.trim(), hash.trim());
-        let command = || format!("make the line with `zooid passwd FILE {name}`");
+        // In a line without its name, the first colon is part of the hash.
+        let shown = if name.contains('$') { "NAME" } else { name };
+        let command = || format!("make the line with `zooid passwd FILE {shown}`");
         if hash.starts_with(scram::PREFIX) {
             let keys = hash
                 .parse()

@@ -65,7 +65,7 @@ def test_a_stricter_line_that_is_overridden_fails_status(deploy, read_only):
 
     d.zooid("reload", "--unset", REQUIRE, "--force")
     assert admits(host.ip, None) is False and "\npolicy_fault 0" in get(host, "/metrics")[1]
-    d.zooid("reload", "--unset", REQUIRE)
+    assert f"{REQUIRE} now has the value of its line" in d.zooid("reload", "--unset", REQUIRE).stdout
     assert "Remove administrators there" in d.zooid("reload", "--unset", "administrators", check=False).stderr
     # A line that only the file has ends with that line, also after `user add`.
     d.zooid("user", "add", "oncall", input="oncall")
@@ -104,6 +104,29 @@ def test_an_edit_of_a_line_in_the_policy_reaches_all_members(deploy):
     assert "`zooid reload --unset administrators`" in first.zooid("reload", "--set", "administrators=", "--local", "-c", CONFIG).stdout
     second.zooid("reload", "--unset", "administrators", "-c", CONFIG)
     assert "administrators: has no effect" not in d.zooid("reload").stdout
+
+
+def test_undoing_a_canary_keeps_the_value_of_a_command(deploy):
+    d = deploy(login=APP)
+    canary = d.hosts[1]
+    d.zooid("reload", "--set", f"{REQUIRE}=true")
+    for line in "true", None:
+        canary.configure({REQUIRE: line})
+        restart(canary)
+        eventually(lambda: (REQUIRE in (canary.data / "zooid.last-read").read_text()) == bool(line), "the member remembers the edit")
+    eventually(lambda: re.search(f"{REQUIRE}: deleting this line has no effect.*--unset {REQUIRE}", canary.log()), canary.log_tail)
+    assert [admits(host.ip, None) for host in d.running()] == [False] * 3
+
+
+def test_an_invalid_password_file_fails_status(deploy):
+    d = deploy(members=1, login=APP)
+    host = d.hosts[1]
+    valid = (host.conf / "users").read_text()
+    host.install("users", valid + "SCRAM-SHA-256$4096:c2FsdA==\n")
+    eventually(lambda: re.search("keeps its previous users.*line", status(d)), lambda: status(d))
+    assert "SCRAM" not in status(d) and "\npolicy_fault 1" in get(host, "/metrics")[1]
+    host.install("users", valid)
+    eventually(lambda: "previous users" not in status(d), lambda: status(d))
 
 
 def test_edits_of_the_password_file_apply_beside_the_users_of_the_policy(deploy):

@@ -8,6 +8,7 @@ fn policy(value: Option<&str>) -> Policy {
     let entry = |value: Option<&str>, hints: &[i64]| PolicyEntry {
         version: 7,
         value: value.map(str::to_owned),
+        is_edit: false,
         hints_for_0_1_2: hints.iter().copied().collect(),
     };
     Policy {
@@ -35,6 +36,18 @@ fn format_1_is_read_whole_or_not_at_all() {
     );
     assert!(Policy::decode(SAMPLE).unwrap() == policy);
     assert!((0..SAMPLE.len()).all(|length| Policy::decode(&SAMPLE[..length]).is_err()));
+    policy
+        .settings
+        .values_mut()
+        .for_each(|it| it.is_edit = true);
+    let edited = policy.encode();
+    assert!(
+        edited
+            .escape_ascii()
+            .to_string()
+            .contains(r"\x02\x0f\xa2u\x87\xa0\xe1\xe5\xcczpl-edit")
+    );
+    assert!(Policy::decode(&edited).unwrap() == policy);
     policy
         .settings
         .insert("requireLaterScheme".to_owned(), PolicyEntry::default());

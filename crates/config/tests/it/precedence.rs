@@ -27,6 +27,8 @@ fn is_user(name: &str) -> bool {
 #[derive(Default)]
 struct Model {
     policy: Overrides,
+    /// The names that a command, and not an edit, has last changed.
+    by_command: BTreeSet<&'static str>,
     local: [Overrides; 3],
     /// What each member has last read of its files.
     read: [Values; 3],
@@ -44,6 +46,7 @@ impl Model {
 
     fn commit(&mut self, name: &'static str, value: Option<u8>) {
         self.policy.insert(name, value);
+        self.by_command.remove(name);
         for (local, missed) in self.local.iter_mut().zip(&mut self.missed) {
             local.remove(name);
             missed.insert(name);
@@ -53,8 +56,10 @@ impl Model {
     fn read(&mut self, at: usize, file: &Values) {
         for name in NAMES {
             let [line, last_read] = [file, &self.read[at]].map(|it| it.get(name).copied());
-            let deletes_unused =
-                line.is_none() && !is_user(name) && self.value(at, name) != last_read;
+            let is_commanded = self.by_command.contains(name) && self.policy[name].is_some();
+            let deletes_unused = line.is_none()
+                && !is_user(name)
+                && (is_commanded || self.value(at, name) != last_read);
             if line != last_read && !deletes_unused && !self.missed[at].contains(name) {
                 self.local[at].remove(name);
                 let held = self
@@ -96,7 +101,7 @@ fn text_of(name: &str, value: u8) -> String {
     }
 }
 
-fn commit(policy: &mut Policy, edits: PolicyEdits) {
+fn commit(policy: &mut Policy, edits: PolicyEdits, is_edit: bool) {
     policy.version += i64::from(!edits.is_empty());
     for (entries, changes) in [
         (&mut policy.settings, edits.settings),
@@ -104,7 +109,7 @@ fn commit(policy: &mut Policy, edits: PolicyEdits) {
     ] {
         for (name, value) in changes {
             let entry = entries.entry(name).or_default();
-            (entry.version, entry.value) = (policy.version, value);
+            (entry.version, entry.value, entry.is_edit) = (policy.version, value, is_edit);
         }
     }
 }
@@ -117,7 +122,7 @@ fn command(policy: &mut Policy, name: &str, value: Option<String>) {
         &mut edits.settings
     };
     changes.insert(name.to_owned(), value);
-    commit(policy, edits);
+    commit(policy, edits, false);
 }
 
 fn new_policy() -> Policy {
@@ -211,7 +216,7 @@ impl Host {
         for _ in 0..2 {
             Arc::make_mut(&mut member.sources).settle(policy);
             member.apply(policy).unwrap();
-            commit(policy, member.sources.uncommitted_edits(policy));
+            commit(policy, member.sources.uncommitted_edits(policy), true);
         }
         let saved = member.sources.saved().clone();
         let users = saved.users.map(|users| (USERS_FILE, users));
@@ -283,6 +288,7 @@ fn random_changes_follow_the_model() {
                 (3 | 4, _) => {
                     command(&mut policy, name, text);
                     model.commit(name, value);
+                    model.by_command.insert(name);
                 }
                 (5, true) => {
                     let set = |sources: &mut MemberSources, policy: &Policy| match is_user(name) {
@@ -477,6 +483,22 @@ fn a_misspelt_value_and_the_deletion_of_an_overridden_line_change_nothing() {
             assert_eq!(host.value(REQUIRE, &policy).as_deref(), Some("true"));
         }
     }
+}
+
+#[test]
+fn deleting_a_line_undoes_an_edit_but_no_command() {
+    let (mut host, mut policy) = (Host::new(), requiring_login());
+    let mut edit = |lines: &str| {
+        host.configure(lines);
+        let warnings = host.load().1.sources.ignored_deletions(&policy);
+        host.start(&mut policy);
+        (host.value(REQUIRE, &policy), warnings.len())
+    };
+    let (on, off) = (format!("{REQUIRE}=true"), format!("{REQUIRE}=false"));
+    let required = |warnings| (Some("true".to_owned()), warnings);
+    assert_eq!(["", &on, "", ""].map(&mut edit), [0, 0, 1, 0].map(required));
+    edit(&off);
+    assert_eq!([&on, ""].map(edit), [required(0), (None, 0)]);
 }
 
 #[test]

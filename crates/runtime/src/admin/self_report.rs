@@ -185,6 +185,7 @@ fn access(server: &Server, is_administrator: bool) -> AccessReport {
         invalid: state.invalid(),
         conflict: hidden(state.conflict()),
         save_error: hidden(known.save_error.clone()),
+        users_error: hidden(known.users_error.clone()),
         local_changes: known.local_changes.clone(),
         stricter: known.stricter.clone(),
         differs_under_java: [&known.java_lines, &known.java_users, &blocked]

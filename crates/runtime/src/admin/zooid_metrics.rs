@@ -64,7 +64,7 @@ own! {
     Gauge client_limit_rules { "" }, limit_rules, "Active rules of `zooid limit` that throttle or block clients.";
     Gauge access_rules_fingerprint { "" }, |at| access(at, |it| it.fingerprint), "Equal on members that enforce the same users and login settings.";
     Gauge policy_has_access_rules { "" }, |at| access(at, |it| it.has_access_rules.into()), "1 if the replicated policy has users or login settings, which Apache ZooKeeper ignores.";
-    Gauge policy_fault { "" }, policy_fault, "1 if the replicated policy is invalid, this member cannot apply it, or a run-time change overrides a stricter access setting.";
+    Gauge policy_fault { "" }, policy_fault, "1 if the replicated policy is invalid, this member cannot apply it or read its password file, or a run-time change overrides a stricter access setting.";
     Gauge client_connections_limit { "" }, connections_limit, "Number of connections at which new clients are refused: the lower of maxCnxns and the clients' share of the open file limit.";
     Gauge client_addresses_at_limit { "" }, addresses_at_limit, "Client addresses that have maxClientCnxns connections, so that their next one is refused.";
     Gauge client_limit { "setting" }, |at| demands(at, |it| it.limit), "The value in effect of each enabled limit that Apache ZooKeeper lacks.";
@@ -230,8 +230,9 @@ fn access(at: &MetricsSnapshot<'_>, value: fn(&AccessReport) -> u32) -> Vec<Samp
 fn policy_fault(at: &MetricsSnapshot<'_>) -> Vec<Sample> {
     let state = internal::policy_state(&at.server.shared);
     let summary = at.server.runtime().access.read().clone();
-    let overrides_stricter_line = summary.is_some_and(|it| !it.report.stricter.is_empty());
-    let has_fault = state.invalid().or(state.conflict()).is_some() || overrides_stricter_line;
+    let ignores_file =
+        summary.is_some_and(|it| !it.report.stricter.is_empty() || it.report.users_error.is_some());
+    let has_fault = state.invalid().or(state.conflict()).is_some() || ignores_file;
     vec![Sample::new("", Vec::new(), f64::from(has_fault))]
 }
 

@@ -97,18 +97,21 @@ impl PolicyFollower {
     }
 
     async fn commit_changes(&mut self, server: &Server, summary: &AccessSummary) {
-        let (edits, source) = if !summary.uncommitted_edits.is_empty() {
-            (summary.uncommitted_edits.clone(), "edited files")
+        let (change, source) = if !summary.uncommitted_edits.is_empty() {
+            (
+                PolicyChange::of_files(summary.uncommitted_edits.clone()),
+                "edited files",
+            )
         } else if let Some(common) = common_changes(server, summary).await {
-            (common, "the overrides of all members")
+            (
+                PolicyChange::of_overrides(common),
+                "the overrides of all members",
+            )
         } else {
             return;
         };
-        let changes = edits.describe();
-        match PolicyChange::of_files(edits)
-            .commit(server, summary.report.version)
-            .await
-        {
+        let changes = change.describe();
+        match change.commit(server, summary.report.version).await {
             Ok(Commit::Done(_)) => {
                 tracing::info!(source, changes, "committed changes to the policy")
             }

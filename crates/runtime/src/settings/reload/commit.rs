@@ -16,6 +16,8 @@ const REQUEST_OVERHEAD_BYTES: usize = 1024;
 #[derive(Default)]
 pub(crate) struct PolicyChange {
     edits: PolicyEdits,
+    /// Whether they come from the operator's files.
+    is_edit: bool,
     plans: Vec<PolicyPlan>,
 }
 
@@ -43,16 +45,29 @@ impl PolicyChange {
             .collect();
         PolicyChange {
             edits: PolicyEdits { settings, users },
+            is_edit: false,
             plans,
         }
     }
 
-    /// A change that comes from this member's files.
-    pub(crate) fn of_files(edits: PolicyEdits) -> PolicyChange {
+    /// What commands have saved in this member's data directory.
+    pub(crate) fn of_overrides(edits: PolicyEdits) -> PolicyChange {
         PolicyChange {
             edits,
-            plans: Vec::new(),
+            ..PolicyChange::default()
         }
+    }
+
+    /// What the operator has edited in this member's files.
+    pub(crate) fn of_files(edits: PolicyEdits) -> PolicyChange {
+        PolicyChange {
+            is_edit: true,
+            ..PolicyChange::of_overrides(edits)
+        }
+    }
+
+    pub(crate) fn describe(&self) -> String {
+        self.edits.describe()
     }
 
     fn applied_to(&self, old: &Policy, wall_ms: i64) -> Policy {
@@ -75,6 +90,7 @@ impl PolicyChange {
             for (name, value) in changes {
                 let entry = entries.entry(name.clone()).or_default();
                 (entry.version, entry.value) = (new.version, value.clone());
+                entry.is_edit = self.is_edit;
             }
         }
         for (name, entry) in &mut new.settings {

@@ -67,10 +67,12 @@ pub(crate) struct Reloader {
     /// The last sources whose files were written.
     saved: Option<Arc<MemberSources>>,
     passwords: PasswordWatch,
+    /// Why the last change of the files with users is not in force.
+    users_error: Option<String>,
     /// The overridden lines that the log has named.
     logged: Vec<OverriddenLine>,
-    /// The access version, the files and the error of the last [`AccessSummary`].
-    summarised: Option<(u64, Stamps, Option<String>)>,
+    /// The access version, the files and the errors of the last [`AccessSummary`].
+    summarised: Option<(u64, Stamps, [Option<String>; 2])>,
     /// Computes fingerprints. Every reload replaces it, which invalidates all earlier plans.
     hasher: RandomState,
     undo: Option<Undo>,
@@ -107,6 +109,7 @@ impl Reloader {
             settled: None,
             saved: None,
             passwords: PasswordWatch::default(),
+            users_error: None,
             logged: Vec::new(),
             summarised: None,
             hasher: RandomState::new(),
@@ -138,11 +141,13 @@ impl Reloader {
             old.clone_from(config);
         }
         let stamps = config.sasl.files().chain(config.file.as_deref()).map(stamp);
-        let inputs = Some((version, stamps.collect(), save_error.clone()));
+        let errors = [save_error.clone(), self.users_error.clone()];
+        let inputs = Some((version, stamps.collect(), errors));
         if self.summarised != inputs {
             let (policy, member) = current(server);
             let mut summary = AccessSummary::new(&member, &policy);
             summary.report.save_error = save_error;
+            summary.report.users_error.clone_from(&self.users_error);
             for line in summary
                 .overridden
                 .iter()
@@ -173,7 +178,8 @@ impl Reloader {
             return;
         }
         let mut new = MemberSources::clone(&old);
-        if let Err(error) = new.read_users() {
+        self.users_error = new.read_users().err();
+        if let Some(error) = &self.users_error {
             return tracing::error!(
                 error,
                 "cannot reload the SASL users; keeping the previous ones"
@@ -195,6 +201,9 @@ impl Reloader {
             .is_some_and(|it| Arc::ptr_eq(&it.0, &policy) && Arc::ptr_eq(&it.1, &sources));
         // A closed member would not start with the overrides of a policy that it cannot apply.
         if !is_settled && !state.is_closed() {
+            for warning in sources.ignored_deletions(&policy) {
+                tracing::warn!("{warning}");
+            }
             let mut sources = Arc::unwrap_or_clone(sources);
             sources.settle(&policy);
             self.settled = Some((policy, set_sources(server, sources)));
@@ -220,7 +229,7 @@ impl Reloader {
     /// The change that rebuilds a lost policy from what this member has saved.
     pub(crate) fn saved_policy(server: &Server) -> commit::PolicyChange {
         let saved = current(server).1.sources.local_changes(&Policy::default());
-        commit::PolicyChange::of_files(saved)
+        commit::PolicyChange::of_overrides(saved)
     }
 
     fn validate(

@@ -58,6 +58,7 @@ impl Request<'_> {
             .map(|(key, _)| key);
         let only_in_file = BTreeSet::from_iter(
             to_unset
+                .clone()
                 .filter(|key| on_disk.is_only_in_file(key, policy))
                 .cloned(),
         );
@@ -108,7 +109,7 @@ impl Request<'_> {
                 saved_version: on_disk.saved_version(policy),
                 enables_sasl: edits.user.is_some() && keys.contains(edits::SASL_PROVIDER_KEY),
                 sources: next.describe_settings(policy),
-                only_in_file: only_in_file.clone(),
+                only_in_file,
                 ..PolicyPlan::default()
             }),
         };
@@ -116,11 +117,12 @@ impl Request<'_> {
             .extend(check_process(&member.config, &reloaded, &keys)?);
         plan.warnings
             .extend(self.side_effects(&plan, &removed_users));
-        (plan.warnings).extend(
-            only_in_file
-                .iter()
-                .map(|key| format!("{key} keeps the value of its configuration")),
-        );
+        let [lines, _] = on_disk.operator_lines();
+        for key in to_unset.filter(|key| lines.contains_key(*key)) {
+            (plan.warnings).push(format!(
+                "{key} now has the value of its line in the configuration"
+            ));
+        }
         Ok(Validated {
             plan,
             next,
