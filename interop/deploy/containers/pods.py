@@ -67,9 +67,9 @@ class Container(Process):
 class Pod(Container):
     """One member with its volume."""
 
-    def __init__(self, folder: str, number: int) -> None:
-        super().__init__(os.path.join(folder, "zk-%d" % number), "pod-%d" % number)
-        self.number = number
+    def __init__(self, folder: str, number: int, service: str = SERVICE) -> None:
+        super().__init__(os.path.join(folder, "zk-%d" % number), "%s-%d" % ("pod" if service == SERVICE else "other", number))
+        self.number, self.service = number, service
         self.volume = os.path.join(self.folder, "data")
         self.config = os.path.join(self.folder, "zoo.cfg")
         self.variables: tuple[str, ...] = ()
@@ -88,8 +88,8 @@ class Pod(Container):
         # `ip netns exec` would hide the control groups.
         self.launch(["nsenter", "--net=/run/netns/" + self.host.name, "unshare", "--uts", "--pid", "--fork", "--kill-child",
                      "--mount-proc", "sh", "-c", own, repr(self), "env", *variables, ZOOID, "serve",
-                     *(words or ("--peers", "dns:" + SERVICE, "--data-dir", self.volume))])
-        NAMES["%r.%s" % (self, SERVICE)] = self.ip
+                     *(words or ("--peers", "dns:" + self.service, "--data-dir", self.volume))])
+        NAMES["%r.%s" % (self, self.service)] = self.ip
 
     def first(self) -> int:
         """The first process inside."""
@@ -120,5 +120,5 @@ class Pod(Container):
 
     def remove(self) -> None:
         self.kill()
-        NAMES.pop("%r.%s" % (self, SERVICE), None)
+        NAMES.pop("%r.%s" % (self, self.service), None)
         self.host.remove()

@@ -1,6 +1,8 @@
 """Three pods discover each other, restart with new addresses, scale, and lose their volumes."""
 
+import contextlib
 import re
+import shutil
 from typing import Self
 
 import pytest
@@ -181,6 +183,35 @@ def test_bootstrap_waits_for_all_members(ensemble: StatefulSet) -> None:
     third.start()
     for pod in ensemble.members:
         pod.ready()
+
+
+@pytest.mark.parametrize("volumes", [3, pytest.param(1, marks=pytest.mark.full)])
+def test_copied_volumes_form_an_independent_ensemble(ensemble: StatefulSet, folder: str, volumes: int) -> None:
+    path = f"/copied-{volumes}"
+    with contextlib.closing(ensemble.client()) as client:
+        client.create(path, b"original")
+    with contextlib.ExitStack() as stack:
+        copies = [Pod(folder, number, "zk.staging") for number in range(3)]
+        for pod in copies:
+            stack.callback(pod.remove)
+        for pod, copy in list(zip(ensemble.members, copies))[:volumes]:
+            pod.stop()
+            shutil.copytree(pod.volume, copy.volume, dirs_exist_ok=True)
+            pod.start()
+            pod.ready()
+        # The ID of a stopped member is free for a copy to take.
+        ensemble.members[2].stop()
+        for pod in copies:
+            pod.start()
+        with contextlib.closing(copies[2].client()) as client:
+            same(client.get(path), b"original", "the copied data")
+            client.set(path, b"staging")
+            same(re.findall(r"=([^:]+):", client.get("/zookeeper/config").decode()), [f"zk-{at}.zk.staging" for at in range(3)], "hosts")
+        ensemble.members[2].start()
+        with contextlib.closing(ensemble.members[2].client()) as client:
+            client.call(wire.SYNC, wire.buffer("/"))
+            same(client.get(path), b"original", "the original data")
+        same(ensemble.listed(), dict.fromkeys((1, 2, 3), "participant"), "the original members")
 
 
 def test_two_lost_volumes(ensemble: StatefulSet) -> None:

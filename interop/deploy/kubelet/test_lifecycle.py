@@ -7,6 +7,7 @@ from pathlib import Path
 import pytest
 import yaml
 
+from deploy.chart.cluster import CHART
 from harness import wire
 from harness.expect import Failure, note
 from harness.process import Process
@@ -258,3 +259,32 @@ def test_volumes_of_other_charts(release, chart, first_id, claims):
     release.scale(1)
     release.await_members(1, first_id)
     assert names("pvc") == [f"{claim}-zk-{ordinal}" for claim in claims for ordinal in range(2)]
+
+
+def test_volumes_copied_to_another_namespace_are_independent(zk):
+    def staging(*words):
+        return run("kubectl", "--namespace=staging", *words)
+
+    def staging_zooid(*words):
+        return staging("exec", "zk-2", "--", "zooid", *words)
+
+    zooid("zk-0", "create", "/orders", "real")
+    run("kubectl", "create", "namespace", "staging")
+    try:
+        run("helm", "install", "zk", CHART, "--namespace=staging", "--wait")
+        staging("scale", "statefulset", "zk", "--replicas=0")
+        poll(lambda: not staging("get", "pods", "--output=name"), "the staging pods stop")
+        for pod in names("pods"):
+            target = Path(zk.node.folder, "volumes", staging("get", "pvc", f"data-{pod}", "--output=jsonpath={.spec.volumeName}"))
+            run("sh", "-ec", 'rm -r "$1"/* && cp -a "$0"/. "$1"', str(zk.volume(pod)), str(target))
+        with zk.writing():
+            staging("scale", "statefulset", "zk", "--replicas=3")
+            run("kubectl", "rollout", "restart", "statefulset/zk")
+            zk.await_members(3)
+            staging("rollout", "status", "statefulset/zk", "--timeout=60s")
+        assert staging_zooid("get", "/orders").strip() == "real"
+        staging_zooid("set", "/orders", "staging")
+        assert re.findall(r"headless\.(\w+)", staging_zooid("get", "/zookeeper/config")) == ["staging"] * 3
+        assert zk.read("zk-2", "/orders") == b"real" and "staging" not in zk.membership()
+    finally:
+        staging("delete", "--all", "statefulsets,pods,pvc", "--now")

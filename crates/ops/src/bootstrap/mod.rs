@@ -1,7 +1,7 @@
 //! Forms an ensemble from the hosts of a headless service, and removes members from it.
 //!
-//! A member with data starts with the membership in its data directory. An empty member first
-//! probes its peers:
+//! A member with data starts with the membership in its data directory, under the names of the
+//! service. An empty member first probes its peers:
 //!
 //! - If a peer has data, the member starts as an observer, and `zooid_runtime::startup::joining` promotes it
 //!   once it has synchronised.
@@ -103,7 +103,12 @@ pub fn prepare(
         // After a recovery this is the only voter. The others join as new members.
         write_list(&base, version, [this_member(Role::Participant)].into_iter())?;
     }
-    if newest().is_some() {
+    if let Some((_, stored)) = read_stored_versions(&base).pop_last() {
+        if let Some(renamed) = stored.and_then(|it| peers.rename(&it, id)) {
+            // The volume is a copy, or has moved. Its proposal has the former names too.
+            retire_memberships(&base, "move", |_| false)?;
+            write_membership(&base, &renamed)?;
+        }
         return Ok(BootstrapOutcome::Ready);
     }
     if let Some(why) = explain_nested_database(&config) {

@@ -1,7 +1,8 @@
 //! Derives the members' host names and server IDs from a headless service's naming scheme.
 
 use anyhow::bail;
-use zooid_config::{Member, Role};
+use zooid_config::{Member, Membership, Role};
+use zooid_runtime::startup::admission::remove_member;
 
 const QUORUM_PORT: u16 = 2888;
 const ELECTION_PORT: u16 = 3888;
@@ -141,6 +142,40 @@ impl PeerSet {
         Member::parse(id, &line, false).expect("a host name and ports form a valid server line")
     }
 
+    /// Returns `stored` with the names of this service, if it was written for another one. This host has the ID `own_id`.
+    ///
+    /// The IDs, the roles and the version stay, so the members agree on their quorum while a new name rolls out.
+    pub(super) fn rename(&self, stored: &Membership, own_id: i64) -> Option<Membership> {
+        let host_of = |id: i64| match id == own_id {
+            true => Some(self.host(self.ordinal)),
+            false => Some(self.host(usize::try_from(id.checked_sub(self.options.first_id)?).ok()?)),
+        };
+        let is_of_service = |member: &Member| {
+            let mut addresses = member.addresses.iter();
+            host_of(member.id)
+                .is_some_and(|host| addresses.any(|it| it.host.eq_ignore_ascii_case(&host)))
+        };
+        // An ensemble can have further members outside its service.
+        let is_current = match stored.members.get(&own_id) {
+            Some(own) => is_of_service(own),
+            None => stored.members.values().any(is_of_service),
+        };
+        if is_current {
+            return None;
+        }
+        let mut renamed = stored.clone();
+        for (&id, member) in &stored.members {
+            let Some(host) = host_of(id) else {
+                remove_member(&mut renamed, id);
+                continue;
+            };
+            let mut line = self.member(self.ordinal, id, member.role, None);
+            line.addresses[0].host = host;
+            renamed.members.insert(id, line);
+        }
+        Some(renamed)
+    }
+
     /// Three initial members of `zk.default.svc`.
     #[cfg(test)]
     pub(super) fn example(own: usize) -> PeerSet {
@@ -156,6 +191,33 @@ impl PeerSet {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn only_a_membership_of_another_service_is_renamed() {
+        let list = |lines: &[(i64, &str)]| {
+            let lines = lines
+                .iter()
+                .map(|(id, host)| format!("server.{id}={host}:2888:3888\n"));
+            Membership::parse(&(String::from_iter(lines) + "version=1a"), false).unwrap()
+        };
+        let rename = |lines| PeerSet::example(1).rename(&list(lines), 2);
+        let (first, own) = ((1, "zk-0.zk.default.svc"), (2, "zk-1.zk.default.svc"));
+        let (usual, external) = ([first, own], [own, (7, "vm.example")]);
+        assert_eq!(
+            [&usual[..], &external, &usual[..1]].map(rename),
+            [None, None, None]
+        );
+        let other_namespace = [(1, "zk-0.zk.prod.svc"), (2, "zk-1.zk.prod.svc")];
+        let other_release = [
+            (0, "vm.example"),
+            (1, "old-0.old.default.svc"),
+            (2, "old-1.old.default.svc"),
+        ];
+        for stored in [&other_namespace[..], &other_release] {
+            assert_eq!(rename(stored), Some(list(&usual)));
+        }
+        assert_eq!(rename(&other_namespace[..1]), Some(list(&[first])));
+    }
 
     #[test]
     fn the_host_name_identifies_the_member() {

@@ -261,14 +261,20 @@ async fn reconfigure(
     last_failure.is_none()
 }
 
-/// Whether the membership is known, and lacks a correct line for `own`.
+/// Whether the membership is known, and lacks a correct line for `own`. A line with another host is never replaced.
 fn must_join(members: &Membership, own: &Member) -> bool {
-    let is_listed = members.members.get(&own.id).is_some_and(|listed| {
-        listed.role == Role::Participant
-            && listed.has_addresses_of(own)
-            && (listed.client.is_none() || client_port(listed) == client_port(own))
-    });
-    !is_listed && !members.members.is_empty()
+    let Some(listed) = members.members.get(&own.id) else {
+        return !members.members.is_empty();
+    };
+    let is_correct = listed.role == Role::Participant
+        && listed.has_addresses_of(own)
+        && (listed.client.is_none() || client_port(listed) == client_port(own));
+    let is_own_host = |host: &str| {
+        own.addresses
+            .iter()
+            .any(|it| it.host.eq_ignore_ascii_case(host))
+    };
+    !is_correct && listed.addresses.iter().any(|it| is_own_host(&it.host))
 }
 
 fn client_port(member: &Member) -> Option<u16> {
@@ -303,7 +309,9 @@ mod tests {
             (with("c:1:2:participant;3"), false),
             (with("c:1:2:participant"), false),
             (with("c:1:2:participant;4"), true),
-            (with("old:1:2:participant;3"), true),
+            (with("c:5:6:participant"), true),
+            (with("other:1:2:participant;3"), false),
+            (with("other:1:2:observer"), false),
         ] {
             assert_eq!(must_join(&members, &own), expected, "{members}");
         }
