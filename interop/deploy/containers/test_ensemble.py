@@ -226,7 +226,7 @@ def test_two_lost_volumes(ensemble: StatefulSet) -> None:
     for pod in (first, second):
         pod.lose_volume()
         since[pod] = pod.log_size()
-        pod.start()
+        pod.start(variables=("KUBERNETES_SERVICE_HOST=127.0.0.1",))
     for pod in (first, second):
         eventually(lambda: re.search("waiting for .*zk-2.zk.test", pod.log(since[pod])), "%r waits for zk-2" % pod)
     same([pod.mode() for pod in (first, second)], [None, None], "modes without the third")

@@ -63,29 +63,22 @@ def guide_commands(marker):
     return next(block for block in blocks if marker in block)
 
 
-@pytest.mark.parametrize("reads_api", [True, False])
-def test_outdated_volume_serves_only_after_a_recovery(release, reads_api):
-    zk = release
-    zk.install(kubernetesApi={"enabled": reads_api})
+@pytest.mark.parametrize("lost", ["01", "12"])
+def test_two_empty_pods_recover(zk, lost):
+    zooid("zk-0", "create", "/kept", "data")
+    assert [zk.read(pod, "/kept") for pod in names("pods")] == [b"data"] * 3
+    pods = [f"zk-{ordinal}" for ordinal in lost]
+    volumes, before = set(map(zk.volume, pods)), uids()
+    run("kubectl", "delete", "pvc", *(f"data-{pod}" for pod in pods), "--wait=false")
+    run("kubectl", "delete", "pod", *pods, "--wait=false")
+    poll(lambda: all(uids().get(pod) not in (None, before[pod]) for pod in pods), "new pods")
     zk.await_members(3)
+    assert not volumes & set(map(zk.volume, pods))
+    assert zk.read(f"zk-{lost[0]}", "/kept") == b"data"
+
+
+def test_recovery_from_one_volume(zk):
     zooid("zk-1", "create", "/kept", "data")
-    # zk-1 misses its removal, and its volume then looks like the last one of three voters.
-    volume = zk.volume("zk-1")
-    (volume / "myid").write_text("invalid")
-    run("kubectl", "delete", "pod", "zk-1")
-    if not reads_api:
-        zooid("zk-0", "leave", "--id", "2")
-        zooid("zk-2", "leave")
-    zk.scale(1)
-    zk.await_members(1)
-    (volume / "myid").write_text("2")
-    run("kubectl", "delete", "pvc/data-zk-0", "pvc/data-zk-2", "pod/zk-0")
-    zk.scale(3)
-    await_log("zk-2", "membership is active")
-    await_log("zk-0", r"(?m)may be outdated.*lost-volume\)$")
-    for pod in names("pods"):
-        with pytest.raises(Failure):
-            zooid(pod, "ready")
     run("sh", "-ec", guide_commands("run recover").replace("IMAGE", f"zooid:{zk.node.version}"))
     zk.await_members(3)
     assert zk.read("zk-0", "/kept") == b"data"

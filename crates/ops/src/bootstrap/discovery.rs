@@ -27,7 +27,7 @@ use crate::endpoint::ClientEndpoint;
 /// The interval between two rounds of probes.
 pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(300);
 /// The timeout of each step of a probe: name resolution, connection and answer.
-pub(super) const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
+const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
 /// How long a waiting member expects a query. Version 0.1.0 sends none, and is answered after this time.
 const QUERY_TIMEOUT: Duration = Duration::from_millis(100);
 /// A waiting member's answer. ` ready` follows once it has negotiation all initial members.

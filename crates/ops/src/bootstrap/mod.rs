@@ -24,9 +24,7 @@ use anyhow::{Context as _, bail};
 use tokio::net::TcpListener;
 use zooid_config::internal::CARRIED_OVER;
 use zooid_config::internal::read_stored_versions;
-use zooid_config::{
-    Config, ConfigSources, Member, Membership, Role, examine, stored_membership_path,
-};
+use zooid_config::{ConfigSources, Member, Membership, Role, examine, stored_membership_path};
 use zooid_proto::defaults::CLIENT_PORT;
 use zooid_proto::zxid;
 use zooid_runtime::internal::{StatefulSet, has_data};
@@ -34,11 +32,10 @@ use zooid_runtime::internal::{explain_nested_database, retire_memberships, write
 use zooid_runtime::startup::joining::{LEAVE, LEAVE_ID};
 use zooid_store::layout::INITIALIZE;
 
-use crate::container::probe::Probe;
 use crate::files::{create_dirs, with_owner, write_atomically};
 use crate::recover::last_recovery_epoch;
 pub use discovery::is_waiting;
-use discovery::{ClientPort, POLL_INTERVAL, PROBE_TIMEOUT, answer_queries, probe_peers};
+use discovery::{ClientPort, POLL_INTERVAL, answer_queries, probe_peers};
 use negotiation::{Decision, Negotiation};
 pub use peer_set::{HeadlessService, PeerOptions};
 use peer_set::{MAX_MEMBERS, PeerSet};
@@ -145,7 +142,7 @@ pub fn prepare(
         tokio::select! {
             biased;
             cancelled = cancel => cancelled.map(|()| None).map_err(anyhow::Error::from),
-            decision = negotiate(peers.clone(), set, &config, &clients, commit, on_waiting) => decision.map(Some),
+            decision = negotiate(peers.clone(), set, &clients, commit, on_waiting) => decision.map(Some),
         }
     })?;
     match decision {
@@ -180,7 +177,6 @@ fn write_list(base: &Path, version: i64, members: impl Iterator<Item = Member>) 
 async fn negotiate(
     mut peers: PeerSet,
     set: Option<StatefulSet>,
-    config: &Config,
     clients: &ClientPort,
     commit: impl Fn(usize) -> io::Result<()>,
     mut on_waiting: impl FnMut(&[String]),
@@ -210,21 +206,8 @@ async fn negotiate(
         let states = probe_peers(&peers, clients).await;
         negotiation.is_size_unknown = !missing.is_empty();
         let decision = negotiation.decide(&peers, &states);
-        if let Decision::Join(running) = &decision {
-            // A member that was removed while it was down still counts itself a voter. Empty members would elect
-            // it once all of its voters are present, and those always include the first pod. With two pods, a removal
-            // needs both, but only the API shows that there were no more.
-            let is_pair =
-                set.is_some() && peers.options.initial_members <= 2 && !negotiation.is_size_unknown;
-            let is_pod = std::env::var_os("KUBERNETES_SERVICE_HOST").is_some();
-            let needs_quorum = is_pod && peers.ordinal == 0 && !is_pair;
-            if !needs_quorum || is_any_serving(&peers, running, config).await {
-                break decision;
-            }
-            missing.push(
-                "a quorum of the other pods (without one, their data may be outdated: to accept it, see \
-                 docs/guides/kubernetes.md#a-lost-volume)".to_owned(),
-            );
+        if matches!(decision, Decision::Join(_)) {
+            break decision;
         }
         let commits_now = negotiation.is_ready && !is_committed.load(Ordering::Relaxed);
         if commits_now {
@@ -260,16 +243,6 @@ async fn negotiate(
     responder.abort();
     let _ = responder.await;
     Ok(decision)
-}
-
-async fn is_any_serving(peers: &PeerSet, ordinals: &[usize], config: &Config) -> bool {
-    for host in ordinals.iter().map(|&ordinal| peers.host(ordinal)) {
-        let probe = Probe::Ready.run_on(Some(&host), config, peers.election_port(), PROBE_TIMEOUT);
-        if probe.await.is_ok() {
-            return true;
-        }
-    }
-    false
 }
 
 /// Asks the server on `data_dir` to remove itself from the ensemble, and waits until it has.

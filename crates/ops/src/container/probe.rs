@@ -43,26 +43,13 @@ impl Probe {
         election_port: u16,
         timeout: Duration,
     ) -> anyhow::Result<()> {
-        self.run_on(None, config, election_port, timeout).await
-    }
-
-    /// Like [`Probe::run`], optionally for another `host` with the same settings.
-    pub(crate) async fn run_on(
-        self,
-        host: Option<&str>,
-        config: &Config,
-        election_port: u16,
-        timeout: Duration,
-    ) -> anyhow::Result<()> {
         let endpoint =
             ClientEndpoint::of(config).context("the configuration has no client port")?;
         let tls = config.clients_tls.as_ref().filter(|_| endpoint.secure);
         let tls = tls.map(|port| unverified_context(&port.tls)).transpose()?;
         let tls = tls.map(|context| Tls::new(move |host| context.connect_unverified(host)));
         // `srvr` needs no whitelist entry.
-        let address = host.map_or(endpoint.address(), |host| {
-            local_address(host, endpoint.port)
-        });
+        let address = endpoint.address();
         let ask = |word| four_letter_word(&address, word, tls.as_ref(), timeout);
         match ask("srvr").await {
             Ok(answer) if self == Probe::Ready && srvr_mode(&answer).is_none() => {
@@ -81,7 +68,7 @@ impl Probe {
             Err(error) if is_refusal(&error) => match self {
                 Probe::Live => Ok(()),
                 Probe::Ready => {
-                    let (status, body) = get_readyz(host, config, &error, timeout).await?;
+                    let (status, body) = get_readyz(config, &error, timeout).await?;
                     self.evaluate(readyz_mode(status, &body), &body)
                 }
             },
@@ -109,7 +96,6 @@ impl Probe {
 
 /// Returns the status and body of `/readyz`. Used after the TLS port has `rejected` the probe.
 async fn get_readyz(
-    host: Option<&str>,
     config: &Config,
     rejected: &io::Error,
     timeout: Duration,
@@ -123,7 +109,7 @@ async fn get_readyz(
         bail!("{advice}");
     }
     let port = u16::try_from(admin.port).context("admin.serverPort")?;
-    let address = local_address(host.unwrap_or(&admin.address), port);
+    let address = local_address(&admin.address, port);
     let https = (admin.tls.as_ref()).filter(|_| admin.https == AdminHttps::Only);
     let https = https.map(unverified_context).transpose()?;
     let filter =
