@@ -120,7 +120,7 @@ networkPolicy:
 
 pdb:
   create: true
-  # Defaults to the most that keeps a quorum: 1 of 3 or 4 members, 2 of 5. You can set a lower value.
+  # Defaults to 1, which keeps the quorum of three or more members, also after `kubectl scale`.
   maxUnavailable: null
 
 # How long a terminating pod waits for new connections to be routed elsewhere.

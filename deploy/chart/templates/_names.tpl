@@ -1,5 +1,25 @@
+{{- /* By Helm's convention, a parent chart gives its objects the release name if that contains the chart's name.
+Only then does this chart add a suffix, because another name means other volumes. */}}
 {{- define "zooid.name" -}}
-{{ .Values.fullnameOverride | default .Release.Name | trunc 52 | trimSuffix "-" }}
+{{- $name := .Values.fullnameOverride | default .Release.Name | trunc 52 | trimSuffix "-" }}
+{{- $collides := false }}
+{{- range splitList "/charts/" .Template.BasePath | initial }}
+{{- $collides = or $collides (contains . $.Release.Name) }}
+{{- end }}
+{{- if and $collides (not .Values.fullnameOverride) }}
+{{- $owners := list }}
+{{- range list (lookup "apps/v1" "StatefulSet" .Release.Namespace $name) (lookup "v1" "PersistentVolumeClaim" .Release.Namespace (printf "data-%s-0" $name)) }}
+{{- $owners = append $owners (dig "metadata" "labels" "app.kubernetes.io/name" "" .) }}
+{{- end }}
+{{- if not (has "zooid" $owners) }}
+{{- $name = printf "%s-zooid" ($name | trunc 46 | trimSuffix "-") }}
+{{- end }}
+{{- end }}
+{{- $name }}
+{{- end }}
+
+{{- define "zooid.labelValue" -}}
+{{ . | replace "+" "_" | trunc 63 | trimAll "-._" | quote }}
 {{- end }}
 
 {{- define "zooid.headless" -}}
@@ -17,9 +37,9 @@ app.kubernetes.io/instance: {{ .Release.Name }}
 
 {{- define "zooid.labels" -}}
 {{ include "zooid.selector" . }}
-app.kubernetes.io/version: {{ .Chart.AppVersion | quote }}
+app.kubernetes.io/version: {{ include "zooid.labelValue" .Chart.AppVersion }}
 app.kubernetes.io/managed-by: {{ .Release.Service }}
-helm.sh/chart: {{ .Chart.Name }}-{{ .Chart.Version }}
+helm.sh/chart: {{ include "zooid.labelValue" (printf "%s-%s" .Chart.Name .Chart.Version) }}
 {{- end }}
 
 {{- /* Selects the member pods only. */}}

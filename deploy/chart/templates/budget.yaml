@@ -1,11 +1,11 @@
-{{- if and .Values.pdb.create (ge (int .Values.replicaCount) 3) }}
+{{- if .Values.pdb.create }}
 apiVersion: policy/v1
 kind: PodDisruptionBudget
 metadata:
   name: {{ include "zooid.name" . }}
   labels: {{- include "zooid.labels" . | nindent 4 }}
 spec:
-  maxUnavailable: {{ .Values.pdb.maxUnavailable | default (div (sub (int .Values.replicaCount) 1) 2) }}
+  maxUnavailable: {{ .Values.pdb.maxUnavailable | default 1 }}
   # An unready pod must not block a node drain.
   unhealthyPodEvictionPolicy: AlwaysAllow
   selector:

@@ -3,6 +3,7 @@
 import json
 import os
 import re
+import shutil
 import subprocess
 from typing import Any
 
@@ -62,7 +63,7 @@ MADE: list[tuple[str, Object, dict[str, Any]]] = [
         POD + " securityContext runAsGroup": None,
         POD + " securityContext fsGroup": 1000680000,
         "Pod zk-test spec securityContext runAsUser": None}),
-    ("one member", {"replicaCount": 1}, {"PodDisruptionBudget zk": None, "ConfigMap zk data members": "1"}),
+    ("one member", {"replicaCount": 1}, {"PodDisruptionBudget zk spec maxUnavailable": 1, "ConfigMap zk data members": "1"}),
     ("stopped", {"replicaCount": 0}, {"StatefulSet zk spec replicas": 0, "ConfigMap zk data members": "3"}),
     ("no API access", {"kubernetesApi": {"enabled": False}}, {"Role zk-member": None, SERVER + " env 2": None, POD + " volumes 1": None}),
     ("an existing account", {"serviceAccount": {"name": "own"}}, {
@@ -73,10 +74,9 @@ MADE: list[tuple[str, Object, dict[str, Any]]] = [
         "Certificate b spec secretName": "b",
         "Certificate b spec issuerRef": {"name": "ca"},
         "Certificate b spec additionalOutputFormats": [{"type": "CombinedPEM"}]}),
-    ("one of four", {"replicaCount": 4}, {"PodDisruptionBudget zk spec maxUnavailable": 1}),
-    ("two of five", {"replicaCount": 5}, {"PodDisruptionBudget zk spec maxUnavailable": 2}),
-    ("one of five", {"replicaCount": 5, "pdb": {"maxUnavailable": 1}}, {
-        "PodDisruptionBudget zk spec maxUnavailable": 1}),
+    ("one of five", {"replicaCount": 5}, {"PodDisruptionBudget zk spec maxUnavailable": 1}),
+    ("two of five", {"replicaCount": 5, "pdb": {"maxUnavailable": 2}}, {
+        "PodDisruptionBudget zk spec maxUnavailable": 2}),
     ("another name", {"fullnameOverride": "old"}, {"StatefulSet old spec serviceName": "old-headless"}),
     ("a large number", {"config": {"snapCount": 1000000, "snapshotSizeFactor": 0.5}}, {
         CFG: re.compile("^snapCount=1000000\nsnapshotSizeFactor=0.5$", re.M)}),
@@ -190,6 +190,26 @@ def test_renders(values: Object, wanted: dict[str, Any]) -> None:
             require(want.search(got), lambda: f"{path}: {want.pattern!r} is not in {got!r}")
         else:
             same(got, want, path)
+
+
+def rendered(release: str, chart: str) -> list[Object]:
+    text = subprocess.check_output(helm("template", release, chart), text=True)
+    return [one for one in yaml.safe_load_all(text) if one]
+
+
+@pytest.mark.parametrize("version", ["1.0.0+4fda46fd8c4e", "1.0.0-" + "a" * 50 + ".b"])
+def test_labels_are_valid_for_any_version(folder: str, version: str) -> None:
+    subprocess.check_call(helm("package", CHART, "--version", version, "--app-version", version, "--destination", folder))
+    values = {value for one in rendered("zk", f"{folder}/zooid-{version}.tgz") for value in one["metadata"]["labels"].values()}
+    assert values and all(re.fullmatch(r"[A-Za-z0-9]([-\w.]{0,61}[A-Za-z0-9])?", it) for it in values), values
+
+
+@pytest.mark.parametrize(("release", "name"), [("solr", "solr-zooid"), ("my-solr", "my-solr-zooid"), ("prod", "prod")])
+def test_a_dependency_is_renamed_only_to_avoid_its_parent(folder: str, release: str, name: str) -> None:
+    subprocess.check_call(helm("create", f"{folder}/solr"))
+    shutil.copytree(CHART, f"{folder}/solr/charts/zooid")
+    names = [(one["kind"], one["metadata"]["name"]) for one in rendered(release, f"{folder}/solr")]
+    assert ("StatefulSet", name) in names and len(set(names)) == len(names), names
 
 
 @pytest.mark.parametrize(("values", "words"), REFUSED, ids=[json.dumps(values) for values, _ in REFUSED])
