@@ -1,11 +1,9 @@
 //! Keeps an empty server from founding a database beside one that a wrong `dataDir` hides.
 
 use std::collections::BTreeSet;
-use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 
 use zooid_config::Config;
-use zooid_store::error::IoContext;
 use zooid_store::kept::PRESERVED_DIR_PREFIX;
 use zooid_store::layout::zxid_of;
 use zooid_store::{DataDirs, FileSystem, OsFileSystem, StoreError};
@@ -13,7 +11,7 @@ use zooid_store::{DataDirs, FileSystem, OsFileSystem, StoreError};
 /// Enough for `zookeeper/data`. A deeper search would find the databases of other servers.
 const MAX_DEPTH: u8 = 2;
 
-/// Describes the database in a subdirectory, if there may be one and the server has no data of its own.
+/// Describes the database in a subdirectory, if there is one and the server has no data of its own.
 pub(crate) fn explain(config: &Config, dirs: &DataDirs) -> Option<String> {
     // The start itself fails if its own directories are unreadable.
     if has_data(dirs).unwrap_or(true) {
@@ -32,44 +30,29 @@ pub(crate) fn explain(config: &Config, dirs: &DataDirs) -> Option<String> {
                  snapshots and logs to {empty}/version-2, or out of {setting}"
             ));
         }
-        Some(match find(root, MAX_DEPTH).transpose()? {
-            Ok(nested) => format!(
-                "{empty} has no data, but {nested} holds a database, so this server does not create a new one. To use \
-                 that database, set {setting}={nested} (with the Helm chart: persistence.claimsOf). Otherwise, move \
-                 it out of {setting}",
-                nested = nested.display()
-            ),
-            Err(error) => format!(
-                "{empty} has no data, but an unreadable subdirectory may hold a database, so this server does not \
-                 create a new one: {error}. Make it readable, or move it out of {setting}"
-            ),
-        })
+        let nested = find(root, MAX_DEPTH)?;
+        Some(format!(
+            "{empty} has no data, but {nested} holds a database, so this server does not create a new one. To use \
+             that database, set {setting}={nested} (with the Helm chart: persistence.claimsOf). Otherwise, move \
+             it out of {setting}",
+            nested = nested.display()
+        ))
     })
 }
 
-fn find(root: &Path, depth: u8) -> Result<Option<PathBuf>, StoreError> {
-    let entries = match OsFileSystem.list(root) {
-        Err(error) if error.kind() == ErrorKind::NotFound => return Ok(None),
-        entries => entries.on("list", root)?,
-    };
-    for name in BTreeSet::from_iter(entries.into_iter().map(|entry| entry.name)) {
-        let dir = root.join(&name);
-        if !dir.is_dir() || name.starts_with(PRESERVED_DIR_PREFIX) {
-            continue;
-        }
-        match has_data(&DataDirs::new(&dir, None)) {
-            Ok(true) => return Ok(Some(dir)),
-            // File systems and storage drivers keep such directories for root on a new volume.
-            Err(error) if name != "lost+found" && !name.starts_with('.') => return Err(error),
-            _ => {}
-        }
-        if depth > 1
-            && let Ok(Some(nested)) = find(&dir, depth - 1)
-        {
-            return Ok(Some(nested));
-        }
-    }
-    Ok(None)
+/// Skips hidden directories, in which file servers show their read-only snapshots.
+fn find(root: &Path, depth: u8) -> Option<PathBuf> {
+    let entries = OsFileSystem.list(root).ok().filter(|_| depth > 0)?;
+    let mut names = BTreeSet::from_iter(entries.into_iter().map(|entry| entry.name));
+    names.retain(|name| !name.starts_with('.') && !name.starts_with(PRESERVED_DIR_PREFIX));
+    let mut dirs = names
+        .iter()
+        .map(|name| root.join(name))
+        .filter(|it| it.is_dir());
+    dirs.find_map(|dir| match has_data(&DataDirs::new(&dir, None)) {
+        Ok(true) => Some(dir),
+        _ => find(&dir, depth - 1),
+    })
 }
 
 /// Whether the directories have a snapshot or a log.
@@ -87,6 +70,7 @@ mod tests {
             ("", true),
             ("zookeeper/data/version-2", true),
             ("zooid-replaced.1/version-2", false),
+            (".snapshot/hourly.0/version-2", false),
         ] {
             let (root, mut config) = (tempfile::tempdir().unwrap(), Config::default_standalone());
             (config.data_dir, config.data_log_dir) = (root.path().into(), root.path().into());
@@ -98,15 +82,12 @@ mod tests {
     }
 
     #[test]
-    fn an_unreadable_subdirectory_may_hide_a_database() {
-        for (name, may_hide) in [("data", true), ("lost+found", false), (".snapshot", false)] {
-            let root = tempfile::tempdir().unwrap();
-            let dir = root.path().join(name);
-            std::fs::create_dir(&dir).unwrap();
-            std::fs::write(root.path().join("myid"), "1").unwrap();
-            // Unlike permissions, a loop also stops root.
-            std::os::unix::fs::symlink("version-2", dir.join("version-2")).unwrap();
-            assert_eq!(find(root.path(), MAX_DEPTH).is_err(), may_hide, "{name}");
-        }
+    fn an_unreadable_subdirectory_is_no_database() {
+        let root = tempfile::tempdir().unwrap();
+        let dir = root.path().join("private");
+        std::fs::create_dir(&dir).unwrap();
+        // Unlike permissions, a loop also stops root.
+        std::os::unix::fs::symlink("version-2", dir.join("version-2")).unwrap();
+        assert_eq!(find(root.path(), MAX_DEPTH), None);
     }
 }
