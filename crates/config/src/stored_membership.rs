@@ -54,10 +54,14 @@ pub fn choose_membership(
             true => true,
             false => return MembershipChoice::Configured,
         }
-    } else if configured.version == version && is_same(newest) {
-        return MembershipChoice::Configured;
+    } else if configured.version == version {
+        // A file with the current version in its name is no outdated template, even if it returns to earlier lines.
+        match is_same(newest) {
+            true => return MembershipChoice::Configured,
+            false => false,
+        }
     } else if !stored.contains_key(&0) {
-        prefers_stored && configured.version < version
+        prefers_stored
     } else {
         // Changing a client port in an outdated file must not bring back its voters.
         stored.values().any(is_same)
