@@ -29,3 +29,37 @@ def test_an_edit_of_the_dynamic_file_can_be_undone(folder):
     assert restart_with("observer") == "observer"
     assert restart_with("participant") in ("follower", "leader")
     cluster.require_nodes(app=5)
+
+
+@pytest.mark.parametrize("sources", ["one", pytest.param("each", marks=pytest.mark.full)])
+def test_a_file_backup_of_running_members_serves(cluster, folder, sources):
+    def copy(pattern):
+        for member in cluster.members:
+            source = cluster.members[0] if sources == "one" else member
+            for file in faults.directory(source).glob(pattern):
+                faults.copy(file, Path(folder, f"backup-{member.sid}"))
+
+    for member in cluster.members:
+        Path(folder, f"backup-{member.sid}").mkdir()
+    leader = cluster.begin()
+    fill(leader, "/app", 5)
+    cluster.wait_in_sync()
+    copy("[!z]*")
+    fill(leader, "/late", 5)
+    zxid = leader.zxid()
+    eventually(lambda: all(faults.has_recorded(member, zxid) for member in cluster.members), "the records have the last write")
+    copy("z*")
+    cluster.stop()
+    for member in cluster.members:
+        shutil.rmtree(faults.directory(member))
+        shutil.copytree(Path(folder, f"backup-{member.sid}"), faults.directory(member))
+    cluster.serve()
+    cluster.require_nodes(app=5, late=0)
+    cluster.wait_for_finding("may have been lost")
+
+    cluster.stop()
+    for member in cluster.members:
+        shutil.rmtree(faults.directory(member))
+        shutil.copytree(Path(folder, f"backup-{member.sid}"), faults.directory(member), ignore=shutil.ignore_patterns("log.*"))
+    cluster.start()
+    cluster.wait_for_finding("no voter has the committed writes")

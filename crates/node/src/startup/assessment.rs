@@ -94,17 +94,14 @@ pub fn assess(
     if RepairSafeguard::StaleRecordDiscounted.applies() {
         discount_stale(&mut record, on_disk, &snapshots, &logs, options.redundancy);
     }
-    // A copy of a running server's files is not atomic: its log may end before the record's claim, and
-    // at any unwritten region. A member with peers needs no exception, because it repairs itself.
-    let (mut options, mut original_synced) = (options.clone(), None);
-    if stored.is_live_copy && options.redundancy != Redundancy::Replicated {
-        // Copy tools list a directory before they read it. A listed snapshot is complete, and so is
-        // the predecessor of a listed log.
-        let listed = (logs.iter().map(|log| log.zxid - 1))
-            .chain(snapshots.iter().map(|file| file.zxid))
-            .filter(|&listed| zxid::counter(listed) > 0);
-        original_synced = Some(record.synced);
-        record.synced = record.synced.min(listed.max().unwrap_or(0));
+    // A copy of a running server's files is not atomic: its log may end before the record's claim, and at any
+    // unwritten region. A member with peers treats that as damage, so that it outvotes no intact one.
+    let copied = stored
+        .is_live_copy
+        .then(|| copied_at_least(&logs, &snapshots));
+    let (mut options, original_synced) = (options.clone(), copied.map(|_| record.synced));
+    if let Some(copied) = copied.filter(|_| options.redundancy != Redundancy::Replicated) {
+        record.synced = record.synced.min(copied);
         options.recover.max_unsynced = u64::MAX;
     }
     let options = &options;
@@ -132,8 +129,18 @@ pub fn assess(
     let (epochs, epoch_damage) =
         check_epochs(files, dirs, options, &record, on_disk, &prefix.recovered)?;
     let mut provenance = record.provenance.clone();
-    if original_synced.is_some() {
-        provenance.committed.zxid = provenance.committed.zxid.min(last_zxid);
+    // An empty tree without a log is rather a backup that excludes the logs.
+    if let Some(copied) = copied.filter(|_| {
+        last_zxid > 0 || options.redundancy != Redundancy::Replicated || !search.logs.is_empty()
+    }) {
+        // The record can be newer than the log. If all voters are such copies, none has its later commits.
+        for commit in provenance
+            .witnessed
+            .values_mut()
+            .chain([&mut provenance.committed])
+        {
+            commit.zxid = commit.zxid.min(copied.max(last_zxid));
+        }
     }
     if prefix.timeline.conflicts_with(&provenance.timeline) {
         // Another program has replaced the history that the record describes.
@@ -265,6 +272,15 @@ impl Removal {
             cut,
         }))
     }
+}
+
+/// The zxid that a complete copy of these files reaches. Copy tools list a directory before they read it, so a listed
+/// snapshot is complete, and so is the predecessor of a listed log.
+fn copied_at_least(logs: &[ZxidFile], snapshots: &[ZxidFile]) -> i64 {
+    let ends = (logs.iter().map(|log| log.zxid - 1)).chain(snapshots.iter().map(|file| file.zxid));
+    ends.filter(|&end| zxid::counter(end) > 0)
+        .max()
+        .unwrap_or(0)
 }
 
 /// The values of the epoch files that are readable.
