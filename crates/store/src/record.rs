@@ -12,6 +12,7 @@ use crate::epochs::Epochs;
 use crate::error::{IoContext, StoreError};
 use crate::files::{FileIdentity, FileSystem, read_small, unfinished};
 use crate::layout::DataDirs;
+use crate::recover::last_logged_zxid;
 use std::path::Path;
 use zooid_proto::jute::{JuteError, Reader, Writer};
 use zooid_proto::provenance::{Position, Provenance};
@@ -78,7 +79,7 @@ pub fn read(files: &dyn FileSystem, dirs: &DataDirs) -> Result<StoredRecords, St
             (RecordCopy::Absent, _) => {}
             (RecordCopy::Damaged, _) => stored.is_unreadable = true,
             (RecordCopy::Intact(log), Some(data)) if !log.pairs_with(data) => {
-                stored.is_mismatched = true;
+                stored.is_mismatched = log.describes_logs(files, dirs);
             }
             (RecordCopy::Intact(log), Some(data)) if log.sequence <= data.sequence => {}
             (RecordCopy::Intact(record), _) => stored.newest = Some(*record),
@@ -208,6 +209,17 @@ impl Record {
         [data.pair_id, 0].contains(&self.pair_id)
             || data.pair_id == 0
             || data.provenance.recovery.is_some() && data.pair_id == next_pair_id(self.pair_id)
+    }
+
+    /// Whether the logs can be those of this record's server. An operator may have moved others in since it stopped.
+    fn describes_logs(&self, files: &dyn FileSystem, dirs: &DataDirs) -> bool {
+        let last_logged =
+            || last_logged_zxid(files, &dirs.logs(files).ok()?, i32::MAX as usize).ok()?;
+        // A standalone server records no position at its stop, but its record is no longer live then.
+        let is_stopped_standalone = self.epochs.is_none() && self.originals.is_empty();
+        let end =
+            (self.stopped_at.map(|it| it.zxid)).or(is_stopped_standalone.then_some(self.synced));
+        end.is_none_or(|end| last_logged() <= Some(end))
     }
 
     fn next_frame(&mut self) -> Vec<u8> {

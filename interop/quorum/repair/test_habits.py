@@ -63,3 +63,21 @@ def test_a_file_backup_of_running_members_serves(cluster, folder, sources):
         shutil.copytree(Path(folder, f"backup-{member.sid}"), faults.directory(member), ignore=shutil.ignore_patterns("log.*"))
     cluster.start()
     cluster.wait_for_finding("no voter has the committed writes")
+
+
+@pytest.mark.parametrize("was_probed", [True, False])
+def test_logs_can_move_into_the_directories_of_a_new_server(folder, was_probed):
+    old, new = Server(f"{folder}/old", "z"), Server(f"{folder}/new", "z")
+    separate_logs(new)
+    with old:
+        fill(old, "/app", 5)
+        old.stop()
+    with new:
+        if was_probed:
+            count(new, "/")
+        new.stop()
+    shutil.copytree(old.data, new.data, dirs_exist_ok=True)
+    for log in list(Path(new.data).glob("version-2/log.*")):
+        log.replace(Path(new.settings["dataLogDir"], "version-2", log.name))
+    with new:
+        assert count(new, "/app") == 5

@@ -98,7 +98,8 @@ pub enum Damage {
         log_dir: PathBuf,
     },
     /// This `dataLogDir` was last used with another `dataDir`.
-    #[error("the logs in dataLogDir {} belong to another dataDir: check which volumes are mounted", .0.display())]
+    #[error("the logs in dataLogDir {} belong to another dataDir: check which volumes are mounted. If you have moved \
+         the logs there, remove version-2/zooid-record from dataLogDir", .0.display())]
     MismatchedLogs(PathBuf),
     /// No copy of this record is intact.
     #[error("{} is damaged, so the data cannot be shown to be complete", .0.display())]

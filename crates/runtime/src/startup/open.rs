@@ -19,7 +19,7 @@ use zooid_config::internal::{autocreates_with_all_voters, parse_extensions};
 use zooid_node::ServerState;
 use zooid_node::internal::await_all_voters;
 use zooid_node::recover::{CommittedLogTail, RecoveryProgress};
-use zooid_node::startup::{self, OpenedData, StartupError};
+use zooid_node::startup::{self, Damage, OpenedData, StartupError};
 use zooid_store::layout::DirLocks;
 use zooid_store::purge::{Retention, verify};
 use zooid_store::recover::{Progress, RecoveryBase};
@@ -190,10 +190,14 @@ pub fn explain_refusal(error: StartupError, config: &Config) -> StartError {
             config.data_log_dir.display()
         ),
     };
-    let what = format!(
-        "{damage}. No other voter has the data, and nothing was changed. Put the files back, restore a backup, or \
-         accept the loss of all writes after zxid {last_zxid:#x} with `zooid truncate {target} --yes`"
-    );
+    let what = match *damage {
+        // The data may be complete, and a truncation would discard all logs.
+        Damage::MismatchedLogs(_) => format!("{damage}. Nothing was changed"),
+        _ => format!(
+            "{damage}. No other voter has the data, and nothing was changed. Put the files back, restore a backup, or \
+             accept the loss of all writes after zxid {last_zxid:#x} with `zooid truncate {target} --yes`"
+        ),
+    };
     let source = StoreError::Directory {
         path: dir.clone(),
         what,
