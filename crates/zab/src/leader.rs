@@ -21,7 +21,7 @@ use crate::cause::ElectionCause;
 use crate::core::{NextRole, PeerContext};
 use crate::election::Vote;
 use crate::handler::{LearnerHandler, Stage, to_forwarded};
-use crate::handlers::{LearnerHandlers, LearnerMaster, MAX_EPOCH};
+use crate::handlers::{LearnerHandlers, LearnerMaster, MAX_EPOCH, MAX_EPOCHS_AHEAD};
 use crate::io::{ConnId, Effect, Proposal, Role, Sid};
 use crate::java::JavaQuirk;
 use crate::mutations::{PeerSafeguard, without};
@@ -122,7 +122,7 @@ impl Leader {
             phase: Phase::Discovery,
             deadline: core.now + core.ticks(core.params.init_limit),
             connect_deadline: None,
-            proposed_epoch: core.promised_epoch(sid).max(core.yielded_epoch) + 1,
+            proposed_epoch: used_epoch(core) + 1,
             connecting: BTreeSet::from([sid]),
             // Discovery counts votes under the committed configuration only. The NEWLEADER tracker
             // is replaced when synchronisation starts, to include a proposed one.
@@ -736,6 +736,20 @@ impl Leader {
             .collect();
         synced.insert(core.params.sid);
         synced
+    }
+}
+
+/// The highest epoch that this server knows to be used.
+///
+/// A membership's version is a zxid, and can outlive its history: operators wipe or restore `version-2` alone. Later
+/// reconfigurations take effect only if their zxids exceed it.
+fn used_epoch(core: &PeerContext) -> i64 {
+    let promised = core.promised_epoch(core.params.sid).max(core.yielded_epoch);
+    match epoch(core.last_seen().version()) {
+        of_membership if of_membership < MAX_EPOCH - MAX_EPOCHS_AHEAD => {
+            promised.max(of_membership)
+        }
+        _ => promised,
     }
 }
 

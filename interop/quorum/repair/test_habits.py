@@ -81,3 +81,24 @@ def test_logs_can_move_into_the_directories_of_a_new_server(folder, was_probed):
         log.replace(Path(new.settings["dataLogDir"], "version-2", log.name))
     with new:
         assert count(new, "/app") == 5
+
+
+def test_a_removal_takes_effect_after_a_wipe_of_all_members(folder):
+    cluster = Cluster(folder, "zzzz", RECONFIG)
+    for member in cluster.members:
+        member.client_port_in_line = True
+    cluster.begin()
+    # The membership gets its version in a later epoch than the first.
+    for _ in range(2):
+        cluster.stop()
+        cluster.serve()
+    first, _, third, fourth = cluster.members
+    succeed("member", "remove", "4", "-c", first.config)
+    fourth.stop()
+    cluster.stop()
+    for member in cluster.members:
+        shutil.rmtree(faults.directory(member))
+    cluster.serve(*cluster.members[:3])
+    succeed("member", "remove", "3", "-c", first.config)
+    third.stop()
+    cluster.wait_for_finding("a single failure loses the quorum", first)

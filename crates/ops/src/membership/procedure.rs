@@ -329,7 +329,15 @@ async fn reconfigure(admin: &Administrator, wanted: &Membership) -> anyhow::Resu
     // A leader applies a changed `reconfigEnabled` when it next handles a request.
     session.sync(CONFIG).await?;
     let error = match session.reconfigure(&request).await {
-        Ok((text, _)) => return Ok(Membership::parse(&String::from_utf8_lossy(&text), true)?),
+        Ok((text, _)) => {
+            let committed = Membership::parse(&String::from_utf8_lossy(&text), true)?;
+            ensure!(
+                committed.version > wanted.version,
+                "the members ignore this change, because their membership has a version from before a wipe or restore: \
+                 restart the leader with this release of Zooid, let it lead, and run the command again"
+            );
+            return Ok(committed);
+        }
         Err(error) => error,
     };
     // A change of leader can close the connection before the reply arrives.
