@@ -144,6 +144,23 @@ fn versions_named(base: &Path, infix: &str) -> Vec<i64> {
     versions.collect()
 }
 
+/// Returns the highest server ID in any membership file beside `base`, including the retired ones.
+pub fn highest_stored_id(base: &Path) -> Option<i64> {
+    let infix = format!("{}.dynamic.", base.file_name()?.to_string_lossy());
+    let names = os::names(base.parent()?).into_iter();
+    let ids = names
+        .filter(|name| name.contains(&infix))
+        .filter_map(|name| {
+            let bytes = os::read(&base.with_file_name(name)).ok()?;
+            Membership::parse(&latin1(&bytes), true)
+                .ok()?
+                .members
+                .into_keys()
+                .next_back()
+        });
+    ids.max()
+}
+
 /// Reads the memberships beside `base`.
 pub fn read_stored_versions(base: &Path) -> StoredVersions {
     let void = void_versions(base);

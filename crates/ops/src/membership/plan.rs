@@ -22,7 +22,7 @@ pub enum Change {
     Add {
         /// Its address.
         address: String,
-        /// Its server ID. The default is the next unused one.
+        /// Its server ID. The default is one that no member has had.
         id: Option<i64>,
         /// Whether it does not vote.
         observer: bool,
@@ -83,6 +83,8 @@ pub(super) struct Facts {
     pub(super) learners: BTreeSet<i64>,
     /// The servers whose removal a running member has seen.
     pub(super) removed: BTreeSet<i64>,
+    /// The highest ID in the current and the former memberships.
+    pub(super) highest_id: Option<i64>,
     pub(super) standalone_enabled: bool,
     /// The reports of the members that have a backup location.
     pub(super) backups: BTreeMap<i64, BackupReport>,
@@ -306,7 +308,13 @@ impl Facts {
         let earlier = earlier.map(|it| it.id);
         let mut used = self.learners.clone();
         used.extend(self.membership.members.keys().chain(self.invited.keys()));
-        let next = used.last().map_or(1, |last| last.saturating_add(1));
+        // A former holder of an ID in use is refused, so it never learns that it was replaced.
+        let highest = used
+            .iter()
+            .chain(&self.removed)
+            .chain(&self.highest_id)
+            .max();
+        let next = highest.map_or(1, |last| last.saturating_add(1));
         let id = wanted.or(earlier).unwrap_or(next);
         ensure!(
             Some(id) == earlier || !used.contains(&id),

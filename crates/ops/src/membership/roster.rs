@@ -111,6 +111,7 @@ impl Roster {
         contacts.retain(|id, _| members.contains_key(id));
         for (_, state) in contacts.values() {
             facts.standalone_enabled |= state.standalone_enabled;
+            facts.highest_id = facts.highest_id.max(state.highest_id);
             facts.learners.extend(&state.learners);
             for (&id, line) in state
                 .invited

@@ -5,7 +5,8 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use serde::{Deserialize, Serialize};
-use zooid_config::Member;
+use zooid_config::internal::highest_stored_id;
+use zooid_config::{Member, stored_membership_path};
 
 use super::operation::{Caller, Operation};
 use crate::admin::member::members;
@@ -40,6 +41,9 @@ pub struct MembershipState {
     pub learners: BTreeSet<i64>,
     /// The `server.N` values of the invited servers that have not joined yet.
     pub invited: BTreeMap<i64, String>,
+    /// The highest server ID in the memberships that it has stored.
+    #[serde(default)]
+    pub highest_id: Option<i64>,
 }
 
 impl Operation for GetMembership {
@@ -51,12 +55,17 @@ impl Operation for GetMembership {
     }
 
     async fn run(self, server: &Arc<Server>, _: &Caller) -> Result<MembershipState, String> {
+        let config = server.config();
+        let base = stored_membership_path(config.file.as_deref(), &config.data_dir);
+        let highest_id = tokio::task::spawn_blocking(move || highest_stored_id(&base)).await;
+        let highest_id = highest_id.map_err(|error| error.to_string())?;
         let (own, membership) = (own_status(server)?, members(server));
         let status = own.state.lock().status.clone();
         let pending = own.hosts.invitations.pending();
         let invited = pending.iter().filter(|(_, it)| it.is_new);
         Ok(MembershipState {
             id: status.sid,
+            highest_id,
             membership,
             reconfig_enabled: server.shared.settings().reconfig,
             standalone_enabled: server.config().standalone_enabled,
