@@ -7,6 +7,7 @@
 use std::fs;
 use std::os::unix::fs::{MetadataExt as _, chown};
 use std::sync::Arc;
+use std::time::Duration;
 
 use anyhow::{Context as _, bail};
 use zooid_backup::lineage::{LINEAGE, Lineage, TimelineFork};
@@ -32,6 +33,8 @@ use crate::files::{file_names, membership_files};
 const EPOCH_ORIGIN: i64 = 1_577_836_800;
 /// The highest epoch that keeps a zxid positive.
 const MAX_EPOCH: i64 = 0x7FFF_FFFF;
+/// How far elections can put an epoch ahead of the clock. A larger lead means that the clock cannot order the forks.
+const MAX_CLOCK_LEAD: i64 = 10;
 /// Nodes written per step of a snapshot.
 const SNAPSHOT_STEP_NODES: usize = 1 << 14;
 
@@ -82,7 +85,18 @@ impl UsedEpochs {
         let time = time_ms.map(|ms| ms / 1000);
         let plausible = time.filter(|time| (EPOCH_ORIGIN..self.now).contains(time));
         let age = plausible.map_or(0, |time| self.now - time);
-        self.next = self.next.max(epoch + RENEWED_EPOCHS + age);
+        // A margin would put the epoch ahead of the clock, and so above that of a later restore on an empty disk.
+        let is_behind_clock = epoch + age < self.now - EPOCH_ORIGIN + MAX_CLOCK_LEAD;
+        let margin = if is_behind_clock { 1 } else { RENEWED_EPOCHS };
+        self.next = self.next.max(epoch + margin + age);
+    }
+
+    /// How long the clock needs to pass the next epoch, if that is only seconds ahead.
+    fn lead(&self) -> Option<Duration> {
+        let lead = self.next - (self.now - EPOCH_ORIGIN);
+        (1..=MAX_CLOCK_LEAD)
+            .contains(&lead)
+            .then(|| Duration::from_secs(lead.unsigned_abs() + 1))
     }
 }
 
@@ -106,6 +120,7 @@ pub(crate) fn start_epoch(
     } = state;
     let last_zxid = recovered.last_zxid;
     used.add(zxid::epoch(last_zxid), time_ms);
+    std::thread::sleep(used.lead().unwrap_or_default());
     let UsedEpochs { now, next: epoch } = used;
     if epoch >= MAX_EPOCH {
         bail!("cannot start epoch {epoch}: the maximum is {MAX_EPOCH}");

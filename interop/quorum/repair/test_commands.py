@@ -72,6 +72,30 @@ def test_zxids_rise_across_repairs(cluster, folder):
     serve(third, first, second)
 
 
+def test_zxids_rise_across_recoveries_and_a_restore_on_an_empty_disk(cluster, folder):
+    def write(path):
+        leader = cluster.serve()
+        fill(leader, path, 1)
+        cluster.wait_in_sync()
+        zxids.append(leader.zxid())
+        cluster.stop()
+
+    backup, zxids, (first, *others) = f"{folder}/backup", [], cluster.members
+    write("/first")
+    succeed("backup", "--backup", backup, "--data-dir", first.data)
+    for path in "/second", "/third":
+        for member in others:
+            member.wipe()
+        succeed("recover", "-c", first.config, "--lost", "2,3", "--yes")
+        write(path)
+    for member in cluster.members:
+        shutil.rmtree(member.data)
+    for member in cluster.members:
+        succeed("restore", "--backup", backup, "-c", member.config, "--myid", str(member.sid))
+    write("/fourth")
+    assert zxids == sorted(set(zxids)), list(map(hex, zxids))
+
+
 def test_above_zxid_outlasts_a_reset(folder):
     backup, server = f"{folder}/backup", Server(folder, "z")
 

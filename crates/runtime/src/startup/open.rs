@@ -152,7 +152,12 @@ pub(crate) fn unused_restore_epoch(
     let lineage = Lineage::read(dirs)
         .inspect_err(|error| tracing::warn!(%error, "cannot read the record of earlier restores"));
     let fork = lineage.ok()?.unused_restore(last_zxid)?;
-    let lowest = zooid_proto::zxid::epoch(fork.last_zxid) + zooid_backup::RENEWED_EPOCHS;
+    let parent = zooid_proto::zxid::epoch(fork.last_zxid);
+    // Only a fork that closely follows another skips fewer epochs.
+    let lowest = match fork.epoch - parent < zooid_backup::RENEWED_EPOCHS {
+        true => parent + 1,
+        false => parent + zooid_backup::RENEWED_EPOCHS,
+    };
     (current_epoch == fork.epoch && lowest < fork.epoch).then_some(lowest)
 }
 
