@@ -204,6 +204,12 @@ impl NewEnsemble {
             "clientPort"
         };
         writeln!(text, "\n{key}={}", self.client_port())?;
+        if self
+            .hosts()
+            .any(|host| zooid_proto::address::ip(host).is_none())
+        {
+            text += "\n# A host may resolve its own name to a loopback address, as Debian does.\nquorumListenOnAllIPs=true\n";
+        }
         text += "\n# After the first start, change the members only with `zooid member`.\n";
         for (id, address) in (1..).zip(self.addresses(QUORUM_PORT)) {
             writeln!(text, "server.{id}={address}:{ELECTION_PORT}")?;

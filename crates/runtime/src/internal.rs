@@ -58,6 +58,10 @@ pub fn has_data(config: &Config) -> Result<bool, StoreError> {
     ))
 }
 
+pub fn is_isolated_on_loopback(membership: &zooid_config::Membership, own: i64) -> bool {
+    crate::ensemble::listeners::isolating_loopback(membership, own).is_some()
+}
+
 pub fn reset_marker(dirs: &zooid_store::DataDirs) -> std::path::PathBuf {
     crate::startup::open::reset_marker(dirs)
 }

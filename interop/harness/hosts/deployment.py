@@ -110,6 +110,12 @@ class Host(Process):
         """Makes the configuration directory read-only for all later commands and starts."""
         self.prefix += ["sh", "-c", f'mount --bind -o ro {CONF} {CONF} && exec "$@"', "sh"]
 
+    def resolve_own_name_to_loopback(self) -> None:
+        """Gives all later commands and starts the /etc/hosts that Debian's installer writes."""
+        hosts = Path(self.folder, "hosts")
+        hosts.write_text(Path("/etc/hosts").read_text().replace(self.ip, "127.0.1.1"))
+        self.prefix += ["sh", "-c", 'mount --bind "$0" /etc/hosts && exec "$@"', str(hosts)]
+
     def set_address(self, ip: str) -> None:
         """Moves the host and its name to another address."""
         self.ip = ip

@@ -14,8 +14,8 @@ use zooid_config::{
 use zooid_proto::address;
 use zooid_runtime::control::export_settings::{SCRIPTS, SettingsTemplate};
 use zooid_runtime::ensemble::config_files::ConfigFiles;
-use zooid_runtime::internal::has_data;
 use zooid_runtime::internal::record_used_invitation;
+use zooid_runtime::internal::{has_data, is_isolated_on_loopback};
 use zooid_runtime::settings::storage_options::directories;
 use zooid_runtime::startup::admission::{ADMISSION_FILE, Admission};
 use zooid_runtime::startup::claim;
@@ -83,6 +83,14 @@ pub fn install(token: &JoinToken, file: &Path, data_dir: Option<&Path>) -> anyho
             }
             files.push((path, certificate.pem.clone().into_bytes()));
         }
+    }
+    if own
+        .addresses
+        .iter()
+        .all(|it| address::ip(&it.host).is_none())
+        && is_isolated_on_loopback(&membership, id)
+    {
+        text = with_setting(&text, "quorumListenOnAllIPs", Some("true"));
     }
     let config = parse(file, &text)?;
     for config in old.iter().chain([&config]) {

@@ -8,12 +8,14 @@ use crate::state::error::StartError;
 use crate::tasks::inbox::{ListenAddress, MemberInput};
 use std::collections::BTreeMap;
 use std::io;
+use std::net::{IpAddr, ToSocketAddrs as _};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 use tokio::sync::mpsc::UnboundedSender;
 use tokio::task::AbortHandle;
-use zooid_config::{ClientAddress, EnsembleConfig, Membership, Role};
+use zooid_config::{ClientAddress, EnsembleConfig, Member, Membership, Role};
+use zooid_proto::address;
 use zooid_zab::{Port, Sid};
 
 /// The interval between bind attempts, as in Java.
@@ -204,7 +206,25 @@ impl MemberListeners {
 
 /// Whether this machine has the address of `host`. It blocks for a DNS lookup.
 pub(crate) fn is_local(host: &str) -> bool {
-    std::net::TcpListener::bind((zooid_proto::address::resolvable(host), 0)).is_ok()
+    std::net::TcpListener::bind((address::resolvable(host), 0)).is_ok()
+}
+
+/// Returns the loopback address to which the line of `own` resolves, if another member is on another host. It blocks for
+/// DNS lookups.
+pub(crate) fn isolating_loopback(membership: &Membership, own: Sid) -> Option<IpAddr> {
+    let resolve = |member: &Member| {
+        let hosts = member
+            .addresses
+            .iter()
+            .map(|it| address::resolvable(&it.host));
+        let found = hosts.flat_map(|host| (host, 0).to_socket_addrs().into_iter().flatten());
+        Vec::from_iter(found.map(|it| it.ip().to_canonical()))
+    };
+    let bound = resolve(membership.members.get(&own)?);
+    let is_remote = |member| resolve(member).iter().any(|ip| !is_local(&ip.to_string()));
+    let is_isolated =
+        bound.iter().all(IpAddr::is_loopback) && membership.members.values().any(is_remote);
+    bound.into_iter().next().filter(|_| is_isolated)
 }
 
 /// The hosts of all members except `own`.
