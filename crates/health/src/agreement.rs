@@ -79,7 +79,7 @@ pub(crate) fn outsiders(survey: &Survey) -> impl Iterator<Item = Finding> {
             ),
             _ => (
                 "is running, but is not in the membership",
-                "finish adding it, or stop it",
+                "finish adding it with `zooid member add`, or stop it. The members ignore a zoo.cfg with an earlier membership",
             ),
         };
         Finding::new(Level::Note, name, text, advice)

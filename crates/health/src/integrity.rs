@@ -12,6 +12,7 @@ use crate::observation::{Observation, parse_data};
 use crate::report::ProbeFailure;
 use crate::split_brain;
 use crate::survey::Survey;
+use crate::wait::{Wait, WaitReason};
 
 /// The reason of a preserved copy that holds only proposals which were never committed.
 const ROUTINE_TRUNCATION: &str = "uncommitted";
@@ -110,7 +111,7 @@ pub(crate) fn verdict(survey: &Survey, integrity: &Integrity) -> Vec<Finding> {
     let mut all = Vec::from_iter(waiting(survey, integrity));
     all.extend(known_loss(survey, integrity));
     all.extend(missing_space(survey));
-    if all.is_empty() {
+    if all.is_empty() && waits(survey).all(|it| it.reason == WaitReason::Electing) {
         all.extend(stalled_election(survey, integrity));
     }
     all.extend(findings(integrity, survey.has_quorum()));
@@ -124,6 +125,37 @@ pub fn unexplained_failure<'m>(
 ) -> Option<&'m ProbeFailure> {
     let fault = integrity.fault_of(member.id, Some(&member.address));
     member.report.as_ref().err().filter(|_| fault.is_none())
+}
+
+/// Returns a member's own reason for waiting, unless the findings about the data already have it.
+pub(crate) fn own_reason(
+    survey: &Survey,
+    integrity: &Integrity,
+    member: &Observation,
+) -> Option<Finding> {
+    let (wait, has_quorum) = (member.wait()?, survey.has_quorum());
+    let is_covered = match wait.reason {
+        WaitReason::Foreign | WaitReason::MissingCommit { .. } => true,
+        WaitReason::AbsentCopy => !has_quorum,
+        // Without a quorum, the reason of another member is the cause.
+        WaitReason::Electing => {
+            unexplained_failure(integrity, member).is_none()
+                || !has_quorum && waits(survey).any(|it| it.reason != wait.reason)
+        }
+        _ => false,
+    };
+    (!is_covered).then(|| {
+        Finding::new(
+            Level::Blocker,
+            member.name(),
+            wait.text(),
+            wait.advice(has_quorum),
+        )
+    })
+}
+
+fn waits(survey: &Survey) -> impl Iterator<Item = &Wait> {
+    survey.members.iter().filter_map(Observation::wait)
 }
 
 /// Returns a finding for each disk that has no room to synchronise or repair a member's data.
@@ -156,7 +188,7 @@ pub(crate) fn findings(integrity: &Integrity, has_quorum: bool) -> Vec<Finding> 
             findings.push(Finding::new(level, &name, text, advice));
         };
         if let Some(text) = describe_fault(data) {
-            add(Level::Blocker, text, remedy(data.state, has_quorum));
+            add(Level::Blocker, text, &remedy(data.state, has_quorum));
         }
         if let Some(HexId(zxid)) = data.lost_after.filter(|_| !awaits_files(data, has_quorum)) {
             add(
@@ -201,16 +233,25 @@ pub(crate) fn findings(integrity: &Integrity, has_quorum: bool) -> Vec<Finding> 
 
 /// Names the voters that the ensemble waits for, if any.
 fn waiting(survey: &Survey, integrity: &Integrity) -> Option<Finding> {
-    let awaited = &integrity.waiting_for;
-    let names = server_names(awaited);
-    let ids = Vec::from_iter(awaited.iter().map(i64::to_string)).join(",");
-    let text = format!("waiting for {names}, which may have the only copy of acknowledged writes");
-    let advice = format!(
-        "start {names}. If that data is gone for good, accept the loss: stop all remaining members, and run \
-         `zooid recover -c zoo.cfg --lost {ids}`, which shows its plan first, on the one with the latest data{}",
-        positions(survey, integrity)
-    );
-    (!awaited.is_empty()).then(|| Finding::new(Level::Blocker, "quorum", text, advice))
+    let mut wait = Wait::new(WaitReason::AbsentCopy, &[]);
+    for member in survey.members.iter().filter(|_| !survey.has_quorum()) {
+        match member.wait() {
+            Some(own) if own.reason == wait.reason => wait.peers.extend(own.peers.clone()),
+            Some(_) => {}
+            // An earlier release reports no reason.
+            None => {
+                for id in member.data.iter().flat_map(|it| &it.waiting_for) {
+                    wait.peers.entry(*id).or_default();
+                }
+            }
+        }
+    }
+    (!wait.peers.is_empty()).then(|| ensemble_finding(&wait, survey, integrity))
+}
+
+fn ensemble_finding(wait: &Wait, survey: &Survey, integrity: &Integrity) -> Finding {
+    let advice = wait.advice(false) + &positions(survey, integrity);
+    Finding::new(Level::Blocker, "quorum", wait.text(), advice)
 }
 
 /// Whether a member abstains because no voter has a write that is known to be committed.
@@ -222,25 +263,11 @@ fn awaits_files(data: &MemberData, has_quorum: bool) -> bool {
 fn known_loss(survey: &Survey, integrity: &Integrity) -> Option<Finding> {
     let mut members = integrity.members.iter();
     let data = members.find(|data| awaits_files(data, survey.has_quorum()))?;
-    let HexId(zxid) = data.lost_after?;
-    let text = format!("no voter has the committed writes after zxid 0x{zxid:x}, so none serves");
-    let acceptance = match zxid {
-        0 => {
-            "stop all members, run `zooid reset -c zoo.cfg` on each, and start them. Their logs name any database in a \
-              subdirectory, which you must use or move away"
-        }
-        _ => {
-            "stop only the member with the latest data, run `zooid recover -c zoo.cfg` there (with --alone on an \
-              observer), follow its plan, and start it"
-        }
-    };
-    let advice = format!(
-        "put a member's missing snapshots, logs or volume back, and restart it; or restore a backup. To accept the \
-         loss, {acceptance}{}",
-        positions(survey, integrity)
-    );
-    let is_only_cause = integrity.waiting_for.is_empty();
-    is_only_cause.then(|| Finding::new(Level::Blocker, "quorum", text, advice))
+    let HexId(after_zxid) = data.lost_after?;
+    let wait = Wait::new(WaitReason::MissingCommit { after_zxid }, &[]);
+    let is_only_cause = integrity.waiting_for.is_empty()
+        && waits(survey).all(|it| it.reason != WaitReason::NestedDatabase);
+    is_only_cause.then(|| ensemble_finding(&wait, survey, integrity))
 }
 
 /// Reports that nobody leads, although a recovering member has heard from all voters.
@@ -298,29 +325,20 @@ fn describe_fault(data: &MemberData) -> Option<String> {
     Some(format!("is {}: {why}", data.state.name()))
 }
 
-fn remedy(state: MemberDataState, has_quorum: bool) -> &'static str {
-    match state {
+fn remedy(state: MemberDataState, has_quorum: bool) -> String {
+    let advice = match state {
         MemberDataState::Recovering if has_quorum => {
             "it synchronises from the leader unaided; stop no other voter until it serves"
         }
-        MemberDataState::Recovering => {
-            "leave it running and start any voter that is down; it synchronises once there is a leader"
-        }
-        MemberDataState::Foreign if !has_quorum => {
-            "start any voter that is down, and see with `zooid status -c zoo.cfg` which history has a quorum. Then stop \
-             each member whose data you give up, run `zooid reset -c zoo.cfg` there, which preserves a copy, and start it"
-        }
-        MemberDataState::Foreign => {
-            "check that it has the right volume. To keep the other members' data, stop it, run \
-             `zooid reset -c zoo.cfg` there, and start it. To adopt its data, stop all the others and reset those \
-             instead. A reset preserves a copy"
-        }
+        MemberDataState::Recovering => "leave it running; it synchronises once there is a leader",
+        MemberDataState::Foreign => return Wait::new(WaitReason::Foreign, &[]).advice(has_quorum),
         MemberDataState::Disputed => {
             "start any voter that is down, so that a majority decides. Otherwise compare the members' data, stop the \
              wrong one, run `zooid reset -c zoo.cfg` there, which preserves a copy, and start it"
         }
         _ => "run `zooid status` of the member's release",
-    }
+    };
+    advice.to_owned()
 }
 
 fn times(count: u64) -> String {

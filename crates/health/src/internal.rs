@@ -21,6 +21,7 @@ pub use crate::report::{STARTING_QUERY, STARTING_REPLY};
 pub use crate::resources::has_capacity_alarm;
 pub use crate::self_report::{AccessReport, BackupReport};
 pub use crate::survey::{SurveyBuilder, observations_mut};
+pub use crate::wait::{SENDS_NO_VOTE, Wait, WaitFacts, WaitReason};
 pub use crate::whitelist::refused_words;
 
 /// Compares two surveys that were taken `seconds` apart.
@@ -39,6 +40,10 @@ pub fn backup_of(report: &crate::SelfReport) -> Option<&BackupReport> {
 
 pub fn set_uninitialised(report: &mut crate::SelfReport, is_uninitialised: bool) {
     report.is_uninitialised = is_uninitialised;
+}
+
+pub fn set_wait(report: &mut crate::SelfReport, wait: Option<Wait>) {
+    report.wait = wait;
 }
 
 pub fn set_backup(report: &mut crate::SelfReport, backup: Option<BackupReport>) {

@@ -38,6 +38,7 @@ mod survey;
 pub mod testing;
 pub mod transfer;
 mod verdict;
+mod wait;
 mod whitelist;
 
 pub use agreement::current_memberships;

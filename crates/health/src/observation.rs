@@ -91,6 +91,15 @@ impl Observation {
         matches!(self.report, Ok(_) | Err(ProbeFailure::NotServing))
     }
 
+    /// Its own reason for not serving.
+    pub(crate) fn wait(&self) -> Option<&crate::wait::Wait> {
+        self.own
+            .as_ref()?
+            .wait
+            .as_ref()
+            .filter(|_| self.report.is_err())
+    }
+
     /// Returns the state that the member reports for its own data.
     pub fn data_state(&self) -> Option<MemberDataState> {
         Some(self.data.as_ref()?.state)

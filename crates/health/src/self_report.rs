@@ -6,6 +6,8 @@ use serde::{Deserialize, Serialize};
 use zooid_model::api::members::ServerEvent;
 use zooid_proto::members::{MemberAddress, Membership};
 
+use crate::wait::Wait;
+
 const LINE_PREFIX: &str = "Report: ";
 
 /// DER certificates, the leaf first.
@@ -52,6 +54,9 @@ pub struct SelfReport {
     /// It is empty, and `db.autocreate=false` keeps it from founding an ensemble.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub(crate) is_uninitialised: bool,
+    /// Why it does not serve. It is `None` from releases before 0.1.3.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) wait: Option<Wait>,
     pub(crate) events: Vec<ServerEvent>,
     /// For each member that it has been in contact with: when that ended in Unix milliseconds, or `None` while it lasts.
     pub(crate) contacts: BTreeMap<i64, Option<i64>>,

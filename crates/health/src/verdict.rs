@@ -298,7 +298,9 @@ fn absent_members(
         {
             continue;
         }
-        if let Some(failure) = integrity::unexplained_failure(integrity, member) {
+        if member.wait().is_some() {
+            findings.extend(integrity::own_reason(survey, integrity, member));
+        } else if let Some(failure) = integrity::unexplained_failure(integrity, member) {
             findings.push(failed_member(
                 member.name(),
                 failure,
@@ -425,8 +427,7 @@ fn failed_member(
             Level::Blocker,
             "is running and waiting for a quorum".to_owned(),
             "start the other voters; if they are running, check its log. If they are lost for good, see \
-             docs/guides/quorum-loss.md. Empty members may wait for all voters: see \
-             docs/reference/durability.md#the-ensemble-waits",
+             docs/guides/quorum-loss.md",
         ),
         (ProbeFailure::Unexpected(_), _) => {
             (Level::Blocker, failure.to_string(), "check the address")

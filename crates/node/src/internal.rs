@@ -233,3 +233,8 @@ pub fn pending_events(link: &crate::ConnHandle) -> u64 {
 pub fn await_all_voters(shared: &ServerState) {
     shared.storage.await_all_voters();
 }
+
+/// Whether [`await_all_voters`] was called.
+pub fn awaits_all_voters(shared: &ServerState) -> bool {
+    shared.storage.awaits_all_voters()
+}

@@ -50,7 +50,7 @@ pub struct ScrubStats {
 impl StorageState {
     /// Passes what startup has found to a member's peer.
     pub fn configure(&self, options: &mut PeerOptions) {
-        if self.awaits_all_voters.load(SeqCst) {
+        if self.awaits_all_voters() {
             set_awaits_all_voters(options, true);
         }
         if let Some(recorder) = self.recorder.get() {
@@ -64,6 +64,10 @@ impl StorageState {
     /// Returns the results of scrubbing.
     pub fn scrub_stats(&self) -> ScrubStats {
         self.inventory.lock().stats
+    }
+
+    pub(crate) fn awaits_all_voters(&self) -> bool {
+        self.awaits_all_voters.load(SeqCst)
     }
 
     pub(crate) fn await_all_voters(&self) {

@@ -16,8 +16,8 @@ def start_emptied(site, *hosts):
 
 def wait_for_refusal(site):
     # A member logs this after the time in which it would otherwise have waited for an absent voter.
-    eventually(lambda: "waiting for members" in site.log("zk1"), lambda: site.log("zk1"))
-    assert "Empty members may wait for all voters" in site.status()
+    eventually(lambda: "founds no ensemble without server.3" in site.log("zk1"), lambda: site.log("zk1"))
+    assert "`initialize`" in site.status()
 
 
 def test_a_majority_of_emptied_members_founds_nothing(site):

@@ -7,7 +7,7 @@ import time
 from pathlib import Path
 
 from harness.expect import eventually
-from harness.server import REPO, Server
+from harness.server import Server
 
 from . import faults
 from .cluster import count, fill, require_not_serving, succeed, zooid
@@ -128,9 +128,8 @@ def test_only_a_reset_makes_empty_members_wait(cluster):
         succeed("reset", "-c", member.config)
     cluster.start(*two)
     require_not_serving(*two)
-    eventually(lambda: all("waiting for members" in one.log() for one in two), two[0].log_tail)
-    (page,) = set(re.findall(r"(docs/\S+)#the-ensemble-waits", cluster.findings()))
-    (marker,) = re.findall(r"remove any `(\S+)`", Path(REPO, page).read_text())
+    eventually(lambda: all("founds no ensemble without server.3" in one.log() for one in two), two[0].log_tail)
+    (marker,) = set(re.findall(r"remove `(\S+)`", cluster.findings()))
 
     cluster.stop()
     Path(two[0].data, marker).unlink()
@@ -151,7 +150,7 @@ def test_empty_members_found_nothing_beside_a_nested_database(cluster):
     faults.directory(first).rename(nested / "version-2")
     cluster.start()
     require_not_serving(*cluster.members)
-    cluster.wait_for_finding("no voter has the committed writes")
+    cluster.wait_for_finding("a subdirectory holds a database")
 
     first.stop()
     shutil.copy(Path(first.data, "myid"), nested)

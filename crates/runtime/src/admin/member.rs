@@ -37,7 +37,7 @@ pub fn in_force(server: &Server) -> Membership {
 }
 
 /// Returns the membership by which this server counts votes. Until it has synchronised, its tree may hold another.
-pub(super) fn own_membership(server: &Server) -> Membership {
+pub(crate) fn own_membership(server: &Server) -> Membership {
     let own = server
         .member()
         .and_then(|member| member.membership.lock().committed.clone());

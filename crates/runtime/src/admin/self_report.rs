@@ -5,7 +5,7 @@ use std::sync::atomic::Ordering::Relaxed;
 
 use zooid_config::AdminHttps;
 use zooid_health::internal::{
-    AccessReport, Observation, set_access, set_backup, set_history, set_uninitialised,
+    AccessReport, Observation, set_access, set_backup, set_history, set_uninitialised, set_wait,
 };
 use zooid_health::{
     FullReport, MemberSample, ProbeFailure, ReportRequest, SelfReport, ServerImplementation,
@@ -121,10 +121,7 @@ fn describe(server: &Server, is_administrator: bool) -> SelfReport {
     own.hides_traffic = !is_administrator && config.metrics.hottest > 0 && !config.shows_hottest();
     own.has_rejected_certificate = !server.security.rejected_reloads().is_empty();
     set_access(&mut own, access(server, is_administrator));
-    // A new database begins with an empty snapshot.
-    let is_uninitialised = seen.as_ref().is_some_and(|it| it.status.current_epoch == 0)
-        && (server.dirs.snapshots(&OsFileSystem)).is_ok_and(|all| all.is_empty());
-    set_uninitialised(&mut own, is_uninitialised);
+    set_uninitialised(&mut own, is_uninitialised(server));
     let backup = server.backup.as_ref();
     set_backup(
         &mut own,
@@ -137,10 +134,13 @@ fn describe(server: &Server, is_administrator: bool) -> SelfReport {
         .extend(shortage.map(|(setting, bytes)| (setting.to_owned(), bytes)));
     if let Some(seen) = seen {
         own.id = Some(seen.status.sid);
-        own.set_membership(
-            member::own_membership(server),
-            is_administrator || is_membership_public(server),
-        );
+        let shows_addresses = is_administrator || is_membership_public(server);
+        own.set_membership(member::own_membership(server), shows_addresses);
+        let mut wait = server.member().and_then(|it| it.wait.lock().clone());
+        if let Some(wait) = wait.as_mut().filter(|_| !shows_addresses) {
+            wait.hide_addresses();
+        }
+        set_wait(&mut own, wait.filter(|_| !server.shared.is_running()));
         let learners = seen.status.learners.iter().filter(|one| one.synced);
         own.learners = learners.map(|one| one.sid).collect();
         let removed = server
@@ -154,6 +154,14 @@ fn describe(server: &Server, is_administrator: bool) -> SelfReport {
             .filter(|port| has_http && *port > 0);
     }
     own
+}
+
+/// Whether this member is empty, and has created no database. A new one begins with an empty snapshot.
+pub(crate) fn is_uninitialised(server: &Server) -> bool {
+    server
+        .member()
+        .is_some_and(|it| it.state.lock().status.current_epoch == 0)
+        && (server.dirs.snapshots(&OsFileSystem)).is_ok_and(|all| all.is_empty())
 }
 
 fn access(server: &Server, is_administrator: bool) -> AccessReport {

@@ -51,6 +51,8 @@ impl Server {
             let known = members.find(|member| Arc::ptr_eq(&member.state, &state));
             known.unwrap_or_else(|| {
                 Arc::new(MemberStatus {
+                    dials: Default::default(),
+                    wait: Default::default(),
                     state,
                     data: Mutex::default(),
                     membership: Mutex::default(),

@@ -248,6 +248,8 @@ impl EnsembleEngine {
             state,
             data: Mutex::new(Some(member.peer().data_status())),
             membership: Mutex::default(),
+            dials: Mutex::default(),
+            wait: Mutex::default(),
             barriers,
             hosts: net.entrance.hosts.clone(),
             leadership,
@@ -675,7 +677,10 @@ impl EnsembleEngine {
         else {
             return false;
         };
-        let now_ms = self.clock.now().mono_ms;
+        let now = self.clock.now();
+        let now_ms = now.mono_ms;
+        self.status
+            .record_dial(sid, port, ended.clone().err(), now.wall_ms);
         match ended {
             Ok(true) => self.log_reconnected(sid, port, now_ms),
             Ok(false) => {}
@@ -701,6 +706,8 @@ impl EnsembleEngine {
             .peer
             .map_or_else(String::new, |peer| format!("{peer}: "));
         let (port, why) = (about.port, DialError::Refused(format!("{peer}{why}")));
+        self.status
+            .record_dial(sid, port, Some(why.clone()), self.clock.now().wall_ms);
         if let Some(line) = self.unreachable.failed(sid, port, &why, now_ms) {
             tracing::warn!("{line}");
         }

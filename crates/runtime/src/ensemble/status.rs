@@ -4,12 +4,14 @@ use super::barrier::BarrierRequest;
 use super::peer_auth::PeerHosts;
 use crate::ensemble::leadership_request::LeadershipRequest;
 use crate::state::MemberState;
+use crate::tasks::inbox::DialError;
 use parking_lot::Mutex;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use tokio::sync::mpsc::Sender;
+use zooid_health::internal::Wait;
 use zooid_proto::members::Membership;
-use zooid_zab::DataStatus;
+use zooid_zab::{DataStatus, Port, Sid};
 
 /// The status of a member. The engine updates `data` and `membership` no later than `state`, so a reader
 /// that takes `state` first never pairs a role with older facts. That is also the lock order.
@@ -19,11 +21,22 @@ pub(crate) struct MemberStatus {
     /// The state of its data, once the engine has published it.
     pub data: Mutex<Option<DataStatus>>,
     pub membership: Mutex<MembershipHistory>,
+    /// The last attempt to connect to each port of the other members.
+    pub dials: Mutex<BTreeMap<(Sid, Port), DialResult>>,
+    /// Why the member does not serve.
+    pub wait: Mutex<Option<Wait>>,
     pub barriers: Sender<BarrierRequest>,
     /// The hosts of the other members, also of those that the membership lists with a wildcard.
     pub hosts: Arc<PeerHosts>,
     /// Passes an operator's request to the engine.
     pub leadership: Sender<LeadershipRequest>,
+}
+
+#[derive(Clone)]
+pub(crate) struct DialResult {
+    /// When the attempt ended, in Unix milliseconds.
+    pub wall_ms: i64,
+    pub error: Option<DialError>,
 }
 
 #[derive(Default)]
@@ -58,6 +71,12 @@ impl MemberStatus {
         removed.retain(|id| !new.members.contains_key(id));
         contacts.retain(|id, _| new.members.contains_key(id));
         *committed = Some(new);
+    }
+
+    pub(crate) fn record_dial(&self, sid: Sid, port: Port, error: Option<DialError>, wall_ms: i64) {
+        self.dials
+            .lock()
+            .insert((sid, port), DialResult { wall_ms, error });
     }
 
     pub(crate) fn record_contacts(&self, wall_ms: i64, is_in_contact: impl Fn(i64) -> bool) {

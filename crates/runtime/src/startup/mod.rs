@@ -10,3 +10,4 @@ pub mod open;
 pub mod run;
 pub(crate) mod stateful_set;
 pub(crate) mod used_invitation;
+mod wait_monitor;

@@ -270,6 +270,7 @@ async fn run<A: Future>(
         tokio::spawn(joining::prune(server.clone()));
     }
     if server.member().is_some() {
+        tokio::spawn(super::wait_monitor::run(Arc::downgrade(&server)));
         tokio::spawn(crate::startup::used_invitation::report(Arc::downgrade(
             &server,
         )));

@@ -55,8 +55,6 @@ pub(super) struct DataMonitor {
     status: DataStatus,
     /// The last zxid of a leader that this member has helped to elect although writes may be lost.
     lost_after: Option<i64>,
-    /// The absent voters that were last logged.
-    logged_wait: Vec<Sid>,
 }
 
 impl DataMonitor {

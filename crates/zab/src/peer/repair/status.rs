@@ -120,8 +120,7 @@ impl Peer {
                 epoch,
                 zxid,
                 "this member stays out of the ensemble: its data is from another history, or has writes that \
-                 the other members lost; to join with their data, stop this member, run `zooid reset -c zoo.cfg`, \
-                 which keeps a copy, and start it again; to keep its data instead, do that on all other members"
+                 the other members lost; run `zooid status` for the next step"
             ),
             _ => {}
         }
@@ -145,24 +144,8 @@ impl Peer {
                 sid,
                 available = format_args!("0x{available:x}"),
                 committed = format_args!("0x{committed:x}"),
-                "no voter has all committed writes, so the ensemble does not serve: put the missing files back \
-                 and restart that member, or run `zooid status` for the command that accepts the loss"
+                "no voter has all committed writes, so the ensemble does not serve: run `zooid status` for the next step"
             );
-        }
-        // The other members need a moment to connect after a start.
-        let is_overdue = (new.state != DataState::Founding || self.data.awaits_all_voters)
-            && matches!(self.state, super::State::Looking)
-            && core.now >= self.looking_since + core.params.tick_ms;
-        if is_overdue && self.data.logged_wait != new.waiting_for {
-            self.data.logged_wait.clone_from(&new.waiting_for);
-            if !new.waiting_for.is_empty() {
-                warn!(
-                    sid,
-                    members = ?new.waiting_for,
-                    "waiting for members that may have the only copy of acknowledged writes: start them, or \
-                     run `zooid status` for the next step"
-                );
-            }
         }
     }
 }

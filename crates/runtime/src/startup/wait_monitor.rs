@@ -1,0 +1,198 @@
+//! Finds out why this member does not serve, publishes that for its reports, and logs it.
+
+use super::open::reset_marker;
+use crate::admin::member::own_membership;
+use crate::admin::self_report::is_uninitialised;
+use crate::ensemble::listeners::isolating_loopback;
+use crate::ensemble::status::{DialResult, MemberStatus};
+use crate::state::Server;
+use crate::storage::nested_database;
+use crate::tasks::inbox::DialError;
+use std::collections::BTreeSet;
+use std::sync::Weak;
+use std::time::{Duration, Instant};
+use zooid_config::internal::{
+    MembershipChoice, autocreates_with_all_voters, configured_membership,
+};
+use zooid_config::{Membership, Role};
+use zooid_health::internal::{SENDS_NO_VOTE, Wait, WaitFacts, WaitReason};
+use zooid_node::internal::awaits_all_voters;
+use zooid_zab::{DataState, Port, Sid, is_quorum};
+
+const CHECK_INTERVAL: Duration = Duration::from_millis(100);
+
+/// How long a reason must last before it is logged. Members that start together wait briefly for each other.
+const LOG_DELAY: Duration = Duration::from_secs(2);
+
+/// The same for an election or a synchronisation, which needs no fault to take seconds.
+const ELECTION_LOG_DELAY: Duration = Duration::from_secs(30);
+
+/// A connection that ends this soon after it was opened has been refused.
+const REFUSED_WITHIN_MS: i64 = 1000;
+
+/// One period without a leader.
+struct Outage {
+    /// What only a restart changes.
+    setup: WaitFacts,
+    /// The configured membership, if a stored one overrides it.
+    overridden: Option<Membership>,
+    /// In Unix milliseconds.
+    began_ms: i64,
+    /// The current reason, and since when it applies.
+    reason: Option<(WaitReason, Instant)>,
+    logged: Option<WaitReason>,
+}
+
+/// Runs until the server has exited.
+pub(super) async fn run(server: Weak<Server>) {
+    let mut outage = None;
+    while let Some(server) = server
+        .upgrade()
+        .filter(|it| !it.runtime().core.has_exited())
+    {
+        let Some(status) = server.member() else {
+            return;
+        };
+        if server.shared.is_running() {
+            outage = None;
+        } else if outage.is_none() {
+            let server = server.clone();
+            outage = tokio::task::spawn_blocking(move || Outage::begin(&server))
+                .await
+                .ok();
+        }
+        let wait = outage.as_mut().map(|it| it.review(&server, status));
+        *status.wait.lock() = wait;
+        drop(server);
+        tokio::time::sleep(CHECK_INTERVAL).await;
+    }
+}
+
+impl Outage {
+    /// Reads files and resolves names, which may block.
+    fn begin(server: &Server) -> Outage {
+        let (config, began_ms) = (server.config(), server.clock.now().wall_ms);
+        let bound = config.ensemble.as_ref().filter(|it| !it.listen_on_all);
+        let loopback = bound.and_then(|it| isolating_loopback(&own_membership(server), it.sid));
+        let (configured, choice) = configured_membership(config);
+        Outage {
+            setup: WaitFacts {
+                has_nested_database: nested_database::explain(config, &server.dirs).is_some(),
+                loopback: loopback.map(|it| it.to_string()),
+                needs_all_voters: autocreates_with_all_voters(config)
+                    && awaits_all_voters(&server.shared),
+                was_reset: reset_marker(&server.dirs).exists(),
+                is_uninitialised: is_uninitialised(server),
+                ..WaitFacts::default()
+            },
+            overridden: matches!(choice, MembershipChoice::Stored(_)).then_some(configured),
+            began_ms,
+            reason: None,
+            logged: None,
+        }
+    }
+
+    fn review(&mut self, server: &Server, status: &MemberStatus) -> Wait {
+        let wait = self.facts(server, status).decide();
+        self.reason.take_if(|(reason, _)| *reason != wait.reason);
+        let (reason, since) = self
+            .reason
+            .get_or_insert_with(|| (wait.reason.clone(), Instant::now()));
+        let delay = if *reason == WaitReason::Electing {
+            ELECTION_LOG_DELAY
+        } else {
+            LOG_DELAY
+        };
+        if since.elapsed() >= delay && self.logged.as_ref() != Some(reason) {
+            tracing::warn!(
+                reason = wait.text(),
+                next_step = wait.advice(false),
+                "this member does not serve"
+            );
+            self.logged = Some(reason.clone());
+        }
+        wait
+    }
+
+    fn facts(&self, server: &Server, status: &MemberStatus) -> WaitFacts {
+        let (own, last_zxid) = {
+            let seen = &status.state.lock().status;
+            (seen.sid, seen.last_proposed)
+        };
+        let data = status.data.lock().clone().unwrap_or_default();
+        let is_recovering = matches!(data.state, DataState::Recovering(_));
+        let mut facts = WaitFacts {
+            is_foreign: data.state == DataState::Foreign,
+            is_founding: data.state == DataState::Founding,
+            has_data: last_zxid > 0,
+            missing_after_zxid: data
+                .lost_after
+                .filter(|_| is_recovering && data.waiting_for.is_empty()),
+            awaited: data.waiting_for,
+            ..self.setup.clone()
+        };
+        let membership = own_membership(server);
+        let voters = membership
+            .members
+            .values()
+            .filter(|it| it.role == Role::Participant);
+        let voters = BTreeSet::from_iter(voters.map(|it| it.id));
+        self.add_connections(
+            &mut facts,
+            status,
+            voters.iter().copied().filter(|id| *id != own),
+        );
+
+        let mut present = BTreeSet::from_iter(membership.members.keys().copied());
+        present.retain(|id| !facts.absent.contains_key(id));
+        facts.reaches_quorum = is_quorum(&membership, &present);
+        facts.has_usable_configuration = (self.overridden.as_ref()).is_some_and(|it| {
+            let is_voter = |id| {
+                it.members
+                    .get(id)
+                    .is_some_and(|it| it.role == Role::Participant)
+            };
+            !it.members.is_empty() && is_quorum(it, &present) && !facts.absent.keys().all(is_voter)
+        });
+        present.extend(facts.refusing.keys());
+        facts.is_refused_by_quorum = is_quorum(&membership, &present);
+        facts
+    }
+
+    fn add_connections(
+        &self,
+        facts: &mut WaitFacts,
+        status: &MemberStatus,
+        voters: impl Iterator<Item = Sid>,
+    ) {
+        let contacts = status.membership.lock().contacts.clone();
+        let dials = status.dials.lock().clone();
+        for id in voters {
+            let contact_end_ms = match contacts.get(&id) {
+                Some(None) => {
+                    let dial = dials
+                        .get(&(id, Port::Quorum))
+                        .filter(|it| it.wall_ms >= self.began_ms);
+                    let error = dial.and_then(|it| it.error.clone());
+                    facts.quorum_ports.extend(
+                        error.map(|(DialError::NoAnswer(why) | DialError::Refused(why))| (id, why)),
+                    );
+                    continue;
+                }
+                Some(Some(end_ms)) => *end_ms,
+                None => 0,
+            };
+            let dial = dials
+                .get(&(id, Port::Election))
+                .filter(|it| it.wall_ms + REFUSED_WITHIN_MS >= contact_end_ms);
+            let (why, is_refusal) = match dial.map(|DialResult { error, .. }| error.clone()) {
+                None => ("no response".to_owned(), false),
+                Some(Some(DialError::NoAnswer(why))) => (why, false),
+                Some(Some(DialError::Refused(why))) => (why, true),
+                Some(None) => (SENDS_NO_VOTE.to_owned(), true),
+            };
+            facts.refusing.extend(is_refusal.then(|| (id, why.clone())));
+            facts.absent.insert(id, why);
+        }
+    }
+}

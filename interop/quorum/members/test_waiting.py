@@ -1,0 +1,298 @@
+"""A waiting member reports its reason, and the advice for each reason ends the wait."""
+
+import contextlib
+import json
+import re
+import shlex
+import shutil
+import socket
+import subprocess
+from pathlib import Path
+
+import pytest
+
+from harness.expect import eventually
+from harness.hosts.deployment import CONF, CONFIG, DATA, Deployment
+from harness.server import REPO
+
+pytestmark = pytest.mark.namespaces
+
+CASES = {}
+"""By reason: a function that causes the wait, and follows the advice."""
+
+
+def case(function):
+    CASES[function.__name__] = function
+    return function
+
+
+@pytest.fixture
+def d(bridge, folder):
+    """The files of three members, which have never run, and a spare host."""
+    with contextlib.closing(Deployment(Path(folder), 4, secure=False)) as d:
+        d.zooid("init", "zk1", "zk2", "zk3", "--config-dir", CONF, "--data-dir", DATA)
+        d.members = [d.hosts[sid] for sid in (1, 2, 3)]
+        for host in d.members:
+            shutil.copytree(d.dir / host.name, host.folder, dirs_exist_ok=True)
+        yield d
+
+
+def reason_of(host):
+    with contextlib.suppress(OSError), socket.create_connection((host.ip, 2181), timeout=10) as stream:
+        stream.sendall(b"srvr zooid\n")
+        report = re.search("^Report: (.*)", stream.makefile().read(), re.MULTILINE)
+        return report and json.loads(report[1]).get("wait", {}).get("reason", {}).get("name")
+
+
+def advice(host, reason, text):
+    """Waits for the reason, and returns the next step of the finding with this text. The log and `doctor` have it too."""
+    def found():
+        report = json.loads(host.zooid("status", "-c", CONFIG, "--json", check=False).stdout)
+        return [one["advice"] for one in report["warnings"] if re.search(text, one["text"])]
+
+    eventually(lambda: reason_of(host) == reason, lambda: f"{reason}, not {reason_of(host)}: {host.log_tail()}")
+    eventually(lambda: re.search(f"does not serve reason=.*{text}.* next_step=", host.log()), host.log_tail)
+    assert re.search(text, " ".join(host.zooid("doctor", "-c", CONFIG, check=False).stdout.split()))
+    return eventually(found, lambda: host.zooid("status", "-c", CONFIG, check=False).stdout)[0]
+
+
+def start(*hosts):
+    for host in hosts:
+        host.start()
+
+
+def stop(*hosts):
+    for host in hosts:
+        host.stop()
+
+
+def start_named(d, advice):
+    """Starts the servers that the first sentence names."""
+    assert advice.startswith("start server."), advice
+    start(*(d.hosts[int(sid)] for sid in re.findall(r"server\.(\d)", advice.partition(". ")[0])))
+
+
+def command(advice, name):
+    return shlex.split(re.search(f"`zooid ({name} [^`]*)`", advice)[1].replace("-c zoo.cfg", f"-c {CONFIG}"))
+
+
+def serve_with_data(d, *hosts):
+    start(*hosts or d.members)
+    d.wait_ready()
+    d.zooid("create", "/app", "--server", d.running()[0].name)
+    for host in d.running():
+        eventually(lambda: "app" in d.zooid("ls", "/", "--server", host.name).stdout, "the write arrives")
+
+
+def empty(*hosts):
+    for host in hosts:
+        shutil.rmtree(host.data / "version-2", ignore_errors=True)
+        (host.data / "initialize").unlink(missing_ok=True)
+
+
+@case
+def unreachable(d):
+    first, *others = d.members
+    serve_with_data(d)
+    stop(*others)
+    step = advice(first, "unreachable", r"cannot reach server\.2 .*refused.* and server\.3 .*refused")
+    assert "initialize" not in step and "reset" not in step
+    first.stop()
+    plan = first.zooid(*command(step, "recover"), check=False).stdout
+    first.zooid(*shlex.split(re.search("zooid (recover .* --yes)", plan)[1]))
+    first.start()
+
+
+@case
+def loopback(d):
+    for host in d.members:
+        host.resolve_own_name_to_loopback()
+        host.configure({"quorumListenOnAllIPs": None})
+    start(*d.members)
+    steps = [advice(host, "loopback", r"only on 127\.0\.1\.1") for host in d.members]
+    for host, step in zip(d.members, steps):
+        host.stop()
+        host.configure(dict([re.search("set `(.*?)`", step)[1].split("=")]))
+        host.start()
+
+
+@case
+def quorum_port(d):
+    def rule(action):
+        subprocess.check_call([*first.network.prefix, "ip", "rule", action, "ipproto", "tcp", "dport", "2888", "prohibit"])
+
+    first, *others = d.members
+    serve_with_data(d, *others)
+    rule("add")
+    first.start()
+    assert "firewall" in advice(first, "quorum_port", "cannot connect to the quorum port of server")
+    rule("del")
+
+
+@case
+def absent_founder(d):
+    empty(*d.members)
+    start(*d.members[:2])
+    for host, step in [(host, advice(host, "absent_founder", r"without server\.3 .*refused")) for host in d.running()]:
+        assert "reset" not in step
+        host.stop()
+        (host.data / re.search("create the file `(.*?)`", step)[1]).touch()
+        host.start()
+
+
+@case
+def uninitialised(d):
+    empty(*d.members)
+    for host in d.members:
+        host.configure({"db.autocreate": "false"})
+    start(*d.members)
+    steps = [advice(host, "uninitialised", "db.autocreate=false") for host in d.members]
+    stop(*d.members)
+    for host, step in zip(d.members, steps):
+        (host.data / re.search("create the file `(.*?)`", step)[1]).touch()
+        host.start()
+
+
+@case
+def absent_copy(d):
+    first, second, _ = d.members
+    serve_with_data(d)
+    stop(*d.members)
+    empty(first)
+    start(first, second)
+    start_named(d, advice(first, "absent_copy", r"waiting for server\.3 .*refused.*only copy"))
+
+
+@case
+def missing_commit(d):
+    first = d.members[0]
+    serve_with_data(d)
+    stop(*d.members)
+    for host in d.members:
+        for log in host.data.glob("version-2/log.*"):
+            log.rename(host.conf / log.name)
+    start(*d.members)
+    assert advice(first, "missing_commit", "no voter has the committed writes").startswith("put a member's missing")
+    first.stop()
+    for log in first.conf.glob("log.*"):
+        log.rename(first.data / "version-2" / log.name)
+    first.start()
+
+
+@case
+def nested_database(d):
+    first, *others = d.members
+    serve_with_data(d)
+    stop(*d.members)
+    empty(*others)
+    shutil.copytree(first.data, Path(first.folder, "nested"))
+    empty(first)
+    Path(first.folder, "nested").rename(first.data / "data")
+    start(*d.members)
+    assert "set dataDir" in advice(first, "nested_database", "a subdirectory holds a database")
+    assert "zooid reset" not in first.zooid("status", "-c", CONFIG, check=False).stdout
+    first.stop()
+    first.configure({"dataDir": re.search(r"set dataDir=(\S+)", first.log())[1]})
+    first.start()
+
+
+@case
+def foreign(d):
+    first = d.members[0]
+    serve_with_data(d)
+    first.stop()
+    first.start(["zooid", "serve", "--data-dir", DATA])
+    first.wait_ready()
+    d.zooid("create", "/alone", "--server", "zk1")
+    first.stop()
+    d.zooid("create", "/together", "--server", "zk2")
+    first.start()
+    step = advice(first, "foreign", "belongs to another history")
+    first.stop()
+    first.zooid(*command(step, "reset"))
+    first.start()
+
+
+@case
+def ignored_members(d):
+    first, *others = d.members
+    # The first member was the only voter, until an edit of the dynamic file made three.
+    for host in d.members:
+        host.configure({f"server.{one.sid}": f"{one.name}:2888:3888:observer" for one in others})
+    original = (first.conf / "zoo.cfg").read_text()
+    serve_with_data(d)
+    stop(*d.members)
+    for host in d.members:
+        (dynamic,) = host.conf.glob("zoo.cfg.dynamic.*")
+        dynamic.write_text(dynamic.read_text().replace("observer", "participant"))
+    start(*d.members)
+    d.wait_ready()
+    stop(*d.members)
+    first.install("zoo.cfg", original)
+    first.start()
+    step = advice(first, "ignored_members", "ignores the configured members")
+    first.stop()
+    for file in first.data.glob(re.search("move `(.*?)` out", step)[1]):
+        file.unlink()
+    first.start()
+
+
+@case
+def refused(d):
+    def join(host, *options):
+        printed = d.hosts[1].zooid("member", "add", host.name, "-c", CONFIG, *options).stdout
+        return shlex.split(re.search("zooid (serve .*)", printed)[1])
+
+    first, former, _ = d.members
+    serve_with_data(d)
+    former.stop()
+    first.zooid("member", "remove", "2", "-c", CONFIG)
+    d.hosts[4].zooid(*join(d.hosts[4], "--id", "2"), "--no-start")
+    d.hosts[4].start()
+    eventually(lambda: "zk4:2888:3888:participant" in d.zooid("get", "/zookeeper/config", "--server", "zk3").stdout, "zk4 votes")
+    former.start()
+    assert "`zooid member add`" in advice(former, "refused", r"refused by server\.1")
+    assert "two servers share that server ID" in first.log()
+    former.stop()
+    words = join(former)
+    former.zooid(*command(former.zooid(*words, "--no-start", check=False).stderr, "reset"))
+    former.zooid(*words, "--no-start")
+    former.start()
+
+
+@case
+def electing(d):
+    # Empty members give an absent voter one tick.
+    for host in d.members[:2]:
+        host.configure({"tickTime": 6000})
+        host.start()
+    eventually(lambda: reason_of(d.members[0]) == "electing", d.members[0].log_tail)
+
+
+def test_every_reason_has_a_case():
+    variants = re.search(r"enum WaitReason \{(.*?)\n\}", Path(REPO, "crates/health/src/wait.rs").read_text(), re.S)[1]
+    names = {re.sub("(?<=.)(?=[A-Z])", "_", name).lower() for name in re.findall(r"^    ([A-Z]\w+)", variants, re.MULTILINE)}
+    assert names - {"unknown"} == set(CASES)
+
+
+@pytest.mark.parametrize("reason", CASES)
+def test_the_advice_ends_the_wait(d, reason):
+    CASES[reason](d)
+    assert d.running()
+    d.wait_ready()
+    d.zooid("create", "/served", "--server", d.running()[0].name)
+
+
+def test_init_and_join_work_on_hosts_whose_name_is_on_loopback(d):
+    first, spare = d.members[0], d.hosts[4]
+    for host in d.hosts.values():
+        host.resolve_own_name_to_loopback()
+    serve_with_data(d)
+    # An ensemble from an earlier release lacks the setting, so the invitation does too.
+    for host in d.members:
+        host.configure({"quorumListenOnAllIPs": None})
+    printed = first.zooid("member", "add", spare.name, "-c", CONFIG).stdout
+    spare.zooid(*shlex.split(re.search("zooid (serve .*)", printed)[1]), "--no-start")
+    assert "quorumListenOnAllIPs=true" in (spare.conf / "zoo.cfg").read_text()
+    spare.start()
+    spare.wait_ready()
