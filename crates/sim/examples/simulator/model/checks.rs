@@ -1,17 +1,18 @@
 //! Checks the invariants at each election, and names each loss that no rule can prevent.
 //!
-//! - M1: a member's membership never goes back to an earlier version by itself.
+//! - M1: a member's membership goes back to an earlier version exactly if its `zoo.cfg` has new lines.
 //! - M2: in a versioned membership, a server ID counts for one host.
 //! - M3: a leader has every acknowledged write that a listed voter still holds.
 //! - M4: no leader is behind a commit that one of its voters has recorded.
 //! - M5: with all listed voters present and one complete copy, the ensemble serves it. A stranger changes nothing.
+//! - M6: former members that reach a serving member of a recovered ensemble elect no leader.
 
 use super::election::{Elected, Participant, Server, hosts_of};
 use super::scenario::{Hosts, Origin, SPARE, each};
 use super::state::{AcknowledgedWrite, Ending, State, Txn, TxnKind};
 use super::steps::Ensemble;
 
-pub(super) const INVARIANTS: [&str; 5] = ["M1", "M2", "M3", "M4", "M5"];
+pub(super) const INVARIANTS: [&str; 6] = ["M1", "M2", "M3", "M4", "M5", "M6"];
 
 /// A loss that `docs/reference/durability.md` lists under the same name.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
@@ -25,10 +26,11 @@ pub(super) enum Excuse {
     Survivor,
     CopiedSeed,
     SecondHost,
+    ReturningQuorum,
 }
 
 impl Excuse {
-    pub(super) const ALL: [Excuse; 9] = {
+    pub(super) const ALL: [Excuse; 10] = {
         use Excuse::*;
         [
             NoCopy,
@@ -40,6 +42,7 @@ impl Excuse {
             Survivor,
             CopiedSeed,
             SecondHost,
+            ReturningQuorum,
         ]
     };
 
@@ -54,6 +57,7 @@ impl Excuse {
             Excuse::Survivor => "late survivor",
             Excuse::CopiedSeed => "copied seed",
             Excuse::SecondHost => "second host",
+            Excuse::ReturningQuorum => "returning quorum",
         }
     }
 }
@@ -66,12 +70,22 @@ impl Ensemble {
         servers: &[&Server],
         elected: Option<&Elected>,
     ) -> Option<Ending> {
-        let goes_back = |it: &&Server| {
-            let stored = state.hosts[it.host].disk.stored.last();
-            stored.is_some_and(|newest| it.config.0 < newest.0)
+        let has_wrong_membership = |it: &&Server| {
+            let disk = &state.hosts[it.host].disk;
+            let mut known = disk.stored.iter().map(|it| it.1).chain(disk.first_lines);
+            let is_edited = self.scenario.edits && !known.any(|voters| voters == it.file);
+            (disk.stored.last()).is_some_and(|newest| (it.config.0 < newest.0) != is_edited)
         };
-        if servers.iter().any(goes_back) {
+        if servers.iter().any(has_wrong_membership) {
             return Some(Ending::Violation("M1"));
+        }
+        if matches!(self.scenario.origin, Origin::Recovered { .. }) {
+            if self.has_second_leader(state, servers) {
+                return Some(Ending::Violation("M6"));
+            }
+            if elected.is_some_and(|it| !state.hosts[it.leader.host].disk.has_fork()) {
+                return Some(Ending::Excused(Excuse::ReturningQuorum));
+            }
         }
         let Some(elected) = elected else {
             return self
@@ -91,6 +105,15 @@ impl Ensemble {
             Vec::from_iter(lost.map(|write| self.judge_loss(state, servers, elected, write)));
         let violation = endings.iter().find(|it| matches!(it, Ending::Violation(_)));
         violation.or(endings.first()).copied()
+    }
+
+    /// M6. Of the recovered ensemble, the former members know only host 1.
+    fn has_second_leader(&self, state: &State, servers: &[&Server]) -> bool {
+        let (mut recovered, former): (Vec<_>, Vec<_>) =
+            (servers.iter().copied()).partition(|it| state.hosts[it.host].disk.has_fork());
+        let serving = self.elect(&recovered).map_or(0, |it| it.followers);
+        recovered.retain(|it| serving >> it.host & 1 == 1);
+        serving & 1 == 1 && self.elects_beside(&former, &recovered)
     }
 
     fn judge_loss(
@@ -158,10 +181,7 @@ impl Ensemble {
             && (is_late || self.all_listed(servers) & !present != 0)
         {
             Excuse::Survivor
-        } else if !self.scenario.reconfigures
-            && self.scenario.lists.len() > 1
-            && write.hosts & votes == 0
-        {
+        } else if self.scenario.edits && self.scenario.lists.len() > 1 && write.hosts & votes == 0 {
             Excuse::DisjointQuorums
         } else {
             return Ending::Violation("M3");
@@ -194,8 +214,9 @@ impl Ensemble {
         }
         let newest = servers.iter().max_by_key(|it| (it.config.0, it.proposed));
         let newest = newest.expect("an election has a server");
-        let is_agreed =
-            self.scenario.reconfigures || servers.iter().all(|it| it.config == newest.config);
+        let is_agreed = !self.scenario.edits
+            || newest.config.0 > 0
+            || servers.iter().all(|it| it.config == newest.config);
         if !is_agreed || present != newest.listed() {
             return false;
         }

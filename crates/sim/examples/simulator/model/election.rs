@@ -1,4 +1,7 @@
-//! Runs a whole election among connected hosts as one step. Every decision is the shipped one.
+//! Runs a whole election among connected hosts as one step.
+//!
+//! It calls the shipped decisions about memberships, conflicts and eligibility. Counting votes, following a leader and
+//! exchanging memberships are the model's own.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -36,6 +39,10 @@ pub(super) struct Server {
     eligibility: Eligibility,
     /// The voters of another server's proposal that adds this one.
     fellow_voters: Hosts,
+    /// The voters in its `zoo.cfg`.
+    pub(super) file: Hosts,
+    /// Whether it has started with those.
+    pub(super) uses_file: bool,
 }
 
 /// The result of an election.
@@ -49,6 +56,8 @@ pub(super) struct Elected {
     pub(super) followers: Hosts,
     /// All that have the leader's membership.
     pub(super) agreeing: Hosts,
+    /// The hosts that have started with the lines of their `zoo.cfg`, and those lines.
+    pub(super) applied_files: Vec<(usize, Hosts)>,
 }
 
 impl Participant {
@@ -154,6 +163,8 @@ impl Ensemble {
             max_acknowledged: disk.stopped_at.map(|at| Position::new(at.0, at.1)),
             eligibility: Eligibility::Unrestricted,
             fellow_voters: 0,
+            file,
+            uses_file: config.0 == 0,
         })
     }
 
@@ -161,8 +172,8 @@ impl Ensemble {
         if disk.stored.is_empty() || self.mutation == Some(Mutation::StoredMembership) {
             return (0, file);
         }
-        // In the model, a server that stores a membership keeps its first `zoo.cfg`.
-        let all = disk.stored.iter().copied().chain([(0, file)]);
+        let first_lines = (0, disk.first_lines.unwrap_or(file));
+        let all = disk.stored.iter().copied().chain([first_lines]);
         let stored = StoredVersions::from_iter(all.map(|it| (it.0, Some(membership(it.1, it.0)))));
         match choose_membership(&membership(file, 0), &stored, true) {
             MembershipChoice::Stored(version) => {
@@ -175,6 +186,8 @@ impl Ensemble {
 
     /// Returns the leader that the servers establish, if any.
     pub(super) fn elect(&self, servers: &[&Server]) -> Option<Elected> {
+        let applied = servers.iter().filter(|it| it.uses_file);
+        let applied_files = Vec::from_iter(applied.map(|it| (it.host, it.file)));
         let mut servers = Vec::from_iter(servers.iter().copied().cloned());
         while exchange(&mut servers) {}
         for at in 0..servers.len() {
@@ -219,8 +232,21 @@ impl Ensemble {
                 votes,
                 followers: hosts_of(followers),
                 agreeing: hosts_of(servers.iter().filter(|it| it.config == leader.config)),
+                applied_files: applied_files.clone(),
             })
         })
+    }
+
+    /// Whether the `former` members elect a leader of their own, although the `serving` ones answer them.
+    pub(super) fn elects_beside(&self, former: &[&Server], serving: &[&Server]) -> bool {
+        let mut servers = Vec::from_iter(former.iter().chain(serving).copied().cloned());
+        for server in &mut servers[former.len()..] {
+            server.report.is_serving = self.mutation != Some(Mutation::Supersedes);
+        }
+        while exchange(&mut servers) {}
+        let version = serving.iter().map(|it| it.config.0).min();
+        let left_behind = servers.iter().filter(|it| Some(it.config.0) < version);
+        self.elect(&Vec::from_iter(left_behind)).is_some()
     }
 
     fn eligibility(&self, own: &Server, servers: &[Server]) -> Eligibility {
@@ -308,7 +334,9 @@ pub(super) fn hosts_of<'a>(servers: impl IntoIterator<Item = &'a Server>) -> Hos
 }
 
 fn boot_state(host: usize, disk: &Disk) -> RecoveredPeerState {
-    let recent = disk.log.iter().map(|txn| Proposal {
+    // A recovery writes a snapshot, so no start replays anything before it.
+    let since_fork = disk.log.rsplit(|txn| txn.kind == TxnKind::Fork).next();
+    let recent = since_fork.into_iter().flatten().map(|txn| Proposal {
         zxid: txn.zxid,
         bytes: [txn.id].as_slice().into(),
     });

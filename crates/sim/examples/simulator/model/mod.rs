@@ -32,6 +32,7 @@ const MUTATIONS: &[(Mutation, &str, &str)] = &[
     ),
     (Mutation::Rule(EmptyMemberRecovers), "fixed 3", "M3"),
     (Mutation::Rule(WaitForVoters), "fixed 3", "M3"),
+    (Mutation::Supersedes, "reconfig after a loss", "M6"),
     (Mutation::ListsOfOthers, "edit 3>4", "M3"),
     (Mutation::Rule(CommitAwaited), "fixed 3", "M4"),
     (Mutation::Rule(DetourCompared), "fixed 3, one behind", "M3"),

@@ -30,6 +30,8 @@ pub(super) enum Mutation {
     StoredMembership,
     /// An unproven voter waits only for the voters that it lists itself.
     ListsOfOthers,
+    /// The commits that a recovery has abandoned still conflict with it once it serves.
+    Supersedes,
 }
 
 /// What the hosts have at the beginning.
@@ -43,6 +45,8 @@ pub(super) enum Origin {
     Standalone,
     /// As for an ensemble, and the spare host has a history of its own.
     Stranger,
+    /// As for an ensemble, and host 1 has run `recover --alone`. If it was behind, that has abandoned a write.
+    Recovered { was_behind: bool },
 }
 
 #[derive(Debug, Clone)]
@@ -50,8 +54,10 @@ pub(super) struct Scenario {
     pub(super) name: &'static str,
     /// The first voters, and those of each change.
     pub(super) lists: Vec<Hosts>,
-    /// Whether `reconfig` changes the members, and no `zoo.cfg` changes. Otherwise each file is edited.
+    /// Whether the members have `reconfigEnabled=true`, and so store their memberships.
     pub(super) reconfigures: bool,
+    /// Whether each `zoo.cfg` may be edited. Otherwise only `reconfig` changes the members.
+    pub(super) edits: bool,
     pub(super) origin: Origin,
     /// The leaders that take writes or changes. One more election follows them.
     pub(super) max_terms: u8,
@@ -76,6 +82,10 @@ impl Scenario {
             ("reconfig 1>3", &[0b1, 0b111], Ensemble, [(1, 2), (3, 2)]),
             ("reconfig 1>2>3", &[0b1, 0b11, 0b111], Ensemble, [(1, 2), (3, 2)]),
             ("reconfig 3>2>1", &[0b111, 0b11, 0b1], Ensemble, [(1, 2), (3, 2)]),
+            ("reconfig after recover", &[0b111, 0b1, 0b1001, 0b11001], Recovered { was_behind: false }, [(2, 0), (3, 1)]),
+            ("reconfig after a loss", &[0b111, 0b1, 0b1001, 0b11001], Recovered { was_behind: true }, [(2, 0), (3, 1)]),
+            ("edit stored 3>4", &[0b111, 0b1111], Ensemble, [(2, 0), (2, 1)]),
+            ("edit stored replace", &[0b111, 0b1011], Ensemble, [(2, 0), (2, 1)]),
             ("edit 3>4", &[0b111, 0b1111], Ensemble, [(1, 1), (2, 2)]),
             ("edit 4>3", &[0b1111, 0b111], Ensemble, [(1, 1), (2, 2)]),
             ("edit replace", &[0b111, 0b1011], Ensemble, [(1, 1), (2, 2)]),
@@ -96,7 +106,8 @@ impl Scenario {
                 Scenario {
                     name,
                     lists: lists.to_vec(),
-                    reconfigures: name.starts_with("reconfig"),
+                    reconfigures: name.starts_with("reconfig") || name.contains("stored"),
+                    edits: !name.starts_with("reconfig"),
                     origin,
                     max_terms,
                     max_faults,
@@ -109,7 +120,7 @@ impl Scenario {
     pub(super) fn files(&self, host: usize) -> Vec<Hosts> {
         match self.origin {
             _ if host == SPARE => vec![self.lists[0] & !0b100 | 1 << SPARE],
-            _ if self.reconfigures => vec![self.lists[0]],
+            _ if !self.edits => vec![self.lists[0]],
             _ => self.lists.clone(),
         }
     }

@@ -13,6 +13,8 @@ pub(super) enum TxnKind {
     Session,
     Write,
     Reconfig,
+    /// The first zxid of a recovery's epoch.
+    Fork,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -49,6 +51,8 @@ pub(super) struct Disk {
     pub(super) stopped_at: Option<(i64, i64)>,
     /// The committed memberships, oldest first.
     pub(super) stored: Vec<Config>,
+    /// The voters of the stored version 0, where `zoo.cfg` can change.
+    pub(super) first_lines: Option<Hosts>,
     pub(super) proposed: Option<Config>,
     /// For the checks: the IDs of the writes that the record knows to be committed, as bits.
     pub(super) recorded_writes: u16,
@@ -65,6 +69,10 @@ impl Disk {
 
     pub(super) fn has(&self, id: u8) -> bool {
         self.log.iter().any(|txn| txn.id == id)
+    }
+
+    pub(super) fn has_fork(&self) -> bool {
+        self.log.iter().any(|txn| txn.kind == TxnKind::Fork)
     }
 
     pub(super) fn provenance(&self) -> Provenance {

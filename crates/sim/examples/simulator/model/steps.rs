@@ -7,7 +7,7 @@ use std::sync::{Arc, Mutex};
 use stateright::{Model, Property};
 use zooid_proto::internal::begin_detour;
 use zooid_proto::provenance::{Provenance, RecoveryCause};
-use zooid_proto::zxid::make;
+use zooid_proto::zxid::{self, make};
 use zooid_zab::mutations::RepairSafeguard;
 
 use super::cache::{Attendance, Cache};
@@ -15,6 +15,9 @@ use super::checks::{Excuse, INVARIANTS};
 use super::election::{Elected, accepts, hosts_of, is_quorum};
 use super::scenario::{Hosts, Mutation, Origin, SPARE, Scenario, each, sid};
 use super::state::{AcknowledgedWrite, Config, Ending, Host, State, Term, Txn, TxnKind};
+
+/// The epoch that a recovery begins.
+const RECOVERY_EPOCH: i64 = 1 << 20;
 
 /// The model of one scenario.
 pub(super) struct Ensemble {
@@ -98,6 +101,9 @@ impl Model for Ensemble {
             state.writes.clear();
         }
         self.found(&mut state, first);
+        if matches!(self.scenario.origin, Origin::Recovered { .. }) {
+            state.recover_alone(0);
+        }
         vec![state]
     }
 
@@ -157,7 +163,9 @@ impl Model for Ensemble {
             }
             true
         }
-        let checks = [holds::<0>, holds::<1>, holds::<2>, holds::<3>, holds::<4>];
+        let checks = [
+            holds::<0>, holds::<1>, holds::<2>, holds::<3>, holds::<4>, holds::<5>,
+        ];
         let all = INVARIANTS.into_iter().zip(checks);
         let all = all.map(|(name, check)| Property::always(name, check));
         all.chain([Property::always("counted", count)]).collect()
@@ -190,7 +198,10 @@ impl Ensemble {
         self.establish(state, &elected.expect("empty servers elect a leader"));
         let mut term = state.term();
         state.commit(TxnKind::Write, &self.scenario.lists);
-        if self.scenario.origin == Origin::Lagging {
+        if matches!(
+            self.scenario.origin,
+            Origin::Lagging | Origin::Recovered { was_behind: true }
+        ) {
             term.hosts &= !1;
             state.term = Some(term);
             state.commit(TxnKind::Write, &self.scenario.lists);
@@ -284,10 +295,7 @@ impl Ensemble {
             .and_then(|at| lists.get(at + 1));
         // A joining server is the listed host itself.
         let is_present = |&&voters: &&Hosts| is_quorum(voters, term.hosts & voters);
-        if let Some(&voters) = next
-            .filter(is_present)
-            .filter(|_| self.scenario.reconfigures)
-        {
+        if let Some(&voters) = next.filter(is_present).filter(|_| !self.scenario.edits) {
             let all = [Progress::Proposed, Progress::Logged, Progress::Committed];
             steps.extend(all.map(|progress| Step::Reconfigure(voters, progress)));
         }
@@ -298,8 +306,10 @@ impl Ensemble {
             return;
         }
         let mut faults = vec![Fault::Wipe];
-        faults.extend([true, false].map(|was_clean| Fault::CutLog { was_clean }));
         let Host { disk, image, .. } = &state.hosts[host];
+        if disk.log.last().is_some_and(|txn| txn.kind != TxnKind::Fork) {
+            faults.extend([true, false].map(|was_clean| Fault::CutLog { was_clean }));
+        }
         let is_intact = disk.provenance().recovery.is_none();
         if image != disk {
             faults.push(Fault::OldImage);
@@ -322,10 +332,17 @@ impl Ensemble {
     fn establish(&self, state: &mut State, elected: &Elected) {
         let (leader, hosts) = (&elected.leader, elected.followers);
         let accepted = each(hosts).map(|host| state.hosts[host].disk.accepted_epoch);
-        let epoch = accepted.max().unwrap_or(0) + 1;
         let mut config = leader.proposed.unwrap_or(leader.config);
+        let epoch = accepted.fold(zxid::epoch(config.0), i64::max) + 1;
         if config.0 == 0 && self.scenario.reconfigures {
             config.0 = make(epoch, 0);
+        }
+        if self.scenario.reconfigures && self.scenario.edits {
+            // An edit retires the stored memberships.
+            for &(host, file) in &elected.applied_files {
+                let disk = state.hosts[host].disk_mut();
+                (disk.first_lines, disk.stored) = (Some(file), Vec::new());
+            }
         }
         let log = state.hosts[leader.host].disk.log.clone();
         // A new leader commits the proposal in its log.
@@ -442,7 +459,10 @@ impl State {
                 .take_if(|it| it.len() == 1 && !it.contains(&sid(host)));
             let mut previous = 0;
             for txn in &disk.log {
-                new.timeline.observe(previous, txn.zxid, &[txn.id]);
+                match txn.kind {
+                    TxnKind::Fork => new.timeline.record_fork(previous, RECOVERY_EPOCH),
+                    _ => new.timeline.observe(previous, txn.zxid, &[txn.id]),
+                }
                 previous = txn.zxid;
             }
             disk.set_provenance(&new);
@@ -452,6 +472,21 @@ impl State {
                 .map(|id| 1 << id)
                 .sum();
         }
+    }
+
+    /// Gives up the writes that `host` lacks, and makes it the only voter, as `zooid recover --alone` does.
+    fn recover_alone(&mut self, host: usize) {
+        let (disk, zxid) = (self.hosts[host].disk_mut(), make(RECOVERY_EPOCH, 0));
+        self.writes.retain(|write| disk.has(write.id));
+        let mut provenance = disk.provenance();
+        provenance.fork(disk.last_zxid(), RECOVERY_EPOCH);
+        disk.set_provenance(&provenance);
+        let (kind, id) = (TxnKind::Fork, self.txns);
+        disk.log.push(Txn { zxid, kind, id });
+        (disk.current_epoch, disk.accepted_epoch) = (RECOVERY_EPOCH, RECOVERY_EPOCH);
+        disk.commit_config((zxid, 1 << host));
+        self.hosts[host].image = self.hosts[host].disk.clone();
+        self.txns += 1;
     }
 
     /// Acknowledges a write as a standalone server, which `node::startup` records.
