@@ -81,6 +81,7 @@ def main() -> None:
     parser.add_argument("--baseline", required=True, type=os.path.abspath, help="the binary to compare $ZOOID with")
     parser.add_argument("--nodes", type=int, default=1_000_000, help="the size of the data for startup, restore and txnlog")
     parser.add_argument("--rounds", type=int, default=7)
+    parser.add_argument("--only", choices=["startup", "restore", "txnlog"], help="one measure, for more rounds on a noisy machine")
     options = parser.parse_args()
     with tempfile.TemporaryDirectory(prefix="zooid-builds-") as folder:
         try:
@@ -88,7 +89,8 @@ def main() -> None:
             print("Medians:")
             print(f"{'':8}{'baseline, s':>12}{'this, s':>12}{'speed':>12}   range")
             for name, measure in workloads.measures().items():
-                print(f"{name:8}{workloads.compare(measure, options.rounds)}", flush=True)
+                if options.only in (None, name):
+                    print(f"{name:8}{workloads.compare(measure, options.rounds)}", flush=True)
         finally:
             kill_all()
 

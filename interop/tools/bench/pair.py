@@ -1,6 +1,6 @@
 """Requests a second of two binaries of Zooid, with the loads of `cargo xtask bench-compare --quick`.
 
-    interop/run bench pair BEFORE AFTER [ROUNDS]
+    interop/run bench pair BEFORE AFTER [ROUNDS [LOAD]]
 
 Both servers run all the time and get the same load generator, that of AFTER, in turn for half a second each. So what else the
 machine does meets both alike, which it does not in two runs of minutes."""
@@ -41,17 +41,19 @@ def compare(generator: str, names: tuple[str, str], ports: list[int], loads: lis
             *load, statistics.median(old), statistics.median(new), middle, low, high), flush=True)
 
 
-def main(before: str, after: str, rounds: str = "15") -> None:
+def main(before: str, after: str, rounds: str = "15", only: str = "") -> None:
+    """`only` selects the loads whose name contains it, such as `set 32`."""
+    loads = [load for load in LOADS if only in "%s %d x %d" % load]
     with tempfile.TemporaryDirectory() as base, ExitStack() as stack:
         ports = []
         for name, binary in (("before", before), ("after", after)):
             server = Server(os.path.join(base, name), "z", {"clientPortAddress": None})
             server.binary = os.path.abspath(binary)
             ports.append(stack.enter_context(server).port)
-        compare(after, ("before", "after"), ports, LOADS, int(rounds))
+        compare(after, ("before", "after"), ports, loads, int(rounds))
 
 
 if __name__ == "__main__":
-    if len(sys.argv) not in (3, 4):
+    if len(sys.argv) not in (3, 4, 5):
         sys.exit(__doc__)
     main(*sys.argv[1:])
