@@ -394,19 +394,29 @@ impl MemberSources {
         lines.collect()
     }
 
-    /// Warns of each setting that keeps its value although its line was deleted. [`MemberSources::settle`] forgets them.
+    /// Warns of each setting and user that stays although its line was deleted. [`MemberSources::settle`] forgets them.
     pub fn ignored_deletions(&self, policy: &Policy) -> Vec<Warning> {
-        let deletions = self.settings.ignored_deletions(policy).into_iter();
-        let lines = deletions.map(|(name, value)| OverriddenLine {
-            explanation: format!(
+        let settings = self.settings.ignored_deletions(policy).into_iter().map(|(name, value)| {
+            let text = format!(
                 "deleting this line has no effect, because the policy has the value {}. To remove it on all members, run \
                  `zooid reload --unset {name}`",
                 shown(&name, &value)
-            ),
-            name,
-            is_stricter: false,
+            );
+            (name, text)
         });
-        lines.map(|it| it.warning()).collect()
+        let users = self.users.ignored_deletions(policy).into_keys().map(|name| {
+            let text = format!(
+                "the password file no longer has this user, but the policy keeps it. To remove it, run `zooid user remove {name}`"
+            );
+            (format!("user {name}"), text)
+        });
+        let warning = |(name, text)| Warning {
+            level: WarningSeverity::Warning,
+            origin: None,
+            key: Some(name),
+            text,
+        };
+        settings.chain(users).map(warning).collect()
     }
 
     /// Describes each edit that ends a saved override, before the policy is known.
@@ -424,7 +434,7 @@ impl MemberSources {
                 let saved = shown(&name, saved);
                 let text = match line {
                     Some(_) => format!("this edit replaces the run-time value {saved}, on all members if the policy has it"),
-                    None => format!("deleting this line removes the run-time value {saved} on all members, unless a command has set it"),
+                    None => format!("deleting this line removes the run-time value {saved} on all members, unless a later warning says otherwise"),
                 };
                 Some((name, text))
             })

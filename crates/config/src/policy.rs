@@ -105,6 +105,12 @@ pub(crate) fn is_stricter(name: &str, line: &str, in_force: &str) -> bool {
     })
 }
 
+/// Whether removing this value would refuse a client that it admits.
+pub(crate) fn is_stricter_without(name: &str, in_force: &str) -> bool {
+    // Without schemes, a required login is invalid and not stricter.
+    name != Key::EnforceAuthSchemes.spec().name && is_stricter(name, "", in_force)
+}
+
 impl Policy {
     /// Whether this is more than the default.
     pub fn exists(&self) -> bool {

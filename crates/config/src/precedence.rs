@@ -5,7 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::policy::{Policy, PolicyEntry};
+use crate::policy::{Policy, PolicyEntry, is_stricter_without};
 
 /// The values of settings, or the password hashes of users, by name.
 pub type Lines = BTreeMap<String, String>;
@@ -158,7 +158,10 @@ impl Layers {
         let is_overridden =
             saved.is_some() && saved != self.last_read.fingerprints.get(name).copied();
         let entry = self.entries(policy).get(name);
-        let is_command = entry.is_some_and(|it| it.value.is_some() && !it.is_edit);
+        // Deleting a copy of a command's value undoes a canary, unless it is meant to revoke an access.
+        let is_command = (entry.filter(|it| !it.is_edit))
+            .and_then(|it| it.value.as_deref())
+            .is_some_and(|value| !is_stricter_without(name, value));
         // Release 0.1.2 has saved its commands as lines of the file.
         !is_overridden && (!is_command || self.file.marker != Marker::default())
     }

@@ -435,6 +435,11 @@ fn a_template_does_not_remove_what_0_1_2_has_saved_in_the_operators_files() {
     assert!(host.load().1.sources.is_only_in_file(REQUIRE, &policy));
 
     host.edit(&Values::new());
+    let kept = host.load().1.sources.ignored_deletions(&policy);
+    assert_eq!(
+        Vec::from_iter(kept.iter().filter_map(|it| it.key.as_deref())),
+        [REQUIRE, "user ann"]
+    );
     host.start(&mut policy);
     assert_eq!(
         [REQUIRE, "ann", "bob"].map(|name| host.value(name, &policy).is_some()),
@@ -499,6 +504,17 @@ fn deleting_a_line_undoes_an_edit_but_no_command() {
     assert_eq!(["", &on, "", ""].map(&mut edit), [0, 0, 1, 0].map(required));
     edit(&off);
     assert_eq!([&on, ""].map(edit), [required(0), (None, 0)]);
+}
+
+#[test]
+fn deleting_a_line_revokes_the_access_that_a_command_has_granted() {
+    let (mut host, mut policy) = (Host::new(), new_policy());
+    command(&mut policy, "superUser", Some("ann".to_owned()));
+    for lines in ["", "superUser=ann", ""] {
+        host.configure(lines);
+        host.start(&mut policy);
+    }
+    assert_eq!(policy.settings["superUser"].value, None);
 }
 
 #[test]

@@ -113,7 +113,8 @@ impl PolicyFollower {
         let changes = change.describe();
         match change.commit(server, summary.report.version).await {
             Ok(Commit::Done(_)) => {
-                tracing::info!(source, changes, "committed changes to the policy")
+                // They apply on members whose files have not changed.
+                tracing::warn!(source, changes, "committed changes to the policy")
             }
             Ok(Commit::Conflict) => {}
             Ok(Commit::Unsupported) => {
