@@ -62,6 +62,11 @@ pub fn is_isolated_on_loopback(membership: &zooid_config::Membership, own: i64) 
     crate::ensemble::listeners::isolating_loopback(membership, own).is_some()
 }
 
+/// The highest server ID in the memberships that a member has stored.
+pub fn highest_id(state: &crate::control::membership::MembershipState) -> Option<i64> {
+    state.highest_id
+}
+
 pub fn reset_marker(dirs: &zooid_store::DataDirs) -> std::path::PathBuf {
     crate::startup::open::reset_marker(dirs)
 }

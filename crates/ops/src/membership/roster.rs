@@ -8,6 +8,7 @@ use zooid_config::{Member, Membership, Role};
 use zooid_health::internal::{EnsembleView, backup_of};
 use zooid_health::{Presence, ProbeFailure};
 use zooid_runtime::control::membership::{GetMembership, MembershipState};
+use zooid_runtime::internal::highest_id;
 
 use super::plan::{Change, Facts};
 use crate::administrator::{self, Administrator, CallError};
@@ -111,7 +112,7 @@ impl Roster {
         contacts.retain(|id, _| members.contains_key(id));
         for (_, state) in contacts.values() {
             facts.standalone_enabled |= state.standalone_enabled;
-            facts.highest_id = facts.highest_id.max(state.highest_id);
+            facts.highest_id = facts.highest_id.max(highest_id(state));
             facts.learners.extend(&state.learners);
             for (&id, line) in state
                 .invited

@@ -43,7 +43,7 @@ pub struct MembershipState {
     pub invited: BTreeMap<i64, String>,
     /// The highest server ID in the memberships that it has stored.
     #[serde(default)]
-    pub highest_id: Option<i64>,
+    pub(crate) highest_id: Option<i64>,
 }
 
 impl Operation for GetMembership {
