@@ -385,7 +385,7 @@ impl Leading {
             .unwrap()
             .version
         {
-            version if version == conversation.epoch << 32 => 0,
+            version if version >> 32 == conversation.epoch => 0,
             version => version,
         };
         let mut harness = Harness::new(conversation.boot(conversation.leads, &log, version));
@@ -414,7 +414,10 @@ impl Leading {
         let known = conversation.leader.iter().filter_map(transaction);
         let known: Vec<Proposal> = known.collect();
         if let Some(upto) = sync.map(|packet| packet.zxid) {
-            let made_up = |zxid| crate::world::txn(zxid, 5, &[0; 8]);
+            let made_up = |zxid| match zxid == conversation.config_version {
+                true => crate::members::config_txn(zxid, &conversation.config),
+                false => crate::world::txn(zxid, 5, &[0; 8]),
+            };
             while leading.proposed < upto {
                 let zxid = leading.proposed + 1;
                 let txn = known.iter().find(|txn| txn.zxid == zxid).cloned();
