@@ -82,7 +82,7 @@ impl Scenario {
             ("reconfig 1>3", &[0b1, 0b111], Ensemble, [(1, 2), (3, 2)]),
             ("reconfig 1>2>3", &[0b1, 0b11, 0b111], Ensemble, [(1, 2), (3, 2)]),
             ("reconfig 3>2>1", &[0b111, 0b11, 0b1], Ensemble, [(1, 2), (3, 2)]),
-            ("reconfig after recover", &[0b111, 0b1, 0b1001, 0b11001], Recovered { was_behind: false }, [(2, 0), (3, 1)]),
+            ("reconfig after recover", &[0b111, 0b1, 0b1001, 0b11001], Recovered { was_behind: false }, [(2, 0), (2, 1)]),
             ("reconfig after a loss", &[0b111, 0b1, 0b1001, 0b11001], Recovered { was_behind: true }, [(2, 0), (3, 1)]),
             ("edit stored 3>4", &[0b111, 0b1111], Ensemble, [(2, 0), (2, 1)]),
             ("edit stored replace", &[0b111, 0b1011], Ensemble, [(2, 0), (2, 1)]),
