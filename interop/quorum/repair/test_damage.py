@@ -246,8 +246,8 @@ def test_advice_ends_the_wait_for_a_lost_member(cluster, fault):
     FAULTS[fault].apply(victim)
     cluster.start(lagging, victim)
     cluster.wait_for_finding(r"waiting for server\.3")
-    report = zooid(*advice(victim.log, "status"), "--admin-port", "0", victim.connect_string).stdout
-    command = advice(lambda: report, "recover")
+    command = advice(lambda: cluster.findings(victim), "recover")
+    assert advice(victim.log, "recover") == command
 
     most_complete = lagging if fault == "wiped" else victim
     cluster.stop()
