@@ -20,6 +20,8 @@ class SessionWriter(Writer[str]):
         self.client = client
         self.session_id: int = client.client_id[0]
         self._names = map(str, itertools.count())
+        # A member closes a login that is in flight when it first saves its settings, soon after the election.
+        client.retry(client.exists, "/")
         client.create(f"{PARENT}/session", ephemeral=True, makepath=True)
         self.start()
 
