@@ -96,7 +96,7 @@ pub fn install(token: &JoinToken, file: &Path, data_dir: Option<&Path>) -> anyho
     for config in old.iter().chain([&config]) {
         check_data(config, file, &invitation)?;
     }
-    check_host(own, &text)?;
+    check_host(own, &membership, &text)?;
     adopt_new_disk(&config.data_dir, file)
         .with_context(|| format!("cannot set the owner of {}", config.data_dir.display()))?;
     if keeps_settings {
@@ -342,12 +342,19 @@ fn check_data(config: &Config, file: &Path, invitation: &Invitation) -> anyhow::
 }
 
 /// Refuses the wrong host, which would become a voter that no member can reach.
-fn check_host(own: &Member, text: &[u8]) -> anyhow::Result<()> {
+fn check_host(own: &Member, membership: &Membership, text: &[u8]) -> anyhow::Result<()> {
     let entries = properties::parse(text).unwrap_or_default();
     let binds_all = (entries.iter())
         .any(|it| it.key == "quorumListenOnAllIPs" && it.value.trim().eq_ignore_ascii_case("true"));
     let peer = &own.addresses[0];
-    let host = if binds_all {
+    // Behind NAT, the listed address is not local. On the host of another member, that is no explanation.
+    let mut hosts = (membership.members.values())
+        .flat_map(|it| &it.addresses)
+        .map(|it| &it.host);
+    let is_listed_host = hosts.any(|host| {
+        !address::is_wildcard(host) && TcpListener::bind((address::resolvable(host), 0)).is_ok()
+    });
+    let host = if binds_all && !is_listed_host {
         "0.0.0.0"
     } else {
         address::resolvable(&peer.host)
