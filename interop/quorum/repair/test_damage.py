@@ -23,7 +23,6 @@ from .cluster import (
     separate_logs,
     serves_within,
     succeed,
-    zooid,
 )
 from .faults import FAULTS
 from .scenario import EARLY, LATE, with_healthy_peers, with_lagging_peer, write_history, write_late
