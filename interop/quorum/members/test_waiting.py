@@ -275,7 +275,7 @@ def test_every_reason_has_a_case():
     assert names - {"unknown"} == set(CASES)
 
 
-@pytest.mark.parametrize("reason", CASES)
+@pytest.mark.parametrize("reason", [pytest.param(it, marks=[] if it == "unreachable" else pytest.mark.full) for it in CASES])
 def test_the_advice_ends_the_wait(d, reason):
     CASES[reason](d)
     assert d.running()
@@ -283,6 +283,7 @@ def test_the_advice_ends_the_wait(d, reason):
     d.zooid("create", "/served", "--server", d.running()[0].name)
 
 
+@pytest.mark.full
 def test_init_and_join_work_on_hosts_whose_name_is_on_loopback(d):
     first, spare = d.members[0], d.hosts[4]
     for host in d.hosts.values():
