@@ -110,7 +110,11 @@ impl Leader {
     /// Starts discovery. The leader gives up unless a quorum connects within `connect_timeout_ms`.
     pub(crate) fn new(core: &mut PeerContext, vote: Vote, connect_timeout_ms: u64) -> Leader {
         let sid = core.params.sid;
-        let position = core.store.position();
+        let position = match core.store.position() {
+            // An uninitialised member can receive a history before its recovery ends. It has voted with that.
+            -1 if core.recovery().is_some() && core.store.end() > 0 => core.store.end(),
+            position => position,
+        };
         core.out.push(Effect::Role(Role::Leading {
             epoch: core.store.current_epoch(),
             serving: false,

@@ -30,3 +30,7 @@ def test_storage_scenarios(sampled):
 def test_random_storage_faults(pytestconfig, sampled):
     seed = pytestconfig.getoption("seed")
     simulate("storage", "--hours", 3 if sampled else 200, "--seed", (getenv("SEED") or 1) if seed is None else seed)
+
+
+def test_an_uninitialised_member_leads_after_an_interrupted_synchronisation():
+    simulate("storage", "--hours", 1, "--seed", 880443)
