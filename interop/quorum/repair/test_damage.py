@@ -245,8 +245,9 @@ def test_advice_ends_the_wait_for_a_lost_member(cluster, fault):
     FAULTS[fault].apply(victim)
     cluster.start(lagging, victim)
     cluster.wait_for_finding(r"waiting for server\.3")
-    command = advice(lambda: cluster.findings(victim), "recover")
-    assert advice(victim.log, "recover") == command
+    # Until the two members have met, each reports a lost quorum, which has another command.
+    command = advice(victim.log, "recover -c zoo.cfg --lost")
+    assert advice(lambda: cluster.findings(victim), "recover -c zoo.cfg --lost") == command
 
     most_complete = lagging if fault == "wiped" else victim
     cluster.stop()
