@@ -138,7 +138,7 @@ impl VotingEvidence<'_> {
         let incomplete = incomplete.filter(|sid| listed.contains(sid) && !self.is_intact(*sid));
         Eligibility::AtLeast {
             position: best.position,
-            risks_loss: !has_lost_nothing && is_quorum(&incomplete.collect()),
+            risks_loss: !has_lost_nothing && !is_elected(best) && is_quorum(&incomplete.collect()),
         }
     }
 
@@ -178,6 +178,17 @@ impl VotingEvidence<'_> {
     }
 }
 
+/// Whether a leader has found its quorum without this voter. The reports of that quorum can lag, and still show
+/// members without data.
+fn is_elected(leader: &DataReport) -> bool {
+    // A standalone server's data enters its first epoch before the record lists any voters.
+    let has_entered_first_epoch = leader.provenance.voters.is_none()
+        && leader.position.epoch > 0
+        && zxid::epoch(leader.position.zxid) == 0
+        && !leader.is_empty();
+    leader.is_serving || has_entered_first_epoch
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -203,6 +214,25 @@ mod tests {
             is_uninitialised: false,
         };
         evidence.eligibility(|sids| sids.len() >= 2)
+    }
+
+    #[test]
+    fn the_last_of_two_new_members_reports_no_loss() {
+        let mut first = DataReport::default();
+        first.provenance.recovery = Some(RecoveryCause::Empty);
+        for is_serving in [false, true] {
+            let mut leader = DataReport {
+                position: Position::new(1, 0x17),
+                is_serving,
+                ..serving_at(0)
+            };
+            leader.provenance.voters = is_serving.then(|| leader.electorate.clone());
+            let expected = Eligibility::AtLeast {
+                position: leader.position,
+                risks_loss: false,
+            };
+            assert_eq!(eligibility_of_wiped_member(&leader, &first), expected);
+        }
     }
 
     #[test]
