@@ -58,10 +58,6 @@ pub fn has_data(config: &Config) -> Result<bool, StoreError> {
     ))
 }
 
-pub fn is_isolated_on_loopback(membership: &zooid_config::Membership, own: i64) -> bool {
-    crate::ensemble::listeners::isolating_loopback(membership, own).is_some()
-}
-
 /// The highest server ID in the memberships that a member has stored.
 pub fn highest_id(state: &crate::control::membership::MembershipState) -> Option<i64> {
     state.highest_id

@@ -7,6 +7,7 @@ use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _, chown, lchown};
 use std::path::{Path, PathBuf, absolute};
 
 use anyhow::{Context as _, Error, bail, ensure};
+use zooid_config::stored_membership_path;
 use zooid_config::{
     Config, ConfigSources, Member, Membership, examine, internal, properties,
     with_dynamic_file_for, with_setting,
@@ -15,7 +16,7 @@ use zooid_proto::address;
 use zooid_runtime::control::export_settings::{SCRIPTS, SettingsTemplate};
 use zooid_runtime::ensemble::config_files::ConfigFiles;
 use zooid_runtime::internal::record_used_invitation;
-use zooid_runtime::internal::{has_data, is_isolated_on_loopback};
+use zooid_runtime::internal::{has_data, retire_memberships};
 use zooid_runtime::settings::storage_options::directories;
 use zooid_runtime::startup::admission::{ADMISSION_FILE, Admission};
 use zooid_runtime::startup::claim;
@@ -84,14 +85,6 @@ pub fn install(token: &JoinToken, file: &Path, data_dir: Option<&Path>) -> anyho
             files.push((path, certificate.pem.clone().into_bytes()));
         }
     }
-    if own
-        .addresses
-        .iter()
-        .all(|it| address::ip(&it.host).is_none())
-        && is_isolated_on_loopback(&membership, id)
-    {
-        text = with_setting(&text, "quorumListenOnAllIPs", Some("true"));
-    }
     let config = parse(file, &text)?;
     for config in old.iter().chain([&config]) {
         check_data(config, file, &invitation)?;
@@ -130,6 +123,11 @@ pub fn install(token: &JoinToken, file: &Path, data_dir: Option<&Path>) -> anyho
     for (path, content) in &files {
         write(path, content)
             .context("--join needs a user who may write the configuration, or another --config")?;
+    }
+    if !keeps_settings && !has_data(&config)? {
+        // The memberships of the host's former server would make the new lines look like an edit.
+        let base = stored_membership_path(Some(file), &config.data_dir);
+        retire_memberships(&base, "join", |_| true)?;
     }
     if let Some(admission) = &invitation.admission {
         admission.write(&config.data_dir)?;
