@@ -49,9 +49,13 @@ impl Reset<'_> {
         }
         let files = data_files(&self.dirs)?.len();
         if files > 0 && !force && !self.is_requested() && !self.has_other_voters()? {
+            let advice = match self.config.file {
+                Some(_) => "",
+                None => " If it belongs to an ensemble, pass the member's zoo.cfg with -c.",
+            };
             bail!(
-                "{} may hold the only copy of its data, because no other voter is known. If it belongs to an ensemble, \
-                 pass the member's zoo.cfg with -c. To start with an empty tree, add --force",
+                "{} may hold the only copy of its data, because no other voter is known.{advice} To start with an empty \
+                 tree, add --force",
                 dir.display()
             );
         }
