@@ -174,12 +174,34 @@ pub(crate) fn memory(report: &ServerReport) -> Vec<Problem> {
     let usage = tree_usage(report).filter(|_| is_set(report, "capacity_level", "memory"));
     let low = usage.map(|(percent, limit)| {
         format!(
-            "the tree uses {percent}% of maxTreeBytes ({} MB)",
-            limit / 1_000_000
+            "the tree uses {percent}% of maxTreeBytes ({} MB){}",
+            limit / 1_000_000,
+            memory_uses(report)
         )
     });
     let tree = alarm.into_iter().chain(low).map(|text| (text, ADVICE));
     tree.chain(client_limits(report)).collect()
+}
+
+/// Names what takes the memory, largest first, as the end of a sentence.
+fn memory_uses(report: &ServerReport) -> String {
+    let metrics = &report.health_metrics;
+    let uses = metrics
+        .series("memory_used_bytes")
+        .filter_map(|(name, mut labels)| {
+            let megabytes = metrics.number(name)? / 1_000_000;
+            Some((megabytes, labels.remove("use")?)).filter(|_| megabytes > 0)
+        });
+    let mut uses = Vec::from_iter(uses);
+    uses.sort_by(|a, b| b.cmp(a));
+    let uses = Vec::from_iter(
+        uses.iter()
+            .map(|(megabytes, name)| format!("{name} {megabytes} MB")),
+    );
+    match uses.is_empty() {
+        true => String::new(),
+        false => format!("; memory in use: {}", uses.join(", ")),
+    }
 }
 
 /// Checks the limits that Apache ZooKeeper lacks. The server lists them, so a new one needs no check.

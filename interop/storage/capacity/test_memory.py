@@ -1,5 +1,6 @@
 """A leak reaches the memory alarm, the servers stay up, and deleting nodes clears it."""
 
+import contextlib
 import itertools
 import re
 import subprocess
@@ -162,3 +163,23 @@ def test_estimate_covers_each_kind_of_leak(folder, kind):
         require_peak_below_cap(server)
         client.close()
         require_peak_below_cap(server)
+
+
+@pytest.mark.full
+@pytest.mark.root
+def test_idle_connections_to_a_small_observer_stop_no_write(folder):
+    ensemble = Ensemble("zz+z", folder, DEFAULTS | {"maxClientCnxns": 0, "maxSessionTimeout": 600_000})
+    [observer] = ensemble.observers
+    cap_memory(observer, 64)
+    with ensemble, contextlib.ExitStack() as clients:
+        writer = ensemble.leader().client(600_000)
+        for number in range(200):
+            writer.create(f"/{number}", bytes(100_000))
+        with pytest.raises(wire.Gone):
+            for _ in range(5000):
+                clients.callback(observer.client(600_000).drop)
+        assert "too many connections: the memory is full" in observer.log() and not metric(observer, ALARM)
+        # The observer's memory does not limit the tree.
+        for number in range(200, 500):
+            writer.create(f"/{number}", bytes(100_000))
+        eventually(lambda: re.search("memory in use: tree .* connections", zooid("status", ensemble.connect_string)[1]), "status names the uses")

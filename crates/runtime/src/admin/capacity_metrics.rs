@@ -12,6 +12,15 @@ pub(super) fn tree_limit(at: &MetricsSnapshot<'_>) -> Vec<Sample> {
     Vec::from_iter(at.server.shared.capacity.max_tree_bytes().map(unlabelled))
 }
 
+pub(super) fn memory_uses(at: &MetricsSnapshot<'_>) -> Vec<Sample> {
+    let measured = *at.server.runtime().memory.lock();
+    let uses = measured.into_iter().flat_map(|it| it.uses);
+    let sample = |(name, bytes): (&str, u64)| {
+        Sample::new("", vec![("use", name.to_owned().into())], bytes as f64)
+    };
+    uses.map(sample).collect()
+}
+
 pub(super) fn levels(at: &MetricsSnapshot<'_>) -> Vec<Sample> {
     by_resource(|resource| at.server.shared.capacity.level(resource) as u8)
 }

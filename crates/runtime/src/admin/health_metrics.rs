@@ -35,7 +35,8 @@ const ZOOID_GAUGES: [&str; 11] = [
     "backup_writes",
 ];
 
-const CAPACITY_GAUGES: [&str; 4] = [
+const CAPACITY_GAUGES: [&str; 5] = [
+    "memory_used_bytes",
     "tree_memory_bytes",
     "tree_memory_limit_bytes",
     "capacity_level",

@@ -65,7 +65,7 @@ own! {
     Gauge access_rules_fingerprint { "" }, |at| access(at, |it| it.fingerprint), "Equal on members that enforce the same users and login settings.";
     Gauge policy_has_access_rules { "" }, |at| access(at, |it| it.has_access_rules.into()), "1 if the replicated policy has users or login settings, which Apache ZooKeeper ignores.";
     Gauge policy_fault { "" }, policy_fault, "1 if the replicated policy is invalid, this member cannot apply it or read its password file, or a run-time change overrides a stricter access setting.";
-    Gauge client_connections_limit { "" }, connections_limit, "Number of connections at which new clients are refused: the lower of maxCnxns and the clients' share of the open file limit.";
+    Gauge client_connections_limit { "" }, connections_limit, "Number of connections at which new clients are refused: the lowest of maxCnxns, the clients' share of the open file limit, and what fits in memory.";
     Gauge client_addresses_at_limit { "" }, addresses_at_limit, "Client addresses that have maxClientCnxns connections, so that their next one is refused.";
     Gauge client_limit { "setting" }, |at| demands(at, |it| it.limit), "The value in effect of each enabled limit that Apache ZooKeeper lacks.";
     Gauge client_limit_demand { "setting" }, |at| demands(at, |it| it.required), "The lowest value of that limit that would affect no current client.";
@@ -77,6 +77,7 @@ own! {
     Gauge sequence_numbers_left { "path" }, sequence_numbers, "Children that can still be created below a parent before its sequential creates fail. Only parents that have used three quarters of their 2^31 numbers are listed.";
     Gauge tree_memory_bytes { "" }, capacity::tree_bytes, "Estimated memory of the nodes, ACLs, sessions and their indexes.";
     Gauge tree_memory_limit_bytes { "" }, capacity::tree_limit, "This server's maxTreeBytes, or less if its measured memory requires that. Absent without a limit.";
+    Gauge memory_used_bytes { "use" }, capacity::memory_uses, "Resident memory by its estimated use: tree, watches, replies, connections or other. Absent if the memory is not measured.";
     Gauge capacity_level { "resource" }, capacity::levels, "0 if this server has room, 1 if it is running low, 2 if it is full. resource is memory or disk.";
     Gauge capacity_alarm { "resource" }, capacity::alarms, "1 while writes are refused because no quorum has room.";
     Counter capacity_refused_writes_total { "" }, capacity::refused_writes, "Writes that this server refused because of a capacity alarm.";
@@ -259,6 +260,7 @@ fn demands(at: &MetricsSnapshot<'_>, value: fn(&Demand) -> u64) -> Vec<Sample> {
 fn connections_limit(at: &MetricsSnapshot<'_>) -> Vec<Sample> {
     let configured = at.server.config().max_cnxns.unwrap_or(u32::MAX);
     let limit = descriptors::for_clients().min(configured.into());
+    let limit = limit.min(at.server.max_connections_in_memory());
     vec![Sample::new("", Vec::new(), limit as f64)]
 }
 

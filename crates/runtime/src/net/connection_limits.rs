@@ -169,6 +169,11 @@ impl ConnectionLimiter {
             let why = "too many connections (maxCnxns)";
             return self.refuse(server, address, limit.into(), why);
         }
+        let limit = server.max_connections_in_memory();
+        if u64::from(all) >= limit {
+            let why = "too many connections: the memory is full; add memory or members";
+            return self.refuse(server, address, limit, why);
+        }
         // The open file limit can be raised at run time, so it is read again before refusing.
         let open = u64::from(all) + taken.closing;
         if open >= taken.limit {

@@ -1,11 +1,12 @@
-//! Measures the memory of the process, and limits the tree, the watches and queued output to what is left.
+//! Measures the memory of the process, and limits the tree, the watches, queued output and connections to what is left.
 //!
 //! Their estimates bound them between two measurements. Each measurement corrects for everything that
-//! the estimates omit, such as fragmentation, caches and connections.
+//! the estimates omit, such as fragmentation and caches.
 
 use crate::platform;
 use crate::resources::memory_limit::MEMORY_RELEASE;
 use crate::state::Server;
+use crate::state::runtime_state::MeasuredMemory;
 use std::sync::Arc;
 use std::thread;
 use std::time::{Duration, Instant};
@@ -33,6 +34,9 @@ const PURGE_INTERVAL: Duration = Duration::from_secs(1);
 /// Trimming locks the tree, so the next waits for this multiple of its duration.
 const TRIM_BACKOFF_FACTOR: u32 = 50;
 
+/// What an idle connection with TLS takes, including the kernel's share. One without TLS takes two thirds of it.
+const CONNECTION_BYTES: i64 = 12 << 10;
+
 /// One measurement, in bytes.
 #[derive(Debug, Clone, Copy)]
 struct MemoryUsage {
@@ -41,6 +45,8 @@ struct MemoryUsage {
     tree: i64,
     watches: i64,
     output: i64,
+    /// A count.
+    connections: i64,
 }
 
 impl MemoryUsage {
@@ -81,6 +87,28 @@ impl MemoryUsage {
     /// One reply at a time may exceed the `budget` for output, and use half of the reserve.
     fn reply_limit(&self, budget: i64) -> u64 {
         (self.output + self.free() + self.reserve() / 2 - budget).max(self.reserve() / 8) as u64
+    }
+
+    /// A few connections rank with the tree, so that clients can still come to delete nodes.
+    fn connection_limit(&self) -> u64 {
+        // The gauge does not see the kernel's share of the open connections.
+        let free = self.free_for_clients() - self.connections * CONNECTION_BYTES / 8;
+        (self.connections + free / CONNECTION_BYTES).max(self.limit / 64 / CONNECTION_BYTES) as u64
+    }
+
+    fn report(&self) -> MeasuredMemory {
+        let connections = (self.connections * CONNECTION_BYTES * 2 / 3).min(self.overhead());
+        let uses = [
+            ("tree", self.tree),
+            ("watches", self.watches),
+            ("replies", self.output),
+            ("connections", connections),
+            ("other", self.overhead() - connections),
+        ];
+        MeasuredMemory {
+            max_connections: self.connection_limit(),
+            uses: uses.map(|(name, bytes)| (name, bytes.max(0) as u64)),
+        }
     }
 
     /// A buffer can take twice the length of its contents.
@@ -136,6 +164,7 @@ impl<G: Fn() -> Option<u64>> MemoryMonitor<G> {
         if server.extensions().max_tree_bytes == Some(0) {
             set_measured_memory(&server.shared, u64::MAX, u64::MAX, u64::MAX, false);
             server.room.set_measured(i64::MAX, false);
+            *server.runtime().memory.lock() = None;
             return Some(i64::MAX);
         }
         if self.limit_read_at.elapsed() >= LIMIT_INTERVAL {
@@ -150,6 +179,7 @@ impl<G: Fn() -> Option<u64>> MemoryMonitor<G> {
         }
         // A member that synchronises holds a tree or a log that no estimate includes yet.
         if was_running && server.shared.is_running() {
+            *server.runtime().memory.lock() = Some(usage.report());
             // Stalled readers go before any write is refused for their sake.
             server
                 .room
@@ -179,6 +209,7 @@ impl<G: Fn() -> Option<u64>> MemoryMonitor<G> {
             tree,
             watches,
             output,
+            connections: server.shared.links.read().len() as i64,
         })
     }
 
@@ -213,6 +244,27 @@ mod tests {
     use super::*;
 
     #[test]
+    fn connections_are_refused_while_the_tree_still_has_room() {
+        let with = |resident_mib: i64, connections| MemoryUsage {
+            limit: 128 << 20,
+            resident: (resident_mib << 20) + connections * CONNECTION_BYTES * 2 / 3,
+            tree: (resident_mib - 10) << 20,
+            watches: 0,
+            output: 0,
+            connections,
+        };
+        let full = (0..)
+            .map(|count| with(55, count))
+            .find(|it| it.connection_limit() <= it.connections as u64)
+            .unwrap();
+        assert!(
+            full.connections > 3000 && full.tree_limit() > full.tree as u64 + (8 << 20),
+            "{full:?}"
+        );
+        assert_eq!(with(110, 0).connection_limit(), 170);
+    }
+
+    #[test]
     fn clients_yield_before_the_tree() {
         // Resident, tree, watches and output in MiB of 1,024, and the limits of the last three.
         for (name, sizes, limits, is_exhausted) in [
@@ -229,6 +281,7 @@ mod tests {
                 tree,
                 watches,
                 output,
+                connections: 0,
             };
             let found = [
                 usage.tree_limit(),

@@ -28,6 +28,17 @@ pub(crate) struct RuntimeState {
     /// A reconfiguration can move or close the TLS-only client port.
     pub tls_address: RwLock<Option<SocketAddr>>,
     pub events: EventLog,
+    /// `None` unless the server keeps within the measured memory of its process.
+    pub memory: Mutex<Option<MeasuredMemory>>,
+}
+
+/// The last measurement of the process's memory.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct MeasuredMemory {
+    /// How many client connections fit before the tree would lose room to them.
+    pub max_connections: u64,
+    /// The resident bytes by their use.
+    pub uses: [(&'static str, u64); 5],
 }
 
 impl RuntimeState {
@@ -45,6 +56,7 @@ impl RuntimeState {
             extensions: RwLock::new(extensions.into()),
             tls_address: RwLock::new(tls_address),
             events: EventLog::default(),
+            memory: Mutex::new(None),
         })
     }
 
@@ -88,5 +100,12 @@ impl Server {
             let message = CoreMessage::Submit(std::mem::take(requests));
             self.runtime().core.post(message);
         }
+    }
+}
+
+impl Server {
+    /// How many client connections the measured memory allows.
+    pub(crate) fn max_connections_in_memory(&self) -> u64 {
+        (self.runtime().memory.lock()).map_or(u64::MAX, |it| it.max_connections)
     }
 }

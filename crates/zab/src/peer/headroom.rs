@@ -61,19 +61,9 @@ impl Peer {
         let limit = limits
             .max()
             .expect("all voters have room for the lowest limit");
-        let observers = elections.reports.reporting().filter(|&(sid, _)| {
-            let is_member = core.committed.member(sid).is_some();
-            is_member
-                && !elections.reports.is_conflicting(sid)
-                && !elections.voters().contains(&sid)
-                && !elections.detector.is_suspected(sid)
-        });
-        // A member with a full disk can wait for space, but one without memory is killed.
-        let limit = voters
-            .values()
-            .chain(observers.map(|(_, it)| &it.headroom.own))
-            .map(|it| it.measured_tree_bytes)
-            .fold(limit, u64::min);
+        // A voter with a full disk can wait for space, but one without memory is killed. An observer never blocks writes.
+        let measured = voters.values().map(|it| it.measured_tree_bytes);
+        let limit = measured.fold(limit, u64::min);
         Headroom::new(limit, !suffices(&|it| !it.is_disk_full))
     }
 }
