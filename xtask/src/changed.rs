@@ -117,7 +117,7 @@ mod tests {
 
     #[test]
     fn a_feature_selects_the_suites_that_use_it() {
-        let backup = parts("crates/runtime/src/backup/writer.rs").unwrap();
+        let backup = parts("crates/runtime/src/backup/host.rs").unwrap();
         for name in ["backup", "soak", "interface"] {
             assert!(backup.contains(&name), "{name}");
         }

@@ -1,10 +1,9 @@
 //! The public handle to a backup location.
 
-use crate::catalog::{
-    Catalog, RestoreChain, Retention, TIMELINE_AMBIGUITY_MS, TimelineCheckpoint, TimelineEntry,
-};
+use crate::catalog::{Catalog, RestoreChain, Retention, TimelineCheckpoint, TimelineEntry};
 use crate::checkpoint::{CheckpointDetails, StoredCheckpoint};
 use crate::error::BackupError;
+use crate::index::Detail;
 use crate::keys::EncryptionKeys;
 use crate::log_segment::LogSegment;
 use crate::names::{BackupObject, Timeline};
@@ -15,7 +14,6 @@ use crate::unpack::unpack;
 use std::io::Read;
 use std::sync::Arc;
 use zooid_proto::timeline::Timeline as EpochHistory;
-use zooid_proto::zxid::epoch;
 use zooid_store::DataDirs;
 use zooid_store::layout::ZxidFile;
 use zooid_store::recover::RecoveryTarget;
@@ -52,12 +50,12 @@ impl Archive {
 
     /// Builds the catalog from one listing and each timeline's checkpoint.
     pub async fn catalog(&self) -> Result<Catalog, BackupError> {
-        self.blocking(Repository::catalog).await
+        self.blocking(|inner| inner.catalog(Detail::Segments)).await
     }
 
     /// The blocking version of [`Archive::catalog`].
     pub fn catalog_now(&self) -> Result<Catalog, BackupError> {
-        self.inner.catalog()
+        self.inner.catalog(Detail::Segments)
     }
 
     /// Replays a chain into `into`: the snapshot, then each later transaction once, up to the
@@ -235,7 +233,7 @@ impl Archive {
             .await
     }
 
-    async fn blocking<T: Send + 'static>(
+    pub(crate) async fn blocking<T: Send + 'static>(
         &self,
         work: impl FnOnce(&Repository) -> Result<T, BackupError> + Send + 'static,
     ) -> Result<T, BackupError> {
@@ -248,24 +246,4 @@ impl Archive {
             ))),
         })
     }
-}
-
-/// Whether `newest` has recently taken the place of another ensemble's timeline without a restore, as it does after
-/// all members have lost their data. This call blocks.
-pub fn has_displaced(
-    archive: &Archive,
-    newest: &TimelineEntry,
-    earlier: &TimelineEntry,
-) -> Result<bool, BackupError> {
-    let is_recent = newest.last_ms() - earlier.last_ms() < TIMELINE_AMBIGUITY_MS;
-    let Some(last) = earlier.spans.last().filter(|_| is_recent) else {
-        return Ok(false);
-    };
-    let history = |line: &TimelineEntry| {
-        let read = archive.inner.checkpoints.read(&line.timeline);
-        read.map(|it| it.map(|(_, details)| details.history).unwrap_or_default())
-    };
-    let own = history(newest)?;
-    let is_restored = own.forks().any(|(_, forked)| forked > epoch(last.upto));
-    Ok(!is_restored && (own.begins_after(last.upto) || own.conflicts_with(&history(earlier)?)))
 }

@@ -1,5 +1,7 @@
 //! Defines the URL schemes of object stores, and the entries of a listing.
 
+use std::ops::ControlFlow;
+
 /// A cloud storage provider.
 #[derive(Debug, Clone, Copy)]
 pub(crate) enum Provider {
@@ -31,4 +33,31 @@ pub(crate) struct ObjectEntry {
     pub(crate) name: String,
     /// The size in bytes.
     pub(crate) bytes: u64,
+}
+
+/// Receives the entries of a listing, and can end it.
+pub(crate) type Visitor<'a, T> = &'a mut dyn FnMut(T) -> ControlFlow<()>;
+
+/// The part of a directory that a listing covers, including its subdirectories.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct NameRange<'a> {
+    pub(crate) directory: &'a str,
+    /// What the names within the directory start with.
+    pub(crate) prefix: &'a str,
+    /// What they sort after.
+    pub(crate) after: Option<&'a str>,
+    /// How many entries the caller expects to need, which limits the first response.
+    #[cfg_attr(not(feature = "cloud"), expect(dead_code))]
+    pub(crate) expected: usize,
+}
+
+impl NameRange<'_> {
+    pub(crate) fn all(directory: &str) -> NameRange<'_> {
+        NameRange {
+            directory,
+            prefix: "",
+            after: None,
+            expected: usize::MAX,
+        }
+    }
 }

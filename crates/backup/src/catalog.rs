@@ -232,7 +232,7 @@ fn point(zxid: i64, ms: i64) -> String {
 }
 
 impl TimelineEntry {
-    fn new(
+    pub(crate) fn new(
         timeline: Timeline,
         objects: Vec<BackupObject>,
         mark: Option<TimelineCheckpoint>,
@@ -283,13 +283,10 @@ impl TimelineEntry {
 
     /// Returns the last transaction as a position, or `None` if the timeline has only snapshots.
     pub fn last_position(&self) -> Option<HistoryPosition> {
-        let LastTransaction {
-            zxid,
-            time_ms,
-            checksum,
-        } = self.newest()?;
-        let fingerprint = Some(TxnFingerprint { time_ms, checksum });
-        Some(HistoryPosition { zxid, fingerprint })
+        self.pieces
+            .iter()
+            .max_by_key(|piece| piece.upto())
+            .map(BackupObject::end)
     }
 
     /// Returns the latest time in any object or the checkpoint, as Unix time in milliseconds.
@@ -317,19 +314,7 @@ impl TimelineEntry {
     /// Returns the segments that contradict another one, because two ensembles wrote this timeline.
     /// No restore uses them.
     pub fn conflicts(&self) -> Vec<&BackupObject> {
-        self.partition_segments().0
-    }
-
-    /// Splits the segments into those that contradict another one and the rest, both in order.
-    fn partition_segments(&self) -> (Vec<&BackupObject>, Vec<&BackupObject>) {
-        // The value that the names give each property, or `None` if they disagree.
-        let mut agreed = HashMap::new();
-        for (property, value) in self.pieces.iter().flat_map(properties) {
-            let agreed = agreed.entry(property).or_insert(Some(value));
-            *agreed = agreed.filter(|agreed| *agreed == value);
-        }
-        let is_disputed = |(property, _)| agreed[&property].is_none();
-        (self.pieces.iter()).partition(|segment| properties(segment).any(is_disputed))
+        partition_conflicts(&self.pieces).0
     }
 
     fn find_spans(&mut self) {
@@ -391,7 +376,7 @@ impl TimelineEntry {
         let mut chosen: Vec<&BackupObject> = Vec::new();
         let mut position = snapshot.zxid();
         let mut best: Option<&BackupObject> = None;
-        let mut pieces = self.partition_segments().1.into_iter().peekable();
+        let mut pieces = partition_conflicts(&self.pieces).1.into_iter().peekable();
         loop {
             while let Some(piece) = pieces.next_if(|piece| piece.zxid() <= position) {
                 if best.is_none_or(|best| piece.upto() > best.upto()) {
@@ -487,13 +472,8 @@ impl TimelineEntry {
 
     /// Returns the objects that no restore point from `base` onwards needs.
     pub(crate) fn before(&self, base: &BackupObject) -> Vec<BackupObject> {
-        let start = base.zxid();
-        // Keep the last transaction: an ensemble identifies its timeline by it.
-        let newest = self.newest().map_or(start, |newest| newest.zxid);
-        let is_before = |stored: &&BackupObject| match stored.kind {
-            BackupObjectKind::Snapshot { zxid, .. } => zxid < start,
-            BackupObjectKind::Piece { last, .. } => last <= start && last < newest,
-        };
+        let newest = self.newest();
+        let is_before = |stored: &&BackupObject| stored.precedes(base, newest);
         self.objects().filter(is_before).cloned().collect()
     }
 
@@ -502,7 +482,7 @@ impl TimelineEntry {
         let mut superseded = Vec::new();
         // Among segments with the same start, the longest sorts first.
         let mut longest: Option<&BackupObject> = None;
-        for piece in self.partition_segments().1 {
+        for piece in partition_conflicts(&self.pieces).1 {
             match longest {
                 Some(longest) if piece.upto() <= longest.upto() => {
                     if longest.time_ms() < now_ms.saturating_sub(SUPERSEDED_RETENTION_MS) {
@@ -514,6 +494,20 @@ impl TimelineEntry {
         }
         superseded
     }
+}
+
+/// Splits segments into those that contradict another one and the rest, both in order.
+pub(crate) fn partition_conflicts(
+    segments: &[BackupObject],
+) -> (Vec<&BackupObject>, Vec<&BackupObject>) {
+    // The value that the names give each property, or `None` if they disagree.
+    let mut agreed = HashMap::new();
+    for (property, value) in segments.iter().flat_map(properties) {
+        let agreed = agreed.entry(property).or_insert(Some(value));
+        *agreed = agreed.filter(|agreed| *agreed == value);
+    }
+    let is_disputed = |(property, _)| agreed[&property].is_none();
+    (segments.iter()).partition(|segment| properties(segment).any(is_disputed))
 }
 
 /// A property of a transaction that has one value in one history.
@@ -544,6 +538,34 @@ fn properties(stored: &BackupObject) -> impl Iterator<Item = (Property, i64)> {
 }
 
 impl BackupObject {
+    /// Whether no restore point from `base` onwards needs this object. `newest` is the timeline's last transaction.
+    pub(crate) fn precedes(&self, base: &BackupObject, newest: Option<LastTransaction>) -> bool {
+        match self.kind {
+            BackupObjectKind::Snapshot { zxid, .. } => zxid < base.zxid(),
+            // Keep the last transaction: an ensemble identifies its timeline by it.
+            BackupObjectKind::Piece { last, .. } => {
+                last <= base.zxid() && newest.is_some_and(|it| last < it.zxid)
+            }
+        }
+    }
+
+    /// Returns the last zxid whose effects the object may include, with a segment's fingerprint of it.
+    pub(crate) fn end(&self) -> HistoryPosition {
+        let fingerprint = match self.kind {
+            BackupObjectKind::Snapshot { .. } => None,
+            BackupObjectKind::Piece {
+                last_ms, last_sum, ..
+            } => Some(TxnFingerprint {
+                time_ms: last_ms,
+                checksum: last_sum,
+            }),
+        };
+        HistoryPosition {
+            zxid: self.upto(),
+            fingerprint,
+        }
+    }
+
     /// Returns the zxid after which replay starts: a snapshot's zxid, or the zxid that precedes a
     /// segment's first transaction.
     pub fn zxid(&self) -> i64 {

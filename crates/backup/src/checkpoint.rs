@@ -7,6 +7,7 @@ use zooid_proto::timeline::Timeline as EpochHistory;
 use zooid_proto::{Reader, Writer};
 
 use crate::catalog::TimelineCheckpoint;
+use crate::coverage::{Gap, hex_zxid};
 use crate::key_history::KeyHistory;
 use crate::lineage::{HistoryPosition, TxnFingerprint};
 use crate::names::Timeline;
@@ -36,10 +37,36 @@ pub struct CheckpointDetails {
     pub history: EpochHistory,
     /// The keys that its ranges need.
     pub keys: KeyHistory,
+    /// What its writer knows of its objects. Earlier releases record none.
+    pub contents: Option<Contents>,
+}
+
+/// The `contents_1` of a checkpoint, which saves the other members a listing of the whole timeline.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Contents {
+    /// The newest snapshot, or 0.
+    #[serde(with = "hex_zxid")]
+    pub(crate) snapshot_zxid: i64,
+    /// The newest gaps in the log.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(crate) gaps: Vec<Gap>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) predecessor: Option<Predecessor>,
+}
+
+/// The timeline that had the same ensemble's earlier transactions, if the next one did not begin at its end.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Predecessor {
+    pub(crate) timeline: String,
+    /// It ends with the later timeline's first snapshot, and at `i64::MAX` until that is stored.
+    #[serde(flatten)]
+    pub(crate) gap: Gap,
 }
 
 #[derive(Serialize, Deserialize)]
 struct CheckpointJson {
+    #[serde(skip_serializing_if = "Option::is_none")]
+    contents_1: Option<Contents>,
     #[serde(skip_serializing_if = "Option::is_none")]
     continued_in: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -67,6 +94,16 @@ impl StoredCheckpoint {
         }
     }
 
+    /// Whether `zooid backup` has written it.
+    pub(crate) fn is_from_tool(&self) -> bool {
+        self.mark.member.starts_with(TOOL_WRITER)
+    }
+
+    /// Whether its snapshots and log restore everything up to its time.
+    pub(crate) fn is_complete(&self) -> bool {
+        self.mark.restorable_ms >= self.mark.time_ms
+    }
+
     /// Returns the position of the last stored transaction.
     pub fn position(&self) -> HistoryPosition {
         HistoryPosition {
@@ -80,6 +117,7 @@ impl StoredCheckpoint {
         let mut encoded = Vec::new();
         history.encode(&mut Writer::for_network(&mut encoded));
         let record = CheckpointJson {
+            contents_1: details.contents.clone(),
             continued_in: self.continued_in.as_ref().map(Timeline::to_string),
             history: history
                 .last_epoch()
@@ -116,8 +154,12 @@ impl StoredCheckpoint {
             continued_in: record.continued_in.and_then(|name| name.parse().ok()),
             writer_id: record.writer_id.map(|id| id.0),
         };
-        let keys = record.keys_1;
-        Some((checkpoint, CheckpointDetails { history, keys }))
+        let details = CheckpointDetails {
+            history,
+            keys: record.keys_1,
+            contents: record.contents_1,
+        };
+        Some((checkpoint, details))
     }
 }
 
@@ -138,6 +180,21 @@ mod tests {
             assert_eq!(checkpoint.fingerprint.is_none(), position.is_empty());
             assert_eq!(checkpoint.encode(&history).trim_end(), sample);
         }
+    }
+
+    #[test]
+    fn sample_with_contents_of_format_1_round_trips() {
+        let sample = r#"{"contents_1":{"snapshot_zxid":"0x1e","gaps":[{"after_zxid":"0x14","after_ms":3,"upto_zxid":"0x1e","upto_ms":4}],"predecessor":{"timeline":"t","after_zxid":"0x5","after_ms":1,"upto_zxid":"0xa","upto_ms":2}},"member":"1","restorable_ms":5,"time_ms":5,"zxid":"0x1f"}"#;
+        let (checkpoint, details) = StoredCheckpoint::decode(sample.as_bytes()).unwrap();
+        assert_eq!(checkpoint.encode(&details).trim_end(), sample);
+        let contents = details.contents.unwrap();
+        assert_eq!(
+            (
+                contents.gaps[0].after,
+                contents.predecessor.unwrap().gap.upto
+            ),
+            (0x14, 0xa)
+        );
     }
 
     #[test]

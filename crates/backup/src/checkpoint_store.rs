@@ -1,6 +1,6 @@
 //! Stores the checkpoints of timelines.
 //!
-//! A checkpoint normally overwrites the timeline's `mark` object. Once a location refuses that, it is
+//! A checkpoint normally overwrites the timeline's `mark` object. While a location refuses that, it is
 //! flagged as immutable, and every checkpoint becomes a new object:
 //!
 //! ```text
@@ -8,11 +8,12 @@
 //! checkpoints-1/TIMELINE/COUNTDOWN-RANDOM
 //! ```
 //!
-//! The countdown makes the newest checkpoint sort first, so that a listing of one key finds it.
+//! The countdown makes the newest checkpoint sort first, so that a listing of one key finds it. The flag can be wrong,
+//! because a permission can change between two requests. A server therefore retests it, and removes it.
 
 use std::io::{self, ErrorKind};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 
 use crate::checkpoint::{CheckpointDetails, StoredCheckpoint};
 use crate::error::BackupError;
@@ -26,12 +27,16 @@ const IMMUTABLE_TEXT: &str =
 /// The directory of append-only checkpoints, format 1. Earlier releases ignore it.
 const CHECKPOINTS: &str = "checkpoints-1";
 
+/// The flag is retested after this many appended checkpoints, which take five minutes by default.
+const RETEST_WRITES: u32 = 60;
+
 /// The checkpoints at one location.
 #[derive(Debug)]
 pub(crate) struct CheckpointStore {
     location: Arc<Location>,
-    /// Set once the flag was seen. The flag is never removed.
+    /// Whether the flag was present at the last read.
     is_immutable: AtomicBool,
+    appended: AtomicU32,
 }
 
 impl CheckpointStore {
@@ -39,21 +44,19 @@ impl CheckpointStore {
         CheckpointStore {
             location,
             is_immutable: AtomicBool::new(false),
+            appended: AtomicU32::new(0),
         }
     }
 
-    /// Returns whether the location has refused to overwrite a checkpoint.
+    /// Returns whether the location is flagged as immutable.
     pub(crate) fn is_immutable(&self) -> Result<bool, BackupError> {
-        if self.is_immutable.load(Ordering::Relaxed) {
-            return Ok(true);
-        }
         let is_flagged = match self.location.read_small(IMMUTABLE) {
             // Credentials may be limited to the directory of the objects. The `mark` objects are
             // then the only checkpoints, and at worst understate how recent the backup is.
             Err(error) if error.is_refusal() => false,
             flag => flag?.is_some(),
         };
-        self.is_immutable.fetch_or(is_flagged, Ordering::Relaxed);
+        self.is_immutable.store(is_flagged, Ordering::Relaxed);
         Ok(is_flagged)
     }
 
@@ -83,20 +86,45 @@ impl CheckpointStore {
         details: &CheckpointDetails,
     ) -> Result<(), BackupError> {
         let text = checkpoint.encode(details);
+        let mark = mark_name(timeline);
         if !self.is_immutable.load(Ordering::Relaxed) {
-            let refusal = match self.location.put_small(&mark_name(timeline), &text) {
-                Err(error) if error.is_refusal() => error,
-                written => return written,
+            // One refusal proves nothing.
+            let written = match self.location.put_small(&mark, &text) {
+                Err(error) if error.is_refusal() => self.location.put_small(&mark, &text),
+                written => written,
             };
-            // If no new object can be created either, the cause is a missing permission.
-            if self.location.put_small(IMMUTABLE, IMMUTABLE_TEXT).is_err()
-                && !self.is_immutable()?
-            {
-                return Err(refusal);
+            match written {
+                Err(refusal) if refusal.is_refusal() => self.set_flag(refusal)?,
+                written => return written,
             }
-            self.is_immutable.store(true, Ordering::Relaxed);
         }
-        self.location.put_small(&self.next_name(timeline)?, &text)
+        self.location.put_small(&self.next_name(timeline)?, &text)?;
+        let appended = self.appended.fetch_add(1, Ordering::Relaxed) + 1;
+        if appended.is_multiple_of(RETEST_WRITES) {
+            self.retest(&mark, &text);
+        }
+        Ok(())
+    }
+
+    fn set_flag(&self, refusal: BackupError) -> Result<(), BackupError> {
+        // If no new object can be created either, the cause is a missing permission.
+        if self.location.put_small(IMMUTABLE, IMMUTABLE_TEXT).is_err() && !self.is_immutable()? {
+            return Err(refusal);
+        }
+        tracing::info!(%refusal, "the backup location forbids overwriting; each checkpoint is now a new object");
+        self.is_immutable.store(true, Ordering::Relaxed);
+        Ok(())
+    }
+
+    /// Removes the flag if `mark` can be replaced. Only the second write shows that, because a lock expires.
+    fn retest(&self, mark: &str, text: &str) {
+        let is_mutable = (0..2).all(|_| self.location.put_small(mark, text).is_ok());
+        if is_mutable && self.location.remove(&[IMMUTABLE.to_owned()]).is_ok() {
+            tracing::info!(
+                "the backup location allows overwriting again; checkpoints-1 is no longer used"
+            );
+            self.is_immutable.store(false, Ordering::Relaxed);
+        }
     }
 
     fn read_object(
@@ -108,9 +136,8 @@ impl CheckpointStore {
     }
 
     fn newest_name(&self, timeline: &Timeline) -> Result<Option<String>, BackupError> {
-        let directory = format!("{CHECKPOINTS}/{timeline}");
-        let first = self.location.first(&directory);
-        first.map_err(|error| self.location.failed("list", &directory, error))
+        self.location
+            .first(&format!("{CHECKPOINTS}/{timeline}"), None)
     }
 
     /// Returns a name that sorts before the newest one. Concurrent writers get different names.

@@ -1,12 +1,88 @@
 //! Items for Zooid's own crates. They are not offered to other programs, and any release may change them.
 
-pub use crate::archive::has_displaced;
-pub use crate::checkpoint::CheckpointDetails;
+pub use crate::checkpoint::{CheckpointDetails, Contents};
+pub use crate::coverage::{Gap, LogCoverage};
 pub use crate::error::needs_other_key;
 pub use crate::key_history::{KeyHistory, KeyRange, require_encryption};
 pub use crate::local_log::is_logged;
 
-use crate::{Archive, BackupError, EncryptionKeys, StoredCheckpoint, Timeline};
+pub use crate::retention::FullListing;
+pub use crate::timeline_relations::TimelineRelations;
+
+use std::sync::Arc;
+
+use crate::index::Detail;
+use crate::repository::Repository;
+use crate::{
+    Archive, BackupError, BackupObject, Catalog, EncryptionKeys, PruneResult, Retention,
+    StoredCheckpoint, Timeline, TimelineEntry,
+};
+
+/// The rounds of a server's continuous backup, and what they need from it.
+pub mod continuous {
+    pub use crate::continuous::archiver::{Archiver, Options, Status};
+    pub use crate::continuous::host::{Clock, Host, LogUpload, SnapshotRequest};
+    pub use crate::continuous::member::Member;
+}
+
+/// Builds a catalog in bounded memory: one segment, which is no object, stands for each range of the log. This call blocks.
+pub fn outline(archive: &Archive) -> Result<Catalog, BackupError> {
+    archive.inner.catalog(Detail::Ranges)
+}
+
+/// Passes the objects of a timeline to `visit`, in slices that can be replayed alone. This call blocks.
+pub fn visit_slices(
+    archive: &Archive,
+    line: &TimelineEntry,
+    max_segments: usize,
+    visit: &mut dyn FnMut(TimelineEntry) -> Result<(), BackupError>,
+) -> Result<(), BackupError> {
+    archive.inner.visit_slices(line, max_segments, visit)
+}
+
+pub async fn list_timelines(
+    archive: &Archive,
+    after: Option<&Timeline>,
+) -> Result<Vec<Timeline>, BackupError> {
+    let after = after.cloned();
+    archive
+        .blocking(move |inner| inner.timelines(after.as_ref()))
+        .await
+}
+
+pub async fn list_snapshots(
+    archive: &Archive,
+    timeline: &Timeline,
+    from: i64,
+) -> Result<Vec<BackupObject>, BackupError> {
+    let timeline = timeline.clone();
+    archive
+        .blocking(move |inner| inner.snapshots(&timeline, from))
+        .await
+}
+
+pub async fn list_log(
+    archive: &Archive,
+    timeline: &Timeline,
+    after: i64,
+    upto: i64,
+) -> Result<LogCoverage, BackupError> {
+    let timeline = timeline.clone();
+    archive
+        .blocking(move |inner| inner.log_coverage(&timeline, after, upto))
+        .await
+}
+
+/// Returns a blocking job that lists a whole timeline and applies retention to it. It does not delay [`replace_keys`].
+pub fn retention_job(
+    archive: &Archive,
+    timeline: Timeline,
+    keep: Retention,
+    now_ms: i64,
+) -> impl FnOnce() -> Result<(FullListing, Result<PruneResult, BackupError>), BackupError> + use<> {
+    let repository = Repository::clone(&archive.inner);
+    move || crate::retention::list_and_prune(&repository, &timeline, &keep, now_ms)
+}
 
 pub fn keys_of(archive: &Archive) -> &EncryptionKeys {
     &archive.inner.keys
@@ -38,7 +114,7 @@ pub async fn write_checkpoint(
 /// clone: a late upload with the old keys could pass for one with the new keys.
 pub fn replace_keys(archive: &mut Archive, keys: EncryptionKeys) -> Result<bool, BackupError> {
     let has_changed = keys.names() != archive.inner.keys.names();
-    match std::sync::Arc::get_mut(&mut archive.inner) {
+    match Arc::get_mut(&mut archive.inner) {
         Some(inner) => inner.keys = keys,
         None if has_changed => {
             let why = "the new keys apply once a running transfer ends; if this persists, check backup.location";

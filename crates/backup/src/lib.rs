@@ -15,14 +15,20 @@
 //!
 //! The default features `cloud` and `encryption` add object stores and age encryption.
 
+#![cfg_attr(not(feature = "internal"), allow(dead_code, unreachable_pub))]
+
 mod archive;
 mod bucket_url;
 mod catalog;
 mod checkpoint;
 mod checkpoint_store;
 mod compat;
+#[allow(missing_docs)]
+mod continuous;
+mod coverage;
 mod error;
 mod history;
+mod index;
 #[cfg(feature = "internal")]
 #[doc(hidden)]
 pub mod internal;
@@ -35,6 +41,7 @@ mod listing;
 mod local_log;
 mod location;
 mod log_segment;
+mod mutations;
 mod names;
 mod point_in_time;
 mod replay;
@@ -43,6 +50,7 @@ mod restore_marker;
 mod retention;
 #[cfg(feature = "cloud")]
 mod store;
+mod timeline_relations;
 mod transfer;
 mod unpack;
 // The replacements are tested in every build.

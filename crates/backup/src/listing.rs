@@ -3,6 +3,8 @@
 //! One such key fails its whole page. The page is therefore narrowed until that key comes first, and
 //! the listing resumes after it.
 
+use std::ops::ControlFlow;
+
 use object_store::list::{PaginatedListOptions, PaginatedListResult};
 use object_store::path::Error::{BadSegment, EmptySegment};
 use object_store::{Error, Result};
@@ -10,32 +12,43 @@ use object_store::{Error, Result};
 /// The default page size of S3 and Google Cloud Storage.
 const MAX_PAGE_KEYS: usize = 1000;
 
-/// Returns up to `limit` keys with their sizes, in ascending order. `page` requests one page. The
-/// size of a rejected key is unknown, and reported as 0.
-pub(crate) fn list_keys(
-    limit: usize,
+/// Passes the keys after `after` and their sizes to `visit`, in ascending order. `page` requests one page, and the
+/// first has at most `expected` keys. The size of a rejected key is unknown, and reported as 0.
+pub(crate) fn visit_keys(
+    after: Option<String>,
+    expected: usize,
     mut page: impl FnMut(PaginatedListOptions) -> Result<PaginatedListResult>,
-) -> Result<Vec<(String, u64)>> {
-    let mut keys: Vec<(String, u64)> = Vec::new();
-    let mut options = PaginatedListOptions::default();
-    let mut page_keys = MAX_PAGE_KEYS;
-    while keys.len() < limit {
-        page_keys = page_keys.min(limit - keys.len());
+    mut visit: impl FnMut(String, u64) -> ControlFlow<()>,
+) -> Result<()> {
+    let mut options = PaginatedListOptions {
+        offset: after.clone(),
+        ..PaginatedListOptions::default()
+    };
+    let after = after.unwrap_or_default();
+    let mut last_rejected = String::new();
+    let mut page_keys = expected.min(MAX_PAGE_KEYS);
+    loop {
         options.max_keys = Some(page_keys);
         match page(options.clone()) {
             Ok(listed) => {
-                let objects = listed.result.objects.into_iter();
-                keys.extend(objects.map(|meta| (meta.location.into(), meta.size)));
+                for meta in listed.result.objects {
+                    let key = String::from(meta.location);
+                    // Some stores ignore the offset.
+                    if key > after && visit(key, meta.size).is_break() {
+                        return Ok(());
+                    }
+                }
                 // Azure ends a listing with an empty token.
                 options.page_token = listed.page_token.filter(|token| !token.is_empty());
                 if options.page_token.is_none() {
-                    break;
+                    return Ok(());
                 }
+                page_keys = (page_keys * 2).min(MAX_PAGE_KEYS);
             }
             Err(error) => {
                 // A store that ignores the offset returns the same key again.
-                let is_new = |key: &&str| keys.last().is_none_or(|(last, _)| last.as_str() < *key);
-                let Some(key) = rejected_key(&error).filter(is_new) else {
+                let Some(key) = rejected_key(&error).filter(|key| last_rejected.as_str() < *key)
+                else {
                     return Err(error);
                 };
                 if page_keys > 1 {
@@ -43,13 +56,16 @@ pub(crate) fn list_keys(
                     continue;
                 }
                 // Azure's offset is inclusive, so it must sort after the key.
-                (options.offset, options.page_token) = (Some(format!("{key} ")), None);
-                keys.push((key.to_owned(), 0));
+                options.offset = Some(format!("{key} "));
+                options.page_token = None;
+                key.clone_into(&mut last_rejected);
+                if visit(key.to_owned(), 0).is_break() {
+                    return Ok(());
+                }
                 page_keys = MAX_PAGE_KEYS;
             }
         }
     }
-    Ok(keys)
 }
 
 fn rejected_key(error: &Error) -> Option<&str> {

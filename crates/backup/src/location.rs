@@ -3,12 +3,14 @@
 //!
 //! Directories do not use `object_store`, because it renames a file into place without syncing it.
 
-use crate::bucket_url::ObjectEntry;
+use crate::bucket_url::{NameRange, ObjectEntry, Visitor};
 use crate::error::BackupError;
 use crate::store::{self, BucketStore};
 use percent_encoding::percent_decode_str;
+use std::collections::BTreeSet;
 use std::fs::{self, DirBuilder, File, OpenOptions};
 use std::io::{self, Read, Write};
+use std::ops::ControlFlow;
 use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -22,6 +24,9 @@ const MAX_TEMP_FILE_AGE: Duration = Duration::from_secs(24 * 3600);
 
 /// Upper bound in bytes on the size of a metadata object.
 const MAX_METADATA_LEN: u64 = 64 << 10;
+
+/// A directory is read again for each batch of this many names, because it returns them unsorted.
+const MAX_SORTED_NAMES: usize = 32 << 10;
 
 /// A storage location.
 #[derive(Debug)]
@@ -69,25 +74,68 @@ impl Location {
         }
     }
 
-    /// Lists all objects under a directory, sorted by name. A missing directory is empty.
-    pub(crate) fn list(&self, directory: &str) -> io::Result<Vec<ObjectEntry>> {
-        let mut found = Vec::new();
-        match self {
-            Location::Directory(dir) => list_files(dir, directory, &mut found)?,
-            Location::Store(store) => found = store.list(directory, usize::MAX)?,
-        }
-        found.sort_by(|a, b| a.name.cmp(&b.name));
-        Ok(found)
+    /// Passes the objects of a range to `visit`, in the order of their names. A missing directory is empty.
+    pub(crate) fn visit(
+        &self,
+        range: NameRange<'_>,
+        visit: Visitor<'_, ObjectEntry>,
+    ) -> Result<(), BackupError> {
+        let listed = match self {
+            Location::Directory(root) => visit_files(root, range, visit).map(drop),
+            Location::Store(store) => store.visit(range, visit),
+        };
+        listed.map_err(|error| self.failed("list", range.directory, error))
     }
 
-    /// Returns the name of the object that sorts first under a directory.
-    pub(crate) fn first(&self, directory: &str) -> io::Result<Option<String>> {
-        let found = match self {
-            Location::Directory(_) => self.list(directory)?,
+    /// Returns the name of the first object under a directory that sorts after `after`.
+    pub(crate) fn first(
+        &self,
+        directory: &str,
+        after: Option<&str>,
+    ) -> Result<Option<String>, BackupError> {
+        let range = NameRange {
+            after,
             // A key for the directory itself may come first, and is not listed.
-            Location::Store(store) => store.list(directory, 2)?,
+            expected: 2,
+            ..NameRange::all(directory)
         };
-        Ok(found.into_iter().next().map(|object| object.name))
+        let mut first = None;
+        self.visit(range, &mut |object| {
+            first = Some(object.name);
+            ControlFlow::Break(())
+        })?;
+        Ok(first)
+    }
+
+    /// Returns the entries of a directory that sort after `after`, without listing what is below them.
+    pub(crate) fn entries(
+        &self,
+        directory: &str,
+        after: Option<&str>,
+    ) -> Result<Vec<String>, BackupError> {
+        if let Location::Directory(root) = self {
+            let range = NameRange {
+                after,
+                ..NameRange::all(directory)
+            };
+            let names =
+                next_names(root, range).map_err(|error| self.failed("list", directory, error))?;
+            return Ok(Vec::from_iter(names));
+        }
+        // A listing with a delimiter cannot pass a key such as `a//b`, so each request skips one subdirectory.
+        let mut entries = Vec::new();
+        let mut after = after.map(str::to_owned);
+        while let Some(name) = self.first(directory, after.as_deref())? {
+            let below = &name[directory.len() + 1..];
+            let (entry, next) = match below.split_once('/') {
+                // `0` is the character after `/`.
+                Some((subdirectory, _)) => (subdirectory, format!("{subdirectory}0")),
+                None => (below, format!("{below}!")),
+            };
+            entries.push(entry.to_owned());
+            after = Some(next);
+        }
+        Ok(entries)
     }
 
     /// Reads a metadata object. Returns `None` if it does not exist.
@@ -235,31 +283,66 @@ impl Drop for TempPath {
     }
 }
 
-fn list_files(root: &Path, directory: &str, found: &mut Vec<ObjectEntry>) -> io::Result<()> {
-    let entries = match fs::read_dir(root.join(directory)) {
-        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
+fn visit_files(
+    root: &Path,
+    range: NameRange<'_>,
+    visit: Visitor<'_, ObjectEntry>,
+) -> io::Result<ControlFlow<()>> {
+    let mut after = range.after.map(str::to_owned);
+    loop {
+        let mut files = next_names(
+            root,
+            NameRange {
+                after: after.as_deref(),
+                ..range
+            },
+        )?;
+        for file in &files {
+            let name = format!("{}/{file}", range.directory);
+            let flow = match fs::metadata(root.join(&name)) {
+                // The file was removed after the directory was read.
+                Err(error) if error.kind() == io::ErrorKind::NotFound => continue,
+                Err(error) => return Err(error),
+                Ok(meta) if meta.is_dir() => visit_files(root, NameRange::all(&name), visit)?,
+                Ok(meta) => visit(ObjectEntry {
+                    name,
+                    bytes: meta.len(),
+                }),
+            };
+            if flow.is_break() {
+                return Ok(flow);
+            }
+        }
+        if files.len() < MAX_SORTED_NAMES {
+            return Ok(ControlFlow::Continue(()));
+        }
+        after = files.pop_last();
+    }
+}
+
+/// Returns the first [`MAX_SORTED_NAMES`] entries of a range, and removes abandoned temporary files.
+fn next_names(root: &Path, range: NameRange<'_>) -> io::Result<BTreeSet<String>> {
+    let mut names = BTreeSet::new();
+    let entries = match fs::read_dir(root.join(range.directory)) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(names),
         entries => entries?,
     };
     for entry in entries {
         let entry = entry?;
-        let file = entry.file_name().to_string_lossy().into_owned();
-        let name = format!("{directory}/{file}");
-        let meta = match fs::metadata(entry.path()) {
-            // The file was removed after the directory was read.
-            Err(error) if error.kind() == io::ErrorKind::NotFound => continue,
-            meta => meta?,
-        };
-        if meta.is_dir() {
-            list_files(root, &name, found)?;
-        } else if !file.starts_with(TEMP_PREFIX) {
-            let bytes = meta.len();
-            found.push(ObjectEntry { name, bytes });
-        } else if age_of(&meta).is_some_and(|age| age > MAX_TEMP_FILE_AGE) {
-            // Best effort: with read-only access, the file stays.
-            let _ = fs::remove_file(entry.path());
+        let name = entry.file_name().to_string_lossy().into_owned();
+        if name.starts_with(TEMP_PREFIX) {
+            if entry.metadata().ok().and_then(|meta| age_of(&meta)) > Some(MAX_TEMP_FILE_AGE) {
+                // Best effort: with read-only access, the file stays.
+                let _ = fs::remove_file(entry.path());
+            }
+        } else if name.starts_with(range.prefix) && Some(name.as_str()) > range.after {
+            names.insert(name);
+            if names.len() > MAX_SORTED_NAMES {
+                names.pop_last();
+            }
         }
     }
-    Ok(())
+    Ok(names)
 }
 
 fn age_of(meta: &fs::Metadata) -> Option<Duration> {

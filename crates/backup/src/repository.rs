@@ -1,15 +1,12 @@
 //! Reads and writes the objects at a backup location, with compression and encryption.
 
-use crate::catalog::{Catalog, TimelineEntry};
-use crate::checkpoint::StoredCheckpoint;
-use crate::checkpoint_store::{CheckpointStore, mark_name};
+use crate::checkpoint_store::CheckpointStore;
 use crate::error::BackupError;
 use crate::keys::EncryptionKeys;
 use crate::location::Location;
 use crate::log_segment::LogSegment;
-use crate::names::{ARCHIVE_DIR, BackupObject, BackupObjectKind, CHECKPOINT_OBJECT, Timeline};
+use crate::names::{ARCHIVE_DIR, BackupObject, BackupObjectKind, Timeline};
 use crate::transfer;
-use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, Read, Write};
 use std::path::Path;
 use std::sync::Arc;
@@ -67,50 +64,6 @@ impl Repository {
 
     pub(crate) fn damaged(&self, stored: &BackupObject, what: impl Into<String>) -> BackupError {
         BackupError::damaged(&self.location.display_name(&stored.name()), what)
-    }
-
-    pub(crate) fn catalog(&self) -> Result<Catalog, BackupError> {
-        let listed = self.list()?;
-        let mut checkpoints = BTreeMap::new();
-        for timeline in listed.timelines() {
-            let read = self.checkpoints.read(timeline)?;
-            checkpoints.insert(timeline.clone(), read.map(|(checkpoint, _)| checkpoint));
-        }
-        let catalog = listed.into_catalog(&checkpoints);
-        // A writer may have added segments between the listing and the read of its checkpoint, which
-        // would look like a gap. A listing made after the read has everything that it covers.
-        let is_ahead = |line: &TimelineEntry| {
-            line.mark.as_ref().map(|mark| mark.zxid) > line.objects().map(BackupObject::upto).max()
-        };
-        match catalog.timelines.iter().any(is_ahead) {
-            true => Ok(self.list()?.into_catalog(&checkpoints)),
-            false => Ok(catalog),
-        }
-    }
-
-    fn list(&self) -> Result<Listing, BackupError> {
-        let mut listing = Listing::default();
-        let listed = self.location.list(ARCHIVE_DIR);
-        for object in listed.map_err(|error| self.failed("list", ARCHIVE_DIR, error))? {
-            let below = object.name.strip_prefix(ARCHIVE_DIR).unwrap_or_default();
-            let below = below.strip_prefix('/').unwrap_or_default();
-            // S3 consoles and sync tools create an empty key for each directory.
-            if object.bytes == 0 && below.parse::<Timeline>().is_ok() {
-                continue;
-            }
-            if let Some(stored) = BackupObject::parse(below, object.bytes) {
-                listing.objects.push(stored);
-                continue;
-            }
-            let timeline = below
-                .split_once('/')
-                .filter(|(_, file)| *file == CHECKPOINT_OBJECT);
-            match timeline.and_then(|(timeline, _)| timeline.parse().ok()) {
-                Some(timeline) => listing.with_mark.push(timeline),
-                None => listing.foreign.push(object.name),
-            }
-        }
-        Ok(listing)
     }
 
     pub(crate) fn put_segment(
@@ -299,39 +252,6 @@ fn copy_file(path: &Path, out: &mut dyn Write) -> io::Result<u32> {
 fn checksum_name(stored: &BackupObject) -> Option<String> {
     let has_checksum = stored.encrypted && matches!(stored.kind, BackupObjectKind::Snapshot { .. });
     has_checksum.then(|| stored.name().replacen(ARCHIVE_DIR, CHECKSUMS, 1) + ".crc32")
-}
-
-/// The names under the top-level directory.
-#[derive(Default)]
-struct Listing {
-    objects: Vec<BackupObject>,
-    /// The timelines that have a `mark` object.
-    with_mark: Vec<Timeline>,
-    foreign: Vec<String>,
-}
-
-impl Listing {
-    fn timelines(&self) -> BTreeSet<&Timeline> {
-        let timelines = self.objects.iter().map(|stored| &stored.timeline);
-        timelines.chain(&self.with_mark).collect()
-    }
-
-    fn into_catalog(
-        mut self,
-        checkpoints: &BTreeMap<Timeline, Option<StoredCheckpoint>>,
-    ) -> Catalog {
-        let mut marks = Vec::new();
-        for (timeline, checkpoint) in checkpoints.clone() {
-            match checkpoint {
-                Some(read) => marks.push((timeline, read.mark, read.continued_in)),
-                None if self.with_mark.contains(&timeline) => {
-                    self.foreign.push(mark_name(&timeline))
-                }
-                None => {}
-            }
-        }
-        Catalog::new(self.objects, marks, self.foreign)
-    }
 }
 
 /// The optional encryption layer of an upload.

@@ -1,13 +1,20 @@
 //! Deletes the expired objects of one timeline, after verifying the objects that replace them.
+//!
+//! The log is read as a stream, so only the snapshots are held in memory.
 
-use std::collections::HashSet;
 use std::io::ErrorKind;
+use std::ops::ControlFlow;
 
+use crate::bucket_url::Visitor;
 use crate::catalog::{Retention, TimelineEntry};
+use crate::coverage::LogCoverage;
 use crate::error::BackupError;
-use crate::names::BackupObject;
+use crate::names::{BackupObject, BackupObjectKind, Timeline};
 use crate::replay::check;
 use crate::repository::Repository;
+
+/// Objects are deleted in batches of this size, which S3 accepts in one request.
+const MAX_DELETED_OBJECTS: usize = 1000;
 
 /// The time between two consecutive objects counts as at most this fraction of the retention
 /// period. That bounds how much history a clock jump can expire.
@@ -23,83 +30,352 @@ pub struct PruneResult {
     pub damaged: Vec<BackupError>,
 }
 
+/// What a retention pass has seen of a whole timeline.
+#[derive(Debug, Clone)]
+pub struct FullListing {
+    pub(crate) timeline: Timeline,
+    pub(crate) coverage: LogCoverage,
+    /// The zxid of the oldest snapshot that remains.
+    pub(crate) first_snapshot: Option<i64>,
+}
+
+/// Passes the segments that begin after a zxid to a visitor, in the order of their names.
+type SegmentSource<'a> = &'a dyn Fn(i64, Visitor<'_, BackupObject>) -> Result<(), BackupError>;
+
+/// Prunes the objects of a catalog entry.
 pub(crate) fn prune(
     repository: &Repository,
     line: &TimelineEntry,
     keep: &Retention,
     now_ms: i64,
 ) -> Result<PruneResult, BackupError> {
-    let mut bases = line.retention_bases(keep, now_ms);
-    if let Some(age_ms) = keep.age_ms {
-        let aged = newest_aged_zxid(line, age_ms, now_ms);
-        bases.retain(|base| Some(base.upto()) <= aged);
-    }
-    let mut damaged = Vec::new();
-    let mut is_intact = |stored: &BackupObject| match verify(repository, stored) {
-        Ok(()) => Ok(true),
-        Err(error) if error.is_data_loss() => {
-            damaged.push(error);
-            Ok(false)
-        }
-        Err(error) => Err(error),
+    let mut segments = Vec::from_iter(&line.pieces);
+    segments.sort_by_key(|segment| (first_zxid(segment), segment.zxid(), segment.upto()));
+    let source = |after: i64, visit: Visitor<'_, BackupObject>| {
+        let mut later = segments
+            .iter()
+            .filter(|segment| first_zxid(segment) > after);
+        let _ = later.try_for_each(|segment| visit((*segment).clone()));
+        Ok(())
     };
-
-    // Older objects can substitute only for the base and its fuzzy window. Everything after those
-    // is retained either way, so it need not be read.
-    let mut expired = Vec::new();
-    'bases: for base in bases.into_iter().rev() {
-        let before = line.before(base);
-        if before.is_empty() {
-            break;
-        }
-        let mut needed = vec![base];
-        if base.upto() > base.zxid() {
-            needed.extend(line.segments_after(base, |piece| piece.upto() >= base.upto()));
-        }
-        for stored in needed {
-            if !is_intact(stored)? {
-                continue 'bases;
-            }
-        }
-        expired = before;
-        break;
-    }
-
-    let names: HashSet<String> = expired.iter().map(BackupObject::name).collect();
-    let mut superseded = line.superseded(now_ms);
-    superseded.retain(|(piece, _)| !names.contains(&piece.name()));
-    // Such segments are only hours old, so an immutable bucket still locks them. They expire with
-    // the rest of the log.
-    if !superseded.is_empty() && repository.checkpoints.is_immutable()? {
-        superseded.clear();
-    }
-    for group in superseded.chunk_by(|a, b| a.1 == b.1) {
-        if is_intact(group[0].1)? {
-            expired.extend(group.iter().map(|(piece, _)| (*piece).clone()));
-        }
-    }
-    if !expired.is_empty() {
-        repository.remove(&expired)?;
-    }
-    let removed = expired.len();
-    Ok(PruneResult { removed, damaged })
+    Pass::new(repository, &source, line.timeline.clone(), now_ms)
+        .run(line.snapshots.clone(), keep)?
+        .1
 }
 
-/// Returns the newest zxid that is `age_ms` old according to the timestamps of the later objects.
-fn newest_aged_zxid(line: &TimelineEntry, age_ms: i64, now_ms: i64) -> Option<i64> {
-    let mut points: Vec<_> = line.objects().map(|s| (s.upto(), s.time_ms())).collect();
-    points.sort_unstable();
-    let max_step = age_ms.max(0) / MAX_STEP_DIVISOR + 1;
-    let (mut elapsed, mut later) = (0_i64, now_ms);
-    for (zxid, time_ms) in points.into_iter().rev() {
-        // Steps are signed, so a jump and its correction cancel out.
-        let step = later.saturating_sub(time_ms).clamp(-max_step, max_step);
-        (elapsed, later) = (elapsed.saturating_add(step), time_ms);
-        if elapsed >= age_ms {
-            return Some(zxid);
+/// Lists a timeline and prunes it. The listing is also returned if the deletion fails.
+pub(crate) fn list_and_prune(
+    repository: &Repository,
+    timeline: &Timeline,
+    keep: &Retention,
+    now_ms: i64,
+) -> Result<(FullListing, Result<PruneResult, BackupError>), BackupError> {
+    let source = |after: i64, visit: Visitor<'_, BackupObject>| {
+        repository.visit_segments(timeline, after, visit)
+    };
+    let snapshots = repository.snapshots(timeline, 0)?;
+    Pass::new(repository, &source, timeline.clone(), now_ms).run(snapshots, keep)
+}
+
+fn first_zxid(stored: &BackupObject) -> i64 {
+    match stored.kind {
+        BackupObjectKind::Snapshot { zxid, .. } => zxid,
+        BackupObjectKind::Piece { first, .. } => first,
+    }
+}
+
+/// What the first reading of the log has found.
+struct Analysis {
+    /// The snapshots, the segments of their fuzzy windows, and the first and last segment.
+    line: TimelineEntry,
+    coverage: LogCoverage,
+    /// The newest snapshot that is as old as the retention period.
+    aged_zxid: Option<i64>,
+    /// The zxid after which the first superseded segment begins.
+    superseded_after: Option<i64>,
+}
+
+struct Pass<'a> {
+    repository: &'a Repository,
+    segments: SegmentSource<'a>,
+    timeline: Timeline,
+    now_ms: i64,
+    /// The snapshot before which everything expires.
+    base: Option<BackupObject>,
+    batch: Vec<BackupObject>,
+    result: PruneResult,
+}
+
+impl<'a> Pass<'a> {
+    fn new(
+        repository: &'a Repository,
+        segments: SegmentSource<'a>,
+        timeline: Timeline,
+        now_ms: i64,
+    ) -> Pass<'a> {
+        Pass {
+            repository,
+            segments,
+            timeline,
+            now_ms,
+            base: None,
+            batch: Vec::new(),
+            result: PruneResult::default(),
         }
     }
-    None
+
+    fn run(
+        mut self,
+        snapshots: Vec<BackupObject>,
+        keep: &Retention,
+    ) -> Result<(FullListing, Result<PruneResult, BackupError>), BackupError> {
+        let analysis = self.analyse(snapshots, keep)?;
+        let deleted = self.delete_all(&analysis, keep);
+        let base = self.base.as_ref().filter(|_| deleted.is_ok());
+        let listing = FullListing {
+            first_snapshot: base
+                .or(analysis.line.snapshots.first())
+                .map(BackupObject::zxid),
+            timeline: self.timeline,
+            coverage: analysis.coverage,
+        };
+        Ok((listing, deleted.map(|()| self.result)))
+    }
+
+    fn analyse(
+        &self,
+        snapshots: Vec<BackupObject>,
+        keep: &Retention,
+    ) -> Result<Analysis, BackupError> {
+        let fuzzy = Vec::from_iter(snapshots.iter().filter(|it| it.upto() > it.zxid()));
+        let mut clock = AgeClock::new(&snapshots, keep.age_ms.unwrap_or(0));
+        let mut coverage = LogCoverage::after(0);
+        let mut needed = Vec::new();
+        let mut superseded_after = None;
+        let mut examine = |group: Vec<BackupObject>| {
+            if superseded_after.is_none() && group.len() > 1 {
+                let group = self.entry_of(group);
+                let has_superseded = !group.superseded(self.now_ms).is_empty();
+                superseded_after = has_superseded.then(|| group.pieces[0].zxid());
+            }
+        };
+        (self.segments)(0, &mut |segment| {
+            let is_in_window =
+                |it: &&BackupObject| segment.zxid() < it.upto() && it.zxid() < segment.upto();
+            if needed.is_empty() || fuzzy.iter().any(is_in_window) {
+                needed.push(segment.clone());
+            }
+            if segment.upto() > coverage.end() {
+                clock.add_segment(&segment);
+            }
+            examine(coverage.add(segment));
+            ControlFlow::Continue(())
+        })?;
+        examine(coverage.end_group());
+        needed.extend(coverage.last().cloned());
+        needed.extend_from_slice(&snapshots);
+        Ok(Analysis {
+            line: self.entry_of(needed),
+            coverage,
+            aged_zxid: clock.newest_aged(self.now_ms),
+            superseded_after,
+        })
+    }
+
+    fn entry_of(&self, objects: Vec<BackupObject>) -> TimelineEntry {
+        TimelineEntry::new(self.timeline.clone(), objects, None)
+    }
+
+    fn delete_all(&mut self, analysis: &Analysis, keep: &Retention) -> Result<(), BackupError> {
+        self.base = self.choose_base(analysis, keep)?;
+        if let Some(base) = self.base.clone() {
+            self.delete_before(&base, &analysis.line)?;
+        }
+        // Such segments are only hours old, so an immutable bucket still locks them. They expire with
+        // the rest of the log.
+        if let Some(after) = analysis.superseded_after
+            && !self.repository.checkpoints.is_immutable()?
+        {
+            self.delete_superseded(after, &analysis.line)?;
+        }
+        self.flush()
+    }
+
+    /// Returns the newest intact snapshot that satisfies the policy, unless nothing precedes it.
+    fn choose_base(
+        &mut self,
+        analysis: &Analysis,
+        keep: &Retention,
+    ) -> Result<Option<BackupObject>, BackupError> {
+        let line = &analysis.line;
+        let mut bases = line.retention_bases(keep, self.now_ms);
+        bases.retain(|base| keep.age_ms.is_none() || Some(base.upto()) <= analysis.aged_zxid);
+        // Older objects can substitute only for the base and its fuzzy window. Everything after those
+        // is retained either way, so it need not be read.
+        'bases: for base in bases.into_iter().rev() {
+            if line.before(base).is_empty() {
+                break;
+            }
+            let mut needed = vec![base];
+            if base.upto() > base.zxid() {
+                needed.extend(line.segments_after(base, |piece| piece.upto() >= base.upto()));
+            }
+            for stored in needed {
+                if !self.is_intact(stored)? {
+                    continue 'bases;
+                }
+            }
+            return Ok(Some(base.clone()));
+        }
+        Ok(None)
+    }
+
+    fn delete_before(
+        &mut self,
+        base: &BackupObject,
+        line: &TimelineEntry,
+    ) -> Result<(), BackupError> {
+        let newest = line.newest();
+        for snapshot in line.snapshots.iter().filter(|it| it.precedes(base, newest)) {
+            self.delete(snapshot.clone())?;
+        }
+        self.try_each_segment(0, |pass, segment| {
+            if first_zxid(&segment) > base.zxid() {
+                return Ok(ControlFlow::Break(()));
+            }
+            if segment.precedes(base, newest) {
+                pass.delete(segment)?;
+            }
+            Ok(ControlFlow::Continue(()))
+        })
+    }
+
+    fn delete_superseded(&mut self, after: i64, line: &TimelineEntry) -> Result<(), BackupError> {
+        let newest = line.newest();
+        let mut coverage = LogCoverage::after(after);
+        self.try_each_segment(after, |pass, segment| {
+            if !pass
+                .base
+                .as_ref()
+                .is_some_and(|base| segment.precedes(base, newest))
+            {
+                pass.delete_covered(coverage.add(segment))?;
+            }
+            Ok(ControlFlow::Continue(()))
+        })?;
+        self.delete_covered(coverage.end_group())
+    }
+
+    /// Deletes the segments of a group that an intact, longer one covers.
+    fn delete_covered(&mut self, group: Vec<BackupObject>) -> Result<(), BackupError> {
+        let group = self.entry_of(group);
+        for covered in group.superseded(self.now_ms).chunk_by(|a, b| a.1 == b.1) {
+            if self.is_intact(covered[0].1)? {
+                for (segment, _) in covered {
+                    self.delete((*segment).clone())?;
+                }
+            }
+        }
+        Ok(())
+    }
+
+    fn try_each_segment(
+        &mut self,
+        after: i64,
+        mut visit: impl FnMut(&mut Self, BackupObject) -> Result<ControlFlow<()>, BackupError>,
+    ) -> Result<(), BackupError> {
+        let segments = self.segments;
+        let mut failure = None;
+        segments(after, &mut |segment| {
+            visit(self, segment).unwrap_or_else(|error| {
+                failure = Some(error);
+                ControlFlow::Break(())
+            })
+        })?;
+        failure.map_or(Ok(()), Err)
+    }
+
+    fn is_intact(&mut self, stored: &BackupObject) -> Result<bool, BackupError> {
+        match verify(self.repository, stored) {
+            Ok(()) => Ok(true),
+            Err(error) if error.is_data_loss() => {
+                self.result.damaged.push(error);
+                Ok(false)
+            }
+            Err(error) => Err(error),
+        }
+    }
+
+    fn delete(&mut self, stored: BackupObject) -> Result<(), BackupError> {
+        self.batch.push(stored);
+        match self.batch.len() < MAX_DELETED_OBJECTS {
+            true => Ok(()),
+            false => self.flush(),
+        }
+    }
+
+    fn flush(&mut self) -> Result<(), BackupError> {
+        let batch = std::mem::take(&mut self.batch);
+        if !batch.is_empty() {
+            self.repository.remove(&batch)?;
+        }
+        self.result.removed += batch.len();
+        Ok(())
+    }
+}
+
+/// Measures the age of each snapshot by the timestamps of the later objects.
+struct AgeClock {
+    age_ms: i64,
+    /// The zxid and time of each snapshot that the log has not passed yet, newest first.
+    pending: Vec<(i64, i64)>,
+    /// The zxid of each other one, and `elapsed_ms` at that point.
+    passed: Vec<(i64, i64)>,
+    elapsed_ms: i64,
+    last_ms: Option<i64>,
+}
+
+impl AgeClock {
+    fn new(snapshots: &[BackupObject], age_ms: i64) -> AgeClock {
+        let mut pending = Vec::from_iter(snapshots.iter().map(|it| (it.upto(), it.time_ms())));
+        pending.sort_unstable_by(|a, b| b.cmp(a));
+        AgeClock {
+            age_ms,
+            pending,
+            passed: Vec::new(),
+            elapsed_ms: 0,
+            last_ms: None,
+        }
+    }
+
+    fn add_segment(&mut self, segment: &BackupObject) {
+        self.pass_snapshots_before(segment.upto());
+        self.step(segment.time_ms());
+    }
+
+    /// Returns the zxid of the newest snapshot that is `age_ms` old.
+    fn newest_aged(mut self, now_ms: i64) -> Option<i64> {
+        self.pass_snapshots_before(i64::MAX);
+        self.step(now_ms);
+        let is_aged =
+            |(_, at_ms): &&(i64, i64)| self.elapsed_ms.saturating_sub(*at_ms) >= self.age_ms;
+        self.passed.iter().rfind(is_aged).map(|(zxid, _)| *zxid)
+    }
+
+    fn pass_snapshots_before(&mut self, limit: i64) {
+        while let Some((zxid, time_ms)) = self.pending.pop_if(|(zxid, _)| *zxid < limit) {
+            self.step(time_ms);
+            self.passed.push((zxid, self.elapsed_ms));
+        }
+    }
+
+    fn step(&mut self, time_ms: i64) {
+        let max_step = self.age_ms.max(0) / MAX_STEP_DIVISOR + 1;
+        let last_ms = self.last_ms.replace(time_ms).unwrap_or(time_ms);
+        // Steps are signed, so a jump and its correction cancel out.
+        let step = time_ms.saturating_sub(last_ms).clamp(-max_step, max_step);
+        self.elapsed_ms = self.elapsed_ms.saturating_add(step);
+    }
 }
 
 /// Verifies an object's contents, or its ciphertext if no available key decrypts it.

@@ -8,16 +8,16 @@
 //! are read in ranges. Nor does it retry an interrupted listing, or transient S3 errors with other
 //! status codes; [`with_retries`] does.
 
-use crate::bucket_url::{ObjectEntry, Provider};
+use crate::bucket_url::{NameRange, ObjectEntry, Provider, Visitor};
 use crate::error::BackupError;
-use crate::listing::list_keys;
+use crate::listing::visit_keys;
 use bytes::Bytes;
 use futures_util::{StreamExt, stream};
 use object_store::aws::{AmazonS3Builder, AmazonS3ConfigKey, Checksum};
 use object_store::azure::{AzureConfigKey, MicrosoftAzureBuilder};
 use object_store::client::{HttpClient, HttpConnector, ReqwestConnector};
 use object_store::gcp::{GoogleCloudStorageBuilder, GoogleConfigKey};
-use object_store::list::PaginatedListStore;
+use object_store::list::{PaginatedListOptions, PaginatedListStore};
 use object_store::multipart::{MultipartStore, PartId};
 use object_store::path::Path;
 use object_store::{
@@ -31,6 +31,7 @@ use std::error::Error;
 use std::fmt::Debug;
 use std::future::Future;
 use std::io::{self, Read, Write};
+use std::ops::ControlFlow;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
@@ -196,27 +197,29 @@ impl BucketStore {
         })
     }
 
-    /// Lists the first `limit` objects under a directory.
-    pub(crate) fn list(&self, directory: &str, limit: usize) -> io::Result<Vec<ObjectEntry>> {
-        let prefix = format!("{}/", self.path(directory));
-        let keys = list_keys(limit, |options| {
-            let page = || {
-                self.client
-                    .pages
-                    .list_paginated(Some(&prefix), options.clone())
-            };
-            self.runtime().handle().block_on(with_retries(page))
-        });
-        let objects = keys
-            .map_err(failure)?
-            .into_iter()
-            .filter_map(|(key, bytes)| {
-                // A key that ends in a slash stands for a directory.
-                let below = key.strip_prefix(&prefix).filter(|_| !key.ends_with('/'))?;
-                let name = format!("{directory}/{below}");
-                Some(ObjectEntry { name, bytes })
-            });
-        Ok(objects.collect())
+    /// Passes the objects of a range to `visit`, in the order of their names.
+    pub(crate) fn visit(
+        &self,
+        range: NameRange<'_>,
+        visit: Visitor<'_, ObjectEntry>,
+    ) -> io::Result<()> {
+        let directory = format!("{}/", self.path(range.directory));
+        let prefix = format!("{directory}{}", range.prefix);
+        let after = range.after.map(|name| format!("{directory}{name}"));
+        let pages = &self.client.pages;
+        let page = |options: PaginatedListOptions| {
+            let request = || pages.list_paginated(Some(&prefix), options.clone());
+            self.runtime().handle().block_on(with_retries(request))
+        };
+        let visit_key = |key: String, bytes| match key.strip_prefix(&directory) {
+            // A key that ends in a slash stands for a directory.
+            Some(below) if !key.ends_with('/') => {
+                let name = format!("{}/{below}", range.directory);
+                visit(ObjectEntry { name, bytes })
+            }
+            _ => ControlFlow::Continue(()),
+        };
+        visit_keys(after, range.expected, page, visit_key).map_err(failure)
     }
 
     pub(crate) fn read(self: &Arc<BucketStore>, name: &str) -> io::Result<ObjectDownload> {

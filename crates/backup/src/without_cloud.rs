@@ -1,6 +1,6 @@
 //! Replaces `store` in a build without the feature `cloud`: opening a bucket fails.
 
-use crate::bucket_url::{ObjectEntry, Provider};
+use crate::bucket_url::{NameRange, ObjectEntry, Provider, Visitor};
 use crate::error::BackupError;
 use std::io::{self, Write};
 
@@ -29,7 +29,7 @@ impl BucketStore {
         match *self {}
     }
 
-    pub(crate) fn list(&self, _: &str, _: usize) -> io::Result<Vec<ObjectEntry>> {
+    pub(crate) fn visit(&self, _: NameRange<'_>, _: Visitor<'_, ObjectEntry>) -> io::Result<()> {
         match *self {}
     }
 

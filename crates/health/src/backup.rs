@@ -17,6 +17,9 @@ const MAX_AGE_SECONDS: i64 = 300;
 /// How long a gap is a warning, as in the alert `ZooKeeperBackupHasGap`. It is a note until it expires.
 const RECENT_GAP_SECONDS: i64 = 3600;
 
+/// For how long after another ensemble's last upload `zooid restore` asks for the timeline.
+const AMBIGUOUS_SECONDS: i64 = 7 * 86_400;
+
 /// The state of an ensemble's continuous backup.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct BackupHealth {
@@ -34,6 +37,12 @@ pub struct BackupStatus {
     state: BackupState,
     error: Option<String>,
     gap_age_seconds: Option<i64>,
+    /// Another ensemble's timeline at the location, and the age of its checkpoint.
+    #[serde(skip)]
+    other_writer: Option<(String, i64)>,
+    /// Whether no member can read the location.
+    #[serde(skip)]
+    is_unreachable: bool,
     #[serde(skip)]
     is_overdue: bool,
     /// The members whose settings or key file are not in effect.
@@ -110,10 +119,7 @@ pub fn backup_health(survey: &Survey) -> Option<BackupStatus> {
             restorable_age_seconds: newest.age_seconds,
             writer: writer.or(released_writer).map(|(name, _)| name.clone()),
         },
-        state: match reports
-            .iter()
-            .any(|(_, it)| it.unknown_seconds.is_none() && !it.is_unreadable)
-        {
+        state: match reports.iter().any(|(_, it)| it.unknown_seconds.is_none()) {
             false => BackupState::Unknown,
             true if newest.timeline.is_none() && reports.iter().any(|(_, it)| it.is_empty) => {
                 // A member that lags still has an empty tree.
@@ -126,6 +132,9 @@ pub fn backup_health(survey: &Survey) -> Option<BackupStatus> {
         },
         error: eligible.find_map(|(name, it)| Some(format!("{name}: {}", it.error.as_ref()?))),
         gap_age_seconds: gaps.filter_map(|(_, it)| it.gap_age_seconds).min(),
+        other_writer: (reports.iter().filter_map(|(_, it)| it.other_writer.clone()))
+            .min_by_key(|(_, age)| *age),
+        is_unreachable: reports.iter().all(|(_, it)| it.is_unreadable),
         misconfigured: misconfigured.map(|(name, _)| name.clone()).collect(),
         unknown_keys,
         key_differences: differences(keys),
@@ -169,6 +178,7 @@ impl BackupStatus {
                     join(&self.misconfigured)
                 ),
             )),
+            _ if self.is_unreachable => Some((false, "no member can read the location".to_owned())),
             _ => (self.error.as_ref())
                 .map(|_| (false, "a member cannot write it as configured".to_owned())),
         };
@@ -189,6 +199,18 @@ impl BackupStatus {
                 "backup",
                 format!("the points in a gap that ended {} ago cannot be restored", format_age(age)),
                 "`zooid backup list` shows the gap; if a stopped or removed member has that log, run `zooid backup --data-dir` on it",
+            )
+        });
+        let other_writer = self
+            .other_writer
+            .iter()
+            .filter(|(_, age)| *age < AMBIGUOUS_SECONDS);
+        let other_writer = other_writer.map(|(timeline, age)| {
+            Finding::new(
+                level(*age < RECENT_GAP_SECONDS),
+                "backup",
+                format!("another ensemble wrote timeline {timeline} at this location {} ago, so a restore asks which timeline you mean", format_age(*age)),
+                "give each ensemble its own backup.location; `zooid backup list` shows the timelines",
             )
         });
         // Not a warning, which would stall a rolling restart that changes `backup.keyFile`.
@@ -220,6 +242,7 @@ impl BackupStatus {
         problem
             .into_iter()
             .chain(gap)
+            .chain(other_writer)
             .chain(keys)
             .chain(unknown_writer)
             .chain(unknown_keys)
@@ -230,6 +253,10 @@ impl BackupStatus {
 impl fmt::Display for BackupStatus {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self.state {
+            BackupState::Restorable if self.is_unreachable => {
+                let age = format_age(self.health.restorable_age_seconds);
+                write!(f, "Last backup: {age} ago; the location is unreachable")
+            }
             BackupState::Restorable if self.writer_with_unknown_keys().is_some() => {
                 write!(f, "{} with unknown keys", self.health)
             }

@@ -129,6 +129,8 @@ pub struct BackupReport {
     pub unknown_seconds: Option<i64>,
     /// The time since the end of the timeline's newest gap.
     pub gap_age_seconds: Option<i64>,
+    /// A timeline that another ensemble has written at the location, and how many seconds ago it last did.
+    pub other_writer: Option<(String, i64)>,
     /// Equal on members that encrypt for the same recipients, and 0 without encryption.
     pub key_fingerprint: Option<u32>,
     /// Whether its backup settings or its key file are not in effect.

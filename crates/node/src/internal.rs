@@ -29,6 +29,11 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Arc, OnceLock};
 use zooid_zab::{ConnId, DiskOp, DiskOpId};
 
+/// Whether the history of a tree has never changed a node.
+pub fn is_unused(tree: &zooid_tree::Tree) -> bool {
+    crate::first_write::first_write(tree).is_none()
+}
+
 /// The connection's end of the request path.
 pub trait RequestSource {
     /// Handles the frames of `input` and the mailbox. Replies and events go to `out`, requests to `submit`.

@@ -1,7 +1,8 @@
 //! Items for Zooid's own crates. They are not offered to other programs, and any release may change them.
 
 pub use crate::access_details::{add_access_details, known_users};
-pub use crate::backup::list::ListingWithKeys;
+pub use crate::backup::list::{GapBetweenTimelines, ListingWithKeys, gaps_between};
+pub use crate::backup::verify::verify_in_slices;
 pub use crate::limit_preview::{LimitPreview, canonical_subject, is_mistyped_network};
 pub use crate::readable_secrets::check as check_readable_secrets;
 pub use crate::recover::choices::RecoveryChoices;

@@ -23,6 +23,25 @@ pub fn shares_epoch(
     one.shares_epoch(other, zxid)
 }
 
+pub fn shares_fork(
+    one: &crate::timeline::Timeline,
+    other: &crate::timeline::Timeline,
+    zxid: i64,
+) -> bool {
+    one.shares_fork(other, zxid)
+}
+
+pub fn successor(timeline: &crate::timeline::Timeline, zxid: i64) -> i64 {
+    timeline.successor(zxid)
+}
+
+pub fn divergence(
+    (one, end): (&crate::timeline::Timeline, i64),
+    (other, other_end): (&crate::timeline::Timeline, i64),
+) -> Option<i64> {
+    one.divergence(end, other, other_end)
+}
+
 pub fn begin_detour(timeline: &mut crate::timeline::Timeline, zxid: i64, txn: &[u8]) {
     timeline.begin_detour(zxid, txn);
 }

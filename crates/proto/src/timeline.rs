@@ -203,6 +203,42 @@ impl Timeline {
         first(self).is_some() && first(self) == first(other)
     }
 
+    /// Returns the last common transaction of two histories that have parted without a fork, as a clone and its
+    /// original do. Each comes with its last zxid.
+    pub(crate) fn divergence(&self, end: i64, other: &Timeline, other_end: i64) -> Option<i64> {
+        let common = self.starts.iter().rfind(|it| {
+            let theirs = other.start_at(it.zxid);
+            theirs.is_some_and(|theirs| theirs.fingerprint == it.fingerprint)
+        })?;
+        let next = [self, other].map(|of| of.starts.iter().find(|it| it.zxid > common.zxid));
+        let has_parted = self.conflicts_with(other)
+            || self.has_abandoned(other_end)
+            || other.has_abandoned(end)
+            || self.has_abandoned_part_of(other)
+            || other.has_abandoned_part_of(self);
+        let is_forked = next.iter().flatten().any(|it| it.is_fork());
+        let last_common = next.iter().flatten().map(|it| it.previous).min();
+        last_common.filter(|_| has_parted && !is_forked)
+    }
+
+    /// The zxid of the transaction after `zxid`, as far as the recorded starts show.
+    pub(crate) fn successor(&self, zxid: i64) -> i64 {
+        let start = self
+            .starts
+            .iter()
+            .find(|it| !it.is_fork() && it.skips(zxid + 1));
+        start.map_or(zxid + 1, |it| it.zxid)
+    }
+
+    /// Whether both histories have the same fork, and neither has a transaction between it and `zxid`.
+    pub(crate) fn shares_fork(&self, other: &Timeline, zxid: i64) -> bool {
+        let fork = |of: &Timeline| {
+            let start = of.starts.iter().rfind(|it| it.zxid <= zxid);
+            start.copied().filter(EpochStart::is_fork)
+        };
+        counter(zxid) == 0 && fork(self).is_some() && fork(self) == fork(other)
+    }
+
     fn newest_shared(&self, other: &Timeline) -> Option<(EpochStart, EpochStart)> {
         let mut ours = self.starts.iter().rev().filter(|start| !start.is_fork());
         ours.find_map(|start| Some((*start, *other.start_at(start.zxid)?)))

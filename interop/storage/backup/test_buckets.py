@@ -111,6 +111,27 @@ def test_bucket_with_immutable_objects(folder):
         same(len(place.listed()), 1, "timelines")
 
 
+@pytest.mark.parametrize("refusals", [1, pytest.param(2, marks=pytest.mark.full)])
+def test_a_refused_checkpoint_has_no_lasting_effect(folder, refusals):
+    """Two refusals in a row flag the bucket as immutable, until the server tests that again."""
+    def refuse(method: str, path: str, headers: Message) -> Refusal | None:
+        return left.pop() if left and method == "PUT" and path.endswith("/mark") else None
+
+    left = [(403, "AccessDenied", "the policy is changing")] * refusals
+    with bucket(folder) as (storage, door, place):
+        door.policy = refuse
+        server = standalone("z", os.path.join(folder, "archiver"))
+        server.settings.update({"backup.place": place.place, "backup.intervalInSeconds": "1"})
+        replace_environment(server, place.env)
+        with running(server):
+            write(server, "/first", 1, 1)
+            eventually(lambda: checkpoint_ms(place), server.log_tail)
+            same(len(storage.names("zk/immutable")), refusals - 1, "flags")
+            eventually(lambda: not storage.names("zk/immutable"), server.log_tail)
+            now = time.time() * 1000
+            eventually(lambda: checkpoint_ms(place) > now, server.log_tail)
+
+
 def list_with(storage: Storage, extra: list[str], method: str, path: str) -> bytes | None:
     """Answers a listing as S3 would if the bucket also had the keys `extra`, which MinIO does not accept."""
     query = dict(urllib.parse.parse_qsl(urllib.parse.urlsplit(path).query))

@@ -105,7 +105,7 @@ pub(super) const LAYERS: &[Layer] = &[
         ordinary("http", &["proto", "tls"],
             "the HTTP server with its limits, the HTTP client, the Prometheus writer, probe ports"),
         ordinary("backup", &["proto", "model", "store"],
-            "the archive format, encryption, retention, and the ancestry of positions"),
+            "the archive format, encryption, retention, the ancestry of positions, and the rounds of the continuous backup"),
         ordinary("health", &["model", "proto", "zab"],
             "one parser of server reports and one verdict, without I/O"),
         ordinary("allocator", &[],

@@ -3,6 +3,7 @@
 mod clones;
 mod immutable;
 mod lineage;
+mod listings;
 mod retention;
 mod support;
 

@@ -8,9 +8,10 @@ use std::process::ExitCode;
 use anyhow::bail;
 use clap::{Args, Subcommand};
 use serde::Serialize;
-use zooid_backup::{Archive, Catalog, EncryptionKeys, Retention};
+use zooid_backup::{Archive, BackupError, Catalog, EncryptionKeys, Retention};
 use zooid_ops::backup::{self, Server, Source};
 use zooid_ops::internal::locate::{first_serving, has_live_token, local_member};
+use zooid_ops::internal::{ListingWithKeys, gaps_between, verify_in_slices};
 use zooid_options::SessionArgs;
 use zooid_store::DataDirs;
 
@@ -132,9 +133,12 @@ impl ArchiveArgs {
         Ok(archive)
     }
 
-    fn open_existing(&self) -> anyhow::Result<(Archive, Catalog)> {
+    fn open_existing(
+        &self,
+        list: fn(&Archive) -> Result<Catalog, BackupError>,
+    ) -> anyhow::Result<(Archive, Catalog)> {
         let archive = self.open()?;
-        let catalog = during("listing", || archive.catalog_now())?;
+        let catalog = during("listing", || list(&archive))?;
         if catalog.timelines.is_empty() && catalog.foreign.is_empty() {
             bail!("{} holds no backup", self.location());
         }
@@ -259,15 +263,16 @@ fn create(args: &CreateArgs) -> anyhow::Result<ExitCode> {
 }
 
 fn list(args: &ArchiveArgs) -> anyhow::Result<ExitCode> {
-    let (archive, catalog) = args.open_existing()?;
-    let listing = zooid_ops::internal::ListingWithKeys::read(&archive, &catalog);
+    let (archive, catalog) = args.open_existing(Archive::catalog_now)?;
+    let between = gaps_between(&archive, &catalog)?;
+    let listing = ListingWithKeys::read(&archive, &catalog, between);
     args.print(&executor::block_on(listing)??, report::listing)?;
     Ok(ExitCode::SUCCESS)
 }
 
 fn verify(args: &ArchiveArgs) -> anyhow::Result<ExitCode> {
-    let (archive, catalog) = args.open_existing()?;
-    let verification = during("verifying", || backup::verify(&archive, &catalog))?;
+    let (archive, outline) = args.open_existing(zooid_backup::internal::outline)?;
+    let verification = during("verifying", || verify_in_slices(&archive, &outline))?;
     args.print(&verification, report::verification)?;
     Ok(ExitCode::from(u8::from(!verification.is_intact)))
 }

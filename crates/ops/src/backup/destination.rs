@@ -5,7 +5,8 @@
 
 use anyhow::bail;
 use zooid_backup::internal::{
-    CheckpointDetails, KeyHistory, keys_of, read_checkpoint, require_encryption, write_checkpoint,
+    CheckpointDetails, Contents, KeyHistory, keys_of, read_checkpoint, require_encryption,
+    write_checkpoint,
 };
 use zooid_backup::{
     Archive, Catalog, StoredCheckpoint, TOOL_WRITER, Timeline, TimelineCheckpoint, TimelineEntry,
@@ -24,6 +25,8 @@ pub(super) struct Destination<'a> {
     /// The timeline of the same data with other or unknown keys.
     pub(super) superseded: Option<&'a TimelineEntry>,
     pub(super) keys: KeyHistory,
+    /// What a server has recorded about the continued timeline.
+    contents: Option<Contents>,
 }
 
 impl<'a> Destination<'a> {
@@ -47,7 +50,9 @@ impl<'a> Destination<'a> {
             }));
             return Ok((chosen, created));
         };
-        let mut keys = read_checkpoint(archive, &line.timeline).await?.1.keys;
+        let CheckpointDetails {
+            mut keys, contents, ..
+        } = read_checkpoint(archive, &line.timeline).await?.1;
         keys.check_snapshots(line);
         let is_same = keys.matches(keys_of(archive), line, i64::MAX) && !keys.needs_snapshot();
         match server_writing(line) {
@@ -75,6 +80,7 @@ impl<'a> Destination<'a> {
             }
         }
         (created.timeline, chosen.previous, chosen.keys) = (line.timeline.clone(), own, keys);
+        chosen.contents = contents;
         Ok((chosen, created))
     }
 
@@ -86,7 +92,11 @@ impl<'a> Destination<'a> {
         history: EpochHistory,
     ) -> anyhow::Result<()> {
         let (keys, zxid) = (self.keys, checkpoint.mark.zxid);
-        let details = CheckpointDetails { history, keys };
+        let details = CheckpointDetails {
+            history,
+            keys,
+            contents: self.contents,
+        };
         write_checkpoint(archive, timeline, checkpoint, details).await?;
         if let Some(line) = self.superseded
             && let Some(mark) = line.mark.as_ref().filter(|mark| mark.zxid <= zxid)

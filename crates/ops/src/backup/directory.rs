@@ -8,14 +8,14 @@ use zooid_backup::internal::{CheckpointDetails, is_logged, keys_of, read_checkpo
 use zooid_backup::lineage::{Lineage, TxnFingerprint};
 use zooid_backup::{
     Archive, Catalog, LogSegment, StoredCheckpoint, TimelineCheckpoint, TimelineEntry,
-    payload_time, restored_from,
+    last_logged_before, payload_time, restored_from,
 };
 use zooid_model::id::HexId;
 use zooid_node::internal::with_verified_boundaries;
 use zooid_probe::{DEFAULT_TIMEOUT, four_letter_word};
 use zooid_proto::internal::shares_epoch;
 use zooid_proto::timeline::Timeline as EpochHistory;
-use zooid_proto::zxid::counter;
+use zooid_proto::zxid::{counter, epoch};
 use zooid_store::internal::has_gap;
 use zooid_store::layout::ZxidFile;
 use zooid_store::log::MAX_PAYLOAD;
@@ -83,6 +83,9 @@ pub(super) async fn back_up(
     {
         return Ok(filled);
     }
+    if own.is_none() {
+        refuse_outdated_member(archive, &catalog, &dirs, head).await?;
+    }
     let (to, created) = Destination::choose(archive, &catalog, own, started_ms).await?;
     // A snapshot from before the end of a superseded timeline leaves no point between the two.
     if let Some(end) = to.superseded.and_then(TimelineEntry::newest) {
@@ -132,7 +135,7 @@ async fn fill_gaps(
         .filter(|it| is_member && !it.pieces.is_empty())
     {
         for gap in &line.gaps {
-            let CheckpointDetails { history, keys } =
+            let CheckpointDetails { history, keys, .. } =
                 read_checkpoint(archive, &line.timeline).await?.1;
             if !keys.matches(keys_of(archive), line, gap.from) {
                 continue;
@@ -157,6 +160,42 @@ async fn fill_gaps(
         }
     }
     Ok(filled)
+}
+
+/// Fails for a member whose data ends within a gap of its ensemble's timeline. Its log has filled nothing, and a
+/// second timeline would only make restores ambiguous.
+async fn refuse_outdated_member(
+    archive: &Archive,
+    catalog: &Catalog,
+    dirs: &DataDirs,
+    head: i64,
+) -> anyhow::Result<()> {
+    let own = Lineage::read(dirs)?.into_timeline();
+    let last = last_logged_before(dirs, i64::MAX)?.unwrap_or(0).max(head);
+    let first = dirs
+        .logs(&OsFileSystem)?
+        .first()
+        .map_or(head, |log| log.zxid);
+    for line in catalog.timelines.iter().filter(|it| !it.pieces.is_empty()) {
+        let Some(gap) = line
+            .gaps
+            .iter()
+            .find(|gap| gap.from < last && first <= gap.upto)
+        else {
+            continue;
+        };
+        let theirs = archive.epoch_history(&line.timeline).await?;
+        if epoch(last) > 0 && shares_epoch(&own, &theirs, last) && !theirs.has_abandoned(last) {
+            bail!(
+                "timeline {} lacks the transactions after {:#x}, but the log in {} cannot add them: it begins at {first:#x}, or \
+                 the keys differ. Nothing was stored; try another member's directory, or save this one to another location",
+                line.timeline,
+                gap.from,
+                dirs.data_log_dir().display()
+            );
+        }
+    }
+    Ok(())
 }
 
 /// Returns the last zxid that a server has committed.

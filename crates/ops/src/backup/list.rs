@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use serde::Serialize;
-use zooid_backup::internal::{KeyHistory, read_checkpoint};
+use zooid_backup::internal::{Gap, KeyHistory, TimelineRelations, read_checkpoint};
 use zooid_backup::{
     Archive, BackupError, BackupObject, Catalog, PointInTime, RestorableRange, Timeline,
     TimelineEntry,
@@ -78,6 +78,44 @@ pub fn list(catalog: &Catalog) -> Listing {
     }
 }
 
+/// A period that is missing between two timelines of one ensemble.
+#[derive(Debug)]
+pub struct GapBetweenTimelines {
+    pub(super) earlier: Timeline,
+    pub(super) later: Timeline,
+    pub(super) range: RestorableRangeJson,
+}
+
+/// Reads the gaps between timelines from their checkpoints. This call blocks.
+pub fn gaps_between(
+    archive: &Archive,
+    catalog: &Catalog,
+) -> Result<Vec<GapBetweenTimelines>, BackupError> {
+    let relations = TimelineRelations::read(archive, catalog)?;
+    let gaps = catalog.timelines.iter().filter_map(|line| {
+        let (
+            earlier,
+            Gap {
+                after,
+                after_ms,
+                upto,
+                upto_ms,
+            },
+        ) = relations.gap_before(line)?;
+        Some(GapBetweenTimelines {
+            earlier: earlier.clone(),
+            later: line.timeline.clone(),
+            range: RestorableRangeJson {
+                from_zxid: HexId(after),
+                from_ms: after_ms,
+                to_zxid: HexId(upto),
+                to_ms: upto_ms,
+            },
+        })
+    });
+    Ok(gaps.collect())
+}
+
 /// A [`Listing`] with the keys that a restore needs.
 #[derive(Debug, Serialize)]
 pub struct ListingWithKeys {
@@ -89,8 +127,12 @@ pub struct ListingWithKeys {
 }
 
 impl ListingWithKeys {
-    /// Reads the keys from the checkpoints.
-    pub async fn read(archive: &Archive, catalog: &Catalog) -> Result<Self, BackupError> {
+    /// Reads the keys from the checkpoints. Each gap in `between` is shown with the later timeline.
+    pub async fn read(
+        archive: &Archive,
+        catalog: &Catalog,
+        between: Vec<GapBetweenTimelines>,
+    ) -> Result<Self, BackupError> {
         let mut keys = BTreeMap::new();
         for line in &catalog.timelines {
             if line.objects().any(|object| object.encrypted) {
@@ -103,7 +145,13 @@ impl ListingWithKeys {
                 keys.insert(line.timeline.to_string(), history);
             }
         }
-        let listing = list(catalog);
+        let mut listing = list(catalog);
+        for gap in between {
+            let mut lines = listing.timelines.iter_mut();
+            if let Some(line) = lines.find(|it| it.timeline == gap.later.to_string()) {
+                line.gaps.insert(0, gap.range);
+            }
+        }
         Ok(ListingWithKeys { listing, keys })
     }
 }

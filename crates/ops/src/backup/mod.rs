@@ -7,7 +7,7 @@ mod destination;
 mod directory;
 mod download;
 pub(crate) mod list;
-mod verify;
+pub(crate) mod verify;
 
 use std::io::Write as _;
 use std::os::unix::fs::OpenOptionsExt as _;

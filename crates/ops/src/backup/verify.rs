@@ -3,9 +3,9 @@
 use std::collections::{BTreeMap, HashSet, VecDeque};
 
 use serde::Serialize;
-use zooid_backup::internal::needs_other_key;
+use zooid_backup::internal::{needs_other_key, visit_slices};
 use zooid_backup::{
-    Archive, BackupError, BackupObject, Catalog, PointInTime, RestoreChain, TimelineEntry,
+    Archive, BackupError, BackupObject, Catalog, PointInTime, RestoreChain, Timeline, TimelineEntry,
 };
 use zooid_model::id::HexId;
 use zooid_node::Settings;
@@ -14,7 +14,10 @@ use zooid_proto::records::Acl;
 use zooid_store::recover::{EntryLocation, RecoveryTarget};
 use zooid_store::snapshot::{SnapshotMeta, SnapshotNode, SnapshotSink};
 
-use super::list::TimelineSummary;
+use super::list::{TimelineSummary, gaps_between};
+
+/// A timeline is verified in slices of about this many segments, which bounds the memory for their names.
+const MAX_SLICE_SEGMENTS: usize = 20_000;
 
 /// The result of [`verify`].
 #[derive(Debug, Clone, Default, Serialize)]
@@ -50,72 +53,112 @@ pub struct VerifiedRange {
 /// # Errors
 /// The storage is unreachable or the key is missing, so the result is unknown.
 pub fn verify(archive: &Archive, catalog: &Catalog) -> Result<Verification, BackupError> {
-    let settings = Settings {
-        extended_types: true,
-        digest: true,
-        ..Settings::default()
-    };
-    let mut verifier = Verifier {
-        archive,
-        settings,
-        intact: HashSet::new(),
-        undecryptable: BTreeMap::new(),
-        result: Verification::default(),
-    };
-    for name in &catalog.foreign {
-        verifier
-            .result
-            .problems
-            .push(format!("{name} is not a backup object"));
-    }
+    let mut verifier = Verifier::new(archive, catalog)?;
     for line in &catalog.timelines {
-        for problem in TimelineSummary::of(line).problems() {
-            verifier
-                .result
-                .problems
-                .push(format!("timeline {}: {problem}", line.timeline));
-        }
-        verifier.replay_timeline(catalog, line)?;
-        verifier.check_unread(line)?;
+        verifier.verify_slice(line.clone())?;
     }
-    let count = verifier.undecryptable.len();
-    match verifier.undecryptable.pop_last() {
-        Some((_, error)) if verifier.intact.is_empty() => return Err(error),
-        Some(_) => verifier.result.problems.push(format!(
-            "objects that need another key were not verified: {count}; add all keys that this backup has used to the key file (`zooid backup list` names the recorded ones)"
-        )),
-        None => {}
+    verifier.finish()
+}
+
+/// Like [`verify`], in bounded memory. It needs only an outline of the catalog, and lists the log as it goes.
+pub fn verify_in_slices(archive: &Archive, outline: &Catalog) -> Result<Verification, BackupError> {
+    let mut verifier = Verifier::new(archive, outline)?;
+    for line in &outline.timelines {
+        visit_slices(archive, line, MAX_SLICE_SEGMENTS, &mut |slice| {
+            verifier.verify_slice(slice)
+        })?;
     }
-    Ok(Verification {
-        is_intact: verifier.result.problems.is_empty(),
-        objects: verifier.intact.len(),
-        ..verifier.result
-    })
+    verifier.finish()
 }
 
 struct Verifier<'a> {
     archive: &'a Archive,
     settings: Settings,
-    /// The names of the objects that were read successfully.
+    /// The names of the objects of the current slice that were read successfully.
     intact: HashSet<String>,
     /// The objects that need another key, by name.
     undecryptable: BTreeMap<String, BackupError>,
+    /// The timeline of the current slice, and the zxid up to which it was replayed.
+    replayed: Option<(Timeline, i64)>,
     result: Verification,
 }
 
-impl Verifier<'_> {
-    /// Replays every restorable range. After finding a damaged object, plans again without it.
-    fn replay_timeline(
-        &mut self,
-        catalog: &Catalog,
-        line: &TimelineEntry,
-    ) -> Result<(), BackupError> {
-        let mut replayed_upto = i64::MIN;
+impl<'a> Verifier<'a> {
+    /// Begins with the problems that no single timeline has.
+    fn new(archive: &'a Archive, catalog: &Catalog) -> Result<Verifier<'a>, BackupError> {
+        let foreign = (catalog.foreign.iter()).map(|name| format!("{name} is not a backup object"));
+        let gaps = gaps_between(archive, catalog)?.into_iter().map(|gap| {
+            format!(
+                "the log is missing between {} in timeline {} and {} in timeline {}",
+                gap.range.start(),
+                gap.earlier,
+                gap.range.end(),
+                gap.later
+            )
+        });
+        Ok(Verifier {
+            archive,
+            settings: Settings {
+                extended_types: true,
+                digest: true,
+                ..Settings::default()
+            },
+            intact: HashSet::new(),
+            undecryptable: BTreeMap::new(),
+            replayed: None,
+            result: Verification {
+                problems: foreign.chain(gaps).collect(),
+                ..Verification::default()
+            },
+        })
+    }
+
+    /// Verifies a timeline, or the part of it that follows the previous slice.
+    fn verify_slice(&mut self, slice: TimelineEntry) -> Result<(), BackupError> {
+        let names: HashSet<String> = slice.objects().map(BackupObject::name).collect();
+        let earlier = self.intact.len();
+        self.intact.retain(|name| names.contains(name));
+        self.result.objects += earlier - self.intact.len();
+        self.replayed
+            .take_if(|(timeline, _)| *timeline != slice.timeline);
+        for problem in TimelineSummary::of(&slice).problems() {
+            (self.result.problems).push(format!("timeline {}: {problem}", slice.timeline));
+        }
+        let catalog = Catalog {
+            timelines: vec![slice],
+            foreign: Vec::new(),
+        };
+        self.replay_timeline(&catalog)?;
+        self.check_unread(&catalog.timelines[0])
+    }
+
+    fn finish(mut self) -> Result<Verification, BackupError> {
+        self.result.objects += self.intact.len();
+        let count = self.undecryptable.len();
+        match self.undecryptable.pop_last() {
+            Some((_, error)) if self.result.objects == 0 => return Err(error),
+            Some(_) => self.result.problems.push(format!(
+                "objects that need another key were not verified: {count}; add all keys that this backup has used to the key file (`zooid backup list` names the recorded ones)"
+            )),
+            None => {}
+        }
+        Ok(Verification {
+            is_intact: self.result.problems.is_empty(),
+            ..self.result
+        })
+    }
+
+    fn replayed_upto(&self) -> i64 {
+        self.replayed.as_ref().map_or(i64::MIN, |(_, zxid)| *zxid)
+    }
+
+    /// Replays every restorable range of the only timeline. After finding a damaged object, plans again without it.
+    fn replay_timeline(&mut self, catalog: &Catalog) -> Result<(), BackupError> {
         loop {
+            let replayed_upto = self.replayed_upto();
             let unusable = self.result.damaged.iter().chain(self.undecryptable.keys());
             let catalog = catalog.without(&Vec::from_iter(unusable.cloned()));
-            let mut lines = catalog.timelines.iter();
-            let Some(line) = lines.find(|other| other.timeline == line.timeline) else {
+            let Some(line) = catalog.timelines.first() else {
                 return Ok(());
             };
             let span = line.spans.iter().find(|span| span.upto > replayed_upto);
@@ -139,20 +182,25 @@ impl Verifier<'_> {
                     continue;
                 }
             };
-            replayed_upto = span.upto;
+            self.replayed = Some((line.timeline.clone(), span.upto));
             self.result.transactions += replayed.transactions;
             self.intact.extend(objects.map(BackupObject::name));
             for (snapshot, digest) in later.into_iter().zip(replayed.digests) {
                 self.compare_snapshot(&catalog, snapshot, digest)?;
             }
-            match replayed.inconsistency {
-                Some(problem) => self.result.problems.push(problem),
-                None => self.result.restorable.push(VerifiedRange {
-                    timeline: line.timeline.to_string(),
-                    to_zxid: HexId(span.upto),
-                    to_ms: span.upto_ms,
-                }),
+            if let Some(problem) = replayed.inconsistency {
+                self.result.problems.push(problem);
+                continue;
             }
+            let timeline = line.timeline.to_string();
+            // The range of the previous slice goes on.
+            (self.result.restorable)
+                .pop_if(|it| it.timeline == timeline && span.from <= it.to_zxid.0);
+            self.result.restorable.push(VerifiedRange {
+                timeline,
+                to_zxid: HexId(span.upto),
+                to_ms: span.upto_ms,
+            });
         }
     }
 
@@ -244,11 +292,13 @@ impl Verifier<'_> {
             recovery: Recovery::new(&self.settings, |_| {}),
             sample_at,
             digests: Vec::new(),
+            counted_after: self.replayed_upto(),
+            transactions: 0,
         };
-        let summary = self.archive.replay(chain, &mut sampler)?;
+        self.archive.replay(chain, &mut sampler)?;
         sampler.sample_before(i64::MAX);
         Ok(ReplayResult {
-            transactions: summary.transactions,
+            transactions: sampler.transactions,
             digests: sampler.digests,
             is_inexact: sampler.recovery.is_inexact(),
             inconsistency: sampler
@@ -282,6 +332,9 @@ struct DigestSampler {
     recovery: Recovery<'static>,
     sample_at: VecDeque<i64>,
     digests: Vec<i64>,
+    /// The previous slice has counted the transactions up to this zxid.
+    counted_after: i64,
+    transactions: u64,
 }
 
 impl DigestSampler {
@@ -323,6 +376,7 @@ impl RecoveryTarget for DigestSampler {
 
     fn txn(&mut self, at: EntryLocation<'_>, payload: &[u8]) -> Result<(), String> {
         self.sample_before(at.zxid);
+        self.transactions += u64::from(at.zxid > self.counted_after);
         self.recovery.txn(at, payload)
     }
 }

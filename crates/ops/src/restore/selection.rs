@@ -5,7 +5,7 @@ use std::path::PathBuf;
 
 use anyhow::bail;
 use serde::Serialize;
-use zooid_backup::internal::{has_displaced, needs_other_key};
+use zooid_backup::internal::{TimelineRelations, needs_other_key};
 use zooid_backup::{
     Archive, BackupError, BackupObject, BackupObjectKind, Catalog, EncryptionKeys, PointInTime,
     RestoreChain, Timeline, TimelineEntry,
@@ -15,9 +15,6 @@ use zooid_model::id::HexId;
 
 use super::scan::scan;
 use crate::shell::quote;
-
-/// A timeline that ends further than this in the future was written with a wrong clock.
-const MAX_CLOCK_SKEW_MS: i64 = 5 * 60_000;
 
 /// A backup to restore from.
 #[derive(Debug, Clone)]
@@ -190,24 +187,9 @@ impl SelectedObjects {
 
     fn require_unambiguous(&self, archive: &Archive) -> anyhow::Result<()> {
         let chosen = self.line();
-        // Timelines are ordered by their end times, which then say nothing about which is the latest.
         let now_ms = jiff::Timestamp::now().as_millisecond();
-        let ends_in_future = chosen.last_ms() > now_ms + MAX_CLOCK_SKEW_MS;
-        let mut others = Vec::new();
-        for other in self.catalog.timelines.iter().rev() {
-            let is_candidate = other.timeline != chosen.timeline
-                && !other.is_continued()
-                && match self.chain.at {
-                    PointInTime::Latest if ends_in_future => !other.spans.is_empty(),
-                    PointInTime::Latest => {
-                        other.may_be_latest(chosen)
-                            || restarts_at_lower_zxid(chosen, other)
-                            || has_displaced(archive, chosen, other)?
-                    }
-                    at => self.catalog.chain(&at, Some(&other.timeline)).is_ok(),
-                };
-            others.extend(is_candidate.then_some(other));
-        }
+        let others =
+            TimelineRelations::read(archive, &self.catalog)?.alternatives(&self.chain, now_ms);
         let choices: Vec<String> = std::iter::once(chosen)
             .chain(others)
             .map(|line| {
@@ -426,18 +408,6 @@ impl SelectedObjects {
         }
         Ok(())
     }
-}
-
-/// Returns whether `later` began after `earlier` ended, and at a lower zxid.
-///
-/// A restore or recovery always raises the zxid, so `later` then does not descend from `earlier`.
-fn restarts_at_lower_zxid(later: &TimelineEntry, earlier: &TimelineEntry) -> bool {
-    let first_zxid = later.objects().map(BackupObject::zxid).min().unwrap_or(0);
-    let follows = later
-        .timeline
-        .start_time_ms()
-        .is_none_or(|began| began > earlier.last_ms());
-    follows && !earlier.spans.is_empty() && first_zxid < last_zxid(earlier)
 }
 
 fn last_zxid(line: &TimelineEntry) -> i64 {

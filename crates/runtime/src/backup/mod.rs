@@ -1,47 +1,38 @@
 //! Continuously backs up committed transactions on a dedicated thread, so that slow or unreachable
 //! storage does not affect clients.
 //!
-//! [`archiver`] runs each [`round`], and picks a timeline with [`selection`]. [`tracked`] learns from [`writer_lease`] whether that has a
-//! writer, and agrees on the next one with [`succession`]. It then either uploads ([`writer`], [`segment_reader`],
-//! [`snapshots`]) or verifies the other writer ([`monitor`]). Every member runs the [`inventory`]. [`log_retention`] retains
-//! the unarchived log, and [`disk_space`] protects a disk shared with the data.
+//! `zooid_backup` decides what each round does. [`host`] gives it this server ([`member`], [`segment_reader`],
+//! [`snapshots`]) and the storage. [`log_retention`] retains the unarchived log, and [`disk_space`] protects a disk
+//! shared with the data.
 
-mod archiver;
 mod disk_space;
-mod inventory;
+mod host;
 mod log_retention;
-mod monitor;
-mod round;
+mod member;
 mod segment_reader;
-mod selection;
 mod snapshots;
-mod succession;
-mod tracked;
-mod writer;
-mod writer_lease;
 
 pub use crate::state::backup_metrics::{BackupMetrics, BackupMetricsSnapshot};
 
 #[doc(hidden)]
 pub use crate::compat::backup::*;
 use crate::state::Server;
-use archiver::Archiver;
+use host::{ServerHost, Transfers};
 use log_retention::LogRetentionHold;
-use round::Context;
 use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::runtime::{Builder, Handle, Runtime};
 use tokio::sync::oneshot;
+use zooid_backup::internal::continuous::{Archiver, Options};
+use zooid_backup::internal::{key_fingerprint, replace_keys, reread_keys};
 use zooid_backup::lineage::Lineage;
 use zooid_backup::{Archive, BackupError, EncryptionKeys};
 use zooid_config::{BackupConfig, Config};
+use zooid_node::feed;
 
 /// The nice increment for compression, encryption and uploads, which must yield to client requests.
 const NICENESS: i32 = 10;
-
-/// The maximum backoff after failures.
-const MAX_BACKOFF: Duration = Duration::from_secs(60);
 
 /// How soon the rounds continue after an election.
 const LEADER_POLL_INTERVAL: Duration = Duration::from_millis(100);
@@ -126,22 +117,26 @@ pub fn start(server: &Arc<Server>) -> Option<BackupHandle> {
             );
         }
         tokio::spawn(hold.clone().watch());
-        let mut archiver = Archiver::new(Context {
-            name: name(server.config()),
+        let options = Options {
+            interval_ms: config.interval_ms.cast_signed(),
+            snapshot_interval_ms: config.snapshot_interval_ms.cast_signed(),
+            writer_id,
+        };
+        let host = ServerHost {
             server,
             config,
             archive,
             hold,
             metrics,
             server_runtime,
-            writer_id,
-            peer_writer_ids: Default::default(),
-        });
+            transfers: Transfers::default(),
+        };
+        let mut archiver = Archiver::new(host, options);
         tokio::select! {
             _ = &mut stopped => {}
             () = run_rounds(&mut archiver) => {}
         }
-        if let Err(error) = archiver.round(true).await {
+        if let Err(error) = round(&mut archiver, true).await {
             tracing::warn!(%error, "{FINAL_UPLOAD_FAILED}");
         }
     };
@@ -195,27 +190,28 @@ impl BackupHandle {
     }
 }
 
-/// Runs rounds forever, with exponential backoff while they fail.
-async fn run_rounds(archiver: &mut Archiver) {
-    let interval = Duration::from_millis(archiver.context.config.interval_ms);
-    let (server, metrics) = (
-        archiver.context.server.clone(),
-        archiver.context.metrics.clone(),
-    );
+/// Runs rounds forever.
+async fn run_rounds(archiver: &mut Archiver<ServerHost>) {
+    let interval_ms = archiver.host().config.interval_ms.cast_signed();
+    let server = archiver.host().server.clone();
+    let metrics = archiver.host().metrics.clone();
     let mut failures = 0_u32;
     loop {
         while !server.shared.is_running() {
             metrics.progress().overdue_ms = None;
             tokio::time::sleep(LEADER_POLL_INTERVAL).await;
         }
+        reload_keys(archiver);
         let restorable_ms = metrics.view().restorable_ms;
-        match archiver.round(false).await {
-            // A round on standby proves nothing about writing, unless another member has advanced the backup.
-            Ok(()) if failures > 0 && metrics.view().restorable_ms > restorable_ms => {
-                tracing::info!(failures, "the backup has recovered");
-                (failures, metrics.progress().error) = (0, None);
+        let next_ms = match round(archiver, false).await {
+            Ok(next_ms) => {
+                // A round on standby proves nothing about writing, unless another member has advanced the backup.
+                if failures > 0 && metrics.view().restorable_ms > restorable_ms {
+                    tracing::info!(failures, "the backup has recovered");
+                    (failures, metrics.progress().error) = (0, None);
+                }
+                next_ms
             }
-            Ok(()) => {}
             Err(error) => {
                 failures += 1;
                 metrics.failed();
@@ -224,45 +220,81 @@ async fn run_rounds(archiver: &mut Archiver) {
                     tracing::warn!(failures, %error, "continuous backup failed on this server; retrying");
                 }
                 metrics.progress().error = Some(error);
-                tokio::time::sleep(backoff(interval, failures)).await;
-                continue;
+                server.clock.now().mono_ms + interval_ms
             }
-        }
-        tokio::time::sleep(interval).await;
+        };
+        let pause_ms = (next_ms - server.clock.now().mono_ms).max(0);
+        tokio::time::sleep(Duration::from_millis(pause_ms.cast_unsigned())).await;
     }
 }
 
-fn backoff(interval: Duration, failures: u32) -> Duration {
-    let factor = 2_u32.saturating_pow(failures.saturating_sub(1));
-    let grown = interval.saturating_mul(factor);
-    grown.min(MAX_BACKOFF).max(interval)
+/// Runs one round, publishes its results, and returns the monotonic time of the next.
+async fn round(archiver: &mut Archiver<ServerHost>, is_last: bool) -> Result<i64, BackupError> {
+    let host = archiver.host();
+    let (server, metrics) = (host.server.clone(), host.metrics.clone());
+    metrics.progress().key_fingerprint = Some(key_fingerprint(&host.archive));
+    let started = server.clock.now();
+    let result = match feed::committed(&server.shared) {
+        // A round could commit the first transaction, and so give an ensemble that has lost its data a timeline.
+        Some(committed) if member::is_empty(&server, committed) => {
+            if !server.shared.is_read_only() {
+                metrics.empty(committed, started.wall_ms);
+            }
+            Ok(started.mono_ms + host.config.interval_ms.cast_signed())
+        }
+        _ => {
+            let result = archiver.round(is_last).await;
+            metrics.publish(archiver.status());
+            result
+        }
+    };
+    let may_write = member::rank(&server).is_some() && !is_last;
+    let is_named = may_write && member::named(&server).is_some();
+    let now_ms = server.clock.now().mono_ms;
+    let mut progress = metrics.progress();
+    progress.may_write = Some(may_write);
+    progress.is_named = is_named;
+    progress.is_unreadable = matches!(
+        result,
+        Err(BackupError::Io {
+            doing: "read" | "list",
+            ..
+        })
+    );
+    progress.overdue_ms = Some(now_ms.saturating_add(archiver.round_timeout_ms()));
+    if metrics.view().restorable_ms.is_some() {
+        progress.known_ms = Some(now_ms);
+    }
+    result
 }
 
-/// Returns the name that identifies this server in checkpoints.
-fn name(config: &Config) -> String {
-    match &config.ensemble {
-        Some(member) => member.sid.to_string(),
-        None => {
-            let system = rustix::system::uname();
-            system.nodename().to_string_lossy().into_owned()
-        }
+/// Adopts a changed key file. The loaded keys stay while it is invalid, as it can be during its replacement.
+fn reload_keys(archiver: &mut Archiver<ServerHost>) {
+    let ServerHost {
+        config,
+        archive,
+        metrics,
+        ..
+    } = archiver.host();
+    let file = config.key_file.as_deref();
+    let Some((file, keys)) = file.zip(file.and_then(reread_keys)) else {
+        return;
+    };
+    let replaced = keys.and_then(|keys| replace_keys(archive, keys));
+    let has_changed = matches!(replaced, Ok(true));
+    if let Err(error) = &replaced
+        && metrics.progress().config_error.is_none()
+    {
+        tracing::warn!(%error, "cannot reload the backup keys; still using the previous ones");
+    }
+    metrics.progress().config_error = replaced.err();
+    if has_changed {
+        tracing::info!(file = %file.display(), "loaded new backup keys");
+        archiver.on_new_keys();
     }
 }
 
 /// Whether a server with this configuration takes part in the backup. Each that has a location at least reports on it.
 pub fn participates(config: &Config) -> bool {
     config.backup.is_some()
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn the_backoff_grows_up_to_a_minute() {
-        let second = Duration::from_secs(1);
-        let delays = [0, 1, 2, 3, 6, 7, 99].map(|failures| backoff(second, failures).as_secs());
-        assert_eq!(delays, [1, 1, 2, 4, 32, 60, 60]);
-        assert_eq!(backoff(90 * second, 5), 90 * second);
-    }
 }

@@ -2,6 +2,7 @@
 
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
 use std::sync::{Mutex, MutexGuard, PoisonError};
+use zooid_backup::internal::continuous::Status;
 use zooid_backup::{BackupError, Timeline};
 use zooid_health::internal::BackupReport;
 use zooid_node::{ClockReading, ServerState, feed};
@@ -35,6 +36,8 @@ pub(crate) struct Progress {
     pub(crate) is_unreadable: bool,
     /// The end of the newest gap, in Unix milliseconds.
     pub(crate) gap_end_ms: Option<i64>,
+    /// A timeline that another ensemble has written at the location, and when it last did.
+    pub(crate) other_writer: Option<(Timeline, i64)>,
     /// When the next round is overdue, in monotonic milliseconds. `None` without a leader.
     pub(crate) overdue_ms: Option<i64>,
     /// When the backup started or last knew of a restorable point, in monotonic milliseconds.
@@ -112,6 +115,8 @@ impl BackupMetrics {
             age_seconds: age(seen.restorable_ms.unwrap_or(0)),
             unknown_seconds: seen.restorable_ms.is_none().then_some(unknown_ms / 1000),
             gap_age_seconds: progress.gap_end_ms.map(age),
+            other_writer: (progress.other_writer.as_ref())
+                .map(|(timeline, ms)| (timeline.to_string(), age(*ms))),
             key_fingerprint: progress.key_fingerprint,
             has_config_error: progress.config_error.is_some(),
             error: error.map(|error| match error {
@@ -133,7 +138,7 @@ impl BackupMetrics {
     }
 
     /// An empty backup counts as restorable only until the next commit.
-    pub(crate) fn observe_commit(&self, committed: i64) {
+    fn observe_commit(&self, committed: i64) {
         let mut progress = self.progress();
         if progress
             .empty_at
@@ -165,11 +170,19 @@ impl BackupMetrics {
         self.dropped_bytes.fetch_add(bytes, Ordering::Relaxed);
     }
 
-    pub(crate) fn writes(&self, writes: bool) {
-        self.writes.store(writes, Ordering::Relaxed);
+    /// Records the result of a round.
+    pub(crate) fn publish(&self, status: Status) {
+        let mut progress = self.progress();
+        progress.empty_at = None;
+        progress.timeline = status.timeline;
+        progress.has_log = status.has_log;
+        progress.gap_end_ms = status.gap_end_ms;
+        progress.other_writer = status.other_writer;
+        self.writes.store(status.writes, Ordering::Relaxed);
+        self.restorable(status.restorable_ms);
     }
 
-    pub(crate) fn restorable(&self, ms: i64) {
+    fn restorable(&self, ms: i64) {
         self.restorable_ms.store(ms, Ordering::Relaxed);
     }
 }

@@ -63,7 +63,9 @@ pub(super) fn show(
     let listing = match cached {
         Some((at, listing)) if !may_list || at.elapsed() < LISTING_TTL => listing,
         _ => {
-            let listing = match backup::open(config).and_then(|archive| archive.catalog_now()) {
+            let listing = match backup::open(config)
+                .and_then(|archive| zooid_backup::internal::outline(&archive))
+            {
                 Ok(catalog) => list(&catalog.timelines),
                 Err(error) => wire::Backups {
                     trouble: Some(error.to_string()),

@@ -1,0 +1,159 @@
+//! Tells from a timeline's checkpoint whether it has a writer, and whether that belongs to this ensemble.
+//!
+//! A writer renews the checkpoint in each round. Clocks of different machines are never compared.
+
+use super::member::Member;
+use crate::checkpoint::StoredCheckpoint;
+use crate::mutations::Rule;
+
+/// The writer ID in the checkpoint of a writer that has stopped.
+pub(super) const RELEASED: i64 = 0;
+
+/// The minimum of [`Timing::long_lease_ms`], since storage can be slow.
+const MIN_LONG_LEASE_MS: i64 = 15_000;
+
+/// The second renewal after a commit comes from a round that began after that commit.
+const CONCLUSIVE_RENEWALS: u32 = 2;
+
+/// The durations that follow from `backup.intervalInSeconds`.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Timing {
+    pub(super) interval_ms: i64,
+}
+
+impl Timing {
+    /// For a writer that is not connected, such as this member's previous process.
+    fn short_lease_ms(self) -> i64 {
+        self.interval_ms * 3 / 2
+    }
+
+    /// For a writer that runs, and may only be slow.
+    pub(super) fn long_lease_ms(self) -> i64 {
+        (self.interval_ms * 4).max(MIN_LONG_LEASE_MS)
+    }
+
+    /// How much longer a member waits if it would leave a gap. The others take over in that time.
+    fn deferral_ms(self) -> i64 {
+        2 * self.long_lease_ms()
+    }
+
+    /// The time in which any member that knows the timeline continues it.
+    pub(super) fn evidence_ms(self) -> i64 {
+        2 * self.long_lease_ms() + self.deferral_ms()
+    }
+
+    /// Between a claim and its confirmation.
+    pub(super) fn claim_ms(self) -> i64 {
+        (self.interval_ms / 4).min(1000)
+    }
+
+    /// Between two searches for a timeline.
+    pub(super) fn search_ms(self) -> i64 {
+        self.interval_ms.min(5000)
+    }
+}
+
+/// What the checkpoint says about its writer.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum LeaseStatus {
+    /// This member may take over at that monotonic time, unless the checkpoint changes.
+    HeldUntil(i64),
+    Expired,
+    /// The writer does not see the local commit `missing`, so it is a clone's.
+    Foreign {
+        missing: i64,
+    },
+}
+
+/// A standby member's observations of one checkpoint.
+#[derive(Debug, Default)]
+pub(super) struct Lease {
+    observed: Option<Observation>,
+    /// The oldest observed commit that the checkpoint lacks, and how often it was renewed since.
+    unarchived: Option<(i64, u32)>,
+}
+
+#[derive(Debug)]
+struct Observation {
+    checkpoint: Option<StoredCheckpoint>,
+    since_ms: i64,
+    expires_ms: i64,
+}
+
+impl Lease {
+    /// Evaluates a checkpoint that was read after `member`.
+    pub(super) fn observe(
+        &mut self,
+        checkpoint: Option<&StoredCheckpoint>,
+        member: &Member,
+        timing: Timing,
+        now_ms: i64,
+    ) -> LeaseStatus {
+        if let Some(missing) = checkpoint.and_then(|it| self.missing_commit(it, member)) {
+            return LeaseStatus::Foreign { missing };
+        }
+        self.observed
+            .take_if(|it| it.checkpoint.as_ref() != checkpoint);
+        let observed = self.observed.get_or_insert_with(|| Observation {
+            checkpoint: checkpoint.cloned(),
+            since_ms: now_ms,
+            expires_ms: i64::MAX,
+        });
+        // A writer that connects again has restarted, and gets no more time for that.
+        let expires_ms = observed.since_ms + duration_ms(checkpoint, member, timing);
+        observed.expires_ms = observed.expires_ms.min(expires_ms);
+        match now_ms < observed.expires_ms {
+            true => LeaseStatus::HeldUntil(observed.expires_ms),
+            false => LeaseStatus::Expired,
+        }
+    }
+
+    /// A writer renews only after its quorum has answered, so each round includes all earlier commits of its ensemble.
+    fn missing_commit(&mut self, checkpoint: &StoredCheckpoint, member: &Member) -> Option<i64> {
+        let previous = self.observed.as_ref().and_then(|it| it.checkpoint.as_ref());
+        let previous = previous.filter(|it| {
+            it.writer_id == checkpoint.writer_id && it.mark.member == checkpoint.mark.member
+        });
+        let archived = checkpoint.mark.zxid;
+        self.unarchived = match (self.unarchived, previous) {
+            (Some((zxid, renewals)), Some(previous)) if archived < zxid && is_held(checkpoint) => {
+                Some((
+                    zxid,
+                    renewals + u32::from(checkpoint.mark.time_ms > previous.mark.time_ms),
+                ))
+            }
+            _ => (member.last_transaction)
+                .filter(|last| archived < *last)
+                .map(|last| (last, 0)),
+        };
+        let (zxid, renewals) = self.unarchived?;
+        (renewals >= CONCLUSIVE_RENEWALS && Rule::IdleCloneIsLeft.applies()).then_some(zxid)
+    }
+}
+
+/// `zooid backup` takes no lease.
+fn is_held(checkpoint: &StoredCheckpoint) -> bool {
+    checkpoint.writer_id != Some(RELEASED) && !checkpoint.is_from_tool()
+}
+
+/// Returns for how long an unchanged checkpoint keeps `member` from taking over.
+fn duration_ms(checkpoint: Option<&StoredCheckpoint>, member: &Member, timing: Timing) -> i64 {
+    // The writer stores a deleted checkpoint again.
+    let Some(checkpoint) = checkpoint else {
+        return timing.long_lease_ms();
+    };
+    let is_long = match member.connected.contains(&checkpoint.mark.member) {
+        true => Rule::ConnectedWriterIsAwaited.applies(),
+        false => !Rule::AbsentWriterIsReplaced.applies(),
+    };
+    let lease_ms = match is_long {
+        _ if !is_held(checkpoint) => 0,
+        true => timing.long_lease_ms(),
+        false => timing.short_lease_ms(),
+    };
+    let leaves_gap = !member.is_standalone && !member.has_log_after(checkpoint.mark.zxid);
+    match leaves_gap && Rule::MemberWithLogGoesFirst.applies() {
+        true => lease_ms + timing.deferral_ms(),
+        false => lease_ms,
+    }
+}

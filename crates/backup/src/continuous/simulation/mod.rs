@@ -1,0 +1,241 @@
+//! Runs the shipped rounds of several members in virtual time, against a modelled ensemble and bucket.
+//!
+//! `HOURS=1000 SEED=1 cargo test -p zooid-backup --lib simulation::seeds` runs further seeds, and `TRACE=1` also prints
+//! each stored object of a failing one.
+
+mod checks;
+mod faults;
+mod host;
+mod world;
+
+use std::cell::{Cell, RefCell};
+use std::future::{Future, poll_fn};
+use std::pin::Pin;
+use std::rc::Rc;
+use std::task::{Context, Poll, Waker};
+
+use super::archiver::{Archiver, Options};
+use crate::mutations::{DISABLED, Rule};
+use faults::Scenario;
+use host::SimulatedHost;
+use world::{INTERVAL_MS, World};
+
+const HOUR_MS: i64 = 3_600_000;
+
+/// The world, and the time at which the running task continues.
+struct Simulation {
+    world: RefCell<World>,
+    wake_ms: Cell<i64>,
+}
+
+impl Simulation {
+    fn now_ms(&self) -> i64 {
+        self.world.borrow().now_ms
+    }
+
+    async fn sleep(&self, ms: i64) {
+        let mut has_slept = false;
+        self.wake_ms.set(self.now_ms() + ms.max(1));
+        let poll = |_: &mut Context<'_>| match std::mem::replace(&mut has_slept, true) {
+            true => Poll::Ready(()),
+            false => Poll::Pending,
+        };
+        poll_fn(poll).await;
+    }
+}
+
+struct Task {
+    /// The server and the process that it belongs to. It ends with that process, in any request.
+    process: Option<(usize, i64)>,
+    wake_ms: i64,
+    future: Pin<Box<dyn Future<Output = ()>>>,
+}
+
+/// Does what the runtime does with the rounds.
+async fn run_process(simulation: Rc<Simulation>, server: usize, writer_id: i64) {
+    let options = Options {
+        interval_ms: INTERVAL_MS,
+        snapshot_interval_ms: 300_000,
+        writer_id,
+    };
+    let mut archiver = Archiver::new(SimulatedHost::new(simulation.clone(), server), options);
+    let mut next_ms = 0;
+    while !simulation.world.borrow().servers[server].is_stopping {
+        if simulation.now_ms() >= next_ms && simulation.world.borrow().is_serving(server) {
+            let result = archiver.round(false).await;
+            next_ms = result.unwrap_or(simulation.now_ms() + INTERVAL_MS);
+            checks::after_round(
+                &mut simulation.world.borrow_mut(),
+                server,
+                archiver.status(),
+            );
+        }
+        simulation
+            .sleep((next_ms - simulation.now_ms()).clamp(100, 1000))
+            .await;
+    }
+    let _ = archiver.round(true).await;
+    let world = &mut simulation.world.borrow_mut();
+    checks::after_stop(world, server);
+    world.kill(server);
+}
+
+/// Returns the simulated time, or the first violation.
+fn run(seed: u64) -> Result<i64, String> {
+    let scenario = Scenario::ALL[seed as usize % Scenario::ALL.len()];
+    let simulation = Rc::new(Simulation {
+        world: RefCell::new(World::new(seed, scenario)),
+        wake_ms: Cell::new(0),
+    });
+    let task = |process, future| Task {
+        process,
+        wake_ms: simulation.now_ms(),
+        future,
+    };
+    let mut tasks = vec![
+        task(
+            None,
+            Box::pin(faults::run(simulation.clone())) as Pin<Box<dyn Future<Output = ()>>>,
+        ),
+        task(None, Box::pin(faults::write(simulation.clone()))),
+    ];
+    loop {
+        let mut world = simulation.world.borrow_mut();
+        if let Some(violation) = world.violation.take() {
+            return Err(format!(
+                "seed {seed}, {scenario:?}: {violation}\n{}",
+                world.trace.join("\n")
+            ));
+        } else if world.has_ended {
+            return Ok(world.now_ms - world::START_MS);
+        }
+        tasks.retain(|it| {
+            it.process
+                .is_none_or(|(server, id)| world.servers[server].process == Some(id))
+        });
+        let started = std::mem::take(&mut world.started);
+        drop(world);
+        for (server, id) in started {
+            tasks.push(task(
+                Some((server, id)),
+                Box::pin(run_process(simulation.clone(), server, id)),
+            ));
+        }
+        let next = (0..tasks.len())
+            .min_by_key(|&at| tasks[at].wake_ms)
+            .unwrap();
+        simulation.world.borrow_mut().now_ms = tasks[next].wake_ms;
+        match tasks[next]
+            .future
+            .as_mut()
+            .poll(&mut Context::from_waker(Waker::noop()))
+        {
+            Poll::Ready(()) => drop(tasks.remove(next)),
+            Poll::Pending => tasks[next].wake_ms = simulation.wake_ms.get(),
+        }
+    }
+}
+
+#[test]
+fn seeds() {
+    let number = |name, default| std::env::var(name).map_or(default, |it| it.parse().unwrap());
+    let (first, hours) = (number("SEED", 0), number("HOURS", 20));
+    let (mut seed, mut simulated_ms, mut violations) = (first, 0, Vec::new());
+    while simulated_ms < hours as i64 * HOUR_MS {
+        simulated_ms += run(seed).unwrap_or_else(|violation| {
+            println!("{}", violation.lines().next().unwrap());
+            violations.push(violation);
+            HOUR_MS
+        });
+        seed += 1;
+    }
+    println!(
+        "seeds {first}..{seed}: {} hours, {} violations",
+        simulated_ms / HOUR_MS,
+        violations.len()
+    );
+    assert!(violations.is_empty(), "{}", violations[0]);
+}
+
+#[test]
+fn the_absence_of_each_rule_is_noticed() {
+    use Scenario::*;
+    let rules = [
+        (Rule::QuorumBeforeCheckpoint, Partitions),
+        (Rule::QuorumBeforeForeign, Partitions),
+        (Rule::AbsentWriterIsReplaced, FullRestarts),
+        (Rule::ConnectedWriterIsAwaited, SlowStore),
+        (Rule::MemberWithLogGoesFirst, Replacements),
+        (Rule::ClaimIsReadBack, FullRestarts),
+        (Rule::MembersBeginInTurn, Restarts),
+        (Rule::UnknownTimelineIsAwaited, Replacements),
+        (Rule::YoungerTwinEnds, Everything),
+        (Rule::ForeignCheckpointIsLeft, Clones),
+        (Rule::IdleCloneIsLeft, Clones),
+        (Rule::MixedTimelineIsClosed, Clones),
+        (Rule::OtherWriterIsReported, Clones),
+        (Rule::RestoreAsks, Clones),
+        (Rule::SnapshotAfterGap, Outages),
+        (Rule::GapsAreFilled, Outages),
+        (Rule::GapsAreRecorded, Outages),
+        (Rule::PredecessorIsRecorded, Outages),
+        (Rule::StoppingMemberUploads, Restarts),
+    ];
+    let unnoticed = rules.into_iter().filter(|&(rule, scenario)| {
+        DISABLED.set(Some(rule));
+        let mut seeds = (scenario as u64..).step_by(Scenario::ALL.len()).take(200);
+        let found = seeds.find_map(|seed| run(seed).err());
+        println!(
+            "{rule:?}: {:?}",
+            found.as_ref().and_then(|it| it.lines().next())
+        );
+        found.is_none()
+    });
+    assert_eq!(Vec::from_iter(unnoticed), []);
+}
+
+#[test]
+fn a_round_lists_no_more_in_an_old_archive() {
+    let cost = |age_ms| {
+        let simulation = Rc::new(Simulation {
+            world: RefCell::new(World::new(1, Scenario::Restarts)),
+            wake_ms: Cell::new(0),
+        });
+        simulation.world.borrow_mut().restart_all();
+        let mut costs = Vec::new();
+        // Member 1 builds the archive. A new process of each member then continues it for ten minutes.
+        for (servers, duration_ms) in [(0..1, age_ms), (0..3, 600_000)] {
+            let processes = servers.map(|server| {
+                Box::pin(run_process(
+                    simulation.clone(),
+                    server,
+                    duration_ms + server as i64,
+                ))
+            });
+            let mut processes = Vec::from_iter(processes.map(|future| (0, future)));
+            simulation.world.borrow_mut().bucket.cost = [0; 2];
+            for _ in 0..duration_ms / 500 {
+                simulation.world.borrow_mut().now_ms += 500;
+                simulation.world.borrow_mut().commit(0);
+                for (wake_ms, future) in processes
+                    .iter_mut()
+                    .filter(|(ms, _)| *ms <= simulation.now_ms())
+                {
+                    let _ = future
+                        .as_mut()
+                        .poll(&mut Context::from_waker(Waker::noop()));
+                    *wake_ms = simulation.wake_ms.get();
+                }
+            }
+            costs.push(simulation.world.borrow().bucket.cost);
+        }
+        costs[1]
+    };
+    let (young, old) = (cost(HOUR_MS / 6), cost(2 * HOUR_MS));
+    for (young, old) in young.into_iter().zip(old) {
+        assert!(
+            young > 0 && old * 10 <= young * 12,
+            "requests and names: {young} grew to {old}"
+        );
+    }
+}

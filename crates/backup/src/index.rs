@@ -1,0 +1,288 @@
+//! Lists a backup location: as a whole for a catalog, or in parts whose cost does not grow with its age.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::ControlFlow;
+
+use crate::bucket_url::{NameRange, Visitor};
+use crate::catalog::{Catalog, TimelineEntry, partition_conflicts};
+use crate::checkpoint::StoredCheckpoint;
+use crate::checkpoint_store::mark_name;
+use crate::coverage::LogCoverage;
+use crate::error::BackupError;
+use crate::names::{ARCHIVE_DIR, BackupObject, BackupObjectKind, CHECKPOINT_OBJECT, Timeline};
+use crate::repository::Repository;
+
+/// How much a catalog says about the log.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Detail {
+    /// It has each segment.
+    Segments,
+    /// One segment, which does not exist as an object, stands for each range without a gap.
+    Ranges,
+}
+
+impl Repository {
+    pub(crate) fn catalog(&self, detail: Detail) -> Result<Catalog, BackupError> {
+        let listed = self.list(detail)?;
+        let mut checkpoints = BTreeMap::new();
+        for timeline in listed.timelines() {
+            let read = self.checkpoints.read(timeline)?;
+            checkpoints.insert(timeline.clone(), read.map(|(checkpoint, _)| checkpoint));
+        }
+        let catalog = listed.into_catalog(&checkpoints);
+        // A writer may have added segments between the listing and the read of its checkpoint, which
+        // would look like a gap. A listing made after the read has everything that it covers.
+        let is_ahead = |line: &TimelineEntry| {
+            line.mark.as_ref().map(|mark| mark.zxid) > line.objects().map(BackupObject::upto).max()
+        };
+        if !catalog.timelines.iter().any(is_ahead) {
+            return Ok(catalog);
+        }
+        drop(catalog);
+        Ok(self.list(detail)?.into_catalog(&checkpoints))
+    }
+
+    fn list(&self, detail: Detail) -> Result<Listing, BackupError> {
+        let mut listing = Listing::default();
+        let mut logs = BTreeMap::<Timeline, LogRanges>::new();
+        self.location
+            .visit(NameRange::all(ARCHIVE_DIR), &mut |object| {
+                let below = below_archive(&object.name);
+                match BackupObject::parse(below, object.bytes) {
+                    Some(stored)
+                        if detail == Detail::Ranges
+                            && matches!(stored.kind, BackupObjectKind::Piece { .. }) =>
+                    {
+                        let log = logs
+                            .entry(stored.timeline.clone())
+                            .or_insert_with(LogRanges::new);
+                        log.add(stored);
+                    }
+                    Some(stored) => listing.objects.push(stored),
+                    // S3 consoles and sync tools create an empty key for each directory.
+                    None if object.bytes == 0 && below.parse::<Timeline>().is_ok() => {}
+                    None => match marked_timeline(below) {
+                        Some(timeline) => listing.with_mark.push(timeline),
+                        None => listing.foreign.push(object.name),
+                    },
+                }
+                ControlFlow::Continue(())
+            })?;
+        listing
+            .objects
+            .extend(logs.into_values().flat_map(LogRanges::finish));
+        listing.foreign.sort();
+        Ok(listing)
+    }
+
+    /// Returns the timelines after `after`, in the order of their names.
+    pub(crate) fn timelines(&self, after: Option<&Timeline>) -> Result<Vec<Timeline>, BackupError> {
+        // This sorts after the objects of that timeline.
+        let after = after.map(|timeline| format!("{timeline}0"));
+        let names = self.location.entries(ARCHIVE_DIR, after.as_deref())?;
+        let timelines = BTreeSet::from_iter(names.iter().filter_map(|name| name.parse().ok()));
+        Ok(Vec::from_iter(timelines))
+    }
+
+    /// Returns the snapshots of the zxid `from` and later ones, oldest first.
+    pub(crate) fn snapshots(
+        &self,
+        timeline: &Timeline,
+        from: i64,
+    ) -> Result<Vec<BackupObject>, BackupError> {
+        let mut snapshots = Vec::new();
+        self.visit_objects(timeline, "snapshot.", from, &mut |snapshot| {
+            snapshots.push(snapshot);
+            ControlFlow::Continue(())
+        })?;
+        Ok(snapshots)
+    }
+
+    /// Passes the segments that begin after the zxid `after` to `visit`, in the order of their names.
+    pub(crate) fn visit_segments(
+        &self,
+        timeline: &Timeline,
+        after: i64,
+        visit: Visitor<'_, BackupObject>,
+    ) -> Result<(), BackupError> {
+        self.visit_objects(timeline, "log.", after.saturating_add(1), visit)
+    }
+
+    /// Returns what the segments that begin between two zxids cover.
+    pub(crate) fn log_coverage(
+        &self,
+        timeline: &Timeline,
+        after: i64,
+        upto: i64,
+    ) -> Result<LogCoverage, BackupError> {
+        let mut coverage = LogCoverage::after(after);
+        self.visit_segments(timeline, after, &mut |segment| {
+            if segment.zxid() >= upto {
+                return ControlFlow::Break(());
+            }
+            coverage.add(segment);
+            ControlFlow::Continue(())
+        })?;
+        coverage.end_group();
+        Ok(coverage)
+    }
+
+    /// Passes a timeline to `visit` in slices of about `max_segments`. Each slice but the last ends with the
+    /// snapshot with which the next begins, so that it can be replayed alone.
+    pub(crate) fn visit_slices(
+        &self,
+        line: &TimelineEntry,
+        max_segments: usize,
+        visit: &mut dyn FnMut(TimelineEntry) -> Result<(), BackupError>,
+    ) -> Result<(), BackupError> {
+        let slice = |objects: Vec<BackupObject>, mark| TimelineEntry {
+            continued_in: line.continued_in.clone(),
+            ..TimelineEntry::new(line.timeline.clone(), objects, mark)
+        };
+        let mut snapshots = &line.snapshots[..];
+        let mut segments: Vec<BackupObject> = Vec::new();
+        let mut result = Ok(());
+        self.visit_segments(&line.timeline, 0, &mut |next| {
+            let passed = snapshots.partition_point(|snapshot| snapshot.upto() <= next.zxid());
+            if segments.len() >= max_segments && passed > 1 {
+                let last = &snapshots[passed - 1];
+                let needed = segments.iter().filter(|it| it.zxid() < last.upto());
+                result = visit(slice(
+                    needed.chain(&snapshots[..passed]).cloned().collect(),
+                    None,
+                ));
+                segments.retain(|it| it.upto() > last.zxid());
+                snapshots = &snapshots[passed - 1..];
+            }
+            segments.push(next);
+            if result.is_ok() {
+                ControlFlow::Continue(())
+            } else {
+                ControlFlow::Break(())
+            }
+        })?;
+        result?;
+        segments.extend_from_slice(snapshots);
+        visit(slice(segments, line.mark.clone()))
+    }
+
+    fn visit_objects(
+        &self,
+        timeline: &Timeline,
+        prefix: &str,
+        from: i64,
+        visit: Visitor<'_, BackupObject>,
+    ) -> Result<(), BackupError> {
+        let directory = format!("{ARCHIVE_DIR}/{timeline}");
+        let after = format!("{prefix}{:016x}", from.max(0));
+        let range = NameRange {
+            prefix,
+            after: Some(&after),
+            ..NameRange::all(&directory)
+        };
+        self.location.visit(range, &mut |object| {
+            let stored = BackupObject::parse(below_archive(&object.name), object.bytes);
+            stored.map_or(ControlFlow::Continue(()), &mut *visit)
+        })
+    }
+}
+
+fn below_archive(name: &str) -> &str {
+    let below = name.strip_prefix(ARCHIVE_DIR).unwrap_or_default();
+    below.strip_prefix('/').unwrap_or_default()
+}
+
+/// Returns the timeline whose `mark` object has this name.
+fn marked_timeline(name: &str) -> Option<Timeline> {
+    let (timeline, file) = name.split_once('/')?;
+    timeline.parse().ok().filter(|_| file == CHECKPOINT_OBJECT)
+}
+
+/// The names under the top-level directory.
+#[derive(Default)]
+struct Listing {
+    objects: Vec<BackupObject>,
+    /// The timelines that have a `mark` object.
+    with_mark: Vec<Timeline>,
+    foreign: Vec<String>,
+}
+
+impl Listing {
+    fn timelines(&self) -> BTreeSet<&Timeline> {
+        let timelines = self.objects.iter().map(|stored| &stored.timeline);
+        timelines.chain(&self.with_mark).collect()
+    }
+
+    fn into_catalog(
+        mut self,
+        checkpoints: &BTreeMap<Timeline, Option<StoredCheckpoint>>,
+    ) -> Catalog {
+        let mut marks = Vec::new();
+        for (timeline, checkpoint) in checkpoints.clone() {
+            match checkpoint {
+                Some(read) => marks.push((timeline, read.mark, read.continued_in)),
+                None if self.with_mark.contains(&timeline) => {
+                    self.foreign.push(mark_name(&timeline))
+                }
+                None => {}
+            }
+        }
+        Catalog::new(self.objects, marks, self.foreign)
+    }
+}
+
+/// Joins the segments of one timeline for [`Detail::Ranges`].
+struct LogRanges {
+    coverage: LogCoverage,
+    ranges: Vec<BackupObject>,
+    conflicts: Vec<BackupObject>,
+}
+
+impl LogRanges {
+    fn new() -> LogRanges {
+        LogRanges {
+            coverage: LogCoverage::after(0),
+            ranges: Vec::new(),
+            conflicts: Vec::new(),
+        }
+    }
+
+    fn add(&mut self, segment: BackupObject) {
+        let group = self.coverage.add(segment);
+        self.join(&group);
+    }
+
+    fn finish(mut self) -> Vec<BackupObject> {
+        let group = self.coverage.end_group();
+        self.join(&group);
+        [self.ranges, self.conflicts].concat()
+    }
+
+    fn join(&mut self, group: &[BackupObject]) {
+        let (conflicts, segments) = partition_conflicts(group);
+        self.conflicts.extend(conflicts.into_iter().cloned());
+        for segment in segments {
+            match self.ranges.last_mut() {
+                Some(range) if segment.zxid() <= range.upto() => extend(range, segment),
+                _ => self.ranges.push(segment.clone()),
+            }
+        }
+    }
+}
+
+fn extend(range: &mut BackupObject, segment: &BackupObject) {
+    range.bytes += segment.bytes;
+    let end = segment.end();
+    if let BackupObjectKind::Piece {
+        last,
+        last_ms,
+        last_sum,
+        ..
+    } = &mut range.kind
+        && let Some(fingerprint) = end.fingerprint.filter(|_| end.zxid > *last)
+    {
+        *last = end.zxid;
+        *last_ms = fingerprint.time_ms;
+        *last_sum = fingerprint.checksum;
+    }
+}

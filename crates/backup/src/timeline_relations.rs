@@ -1,0 +1,163 @@
+//! Compares the timelines of one location: which of them a restore point can mean, and what is missing between them.
+
+use std::collections::BTreeMap;
+
+use zooid_proto::internal::divergence;
+use zooid_proto::timeline::Timeline as EpochHistory;
+use zooid_proto::zxid::epoch;
+
+use crate::archive::Archive;
+use crate::catalog::{Catalog, RestoreChain, TIMELINE_AMBIGUITY_MS, TimelineEntry};
+use crate::checkpoint::CheckpointDetails;
+use crate::coverage::Gap;
+use crate::error::BackupError;
+use crate::mutations::Rule;
+use crate::names::{BackupObject, Timeline};
+use crate::point_in_time::PointInTime;
+
+/// A timeline that ends further than this in the future was written with a wrong clock.
+const MAX_CLOCK_SKEW_MS: i64 = 5 * 60_000;
+
+/// A catalog, and what the checkpoints record about its timelines.
+#[derive(Debug)]
+pub struct TimelineRelations<'a> {
+    catalog: &'a Catalog,
+    details: BTreeMap<&'a Timeline, CheckpointDetails>,
+}
+
+impl<'a> TimelineRelations<'a> {
+    /// Reads the checkpoints, unless there is only one timeline. This call blocks.
+    pub fn read(archive: &Archive, catalog: &'a Catalog) -> Result<Self, BackupError> {
+        TimelineRelations::new(catalog, |timeline| match catalog.timelines.len() {
+            1 => Ok(None),
+            _ => Ok(archive
+                .inner
+                .checkpoints
+                .read(timeline)?
+                .map(|(_, details)| details)),
+        })
+    }
+
+    pub(crate) fn new(
+        catalog: &'a Catalog,
+        read: impl Fn(&Timeline) -> Result<Option<CheckpointDetails>, BackupError>,
+    ) -> Result<Self, BackupError> {
+        let mut details = BTreeMap::new();
+        for line in &catalog.timelines {
+            details.insert(&line.timeline, read(&line.timeline)?.unwrap_or_default());
+        }
+        Ok(TimelineRelations { catalog, details })
+    }
+
+    /// Returns the other timelines that a request for the point of `chain` could mean, latest first.
+    pub fn alternatives(&self, chain: &RestoreChain, now_ms: i64) -> Vec<&'a TimelineEntry> {
+        let lines = self.catalog.timelines.iter().rev();
+        let Some(chosen) = lines.clone().find(|it| it.timeline == chain.timeline) else {
+            return Vec::new();
+        };
+        // Timelines are ordered by their end times, which then say nothing about which is the latest.
+        let ends_in_future = chosen.last_ms() > now_ms + MAX_CLOCK_SKEW_MS;
+        let is_alternative = |other: &&TimelineEntry| {
+            let covers = || self.catalog.chain(&chain.at, Some(&other.timeline)).is_ok();
+            match chain.at {
+                _ if other.timeline == chosen.timeline || other.is_continued() => false,
+                PointInTime::Latest if ends_in_future => !other.spans.is_empty(),
+                PointInTime::Latest => {
+                    other.may_be_latest(chosen)
+                        || restarts_at_lower_zxid(chosen, other)
+                        || self.has_displaced(chosen, other)
+                        || self.may_be_from_clone(chain, chosen, other, chosen.last_ms())
+                }
+                PointInTime::Time(ms) => {
+                    covers() || self.may_be_from_clone(chain, chosen, other, ms)
+                }
+                PointInTime::Zxid(_) => covers(),
+            }
+        };
+        lines.filter(is_alternative).collect()
+    }
+
+    /// Returns the timeline of the same ensemble that ended before `line` began, and what both lack.
+    pub fn gap_before(&self, line: &TimelineEntry) -> Option<(&'a Timeline, Gap)> {
+        let recorded = self
+            .details
+            .get(&line.timeline)?
+            .contents
+            .as_ref()?
+            .predecessor
+            .as_ref()?;
+        let mut lines = self.catalog.timelines.iter();
+        let earlier = lines.find(|it| it.timeline.to_string() == recorded.timeline)?;
+        let has_expired = line.snapshots.first()?.zxid() > recorded.gap.upto;
+        let first = line.spans.first()?;
+        // `zooid backup` can extend the earlier timeline from the log of a removed member.
+        let is_filled = self.last_common_zxid(line, earlier).is_none()
+            && (earlier.spans.iter())
+                .any(|it| it.from <= recorded.gap.after && first.from <= it.upto);
+        let gap = Gap {
+            upto: first.from,
+            upto_ms: first.from_ms,
+            ..recorded.gap
+        };
+        (gap.after < gap.upto && !has_expired && !is_filled).then_some((&earlier.timeline, gap))
+    }
+
+    /// Whether `chain` may have transactions of a clone of `other`, which was written at most a week before `at_ms`.
+    fn may_be_from_clone(
+        &self,
+        chain: &RestoreChain,
+        chosen: &TimelineEntry,
+        other: &TimelineEntry,
+        at_ms: i64,
+    ) -> bool {
+        let end =
+            (chain.pieces.iter().map(BackupObject::upto)).fold(chain.snapshot.upto(), i64::max);
+        // A writer closes its timeline when it finds a clone's objects in it.
+        let closed_at = chosen.mark.as_ref().filter(|_| chosen.is_continued());
+        let is_unclaimed = closed_at.is_some_and(|mark| mark.zxid < end);
+        let has_diverged = self
+            .last_common_zxid(chosen, other)
+            .is_some_and(|zxid| zxid < end);
+        let began_beside = other.timeline < chosen.timeline
+            && chosen
+                .timeline
+                .start_time_ms()
+                .is_some_and(|ms| ms <= other.last_ms());
+        let is_recent = at_ms - other.last_ms() < TIMELINE_AMBIGUITY_MS && !other.spans.is_empty();
+        (is_unclaimed || has_diverged || began_beside) && is_recent && Rule::RestoreAsks.applies()
+    }
+
+    fn last_common_zxid(&self, one: &TimelineEntry, other: &TimelineEntry) -> Option<i64> {
+        let history = |line: &TimelineEntry| {
+            let end = line.mark.as_ref().map_or(0, |mark| mark.zxid);
+            (self.history(line), end)
+        };
+        divergence(history(one), history(other))
+    }
+
+    /// Whether `newest` has recently taken the place of another ensemble's timeline without a restore, as it does
+    /// after all members have lost their data.
+    fn has_displaced(&self, newest: &TimelineEntry, earlier: &TimelineEntry) -> bool {
+        let is_recent = newest.last_ms() - earlier.last_ms() < TIMELINE_AMBIGUITY_MS;
+        let Some(last) = earlier.spans.last().filter(|_| is_recent) else {
+            return false;
+        };
+        let own = self.history(newest);
+        let is_restored = own.forks().any(|(_, forked)| forked > epoch(last.upto));
+        !is_restored && (own.begins_after(last.upto) || own.conflicts_with(self.history(earlier)))
+    }
+
+    fn history(&self, line: &TimelineEntry) -> &EpochHistory {
+        &self.details[&line.timeline].history
+    }
+}
+
+/// Returns whether `later` began after `earlier` ended, and at a lower zxid.
+///
+/// A restore or recovery always raises the zxid, so `later` then does not descend from `earlier`.
+fn restarts_at_lower_zxid(later: &TimelineEntry, earlier: &TimelineEntry) -> bool {
+    let first_zxid = later.objects().map(BackupObject::zxid).min().unwrap_or(0);
+    let last_zxid = earlier.objects().map(BackupObject::upto).max().unwrap_or(0);
+    let follows = (later.timeline.start_time_ms()).is_none_or(|began| began > earlier.last_ms());
+    follows && !earlier.spans.is_empty() && first_zxid < last_zxid
+}

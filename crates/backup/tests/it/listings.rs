@@ -1,0 +1,85 @@
+//! Compares the listings that need bounded memory with the whole catalog.
+
+use zooid_backup::internal::{list_timelines, outline, visit_slices};
+use zooid_backup::{Archive, BackupObject, EncryptionKeys, Timeline, TimelineEntry};
+use zooid_proto::Compression;
+
+use crate::support::{BEGIN, piece, snapshot, time_of};
+
+/// Has a merged segment, a snapshot inside a segment, and a gap.
+async fn archive(dir: &std::path::Path) -> (Archive, TimelineEntry) {
+    let archive = Archive::open(
+        dir.join("backup").to_str().unwrap(),
+        EncryptionKeys::default(),
+    )
+    .unwrap();
+    let timeline = Timeline::begin(BEGIN);
+    for zxid in [0, 12, 20, 40, 50] {
+        let file = snapshot(dir, zxid, Compression::Plain);
+        archive
+            .put_snapshot(&timeline, &file, time_of(zxid))
+            .await
+            .unwrap();
+    }
+    let small = (0..30)
+        .step_by(5)
+        .chain((40..60).step_by(5))
+        .map(|after| (after, after + 5));
+    for (after, last) in small.chain([(0, 15)]) {
+        archive
+            .put_segment(&timeline, piece(after, last))
+            .await
+            .unwrap();
+    }
+    let line = archive.catalog().await.unwrap().timelines.remove(0);
+    (archive, line)
+}
+
+#[tokio::test]
+async fn an_outline_has_the_ranges_of_the_catalog() {
+    let dir = tempfile::tempdir().unwrap();
+    let (archive, line) = archive(dir.path()).await;
+    let outlined = outline(&archive).unwrap().timelines.remove(0);
+    assert_eq!((outlined.pieces.len(), line.gaps.len()), (2, 1));
+    assert_eq!(
+        (&outlined.spans, &outlined.gaps, outlined.bytes),
+        (&line.spans, &line.gaps, line.bytes)
+    );
+    assert_eq!(
+        list_timelines(&archive, None).await.unwrap(),
+        std::slice::from_ref(&line.timeline)
+    );
+    assert_eq!(
+        list_timelines(&archive, Some(&line.timeline))
+            .await
+            .unwrap(),
+        []
+    );
+}
+
+#[tokio::test]
+async fn slices_have_every_object_and_each_gap_once() {
+    let dir = tempfile::tempdir().unwrap();
+    let (archive, line) = archive(dir.path()).await;
+    let mut slices = Vec::new();
+    let mut keep = |slice| {
+        slices.push(slice);
+        Ok(())
+    };
+    visit_slices(&archive, &line, 2, &mut keep).unwrap();
+    assert!(
+        slices.len() > 3 && slices.iter().all(|it| it.pieces.len() <= 4),
+        "{slices:#?}"
+    );
+    let gaps = slices.iter().flat_map(|it| &it.gaps);
+    assert_eq!(
+        Vec::from_iter(gaps.map(|it| (it.from, it.upto))),
+        [(30, 40)]
+    );
+    let is_in_a_slice = |object: &BackupObject| {
+        slices
+            .iter()
+            .any(|it| it.objects().any(|other| other == object))
+    };
+    assert!(line.objects().all(is_in_a_slice));
+}

@@ -1,0 +1,224 @@
+//! Connects the rounds of the backup to this server and its backup location.
+
+use super::log_retention::LogRetentionHold;
+use super::segment_reader::{self, SegmentReadResult};
+use super::snapshots::SnapshotUpload;
+use super::{disk_space, member};
+use crate::state::Server;
+use crate::state::backup_metrics::BackupMetrics;
+
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::runtime::Handle;
+use tokio::sync::oneshot::{self, Receiver, error::TryRecvError};
+use zooid_backup::internal::continuous::{Clock, Host, LogUpload, Member, SnapshotRequest};
+use zooid_backup::internal::{self, CheckpointDetails, FullListing, LogCoverage};
+use zooid_backup::lineage::TxnFingerprint;
+use zooid_backup::{
+    Archive, BackupError, BackupObject, EncryptionKeys, Retention, StoredCheckpoint, Timeline,
+};
+use zooid_config::BackupConfig;
+use zooid_store::tail::LogPosition;
+
+/// How long a round waits for the leader or the quorum, before it archives what it has without a checkpoint.
+const SYNC_TIMEOUT: Duration = Duration::from_secs(5);
+
+const DAY_MS: i64 = 86_400_000;
+
+pub(super) struct ServerHost {
+    pub(super) server: Arc<Server>,
+    pub(super) config: BackupConfig,
+    pub(super) archive: Archive,
+    pub(super) hold: Arc<LogRetentionHold>,
+    pub(super) metrics: Arc<BackupMetrics>,
+    /// A snapshot repeatedly locks the tree, and a low-priority thread would hold the lock longer.
+    pub(super) server_runtime: Handle,
+    pub(super) transfers: Transfers,
+}
+
+/// The work that continues from one round to the next.
+#[derive(Default)]
+pub(super) struct Transfers {
+    /// Where the last read of the log has ended, and at which zxid.
+    cursor: Option<(i64, LogPosition)>,
+    snapshot: SnapshotUpload,
+    retention: Option<Receiver<FullListing>>,
+}
+
+impl Host for ServerHost {
+    fn now(&self) -> Clock {
+        let now = self.server.clock.now();
+        Clock {
+            mono_ms: now.mono_ms,
+            wall_ms: now.wall_ms,
+        }
+    }
+
+    fn member(&self) -> Result<Option<Member>, BackupError> {
+        member::describe(&self.server)
+    }
+
+    /// Recent traffic would not show this: after a pause, a member reads messages that are as old as the pause.
+    async fn await_quorum(&self) -> bool {
+        let Some(member) = self.server.member() else {
+            return true;
+        };
+        if !self.server.shared.is_running() {
+            return false;
+        }
+        let synced = tokio::time::timeout(SYNC_TIMEOUT, member.sync()).await;
+        synced.unwrap_or_else(|_| {
+            tracing::warn!(timeout = ?SYNC_TIMEOUT, "the backup is waiting for a quorum to answer");
+            false
+        })
+    }
+
+    fn fingerprint(&self, zxid: i64) -> Result<Option<TxnFingerprint>, BackupError> {
+        Ok(TxnFingerprint::find(&self.server.dirs, zxid)?)
+    }
+
+    fn is_logged(&self, zxid: i64, expected: TxnFingerprint) -> Result<Option<bool>, BackupError> {
+        Ok(internal::is_logged(&self.server.dirs, zxid, expected)?)
+    }
+
+    fn release_log(&self, archived: i64, needed: i64) {
+        self.hold.stored(archived, needed);
+    }
+
+    fn keys(&self) -> &EncryptionKeys {
+        internal::keys_of(&self.archive)
+    }
+
+    fn new_timeline(&self) -> Timeline {
+        Timeline::begin(self.now().wall_ms)
+    }
+
+    async fn timelines(&self, after: Option<&Timeline>) -> Result<Vec<Timeline>, BackupError> {
+        internal::list_timelines(&self.archive, after).await
+    }
+
+    async fn read_checkpoint(
+        &self,
+        timeline: &Timeline,
+    ) -> Result<(Option<StoredCheckpoint>, CheckpointDetails), BackupError> {
+        internal::read_checkpoint(&self.archive, timeline).await
+    }
+
+    async fn write_checkpoint(
+        &self,
+        timeline: &Timeline,
+        checkpoint: StoredCheckpoint,
+        details: CheckpointDetails,
+    ) -> Result<(), BackupError> {
+        disk_space::check(&self.config.place, &self.server)?;
+        internal::write_checkpoint(&self.archive, timeline, checkpoint, details).await
+    }
+
+    async fn list_log(
+        &self,
+        timeline: &Timeline,
+        after: i64,
+        upto: i64,
+    ) -> Result<LogCoverage, BackupError> {
+        internal::list_log(&self.archive, timeline, after, upto).await
+    }
+
+    async fn list_snapshots(
+        &self,
+        timeline: &Timeline,
+        from: i64,
+    ) -> Result<Vec<BackupObject>, BackupError> {
+        internal::list_snapshots(&self.archive, timeline, from).await
+    }
+
+    async fn upload_log(
+        &mut self,
+        timeline: &Timeline,
+        after: i64,
+        upto: i64,
+    ) -> Result<LogUpload, BackupError> {
+        disk_space::check(&self.config.place, &self.server)?;
+        let cursor = self
+            .transfers
+            .cursor
+            .take()
+            .filter(|(zxid, _)| *zxid == after);
+        let mut cursor = cursor.map(|(_, position)| position);
+        let segment = match segment_reader::next(&self.server, after, upto, &mut cursor)? {
+            SegmentReadResult::Gap(upto) => return Ok(LogUpload::Missing(upto)),
+            SegmentReadResult::Segment(segment) => segment,
+        };
+        self.transfers.cursor = cursor.map(|position| (segment.last(), position));
+        if segment.is_empty() {
+            return Ok(LogUpload::End);
+        }
+        let bytes = segment.bytes();
+        let stored = self.archive.put_segment(timeline, segment).await?;
+        self.metrics.stored(stored.bytes, self.now().wall_ms);
+        Ok(LogUpload::Stored(stored, bytes))
+    }
+
+    async fn upload_snapshot(
+        &mut self,
+        timeline: &Timeline,
+        request: SnapshotRequest,
+    ) -> Result<Option<BackupObject>, BackupError> {
+        disk_space::check(&self.config.place, &self.server)?;
+        let upload = &mut self.transfers.snapshot;
+        let stored = upload
+            .advance(
+                &self.server,
+                &self.server_runtime,
+                &self.archive,
+                timeline,
+                request,
+            )
+            .await?;
+        Ok(stored.inspect(|it| self.metrics.stored(it.bytes, self.now().wall_ms)))
+    }
+
+    fn cancel_snapshot(&mut self) {
+        self.transfers.snapshot = SnapshotUpload::default();
+    }
+
+    fn start_retention(&mut self, timeline: &Timeline) {
+        let previous = self.transfers.retention.as_mut().map(Receiver::try_recv);
+        if matches!(previous, Some(Err(TryRecvError::Empty))) {
+            return;
+        }
+        let keep = Retention {
+            age_ms: self.config.retain_days.map(|days| i64::from(days) * DAY_MS),
+            snapshots: self.config.retain_snapshots.map(|count| count as usize),
+        };
+        let job =
+            internal::retention_job(&self.archive, timeline.clone(), keep, self.now().wall_ms);
+        let metrics = self.metrics.clone();
+        let (finished, receiver) = oneshot::channel();
+        self.transfers.retention = Some(receiver);
+        tokio::task::spawn_blocking(move || {
+            let (listing, pruned) = match job() {
+                Ok((listing, pruned)) => (Some(listing), pruned),
+                Err(error) => (None, Err(error)),
+            };
+            if let Some(removed) = pruned
+                .as_ref()
+                .ok()
+                .map(|it| it.removed)
+                .filter(|it| *it > 0)
+            {
+                tracing::info!(removed, "removed expired backup objects");
+            }
+            for error in pruned.map_or_else(|error| vec![error], |it| it.damaged) {
+                metrics.failed();
+                tracing::error!(%error, "backup retention is incomplete; run `zooid backup verify`");
+            }
+            if let Some(listing) = listing {
+                let _ = finished.send(listing);
+            }
+        });
+    }
+
+    fn take_full_listing(&mut self) -> Option<FullListing> {
+        self.transfers.retention.as_mut()?.try_recv().ok()
+    }
+}

@@ -1,0 +1,82 @@
+//! Describes this server to the rounds of the backup.
+
+use crate::admin::cluster;
+use crate::state::Server;
+use zooid_backup::internal::continuous::Member;
+use zooid_backup::{BackupError, last_logged_before, restored_from};
+use zooid_config::{BackupWriterChoice, Role};
+use zooid_node::feed;
+use zooid_proto::zxid::{counter, make};
+use zooid_store::OsFileSystem;
+
+/// Returns `None` while the server has no commit point, or must replace its data. This reads files.
+pub(super) fn describe(server: &Server) -> Result<Option<Member>, BackupError> {
+    let shared = &server.shared;
+    let state_replacements = shared.feed.snapshots();
+    // The final round also runs on a member that has stopped serving because its data is wrong.
+    let is_recovering = (shared.provenance.latest()).is_some_and(|it| it.recovery.is_some());
+    let Some(committed) = feed::committed(shared).filter(|_| !is_recovering) else {
+        return Ok(None);
+    };
+    let own_id = server.config().ensemble.as_ref().map(|own| own.sid);
+    let contacts = (server.member()).map(|it| it.membership.lock().contacts.clone());
+    let connected = (contacts.unwrap_or_default().into_iter())
+        .filter(|(id, ended)| ended.is_none() && Some(*id) != own_id);
+    let rank = rank(server);
+    Ok(Some(Member {
+        name: own_id.map_or_else(host_name, |id| id.to_string()),
+        is_standalone: server.member().is_none(),
+        may_write: rank.is_some(),
+        rank: rank.unwrap_or(0) as i64,
+        connected: connected.map(|(id, _)| id.to_string()).collect(),
+        committed,
+        epoch_start: (server.member_state()).map_or(0, |it| make(it.status.current_epoch, 0)),
+        // The first zxid of an epoch has no transaction.
+        last_transaction: match counter(committed) {
+            0 => last_logged_before(&server.dirs, committed)?,
+            _ => Some(committed),
+        },
+        first_logged: server.dirs.logs(&OsFileSystem)?.first().map(|log| log.zxid),
+        history: server.lineage()?.into_timeline(),
+        restored_from: restored_from(server.dirs.data_dir()),
+        state_replacements,
+    }))
+}
+
+/// Whether the ensemble has never had a transaction. A leader's zxid does not show that.
+pub(super) fn is_empty(server: &Server, committed: i64) -> bool {
+    let has_no_log = || (server.dirs.logs(&OsFileSystem)).is_ok_and(|logs| logs.is_empty());
+    let has_no_epoch = server.epoch_history().last_epoch().is_none();
+    let has_no_change = || zooid_node::internal::is_unused(&server.shared.tree.read());
+    committed == 0 || counter(committed) == 0 && has_no_epoch && has_no_change() && has_no_log()
+}
+
+/// Returns the server that `backup.member` names, as long as it is a member.
+pub(super) fn named(server: &Server) -> Option<i64> {
+    match server.config().backup.as_ref()?.archiver {
+        BackupWriterChoice::Member(id) => {
+            let members = cluster::membership(server).members;
+            members.contains_key(&id).then_some(id)
+        }
+        BackupWriterChoice::Any => None,
+    }
+}
+
+/// Returns this server's place among the members that may be the writer, if it is one of them.
+pub(super) fn rank(server: &Server) -> Option<usize> {
+    let Some(own) = &server.config().ensemble else {
+        return Some(0);
+    };
+    let named = named(server);
+    let members = cluster::membership(server).members;
+    let mut eligible = members.iter().filter(|(id, member)| {
+        let has_log = own.observer_logs || member.role != Role::Observer;
+        has_log && named.is_none_or(|named| named == **id)
+    });
+    eligible.position(|(id, _)| *id == own.sid)
+}
+
+fn host_name() -> String {
+    let system = rustix::system::uname();
+    system.nodename().to_string_lossy().into_owned()
+}

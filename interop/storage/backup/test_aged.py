@@ -1,0 +1,57 @@
+"""The rounds of the continuous backup cost as much in an archive of a year as in one of a day."""
+
+import contextlib
+import statistics
+
+import pytest
+from harness.ensemble import Ensemble
+from harness.expect import eventually, note
+from storage.capacity.test_memory_limit import resident_mib
+
+from .aged_bucket import LOCATION, AgedBucket, environment
+from .storage import replace_environment
+from .test_continuity import status, write
+
+
+@contextlib.contextmanager
+def archiving(folder, days):
+    """A sole voter, whose transactions follow the aged ones."""
+    bucket = AgedBucket(("127.0.0.1", 0), days)
+    settings = {"backup.location": LOCATION, "backup.intervalInSeconds": 1, "standaloneEnabled": "false"}
+    ensemble = Ensemble("z", folder, settings)
+    [server] = ensemble.members
+    replace_environment(server, environment(*bucket.server_address))
+    with bucket, ensemble:
+        write(server, "/first")
+        eventually(lambda: status(server)["backup"]["state"] == "restorable", server.log_tail)
+        yield bucket, ensemble, server
+        bucket.shutdown()
+
+
+def cost_of_a_restart(folder, days, rounds):
+    """Counts from the start of a process, which knows nothing of the archive. It ends before the first retention pass."""
+    with archiving(f"{folder}/{days}", days) as (bucket, ensemble, server):
+        server.stop()
+        bucket.counts.clear()
+        bucket.rounds_s.clear()
+        ensemble.start(server)
+        client = ensemble.wait_ready().client()
+        eventually(lambda: client.set("/first", b"x") and len(bucket.rounds_s) >= rounds, server.log_tail)
+        cost = {**bucket.counts, "MiB": resident_mib(server)}
+        note(f"{days} days: {cost}, {statistics.median(bucket.rounds_s) * 1000:.1f} ms per round")
+        return cost
+
+
+@pytest.mark.parametrize("rounds", [pytest.param(12, marks=pytest.mark.full), pytest.param(50, marks=pytest.mark.slow)])
+def test_a_round_does_not_grow_with_the_archive(folder, rounds):
+    day, year = (cost_of_a_restart(folder, days, rounds) for days in (1, 365))
+    assert all(0 < year[name] <= 1.2 * day[name] for name in ("requests", "names", "MiB")), (day, year)
+
+
+def test_status_keeps_the_age_of_the_backup_during_an_outage(folder):
+    with archiving(folder, 1) as (bucket, _, server):
+        with bucket.failing("403"):
+            eventually(lambda: status(server)["backup"]["error"], "the error is reported")
+            told = status(server)
+            assert (told["state"], told["backup"]["state"]) == ("healthy", "restorable") and told["backup"]["restorable_age_seconds"] < 120
+        eventually(lambda: not status(server)["backup"]["error"], "the error clears")
