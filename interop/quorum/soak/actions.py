@@ -18,7 +18,7 @@ from . import membership, volume
 from .deployment import TOKEN, Deployment
 from .freezer import frozen
 from .host import CONFIG, Host
-from .journal import POLL_INTERVAL_S, within
+from .journal import OUTAGE, POLL_INTERVAL_S, within
 from .plan import COMMANDS, Step
 from .policy import Policy
 
@@ -68,7 +68,7 @@ class Action:
     def kill(self) -> None:
         self._crash()
         self._hold("down", 0)
-        self.host.start()
+        self.host.join(self.step.interrupted)
 
     def stop(self) -> None:
         same(self._stop_safely(), 0, f"the exit code of {self.host}")
@@ -119,27 +119,27 @@ class Action:
         with self._losing_data():
             volume.clear(self.host.data if self.step.variant == "disk" else self.host.data / "version-2")
         if self.step.variant == "disk":
-            membership.invite(self.site, self.host, "replace", self.host.sid)
+            membership.invite(self.site, self.host, "replace", self.host.sid, is_interrupted=self.step.interrupted)
         else:
-            self.host.start()
+            self.host.join(self.step.interrupted)
 
     def damage(self) -> None:
         with self._losing_data():
             file = damage_file(self.host.data / "version-2", self.step.variant, self.step.choice)
             self.site.journal.note(f"{self.host}: damaged {file.name}")
-        self.host.start()
+        self.host.join(self.step.interrupted)
 
     def old_image(self) -> None:
         with self._losing_data():
             volume.clear(self.host.data)
             volume.copy(self.host.image, self.host.data)
         # Only a reachable peer that has seen the later position detects an old image. The manual's precaution is a reset.
-        if any(step.action not in COMMANDS for step in self.concurrent):
+        if any(step.action not in {*COMMANDS, "hurry", "outage"} for step in self.concurrent):
             self.site.zooid("reset", "--config", CONFIG, on=self.host)
         self.host.start()
 
     def add(self) -> None:
-        membership.add(self.site)
+        membership.add(self.site, self.step.interrupted)
 
     def remove(self) -> None:
         membership.remove(self.site, self.host)
@@ -148,7 +148,30 @@ class Action:
         if self.step.variant == "dead":
             self._crash()
             self._hold("down", 0)
-        membership.replace(self.site, self.host)
+        membership.replace(self.site, self.host, self.step.interrupted)
+
+    def outage(self) -> None:
+        assert self.site.bucket
+        with self.site.journal.fault(OUTAGE, "bucket"), self.site.bucket.failing(self.step.variant):
+            time.sleep(self.step.duration_s)
+
+    def observer(self) -> None:
+        [self.host] = self.site.observers
+        self._crash()
+        if self.step.variant == "wipe":
+            self.site.journal.may_recover.add(self.host.name)
+            volume.clear(self.host.data / "version-2")
+        self._hold("down")
+        self.host.join(self.step.interrupted)
+
+    def render(self) -> None:
+        for host in [*self.site.members, *self.site.observers]:
+            host.render()
+        if self.step.variant == "restart":
+            self.stop()
+
+    def hurry(self) -> None:
+        """The round skips the checks that wait for the backup."""
 
     def transfer(self) -> None:
         self.site.retry("transfer-leader")

@@ -6,7 +6,7 @@ import shutil
 from collections.abc import Iterator
 from typing import Any, NamedTuple
 
-from .deployment import BACKUP, BACKUP_KEY, Deployment
+from .deployment import BACKUP_KEY, Deployment
 from .host import FILES
 from .journal import within
 from .ledger import ROOT, Ledger, Node, differences
@@ -22,7 +22,7 @@ class Point(NamedTuple):
 
 
 def location(site: Deployment) -> list[object]:
-    return ["--backup", BACKUP, *["--key-file", BACKUP_KEY] * site.profile.encrypted_backup]
+    return ["--backup", site.backup, *["--key-file", BACKUP_KEY] * site.profile.encrypted_backup]
 
 
 def latest_point(site: Deployment) -> Point:

@@ -13,13 +13,19 @@ from typing import Any
 from harness import network
 from harness.expect import DEADLINE_S, Failure, require
 from harness.server import ZOOID
+from storage.backup import aged_bucket
+from storage.capacity.cgroup import MemoryLimit, own_cgroup
 
-from .host import CONF, DATA, ENVIRONMENT, FILES, ROOT, Host
+from .host import BUCKET_ADDRESS, CGROUPS, CONF, DATA, ENVIRONMENT, FILES, ROOT, Host
 from .journal import Journal, within
 from .plan import MAX_VOTERS, Profile
-from .volume import Volume
+from .volume import MIB, Volume
 
 SMALL_VOLUME_MIB, VOLUME_MIB = 64, 2048
+MEMORY_LIMIT_MIB = 384
+"""It includes the pages of the volume that the server writes, because that is in memory."""
+AGED_DAYS, AGED_PAGE_S = 2, 0.5
+"""A round that listed that much would miss its deadline."""
 COMMAND_TIMEOUT_S = 30
 """How long a command may keep failing after the last heal."""
 RETRY_INTERVAL_S = 2
@@ -43,9 +49,13 @@ class Deployment:
         self.members, self.spares = self.hosts[: profile.voters], self.hosts[profile.voters :]
         self.membership_changes = 0
         self.standby = Host(logs, STANDBY, 100, VOLUME_MIB)
+        self.observers = [Host(logs, "observer", 50, VOLUME_MIB)] if profile.observer else []
         Volume(BACKUP, VOLUME_MIB)
+        self.bucket = aged_bucket.AgedBucket(BUCKET_ADDRESS, AGED_DAYS, AGED_PAGE_S, network.BRIDGE_ADDRESS) if profile.bucket else None
+        self.backup = aged_bucket.LOCATION if profile.bucket else str(BACKUP)
+        self.memory_limits: list[MemoryLimit] = []
         local = {name: ["127.0.0.1"] for name in ("localhost", os.uname().nodename)}
-        network.set_hosts(local | {host.name: [host.ip] for host in [*self.hosts, self.standby]})
+        network.set_hosts(local | {host.name: [host.ip] for host in [*self.hosts, *self.observers, self.standby]})
         self.login = ("app", "app-password") if profile.logins_required else None
         self.public_key = self.zooid("backup", "keygen", BACKUP_KEY)
 
@@ -54,9 +64,11 @@ class Deployment:
         self.zooid("init", *self.members, "--config-dir", CONF, "--data-dir", DATA, *["--tls"] * profile.tls)
         self.zooid("context", "use", "ensemble")
         tls = self._client_tls() if profile.tls else None
-        settings = [f"backup.location={BACKUP}"]
+        settings = [f"backup.location={self.backup}"]
         settings += [f"backup.keyFile={CONF}/backup.pub"] * profile.encrypted_backup + ["backup.member=1"] * profile.named_writer
-        for host in self.hosts:
+        if profile.memory_limits:
+            self._limit_memory()
+        for host in [*self.hosts, *self.observers]:
             host.tls, host.read_only_config = tls, profile.read_only_config
         for host in self.members:
             shutil.copytree(FILES / "ensemble" / host.name, host.root, dirs_exist_ok=True)
@@ -66,10 +78,19 @@ class Deployment:
             host.start()
         (self.standby.conf / "zoo.cfg").write_text(f"dataDir={DATA}\nclientPort={self.standby.port}\n")
         self.standby.start()
-        require(within(DEADLINE_S, lambda: all(host.alive() and host.mode() for host in self.servers)), "the servers do not start")
+        require(within(DEADLINE_S, lambda: all(host.alive() and host.mode() for host in [*self.members, self.standby])), "the servers do not start")
         if self.login:
             self.retry("passwd", self.login[0], input=self.login[1])
             self.retry("reload", "--set", "sessionRequireClientSASLAuth=true")
+
+    def _limit_memory(self) -> None:
+        if not (parent := own_cgroup()):
+            return print("no memory limits: the children of this cgroup cannot have any")
+        os.mkdir(CGROUPS)
+        network.command("mount", "--rbind", "/sys/fs/cgroup", CGROUPS)
+        for host in [*self.hosts, *self.observers]:
+            self.memory_limits.append(MemoryLimit(parent, MEMORY_LIMIT_MIB * MIB))
+            host.memory_limit = self.memory_limits[-1].prefix
 
     def _client_tls(self) -> ssl.SSLContext:
         self.zooid("tls", "init", "--dir", TLS, "--client", "app")
@@ -80,7 +101,7 @@ class Deployment:
 
     @property
     def servers(self) -> list[Host]:
-        return [*self.members, self.standby]
+        return [*self.members, *self.observers, self.standby]
 
     def run(self, *args: object, on: Host | None = None, input: str = "", quiet: bool = False) -> Result:
         """Runs a command, by default on the workstation."""

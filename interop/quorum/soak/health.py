@@ -6,7 +6,7 @@ from collections.abc import Iterator
 from . import backup
 from .deployment import Deployment
 from .host import Host
-from .journal import Journal, timestamp
+from .journal import OUTAGE, Journal, timestamp
 from .ledger import OK, Ledger
 from .monitor import Sample
 from .plan import COMMANDS, Profile, Step
@@ -46,7 +46,7 @@ def false_backup_ages(samples: list[Sample], ledger: Ledger) -> Iterator[str]:
 
 def slow_handovers(samples: list[Sample], steps: list[Step], profile: Profile) -> Iterator[str]:
     """Applies to rounds in which nothing fails, and at most one member stops or leaves."""
-    disturbances = [step.name for step in steps if step.action not in {*COMMANDS, "plant"}]
+    disturbances = [step.name for step in steps if step.action not in {*COMMANDS, "plant", "hurry"}]
     # Nobody takes over from a named writer while it remains a member.
     if len(disturbances) <= 1 and set(disturbances) <= GRACEFUL - ({"stop"} if profile.named_writer else set()):
         for sample in samples:
@@ -72,7 +72,7 @@ def false_data_states(samples: list[Sample], journal: Journal, profile: Profile)
 
 
 def false_alarms(site: Deployment, log_offsets: dict[Host, int]) -> Iterator[str]:
-    for host in site.members:
+    for host in [*site.members, *site.observers]:
         for name, value in host.metrics().items():
             if value and name.partition("{")[0] in ALARM_METRICS:
                 yield f"{host} exports {name} {value}"
@@ -80,5 +80,6 @@ def false_alarms(site: Deployment, log_offsets: dict[Host, int]) -> Iterator[str
     for host, offset in log_offsets.items():
         for line in host.log(offset).splitlines():
             is_true = host.name in has_cause or ("capacity alarm raised" in line and site.journal.full_disks())
+            is_true = is_true or "backup retention" in line and any(fault.kind == OUTAGE for fault in site.journal.faults)
             if "panicked" in line or (re.match(r"\S+Z ERROR ", line) and not is_true):
                 yield f"{host} logged: {line}"

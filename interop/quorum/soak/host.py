@@ -14,7 +14,9 @@ from harness import network, wire
 from harness.access_rules import Login, log_in
 from harness.process import Process
 from harness.server import ZOOID
+from storage.backup import aged_bucket
 
+from .journal import within
 from .volume import Volume
 
 FILES = Path("/dev/shm/soak")
@@ -23,7 +25,11 @@ ROOT = "/dev/shm/host"
 """Where each host sees its own files."""
 CONF, DATA = f"{ROOT}/conf", f"{ROOT}/data"
 CONFIG = f"{CONF}/zoo.cfg"
-ENVIRONMENT = {"HOME": ROOT, "PATH": os.environ["PATH"]}
+BUCKET_ADDRESS = network.BRIDGE_ADDRESS, 9000
+ENVIRONMENT = {"HOME": ROOT, "PATH": os.environ["PATH"]} | aged_bucket.environment(*BUCKET_ADDRESS)
+CGROUPS = "/dev/shm/cgroup"
+"""A second mount of the cgroups, which `ip netns exec` would hide."""
+JOIN_TIMEOUT_S = 5
 HTTP_PORT = 8080
 SESSION_TIMEOUT_MS = 20_000
 REQUEST_TIMEOUT_S = 5
@@ -41,6 +47,10 @@ class Host(Process):
         self.volume = Volume(self.data, volume_mib)
         self.conf.mkdir()
         self.read_only_config = False
+        self.memory_limit: list[str] = []
+        """The words before a command that put it in this host's cgroup."""
+        self.template: str | None = None
+        """Its `zoo.cfg` as it was installed."""
         self.tls: ssl.SSLContext | None = None
         self.network = network.Host(name)
         self.network.set_address(self.ip)
@@ -63,7 +73,25 @@ class Host(Process):
 
     def start(self, program: Sequence[str] = (ZOOID, "serve", "--config")) -> None:
         protect = ["sh", "-c", f'mount --bind -o ro {CONF} {CONF} && exec "$@"', "sh"] if self.read_only_config else []
-        self.launch([*self.prefix, *protect, *program, CONFIG], env=ENVIRONMENT)
+        show_limit = ["sh", "-c", f'mount --rbind {CGROUPS} /sys/fs/cgroup && exec "$@"', "sh"] if self.memory_limit else []
+        self.template = self.template or (self.conf / "zoo.cfg").read_text()
+        self.launch([*self.memory_limit, *self.prefix, *show_limit, *protect, *program, CONFIG], env=ENVIRONMENT)
+
+    def join(self, is_interrupted: bool) -> None:
+        """Starts the server. An interrupted one is killed as it connects to its leader, and started again."""
+        offset = self.log_size()
+        self.start()
+        if is_interrupted:
+            within(JOIN_TIMEOUT_S, lambda: re.search("FOLLOWING|OBSERVING|LEADING", self.log(offset)), interval_s=0.01)
+            self.kill()
+            self.start()
+
+    def render(self) -> None:
+        """Replaces `zoo.cfg` with its template, as configuration management does."""
+        rendered = self.conf / "rendered"
+        rendered.write_text(self.template or "")
+        rendered.chmod((self.conf / "zoo.cfg").stat().st_mode)
+        rendered.replace(self.conf / "zoo.cfg")
 
     @contextlib.contextmanager
     def dropping(self, senders: Sequence["Host"]) -> Iterator[None]:

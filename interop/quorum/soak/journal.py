@@ -9,6 +9,7 @@ from datetime import UTC, datetime
 from pathlib import Path
 
 POLL_INTERVAL_S = 0.5
+OUTAGE = "outage"
 
 
 def timestamp(at: float) -> str:

@@ -7,20 +7,25 @@ import shutil
 import time
 
 from harness import wire
-from harness.expect import Failure, require
+from harness.expect import DEADLINE_S, Failure, require
 
 from . import volume
 from .deployment import RETRY_INTERVAL_S, TLS, TOKEN, Deployment
 from .host import Host
+from .journal import within
 
 JOIN_TIMEOUT_S = 20
 MAX_INVITATIONS = 3
 
 
+def config_on(site: Deployment, host: Host) -> str:
+    with host.session(site.login) as session:
+        return session.call(wire.GET, wire.reading("/zookeeper/config")).text()
+
+
 def voters_on(site: Deployment, host: Host) -> dict[str, int]:
     """The server ID of each voting host, according to one member."""
-    with host.session(site.login) as session:
-        config = session.call(wire.GET, wire.reading("/zookeeper/config")).text()
+    config = config_on(site, host)
     return {name: int(sid) for sid, name in re.findall(r"server\.(\d+)=(\w+):\d+:\d+:participant", config)}
 
 
@@ -33,7 +38,12 @@ def is_voter(site: Deployment, host: Host) -> bool | None:
     return None
 
 
-def invite(site: Deployment, host: Host, *command: object) -> None:
+def join_command(output: str) -> list[str]:
+    printed = re.search(r"^ +zooid (serve .*--join .*)$", output, re.MULTILINE)
+    return [*printed[1].split(), "--no-start"] if printed else []
+
+
+def invite(site: Deployment, host: Host, *command: object, is_interrupted: bool = False) -> None:
     """Runs `zooid member`, and the printed command on `host`. Repeats both if the server does not join, as the manual says."""
     site.journal.may_recover.add(host.name)
     is_new, invitations = host not in site.members, 0
@@ -41,11 +51,12 @@ def invite(site: Deployment, host: Host, *command: object) -> None:
         output = site.retry("member", *command, is_done=lambda: is_new and bool(is_voter(site, host)))
         start = time.time()
         invitations += site.journal.calm_s(start) >= 0
-        if printed := re.search(r"^ +zooid (serve .*--join .*)$", output, re.MULTILINE):
-            if site.run(*printed[1].split(), "--no-start", on=host).returncode != 0:
+        if join := join_command(output):
+            if site.run(*join, on=host).returncode != 0:
                 continue
+            host.template = None
         host.sid = int((host.data / "myid").read_text())
-        host.start()
+        host.join(is_interrupted)
         while site.journal.calm_s(start) < JOIN_TIMEOUT_S:
             time.sleep(RETRY_INTERVAL_S)
             if host.alive() and host.mode() in ("leader", "follower") and is_voter(site, host):
@@ -85,9 +96,18 @@ def hand_over_under_tls(site: Deployment, host: Host) -> None:
         site.retry("transfer-leader")
 
 
-def add(site: Deployment) -> None:
+def add_observer(site: Deployment, host: Host) -> None:
+    (host.conf / "backup.pub").write_text(site.public_key)
+    site.zooid(*join_command(site.retry("member", "add", host, "--observer")), on=host)
+    host.sid = int((host.data / "myid").read_text())
+    host.start()
+    require(within(DEADLINE_S, lambda: host.alive() and host.mode() and f"server.{host.sid}={host}" in config_on(site, site.members[0])), host.log_tail)
+    site.membership_changes += 1
+
+
+def add(site: Deployment, is_interrupted: bool) -> None:
     new = reinstall_spare(site)
-    invite(site, new, "add", new)
+    invite(site, new, "add", new, is_interrupted=is_interrupted)
     record(site, [*site.members, new])
 
 
@@ -97,8 +117,8 @@ def remove(site: Deployment, old: Host) -> None:
     record(site, [host for host in site.members if host is not old])
 
 
-def replace(site: Deployment, old: Host) -> None:
+def replace(site: Deployment, old: Host, is_interrupted: bool) -> None:
     hand_over_under_tls(site, old)
     new = reinstall_spare(site)
-    invite(site, new, "replace", old.sid, new)
+    invite(site, new, "replace", old.sid, new, is_interrupted=is_interrupted)
     record(site, [new if host is old else host for host in site.members])

@@ -90,8 +90,11 @@ def main() -> int:
     logs = Path(tempfile.mkdtemp(prefix="zooid-soak-"))
     print(f"{profile}\nlogs: {logs}")
     rounds = itertools.islice(rounds, options.rounds)
-    passed = run(Deployment(profile, logs), rounds, 60 * options.minutes, options.continue_after.split(","))
+    site = Deployment(profile, logs)
+    passed = run(site, rounds, 60 * options.minutes, options.continue_after.split(","))
     process.kill_all()
+    for limit in site.memory_limits:
+        limit.remove()
     if passed and not options.keep:
         shutil.rmtree(logs)
     else:

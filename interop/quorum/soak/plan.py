@@ -5,7 +5,7 @@ from __future__ import annotations
 import json
 import random
 from collections.abc import Iterator
-from dataclasses import asdict, dataclass
+from dataclasses import asdict, dataclass, replace
 
 MIN_VOTERS, MAX_VOTERS = 3, 5
 VARIANTS = {
@@ -28,6 +28,15 @@ VARIANTS = {
     "java": [""],
     "release": [""],
 }
+EXTRAS = {
+    "outage": ["503", "403", "hang"],
+    "observer": ["kill", "wipe"],
+    "render": ["restart", "only"],
+    "hurry": [""],
+}
+"""Each of these joins a round with a probability of `EXTRA_SHARE`, if the deployment allows it."""
+EXTRA_SHARE = 0.3
+JOINS = {"kill", "wipe", "damage", "add", "replace", "observer"}
 OUTAGES = {"kill", "stop", "freeze", "partition", "stall", "fill"}
 DATA_LOSS = {"wipe", "damage", "old-image"}
 MEMBERSHIP = {"add", "remove", "replace"}
@@ -47,6 +56,9 @@ class Profile:
     small_volumes: bool = False
     encrypted_backup: bool = False
     named_writer: bool = False
+    bucket: bool = False
+    observer: bool = False
+    memory_limits: bool = False
 
     @property
     def admits_java(self) -> bool:
@@ -64,6 +76,8 @@ class Step:
     duration_s: float = 0
     choice: int = 0
     """Decides everything else, such as which follower or which log entry."""
+    interrupted: bool = False
+    """Whether the server that it starts is killed once while it joins."""
 
     @property
     def name(self) -> str:
@@ -72,7 +86,7 @@ class Step:
     @property
     def needs_member(self) -> bool:
         """Whether it needs a member that no other step of the round acts on."""
-        return self.action not in COMMANDS | {"add", "plant"} and self.name != "fill:standby"
+        return self.action not in COMMANDS | {"add", "plant", "outage", "observer", "hurry"} and self.name not in ("fill:standby", "render:only")
 
 
 @dataclass(frozen=True)
@@ -101,6 +115,9 @@ def profile_of(seed: int) -> Profile:
         small_volumes=rng.random() < 0.5,
         encrypted_backup=rng.random() < 0.5,
         named_writer=rng.random() < 0.25,
+        bucket=rng.random() < 0.5,
+        observer=rng.random() < 0.5 and not for_java,
+        memory_limits=rng.random() < 0.5 and not for_java,
     )
 
 
@@ -119,14 +136,26 @@ def is_supported(steps: list[Step], profile: Profile, voters: int) -> bool:
         # The protections against storage faults need this release on all voters.
         or (count(*SWAPS) and count(*DATA_LOSS, *MEMBERSHIP, "fill"))
         or (count("user", "limit:block") and not profile.users)
+        or (count("outage") and not profile.bucket)
+        or (count("observer") and not profile.observer)
+        # Java takes an outdated zoo.cfg literally, and a host that is being installed has no template yet.
+        or (count("render") and (profile.admits_java or count(*MEMBERSHIP, "wipe:disk")))
         # Java must keep its quorum: see `Server.may_keep_uncommitted`.
         or (count("java") and (not profile.admits_java or 1 + count(*OUTAGES) > (voters - 1) // 2))
     )
 
 
+def with_extras(steps: list[Step], profile: Profile, voters: int, rng: random.Random) -> list[Step]:
+    for action, variants in EXTRAS.items():
+        step = Step(action, rng.choice(variants), "follower", round(rng.uniform(0, 4), 1), rng.choice([2, 8, 16]), rng.randrange(1000))
+        if rng.random() < EXTRA_SHARE and is_supported([*steps, step], profile, voters):
+            steps = [*steps, step]
+    return [replace(step, interrupted=step.action in JOINS and rng.random() < EXTRA_SHARE) for step in steps]
+
+
 def rounds_of(seed: int, has_release: bool) -> Iterator[list[Step]]:
     rng, profile = random.Random(f"rounds {seed}"), profile_of(seed)
-    voters = profile.voters
+    extras_rng, voters = random.Random(f"extras {seed}"), profile.voters
     actions = [action for action in VARIANTS if has_release or action != "release"]
     while True:
         steps: list[Step] = []
@@ -137,5 +166,6 @@ def rounds_of(seed: int, has_release: bool) -> Iterator[list[Step]]:
             step = Step(action, rng.choice(VARIANTS[action]), target, start_s, duration_s, rng.randrange(1000))
             if is_supported([*steps, step], profile, voters):
                 steps.append(step)
+        steps = with_extras(steps, profile, voters, extras_rng)
         voters += sum((step.action == "add") - (step.action == "remove") for step in steps)
         yield sorted(steps, key=lambda step: step.start_s)

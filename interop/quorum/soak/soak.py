@@ -32,6 +32,8 @@ class Soak:
     def __init__(self, site: Deployment, plant: Callable[["Soak", str], None]) -> None:
         site.start()
         self.site, self.journal, self.plant = site, site.journal, plant
+        for host in site.observers:
+            membership.add_observer(site, host)
         self.ledger, self.policy = Ledger(), Policy(site)
         self.workloads = Workloads(site, self.ledger)
         # Only points after the first snapshot can be restored.
@@ -42,6 +44,7 @@ class Soak:
         require(within(DEADLINE_S, lambda: self.link.alive() and self.link.has_copied(ROOT)), "the link does not start")
         self.monitor, self.baseline = Monitor(site), resources.Baseline(self.processes)
         self.rounds = self._resolved_round = 0
+        self._was_hurried = False
         self.violations: list[tuple[str, str]] = []
         """The name of each check that the last round failed, and what it found."""
 
@@ -51,7 +54,7 @@ class Soak:
 
     def run_round(self, steps: list[Step]) -> None:
         site, ledger, journal = self.site, self.ledger, self.journal
-        log_offsets = {host: host.log_size() for host in [*site.hosts, site.standby]}
+        log_offsets = {host: host.log_size() for host in [*site.hosts, *site.observers, site.standby]}
         journal.begin_round()
         self.violations = []
         for host in site.members:
@@ -69,14 +72,19 @@ class Soak:
         with self.workloads.paused():
             self._check_data()
         self._check("membership", self._membership)
-        self._check("access", lambda: (found for host in site.members for found in self.policy.violations(host)))
-        self._check("backup", lambda: backup.completeness(site, ledger))
-        self._check("restore", lambda: backup.restores(site, ledger, random.Random(repr(steps))))
+        self._check("access", lambda: (found for host in [*site.members, *site.observers] for found in self.policy.violations(host)))
+        is_hurried = any(step.action == "hurry" for step in steps)
+        if not is_hurried:
+            self._check("backup", lambda: backup.completeness(site, ledger))
+            self._check("restore", lambda: backup.restores(site, ledger, random.Random(repr(steps))))
         self._check("progress", lambda: invariants.stuck_workloads(self.workloads, healed))
         samples = self.monitor.take()
         self._check("status", lambda: health.false_health(samples, journal))
         self._check("backup-age", lambda: health.false_backup_ages(samples, ledger))
-        self._check("handover", lambda: health.slow_handovers(samples, steps, site.profile))
+        # The backup may still lag from a round that did not wait for it.
+        if not self._was_hurried:
+            self._check("handover", lambda: health.slow_handovers(samples, steps, site.profile))
+        self._was_hurried = is_hurried
         self._check("data-states", lambda: health.false_data_states(samples, journal, site.profile))
         self._check("alarms", lambda: health.false_alarms(site, log_offsets))
         self._check("errors", lambda: invariants.client_errors(self.workloads, journal))
@@ -141,7 +149,7 @@ class Soak:
 
     def _service(self) -> Iterator[str]:
         def absent() -> list[str]:
-            return [host.name for host in self.site.members if not host.mode()]
+            return [host.name for host in [*self.site.members, *self.site.observers] if not host.mode()]
 
         def has_written() -> bool:
             return any(write.code == OK for write in self.ledger.writes[earlier:])
@@ -156,7 +164,7 @@ class Soak:
             yield f"{HEALTHY_TIMEOUT_S} s after the round: {self.monitor.sample().summary}"
 
     def _trees(self) -> Iterator[str]:
-        for host in self.site.members:
+        for host in [*self.site.members, *self.site.observers]:
             with host.session(self.site.login) as session:
                 tree = read_tree(session)
             if host is self.site.members[0]:

@@ -3,7 +3,7 @@
 import dataclasses
 import itertools
 
-from .plan import MAX_VOTERS, MIN_VOTERS, VARIANTS, Plan, Profile, profile_of, rounds_of
+from .plan import EXTRAS, JOINS, MAX_VOTERS, MIN_VOTERS, VARIANTS, Plan, Profile, profile_of, rounds_of
 
 
 def plan(seed, has_release=True):
@@ -19,9 +19,13 @@ def test_a_seed_and_its_printed_plan_give_the_same_rounds():
 
 
 def test_seeds_reach_every_action():
-    everything = {(action, variant) for action, variants in VARIANTS.items() for variant in variants}
+    everything = {(action, variant) for action, variants in (VARIANTS | EXTRAS).items() for variant in variants}
     assert names(map(plan, range(20))) == everything
     assert names(plan(seed, has_release=False) for seed in range(20)) == everything - {("release", "")}
+
+
+def test_seeds_interrupt_every_kind_of_join():
+    assert {step.action for seed in range(20) for steps in plan(seed).rounds for step in steps if step.interrupted} == JOINS
 
 
 def test_seeds_vary_every_property_of_the_deployment():
