@@ -11,6 +11,7 @@ use std::io::{self, Read, Write};
 use std::path::Path;
 use std::sync::Arc;
 use zooid_proto::Compression;
+use zooid_proto::zxid::counter;
 use zooid_store::layout::ZxidFile;
 use zooid_store::log::header;
 use zooid_store::snapshot::{DiscardingSink, read_file};
@@ -105,7 +106,10 @@ impl Repository {
         // between two checksum passes, and the upload is abandoned if they differ.
         let checksum = copy_file(path, &mut io::sink()).map_err(failed)?;
         let meta = read_file(&OsFileSystem, path, &mut DiscardingSink)?;
-        let upto = meta.digest.map_or(0, |digest| digest.zxid);
+        // The first zxid of an epoch has no transaction, so an idle leader's snapshot needs no log up to it.
+        let upto = (meta.digest.map(|digest| digest.zxid))
+            .filter(|zxid| counter(*zxid) > 0)
+            .unwrap_or(0);
         let name = path.file_name().unwrap_or_default().to_string_lossy();
         let compression = Compression::of_name(&name);
         let stored = BackupObject {
