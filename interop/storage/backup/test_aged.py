@@ -4,6 +4,7 @@ import contextlib
 import statistics
 
 import pytest
+from harness import wire
 from harness.ensemble import Ensemble
 from harness.expect import eventually, note
 from storage.capacity.test_memory_limit import resident_mib
@@ -36,7 +37,7 @@ def cost_of_a_restart(folder, days, rounds):
         bucket.rounds_s.clear()
         ensemble.start(server)
         client = ensemble.wait_ready().client()
-        eventually(lambda: client.set("/first", b"x") and len(bucket.rounds_s) >= rounds, server.log_tail)
+        eventually(lambda: client.call(wire.SET, wire.set_data("/first", b"x")) and len(bucket.rounds_s) >= rounds, server.log_tail)
         cost = {**bucket.counts, "MiB": resident_mib(server)}
         note(f"{days} days: {cost}, {statistics.median(bucket.rounds_s) * 1000:.1f} ms per round")
         return cost
@@ -53,5 +54,6 @@ def test_status_keeps_the_age_of_the_backup_during_an_outage(folder):
         with bucket.failing("403"):
             eventually(lambda: status(server)["backup"]["error"], "the error is reported")
             told = status(server)
-            assert (told["state"], told["backup"]["state"]) == ("healthy", "restorable") and told["backup"]["restorable_age_seconds"] < 120
+            assert told["backup"]["state"] == "restorable" and told["backup"]["restorable_age_seconds"] < 120
+            assert "permission denied" in told["backup"]["error"]
         eventually(lambda: not status(server)["backup"]["error"], "the error clears")

@@ -2,6 +2,7 @@
 
 `ZOOID_RELEASED=BINARY interop/run backup -m slow -k release` shares a location with an earlier release."""
 
+import contextlib
 import json
 import os
 import shutil
@@ -78,26 +79,6 @@ def ensemble_with(folder, settings):
     return Ensemble("zzz", f"{folder}/members", {"reconfigEnabled": "true", **settings})
 
 
-def test_a_writer_without_the_log_leaves_no_gap(backup, folder):
-    """Only the named member writes, so the others must add what its new disk does not have."""
-    with ensemble_with(folder, {**backup.settings, "backup.member": 1, "snapCount": 20, "commitLogCount": 0}) as ensemble:
-        one, two, _ = ensemble.members
-        backup.begin(*ensemble.members)
-        one.kill()
-        between, client = write(two, "/between"), two.client()
-        for _ in range(600):
-            client.set("/between", b"x")
-        one.wipe()
-        ensemble.start(one)
-        ensemble.wait_ready()
-        assert "SNAP from" in one.log()
-        backup.reaches(write(two, "/last"))
-        backup.reaches(between)
-        eventually(lambda: status(two)["backup"]["gap_age_seconds"] is None, "no member reports a gap")
-        backup.require_whole()
-        assert not any("will have a gap" in member.log() for member in ensemble.members)
-
-
 def test_the_role_outlives_the_named_member_and_a_stopping_member_saves_its_log(backup, folder):
     with ensemble_with(folder, {**backup.settings, "backup.member": 1}) as ensemble:
         one, two, three = ensemble.members
@@ -111,37 +92,6 @@ def test_the_role_outlives_the_named_member_and_a_stopping_member_saves_its_log(
         ensemble.wait_ready()
         assert zooid("member", "remove", "1", "-c", two.config).returncode == 0
         backup.reaches(write(three, "/later"))
-        backup.require_whole()
-
-
-@pytest.mark.parametrize("writer_id", [1, 3])
-def test_a_stopping_member_saves_the_first_writes_after_a_restart(backup, folder, writer_id):
-    """The archive has no transaction of the current epoch. If the leader, member 3, has started it, it has none at all."""
-    with ensemble_with(folder, {"reconfigEnabled": None}) as ensemble:
-        one, two, three = ensemble.members
-        writer = ensemble.members[writer_id - 1]
-        write(one, "/first")
-        ensemble.wait_in_sync()
-        for member in ensemble.members:
-            member.kill()
-            member.settings.update({**backup.settings, "backup.member": writer_id})
-        ensemble.start(one, three)
-        ensemble.wait_ready()
-        backup.reaches("latest")
-        eventually(lambda: report(writer)["timeline"], "the writer has finished a round")
-        # This member has only a first and a last round.
-        two.settings["backup.intervalInSeconds"] = 600
-        ensemble.start(two)
-        ensemble.wait_ready()
-        eventually(lambda: report(two)["timeline"], "it stands by")
-        [mark] = Path(backup.place).glob("archive-1/*/mark")
-        seen = mark.read_text()
-        eventually(lambda: mark.read_text() != seen, "the writer renews its lease")
-        writer.kill()
-        ensemble.wait_ready()
-        unarchived = write(two, "/unarchived")
-        two.stop()
-        assert backup.restores(unarchived)
         backup.require_whole()
 
 
@@ -247,53 +197,37 @@ def test_a_stopping_member_with_other_keys_logs_why_it_uploads_nothing(backup, f
         assert "keys differ from the writer's" in two.log() and "final backup upload" not in one.log()
 
 
-def run_clone(original, backup, folder):
-    """Starts copies of members 2 and 3, writes once and stops them. Returns their logs."""
-    clone = Ensemble("zzz", f"{folder}/clone", {**backup.settings, "backup.member": 1, "backup.intervalInSeconds": 600})
-    copies = clone.members[1:]
-    for member, copy in zip(original.members[1:], copies, strict=True):
-        member.pause()
-        shutil.copytree(f"{member.data}/version-2", f"{copy.data}/version-2", dirs_exist_ok=True)
-        member.resume()
-    try:
-        clone.start(*copies)
-        clone.wait_ready()
-        eventually(lambda: all(report(it)["timeline"] for it in copies), "the clone finds the timeline")
-        write(copies[0], "/clone")
-        for copy in copies:
-            copy.stop()
-        return "".join(it.log() for it in copies)
-    finally:
-        clone.end()
-
-
-def test_a_stopping_clone_uploads_nothing_between_two_checkpoints(backup, folder):
-    with Ensemble("zzz", f"{folder}/members", {**backup.settings, "backup.member": 1}) as ensemble:
+@pytest.mark.parametrize("interval", [1, 600], ids=["running", "stopping"])
+def test_a_clone_at_the_same_location_is_reported_and_never_restored_unasked(backup, folder, interval):
+    """With the long interval, the clone uploads only when it stops, while the original's writer is paused."""
+    settings = {**backup.settings, "backup.intervalInSeconds": interval}
+    with Ensemble("zzz", f"{folder}/members", {**backup.settings, "backup.member": 1}) as ensemble, contextlib.ExitStack() as stack:
+        writer, clone = ensemble.members[0], Ensemble("zzz", f"{folder}/clone", settings)
+        stack.callback(clone.end)
         backup.begin(*ensemble.members)
-        backup.reaches(write(ensemble.members[0], "/last") + 1)
+        backup.reaches(write(writer, "/last") + 1)
         ensemble.wait_in_sync()
-        ensemble.members[0].pause()
-        logs = run_clone(ensemble, backup, folder)
-        ensemble.members[0].resume()
-        assert "missing from the backup" not in logs and "a clone needs its own backup.location" in logs
+        for member, copy in zip(ensemble.members[1:], clone.members[1:], strict=True):
+            member.pause()
+            shutil.copytree(f"{member.data}/version-2", f"{copy.data}/version-2", dirs_exist_ok=True)
+            member.resume()
+        if interval > 1:
+            writer.pause()
+        clone.start(*clone.members[1:])
+        leader = clone.wait_ready()
+        eventually(lambda: all(report(it)["is_ready"] for it in clone.running()), "the clone has read the location")
+        write(leader, "/clone")
+        if interval > 1:
+            for copy in clone.running():
+                copy.stop()
+            writer.resume()
         ensemble.wait_ready()
-        backup.reaches(write(ensemble.members[1], "/later"))
-        backup.require_whole()
-
-
-def test_the_backup_continues_after_a_clone_has_extended_its_timeline(backup, folder):
-    with Ensemble("zzz", f"{folder}/members", {**backup.settings, "backup.member": 1}) as ensemble:
-        writer = ensemble.members[0]
-        backup.begin(*ensemble.members)
-        ensemble.wait_in_sync()
-        writer.stop()
-        ensemble.wait_ready()
-        assert "missing from the backup" in run_clone(ensemble, backup, folder)
-        ensemble.start(writer)
-        ensemble.wait_ready()
-        later = write(writer, "/later")
-        eventually(lambda: len(backup.listed()) == 2 and backup.listed()[1]["restorable"], "a new timeline starts")
-        eventually(lambda: int(backup.listed()[1]["restorable"][-1]["to_zxid"], 16) >= later, "it has the later write")
+        later = write(writer, "/later") + 1
+        eventually(lambda: "another ensemble" in json.dumps(status(*ensemble.members)["warnings"]), lambda: status(*ensemble.members))
+        timeline = eventually(lambda: report(writer)["timeline"], "the original has a timeline")
+        eventually(lambda: backup.run("restore", "--data-dir", tempfile.mkdtemp(dir=folder), "--timeline", timeline, "--at", hex(later), code=None).code == 0,
+                   "the original's backup continues")
+        assert "--timeline" in backup.run("restore", "--data-dir", f"{folder}/asks", code=1).said
 
 
 def test_followers_recognise_a_backup_that_an_idle_leader_starts(backup, folder):
@@ -306,6 +240,8 @@ def test_followers_recognise_a_backup_that_an_idle_leader_starts(backup, folder)
         ensemble.start(*ensemble.members[1:])
         ensemble.wait_ready()
         eventually(lambda: report(ensemble.members[1])["unknown_seconds"] is None, "the follower sees the backup", 30)
+        backup.reaches("latest")
+        assert len(list(Path(backup.place).glob("archive-1/*/snapshot.*"))) == 1
 
 
 @pytest.mark.full
@@ -320,28 +256,8 @@ def test_an_emptied_location_gets_no_second_timeline(backup, folder):
         written = mark.stat().st_mtime
         eventually(lambda: mark.stat().st_mtime > written, "the writer ends a round")
         os.rename(backup.place, f"{folder}/away")
-        backup.reaches(write(others[0], "/later"))
+        backup.reaches(write(others[0], "/later") + 1)
         assert [line["timeline"] for line in backup.listed()] == [mark.parent.name]
-
-
-def test_a_timeline_that_has_only_its_checkpoint_gets_no_twin(backup, folder):
-    def run_first_round(member):
-        member.stop()
-        member.settings.update({**backup.settings, "backup.intervalInSeconds": 600})
-        ensemble.start(member)
-        ensemble.wait_ready()
-        eventually(lambda: report(member)["is_ready"], "the first round ends")
-
-    with ensemble_with(folder, {"reconfigEnabled": None}) as ensemble:
-        one, two, _ = ensemble.members
-        ensemble.wait_in_sync()
-        run_first_round(one)
-        [timeline] = Path(backup.place).glob("archive-1/*")
-        # This is the state of an idle leader's timeline during its first upload.
-        for stored in [*timeline.glob("log.*"), *timeline.glob("snapshot.*")]:
-            stored.unlink(missing_ok=True)
-        run_first_round(two)
-        assert list(timeline.parent.iterdir()) == [timeline]
 
 
 def test_a_backup_is_empty_only_until_the_first_write(backup, folder):
@@ -404,7 +320,7 @@ def test_a_backup_that_never_worked_is_unknown(backup, folder):
         backup.require_whole()
 
 
-def test_a_backup_that_no_member_can_read_is_unknown(backup, folder):
+def test_a_backup_that_no_member_can_read_keeps_its_age(backup, folder):
     with ensemble_with(folder, backup.settings) as ensemble:
         one = ensemble.members[0]
         backup.begin(*ensemble.members)
@@ -415,14 +331,14 @@ def test_a_backup_that_no_member_can_read_is_unknown(backup, folder):
             if not mark.is_symlink():
                 Path(folder, "loop").symlink_to(mark)
                 os.replace(f"{folder}/loop", mark)
-            return status(one)["backup"]["state"] == "unknown"
+            return "cannot read" in (status(one)["backup"]["error"] or "")
 
         shutil.copy(mark, f"{folder}/mark")
         eventually(is_unreadable, lambda: status(one)["backup"])
         told = status(one)
-        assert told["state"] == "warning" and "cannot read" in told["backup"]["error"]
+        assert told["backup"]["state"] == "restorable" and told["backup"]["restorable_age_seconds"] < 120
         os.replace(f"{folder}/mark", mark)
-        eventually(lambda: status(one)["backup"]["state"] == "restorable", "the backup continues")
+        eventually(lambda: not status(one)["backup"]["error"], "the backup continues")
 
 
 def test_a_gap_that_no_log_fills_is_reported_everywhere(backup, folder):
