@@ -88,6 +88,7 @@ pub struct Server {
     users: Arc<Users>,
     nonce: Vec<u8>,
     state: ServerExchangeState<()>,
+    password_id: u64,
 }
 
 impl Server {
@@ -98,6 +99,7 @@ impl Server {
             users,
             nonce: STANDARD.encode(nonce).into_bytes(),
             state: ServerExchangeState::Begin,
+            password_id: 0,
         }
     }
 }
@@ -118,7 +120,7 @@ impl ServerMechanism for Server {
         Ok(((), text))
     }
 
-    fn verify_response(&self, (): (), answer: &[u8]) -> Result<AcceptorStep, SaslError> {
+    fn verify_response(&mut self, (): (), answer: &[u8]) -> Result<AcceptorStep, SaslError> {
         let answer = Directives::parse(answer)?;
         let other = |name: &str, given: Option<&[u8]>, expected: &str| {
             let given = utf8_or_latin1(given.unwrap_or_default());
@@ -151,23 +153,29 @@ impl ServerMechanism for Server {
         let uri = answer.one("digest-uri")?;
         expect("digest-uri", uri, &format!("{protocol}/{server}"))?;
         let name = utf8_or_latin1(answer.need("username")?);
-        let known = self.users.digest(&name, realm);
-        // An unknown user is checked against a decoy hash, so it takes the same steps as a wrong
+        let old = self.users.old(&name).and_then(|old| old.digest);
+        let hashes = [self.users.digest(&name, realm), old];
+        let (cnonce, authzid) = (answer.need("cnonce")?, answer.one("authzid")?);
+        let response = answer.need("response")?;
+        // A missing hash is replaced by a decoy, so an unknown user takes the same steps as a wrong
         // password.
-        let proof = DigestInputs {
-            hash: known.unwrap_or_else(|| self.users.decoy(&name)),
-            nonce: &self.nonce,
-            cnonce: answer.need("cnonce")?,
-            authzid: answer.one("authzid")?,
-            uri: uri.unwrap_or_default(),
+        let proofs = hashes.map(|hash| {
+            let proof = DigestInputs {
+                hash: hash.unwrap_or_else(|| self.users.decoy(&name)),
+                nonce: &self.nonce,
+                cnonce,
+                authzid,
+                uri: uri.unwrap_or_default(),
+            };
+            let is_right = bool::from(proof.response(b"AUTHENTICATE").ct_eq(response));
+            (is_right && hash.is_some()).then_some(proof)
+        });
+        let Some(proof) = proofs.into_iter().flatten().next() else {
+            let is_known = hashes.iter().any(Option::is_some);
+            return Err(self.users.refusal(&name, is_known, "DIGEST-MD5"));
         };
-        let right = proof
-            .response(b"AUTHENTICATE")
-            .ct_eq(answer.need("response")?);
-        if known.is_none() || !bool::from(right) {
-            return Err(self.users.refusal(&name, known.is_some(), "DIGEST-MD5"));
-        }
-        crate::authorize(&name, proof.authzid)?;
+        crate::authorize(&name, authzid)?;
+        self.password_id = crate::users::password_id(&proof.hash);
         let token = [b"rspauth=", &proof.response(b"")[..]].concat();
         Ok(AcceptorStep::Done {
             token: Some(token),
@@ -179,6 +187,10 @@ impl ServerMechanism for Server {
 impl Acceptor for Server {
     fn step(&mut self, token: &[u8]) -> Result<AcceptorStep, SaslError> {
         step_server(self, token)
+    }
+
+    fn password_id(&self) -> u64 {
+        self.password_id
     }
 }
 

@@ -24,7 +24,11 @@ pub(crate) trait ServerMechanism {
     /// Processes the client's initial token and returns the challenge.
     fn challenge(&self, first: &[u8]) -> Result<(Self::Begun, Vec<u8>), SaslError>;
 
-    fn verify_response(&self, begun: Self::Begun, proof: &[u8]) -> Result<AcceptorStep, SaslError>;
+    fn verify_response(
+        &mut self,
+        begun: Self::Begun,
+        proof: &[u8],
+    ) -> Result<AcceptorStep, SaslError>;
 }
 
 /// Advances the server. An error leaves it in the terminal state, so a proof cannot be retried.

@@ -5,9 +5,11 @@
 //! - [`digest_md5`], [`scram`]: the client and server sides of the password mechanisms
 //! - [`PasswordMechanism`]: the table of those mechanisms
 //! - [`passwords`]: an acceptor that detects the mechanism from the first token
-//! - [`users`]: password hashes and the users file
+//! - [`users`]: password hashes and the users file; `rotation`: a user's old password
 //! - [`jaas`]: JAAS configuration files
 //! - [`principal`]: the mapping from Kerberos principals to ACL names
+
+#![cfg_attr(not(feature = "internal"), allow(dead_code, unreachable_pub))]
 
 use std::fmt;
 
@@ -15,10 +17,14 @@ mod compat;
 pub mod digest_md5;
 mod directives;
 mod exchange;
+#[cfg(feature = "internal")]
+#[doc(hidden)]
+pub mod internal;
 pub mod jaas;
 mod mechanism;
 pub mod passwords;
 pub mod principal;
+mod rotation;
 pub mod scram;
 mod service;
 mod text;
@@ -51,6 +57,12 @@ pub enum AcceptorStep {
 pub trait Acceptor: Send {
     /// Processes the peer's next token. The peer always sends the first one.
     fn step(&mut self, token: &[u8]) -> Result<AcceptorStep, SaslError>;
+
+    /// Identifies the hash that the peer was authenticated with, or is 0. It is for Zooid's own crates.
+    #[doc(hidden)]
+    fn password_id(&self) -> u64 {
+        0
+    }
 }
 
 /// The client side of a SASL exchange.

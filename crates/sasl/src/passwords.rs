@@ -61,4 +61,11 @@ impl Acceptor for PasswordAcceptor {
             MechanismSelection::Begin(_) => unreachable!("the choice was made above"),
         }
     }
+
+    fn password_id(&self) -> u64 {
+        match &self.state {
+            MechanismSelection::Chosen(chosen) => chosen.password_id(),
+            MechanismSelection::Begin(_) => 0,
+        }
+    }
 }

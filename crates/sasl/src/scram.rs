@@ -168,6 +168,7 @@ pub struct Server {
     users: Arc<Users>,
     nonce: String,
     state: ServerExchangeState<ChallengeState>,
+    password_id: u64,
 }
 
 /// The server's state between the challenge and the client's proof.
@@ -187,6 +188,7 @@ impl Server {
             users,
             nonce: STANDARD.encode(nonce),
             state: ServerExchangeState::Begin,
+            password_id: 0,
         }
     }
 }
@@ -232,7 +234,7 @@ impl ServerMechanism for Server {
     }
 
     fn verify_response(
-        &self,
+        &mut self,
         begun: ChallengeState,
         last: &[u8],
     ) -> Result<AcceptorStep, SaslError> {
@@ -260,11 +262,17 @@ impl ServerMechanism for Server {
             Err(decoy) => (decoy, false),
         };
         let said = format!("{},{unproved}", begun.transcript);
-        let key = xor(proof, hmac(&keys.stored, said.as_bytes()));
-        let right = Sha256::digest(key)[..].ct_eq(&keys.stored);
-        if !known || !bool::from(right) {
+        let is_right = |keys: &Keys| {
+            let key = xor(proof, hmac(&keys.stored, said.as_bytes()));
+            bool::from(Sha256::digest(key)[..].ct_eq(&keys.stored))
+        };
+        // The challenge had only one salt, so an old password has the same one. Every user takes two checks.
+        let old = (self.users.old(&begun.name)).and_then(|old| old.scram.as_ref());
+        let candidates = [&keys, old.unwrap_or(&keys)].map(|it| is_right(it).then_some(it));
+        let Some(keys) = candidates.into_iter().flatten().next().filter(|_| known) else {
             return Err(self.users.refusal(&begun.name, known, "SCRAM-SHA-256"));
-        }
+        };
+        self.password_id = crate::users::password_id(&keys.stored);
         let proof = STANDARD.encode(hmac(&keys.server, said.as_bytes()));
         Ok(AcceptorStep::Done {
             token: Some(format!("v={proof}").into_bytes()),
@@ -276,6 +284,10 @@ impl ServerMechanism for Server {
 impl Acceptor for Server {
     fn step(&mut self, token: &[u8]) -> Result<AcceptorStep, SaslError> {
         step_server(self, token)
+    }
+
+    fn password_id(&self) -> u64 {
+        self.password_id
     }
 }
 

@@ -5,6 +5,7 @@
 //! ```text
 //! alice:SCRAM-SHA-256$4096:SALT$KEY:KEY      as Postgres keeps it
 //! alice:zk-sasl-md5:HASH                     as htdigest keeps it, for DIGEST-MD5
+//! alice:old:SCRAM-SHA-256$...:HASH           both hashes of an old password that still works
 //! ```
 
 use std::collections::BTreeMap;
@@ -33,7 +34,18 @@ struct User {
     /// Hashes for DIGEST-MD5 by realm.
     digests: BTreeMap<String, [u8; 16]>,
     scram: Option<Keys>,
+    old: Option<PasswordHashes>,
 }
+
+/// The hashes of one password, for clients.
+#[derive(Clone, Default, PartialEq)]
+pub(crate) struct PasswordHashes {
+    pub(crate) scram: Option<Keys>,
+    pub(crate) digest: Option<[u8; 16]>,
+}
+
+/// Follows the name in the line of an old password. Releases before 0.1.3 read that line as the hash for an unused realm.
+pub(crate) const OLD: &str = "old:";
 
 /// An invalid line in a users file.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -112,6 +124,18 @@ impl Users {
             Some((realm, <[u8; 16]>::try_from(bytes).ok().filter(|_| plain)?))
         });
         match digest {
+            Some((realm, digest)) if !name.is_empty() && realm.starts_with(OLD) => {
+                let keys = Some(&realm[OLD.len()..]).filter(|keys| !keys.is_empty());
+                let old = PasswordHashes {
+                    scram: (keys.map(str::parse).transpose())
+                        .map_err(|error| format!("{error}: {}", command()))?,
+                    digest: Some(digest).filter(|digest| *digest != [0; 16]),
+                };
+                match self.user(name).old.replace(old) {
+                    Some(_) => Err(format!("duplicate old password for {name}: remove one")),
+                    None => Ok(()),
+                }
+            }
             Some((realm, digest)) if !name.is_empty() => {
                 let digests = &mut self.user(name).digests;
                 match digests.insert(realm.to_owned(), digest) {
@@ -139,6 +163,19 @@ impl Users {
 
     pub(crate) fn digest(&self, name: &str, realm: &str) -> Option<[u8; 16]> {
         self.users.get(name)?.digests.get(realm).copied()
+    }
+
+    /// Returns the hashes of a user's current password.
+    pub(crate) fn current(&self, name: &str) -> PasswordHashes {
+        PasswordHashes {
+            scram: self.users.get(name).and_then(|user| user.scram.clone()),
+            digest: self.digest(name, Service::CLIENTS.realm),
+        }
+    }
+
+    /// Returns the hashes of the old password that a user has kept.
+    pub(crate) fn old(&self, name: &str) -> Option<&PasswordHashes> {
+        self.users.get(name)?.old.as_ref()
     }
 
     /// Returns a decoy DIGEST-MD5 hash that matches no password.
@@ -181,7 +218,41 @@ impl Users {
     }
 }
 
-fn lines(text: &str) -> impl Iterator<Item = &str> {
+/// Whether a line of a users file belongs to the user `name`.
+pub(crate) fn is_line_of(line: &str, name: &str) -> bool {
+    let line = line.trim_start();
+    let owner = line.split_once(':').map_or("", |(owner, _)| owner.trim());
+    owner == name && !line.starts_with('#')
+}
+
+/// Returns the lines of a password: its SCRAM keys, and a DIGEST-MD5 hash for each of `services`.
+pub(crate) fn hash_lines(
+    name: &str,
+    password: &Secret,
+    keys: &Keys,
+    services: &[Service],
+) -> Vec<String> {
+    let digests = services.iter().map(|Service { realm, .. }| {
+        let digest = hex(&digest_md5::hash(name, realm, password));
+        format!("{name}:{realm}:{digest}")
+    });
+    [format!("{name}:{keys}")]
+        .into_iter()
+        .chain(digests)
+        .collect()
+}
+
+pub(crate) fn hex(digest: &[u8; 16]) -> String {
+    format!("{:032x}", u128::from_be_bytes(*digest))
+}
+
+/// Identifies a hash in memory, without revealing it. It is never 0.
+pub(crate) fn password_id(hash: &[u8]) -> u64 {
+    let id = scram::hmac(hash, b"password ID");
+    u64::from_be_bytes(*id.first_chunk().expect("32 bytes")) | 1
+}
+
+pub(crate) fn lines(text: &str) -> impl Iterator<Item = &str> {
     // LF, CR and CRLF each count as one line break.
     text.split('\n')
         .flat_map(|line| line.strip_suffix('\r').unwrap_or(line).split('\r'))
@@ -199,13 +270,8 @@ pub fn edit(
     random: &Seed,
 ) -> String {
     let text = decode_lossy(text);
-    let mine = |line: &&str| {
-        let line = line.trim_start();
-        let owner = line.split_once(':').map_or("", |(owner, _)| owner.trim());
-        owner == name && !line.starts_with('#')
-    };
     let mut kept: Vec<String> = lines(&text)
-        .filter(|line| !mine(line))
+        .filter(|line| !is_line_of(line, name))
         .map(str::to_owned)
         .collect();
     while kept.last().is_some_and(|line| line.trim().is_empty()) {
@@ -230,12 +296,7 @@ pub fn edit(
     }
     if let Some(password) = password {
         let keys = Keys::new(password, &salt("salt")[..16], scram::DEFAULT_ITERATIONS);
-        kept.push(format!("{name}:{keys}"));
-        for Service { realm, .. } in services {
-            let digest = digest_md5::hash(name, realm, password);
-            let digest: String = digest.iter().map(|byte| format!("{byte:02x}")).collect();
-            kept.push(format!("{name}:{realm}:{digest}"));
-        }
+        kept.extend(hash_lines(name, password, &keys, services));
     }
     kept.join("\n") + "\n"
 }
