@@ -6,7 +6,8 @@ use std::time::Duration;
 
 use clap::Args;
 use zooid_config::Config;
-use zooid_health::{HealthState, Survey};
+use zooid_health::internal::EnsembleView;
+use zooid_health::{HealthState, ProbeFailure, Survey};
 use zooid_model::units::seconds;
 use zooid_ops::internal::add_access_details;
 use zooid_ops::internal::locate::current_addresses;
@@ -61,6 +62,16 @@ impl EnsembleArgs {
     /// Samples all members, and updates the context that led to them.
     pub(crate) async fn survey(&self, prober: &mut Prober, member: Option<&LocalMember>) -> Survey {
         let mut survey = prober.survey().await;
+        if let [only] = Vec::from_iter(survey.members())[..]
+            && self.config.is_none()
+            && matches!(only.report, Err(ProbeFailure::Refused(_)))
+            && let Some(advice) = crate::advice::for_silent_address(&only.address)
+        {
+            print_error(&format!(
+                "zooid: nothing answers at {}. {advice}",
+                only.address
+            ));
+        }
         if let Some(admin) = member.and_then(LocalMember::administrator) {
             add_access_details(&mut survey, admin, false).await;
         } else if self.config.is_none()
