@@ -193,8 +193,12 @@ pub fn check_reloadable(key: &str) -> Result<(), String> {
         .all(|c| c.is_ascii_alphanumeric() || "._-".contains(c));
     match lookup::find(key).filter(|_| is_plain) {
         Some(spec) if is_reloadable(spec.key) => Ok(()),
+        Some(spec) if spec.form == crate::registry::SettingScope::CommandLine => Err(format!(
+            "{key} cannot change at run time, and zoo.cfg cannot set it: on each member, add -D{key}=VALUE to \
+             SERVER_JVMFLAGS in the java.env beside zoo.cfg, and restart them one at a time"
+        )),
         Some(_) => Err(format!(
-            "{key} cannot change at run time: configure it on each member, and restart them one at a time"
+            "{key} cannot change at run time: set it in each member's zoo.cfg, and restart them one at a time"
         )),
         None => Err(match lookup::nearest(key) {
             Some(nearest) => format!("unknown setting {key:?}: did you mean {nearest}?"),

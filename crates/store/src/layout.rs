@@ -204,16 +204,18 @@ impl DataDirs {
         if self.same_dir(files) {
             return Ok(());
         }
-        for (dir, prefix, advice) in [
+        for (dir, prefix, advice, target) in [
             (
                 &log_dir,
                 "snapshot.",
                 "the log directory (dataLogDir) must not hold snapshots",
+                &snap_dir,
             ),
             (
                 &snap_dir,
                 "log.",
                 "the snapshot directory (dataDir) must not hold logs",
+                &log_dir,
             ),
         ] {
             let names = list(files, dir)?;
@@ -221,9 +223,10 @@ impl DataDirs {
                 return Err(directory(
                     dir,
                     &format!(
-                        "holds {}: {advice}; were dataDir and dataLogDir swapped, or files left \
-                         behind when dataLogDir was introduced?",
-                        found.name
+                        "holds {}: {advice}. If dataLogDir is new, move all {prefix}* files to {}; \
+                         otherwise check whether dataDir and dataLogDir were swapped",
+                        found.name,
+                        target.display()
                     ),
                 ));
             }

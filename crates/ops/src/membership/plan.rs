@@ -234,7 +234,9 @@ impl Facts {
                     role,
                     ..like.context("the membership is empty")?.clone()
                 };
-                let member = self.with_unused_id(at_address(&like, address)?, *id)?;
+                let member = at_address(&like, address)?;
+                self.refuse_change_of_role(&member)?;
+                let member = self.with_unused_id(member, *id)?;
                 let summary = format!("Add server.{}={member}", member.id);
                 (
                     Action::Admit(Admission::new(&member, *group, None)),
@@ -297,6 +299,24 @@ impl Facts {
                 names(members.keys())
             )
         })
+    }
+
+    /// Adding an observer as a voter, or the reverse, is meant as a change of its role.
+    fn refuse_change_of_role(&self, wanted: &Member) -> anyhow::Result<()> {
+        let mut members = self.membership.members.values();
+        let Some(old) = members.find(|it| it.has_addresses_of(wanted) && it.role != wanted.role)
+        else {
+            return Ok(());
+        };
+        let (id, role) = (old.id, wanted.role);
+        let new = Member {
+            role,
+            ..old.clone()
+        };
+        anyhow::bail!(
+            "server.{id}={old} is already a member. To change its role, check that `zooid status` is healthy, \
+             and run `zooid cli reconfig -add 'server.{id}={new}'`"
+        )
     }
 
     /// Assigns the server ID. A repeated command gets the ID of its earlier invitation.
