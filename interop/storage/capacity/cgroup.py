@@ -12,7 +12,8 @@ def own_cgroup() -> Path | None:
         mount = Path("/sys/fs/cgroup/memory")
         own = mount / groups["memory"].lstrip("/")
         return own if own.is_dir() else None
-    control = Path(f"/sys/fs/cgroup{groups['']}/cgroup.subtree_control")
+    # In CI, the processes have moved to `/job`, so that its parent can delegate the controllers.
+    control = Path(f"/sys/fs/cgroup{groups[''].removesuffix('/job')}/cgroup.subtree_control")
     return control.parent if control.exists() and "memory" in control.read_text() else None
 
 
