@@ -36,6 +36,15 @@ def log_in(session: wire.Session, user: str, password: str) -> None:
     session.call(SASL, wire.buffer(token % (user.encode(), found[1], uri, proof)))
 
 
+def public_password(session: int) -> bytes:
+    """The password that Apache ZooKeeper derives from a session ID, with `java.util.Random`."""
+    state, password = (session ^ 0xB3415C00 ^ 0x5DEECE66D) % 2**48, b""
+    for _ in range(4):
+        state = (state * 0x5DEECE66D + 11) % 2**48
+        password += (state >> 16).to_bytes(4, "little")
+    return password
+
+
 def admits(ip: str, login: Login) -> bool | None:
     """Whether a client can read. `None` if it gets no answer, as from a block or a member without a leader."""
     try:

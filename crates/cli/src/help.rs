@@ -19,6 +19,7 @@ const GROUPS: [CommandGroup; 8] = [
         ("tls", "Create certificates and diagnose TLS connections"),
         ("user", "Add, list and remove SASL users"),
         ("passwd", "Set a SASL user's password, on all members or in a file"),
+        ("subtree-acl", "Restrict who may use a subtree, whatever its nodes' ACLs"),
         ("reload", "Apply configuration changes without a restart"),
         ("live", "Liveness probe for the server in this container"),
         ("ready", "Readiness probe for the server in this container"),

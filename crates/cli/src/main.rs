@@ -31,6 +31,7 @@ mod migrate;
 mod mount;
 mod output;
 mod passwd;
+mod password_rotation;
 mod peers;
 mod progress;
 mod prompt;
@@ -51,6 +52,7 @@ mod session;
 mod shell;
 mod signals;
 mod status;
+mod subtree_acl;
 mod target;
 mod text;
 mod tls;
@@ -122,6 +124,7 @@ enum Command {
     Restore(restore::RestoreArgs),
     Top(top::TopArgs),
     Limit(limit::LimitArgs),
+    SubtreeAcl(subtree_acl::SubtreeAclArgs),
     Admin(admin::AdminCommandArgs),
     Session(session::SessionArgs),
     Rebalance(rebalance::RebalanceArgs),
@@ -228,6 +231,7 @@ fn run(selected: Command) -> anyhow::Result<ExitCode> {
         Command::Restore(args) => restore::run(&args),
         Command::Top(args) => top::run(args),
         Command::Limit(args) => limit::run(args),
+        Command::SubtreeAcl(args) => subtree_acl::run(args).map(|()| ExitCode::SUCCESS),
         Command::Admin(args) => admin::run(args),
         Command::Session(args) => session::run(args),
         Command::Rebalance(args) => rebalance::run(&args),

@@ -12,8 +12,10 @@ use zooid_sasl::{Service, Users, users};
 
 use crate::admin_args::AdminArgs;
 use crate::output;
+use crate::password_rotation::{Rotation, RotationArgs};
 use crate::reload_args::{Mode, ReloadOptions};
-use crate::text::{ColumnAlignment, table};
+use crate::text::{ColumnAlignment, counted, table};
+use zooid_ops::internal::password_rotation;
 use zooid_ops::reload::{Edits, UserEdit};
 use zooid_options::password;
 use zooid_store::AtomicFile;
@@ -31,7 +33,7 @@ pub(crate) struct PasswdArgs {
     /// User name.
     name: String,
     /// Remove the user.
-    #[arg(long)]
+    #[arg(long, conflicts_with_all = ["keep_old", "discard_old"])]
     delete: bool,
     /// Store only the SCRAM-SHA-256 hash. Apache ZooKeeper clients and kazoo need the DIGEST-MD5 hash, which this omits.
     #[arg(long, conflicts_with = "delete")]
@@ -39,6 +41,8 @@ pub(crate) struct PasswdArgs {
     /// Read the password from the first line of this file.
     #[arg(long = "password-file", value_name = "FILE", conflicts_with = "delete")]
     new_password_file: Option<PathBuf>,
+    #[command(flatten)]
+    rotation: RotationArgs,
     #[command(flatten)]
     options: ReloadOptions,
 }
@@ -59,7 +63,7 @@ enum UserCommand {
     #[command(after_help = "Example:\n  zooid user add billing -c zoo.cfg")]
     #[command(visible_alias = "create")]
     Add(PasswordArgs),
-    /// List the users, and where each is stored.
+    /// List the users, where each is stored, and which still have an old password.
     #[command(
         visible_alias = "ls",
         after_help = "Example:\n  zooid user list --context prod"
@@ -83,8 +87,16 @@ enum UserCommand {
         options: ReloadOptions,
     },
     /// Change a user's password. Its connected clients keep their sessions.
-    #[command(after_help = "Example:\n  zooid user passwd billing -c zoo.cfg")]
-    Passwd(PasswordArgs),
+    #[command(after_help = "Examples:
+  zooid user passwd billing -c zoo.cfg
+  zooid user passwd billing --keep-old -c zoo.cfg
+  zooid user passwd billing --discard-old -c zoo.cfg")]
+    Passwd {
+        #[command(flatten)]
+        user: PasswordArgs,
+        #[command(flatten)]
+        rotation: RotationArgs,
+    },
 }
 
 #[derive(Args)]
@@ -103,10 +115,17 @@ struct PasswordArgs {
 }
 
 pub(crate) fn run_user(args: UserArgs) -> anyhow::Result<()> {
+    let mut rotation = RotationArgs::default();
     let (user, must_exist, delete) = match args.command {
         UserCommand::List { json, admin } => return list(&admin, json),
         UserCommand::Add(user) => (user, false, false),
-        UserCommand::Passwd(user) => (user, true, false),
+        UserCommand::Passwd {
+            user,
+            rotation: step,
+        } => {
+            rotation = step;
+            (user, true, false)
+        }
         UserCommand::Remove { name, options } => (
             PasswordArgs {
                 name,
@@ -131,6 +150,7 @@ pub(crate) fn run_user(args: UserArgs) -> anyhow::Result<()> {
             delete,
             scram_only,
             new_password_file,
+            rotation,
             options,
         },
         (!delete).then_some(must_exist),
@@ -138,23 +158,35 @@ pub(crate) fn run_user(args: UserArgs) -> anyhow::Result<()> {
 }
 
 fn list(admin: &AdminArgs, json: bool) -> anyhow::Result<()> {
-    let (users, failures) = admin.run(zooid_ops::internal::reload::users)?;
+    let ((users, failures), old) = admin.run(async |admin| {
+        let users = zooid_ops::internal::reload::users(admin).await?;
+        Ok((users, password_rotation::list(admin).await?))
+    })?;
     failures.iter().for_each(|it| output::print_error(it));
-    Ok(output::print(&if json {
-        let objects = users
-            .iter()
-            .map(|(name, source)| serde_json::json!({"name": name, "source": source}));
-        serde_json::to_string_pretty(&Vec::from_iter(objects))? + "\n"
-    } else {
-        let rows = Vec::from_iter(users.into_iter().map(|(name, source)| [name, source]));
-        table(
-            ["name", "source"].map(ColumnAlignment::Text),
-            &rows,
-            usize::MAX,
-        )
-        .join("\n")
-            + "\n"
-    })?)
+    if json {
+        let objects = users.iter().map(|(name, source)| {
+            serde_json::json!({
+                "name": name,
+                "source": source,
+                "has_old_password": old.contains_key(name),
+                "old_password_clients": old.get(name).unwrap_or(&Vec::new()),
+            })
+        });
+        let text = serde_json::to_string_pretty(&Vec::from_iter(objects))?;
+        return Ok(output::print(&(text + "\n"))?);
+    }
+    let rows = users.into_iter().map(|(name, source)| {
+        let usage = match old.get(&name).map(Vec::len) {
+            None => String::new(),
+            Some(0) => "used by no connected client".to_owned(),
+            Some(clients) => format!("used by {}", counted(clients, "connected client")),
+        };
+        [name, source, usage]
+    });
+    let usage = if old.is_empty() { "" } else { "old password" };
+    let head = ["name", "source", usage].map(ColumnAlignment::Text);
+    let lines = table(head, &Vec::from_iter(rows), usize::MAX);
+    Ok(output::print(&(lines.join("\n") + "\n"))?)
 }
 
 pub(crate) fn run(args: &PasswdArgs) -> anyhow::Result<()> {
@@ -206,8 +238,24 @@ fn edit(args: &PasswdArgs, must_exist: Option<bool>) -> anyhow::Result<()> {
     getrandom::fill(&mut random)?;
     match &args.file {
         Some(file) => edit_file(args, file, services, random),
+        None if args.rotation.is_set() => {
+            rotation(args, services, random)?.apply_to_ensemble(&args.options)
+        }
         None => edit_ensemble(args, must_exist, services, random),
     }
+}
+
+fn rotation<'a>(
+    args: &'a PasswdArgs,
+    services: &'a [Service],
+    random: users::Seed,
+) -> anyhow::Result<Rotation<'a>> {
+    Ok(Rotation {
+        name: &args.name,
+        password: new_password(args)?,
+        services,
+        random,
+    })
 }
 
 fn edit_ensemble(
@@ -254,9 +302,12 @@ fn edit_file(
     // Refuse to overwrite a file that is not a password file.
     let known = Users::read(&text, [0; 32]).with_context(|| shown.to_string())?;
     let exists = known.names().any(|known| known == name);
-    ensure!(exists || !args.delete, "{shown}: there is no user {name}");
-    let password = new_password(args)?;
-    let text = users::edit(&text, name, password.as_ref(), services, &random);
+    let may_add = !args.delete && !args.rotation.is_set();
+    ensure!(exists || may_add, "{shown}: there is no user {name}");
+    let text = match args.rotation.is_set() {
+        true => rotation(args, services, random)?.apply_to_file(&text)?,
+        false => users::edit(&text, name, new_password(args)?.as_ref(), services, &random),
+    };
     AtomicFile::replace(file, text.as_bytes(), 0o600)
         .with_context(|| format!("cannot write {shown}"))?;
     let done = outcome(args, exists).to_lowercase();
@@ -274,7 +325,7 @@ fn outcome(args: &PasswdArgs, exists: bool) -> &'static str {
 }
 
 fn new_password(args: &PasswdArgs) -> anyhow::Result<Option<Secret>> {
-    if args.delete {
+    if args.delete || args.rotation.discard_old {
         return Ok(None);
     }
     let name = &args.name;

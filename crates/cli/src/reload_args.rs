@@ -1,15 +1,16 @@
-//! The options and the report that `zooid reload`, `zooid user` and `zooid passwd` share.
+//! The options and the reports that the commands which change the policy share.
 
 use anyhow::ensure;
 use clap::Args;
 use serde_json::json;
 use zooid_model::terminal::escape;
+use zooid_ops::internal::UpdateOutcome;
 use zooid_ops::internal::reload::{
     accept_policy, changes_policy, commit, policy_plan, reaches_skipped,
 };
 use zooid_ops::reload::{Change, Edits, LockedOutClient, Plan, Reload, Scope};
 
-use crate::admin_args::AdminArgs;
+use crate::admin_args::{AdminArgs, warn_of_members};
 use crate::output::{print, print_error, print_json};
 use crate::text::counted;
 
@@ -24,7 +25,7 @@ pub(crate) enum Mode {
 pub(crate) struct ReloadOptions {
     /// Proceed even if connected clients are locked out.
     #[arg(long)]
-    force: bool,
+    pub(crate) force: bool,
     /// Skip members that run Apache ZooKeeper or an older release, or that are down and would miss the change.
     #[arg(long, conflicts_with = "local")]
     partial: bool,
@@ -33,10 +34,10 @@ pub(crate) struct ReloadOptions {
     local: bool,
     /// Print one JSON object instead of text.
     #[arg(long)]
-    json: bool,
+    pub(crate) json: bool,
 
     #[command(flatten)]
-    admin: AdminArgs,
+    pub(crate) admin: AdminArgs,
 }
 
 impl ReloadOptions {
@@ -110,6 +111,33 @@ impl ReloadOptions {
             Ok(print(&format!("{outcome} on {}.\n", counted(reload.plans.len(), "member")))?)
         })
     }
+}
+
+/// Prints the result of an update of the policy: `done`, or `unchanged` if there was none.
+pub(crate) fn print_update(
+    outcome: Option<UpdateOutcome>,
+    [done, unchanged]: [&str; 2],
+    is_json: bool,
+) -> anyhow::Result<()> {
+    let is_applied = outcome.is_some();
+    let (members, skipped) = outcome.map_or((0, Vec::new()), |it| (it.members, it.skipped));
+    if is_json {
+        let object = json!({"applied": is_applied, "members": members, "skipped": skipped});
+        return Ok(print_json(&object)?);
+    }
+    warn_of_members(&skipped);
+    let later = match skipped.is_empty() {
+        true => "",
+        false => " The others get the change when they return.",
+    };
+    Ok(print(&match is_applied {
+        true => format!(
+            "{} on {}.{later}\n",
+            escape(done),
+            counted(members, "member")
+        ),
+        false => format!("{}.\n", escape(unchanged)),
+    })?)
 }
 
 /// The JSON key, the title and the lines of a part of the report.

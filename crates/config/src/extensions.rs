@@ -28,6 +28,8 @@ pub struct Extensions {
     pub fast_failover: bool,
     /// The silence after which a member with fast failover suspects another, ms.
     pub failure_timeout_ms: u64,
+    /// Whether new sessions get passwords that only the members can derive.
+    pub(crate) has_secret_passwords: bool,
     /// Whether a member confirms every read with a quorum.
     pub linearizable_reads: bool,
     /// The memory for the tree, if it is configured. 0 means no limit.
@@ -66,6 +68,7 @@ impl Extensions {
             fast_failover: v.bool(Key::FastFailover),
             failure_timeout_ms: u64::try_from(v.long(Key::FailureTimeout))
                 .unwrap_or(MIN_FAILURE_TIMEOUT_MS),
+            has_secret_passwords: has_secret_passwords(v),
             linearizable_reads: v.bool(Key::LinearizableReads),
             max_tree_bytes: max_tree_bytes(v),
             max_identities: max_identities(v),
@@ -103,6 +106,13 @@ fn administrators(v: &mut Values) -> BTreeMap<String, String> {
     (v.text(Key::Administrators).as_deref())
         .and_then(parse)
         .unwrap_or_default()
+}
+
+/// A misspelt value must not leave the sessions unprotected.
+fn has_secret_passwords(v: &mut Values) -> bool {
+    let is_bool = |text: &str| strict_bool(text).is_some();
+    only(v, Key::SecretPasswords, is_bool, "expected true or false");
+    v.bool(Key::SecretPasswords)
 }
 
 fn availability_zone(v: &mut Values) -> Option<String> {

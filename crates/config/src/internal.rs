@@ -7,7 +7,7 @@ pub use crate::member_config::{MemberConfig, PolicyConflict};
 pub use crate::member_sources::{
     MemberSources, OverriddenLine, PolicyEdits, describe_saved, password_text_under,
 };
-pub use crate::policy::{Policy, PolicyEntry, is_replicated};
+pub use crate::policy::{Policy, PolicyEntry, SECRET_PASSWORDS_KEY, SubtreeAcl, is_replicated};
 pub use crate::precedence::{Changes, Lines, comparable_hash};
 pub use crate::reloadable::USERS_FILE;
 pub use crate::saved_files::{LAST_READ_FILE, PASSWORD_FILE_KEY, SavedFiles, has_marker};
@@ -38,6 +38,11 @@ pub fn parse_extensions(config: &crate::Config) -> crate::Extensions {
 /// Whether `db.autocreate` is `all-voters`.
 pub fn autocreates_with_all_voters(config: &crate::Config) -> bool {
     !config.db_autocreate && config.parse_extensions().autocreates_with_all_voters
+}
+
+/// Whether `session.secretPasswords` is set.
+pub fn has_secret_passwords(extensions: &crate::Extensions) -> bool {
+    extensions.has_secret_passwords
 }
 
 pub fn read_password_file(sasl: &SaslConfig) -> Result<Option<Vec<u8>>, String> {

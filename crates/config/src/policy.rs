@@ -1,9 +1,11 @@
-//! Defines the replicated policy: the last change of each user and of each ensemble-wide setting.
+//! Defines the replicated policy: the last change of each user and of each ensemble-wide setting, and the subtree ACLs.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use zooid_proto::internal::POLICY_MAGIC;
-use zooid_proto::{JuteError, Reader, Writer};
+use zooid_proto::jute::List;
+use zooid_proto::records::Acl;
+use zooid_proto::{Jute, JuteError, Reader, Writer};
 
 use crate::auth::listed;
 use crate::keys::Key;
@@ -11,6 +13,16 @@ use crate::lookup;
 use crate::reloadable::is_reloadable;
 
 const FORMAT: i32 = 1;
+
+/// Appends the subtree ACLs to [`FORMAT`]. It is used only while there is one, because release 0.1.2 cannot read it.
+const FORMAT_WITH_SUBTREE_ACLS: i32 = 2;
+
+/// Release 0.1.2 rejects a policy that names a later setting. The removal of one is therefore stored under this
+/// prefix, which that release reads as the removal of an unused provider.
+const REMOVED_LATER_SETTING: &str = "authProvider.removed-";
+
+/// The key that makes session passwords secret.
+pub const SECRET_PASSWORDS_KEY: &str = "session.secretPasswords";
 
 /// Stores [`PolicyEntry::is_edit`] among the hints, where release 0.1.2 takes it for the fingerprint of no line.
 const EDIT_HINT: i64 = i64::from_be_bytes(*b"zpl-edit");
@@ -22,12 +34,23 @@ pub struct Policy {
     pub id: i64,
     /// The time of the last change in Unix ms, so that it also rises across a restore.
     pub version: i64,
-    /// Random. It keys the members' fingerprints and their answers to unknown users.
+    /// Random. It keys the members' fingerprints, their answers to unknown users, and secret session passwords.
     pub secret: [u8; 32],
     /// By key.
     pub settings: BTreeMap<String, PolicyEntry>,
     /// A user's value is its lines of a password file.
     pub users: BTreeMap<String, PolicyEntry>,
+    /// By path. They have no form in any file, so a removal leaves no entry.
+    pub subtree_acls: BTreeMap<String, SubtreeAcl>,
+}
+
+/// The rules at one path. At least one of them is set.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct SubtreeAcl {
+    /// The ACL that a request must pass, besides that of its node.
+    pub enforced: Option<Vec<Acl<'static>>>,
+    /// The ACL whose denials are only counted.
+    pub trial: Option<Vec<Acl<'static>>>,
 }
 
 /// The last change of a setting or user.
@@ -74,7 +97,7 @@ pub(crate) fn is_login_setting(name: &str) -> bool {
 /// Whether a reloadable setting decides who has access.
 pub(crate) fn is_access_setting(name: &str) -> bool {
     is_login_setting(name)
-        || [Key::ApiAccess, Key::Administrators]
+        || [Key::ApiAccess, Key::Administrators, Key::SecretPasswords]
             .map(|key| key.spec().name)
             .contains(&name)
 }
@@ -93,7 +116,7 @@ pub(crate) fn is_stricter(name: &str, line: &str, in_force: &str) -> bool {
         _ => 1,
     };
     lookup::find(name).is_some_and(|spec| match spec.key {
-        Key::SessionRequireClientSaslAuth | Key::EnforceAuthEnabled => {
+        Key::SessionRequireClientSaslAuth | Key::EnforceAuthEnabled | Key::SecretPasswords => {
             is_on(line) && !is_on(in_force)
         }
         Key::AllowSaslFailedClients => is_on(in_force) && !is_on(line),
@@ -125,7 +148,9 @@ impl Policy {
     /// Whether a server that ignores this policy may admit or refuse other clients.
     pub fn has_access_rules(&self) -> bool {
         let mut set = self.settings.iter().filter(|it| it.1.value.is_some());
-        self.has_users() || set.any(|(name, _)| is_access_setting(name))
+        self.has_users()
+            || !self.subtree_acls.is_empty()
+            || set.any(|(name, _)| is_access_setting(name))
     }
 
     /// The version that last changed a user or a setting about access, or 0.
@@ -145,6 +170,7 @@ impl Policy {
     /// Returns to the values of `earlier` with a new version, so that files which include this one follow.
     pub fn revert_to(&mut self, earlier: &Policy) {
         self.version = self.version.max(earlier.version) + 1;
+        self.subtree_acls.clone_from(&earlier.subtree_acls);
         for (entries, wanted) in [
             (&mut self.settings, &earlier.settings),
             (&mut self.users, &earlier.users),
@@ -168,11 +194,15 @@ impl Policy {
     pub fn encode(&self) -> Vec<u8> {
         let mut bytes = POLICY_MAGIC.to_vec();
         let to = &mut Writer::for_network(&mut bytes);
-        to.i32(FORMAT);
+        let has_subtree_acls = !self.subtree_acls.is_empty();
+        to.i32(match has_subtree_acls {
+            true => FORMAT_WITH_SUBTREE_ACLS,
+            false => FORMAT,
+        });
         to.i64(self.id);
         to.i64(self.version);
         to.raw(&self.secret);
-        for entries in [&self.settings, &self.users] {
+        for entries in [&self.stored_settings(), &self.users] {
             to.count(Some(entries.len()));
             for (name, entry) in entries {
                 to.buf(Some(name.as_bytes()));
@@ -184,16 +214,35 @@ impl Policy {
                 hints.into_iter().for_each(|it| to.i64(it));
             }
         }
+        if has_subtree_acls {
+            to.count(Some(self.subtree_acls.len()));
+            for (path, rules) in &self.subtree_acls {
+                to.buf(Some(path.as_bytes()));
+                rules.enforced.write(to);
+                rules.trial.write(to);
+            }
+        }
         bytes
+    }
+
+    /// The settings by the names under which they are stored.
+    fn stored_settings(&self) -> BTreeMap<String, PolicyEntry> {
+        let stored = self.settings.clone().into_iter().map(|(name, entry)| {
+            match name == SECRET_PASSWORDS_KEY && entry.value.is_none() {
+                true => (format!("{REMOVED_LATER_SETTING}{name}"), entry),
+                false => (name, entry),
+            }
+        });
+        stored.collect()
     }
 
     /// Reads the result of [`Policy::encode`]. Nothing is skipped, because it could be a login requirement.
     pub fn decode(bytes: &[u8]) -> Result<Policy, String> {
         let from = &mut Reader::new(bytes.strip_prefix(POLICY_MAGIC).ok_or("it is malformed")?);
-        if !matches!(from.i32(), Ok(FORMAT)) {
+        let Ok(format @ (FORMAT | FORMAT_WITH_SUBTREE_ACLS)) = from.i32() else {
             return Err("it has the format of a later release".to_owned());
-        }
-        let policy = Policy::read(from)
+        };
+        let policy = Policy::read(from, format)
             .ok()
             .filter(|it| it.exists() && from.remaining() == 0);
         let policy = policy.ok_or("it is malformed")?;
@@ -203,7 +252,7 @@ impl Policy {
         }
     }
 
-    fn read(from: &mut Reader<'_>) -> Result<Policy, JuteError> {
+    fn read(from: &mut Reader<'_>, format: i32) -> Result<Policy, JuteError> {
         let mut policy = Policy::default();
         (policy.id, policy.version) = (from.i64()?, from.i64()?);
         policy.secret.copy_from_slice(from.take(32)?);
@@ -226,6 +275,22 @@ impl Policy {
                 );
             }
         }
+        let removal = format!("{REMOVED_LATER_SETTING}{SECRET_PASSWORDS_KEY}");
+        if let Some(entry) = policy.settings.remove(&removal) {
+            (policy.settings).insert(SECRET_PASSWORDS_KEY.to_owned(), entry);
+        }
+        if format == FORMAT_WITH_SUBTREE_ACLS {
+            for _ in 0..from.count()?.unwrap_or(0) {
+                let (path, enforced, trial) = (text(from)?, read_acl(from)?, read_acl(from)?);
+                let rules = SubtreeAcl { enforced, trial };
+                policy.subtree_acls.insert(path.unwrap_or_default(), rules);
+            }
+        }
         Ok(policy)
     }
+}
+
+fn read_acl(from: &mut Reader<'_>) -> Result<Option<Vec<Acl<'static>>>, JuteError> {
+    let acl = List::<Acl<'_>>::read(from)?;
+    Ok(acl.map(|entries| entries.into_iter().map(Acl::into_owned).collect()))
 }

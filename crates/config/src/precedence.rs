@@ -375,9 +375,12 @@ impl Kind {
     }
 }
 
-/// A user's DIGEST-MD5 hash, which has no salt, or else all of its lines.
+/// A user's DIGEST-MD5 hash, which has no salt, if that identifies its passwords. Otherwise all of its lines.
 pub fn comparable_hash(lines: &str) -> &str {
-    lines.lines().find(|it| !it.contains('$')).unwrap_or(lines)
+    let digest = lines.lines().find(|it| !it.contains('$'));
+    digest
+        .filter(|_| !zooid_sasl::internal::has_old_password(lines))
+        .unwrap_or(lines)
 }
 
 fn set<T>(map: &mut BTreeMap<String, T>, name: &str, value: Option<T>) {

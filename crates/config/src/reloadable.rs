@@ -66,6 +66,7 @@ fn override_prefix(key: Key) -> Option<&'static [u8]> {
         | Key::WatchesAddress
         | Key::WatchesBytes
         | Key::MaxIdentities
+        | Key::SecretPasswords
         | Key::NettyHandshakeLimit => Some(FORMAT_2),
         _ => None,
     }

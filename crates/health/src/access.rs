@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 use crate::agreement::{differences, join};
 use crate::finding::{Finding, Level};
-use crate::self_report::{AccessReport, SelfReport};
+use crate::self_report::{AccessReport, IsolationReport, SelfReport};
 use crate::survey::Survey;
 
 /// Why a member that cannot establish its access rules is not ready.
@@ -81,11 +81,17 @@ pub(crate) fn findings(survey: &Survey) -> Vec<Finding> {
         .clone()
         .filter_map(|(member, report)| Some((member, report?)));
     let has_rules = reports.clone().any(|it| it.1.has_access_rules);
+    let isolation = Vec::from_iter(reports.clone().filter_map(|it| it.1.isolation.as_ref()));
     let mut findings = Vec::new();
     for (member, report) in all {
         let mut add = |level, text: &str, advice: &str| {
             findings.push(Finding::new(level, member.name(), text, advice))
         };
+        check_isolation(
+            report.and_then(|it| it.isolation.as_ref()),
+            &isolation,
+            &mut add,
+        );
         match report {
             Some(report) => {
                 check_policy(report, has_rules, &mut add);
@@ -147,6 +153,35 @@ pub(crate) fn findings(survey: &Survey) -> Vec<Finding> {
         ));
     }
     findings
+}
+
+/// Reports a member that lets applications reach each other's nodes or sessions. `all` are the reports of the ensemble.
+fn check_isolation(
+    own: Option<&IsolationReport>,
+    all: &[&IsolationReport],
+    add: &mut impl FnMut(Level, &str, &str),
+) {
+    if own.is_none() && all.iter().any(|it| it.subtree_acls > 0) {
+        add(
+            Level::Risk,
+            "cannot enforce the subtree ACLs, so its clients may read and change other applications' nodes",
+            "stop it, or upgrade it to this release of Zooid",
+        );
+    }
+    if own.is_none() && (all.iter()).any(|it| it.wants_secret_passwords || it.secret_sessions > 0) {
+        add(
+            Level::Risk,
+            "does not know secret session passwords: a client that moves to it loses its session, and any client can take one over",
+            "upgrade it to this release of Zooid. Otherwise turn session.secretPasswords off, and restart the clients",
+        );
+    }
+    if own.is_some_and(|it| it.lacks_secret) {
+        add(
+            Level::Risk,
+            "gives new sessions public passwords despite session.secretPasswords, because it could not commit a secret",
+            "its log has the cause; the leader must run this release of Zooid, and accept writes",
+        );
+    }
 }
 
 /// Reports why a member does not enforce the policy.

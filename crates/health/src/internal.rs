@@ -19,7 +19,7 @@ pub use crate::integrity::{explain_data_fault, unexplained_failure};
 pub use crate::observation::Observation;
 pub use crate::report::{STARTING_QUERY, STARTING_REPLY};
 pub use crate::resources::has_capacity_alarm;
-pub use crate::self_report::{AccessReport, BackupReport};
+pub use crate::self_report::{AccessReport, BackupReport, IsolationReport};
 pub use crate::survey::{SurveyBuilder, observations_mut};
 pub use crate::wait::{SENDS_NO_VOTE, Wait, WaitFacts, WaitReason};
 pub use crate::whitelist::refused_words;

@@ -68,7 +68,7 @@ pub struct SelfReport {
 pub struct AccessReport {
     /// The version of its policy, or 0 without one.
     pub version: i64,
-    /// Whether that policy has users or login settings.
+    /// Whether that policy has users, login settings or subtree ACLs.
     pub has_access_rules: bool,
     /// Equal on members with the same `rules` and policy. It is 0 in a program that cannot reload.
     pub fingerprint: u32,
@@ -99,6 +99,24 @@ pub struct AccessReport {
     pub java_users: Vec<String>,
     /// For an administrator: the subjects that `zooid limit` blocks.
     pub blocked: Vec<String>,
+    /// `None` from release 0.1.2, which has neither subtree ACLs nor secret session passwords.
+    pub isolation: Option<IsolationReport>,
+}
+
+/// What separates the applications on a member.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct IsolationReport {
+    /// The number of subtree ACLs, including those on trial.
+    pub subtree_acls: usize,
+    /// Whether `session.secretPasswords` is set.
+    pub wants_secret_passwords: bool,
+    /// Whether that setting has no effect, because the policy has no secret.
+    pub lacks_secret: bool,
+    /// The number of sessions that it knows.
+    pub sessions: usize,
+    /// How many of those have a secret password.
+    pub secret_sessions: usize,
 }
 
 /// What a member with a backup location tells the other members and `zooid status`.

@@ -79,6 +79,8 @@ const BENCHES: &[Bench] = &[
     bench("log/append-64", 50, log::append_many),
     bench("node/get", 1000, node::get),
     bench("node/get-64", 50, node::get_many),
+    bench("node/get-100-rules", 1000, node::get_under_rules),
+    bench("node/get-64-100-rules", 50, node::get_many_under_rules),
     bench("node/exists", 1000, node::exists),
     bench("node/children-1000", 20, node::children),
     bench("node/ping", 1000, node::ping),

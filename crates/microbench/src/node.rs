@@ -6,7 +6,8 @@ use std::hint::black_box;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Instant;
-use zooid_node::internal::{RequestSink, RequestSource, Submission};
+use zooid_config::internal::{Policy, SubtreeAcl};
+use zooid_node::internal::{RequestSink, RequestSource, Submission, replace_policy, subtree_acls};
 use zooid_node::log::{Log, SnapshotPolicy};
 use zooid_node::snapshot::SnapshotTask;
 use zooid_node::{
@@ -15,11 +16,15 @@ use zooid_node::{
 use zooid_proto::Writer;
 use zooid_proto::client::{
     AddWatchRequest, ConnectRequest, DeleteRequest, Empty, ExistsRequest, GetChildrenRequest,
+    MultiOp,
 };
 use zooid_proto::ops::Request;
+use zooid_proto::records::{Acl, perms};
+use zooid_proto::txn::{CreateTxn, Txn};
 use zooid_store::FileSystem;
 use zooid_store::mem::MemFileSystem;
 use zooid_store::snapshot::Compression;
+use zooid_tree::Tree;
 
 pub(crate) const NOW: ClockReading = ClockReading {
     mono_ms: 1000,
@@ -57,7 +62,43 @@ impl ServerFixture {
     }
 
     fn with(nodes: u64) -> ServerFixture {
-        let tree = samples::tree_of(nodes);
+        ServerFixture::around(samples::tree_of(nodes))
+    }
+
+    /// A server with 100 subtree ACLs. The one above the nodes admits the client by its address.
+    fn with_subtree_acls() -> ServerFixture {
+        let others = (1..100).map(|number| format!("/services/application-{number}"));
+        let rules = others.chain([PARENT.to_owned()]).map(|path| {
+            let acl = vec![Acl::new(perms::ALL, "ip", "127.0.0.0/8")];
+            let (enforced, trial) = (Some(acl), None);
+            (path, SubtreeAcl { enforced, trial })
+        });
+        let policy = Policy {
+            version: 1,
+            subtree_acls: rules.collect(),
+            ..Policy::default()
+        };
+        let mut tree = samples::tree();
+        for op in replace_policy(&tree, &policy).ops {
+            let MultiOp::Create(create) = op else {
+                unreachable!("there is no policy to delete");
+            };
+            let txn = Txn::Create(CreateTxn {
+                path: create.path.unwrap_or_default(),
+                data: create.data,
+                acl: create.acl,
+                ephemeral: false,
+                parent_cversion: -1,
+            });
+            let header = samples::header(tree.last_processed_zxid() + 1, &txn);
+            assert_eq!(tree.apply(&header, &txn, &mut ()).err, 0);
+        }
+        let world = ServerFixture::around(tree);
+        assert!(subtree_acls(&world.shared).is_some());
+        world
+    }
+
+    fn around(tree: Tree) -> ServerFixture {
         let shared = Arc::new(ServerState::new(Settings::default(), tree, NOW));
         let start = Instant::now();
         let micros = move || start.elapsed().as_micros() as u64;
@@ -143,7 +184,14 @@ fn frames(requests: impl IntoIterator<Item = Vec<u8>>) -> Vec<Vec<u8>> {
 }
 
 pub(crate) fn get(times: IterationCounts) {
-    let mut world = ServerFixture::new();
+    get_from(ServerFixture::new(), times);
+}
+
+pub(crate) fn get_under_rules(times: IterationCounts) {
+    get_from(ServerFixture::with_subtree_acls(), times);
+}
+
+fn get_from(mut world: ServerFixture, times: IterationCounts) {
     let frames = frames(
         samples::paths()
             .iter()
@@ -159,7 +207,14 @@ pub(crate) fn get(times: IterationCounts) {
 }
 
 pub(crate) fn get_many(times: IterationCounts) {
-    let mut world = ServerFixture::new();
+    get_many_from(ServerFixture::new(), times);
+}
+
+pub(crate) fn get_many_under_rules(times: IterationCounts) {
+    get_many_from(ServerFixture::with_subtree_acls(), times);
+}
+
+fn get_many_from(mut world: ServerFixture, times: IterationCounts) {
     let frames: Vec<u8> = samples::paths()[..PIPELINE_DEPTH]
         .iter()
         .flat_map(|path| samples::frame(1, &samples::get_request(path)))

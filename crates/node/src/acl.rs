@@ -10,9 +10,12 @@ use zooid_proto::{ErrorCode, Jute};
 /// Whether a connection with the identities `ids` has any of the permissions `wanted` under
 /// `list`. Entries only grant; an empty list is open to all.
 pub fn allows(settings: &Settings, list: &[Acl<'_>], wanted: i32, ids: &[Id<'_>]) -> bool {
-    if settings.skip_acl || list.is_empty() {
-        return true;
-    }
+    settings.skip_acl || list.is_empty() || grants(settings, list, wanted, ids)
+}
+
+/// Like [`allows`], whatever `skipACL` says. An empty list admits only the super user.
+#[inline]
+pub(crate) fn grants(settings: &Settings, list: &[Acl<'_>], wanted: i32, ids: &[Id<'_>]) -> bool {
     // Nearly every node has `world:anyone` as its first entry, and this is the cheapest check.
     if list
         .iter()

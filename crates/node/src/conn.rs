@@ -207,6 +207,8 @@ pub struct Conn {
     event_bytes: usize,
     burst: Option<Box<burst::Burst>>,
     ids: Arc<[Id<'static>]>,
+    /// Refreshed whenever the connection locks the tree for a read.
+    subtree_acls: crate::subtree_acls::CachedSubtreeAcls,
     /// Set for an administrator.
     credential: Option<Box<Credential>>,
     /// The access version at which the login in progress began.
@@ -322,6 +324,7 @@ impl Conn {
             ids,
             credential: None,
             login_version: None,
+            subtree_acls: Default::default(),
             is_local: false,
             limits: limit::ConnLimits::default(),
             exchange: SaslExchangeState::NotStarted,

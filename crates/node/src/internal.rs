@@ -10,8 +10,12 @@ pub use crate::feed::boundary::with_verified_boundaries;
 pub use crate::local_token::LocalToken;
 pub use crate::log_transfer::encode_log;
 pub use crate::policy_node::{policy_writer, read_policy, replace_policy};
+pub use crate::sessions::passwords::has_secret_password;
 pub use crate::shared::access_change::AccessChange;
-pub use crate::shared::policy::PolicyState;
+pub use crate::shared::policy::{PolicyState, waive_session_secret};
+pub use crate::subtree_acls::{
+    DenialCount, LastDenial, MAX_RULE_PATHS, SubtreeAcls, SubtreeRule, validate_rule,
+};
 pub use crate::transfer::guarded::GuardedNodes;
 
 use crate::account::ClientUsage;
@@ -184,6 +188,31 @@ pub fn discarded_bytes(snapshot: &IncomingSnapshot<'_>) -> Option<(u64, u64)> {
 
 pub fn policy_state(shared: &ServerState) -> &Arc<PolicyState> {
     &shared.policy
+}
+
+/// The rules in force, or `None` if there are none.
+pub fn subtree_acls(shared: &ServerState) -> Option<Arc<SubtreeAcls>> {
+    shared.subtree_acls.get()
+}
+
+/// Whether `session.secretPasswords` is in force.
+pub fn wants_secret_passwords(shared: &ServerState) -> bool {
+    shared.sessions.passwords.is_enabled()
+}
+
+/// Whether that setting has no effect, because the policy has no secret.
+pub fn lacks_session_secret(shared: &ServerState) -> bool {
+    shared.sessions.passwords.lacks_secret()
+}
+
+/// The password with which a session is resumed.
+pub fn session_password(shared: &ServerState, id: i64) -> [u8; 16] {
+    shared.sessions.passwords.of(id).unwrap_or_default()
+}
+
+/// Identifies the hash with which a client has logged in through SASL, or is 0.
+pub fn password_id(link: &ConnHandle) -> u64 {
+    link.password_id.load(Relaxed)
 }
 
 pub fn blocked_subjects(shared: &ServerState, now: ClockReading) -> Vec<String> {

@@ -11,7 +11,8 @@
 //! - [`recover`]: recovery from a data directory; [`disk`], [`log`], [`snapshot`]: persistence
 //! - [`startup`]: opening possibly damaged data; [`storage`], [`scrub`]: the expected files, and
 //!   checking them at run time
-//! - [`sessions`], [`auth`], [`acl`]: sessions, authentication and authorization
+//! - [`sessions`], [`auth`], [`acl`]: sessions, authentication and authorization; `subtree_acls`: the
+//!   rules of `zooid subtree-acl`
 //! - [`link`], [`shared`], [`service`]: state shared by connections and the core; [`account`]:
 //!   per-client limits; `admission`: the limits on requests in flight
 //! - [`live_config`]: the settings after `zooid reload`
@@ -85,6 +86,7 @@ pub mod stages;
 pub mod startup;
 pub mod stats;
 pub mod storage;
+mod subtree_acls;
 mod summary;
 pub mod throttle;
 pub mod time;

@@ -68,6 +68,10 @@ pub struct ConnHandle {
     pub meter: CostMeter,
     rate: RequestRate,
     pub(crate) is_keeper_client: AtomicBool,
+    /// The region of the subtree ACLs in which the connection was last allowed to read, or 0.
+    pub(crate) readable_region: AtomicU64,
+    /// Identifies the hash with which the client has logged in through SASL, or is 0.
+    pub(crate) password_id: AtomicU64,
     /// The stage timings of this connection's traced write.
     pub(crate) trace: WriteTrace,
 }
@@ -331,6 +335,8 @@ impl ConnHandle {
             meter: CostMeter::default(),
             rate: RequestRate::default(),
             is_keeper_client: AtomicBool::new(false),
+            readable_region: AtomicU64::new(0),
+            password_id: AtomicU64::new(0),
             trace: WriteTrace::default(),
         }
     }

@@ -15,6 +15,7 @@ use crate::cost::Cost;
 use crate::link::ConnHandle;
 use crate::multi;
 use crate::reply;
+use crate::subtree_acls::SubtreeCheck;
 use parking_lot::Mutex;
 use std::borrow::Cow;
 use std::cell::{Cell, RefCell};
@@ -36,6 +37,8 @@ pub(crate) struct ReadContext<'r> {
     pub watches: &'r Mutex<Watches>,
     pub link: &'r ConnHandle,
     pub ids: &'r [Id<'static>],
+    /// `None` without subtree ACLs.
+    pub subtree_check: Option<&'r SubtreeCheck<'r>>,
     pub session: i64,
     /// Set to the exceeded limit when a watch is rejected.
     pub exceeded_limit: Cell<Option<ExceededLimit>>,
@@ -181,7 +184,9 @@ impl ReadContext<'_> {
                     1 => Mode::Recursive,
                     _ => return Err(ErrorCode::MarshallingError),
                 };
-                self.watch(r.path.as_deref().unwrap_or(NULL_PATH), mode)?;
+                let path = r.path.as_deref().unwrap_or(NULL_PATH);
+                self.check_subtree(path)?;
+                self.watch(path, mode)?;
                 ErrorResponse { err: 0 }.write(&mut Writer::for_network(out));
                 Ok(())
             }
@@ -236,7 +241,23 @@ impl ReadContext<'_> {
         acl::allows(self.settings, self.tree.acl(node.acl()), wanted, self.ids)
     }
 
+    /// Requires READ from the subtree ACLs. It precedes the lookup, so a denial does not show whether the node exists.
+    #[inline]
+    fn check_subtree(&self, path: &str) -> Result<(), ErrorCode> {
+        match self.subtree_check {
+            Some(check) if !check.may_read(path) => Err(ErrorCode::NoAuth),
+            _ => Ok(()),
+        }
+    }
+
+    /// Whether a listing may show more than the name of a node.
+    fn may_read_child(&self, child: &NodeRef<'_>) -> bool {
+        (self.subtree_check).is_none_or(|check| check.may_read(&child.path()))
+            && self.allows(child, perms::READ)
+    }
+
     fn readable(&self, path: &str) -> Result<NodeRef<'_>, ErrorCode> {
+        self.check_subtree(path)?;
         let node = self.tree.get(path).ok_or(ErrorCode::NoNode)?;
         if self.allows(&node, perms::READ) {
             Ok(node)
@@ -301,14 +322,20 @@ impl ReadContext<'_> {
 
     fn get_acl(&self, path: Str<'_>, out: &mut Vec<u8>) -> Result<(), ErrorCode> {
         let path = path.ok_or(ErrorCode::MarshallingError)?;
+        let (check, wanted) = (self.subtree_check, perms::READ | perms::ADMIN);
+        if check.is_some_and(|check| !check.requires(&path, wanted)) {
+            return Err(ErrorCode::NoAuth);
+        }
         let node = self.tree.get(&path).ok_or(ErrorCode::NoNode)?;
-        if !self.allows(&node, perms::READ | perms::ADMIN) {
+        if !self.allows(&node, wanted) {
             return Err(ErrorCode::NoAuth);
         }
         let list = self.tree.acl(node.acl());
         let list = if list.is_empty() {
             acl::open()
-        } else if self.allows(&node, perms::ADMIN) {
+        } else if self.allows(&node, perms::ADMIN)
+            && check.is_none_or(|check| check.permits(&path, perms::ADMIN))
+        {
             list.to_vec()
         } else {
             acl::masked(list)
@@ -495,7 +522,8 @@ impl ReadContext<'_> {
             self.charge(Cost::NODE);
             let path = path.ok_or(ErrorCode::MarshallingError)?;
             let node = self.tree.get(&path);
-            let is_hidden = (node.as_ref()).is_some_and(|node| !self.allows(node, perms::READ));
+            let is_hidden = self.check_subtree(&path).is_err()
+                || (node.as_ref()).is_some_and(|node| !self.allows(node, perms::READ));
             match missed(node) {
                 Some(kind) if !is_hidden => reply::notification(out, -1, kind, &path),
                 _ => self.register(&path, mode, true)?,

@@ -6,6 +6,7 @@
 
 use crate::keeper::multi::{self as keeper_multi, Form};
 use crate::{multi, reply};
+use std::cmp::Ordering;
 use zooid_proto::client::{MultiHeader, MultiOp};
 use zooid_proto::keeper::MULTI_END;
 use zooid_proto::txn::Txn;
@@ -17,6 +18,8 @@ pub(crate) struct Refusal {
     code: ErrorCode,
     /// The number of results: 0 unless the request is a well-formed multi.
     operations: usize,
+    /// The position of the operation that fails.
+    failed: usize,
 }
 
 impl Refusal {
@@ -33,13 +36,22 @@ impl Refusal {
         Refusal {
             code,
             operations: operations.unwrap_or(0),
+            failed: 0,
         }
+    }
+
+    /// Attributes the refusal to another operation than the first.
+    pub(crate) fn at(self, failed: usize) -> Refusal {
+        Refusal { failed, ..self }
     }
 
     /// A refusal that has no results, whatever the request.
     pub(crate) fn without_results(code: ErrorCode) -> Refusal {
-        let operations = 0;
-        Refusal { code, operations }
+        Refusal {
+            code,
+            operations: 0,
+            failed: 0,
+        }
     }
 
     /// The transaction from which any member, including Java, builds the same reply as [`Self::write`].
@@ -69,9 +81,10 @@ impl Refusal {
     }
 
     fn results(self) -> impl Iterator<Item = i32> {
-        (0..self.operations).map(move |index| match index {
-            0 => self.code.code(),
-            _ => ErrorCode::RuntimeInconsistency.code(),
+        (0..self.operations).map(move |index| match index.cmp(&self.failed) {
+            Ordering::Less => ErrorCode::Ok.code(),
+            Ordering::Equal => self.code.code(),
+            Ordering::Greater => ErrorCode::RuntimeInconsistency.code(),
         })
     }
 }

@@ -1,6 +1,7 @@
 //! Tracks client sessions: IDs, passwords and expiry (`SessionTrackerImpl` in Java).
 
 mod failover;
+pub(crate) mod passwords;
 
 #[doc(hidden)]
 pub use crate::compat::sessions::*;
@@ -11,6 +12,7 @@ use crate::link::{CloseMode, ConnHandle};
 use crate::time::ClockReading;
 use hashbrown::HashMap;
 use parking_lot::{Mutex, RwLock};
+use passwords::SessionPasswords;
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, AtomicI32, AtomicI64, AtomicU32, AtomicUsize, Ordering};
 use std::sync::{Arc, Weak};
@@ -32,6 +34,7 @@ pub struct Sessions {
     active: Mutex<Vec<Arc<Session>>>,
     /// The number of local sessions.
     locals: AtomicUsize,
+    pub(crate) passwords: SessionPasswords,
 }
 
 struct SessionTable {
@@ -68,6 +71,7 @@ impl Sessions {
             are_leases_waived: AtomicBool::new(false),
             active: Mutex::default(),
             locals: AtomicUsize::new(0),
+            passwords: SessionPasswords::default(),
         }
     }
 
@@ -110,11 +114,13 @@ impl Sessions {
     ) -> Arc<Session> {
         let mut table = self.table.write();
         // The table can hold IDs from an earlier run, for example after the clock was set back.
-        while table.next_id == CONTAINER_OWNER || table.sessions.contains_key(&table.next_id) {
+        let id = loop {
+            let id = self.passwords.new_id(table.next_id);
             table.next_id += 1;
-        }
-        let id = table.next_id;
-        table.next_id += 1;
+            if id != CONTAINER_OWNER && !table.sessions.contains_key(&id) {
+                break id;
+            }
+        };
         let session = NewSessionParams {
             link: Arc::downgrade(link),
             owner: SessionOwner::Here,
@@ -312,7 +318,7 @@ impl Sessions {
         now: ClockReading,
         woken: &mut Vec<Arc<ConnHandle>>,
     ) -> Result<Arc<Session>, SessionRejected> {
-        if !is_password(id, password_given) {
+        if !self.passwords.verify(id, password_given) {
             return Err(SessionRejected);
         }
         self.attach_known(id, timeout_ms, link, now, woken)
@@ -554,12 +560,7 @@ impl SessionExpiryQueue {
     }
 }
 
-/// Whether `given` is the password of session `id`.
-pub(crate) fn is_password(id: i64, given: &[u8]) -> bool {
-    id != 0 && given == password(id)
-}
-
-/// Derives a session's password: 16 bytes from `java.util.Random`, seeded with the ID and a
+/// Derives a session's public password: 16 bytes from `java.util.Random`, seeded with the ID and a
 /// constant. Every server of an ensemble derives the same password.
 pub fn password(id: i64) -> [u8; 16] {
     const SUPER_SECRET: i64 = 0xB341_5C00;

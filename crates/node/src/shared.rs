@@ -24,6 +24,7 @@ use crate::service::{AtomicServingState, ServingMode, ServingState};
 use crate::sessions::Sessions;
 use crate::stats::{Stats, Summary};
 use crate::storage::StorageState;
+use crate::subtree_acls::SharedSubtreeAcls;
 use crate::throttle::ConnectionThrottle;
 use crate::time::ClockReading;
 use hashbrown::HashMap;
@@ -97,6 +98,8 @@ pub struct ServerState {
     /// The rules of `zooid limit`.
     pub limits: LimitRules,
     pub(crate) policy: Arc<policy::PolicyState>,
+    /// The rules of `zooid subtree-acl`, which `policy` maintains.
+    pub(crate) subtree_acls: SharedSubtreeAcls,
     /// The administrators that are not stored in the tree.
     pub administrators: Administrators,
     /// Starts SASL exchanges. Unset if SASL is not configured.
@@ -154,6 +157,7 @@ impl ServerState {
             rankings: Rankings::default(),
             limits,
             policy: Arc::default(),
+            subtree_acls: SharedSubtreeAcls::default(),
             administrators: Administrators::default(),
             exchanges: OnceLock::new(),
             auditor: OnceLock::new(),

@@ -4,6 +4,7 @@ pub use crate::access_details::{add_access_details, known_users};
 pub use crate::backup::list::{GapBetweenTimelines, ListingWithKeys, gaps_between};
 pub use crate::backup::verify::verify_in_slices;
 pub use crate::limit_preview::{LimitPreview, canonical_subject, is_mistyped_network};
+pub use crate::policy_views::UpdateOutcome;
 pub use crate::readable_secrets::check as check_readable_secrets;
 pub use crate::recover::choices::RecoveryChoices;
 pub use crate::restore::directory::RestoreChoices;
@@ -96,6 +97,16 @@ pub mod reload {
     ) -> anyhow::Result<(BTreeMap<String, String>, Vec<String>)> {
         crate::reload::users(admin).await
     }
+}
+
+/// The steps of `zooid subtree-acl`.
+pub mod subtree_acls {
+    pub use crate::subtree_acls::{RuleMode, describe_denial, list, remove, set};
+}
+
+/// The steps of a password rotation.
+pub mod password_rotation {
+    pub use crate::password_rotation::{OldPasswords, discard_old, list, rotate};
 }
 
 /// Has one serving member scan its tree for world-writable subtrees.

@@ -33,6 +33,8 @@ pub mod members;
 pub mod membership;
 pub mod migrate;
 pub mod open_subtrees;
+mod password_rotation;
+mod policy_views;
 pub mod progress;
 mod readable_secrets;
 pub mod rebalance;
@@ -42,6 +44,7 @@ pub mod reset;
 pub mod restore;
 pub mod sessions;
 pub mod shell;
+mod subtree_acls;
 pub mod truncate;
 pub mod verify;
 

@@ -38,7 +38,7 @@ pub(crate) async fn scan(
                 } else {
                     Level::Note
                 };
-                let advice = "restrict them with `zooid cli setAcl -R`, and make clients set ACLs: none is inherited (docs/guides/access.md)";
+                let advice = "cover them with `zooid subtree-acl set`, because a new node inherits no ACL (docs/guides/access.md)";
                 return Some(Finding::new(level, "ACLs", found.summary()?, advice));
             }
             Err(CallError::Unsupported) => {}

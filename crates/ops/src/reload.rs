@@ -7,12 +7,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::hash::{BuildHasher, RandomState};
 
 use anyhow::{Context as _, anyhow, bail, ensure};
-use zooid_config::internal::is_replicated;
+use zooid_config::internal::{SECRET_PASSWORDS_KEY, is_replicated};
 use zooid_runtime::control::reload::{ApplyReload, PlanReload, RevertReload};
 use zooid_runtime::internal::{AcceptPolicy, CommitPolicy, FinishReload, ListUsers, policy_plan};
 pub use zooid_runtime::settings::reload::{Change, Edits, LockedOutClient, Plan, UserEdit, enable};
 
 use crate::administrator::{Administrator, CallError, Member};
+use crate::policy_views::PolicyViews;
 
 /// The members that a reload changes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -114,8 +115,20 @@ impl Reload {
         if !reload.reaches_skipped() {
             reload.require_all()?;
         }
+        if reload.enables_secret_passwords() {
+            let views = PolicyViews::collect(admin, None).await?;
+            views.require_support(SECRET_PASSWORDS_KEY, false)?;
+        }
         reload.skipped.extend(removed);
         Ok(reload)
+    }
+
+    fn enables_secret_passwords(&self) -> bool {
+        let mut changes = self.plans.iter().flat_map(|(_, plan)| &plan.changes);
+        changes.any(|it| {
+            let is_on = |value: &String| value.eq_ignore_ascii_case("true");
+            it.key == SECRET_PASSWORDS_KEY && it.new.as_ref().is_some_and(is_on)
+        })
     }
 
     fn require_all(&self) -> anyhow::Result<()> {

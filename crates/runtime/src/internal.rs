@@ -1,6 +1,10 @@
 //! Items for Zooid's own crates. They are not offered to other programs, and any release may change them.
 
 pub use crate::control::policy::{AcceptPolicy, CommitPolicy, FinishReload, ListUsers};
+pub use crate::control::policy_update::{PolicyUpdate, UpdatePolicy};
+pub use crate::control::policy_view::{
+    AclEntry, DenialView, DescribePolicy, PolicyView, SubtreeAclView,
+};
 pub use crate::resources::memory_monitor::monitor_memory;
 pub use crate::security::file_modes::{is_in_private_directory, readable_secrets};
 pub use crate::settings::reload::messages::PolicyPlan;
@@ -8,13 +12,16 @@ pub use crate::startup::stateful_set::StatefulSet;
 pub use crate::startup::used_invitation::record as record_used_invitation;
 
 use crate::security::admin_token::AdminToken;
+use crate::security::visibility::ReadPermissions;
 use crate::settings::reload::Reloader;
 use crate::state::Server;
 use crate::tasks::inbox::{CoreMessage, RestoreRequest};
 use std::io;
 use std::path::Path;
 use zooid_config::{ActiveValues, Config, Membership};
+use zooid_node::ServerState;
 use zooid_node::internal::Submission;
+use zooid_proto::records::Id;
 use zooid_store::{OsFileSystem, StoreError};
 
 /// Moves the requests of one connection to the core.
@@ -81,6 +88,33 @@ pub fn retire_memberships(
 
 pub fn policy_plan(plan: &crate::settings::reload::Plan) -> Option<&PolicyPlan> {
     plan.policy.as_ref()
+}
+
+/// The permissions of these identities, under the subtree ACLs in force.
+pub fn read_permissions<'a>(
+    shared: &'a ServerState,
+    ids: &'a [Id<'static>],
+) -> ReadPermissions<'a> {
+    ReadPermissions::on(shared, ids)
+}
+
+/// Whether any subtree ACL applies to the caller.
+pub fn has_subtree_acls(permissions: &ReadPermissions<'_>) -> bool {
+    permissions.has_subtree_acls()
+}
+
+/// Whether the subtree ACLs let the caller read `path`, and list every node from `top` down to it.
+pub fn may_reach(permissions: &ReadPermissions<'_>, top: &str, path: &str) -> bool {
+    permissions.may_reach(top, path)
+}
+
+/// Answers `/metrics` with the query `asked`.
+pub async fn scrape(
+    server: std::sync::Arc<Server>,
+    asked: Option<String>,
+    is_administrator: bool,
+) -> zooid_http::axum::response::Response {
+    crate::admin::scrape::respond(server, asked, is_administrator).await
 }
 
 pub fn awaits_data(server: &Server) -> bool {

@@ -222,10 +222,12 @@ def test_diagnostics(site, shell):
     shell.examples("status --may-stop", host="zk2", prints="ran systemctl stop")
 
 
-@covers("user", "passwd", "admin", "reload", "rebalance", "changes", "session", "limit")
+@covers("user", "passwd", "admin", "reload", "rebalance", "changes", "session", "limit", "subtree-acl")
 def test_administration(site, shell):
     start_standalone(shell)
-    shell.examples("user add .* --config", "user remove", "user add", "user passwd", "passwd", input=PASSWORD)
+    shell.examples("user add .* --config", "user remove", "user add", input=PASSWORD)
+    shell.examples("user passwd .* --keep-old", "user passwd .* --discard-old", input="another-password")
+    shell.examples("user passwd", "passwd", input=PASSWORD)
     shell.examples("user list", prints="billing")
     shell.examples("admin add .* --config", "admin remove")
     shell.run("rm alice.token")
@@ -241,7 +243,7 @@ def test_administration(site, shell):
     billing = site.kazoo("zk1", sasl_options={"mechanism": "DIGEST-MD5", "username": "billing", "password": PASSWORD})
     shell.examples("session")
     billing.stop()
-    shell.examples("limit")
+    shell.examples("limit", "subtree-acl")
 
 
 @covers("member", "transfer-leader", "leave", full=10)

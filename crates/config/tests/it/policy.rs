@@ -1,7 +1,10 @@
 //! The stored format of the policy, and the values that it accepts.
 
-use zooid_config::internal::{Policy, PolicyEntry};
+use zooid_config::internal::{
+    Policy, PolicyEntry, SECRET_PASSWORDS_KEY, SubtreeAcl, is_replicated,
+};
 use zooid_config::{ActiveValues, ConfigSources};
+use zooid_proto::records::Acl;
 
 /// It has replaced `api.access=all`, and removed the user `bob`.
 fn policy(value: Option<&str>) -> Policy {
@@ -21,6 +24,7 @@ fn policy(value: Option<&str>) -> Policy {
         )]
         .into(),
         users: [("bob".to_owned(), entry(None, &[]))].into(),
+        ..Policy::default()
     }
 }
 
@@ -55,6 +59,36 @@ fn format_1_is_read_whole_or_not_at_all() {
 }
 
 #[test]
+fn format_2_is_used_only_while_there_is_a_subtree_acl() {
+    const RULES: &[u8] = b"\0\0\0\x01\0\0\0\x02/a\
+        \0\0\0\x01\0\0\0\x1f\0\0\0\x04sasl\0\0\0\x03bob\xff\xff\xff\xff";
+    let without = policy(Some("none"));
+    let mut sample = [&without.encode(), RULES].concat();
+    sample[7] = 2;
+    let mut with = without.clone();
+    let rules = SubtreeAcl {
+        enforced: Some(vec![Acl::new(31, "sasl", "bob")]),
+        trial: None,
+    };
+    with.subtree_acls.insert("/a".to_owned(), rules);
+    assert_eq!(with.encode(), sample);
+    assert!(Policy::decode(&sample).unwrap() == with);
+    assert!((0..sample.len()).all(|length| Policy::decode(&sample[..length]).is_err()));
+    with.revert_to(&without);
+    assert_eq!(with.encode()[7], 1);
+}
+
+#[test]
+fn an_unset_later_setting_is_stored_under_a_name_that_0_1_2_knows() {
+    let mut policy = policy(None);
+    (policy.settings).insert(SECRET_PASSWORDS_KEY.to_owned(), PolicyEntry::default());
+    let name = "authProvider.removed-session.secretPasswords";
+    assert!(policy.encode().escape_ascii().to_string().contains(name));
+    assert!(is_replicated(name));
+    assert!(Policy::decode(&policy.encode()).unwrap() == policy);
+}
+
+#[test]
 fn a_reload_refuses_a_value_that_its_key_cannot_have() {
     let text = Some(b"dataDir=/data\nclientPort=2181".to_vec());
     let sources = ConfigSources {
@@ -64,6 +98,7 @@ fn a_reload_refuses_a_value_that_its_key_cannot_have() {
     let (loaded, values) = ActiveValues::load(sources).unwrap();
     for (key, valid, invalid) in [
         ("api.access", "None", "off"),
+        ("session.secretPasswords", "true", "yes"),
         ("4lw.commands.whitelist", "ruok, mntr", "ruok mntr"),
         (
             "DigestAuthenticationProvider.superDigest",

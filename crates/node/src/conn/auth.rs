@@ -4,6 +4,7 @@ use super::verification::{AuthOutcome, AuthRequest, AuthResult, SaslExchangeStat
 use super::{CloseReason, Conn, DriverAction, FrameResult, ReceiveContext, count};
 use crate::auth::{self, EnsembleMatch, Scheme};
 use crate::reply;
+use std::sync::atomic::Ordering;
 use zooid_proto::client::{AuthPacket, SaslRequest};
 use zooid_proto::records::Id;
 use zooid_proto::{ErrorCode, Jute, Reader};
@@ -55,8 +56,9 @@ impl Conn {
                 }
             }
             Some(Scheme::Key) => {
-                let tree = batch.tree.get_or_insert_with(|| batch.shared.tree.read());
-                credentials.and_then(|number| auth::by_key(tree, number))
+                // Only a read keeps the lock, because it checks its access after taking it.
+                batch.tree = None;
+                credentials.and_then(|number| auth::by_key(&batch.shared.tree.read(), number))
             }
             // Only the TLS handshake can add this identity.
             Some(Scheme::X509) => {
@@ -224,6 +226,9 @@ impl Conn {
             AuthOutcome::Password(ids) => return self.answer_auth(xid, Ok(ids), batch),
             AuthOutcome::Token(answer, exchange) => (answer, exchange),
         };
+        if judged.password_id != 0 {
+            (self.link.password_id).store(judged.password_id, Ordering::Relaxed);
+        }
         let failed = exchange.failed();
         self.exchange = exchange;
         let settings = batch.settings;

@@ -6,7 +6,7 @@ use crate::auth::is_administrator;
 use crate::cost::Cost;
 use crate::reply;
 use crate::service::ServingMode;
-use crate::sessions::{Session, is_password, password};
+use crate::sessions::Session;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use zooid_proto::Reader;
@@ -38,6 +38,15 @@ impl Conn {
             && let Err(closing) = self.authenticate_administrator(&secret, &request, batch)
         {
             return FrameResult::close(closing);
+        }
+        // Only the first sessions of an ensemble wait. The server commits the secret as an administrator.
+        if request.session_id == 0
+            && batch.shared.sessions.passwords.awaits_secret()
+            && batch.shared.is_running()
+            && !is_administrator(&self.ids)
+        {
+            batch.shared.policy.wake_listener();
+            return FrameResult::Blocked;
         }
         if !self.admits_handshake(request.session_id, batch.now) {
             return FrameResult::close(CloseReason::Now);
@@ -123,7 +132,7 @@ impl Conn {
             return FrameResult::close(CloseReason::ReadOnly);
         }
         // The core orders the new connection after the session's earlier writes. A read-only server has none.
-        if service != ServingMode::ReadOnly && is_password(id, password) {
+        if service != ServingMode::ReadOnly && shared.sessions.passwords.verify(id, password) {
             return self.submit_to_core(Some(id), batch);
         }
         let sessions = &shared.sessions;
@@ -171,7 +180,7 @@ impl Conn {
         let response = ConnectResponse {
             timeout_ms: self.timeout_ms,
             session_id: session.id,
-            password: password(session.id),
+            password: (self.shared.sessions.passwords.of(session.id)).unwrap_or_default(),
             read_only: self.read_only_flag(),
         };
         reply::without_header(out, |to| response.write(to));

@@ -19,6 +19,7 @@ use crate::refusal::Refusal;
 use crate::reply;
 use crate::service::ServingMode;
 use crate::shared::ServerState;
+use crate::subtree_acls::SubtreeCheck;
 use crate::time::ClockReading;
 use std::cell::Cell;
 use std::sync::atomic::Ordering;
@@ -203,6 +204,7 @@ impl Conn {
         // before it unlocks the tree, so check the mailbox again after taking the lock.
         if batch.tree.is_none() {
             batch.tree = Some(batch.shared.tree.read());
+            self.subtree_acls.refresh(&batch.shared.subtree_acls);
             if let Some(next) = self.check_access(batch).or_else(|| self.collect(batch)) {
                 return FrameResult::End(next);
             }
@@ -234,7 +236,10 @@ impl Conn {
             return FrameResult::close(CloseReason::Flush);
         };
         let added_watches = self.defer_large_replies.then(Box::<AddedWatches>::default);
+        let subtree_check = (self.subtree_acls.get())
+            .map(|acls| SubtreeCheck::new(acls, batch.settings, &self.link, &self.ids));
         let reading = ReadContext {
+            subtree_check: subtree_check.as_ref(),
             settings: batch.settings,
             tree,
             watches: &shared.watches,
@@ -298,6 +303,9 @@ impl Conn {
                 self.answered.waited_since_ms = self.waits_since_ms.take();
                 self.answered.waited_for_memory = self.is_deferred;
             }
+        }
+        if let Some(check) = &subtree_check {
+            check.finish(op, batch.now);
         }
         let operations = &shared.stats.operations;
         (self.run).add(

@@ -53,6 +53,8 @@ impl SaslExchangeState {
 pub struct AuthResult {
     pub(super) xid: i32,
     pub(super) outcome: AuthOutcome,
+    /// Identifies the hash with which a SASL exchange has succeeded, or is 0.
+    pub(super) password_id: u64,
 }
 
 pub(super) enum AuthOutcome {
@@ -78,6 +80,7 @@ impl AuthRequest {
 
     /// Verifies the credentials. This may block.
     pub fn verify(self) -> AuthResult {
+        let mut password_id = 0;
         let outcome = match self.claim {
             AuthCredential::Password(text) => {
                 let packet = AuthPacket {
@@ -109,6 +112,7 @@ impl AuthRequest {
                         SaslExchangeState::Running(Mutex::new(acceptor)),
                     ),
                     ended => {
+                        password_id = ended.as_ref().map_or(0, |(_, it)| it.password_id());
                         let failed = failed + u32::from(ended.is_err());
                         AuthOutcome::Token(
                             ended.map(|(step, _)| step),
@@ -121,6 +125,7 @@ impl AuthRequest {
         AuthResult {
             xid: self.xid,
             outcome,
+            password_id,
         }
     }
 }

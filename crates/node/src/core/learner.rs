@@ -199,6 +199,7 @@ impl Learner {
     /// Forwards a write or a `sync`.
     fn forward(&mut self, pipeline: &mut Pipeline, mut request: PendingReply, now: ClockReading) {
         let unaudited = request.begin_audit(&pipeline.shared);
+        let refused = unaudited.or_else(|| pipeline.check_subtree_acls(&mut request, now));
         let (op, xid) = (request.op, request.xid);
         let session = request.session.clone();
         // With fast failover, the request may have to be sent to the next leader. The reply to a
@@ -219,7 +220,7 @@ impl Learner {
             _ if Form::of(op, &body).is_some() => self.leader_has_extensions,
             _ => ops::Request::decode(op, &body).is_ok(),
         };
-        let refusal_here = unaudited.or((!is_readable).then_some(ErrorCode::MarshallingError));
+        let refusal_here = refused.or((!is_readable).then_some(ErrorCode::MarshallingError));
         let refusal_here = refusal_here.or_else(|| {
             let author = Author::new(session.id, &request.ids);
             let is_refused = pipeline.alarms.refuses_request(author, op, &body);

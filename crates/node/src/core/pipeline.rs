@@ -22,6 +22,7 @@ use crate::operations::TrafficAccumulator;
 use crate::sessions::Session;
 use crate::shared::ServerState;
 use crate::stages::Stage;
+use crate::subtree_acls::{CachedSubtreeAcls, SubtreeCheck, denied_operation};
 use crate::summary::SampleRun;
 use crate::time::ClockReading;
 use queued_reads::QueuedReads;
@@ -66,6 +67,7 @@ pub(super) struct Pipeline {
     applied_ms: SampleRun,
     slow: SlowWriteLimiter,
     queued_reads: QueuedReads,
+    subtree_acls: CachedSubtreeAcls,
 }
 
 /// An entry of the core's queue.
@@ -107,11 +109,33 @@ impl Pipeline {
             measured: 0,
             ready_us: 0,
             fired: Vec::new(),
+            subtree_acls: CachedSubtreeAcls::default(),
             run: event_run::EventRun::default(),
             wall_ms: 0,
             replies: TrafficAccumulator::default(),
             applied_ms: SampleRun::default(),
             slow: SlowWriteLimiter::default(),
+        }
+    }
+
+    /// Returns the error with which the subtree ACLs refuse a write of this member's client. The caller must hold no lock.
+    #[inline]
+    pub(super) fn check_subtree_acls(
+        &mut self,
+        request: &mut PendingReply,
+        now: ClockReading,
+    ) -> Option<ErrorCode> {
+        let shared = &self.shared;
+        let acls = self.subtree_acls.refresh(&shared.subtree_acls)?;
+        let check = SubtreeCheck::new(acls, shared.settings(), &request.link, &request.ids);
+        let denied = denied_operation(&check, &shared.tree, request.op, &request.body);
+        check.finish(request.op, now);
+        match denied {
+            Ok(position) => {
+                request.refused_operation = u32::try_from(position?).unwrap_or(0);
+                Some(ErrorCode::NoAuth)
+            }
+            Err(code) => Some(code),
         }
     }
 

@@ -108,12 +108,13 @@ impl Proposer {
         now: ClockReading,
     ) {
         let unaudited = request.begin_audit(&pipeline.shared);
+        let refused = unaudited.or_else(|| pipeline.check_subtree_acls(&mut request, now));
         let closes = request.op == OpCode::CloseSession;
         if closes && request.session.is_local() {
             return pipeline.answer_in_order(UnloggedReply::CloseLocal(request));
         }
         let wait_ms = pipeline.shared.settings().throttled_op_wait_ms;
-        let made = if let Some(code) = unaudited {
+        let made = if let Some(code) = refused {
             Err(code)
         } else if wait_ms > 0 && now.mono_ms - request.received_ms > wait_ms && !closes {
             let throttled = &pipeline.shared.stats.events.throttled_ops;

@@ -1,5 +1,6 @@
 //! The watch events of a large transaction, which are encoded once and shared by all mailboxes.
 
+use crate::subtree_acls::SubtreeAcls;
 use crate::{Settings, acl, reply};
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
@@ -36,6 +37,8 @@ struct SharedEvent {
     frame: Box<[u8]>,
     /// The node's ACL when the event fired, unless anyone could read the node.
     acl: Option<Arc<[Acl<'static>]>>,
+    /// The subtree ACL that covered the node then.
+    subtree_acl: Option<Arc<[Acl<'static>]>>,
     _charge: MemoryCharge,
 }
 
@@ -55,7 +58,7 @@ impl EventStreams {
         streams: Vec<Vec<usize>>,
         zxid: i64,
         tree: &Tree,
-        settings: &Settings,
+        (settings, subtree_acls): (&Settings, Option<&SubtreeAcls>),
         budget: &Arc<AtomicI64>,
     ) -> EventStreams {
         let mut frame = Vec::new();
@@ -67,6 +70,8 @@ impl EventStreams {
                 index,
                 frame: frame[..].into(),
                 acl: (!is_open).then(|| tree.shared_acl(event.acl)),
+                subtree_acl: subtree_acls
+                    .and_then(|all| Some(all.enforced(&event.path)?.acl.clone())),
                 _charge: MemoryCharge::new(budget, size_of::<SharedEvent>() + frame.len()),
             })
         };
@@ -142,7 +147,10 @@ impl EventCursor {
             let event = &events[position];
             visited_bytes += event.frame.len();
             let may_read = |list| acl::allows(settings, list, perms::READ, &self.ids);
-            if self.last.replace(index) != Some(index) && event.acl.as_deref().is_none_or(may_read)
+            let passes_rule = |list| acl::grants(settings, list, perms::READ, &self.ids);
+            if self.last.replace(index) != Some(index)
+                && event.acl.as_deref().is_none_or(may_read)
+                && event.subtree_acl.as_deref().is_none_or(passes_rule)
             {
                 out.extend_from_slice(&event.frame);
                 written += 1;

@@ -12,7 +12,7 @@ use zooid_proto::keeper::{
     SubtreeRequest, op, stat_matches,
 };
 use zooid_proto::paging::LIST_PAGE;
-use zooid_proto::records::{Stat, perms};
+use zooid_proto::records::Stat;
 use zooid_proto::{ErrorCode, Jute, OpCode, Reader, Str, Writer, path};
 use zooid_tree::{EphemeralType, Mode, NodeRef};
 
@@ -213,7 +213,7 @@ impl ReadContext<'_> {
         output.charge(3 * LENGTH_BYTES + STAT_BYTES)?;
         for (name, child) in parent.child_nodes(0) {
             output.charge(LENGTH_BYTES + name.len())?;
-            if needs_read && !self.allows(&child, perms::READ) {
+            if needs_read && !self.may_read_child(&child) {
                 return Err(ErrorCode::NoAuth);
             }
             if is_selected(&child) {
@@ -269,7 +269,7 @@ impl ReadContext<'_> {
                 }
                 let length = prefix.len() + 1 + name.len();
                 output.charge(LENGTH_BYTES + length)?;
-                if !self.allows(&child, perms::READ) {
+                if !self.may_read_child(&child) {
                     continue;
                 }
                 count += 1;

@@ -12,7 +12,7 @@ use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
 use std::sync::{Arc, OnceLock};
 use zooid_config::internal::{
-    MemberConfig, MemberSources, Policy, PolicyConflict, parse_extensions,
+    MemberConfig, MemberSources, Policy, PolicyConflict, has_secret_passwords, parse_extensions,
 };
 use zooid_tree::Tree;
 
@@ -110,6 +110,9 @@ impl PolicyState {
             Ok(none) => inner.policy = Arc::new(none),
             Err(why) => inner.invalid = Some(why),
         }
+        if old.subtree_acls != inner.policy.subtree_acls {
+            shared.subtree_acls.replace(&inner.policy.subtree_acls);
+        }
         if !Arc::ptr_eq(&old, &inner.policy) || was_invalid != inner.invalid {
             self.enforce(shared, &mut inner, Some(&old));
         }
@@ -118,6 +121,8 @@ impl PolicyState {
     fn enforce(&self, shared: &ServerState, inner: &mut Inner, previous: Option<&Policy>) {
         let (old, policy) = (shared.settings(), &*inner.policy.clone());
         self.version.store(policy.version, Ordering::Relaxed);
+        let was_waiting = shared.sessions.passwords.awaits_secret();
+        shared.sessions.passwords.set_secret(policy.secret);
         inner.conflict = match &mut inner.member {
             Some(member) => apply(shared, member, policy).err(),
             None => check_included(policy, &inner.loaded_overrides).err(),
@@ -141,8 +146,29 @@ impl PolicyState {
             removed_users,
         }
         .disconnect(shared);
+        if was_waiting {
+            wake_handshakes(shared);
+        }
+        self.wake_listener();
+    }
+
+    pub(crate) fn wake_listener(&self) {
         self.listener.get().inspect(|listener| listener.wake());
     }
+}
+
+/// Lets new sessions have public passwords until there is a secret, because this member cannot create one now.
+pub fn waive_session_secret(shared: &ServerState) {
+    shared.sessions.passwords.waive_secret();
+    wake_handshakes(shared);
+}
+
+/// Wakes the clients that may wait for the secret of session passwords.
+fn wake_handshakes(shared: &ServerState) {
+    let links = shared.links.read();
+    let without_session =
+        (links.values()).filter(|it| it.counters.session.load(Ordering::Relaxed) == 0);
+    without_session.for_each(|link| link.wake());
 }
 
 /// Publishes the configuration under `policy`, as far as that applies.
@@ -160,7 +186,9 @@ fn apply(
             concerns_access: true,
         })?;
     shared.live_config.publish(slot);
-    (shared.administrators).configure(parse_extensions(&member.config).administrators);
+    let extensions = parse_extensions(&member.config);
+    (shared.sessions.passwords).set_enabled(has_secret_passwords(&extensions));
+    shared.administrators.configure(extensions.administrators);
     applied
 }
 

@@ -21,5 +21,6 @@ mod revocation;
 mod rights;
 mod sessions;
 mod slow;
+mod subtree_acls;
 mod workload;
 mod write_window;

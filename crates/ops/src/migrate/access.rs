@@ -1,6 +1,6 @@
 //! Compares the members' access rules with those that Apache ZooKeeper would have.
 
-use zooid_health::internal::{AccessReport, EnsembleView, access_of, merge};
+use zooid_health::internal::{AccessReport, EnsembleView, IsolationReport, access_of, merge};
 use zooid_health::{Finding, Level, Survey};
 
 /// Warns if Java has ignored a policy that the first Zooid member will apply again.
@@ -100,12 +100,39 @@ fn compare(report: &AccessReport, add: &mut impl FnMut(Level, &str, &str)) {
             "exclude those clients with a firewall or ACLs, and then run `zooid limit rm`",
         );
     }
+    if let Some(isolation) = &report.isolation {
+        compare_isolation(isolation, add);
+    }
     if report.has_access_rules {
         let text = "Java ignores administrators and rate limits, and its /commands/snapshot includes the policy's password hashes";
         add(
             Level::Note,
             text,
             "restrict the ACL of / or set admin.snapshot.enabled=false, and do not set skipACL",
+        );
+    }
+}
+
+fn compare_isolation(report: &IsolationReport, add: &mut impl FnMut(Level, &str, &str)) {
+    if report.subtree_acls > 0 {
+        add(
+            Level::Blocker,
+            "has subtree ACLs, which Java would not enforce",
+            "give the nodes ACLs of their own, and then run `zooid subtree-acl remove` for each rule",
+        );
+    }
+    if report.wants_secret_passwords {
+        add(
+            Level::Blocker,
+            "has session.secretPasswords, and Java cannot resume such sessions",
+            "run `zooid reload --unset session.secretPasswords`, or delete its line and reload. That ends no session, but \
+             any client can then take over a new one. Afterwards, restart each client once",
+        );
+    } else if report.secret_sessions > 0 {
+        add(
+            Level::Risk,
+            "has sessions with secret passwords. Each expires when its client connects to Java, and loses its locks and ephemeral nodes",
+            "restart those clients first: `zooid session list` shows their IDs, which have 5ec2 after the server ID",
         );
     }
 }

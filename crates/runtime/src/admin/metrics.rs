@@ -82,8 +82,7 @@ impl<'a> MetricsSnapshot<'a> {
         let shared = &self.server.shared;
         match self.is_for_administrator {
             true => path,
-            false => ReadPermissions::new(shared.settings(), &[])
-                .visible_prefix(&shared.tree.read(), path),
+            false => ReadPermissions::on(shared, &[]).visible_prefix(&shared.tree.read(), path),
         }
     }
 

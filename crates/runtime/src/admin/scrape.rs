@@ -28,9 +28,19 @@ pub fn router(server: Arc<Server>) -> Router {
 }
 
 async fn scrape(State(server): State<Arc<Server>>, RawQuery(asked): RawQuery) -> Response {
+    respond(server, asked, false).await
+}
+
+/// Answers a request with the query `asked`. Only an administrator gets the names that need a login.
+pub(crate) async fn respond(
+    server: Arc<Server>,
+    asked: Option<String>,
+    is_administrator: bool,
+) -> Response {
     // Some metrics are read from files.
     let made = tokio::task::spawn_blocking(move || {
-        let at = MetricsSnapshot::now(&server, server.clock.now());
+        let mut at = MetricsSnapshot::now(&server, server.clock.now());
+        at.is_for_administrator = is_administrator;
         page(
             &at,
             MetricNamingVersion::of(&at),

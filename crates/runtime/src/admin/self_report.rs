@@ -5,7 +5,8 @@ use std::sync::atomic::Ordering::Relaxed;
 
 use zooid_config::AdminHttps;
 use zooid_health::internal::{
-    AccessReport, Observation, set_access, set_backup, set_history, set_uninitialised, set_wait,
+    AccessReport, IsolationReport, Observation, set_access, set_backup, set_history,
+    set_uninitialised, set_wait,
 };
 use zooid_health::{
     FullReport, MemberSample, ProbeFailure, ReportRequest, SelfReport, ServerImplementation,
@@ -22,6 +23,9 @@ use crate::admin::{data_metrics, health_metrics, member, prometheus, responses, 
 use crate::security::visibility::ReadPermissions;
 use crate::state::Server;
 use crate::state::events;
+use zooid_node::internal::{
+    has_secret_password, lacks_session_secret, subtree_acls, wants_secret_passwords,
+};
 
 /// Returns what another member would collect from this one.
 pub(super) fn observe(server: &Server, address: String) -> Observation {
@@ -196,6 +200,7 @@ fn access(server: &Server, is_administrator: bool) -> AccessReport {
         users_error: hidden(known.users_error.clone()),
         local_changes: known.local_changes.clone(),
         stricter: known.stricter.clone(),
+        isolation: Some(isolation(server)),
         differs_under_java: [&known.java_lines, &known.java_users, &blocked]
             .iter()
             .any(|it| !it.is_empty()),
@@ -218,10 +223,23 @@ fn access(server: &Server, is_administrator: bool) -> AccessReport {
     report
 }
 
+fn isolation(server: &Server) -> IsolationReport {
+    let shared = &server.shared;
+    let sessions = shared.sessions.all();
+    let secret = sessions.iter().filter(|it| has_secret_password(it.id));
+    IsolationReport {
+        subtree_acls: subtree_acls(shared).map_or(0, |acls| acls.rules().count()),
+        wants_secret_passwords: wants_secret_passwords(shared),
+        lacks_secret: lacks_session_secret(shared),
+        secret_sessions: secret.count(),
+        sessions: sessions.len(),
+    }
+}
+
 /// Whether any client of the port could read the members' addresses with `getConfig`.
 fn is_membership_public(server: &Server) -> bool {
     let (settings, tree) = (server.shared.settings(), server.shared.tree.read());
-    let anyone = ReadPermissions::new(settings, &[]);
+    let anyone = ReadPermissions::on(&server.shared, &[]);
     settings.enforced_schemes.is_empty()
         && tree
             .get(CONFIG)

@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 /// that become equal, the lowest value counts.
 pub(super) fn numbers_left(server: &Server) -> BTreeMap<String, i32> {
     let shared = &server.shared;
-    let anyone = ReadPermissions::new(shared.settings(), &[]);
+    let anyone = ReadPermissions::on(shared, &[]);
     let counters: Vec<_> = shared.tree.read().high_counters().collect();
     let mut lowest = BTreeMap::new();
     for counter in counters {

@@ -63,7 +63,8 @@ own! {
     Gauge hot_subtree_growth_bytes_per_second { "path" }, |at| ranking::subtrees(at, GROWTH), "Net growth of the fastest-growing subtrees. Every member reports the writes of the whole ensemble.";
     Gauge client_limit_rules { "" }, limit_rules, "Active rules of `zooid limit` that throttle or block clients.";
     Gauge access_rules_fingerprint { "" }, |at| access(at, |it| it.fingerprint), "Equal on members that enforce the same users and login settings.";
-    Gauge policy_has_access_rules { "" }, |at| access(at, |it| it.has_access_rules.into()), "1 if the replicated policy has users or login settings, which Apache ZooKeeper ignores.";
+    Gauge policy_has_access_rules { "" }, |at| access(at, |it| it.has_access_rules.into()), "1 if the replicated policy has users, login settings or subtree ACLs, which Apache ZooKeeper ignores.";
+    Counter subtree_acl_denials_total { "path, mode" }, subtree_acl_denials, "Requests that each subtree ACL has denied on this server. mode is enforced, or trial for requests that it would have denied.";
     Gauge policy_fault { "" }, policy_fault, "1 if the replicated policy is invalid, this member cannot apply it or read its password file, or a run-time change overrides a stricter access setting.";
     Gauge client_connections_limit { "" }, connections_limit, "Number of connections at which new clients are refused: the lowest of maxCnxns, the clients' share of the open file limit, and what fits in memory.";
     Gauge client_addresses_at_limit { "" }, addresses_at_limit, "Client addresses that have maxClientCnxns connections, so that their next one is refused.";
@@ -226,6 +227,19 @@ fn clients(at: &MetricsSnapshot<'_>, value: fn(&Hotspot<std::net::IpAddr>) -> f6
 fn access(at: &MetricsSnapshot<'_>, value: fn(&AccessReport) -> u32) -> Vec<Sample> {
     let summary = at.server.runtime().access.read().clone();
     Vec::from_iter(summary.map(|it| Sample::new("", Vec::new(), f64::from(value(&it.report)))))
+}
+
+fn subtree_acl_denials(at: &MetricsSnapshot<'_>) -> Vec<Sample> {
+    let acls = internal::subtree_acls(&at.server.shared);
+    let samples = acls.iter().flat_map(|acls| acls.rules()).map(|rule| {
+        let mode = if rule.is_trial { "trial" } else { "enforced" };
+        let labels = vec![
+            ("path", Cow::Owned(rule.path.clone())),
+            ("mode", Cow::Borrowed(mode)),
+        ];
+        Sample::new("", labels, rule.denials().requests as f64)
+    });
+    samples.collect()
 }
 
 fn policy_fault(at: &MetricsSnapshot<'_>) -> Vec<Sample> {

@@ -7,6 +7,8 @@ pub mod membership;
 pub mod open_subtrees;
 mod operation;
 pub(crate) mod policy;
+pub(crate) mod policy_update;
+pub(crate) mod policy_view;
 pub mod reload;
 mod report;
 pub mod sessions;
@@ -49,6 +51,8 @@ operations![
     policy::CommitPolicy,
     policy::FinishReload,
     policy::ListUsers,
+    policy_update::UpdatePolicy,
+    policy_view::DescribePolicy,
     reload::ApplyReload,
     reload::PlanReload,
     reload::RevertReload,

@@ -5,7 +5,8 @@ use crate::state::Server;
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 use zooid_model::terminal::escape;
-use zooid_proto::records::perms;
+use zooid_node::internal::{SubtreeAcls, subtree_acls};
+use zooid_proto::records::{Acl, perms};
 use zooid_proto::reserved::SYSTEM_SUBTREES;
 use zooid_tree::visit::TraversalStep;
 use zooid_tree::{NodeRef, Traversal, Tree};
@@ -23,7 +24,7 @@ const MAX_PATHS: usize = 5;
 #[non_exhaustive]
 pub struct OpenSubtrees {}
 
-/// The nodes on which `world:anyone` has any permission but READ.
+/// The nodes on which `world:anyone` has any permission but READ, also under the subtree ACLs.
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub struct OpenNodes {
     open: u64,
@@ -72,6 +73,7 @@ impl Operation for OpenSubtrees {
         let shared = &server.shared;
         let generation = shared.generation();
         let mut scan = Scan::new(&shared.tree.read(), shared.settings().skip_acl);
+        scan.subtree_acls = subtree_acls(shared);
         for _ in 0..MAX_LOCKS {
             tokio::task::yield_now().await;
             let tree = shared.tree.read();
@@ -87,9 +89,15 @@ impl Operation for OpenSubtrees {
     }
 }
 
+fn public_permissions(acl: &[Acl<'_>]) -> i32 {
+    let public = acl.iter().filter(|entry| entry.id.scheme() == "world");
+    public.fold(0, |all, entry| all | entry.perms) & perms::ALL
+}
+
 struct Scan {
     visit: Traversal,
     skips_acls: bool,
+    subtree_acls: Option<Arc<SubtreeAcls>>,
     /// Whether each ancestor of the current node is open, from the root down.
     ancestors: Vec<bool>,
     found: OpenNodes,
@@ -100,6 +108,7 @@ impl Scan {
         Scan {
             visit: tree.begin_visit(vec!["/".to_owned()]),
             skips_acls,
+            subtree_acls: None,
             ancestors: Vec::new(),
             found: OpenNodes::default(),
         }
@@ -125,10 +134,13 @@ impl Scan {
             self.visit.leave();
             return work;
         }
-        let mut public = acl.iter().filter(|entry| entry.id.scheme() == "world");
-        let is_open = self.skips_acls
-            || acl.is_empty()
-            || public.any(|entry| entry.perms & perms::ALL & !perms::READ != 0);
+        let rule = (self.subtree_acls.as_ref()).and_then(|acls| acls.enforced(&path));
+        let by_rule = rule.map_or(perms::ALL, |rule| public_permissions(&rule.acl));
+        let by_node = match self.skips_acls || acl.is_empty() {
+            true => perms::ALL,
+            false => public_permissions(acl),
+        };
+        let is_open = by_rule & by_node & !perms::READ != 0;
         self.ancestors.truncate(path.matches('/').count());
         if is_open && !matches!(self.ancestors[..], [_, .., true]) {
             match found.paths.len() < MAX_PATHS {

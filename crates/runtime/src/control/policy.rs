@@ -13,7 +13,10 @@ use std::time::{Duration, Instant};
 use zooid_node::internal::policy_state;
 
 /// How often a change is repeated if concurrent ones come first.
-const MAX_ATTEMPTS: usize = 20;
+pub(super) const MAX_ATTEMPTS: usize = 20;
+
+pub(super) const TOO_MANY_CONFLICTS: &str =
+    "other commands keep changing the policy: run this one again";
 
 /// How long a member that has a leader may take to apply a committed policy.
 const REPLICATION_TIMEOUT: Duration = Duration::from_secs(10);
@@ -48,6 +51,10 @@ pub struct AcceptPolicy {}
 #[derive(Serialize, Deserialize)]
 pub struct ListUsers {}
 
+pub(super) fn explain_invalid(why: &str) -> String {
+    format!("the policy is invalid, because {why}: replace it with `zooid reload --reset-policy`")
+}
+
 impl Operation for CommitPolicy {
     const NAME: &'static str = "commitPolicy";
     type Reply = Option<i64>;
@@ -70,9 +77,7 @@ impl Operation for CommitPolicy {
         }
         for _ in 0..MAX_ATTEMPTS {
             if let Some(why) = state.invalid().filter(|_| !self.is_reset) {
-                return Err(format!(
-                    "the policy is invalid, because {why}: replace it with `zooid reload --reset-policy`"
-                ));
+                return Err(explain_invalid(&why));
             }
             // Two valid changes need not be valid together.
             let (version, edits) = (state.current().version, self.edits.clone());
@@ -86,7 +91,7 @@ impl Operation for CommitPolicy {
                 Commit::Conflict => {}
             }
         }
-        Err("other commands keep changing the policy: run this one again".to_owned())
+        Err(TOO_MANY_CONFLICTS.to_owned())
     }
 }
 

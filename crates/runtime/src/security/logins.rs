@@ -267,6 +267,10 @@ impl Acceptor for NameMappingAcceptor {
             step => step,
         })
     }
+
+    fn password_id(&self) -> u64 {
+        self.inner.password_id()
+    }
 }
 
 fn names(sasl: &SaslConfig) -> PrincipalMapper {

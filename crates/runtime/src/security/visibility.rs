@@ -6,10 +6,14 @@
 //! - A past value requires READ under the node's ACL at that time, and under its last ACL. For a deleted node that is the
 //!   ACL it was deleted with.
 //! - An ACL that cannot be determined grants nothing.
+//! - READ also requires the permission of the current subtree ACLs, even for a past value.
 
 use std::borrow::Cow;
-use zooid_node::Settings;
+use std::sync::Arc;
 use zooid_node::acl::allows;
+use zooid_node::auth::SUPER;
+use zooid_node::internal::{SubtreeAcls, subtree_acls};
+use zooid_node::{ServerState, Settings};
 use zooid_proto::records::{Acl, Id, perms};
 use zooid_tree::{NodeRef, Tree};
 
@@ -30,19 +34,56 @@ pub trait Identities {
 pub struct ReadPermissions<'a> {
     settings: &'a Settings,
     ids: Cow<'a, [Id<'static>]>,
+    /// `None` if no subtree ACL applies to the caller.
+    subtree_acls: Option<Arc<SubtreeAcls>>,
 }
 
 impl<'a> ReadPermissions<'a> {
     /// The permissions of an authenticated caller.
     pub fn of(settings: &'a Settings, who: &impl Identities) -> ReadPermissions<'a> {
         let ids = who.all_ids().into();
-        ReadPermissions { settings, ids }
+        ReadPermissions {
+            settings,
+            ids,
+            subtree_acls: None,
+        }
     }
 
     /// The permissions of these identities. Without any, only `world:anyone` applies.
     pub fn new(settings: &'a Settings, ids: &'a [Id<'static>]) -> ReadPermissions<'a> {
         let ids = ids.into();
-        ReadPermissions { settings, ids }
+        ReadPermissions {
+            settings,
+            ids,
+            subtree_acls: None,
+        }
+    }
+
+    /// Like [`ReadPermissions::new`], with the settings and the subtree ACLs of a running server.
+    pub(crate) fn on(shared: &'a ServerState, ids: &'a [Id<'static>]) -> ReadPermissions<'a> {
+        let is_exempt = ids.iter().any(|id| id.scheme() == SUPER);
+        ReadPermissions {
+            subtree_acls: subtree_acls(shared).filter(|_| !is_exempt),
+            ..ReadPermissions::new(shared.settings(), ids)
+        }
+    }
+
+    pub(crate) fn has_subtree_acls(&self) -> bool {
+        self.subtree_acls.is_some()
+    }
+
+    fn passes_subtree_acls(&self, path: &str) -> bool {
+        let acls = self.subtree_acls.as_ref();
+        acls.is_none_or(|acls| acls.permits(self.settings, path, perms::READ, &self.ids))
+    }
+
+    /// Whether the subtree ACLs let the caller read `path`, and list every node from `top` down to it.
+    pub(crate) fn may_reach(&self, top: &str, path: &str) -> bool {
+        let ancestors = path
+            .match_indices('/')
+            .map(|(slash, _)| &path[..slash.max(1)]);
+        let mut paths = ancestors.filter(|it| it.len() >= top.len()).chain([path]);
+        !self.has_subtree_acls() || paths.all(|it| self.passes_subtree_acls(it))
     }
 
     /// The identities that are checked.
@@ -58,6 +99,7 @@ impl<'a> ReadPermissions<'a> {
     /// Whether the caller may read a node's data and list its children.
     pub fn may_read(&self, tree: &Tree, node: NodeRef<'_>) -> bool {
         self.allows(tree.acl(node.acl()))
+            && (!self.has_subtree_acls() || self.passes_subtree_acls(&node.path()))
     }
 
     /// Whether the caller may learn a path, which need not exist.
@@ -73,7 +115,9 @@ impl<'a> ReadPermissions<'a> {
             cost += ancestor.len();
             let node = (cost <= MAX_PATH_CHECK_BYTES).then(|| tree.get(ancestor));
             let acl = node.flatten().map(|node| tree.acl(node.acl()));
-            let Some(acl) = acl.filter(|acl| self.allows(acl)) else {
+            let Some(acl) =
+                acl.filter(|acl| self.allows(acl) && self.passes_subtree_acls(ancestor))
+            else {
                 return ancestor;
             };
             cost += acl.len() * ACL_ENTRY_BYTES;

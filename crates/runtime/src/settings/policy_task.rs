@@ -1,6 +1,7 @@
 //! Follows the policy in the background, and commits this member's own changes to it.
 //!
-//! Those are the operator's edits of names that the policy holds, and the local overrides that all members share.
+//! Those are the operator's edits of names that the policy holds, the local overrides that all members share, and the
+//! secret for session passwords.
 
 use crate::admin::cluster;
 use crate::security::certificates::leave_no_core_dumps;
@@ -14,10 +15,12 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 use tokio::sync::Notify;
 use zooid_config::OVERRIDES_FILE;
-use zooid_config::internal::{Policy, PolicyEdits};
+use zooid_config::internal::{Policy, PolicyEdits, has_secret_passwords, parse_extensions};
 use zooid_health::Leadership;
 use zooid_health::internal::access_of;
-use zooid_node::internal::policy_state;
+use zooid_node::internal::{
+    lacks_session_secret, policy_state, waive_session_secret, wants_secret_passwords,
+};
 
 /// How soon a member notices a leader, a changed file, or the agreement of the others.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
@@ -32,6 +35,11 @@ pub(crate) fn start(server: &Arc<Server>) {
             .as_ref()
             .and_then(|_| std::fs::read(config.data_dir.join(OVERRIDES_FILE)).ok());
         state.rely_on_files(&server.shared, loaded.unwrap_or_default());
+        if has_secret_passwords(&parse_extensions(config)) {
+            tracing::warn!(
+                "session.secretPasswords has no effect in a program that does not support reloading"
+            );
+        }
     }
     if state.listener.set(Box::new(Waker(changed.clone()))).is_ok() {
         tokio::spawn(run(Arc::downgrade(server), changed));
@@ -59,6 +67,8 @@ struct PolicyFollower {
     restricted: Option<(u64, bool)>,
     /// A leader that runs Java or release 0.1.1. Each refused commit would cost a transaction.
     unsupported: Option<Leadership>,
+    /// Why the secret for session passwords could not be committed.
+    secret_error: Option<String>,
 }
 
 impl PolicyFollower {
@@ -77,7 +87,9 @@ impl PolicyFollower {
         }
         // A repair replaces the tree, and may leave a new copy.
         let repairs = Some((server.shared.generation(), server.shared.is_running()));
-        if policy.has_hashes() && std::mem::replace(&mut self.restricted, repairs) != repairs {
+        let has_secrets = policy.has_hashes() || wants_secret_passwords(&server.shared);
+        if has_secrets && std::mem::replace(&mut self.restricted, repairs) != repairs {
+            leave_no_core_dumps();
             let dirs = server.dirs.clone();
             tokio::task::spawn_blocking(move || restrict_data(&dirs));
         }
@@ -87,13 +99,37 @@ impl PolicyFollower {
         }
         let summary = server.runtime().access.read().clone().unwrap_or_default();
         let is_refused = self.unsupported.is_some() && self.unsupported == server.leadership();
-        if server.shared.is_running()
-            && server.shared.is_serving()
-            && state.invalid().is_none()
-            && !is_refused
-        {
+        if !server.shared.is_running() || !server.shared.is_serving() {
+            return;
+        }
+        let may_commit = state.invalid().is_none() && !is_refused;
+        if lacks_session_secret(&server.shared) {
+            if !may_commit || !self.commit_secret(server, summary.report.version).await {
+                waive_session_secret(&server.shared);
+            }
+        } else if may_commit {
             self.commit_changes(server, &summary).await;
         }
+    }
+
+    /// Commits an empty change, which gives the policy a secret. Returns whether new sessions should keep waiting for one.
+    async fn commit_secret(&mut self, server: &Server, version: i64) -> bool {
+        let why = match PolicyChange::default().commit(server, version).await {
+            Ok(Commit::Done(_) | Commit::Conflict) => return true,
+            Err(_) if !server.shared.is_running() => return true,
+            Ok(Commit::Unsupported) => {
+                self.unsupported = server.leadership();
+                "the leader cannot store a policy".to_owned()
+            }
+            Err(why) => why,
+        };
+        if self.secret_error.replace(why.clone()).as_ref() != Some(&why) {
+            tracing::error!(
+                why,
+                "session.secretPasswords has no effect, because there is no secret; see `zooid status`"
+            );
+        }
+        false
     }
 
     async fn commit_changes(&mut self, server: &Server, summary: &AccessSummary) {
@@ -140,13 +176,10 @@ fn announce(server: &Server, policy: &Policy, known: i64) {
         .filter(|it| it.version > known)
         .count();
     tracing::info!(version = policy.version, settings, users, "policy loaded");
-    if policy.has_hashes() {
-        leave_no_core_dumps();
-        if (server.config().backup.as_ref()).is_some_and(|it| it.key_file.is_none()) {
-            tracing::warn!(
-                "the backup has password hashes, and is not encrypted: set backup.keyFile"
-            );
-        }
+    if policy.has_hashes()
+        && (server.config().backup.as_ref()).is_some_and(|it| it.key_file.is_none())
+    {
+        tracing::warn!("the backup has password hashes, and is not encrypted: set backup.keyFile");
     }
 }
 

@@ -171,7 +171,8 @@ impl Pipeline {
     /// Posts the fired watch events to the watchers that have READ permission on the node.
     #[inline(never)]
     fn deliver(&mut self, tree: &Tree, zxid: i64) {
-        let suits_run = EventRun::suits(&self.fired, tree, self.shared.settings());
+        let subtree_acls = self.subtree_acls.refresh(&self.shared.subtree_acls);
+        let suits_run = EventRun::suits(&self.fired, tree, self.shared.settings(), subtree_acls);
         if !suits_run || !self.run.has_watchers_of(&self.fired) {
             self.end_run();
         }
@@ -198,6 +199,11 @@ impl Pipeline {
                 } else if !acl::allows(settings, list, perms::READ, &link.identities()) {
                     continue;
                 }
+            }
+            if let Some(acls) = self.subtree_acls.get()
+                && !acls.permits(settings, &fired.path, perms::READ, &link.identities())
+            {
+                continue;
             }
             let is_told = told.as_ref().is_some_and(|(event_type, path)| {
                 *event_type == fired.event_type && Arc::ptr_eq(path, &fired.path)
@@ -234,8 +240,12 @@ impl Pipeline {
             counters.fired[event.event_type as usize - 1].add(event.watchers as i64);
         }
         let budget = &self.shared.waiting_room;
+        let access = (
+            settings,
+            self.subtree_acls.refresh(&self.shared.subtree_acls),
+        );
         let streams =
-            EventStreams::encode(fanout.events, fanout.streams, zxid, tree, settings, budget);
+            EventStreams::encode(fanout.events, fanout.streams, zxid, tree, access, budget);
         let (links, mut frames) = (self.shared.links.read(), Vec::new());
         for (conn, subscribed) in &fanout.subscriptions {
             let Some(link) = links.get(conn) else {

@@ -3,6 +3,7 @@
 //! A run must end before anything else is posted to one of its watchers, and before the tree is unlocked.
 
 use crate::link::ConnId;
+use crate::subtree_acls::SubtreeAcls;
 use crate::{Settings, acl, reply};
 use std::sync::Arc;
 use zooid_proto::records::perms;
@@ -20,12 +21,18 @@ pub(super) struct EventRun {
 
 impl EventRun {
     /// Whether a transaction has fired one event for several watchers, which all may read it.
-    pub(super) fn suits(fired: &[TriggeredEvent], tree: &Tree, settings: &Settings) -> bool {
+    pub(super) fn suits(
+        fired: &[TriggeredEvent],
+        tree: &Tree,
+        settings: &Settings,
+        subtree_acls: Option<&SubtreeAcls>,
+    ) -> bool {
         fired.len() >= MIN_WATCHERS
             && fired.iter().all(|it| {
                 it.event_type == fired[0].event_type && Arc::ptr_eq(&it.path, &fired[0].path)
             })
             && acl::allows(settings, tree.acl(fired[0].acl), perms::READ, &[])
+            && subtree_acls.is_none_or(|it| it.permits(settings, &fired[0].path, perms::READ, &[]))
     }
 
     pub(super) fn has_watchers_of(&self, fired: &[TriggeredEvent]) -> bool {

@@ -38,6 +38,8 @@ pub(crate) struct PendingReply {
     bytes: u32,
     /// Whether the request is audited.
     is_audited: bool,
+    /// The position of the operation of a multi that a refusal is attributed to.
+    pub(super) refused_operation: u32,
 }
 
 impl Deref for PendingReply {
@@ -63,6 +65,7 @@ impl PendingReply {
             permit,
             dequeued_ms,
             is_audited: false,
+            refused_operation: 0,
         }
     }
 
@@ -95,7 +98,9 @@ impl PendingReply {
     /// The refusal of this request. A trimmed body no longer shows its shape.
     fn refusal(&self, code: ErrorCode) -> Refusal {
         match WriteRequest::counted(&self.body) == self.bytes {
-            true => Refusal::of(Some(self.op), &self.body, code),
+            true => {
+                Refusal::of(Some(self.op), &self.body, code).at(self.refused_operation as usize)
+            }
             false => Refusal::without_results(code),
         }
     }
@@ -226,6 +231,13 @@ impl Pipeline {
             UnloggedReply::Read(request) => self.answer_queued_read(tree, request),
             UnloggedReply::Refusal(request, code) => {
                 self.log_if_slow(&request, None);
+                if request.is_audited && code == ErrorCode::NoAuth {
+                    let (auditor, txn) = (
+                        self.shared.auditor_or_log(),
+                        Txn::Error { err: code.code() },
+                    );
+                    audit::requests::answered(&request, auditor, &txn, &TxnResult::default());
+                }
                 let refusal = request.refusal(code);
                 self.post(request, FAILED_OPCODE, zxid, None, |out, xid| {
                     refusal.write(out, xid, zxid);

@@ -5,7 +5,8 @@ use super::messages::{Edits, PolicyPlan};
 use crate::security::logins::random;
 use crate::state::Server;
 use crate::tasks::local_client::submit_multi;
-use zooid_config::internal::{Policy, PolicyEdits, is_replicated};
+use std::collections::BTreeMap;
+use zooid_config::internal::{Policy, PolicyEdits, SubtreeAcl, is_replicated};
 use zooid_node::internal::{policy_state, policy_writer, replace_policy};
 use zooid_proto::ErrorCode;
 
@@ -19,6 +20,8 @@ pub(crate) struct PolicyChange {
     /// Whether they come from the operator's files.
     is_edit: bool,
     plans: Vec<PolicyPlan>,
+    /// The new rules by path. A path without rules is removed.
+    subtree_acls: BTreeMap<String, SubtreeAcl>,
 }
 
 pub(crate) enum Commit {
@@ -45,9 +48,26 @@ impl PolicyChange {
             .collect();
         PolicyChange {
             edits: PolicyEdits { settings, users },
-            is_edit: false,
             plans,
+            ..PolicyChange::default()
         }
+    }
+
+    /// Replaces the rules at one path.
+    pub(crate) fn of_subtree_acl(path: &str, rules: SubtreeAcl) -> PolicyChange {
+        PolicyChange {
+            subtree_acls: [(path.to_owned(), rules)].into(),
+            ..PolicyChange::default()
+        }
+    }
+
+    /// Makes the change later than a version that the files of a member include.
+    pub(crate) fn after(mut self, saved_version: i64) -> PolicyChange {
+        self.plans.push(PolicyPlan {
+            saved_version,
+            ..PolicyPlan::default()
+        });
+        self
     }
 
     /// What commands have saved in this member's data directory.
@@ -93,6 +113,8 @@ impl PolicyChange {
                 entry.is_edit = self.is_edit;
             }
         }
+        new.subtree_acls.extend(self.subtree_acls.clone());
+        (new.subtree_acls).retain(|_, rules| *rules != SubtreeAcl::default());
         for (name, entry) in &mut new.settings {
             entry.hints_for_0_1_2.extend(
                 self.plans
@@ -120,7 +142,7 @@ impl PolicyChange {
         let limit = server.shared.settings().max_frame_bytes as usize;
         if new.encode().len() + REQUEST_OVERHEAD_BYTES > limit {
             return Err(format!(
-                "the policy would exceed jute.maxbuffer ({limit} bytes): remove users, or raise that limit"
+                "the policy would exceed jute.maxbuffer ({limit} bytes): remove users or subtree ACLs, or raise that limit"
             ));
         }
         match submit_multi(server, policy_writer(), &request).await {

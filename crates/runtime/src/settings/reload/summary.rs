@@ -5,7 +5,8 @@ use sha2::{Digest, Sha256};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use zooid_config::internal::{
-    Lines, MemberConfig, OverriddenLine, Policy, PolicyEdits, comparable_hash, parse_extensions,
+    Lines, MemberConfig, OverriddenLine, Policy, PolicyEdits, SECRET_PASSWORDS_KEY,
+    comparable_hash, has_secret_passwords, parse_extensions,
 };
 use zooid_health::internal::AccessReport;
 
@@ -138,7 +139,12 @@ fn login_rules(member: &MemberConfig, policy: &Policy) -> BTreeMap<String, Strin
         ("superDigest", super_digest.unwrap_or("unset".to_owned())),
         ("administrators", list(administrators.collect())),
     ];
-    rules.map(|(name, value)| (name.to_owned(), value)).into()
+    let mut rules = BTreeMap::from(rules.map(|(name, value)| (name.to_owned(), value)));
+    // Members of release 0.1.2 must get the same fingerprint while the setting is off.
+    if has_secret_passwords(&parse_extensions(config)) {
+        rules.insert(SECRET_PASSWORDS_KEY.to_owned(), "true".to_owned());
+    }
+    rules
 }
 
 fn describe_secret(policy: &Policy, hash: &str) -> String {

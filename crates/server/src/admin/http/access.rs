@@ -13,7 +13,7 @@ use zooid_http::{Caller, PeerCertificates, axum};
 use zooid_node::acl::allows;
 use zooid_node::administrators::Credential;
 use zooid_node::auth::{self, SUPER, certified};
-use zooid_node::internal::policy_state;
+use zooid_node::internal::{policy_state, subtree_acls};
 use zooid_proto::admin::HTTP_USER;
 use zooid_proto::client::AuthPacket;
 use zooid_proto::records::{Acl, Id};
@@ -31,6 +31,11 @@ const LOCAL_ONLY: AccessRejection = (
     StatusCode::FORBIDDEN,
     "Not authorized: permissions that the ACL of / grants to world:anyone apply only to requests from the \
      server's own host; send the request from there, or grant your identity all permissions in that ACL",
+);
+
+const SHARED_ENSEMBLE: AccessRejection = (
+    StatusCode::FORBIDDEN,
+    "Not authorized: the ensemble has subtree ACLs, so this needs an administrator or the super user",
 );
 
 const CLOSED: AccessRejection = (
@@ -127,6 +132,12 @@ impl Credentials {
         if ids.is_empty() {
             return Err(MISSING);
         }
+        // A snapshot has the nodes of every application, whatever the ACL of the root says.
+        let has_rules =
+            subtree_acls(&server.shared).is_some_and(|it| it.rules().any(|it| !it.is_trial));
+        if has_rules && !ids.iter().any(|id| id.scheme() == SUPER) {
+            return Err(SHARED_ENSEMBLE);
+        }
         let tree = server.shared.tree.read();
         let root = tree.get("/").ok_or(NOT_ALLOWED)?;
         let list = tree.acl(root.acl());
@@ -155,6 +166,17 @@ pub(super) async fn check(
     request: &Parts,
 ) -> Result<CallerInfo, AccessRejection> {
     authorize(server, Presented::of(request).ok_or(UNAUTHENTICATED)?).await
+}
+
+/// Whether a request has the valid secret of an administrator. It verifies no other login.
+pub(super) async fn has_administrator_secret(server: &Arc<Server>, request: &Parts) -> bool {
+    let presented = presented_secret(&request.headers).and_then(|_| Presented::of(request));
+    match presented {
+        Some(request) => {
+            (Credentials::of(server, &request).await).is_some_and(|it| it.administrator.is_some())
+        }
+        None => false,
+    }
 }
 
 async fn authorize(

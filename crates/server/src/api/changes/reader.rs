@@ -23,6 +23,7 @@ use zooid_model::id::HexId;
 use zooid_node::feed;
 use zooid_proto::zxid::counter;
 use zooid_runtime::internal;
+use zooid_runtime::internal::read_permissions;
 
 /// The maximum interval between two events.
 const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(5);
@@ -168,14 +169,14 @@ impl Reader {
                 self.catch_up = None;
                 continue;
             };
-            let settings = self.streams.server.shared.settings();
+            let visibility = read_permissions(&self.streams.server.shared, &self.subscription.ids);
             let ahead = self
                 .catch_up
                 .as_ref()
                 .and_then(|catch_up| catch_up.lookahead.as_ref());
             let ahead = ahead.map(|lookahead| &lookahead.restrictions);
             let events =
-                (self.subscription).show(settings, &page, self.cursor, &now, ahead, self.head());
+                (self.subscription).show(&visibility, &page, self.cursor, &now, ahead, self.head());
             let cursor = self.cursor.max(Cursor::end_of(page.upto));
             drop(page);
             let has_events = !events.is_empty();

@@ -4,15 +4,16 @@ use super::encode::Encode as _;
 use super::error::StreamError;
 use super::page::{ChangeVisibility, content, list, node_mode, stat};
 use super::subscription::Subscription;
-use crate::api::visibility::{ReadPermissions, acl_bytes};
+use crate::api::visibility::acl_bytes;
 use bytes::Bytes;
 use std::ops::Range;
 use std::sync::Arc;
 use tokio::sync::OwnedSemaphorePermit;
 use zooid_history::NodeMode;
-use zooid_node::{ServerState, Settings};
+use zooid_node::ServerState;
 use zooid_proto::records::{Acl, Stat};
 use zooid_proto::zxid::counter;
+use zooid_runtime::internal::read_permissions;
 use zooid_tree::visit::TraversalStep;
 use zooid_tree::{AclId, EphemeralType, NodeRef, Traversal, Tree};
 
@@ -49,10 +50,13 @@ impl TreeScan {
     ) -> Result<TreeScan, StreamError> {
         let tree = shared.tree.read();
         check(shared, shared.generation())?;
-        let tops = subscription.prefixes.iter();
+        let (tops, visibility) = (
+            subscription.prefixes.iter(),
+            read_permissions(shared, &subscription.ids),
+        );
         let tops = tops.filter(|top| {
             let parent = tree.get(super::acl_index::parent(top));
-            parent.is_some_and(|parent| may_read(shared.settings(), &tree, parent, subscription))
+            parent.is_some_and(|parent| visibility.may_read(&tree, parent))
         });
         let visit = tree.begin_visit(tops.cloned().collect());
         Ok(TreeScan {
@@ -94,14 +98,14 @@ impl TreeScan {
         if counter(last) != 0 {
             self.upto = last;
         }
-        let mut acls = 0;
+        let (visibility, mut acls) = (read_permissions(shared, &subscription.ids), 0);
         for _ in 0..STEP_NODES {
             let node = match self.visit.next(&tree) {
                 TraversalStep::End => return Ok(false),
                 TraversalStep::Nothing => continue,
                 TraversalStep::Node(node) => node,
             };
-            match may_read(shared.settings(), &tree, node, subscription) {
+            match visibility.may_read(&tree, node) {
                 true => to.add(&tree, node),
                 false => self.visit.leave(),
             }
@@ -131,16 +135,6 @@ fn check(shared: &ServerState, generation: u64) -> Result<(), StreamError> {
         true => Ok(()),
         false => Err(StreamError::Replaced),
     }
-}
-
-fn may_read(
-    settings: &Settings,
-    tree: &Tree,
-    node: NodeRef<'_>,
-    subscription: &Subscription,
-) -> bool {
-    subscription.bypasses_acls
-        || ReadPermissions::new(settings, &subscription.ids).may_read(tree, node)
 }
 
 /// A batch of copied nodes.

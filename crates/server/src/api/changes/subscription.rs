@@ -8,8 +8,8 @@ use crate::api::visibility::ReadPermissions;
 use bytes::Bytes;
 use parking_lot::RwLock;
 use zooid_model::api::changes::ChangeKind;
-use zooid_node::Settings;
 use zooid_proto::records::Id;
+use zooid_runtime::internal::{has_subtree_acls, may_reach};
 use zooid_tree::visit::is_below;
 
 /// A reader's request and identities.
@@ -19,7 +19,7 @@ pub(super) struct Subscription {
     pub(super) prefixes: Vec<String>,
     pub(super) data: DataMode,
     pub(super) ids: Vec<Id<'static>>,
-    /// Whether the reader is exempt from ACLs.
+    /// Whether the reader is exempt from the ACLs of nodes.
     pub(super) bypasses_acls: bool,
 }
 
@@ -78,14 +78,13 @@ impl Subscription {
     /// came after an old page and that `now` no longer remembers.
     pub(super) fn show(
         &self,
-        settings: &Settings,
+        visibility: &ReadPermissions<'_>,
         page: &ChangePage,
         cursor: Cursor,
         now: &RwLock<AclIndex>,
         ahead: Option<&ReadRestrictions>,
         head: i64,
     ) -> Bytes {
-        let visibility = ReadPermissions::new(settings, &self.ids);
         let now = now.read();
         let seen = page
             .changes
@@ -98,6 +97,7 @@ impl Subscription {
         };
         if let Some(disclosure) = disclosure
             && seen == 0
+            && !has_subtree_acls(visibility)
             && self.prefixes == ["/"]
         {
             return page.text(self.data, disclosure).bytes.clone();
@@ -113,7 +113,8 @@ impl Subscription {
         for (index, change) in page.changes.iter().enumerate().skip(seen) {
             if let Some(prefix) = self.prefix_of(&change.path)
                 && let Some(disclosure) = disclosure
-                    .or_else(|| Subscription::disclosure(&visibility, prefix, change, &now, ahead))
+                    .or_else(|| Subscription::disclosure(visibility, prefix, change, &now, ahead))
+                && let Some(disclosure) = under_subtree_acls(visibility, prefix, change, disclosure)
             {
                 if let Some(open) = open.filter(|open| open.zxid != change.cursor.zxid) {
                     end(&mut events, open);
@@ -127,6 +128,22 @@ impl Subscription {
         }
         events.into()
     }
+}
+
+/// Reduces a disclosure to what the current subtree ACLs permit.
+fn under_subtree_acls(
+    visibility: &ReadPermissions<'_>,
+    prefix: &str,
+    change: &Change,
+    disclosure: ChangeVisibility,
+) -> Option<ChangeVisibility> {
+    if may_reach(visibility, prefix, &change.path) {
+        return Some(disclosure);
+    }
+    // Listing the parent reveals creations and deletions, and nothing else.
+    let is_listed = matches!(change.kind, ChangeKind::Create | ChangeKind::Delete)
+        && may_reach(visibility, prefix, parent(&change.path));
+    is_listed.then_some(ChangeVisibility::Name)
 }
 
 /// Encodes a heartbeat: the reader's cursor and the member's last transaction.

@@ -111,6 +111,22 @@ fn subscription(user: Option<&'static str>, prefix: &str) -> Subscription {
     }
 }
 
+impl Subscription {
+    /// With the default settings, and without subtree ACLs.
+    fn show_by_default(
+        &self,
+        page: &ChangePage,
+        cursor: Cursor,
+        now: &RwLock<AclIndex>,
+        ahead: Option<&super::restrictions::ReadRestrictions>,
+        head: i64,
+    ) -> bytes::Bytes {
+        let settings = Settings::default();
+        let visibility = crate::api::visibility::ReadPermissions::new(&settings, &self.ids);
+        self.show(&visibility, page, cursor, now, ahead, head)
+    }
+}
+
 /// Each event as its cursor, kind and path, with `+` if it has data.
 fn shown(
     subscription: &Subscription,
@@ -118,7 +134,7 @@ fn shown(
     index: &RwLock<AclIndex>,
     cursor: Cursor,
 ) -> Vec<String> {
-    let bytes = subscription.show(&Settings::default(), page, cursor, index, None, 9);
+    let bytes = subscription.show_by_default(page, cursor, index, None, 9);
     let text = std::str::from_utf8(&bytes).unwrap();
     let events = text.split_terminator("\n\n").map(|event| {
         let (id, data) = event.split_once("\ndata: ").unwrap();
@@ -216,7 +232,7 @@ fn what_was_closed_later_is_hidden_from_then_on() {
         shown(&subscription(None, "/"), &late, &index, START),
         ["0x1 acl /a"]
     );
-    let text = subscription(None, "/").show(&Settings::default(), &early, START, &index, None, 9);
+    let text = subscription(None, "/").show_by_default(&early, START, &index, None, 9);
     let text = std::str::from_utf8(&text).unwrap();
     let (_, change) = text.trim_end().split_once("\ndata: ").unwrap();
     // As little as `getChildren` shows.
@@ -257,7 +273,7 @@ fn a_reader_learns_only_the_name_of_a_node_that_it_loses() {
     ] {
         let reader = subscription(user, prefix);
         assert_eq!(shown(&reader, &page, &index, after), expected);
-        let text = reader.show(&Settings::default(), &page, after, &index, None, 9);
+        let text = reader.show_by_default(&page, after, &index, None, 9);
         let text = std::str::from_utf8(&text).unwrap();
         assert!(
             !text.contains("session") && !text.contains("digest"),
@@ -489,7 +505,7 @@ fn the_tree_and_what_changes_while_it_is_read_make_the_tree() {
     assert!(pages > 3 && state.zxid() == 20_000, "{pages}");
     let page = ChangePage::new(0, &mut log.into(), &mut fresh(false), &Arc::default()).unwrap();
     let index = RwLock::new(fresh(false));
-    rebuilt.read(&operator.show(&Settings::default(), &page, START, &index, None, 9));
+    rebuilt.read(&operator.show_by_default(&page, START, &index, None, 9));
 
     let mut original = RebuiltTree::default();
     let mut state = TreeScan::begin(&shared, &operator, slot()).unwrap();
@@ -548,14 +564,7 @@ fn the_value_before_is_that_of_the_part_before() {
     let mut index = fresh(true);
     let parts = vec![create("/a", open()), set("/a"), delete("/a")];
     let page = page(&mut index, vec![Txn::Multi(parts)]);
-    let text = subscription(None, "/").show(
-        &Settings::default(),
-        &page,
-        START,
-        &RwLock::new(index),
-        None,
-        9,
-    );
+    let text = subscription(None, "/").show_by_default(&page, START, &RwLock::new(index), None, 9);
     let changes = std::str::from_utf8(&text).unwrap().lines();
     let changes = changes.filter_map(|line| line.strip_prefix("data: "));
     let before = changes.map(|change| {

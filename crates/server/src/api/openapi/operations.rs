@@ -4,6 +4,7 @@ use super::builder::{
     Document, JSON, body, boolean, header, integer, matching, one_of, operation, path_segment,
     query, response, string,
 };
+use crate::api::views::subtree_acl::CoveringRules;
 use utoipa::openapi::HttpMethod::{Delete, Get, Head, Post, Put};
 use utoipa::openapi::path::{OperationBuilder, ParameterBuilder};
 use utoipa::openapi::schema::{AnyOfBuilder, ArrayBuilder};
@@ -243,6 +244,11 @@ fn sessions_and_recipes(document: &mut Document) {
         .parameter(query("prefix", matching(&format!("^(/{})*/*$", name_pattern())), "Only this subtree. The default is `/`."))
         .response("200", document.json::<Recipes>("The recipes"));
     document.add(Get, "/v1/recipes", recipes);
+
+    let rules = operation("Get the subtree ACLs that cover a path")
+        .parameter(query("path", matching(&format!("^(/{})*/*$", name_pattern())), "The node, which need not exist. The default is `/`."))
+        .response("200", document.json::<CoveringRules>("The rules"));
+    document.add(Get, "/v1/subtree-acl", rules);
 }
 
 #[rustfmt::skip]

@@ -8,6 +8,7 @@ use rcgen::{
 };
 use std::collections::BTreeSet;
 use zooid_client::acl::open;
+use zooid_runtime::internal::{AclEntry, PolicyUpdate, UpdatePolicy};
 use zooid_runtime::security::admin_token::AdminToken;
 use zooid_tls::{Settings, StoreFile};
 
@@ -98,6 +99,7 @@ const ROUTES: &[(&str, &str, &str, &str, Rule)] = &[
     ("/v1/history/{*path}", "GET", "/v1/history/private", "", Owner(Some(DATA))),
     ("/v1/backups", "GET", "/v1/backups", "", AnyClient(None)),
     ("/v1/links", "GET", "/v1/links", "", AnyClient(None)),
+    ("/v1/subtree-acl", "GET", "/v1/subtree-acl?path=/private", "", AnyClient(None)),
     ("/v1/metrics/history", "GET", "/v1/metrics/history", "", AnyClient(None)),
 ];
 
@@ -203,6 +205,8 @@ struct Setup {
     https: bool,
     /// The value of `api.access`, if it is set.
     access: Option<&'static str>,
+    /// A subtree ACL protects `/private`, whose own ACL is open.
+    has_subtree_acl: bool,
 }
 
 struct Pki {
@@ -327,8 +331,12 @@ impl ExpectedAccess {
     }
 }
 
-async fn populate(owner: &Client) {
-    create(owner, "/private", DATA, &private()).await;
+async fn populate(owner: &Client, has_subtree_acl: bool) {
+    create(owner, OWNED, "", &private()).await;
+    match has_subtree_acl {
+        true => create(owner, "/private", DATA, &open()).await,
+        false => create(owner, "/private", DATA, &private()).await,
+    }
     // Everyone who knows these names may read the nodes.
     let hidden = format!("/private/{NAME}");
     for path in [&hidden, "/private/dir", "/private/dir/child"] {
@@ -341,13 +349,34 @@ async fn populate(owner: &Client) {
     create(owner, LAST_NODE, "", &open()).await;
 }
 
+/// A node whose ACL has the identities of the owner.
+const OWNED: &str = "/owned";
+
+/// Restricts `/private` to the identities of `owner`, after its nodes were written.
+async fn set_subtree_acl(server: &TestServer, owner: &Client) {
+    let (acl, _) = owner.get_acl(OWNED).await.unwrap();
+    let update = PolicyUpdate::SetSubtreeAcl {
+        path: "/private".to_owned(),
+        acl: acl.iter().map(AclEntry::of).collect(),
+        is_trial: false,
+    };
+    let saved_version = 0;
+    let request = serde_json::json!(UpdatePolicy {
+        update,
+        saved_version
+    });
+    let line = format!("{} updatePolicy {request}\n", administrators::SECRET);
+    let (status, body) = administrators::control(server, None, 1, line).await;
+    assert_eq!(status, "ok", "{body}");
+}
+
 /// The `superDigest` of `super:secret`.
 const SUPER_DIGEST: &str =
     "DigestAuthenticationProvider.superDigest=super:lK75jTNcA+U9vtVEw5vB51mj/w4=\n";
 
 /// Gives the identities of `owner` the rights of `reconfig`, which only the super user can grant.
 async fn grant_config(owner: &Client, admin: Client) {
-    let (acl, _) = owner.get_acl("/private").await.unwrap();
+    let (acl, _) = owner.get_acl(OWNED).await.unwrap();
     admin
         .set_acl(zooid_proto::path::CONFIG, &acl, None)
         .await
@@ -363,7 +392,10 @@ async fn check(setup: Setup) {
     let server = TestServer::start(dir.path(), setup.host, &settings).await;
     let client_tls = |certificate| setup.tls_only.then(|| pki.context(certificate));
     let owner = server.owner(client_tls(Certificate::Owner).as_ref()).await;
-    populate(&owner).await;
+    populate(&owner, setup.has_subtree_acl).await;
+    if setup.has_subtree_acl {
+        set_subtree_acl(&server, &owner).await;
+    }
     let owner_tls = client_tls(Certificate::Owner);
     let admin = server.connect(owner_tls.as_ref(), Some("super:secret"));
     grant_config(&owner, admin.await.unwrap()).await;
@@ -416,7 +448,8 @@ async fn check(setup: Setup) {
             let is_client = is_reachable && oracle.is_admitted;
             let is_owner = is_client && oracle.is_owner;
             // The ACL of `/` is open, which counts for local callers that send credentials.
-            let is_administrator = digest.is_some() && origin == Origin::Local;
+            let is_administrator =
+                digest.is_some() && origin == Origin::Local && !setup.has_subtree_acl;
             for (method, target, body, rule) in &routes {
                 let request = Request {
                     method,
@@ -589,6 +622,7 @@ const ENFORCE_DIGEST: &str = "enforce.auth.enabled=true\nenforce.auth.schemes=di
 setups! {
     defaults { host: 81 }
     api_open { host: 82, access: Some("all") }
+    subtree_acl { host: 78, access: Some("all"), has_subtree_acl: true }
     api_local { host: 79, access: Some("local") }
     api_closed { host: 83, access: Some("none") }
     login_required { host: 84, access: Some("all"), settings: ENFORCE_DIGEST }

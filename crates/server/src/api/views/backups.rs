@@ -15,6 +15,7 @@ use zooid_model::api::backups::{
     Span,
 };
 use zooid_model::id::HexId;
+use zooid_runtime::internal::may_reach;
 use zooid_runtime::resources::memory_limit;
 
 /// How long a listing is reused. Listing an object store costs time and money.
@@ -160,6 +161,12 @@ pub(super) fn preview(
     };
     let unreadable = |error: BackupError| failed(&error);
     let archive = backup::open(config).map_err(unreadable)?;
+    let keys = zooid_backup::internal::keys_of(&archive);
+    if keys.encrypt() && !keys.decrypt() {
+        let why = "the backup is encrypted, and this server has only the public key. For a preview, run \
+                   `zooid restore --dry-run` with the secret key's --key-file";
+        return Err(Problem::new(StatusCode::UNPROCESSABLE_ENTITY, why));
+    }
     let catalog = archive.catalog_now().map_err(unreadable)?;
     let chain = catalog.chain(at, None).map_err(unreadable)?;
     // The old tree needs its own limit: after a mass deletion it is much larger than the live one.
@@ -175,6 +182,7 @@ pub(super) fn preview(
         )
     };
     let (mut summary, mut has_more) = (PreviewSummary::default(), true);
+    let mut has_hidden_changes = false;
     // The tree lock is released between steps, so that writes continue.
     while has_more {
         let live = shared.tree.read();
@@ -182,7 +190,10 @@ pub(super) fn preview(
             let why = "the server's data were replaced during the preview: retry";
             return Err(Problem::new(StatusCode::SERVICE_UNAVAILABLE, why));
         }
-        let report = &mut |path: &str, action| summary.add(path, action);
+        let report = &mut |path: &str, action| match may_reach(visibility, "/", path) {
+            true => summary.add(path, action),
+            false => has_hidden_changes = true,
+        };
         has_more = comparison.step((&target.tree, &live), &|acl| visibility.allows(acl), report);
     }
     Ok(Preview {
@@ -193,7 +204,7 @@ pub(super) fn preview(
         changed: summary.changed,
         deleted: summary.deleted,
         first: summary.first.into_values().collect(),
-        complete: !comparison.has_hidden_nodes(),
+        complete: !comparison.has_hidden_nodes() && !has_hidden_changes,
     })
 }
 

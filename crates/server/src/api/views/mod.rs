@@ -4,7 +4,7 @@
 //! - [`sessions`]: sessions and what they own; [`peer_clients`]: the addresses of other members' clients
 //! - [`recipes`]: locks, elections, queues and services
 //! - [`history`]: the past changes of a node; [`backups`]: what can be restored
-//! - [`links`]: replication from other ensembles
+//! - [`links`]: replication from other ensembles; [`subtree_acl`]: the rules that cover a path
 
 mod backups;
 mod elections;
@@ -14,6 +14,7 @@ mod members;
 mod peer_clients;
 mod recipes;
 mod sessions;
+pub(super) mod subtree_acl;
 
 use super::ApiState;
 use super::context::RequestContext;
@@ -56,6 +57,7 @@ pub(super) fn routes() -> Router<Arc<ApiState>> {
         .route("/v1/elections", get(list_elections))
         .route("/v1/backups", get(list_backups))
         .route("/v1/links", get(list_links))
+        .route("/v1/subtree-acl", get(show_subtree_acl))
         .layer(Extension(Arc::new(ViewState::default())))
 }
 
@@ -207,15 +209,7 @@ async fn list_recipes(
     Extension(state): Extension<Arc<ViewState>>,
 ) -> Result<Response, Problem> {
     let query = context.query(&["prefix", "scope"])?;
-    let prefix = query.text("prefix").unwrap_or("/");
-    let prefix = match prefix.trim_end_matches('/') {
-        "" => "/".to_owned(),
-        trimmed => trimmed.to_owned(),
-    };
-    if let Err(error) = path::validate(&prefix) {
-        let why = format!("prefix={prefix:?} is not a valid node path: {error}");
-        return Err(Problem::new(StatusCode::BAD_REQUEST, why));
-    }
+    let prefix = node_path(&query, "prefix")?;
     let peers = peers_in_scope(&context, &state, &query).await?;
     respond(context, move |server, visibility| {
         let mut found = recipes::find(server, visibility, &prefix);
@@ -223,6 +217,27 @@ async fn list_recipes(
         Ok(found)
     })
     .await
+}
+
+async fn show_subtree_acl(context: RequestContext) -> Result<Response, Problem> {
+    let path = node_path(&context.query(&["path"])?, "path")?;
+    respond(context, move |server, visibility| {
+        Ok(subtree_acl::covering(server, visibility, &path))
+    })
+    .await
+}
+
+/// A parameter that names a node, by default the root.
+fn node_path(query: &Query, name: &str) -> Result<String, Problem> {
+    let path = match query.text(name).unwrap_or("/").trim_end_matches('/') {
+        "" => "/",
+        trimmed => trimmed,
+    };
+    path::validate(path).map_err(|error| {
+        let why = format!("{name}={path:?} is not a valid node path: {error}");
+        Problem::new(StatusCode::BAD_REQUEST, why)
+    })?;
+    Ok(path.to_owned())
 }
 
 async fn list_links(
@@ -335,7 +350,8 @@ async fn respond<Json: Serialize>(
 ) -> Result<Response, Problem> {
     let found = spawn_blocking(move || {
         let server = &context.api.server;
-        let visibility = ReadPermissions::of(server.shared.settings(), &context.principal);
+        let ids = context.principal.all_ids();
+        let visibility = zooid_runtime::internal::read_permissions(&server.shared, &ids);
         build(server, &visibility).map(|found| response::json_line(&found))
     });
     let failed = |_| Problem::new(StatusCode::INTERNAL_SERVER_ERROR, "internal server error");

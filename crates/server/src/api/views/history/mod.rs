@@ -84,6 +84,9 @@ impl VisibleRange {
         visibility: &ReadPermissions<'_>,
         path: &str,
     ) -> Result<VisibleRange, Problem> {
+        if !zooid_runtime::internal::may_reach(visibility, path, path) {
+            return Err(ErrorCode::NoAuth.into());
+        }
         let tree = server.shared.tree.read();
         let above = path.rsplit_once('/').map_or("", |(above, _)| above);
         let parent = tree

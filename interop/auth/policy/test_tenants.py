@@ -1,0 +1,272 @@
+"""Several applications on one ensemble: subtree ACLs, secret session passwords, and a user with two passwords.
+
+The tests of the crates `node` and `server` cross every operation and route with a rule."""
+
+import contextlib
+import json
+import re
+import subprocess
+import threading
+from concurrent.futures import ThreadPoolExecutor
+
+import pytest
+
+from harness import wire
+from harness.access_rules import admits, log_in, public_password
+from harness.ensemble import Ensemble
+from harness.expect import DEADLINE_S, eventually
+from harness.hosts.deployment import CONFIG, DATA
+from harness.hosts.writer import PARENT, SessionWriter
+from harness.server import ZOOID
+
+from .test_policy import APP, LOGIN, http_get, released, restart, status, wipe
+
+pytestmark = pytest.mark.namespaces
+full = pytest.mark.full
+
+NO_AUTH = -102
+SECRET = "session.secretPasswords"
+
+
+def connect(host, login=None, **options):
+    session = wire.Session(2181, host=host.ip, **options)
+    if login:
+        log_in(session, *login)
+    return session
+
+
+def may_read(host, path, login=None):
+    """`None` without an answer."""
+    try:
+        session = connect(host, login)
+        try:
+            session.get(path)
+            return True
+        finally:
+            session.drop()
+    except wire.Refused:
+        return False
+    except (wire.Gone, OSError):
+        return None
+
+
+def resumes(host, session, password):
+    resumed = connect(host, session=(session.id, password))
+    resumed.drop()
+    return resumed.id == session.id
+
+
+def rules(d):
+    return {(it["path"], it["mode"]): it for it in json.loads(d.zooid("subtree-acl", "list", "--json").stdout)}
+
+
+def refusal(d, *args, input=None):
+    result = d.zooid(*args, check=False, input=input)
+    assert result.returncode == 1, result
+    return result.stderr
+
+
+def test_a_trial_counts_what_the_rule_then_denies(deploy):
+    d = deploy(login=APP)
+    stranger, owner = connect(d.hosts[2]), connect(d.hosts[3], APP)
+    owner.create("/billing", b"secret")
+    stranger.sync()
+    for args, cause in [(("billing", "sasl:app:r"), "invalid path"), (("/billing", "auth::r"), "name the users"), (("/billing", "app"), "invalid ACL")]:
+        assert cause in refusal(d, "subtree-acl", "set", *args)
+    assert rules(d) == {}
+    assert "there is no user ap;" in d.zooid("subtree-acl", "set", "/billing", "sasl:ap:cdrwa", "--trial").stderr
+    d.zooid("subtree-acl", "set", "/billing", "sasl:app:cdrwa", "--trial")
+    assert stranger.get("/billing") == owner.get("/billing") == b"secret"
+    stranger.set("/billing", b"changed")
+    trial = rules(d)["/billing", "trial"]
+    assert (trial["denials"], trial["last_denial"]["operation"]) == (2, "setData")
+    assert b'subtree_acl_denials_total{path="/billing",mode="trial",} 2' in http_get(d.hosts[2], "/metrics", "")
+    assert d.hosts[2].log().count("would have denied") == 1
+    assert "setData /billing by ip:" in refusal(d, "subtree-acl", "set", "/billing", "sasl:app:cdrwa")
+
+    d.zooid("subtree-acl", "set", "/billing", "sasl:app:cdrwa", "--force")
+    assert list(rules(d)) == [("/billing", "enforced")]
+    for host in d.running():
+        replies = connect(host).pipeline([(wire.SET, wire.set_data("/billing", b"")), (wire.GET, wire.reading("/billing"))])
+        assert [reply.code for reply in replies] == [NO_AUTH] * 2
+    assert owner.get("/billing") == b"changed"
+    assert "world-writable" in d.zooid("doctor", check=False).stdout
+    d.zooid("subtree-acl", "set", PARENT, "sasl:app:cdrwa")
+    d.zooid("subtree-acl", "set", "/", "world:anyone:r")
+    assert "world-writable" not in d.zooid("doctor", check=False).stdout
+    assert "has subtree ACLs" in d.zooid("migrate", "plan", "--to", "java", check=False).stdout
+
+    for path in "/", PARENT, "/billing":
+        d.zooid("subtree-acl", "remove", path)
+    assert "Nothing to do" in d.zooid("subtree-acl", "remove", "/billing").stdout
+    assert stranger.get("/billing") == b"changed"
+
+
+@pytest.mark.parametrize("way", ["wipe", *(pytest.param(way, marks=full) for way in ("add", "missed change", "restart", "restore"))])
+def test_a_rule_holds_from_the_first_request(deploy, way):
+    d = deploy(spares=1, login=APP)
+    host, command = d.hosts[3], None
+    connect(host, APP).create("/billing")
+    d.zooid("subtree-acl", "set", "/other", "sasl:app:cdrwa")
+    if way == "missed change":
+        host.stop()
+        d.wait_ready()
+    if way == "add":
+        host, command = d.hosts[4], d.zooid("member", "add", "zk4").stdout.splitlines()[-1].strip()
+    d.zooid("subtree-acl", "set", "/billing", "sasl:app:cdrwa")
+    started = d.running() if way == "restore" else [host]
+    if way == "restore":
+        d.writer.stop()
+    for one in started:
+        if one.alive():
+            one.stop()
+    if way == "restore":
+        d.hosts[1].zooid("backup", "--data-dir", DATA, "--backup", "backup")
+    for one in started if way in ("wipe", "restore") else []:
+        wipe(one)
+    if way == "restore":
+        d.hosts[1].zooid("restore", "--backup", "backup", "-c", CONFIG, "--at", "latest")
+
+    def try_as_stranger():
+        answers = set()
+        while False not in answers and not done.wait(0.002):
+            answers.add(may_read(host, "/billing"))
+        return answers - {None}
+
+    done = threading.Event()
+    with ThreadPoolExecutor(1) as pool, contextlib.ExitStack() as stack:
+        stack.callback(done.set)
+        answers = pool.submit(try_as_stranger)
+        for one in started:
+            one.start(command)
+        assert answers.result(DEADLINE_S) == {False}
+    eventually(lambda: may_read(host, "/billing", APP), "the owner reads")
+    if way == "restore":
+        d.zooid("cli", "deleteall", PARENT)
+        d.writer = SessionWriter(d.kazoo(None, **LOGIN))
+
+
+def test_secret_passwords_end_no_session_and_keep_strangers_out(deploy):
+    d = deploy()
+    first, second, third = d.running()
+    earlier = connect(first)
+    third.stop()
+    d.wait_ready()
+    assert "must be known to support" in refusal(d, "reload", "--set", f"{SECRET}=true")
+    third.start()
+    d.wait_ready()
+    d.zooid("reload", "--set", f"{SECRET}=true")
+    secret = connect(first)
+    assert "restart each client once" in " ".join(d.zooid("migrate", "plan", "--to", "java", check=False).stdout.split())
+    third.stop()
+    wipe(third)
+    third.start()
+    d.wait_ready()
+    on_new_disk = connect(third)
+    for is_on in True, False:
+        for host in second, third:
+            assert resumes(host, earlier, earlier.password)
+            for session in secret, on_new_disk:
+                assert not resumes(host, session, public_password(session.id))
+                assert resumes(host, session, session.password)
+        if is_on:
+            d.zooid("reload", "--unset", SECRET)
+    assert "Each expires when its client connects to Java" in " ".join(d.zooid("migrate", "plan", "--to", "java", check=False).stdout.split())
+    later = connect(first)
+    assert later.password == public_password(later.id)
+
+
+def test_the_line_protects_the_first_session_of_a_new_ensemble(folder):
+    with Ensemble("zzz", folder, {SECRET: "true"}) as ensemble:
+        for member in ensemble.members:
+            session = member.client()
+            assert session.password != public_password(session.id)
+
+
+def test_a_password_changes_without_a_refused_login(deploy):
+    d = deploy()
+    d.zooid("user", "add", "billing", input="old")
+    d.zooid("reload", "--set", "enforce.auth.schemes=sasl")
+    before = connect(d.hosts[2], ("billing", "old"))
+
+    def works(password):
+        (d.folder / "password").write_text(password)
+        login = ["--sasl", "billing", "--password-file", d.folder / "password", "--sasl-mechanism"]
+        results = {d.zooid("ls", "/", *login, it, check=False).returncode == 0 for it in ("digest-md5", "scram-sha-256")}
+        return results | {admits(host.ip, ("billing", password)) for host in d.running()}
+
+    for _ in range(2):
+        d.zooid("user", "passwd", "billing", "--keep-old", input="new")
+    assert "already has two passwords" in refusal(d, "user", "passwd", "billing", "--keep-old", input="third")
+    restart(d, d.hosts[3])
+    assert [works(it) for it in ("old", "new", "third")] == [{True}, {True}, {False}]
+    after = connect(d.hosts[2], ("billing", "new"))
+    eventually(lambda: re.search(r"billing +policy +used by 1 connected client\n", d.zooid("user", "list").stdout), "one old client")
+    assert f":{before.socket.getsockname()[1]}" in refusal(d, "user", "passwd", "billing", "--discard-old")
+    before.close()
+    eventually(lambda: "used by no connected client" in d.zooid("user", "list").stdout, "no old client")
+    d.zooid("user", "passwd", "billing", "--discard-old")
+    assert [works(it) for it in ("old", "new")] == [{False}, {True}]
+    assert "old password" not in d.zooid("user", "list").stdout
+    after.close()
+
+
+def test_a_password_file_can_have_two_passwords(folder):
+    def passwd(*args, input=None):
+        subprocess.run([ZOOID, "passwd", f"{folder}/users", "billing", *args], input=input, text=True, check=True)
+        with open(f"{folder}/users") as file:
+            return [line.split(":")[1][:5] for line in file if line.startswith("billing:")]
+
+    assert passwd(input="old") == ["SCRAM", "zk-sa"]
+    assert passwd("--keep-old", input="new") == ["SCRAM", "zk-sa", "old"]
+    assert passwd("--discard-old") == ["SCRAM", "zk-sa"]
+
+
+@pytest.mark.java
+@full
+def test_a_java_member_blocks_new_rules_and_is_reported_later(folder):
+    ensemble = Ensemble("jzz", folder, dict.fromkeys(["clientPort", "clientPortAddress"]))
+    for member in ensemble.members:
+        member.client_port_in_line = True
+    with ensemble:
+        other, _, leader = ensemble.members
+
+        def zooid(*args):
+            result = subprocess.run([ZOOID, *args, "-c", leader.config], capture_output=True, text=True, timeout=DEADLINE_S, check=False)
+            return result.returncode, " ".join((result.stdout + result.stderr).split())
+
+        def switch(kind):
+            other.stop()
+            other.kind = kind
+            ensemble.start(other)
+            ensemble.wait_ready()
+
+        changes = [("subtree-acl", "set", "/a", "ip:10.0.0.1:r"), ("reload", "--partial", "--set", f"{SECRET}=true")]
+        for change in changes:
+            code, text = zooid(*change)
+            assert code == 1 and "must be known to support" in text, text
+        switch("z")
+        for change in changes:
+            assert zooid(*change)[0] == 0
+        switch("j")
+        code, text = zooid("status")
+        assert code != 0 and "cannot enforce the subtree ACLs" in text and "does not know secret session passwords" in text, text
+
+
+@pytest.mark.slow
+def test_the_release_never_serves_around_a_rule_and_returns_once_all_is_undone(deploy):
+    d = deploy(login=APP)
+    host = d.hosts[3]
+    connect(host, APP).create("/billing")
+    d.zooid("subtree-acl", "set", "/billing", "sasl:app:cdrwa")
+    d.zooid("reload", "--set", f"{SECRET}=true")
+    d.zooid("reload", "--unset", SECRET)
+    d.zooid("user", "passwd", APP[0], "--keep-old", input="new")
+    host.stop()
+    host.start([released(), "serve", "--config", CONFIG])
+    eventually(lambda: "cannot enforce the subtree ACLs" in status(d), lambda: status(d))
+    assert not may_read(host, "/billing")
+    d.zooid("subtree-acl", "remove", "/billing")
+    restart(d, host, is_old=True)
+    eventually(lambda: may_read(host, "/billing", (APP[0], "new")), lambda: status(d))
+    restart(d, host)
