@@ -34,6 +34,7 @@ export function logOut() {
 }
 
 export const hasLogin = () => login !== undefined;
+export const isAdministrator = () => login?.startsWith('Bearer') ?? false;
 
 /** Any view can ask the page to open the login dialog. */
 export const LOGIN_REQUESTED = 'login-requested';
@@ -57,7 +58,7 @@ const TIMEOUT_MS = 30_000;
 export async function request(path: string, init: RequestInit = {}, timeoutMs = TIMEOUT_MS): Promise<Response> {
   const isSlow = timeoutMs > TIMEOUT_MS;
   const headers = new Headers(init.headers);
-  if (login && path.startsWith('v1/')) headers.set('Authorization', login);
+  if (login && (path.startsWith('v1/') || (isAdministrator() && path.startsWith('metrics')))) headers.set('Authorization', login);
   const late = AbortSignal.timeout(timeoutMs);
   const signal = init.signal ? AbortSignal.any([init.signal, late]) : late;
   let answer: Response;
@@ -95,7 +96,7 @@ async function problem(answer: Response): Promise<Problem> {
     // The server's advice is about HTTP headers, which a console user does not set.
     if (code === 'NoAuth') return new Problem(answer.status, 'Permission denied by the ACL.', code);
     const restriction = RESTRICTIONS.find(([setting]) => answer.status === 403 && !code && String(detail).includes(setting));
-    if (restriction && !login?.startsWith('Bearer')) return new Problem(403, restriction[1], ADMINISTRATOR_REQUIRED);
+    if (restriction && !isAdministrator()) return new Problem(403, restriction[1], ADMINISTRATOR_REQUIRED);
     return new Problem(answer.status, String(detail ?? title ?? text), code);
   } catch {
     return new Problem(answer.status, text.trim() || `The server returned HTTP ${answer.status}.`, undefined);

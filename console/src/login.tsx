@@ -9,8 +9,14 @@ import type { WhoAmI } from './types';
 /** The authenticated identities: all but the IP address. */
 export const proved = (who: WhoAmI | undefined) => who?.identities.filter(({ scheme }) => scheme !== 'ip') ?? [];
 
-export const nameOf = (identities: WhoAmI['identities']) =>
-  identities.some(({ scheme }) => scheme === 'super') ? 'super user' : identities.map(({ id }) => id).join(', ');
+const ADMINISTRATOR = 'admin:';
+
+export function nameOf(identities: WhoAmI['identities']) {
+  const privileged = identities.filter(({ scheme }) => scheme === 'super');
+  const administrator = privileged.find(({ id }) => id.startsWith(ADMINISTRATOR));
+  if (administrator) return `administrator ${administrator.id.slice(ADMINISTRATOR.length)}`;
+  return privileged.length > 0 ? 'super user' : identities.map(({ id }) => id).join(', ');
+}
 
 interface LoginProps {
   close: () => void;

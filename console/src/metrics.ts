@@ -1,7 +1,7 @@
 /** This server's metrics over the last ten minutes: its own history, then live scrapes. See docs/reference/metrics.md. */
 
 import { useEffect, useState } from 'preact/hooks';
-import { get, request } from './api';
+import { get, hasLogin, request } from './api';
 import type { MetricsHistory } from './types';
 
 export interface Sample {
@@ -65,6 +65,7 @@ export function parse(text: string): Map<string, Sample[]> {
 const kept: Scrape[] = [];
 const readers = new Set<() => void>();
 let timer = 0;
+let hadLogin = false;
 
 /** The samples of a history that are newer than `after`. Ages make the server's clock irrelevant. */
 export function backfill({ series, samples }: MetricsHistory, after: number, now: number): Scrape[] {
@@ -81,11 +82,15 @@ export function backfill({ series, samples }: MetricsHistory, after: number, now
 }
 
 async function read() {
-  const last = kept.at(-1)?.at ?? 0;
+  // A login can open the history, and a logout must hide the names that only the login could see.
+  const restarts = hadLogin !== hasLogin();
+  hadLogin = hasLogin();
+  const last = restarts ? 0 : (kept.at(-1)?.at ?? 0);
   const isPaused = Date.now() - last > MAX_PAUSE_MS;
   // `/metrics` is public and the history is not, so live charts must work without it.
   const history = isPaused ? await get<MetricsHistory>('v1/metrics/history').catch(() => undefined) : undefined;
   const missed = history ? backfill(history, last, Date.now()) : [];
+  if (restarts && (history || !hadLogin)) kept.length = 0;
   try {
     const text = await (await request(`metrics?${QUERY}`)).text();
     kept.push(...missed, { at: Date.now(), all: parse(text) });

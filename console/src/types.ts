@@ -91,6 +91,16 @@ export interface Content {
   sha256?: string | null;
 }
 
+export interface CoveringRule {
+  acl: AclEntry[] | null;
+  path: string;
+  trial: boolean;
+}
+
+export interface CoveringRules {
+  rules: CoveringRule[];
+}
+
 export interface DeletedNodes {
   deleted: number;
   path: string;

@@ -12,6 +12,7 @@ import { ChildList } from './children';
 import { Data } from './data';
 import { begunWith, Create, Edit, hasDraft } from './edit';
 import { HistoryView } from './history';
+import { SubtreeRules } from './rules';
 import { parentOf, refresh } from './store';
 
 const REFRESH_MS = 3000;
@@ -45,6 +46,7 @@ export function NodeView({ path, route, canEdit }: { path: string; route: Route;
       </h1>
       {isGone && <p class="notice">{node ? 'This node has been deleted.' : 'This node does not exist.'}</p>}
       {problem && !isGone && <ErrorMessage problem={problem} />}
+      <SubtreeRules key={`rules ${path}`} path={path} />
       {!node && !problem && <Pending problem={undefined} what="the node" />}
       {hasTabs && (
         <>

@@ -11,6 +11,8 @@ import type { ViewProps } from './views';
 const REFRESH_MS = 10_000;
 /** A preview reads a whole backup, which may be far away. */
 const PREVIEW_MS = 600_000;
+/** The server lacks the key, the point or the memory. That is no fault. */
+const CANNOT_PREVIEW = [422, 507];
 
 export function Backups({ route }: ViewProps) {
   const { data, problem } = usePoll('v1/backups', (signal) => get<All>('v1/backups', signal), REFRESH_MS);
@@ -47,7 +49,7 @@ export function Backups({ route }: ViewProps) {
       )}
       {!data.place && (
         <Empty title="No backups configured">
-          To enable them, set <code>backup.place=DIRECTORY</code> in <code>zoo.cfg</code>.
+          To enable them, set <code>backup.location=DIRECTORY</code> in <code>zoo.cfg</code>.
         </Empty>
       )}
       {data.gaps?.map((gap) => (
@@ -58,8 +60,14 @@ export function Backups({ route }: ViewProps) {
       {data.place && (
         <form class="line" onSubmit={choose}>
           <label>
-            <span>Preview a restore to any zxid{data.from_ms ? ` since ${time(data.from_ms)}` : ''}</span>
-            <input key={chosen} name="zxid" defaultValue={chosen} placeholder="0x100000005" autocomplete="off" />
+            <span>Preview a restore to any zxid or time{data.from_ms ? ` since ${time(data.from_ms)}` : ''}</span>
+            <input
+              key={chosen}
+              name="zxid"
+              defaultValue={chosen}
+              placeholder="0x100000005 or 2027-01-04T09:30:00Z"
+              autocomplete="off"
+            />
           </label>
           <button type="submit">Preview</button>
         </form>
@@ -85,12 +93,18 @@ export function Backups({ route }: ViewProps) {
 }
 
 function Changes({ zxid, place }: { zxid: string; place: string }) {
-  const url = `v1/backups?zxid=${encodeURIComponent(zxid)}`;
+  const url = `v1/backups?${/^0x/i.test(zxid) ? 'zxid' : 'time'}=${encodeURIComponent(zxid)}`;
   const { data, problem } = usePoll(url, (signal) => get<Preview>(url, signal, PREVIEW_MS));
   return (
     <section class="card preview" aria-label="Preview">
       <h2>Restore to {zxid}</h2>
-      {!data && <Pending problem={problem} what="the backup (this can take minutes)" />}
+      {problem && CANNOT_PREVIEW.includes(problem.status) ? (
+        <p class="notice">
+          No preview: <SafeText text={problem.message} />
+        </p>
+      ) : (
+        !data && <Pending problem={problem} what="the backup (this can take minutes)" />
+      )}
       {data && (
         <>
           <p>
@@ -109,7 +123,8 @@ function Changes({ zxid, place }: { zxid: string; place: string }) {
           <p class="quiet-text">
             Nothing was changed. To restore a subtree, run:{' '}
             <code>
-              zooid restore --backup <SafeText text={place} /> --at {zxid} --path /app --into {location.hostname}
+              zooid restore --backup <SafeText text={place} /> --at <SafeText text={`'${zxid}'`} /> --path /app --into{' '}
+              {location.hostname}
             </code>
           </p>
         </>

@@ -1,5 +1,6 @@
 /** The clients, subtrees and paths with the highest cost, growth and request rates. */
 
+import { isAdministrator } from '../api';
 import { NodeLink, Table } from '../components';
 import type { Sample } from '../metrics';
 import { bytes, SafeText } from '../text';
@@ -18,13 +19,24 @@ const LISTS = [
   { title: 'Busiest paths', metric: 'hot_path_requests_per_second', label: 'path', ...REQUESTS },
 ];
 
-export const Busiest = ({ samples }: { samples: (metric: string) => Sample[] | undefined }) => (
-  <div class="columns halves">
-    {LISTS.map((list) => (
-      <List key={list.metric} {...list} samples={samples(list.metric) ?? []} />
-    ))}
-  </div>
-);
+export function Busiest({ samples }: { samples: (metric: string) => Sample[] | undefined }) {
+  // A server that withholds its traffic looks like an idle one.
+  if (LISTS.every(({ metric }) => !samples(metric)?.length)) {
+    return (
+      <p class="notice">
+        No clients or paths are ranked. Either there were no recent requests, or{' '}
+        {isAdministrator() ? <code>metricsProvider.hottest=0</code> : 'only an administrator may see their names'}.
+      </p>
+    );
+  }
+  return (
+    <div class="columns halves">
+      {LISTS.map((list) => (
+        <List key={list.metric} {...list} samples={samples(list.metric) ?? []} />
+      ))}
+    </div>
+  );
+}
 
 function List({ title, samples, label, heading, format, empty }: (typeof LISTS)[number] & { samples: Sample[] }) {
   const most = Math.max(1, ...samples.map(({ value }) => value));

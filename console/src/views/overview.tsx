@@ -53,24 +53,26 @@ function Readiness() {
   return data && !problem ? <p>This server {data.trim()}. The health of the other members is unknown.</p> : null;
 }
 
-/** Without access to the data API, only this server's public metrics remain. */
+/** Members that require a login withhold their traffic from each other. This server's own metrics then remain. */
 function Traffic({ all, own }: { all: All | undefined; own: Scrape | undefined }) {
-  const traffic = all?.traffic;
+  const reported = all?.traffic;
+  const traffic = reported && (reported.rates.length > 0 || reported.missing.length === 0) ? reported : undefined;
   const samples = (wanted: string) =>
     traffic?.rates.filter(({ metric }) => metric === wanted).map(({ labels, per_second }) => ({ labels, value: per_second })) ??
     own?.all.get(wanted);
-  // A server that withholds its traffic looks like an idle one.
-  const isKnown = traffic ? traffic.rates.length > 0 || traffic.missing.length === 0 : samples('hot_client_requests_per_second');
-  if (!traffic && !isKnown) return null;
+  if (!reported && !samples('hot_client_requests_per_second')) return null;
   return (
     <>
       <h2>{traffic ? 'Traffic of all members' : 'Traffic of this server'}</h2>
       {traffic && traffic.missing.length > 0 && (
-        <p class="notice">
-          The traffic of {traffic.missing.join(', ')} is not included. Run <code>zooid top</code> as an administrator to see it.
+        <p class="notice">The traffic of {traffic.missing.join(', ')} is not included.</p>
+      )}
+      <Busiest samples={samples} />
+      {reported && reported.missing.length > 0 && (
+        <p class="quiet-text">
+          With an administrator's context, <code>zooid top</code> ranks the traffic of all members.
         </p>
       )}
-      {isKnown && <Busiest samples={samples} />}
     </>
   );
 }

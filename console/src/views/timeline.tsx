@@ -28,8 +28,8 @@ function terms({ roles }: Elections, now: number): Term[] {
 
 const name = ({ leader }: Term) => (leader === null ? 'no leader' : `leader: server ${leader}`);
 
-/** The number of colours for server IDs. */
-const COLOURS = 6;
+/** The number of colours for server IDs. None of them is orange, which looks like a warning. */
+const COLOURS = 5;
 
 const colour = ({ leader }: Term) => (leader === null ? 'none' : `term-${leader % COLOURS}`);
 

@@ -67,9 +67,13 @@ export class Ensemble {
     });
   }
 
-  /** Runs `zooid reload` as the local administrator of a member. */
-  reload({ config }, ...words) {
-    execFileSync(zooid, ['reload', '-c', config, ...words], { stdio: 'pipe' });
+  /** Runs a command as the local administrator of a member. */
+  administer({ config }, ...words) {
+    execFileSync(zooid, [...words, '-c', config], { stdio: 'pipe' });
+  }
+
+  reload(member, ...words) {
+    this.administer(member, 'reload', ...words);
   }
 
   /** A command of zooid that runs until it is ended. */

@@ -108,7 +108,7 @@ const CHECKS = {
     await page.getByText('does not accept this secret').waitFor();
     await field.fill(SERVERS.secret);
     await field.press('Enter');
-    await page.locator('.identity').getByText('super user').waitFor();
+    await page.locator('.identity').getByText('administrator ops').waitFor();
   },
 
   'an operator without access sees how to log in': async ({ another, home }) => {
@@ -127,7 +127,11 @@ const CHECKS = {
       await page.getByLabel('Administrator secret').fill(server.secret);
       await page.keyboard.press('Enter');
       await page.getByRole('region', { name: 'Members' }).getByText('leader').waitFor();
-      if (server === tls) same(await page.getByText('No recent traffic').count(), 0, 'claims about hidden traffic');
+      if (server === tls) {
+        // The login has opened a session, so this server has a client to rank.
+        await page.getByRole('heading', { name: 'Traffic of this server' }).waitFor();
+        await page.getByRole('region', { name: 'Busiest clients' }).waitFor();
+      }
       await page.getByRole('button', { name: 'Log out' }).click();
       await notice.waitFor();
       same(wrong, [], 'what the page must not do');
@@ -438,6 +442,15 @@ const CHECKS = {
     await page.getByRole('dialog').getByRole('button', { name: 'Close session' }).click();
     await page.getByRole('heading', { name: 'Sessions', exact: true }).waitFor();
     await eventually(() => program.exitCode !== null || program.signalCode !== null, 'the program has lost its lock');
+  },
+
+  'a node shows the subtree ACL that covers it': async ({ open, page, ensemble }) => {
+    ensemble.shell(['create /tenant', 'create /tenant/config']);
+    const change = (...words) => ensemble.administer(ensemble.members[0], 'subtree-acl', ...words);
+    change('set', '/tenant', 'ip:192.0.2.0/24:cdrwa', '--trial');
+    await open(address('tenant', 'config'));
+    await page.getByText('is on trial here: ip:192.0.2.0/24:cdrwa').waitFor();
+    change('remove', '/tenant');
   },
 
   'a restore is previewed': async ({ open, page, ensemble }) => {

@@ -18,7 +18,6 @@ use crate::admin::commands::{self, Command, CommandEffect, ServingRequirement};
 use crate::admin::context::CommandContext;
 use crate::admin::listing;
 use crate::admin::query::decoded;
-use crate::admin::scrape;
 use crate::admin::value::Fields;
 use crate::api;
 #[doc(hidden)]
@@ -120,7 +119,6 @@ fn names(config: &Config) -> Vec<String> {
 
 /// Returns all routes of the HTTP port.
 pub(crate) fn router(server: Arc<Server>) -> Router {
-    let metrics = scrape::router(server.clone());
     // With `admin.commandURL=/`, the command list replaces the console.
     let console = match server.config().admin.command_url.trim_matches('/') {
         "" => Router::new(),
@@ -137,13 +135,13 @@ pub(crate) fn router(server: Arc<Server>) -> Router {
         .route("/livez", get(liveness))
         .route("/readyz", get(is_ready))
         .route("/stopz", get(may_stop))
+        .route("/metrics", get(metrics).post(metrics))
         .route(
             "/loglevel",
             get(level::show).post(level::set).put(level::set),
         )
         .fallback(command)
         .with_state(admin)
-        .merge(metrics)
         .merge(console)
         .merge(api)
 }
@@ -154,6 +152,16 @@ struct AdminState {
     listings: ListingThrottle,
     /// Rate-limits log lines about unauthorized callers.
     refused: RejectionLogLimiter,
+}
+
+/// Needs no login. An administrator's secret adds the busiest paths and clients, where others may not see them.
+async fn metrics(
+    State(admin): State<Arc<AdminState>>,
+    request: axum::http::request::Parts,
+) -> Response {
+    let is_administrator = access::has_administrator_secret(&admin.server, &request).await;
+    let asked = request.uri.query().map(str::to_owned);
+    zooid_runtime::internal::scrape(admin.server.clone(), asked, is_administrator).await
 }
 
 async fn liveness(State(admin): State<Arc<AdminState>>) -> Response {
