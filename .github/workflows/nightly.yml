@@ -66,10 +66,6 @@ jobs:
         git fetch --depth 1 origin 965cb20fdac0e06a53d6eae6f115740aa3150422
         git worktree add /tmp/released FETCH_HEAD
         (cd /tmp/released && cargo build --locked --release --package zooid-cli)
-        # Only a cgroup without processes can delegate its controllers. Processes that have exited cannot be moved.
-        mkdir /sys/fs/cgroup/job
-        xargs -n 1 </sys/fs/cgroup/cgroup.procs >/sys/fs/cgroup/job/cgroup.procs || true
-        echo +cpu +cpuset +io +memory +pids +hugetlb >/sys/fs/cgroup/cgroup.subtree_control
         ZOOID_RELEASED=/tmp/released/target/release/zooid .ci/run kubelet
 
   previous-release:

@@ -33,7 +33,7 @@ jobs:
           apt-get install --yes --no-install-recommends gcc-aarch64-linux-gnu libc6-dev-arm64-cross python3-venv tzdata
           rustup target add aarch64-unknown-linux-gnu
       - run: cargo xtask dist
-      - uses: actions/upload-artifact@v4
+      - uses: actions/upload-artifact@v7
         with:
           name: dist
           path: target/dist
@@ -83,7 +83,7 @@ jobs:
         with:
           persist-credentials: false
           sparse-checkout: deploy
-      - uses: actions/download-artifact@v5
+      - uses: actions/download-artifact@v8
         with:
           name: dist
           path: dist

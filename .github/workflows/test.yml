@@ -37,6 +37,13 @@ jobs:
           persist-credentials: false
       - name: Trust the checkout, which belongs to the runner's user
         run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
+      # Under cgroup v2, the suites need this to set memory limits and to start containers.
+      - name: Delegate the cgroup controllers
+        run: |
+          # Only a cgroup without processes can delegate its controllers. Processes that have exited cannot be moved.
+          mkdir /sys/fs/cgroup/job
+          xargs -n 1 </sys/fs/cgroup/cgroup.procs >/sys/fs/cgroup/job/cgroup.procs || true
+          echo +cpu +cpuset +io +memory +pids +hugetlb >/sys/fs/cgroup/cgroup.subtree_control
       # Debian 12's Go and Node.js are too old for the suites.
       - uses: actions/setup-go@v6
         with:
@@ -45,7 +52,7 @@ jobs:
       - uses: actions/setup-node@v5
         with:
           node-version: 20
-      - uses: mamba-org/setup-micromamba@v2
+      - uses: mamba-org/setup-micromamba@v3
         with:
           micromamba-binary-path: /usr/local/bin/micromamba
           init-shell: none
@@ -55,7 +62,7 @@ jobs:
           key: ${{ inputs.name }}
           save-if: ${{ github.ref == 'refs/heads/main' }}
       - name: Cache the suites' downloads
-        uses: actions/cache@v4
+        uses: actions/cache@v5
         with:
           path: |
             ~/.m2/repository
@@ -66,7 +73,7 @@ jobs:
           key: suites-${{ inputs.name }}-${{ hashFiles('interop/**/pom.xml', 'interop/**/go.sum', 'interop/**/requirements.txt', 'console/package-lock.json') }}
           restore-keys: suites-
       - if: inputs.artifact != ''
-        uses: actions/download-artifact@v5
+        uses: actions/download-artifact@v8
         with:
           name: ${{ inputs.artifact }}
           path: dist
@@ -77,7 +84,7 @@ jobs:
         run: MAVEN_OPTS="-Duser.home=$HOME" bash -euo pipefail -c "$SCRIPT"
       - name: Upload the logs
         if: failure()
-        uses: actions/upload-artifact@v4
+        uses: actions/upload-artifact@v7
         with:
           name: logs-${{ inputs.name }}
           path: |

@@ -83,6 +83,15 @@ def test_ci_runs_all_parts_with_cached_dependencies():
     assert {"Swatinem/rust-cache", "actions/cache"} <= actions
 
 
+def test_every_job_gets_the_cgroup_controllers_before_its_tests():
+    scripts = [step.get("run", "") for step in load("test.yml")["jobs"]["test"]["steps"]]
+    [delegation] = [index for index, text in enumerate(scripts) if "cgroup.subtree_control" in text]
+    [tests] = [index for index, text in enumerate(scripts) if "$SCRIPT" in text]
+    assert delegation < tests
+    # A second delegation would fail, because its cgroup exists.
+    assert [file.name for file in workflows() if "/sys/fs/cgroup" in file.read_text()] == ["test.yml"]
+
+
 def test_the_full_run_and_the_simulator_are_scheduled():
     workflow = load("nightly.yml")
     assert workflow["on"]["schedule"]
