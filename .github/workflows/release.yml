@@ -65,6 +65,20 @@ jobs:
         export PYTEST_ADDOPTS=--deselect=storage/crash/test_disk_errors.py
         ZOOID=shipped/bin/zooid .ci/run crash differential ensemble
 
+  site:
+    needs: build
+    permissions:
+      contents: read
+    uses: ./.github/workflows/test.yml
+    with:
+      name: site
+      artifact: dist
+      site: target/interop/book/html
+      # The site's command reference has the help of the released binary.
+      script: |
+        dpkg-deb --extract dist/zooid_*_amd64.deb shipped
+        ZOOID=shipped/usr/bin/zooid .ci/run book
+
   # Only this job can write to the repository and the registry, and it runs none of the project's code or dependencies.
   publish:
     needs: [test-dynamic, test-static]
@@ -114,3 +128,19 @@ jobs:
           GH_TOKEN: ${{ github.token }}
           GH_REPO: ${{ github.repository }}
         run: gh release create "$GITHUB_REF_NAME" --draft --verify-tag --title "Zooid ${GITHUB_REF_NAME#v}" --notes-file ../notes.md ./*
+
+  # Only this job can write to GitHub Pages. It checks out nothing.
+  publish-site:
+    needs: [site, publish]
+    runs-on: ubuntu-24.04
+    timeout-minutes: 15
+    permissions:
+      pages: write
+      id-token: write
+    concurrency: pages
+    environment:
+      name: github-pages
+      url: ${{ steps.deploy.outputs.page_url }}
+    steps:
+      - id: deploy
+        uses: actions/deploy-pages@v5

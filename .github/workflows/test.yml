@@ -16,6 +16,10 @@ on:
         description: An artifact to download into dist/
         type: string
         default: ""
+      site:
+        description: A directory to upload for GitHub Pages after the tests pass
+        type: string
+        default: ""
 
 permissions:
   contents: read
@@ -82,6 +86,10 @@ jobs:
           SCRIPT: ${{ inputs.script }}
         # Java ignores the HOME that the runner sets.
         run: MAVEN_OPTS="-Duser.home=$HOME" bash -euo pipefail -c "$SCRIPT"
+      - if: inputs.site != ''
+        uses: actions/upload-pages-artifact@v5
+        with:
+          path: ${{ inputs.site }}
       - name: Upload the logs
         if: failure()
         uses: actions/upload-artifact@v7

@@ -1,4 +1,4 @@
-"""The workflows pass actionlint and run the right tests, and only the job that publishes a release can write to the repository."""
+"""The workflows pass actionlint and run the right tests, and only the jobs that publish a release can write."""
 
 import re
 import subprocess
@@ -45,7 +45,7 @@ def test_broken_workflow_is_rejected(folder, valid, broken, rule):
     assert result.returncode == 1 and f"[{rule}]" in result.stdout, result.stdout
 
 
-def test_only_the_publishing_job_can_write():
+def test_only_the_publishing_jobs_can_write():
     writers = []
     for file in workflows():
         workflow = yaml.safe_load(file.read_text())
@@ -54,7 +54,12 @@ def test_only_the_publishing_job_can_write():
             permissions = job.get("permissions", workflow.get("permissions"))
             assert isinstance(permissions, dict), f"{file.name}: {name} does not list its permissions"
             writers += [(file.name, name, scope) for scope, access in permissions.items() if access == "write"]
-    assert writers == [("release.yml", "publish", "contents"), ("release.yml", "publish", "packages")]
+    assert writers == [
+        ("release.yml", "publish", "contents"),
+        ("release.yml", "publish", "packages"),
+        ("release.yml", "publish-site", "pages"),
+        ("release.yml", "publish-site", "id-token"),
+    ]
 
 
 def load(name):
@@ -75,6 +80,13 @@ def test_a_release_is_published_only_after_both_binaries_pass():
         unpack, *_, test = script(jobs[name]).splitlines()
         assert archive in unpack and unpack.endswith("shipped")
         assert re.fullmatch(r"ZOOID=shipped/\S+ \.ci/run crash differential ensemble", test)
+
+
+def test_a_release_publishes_the_checked_site():
+    jobs = load("release.yml")["jobs"]
+    assert script(jobs["site"]).endswith(".ci/run book\n") and jobs["site"]["with"]["site"] == "target/interop/book/html"
+    assert jobs["publish-site"]["needs"] == ["site", "publish"] and "if" not in jobs["publish-site"]
+    assert [step["uses"].partition("@")[0] for step in jobs["publish-site"]["steps"]] == ["actions/deploy-pages"]
 
 
 def test_ci_runs_all_parts_with_cached_dependencies():
