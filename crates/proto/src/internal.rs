@@ -42,6 +42,13 @@ pub fn divergence(
     one.divergence(end, other, other_end)
 }
 
+pub fn last_common(
+    one: &crate::timeline::Timeline,
+    other: &crate::timeline::Timeline,
+) -> Option<i64> {
+    one.last_common(other)
+}
+
 pub fn begin_detour(timeline: &mut crate::timeline::Timeline, zxid: i64, txn: &[u8]) {
     timeline.begin_detour(zxid, txn);
 }

@@ -206,19 +206,24 @@ impl Timeline {
     /// Returns the last common transaction of two histories that have parted without a fork, as a clone and its
     /// original do. Each comes with its last zxid.
     pub(crate) fn divergence(&self, end: i64, other: &Timeline, other_end: i64) -> Option<i64> {
-        let common = self.starts.iter().rfind(|it| {
-            let theirs = other.start_at(it.zxid);
-            theirs.is_some_and(|theirs| theirs.fingerprint == it.fingerprint)
-        })?;
-        let next = [self, other].map(|of| of.starts.iter().find(|it| it.zxid > common.zxid));
         let has_parted = self.conflicts_with(other)
             || self.has_abandoned(other_end)
             || other.has_abandoned(end)
             || self.has_abandoned_part_of(other)
             || other.has_abandoned_part_of(self);
+        self.last_common(other).filter(|_| has_parted)
+    }
+
+    /// Returns the earlier end of the newest epoch that both histories have, unless a fork follows it.
+    pub(crate) fn last_common(&self, other: &Timeline) -> Option<i64> {
+        let common = self.starts.iter().rfind(|it| {
+            let theirs = other.start_at(it.zxid);
+            theirs.is_some_and(|theirs| theirs.fingerprint == it.fingerprint)
+        })?;
+        let next = [self, other].map(|of| of.starts.iter().find(|it| it.zxid > common.zxid));
         let is_forked = next.iter().flatten().any(|it| it.is_fork());
         let last_common = next.iter().flatten().map(|it| it.previous).min();
-        last_common.filter(|_| has_parted && !is_forked)
+        last_common.filter(|_| !is_forked)
     }
 
     /// The zxid of the transaction after `zxid`, as far as the recorded starts show.

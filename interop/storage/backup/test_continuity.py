@@ -96,6 +96,30 @@ def test_the_role_outlives_the_named_member_and_a_stopping_member_saves_its_log(
 
 
 @pytest.mark.full
+def test_the_period_in_which_the_volume_was_not_mounted_is_a_gap(backup, folder):
+    with ensemble_with(folder, backup.settings) as ensemble:
+        one = ensemble.members[0]
+        backup.begin(*ensemble.members)
+        for member in ensemble.members:
+            member.stop()
+        os.rename(backup.place, f"{folder}/volume")
+        for member in ensemble.members:
+            member.start_as_configured()
+        ensemble.wait_ready()
+        # A timeline that has only just begun would be closed in favour of the older one.
+        for number in range(4):
+            backup.reaches(write(one, f"/unmounted{number}"))
+        for member in ensemble.members:
+            member.pause()
+        os.rename(backup.place, f"{folder}/shadowed")
+        os.rename(f"{folder}/volume", backup.place)
+        for member in ensemble.members:
+            member.resume()
+        backup.reaches(write(one, "/mounted"))
+        eventually(lambda: "the log is missing" in backup.run("backup", "verify", code=None).said, "verify reports the gap")
+
+
+@pytest.mark.full
 @pytest.mark.parametrize("is_leader", [False, True])
 def test_a_writer_that_reads_old_messages_after_a_pause_claims_no_later_point(backup, folder, is_leader):
     settings = {**backup.settings, "backup.member": 3 if is_leader else 1, "fastFailover": "false", "tickTime": 500, "syncLimit": 120}

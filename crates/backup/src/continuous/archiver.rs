@@ -450,8 +450,12 @@ impl<H: Host> Context<H> {
             relation,
         };
         tracked.observe(&head, step);
-        self.status.has_log = member.has_log_after(head.zxid());
+        let had_log =
+            std::mem::replace(&mut self.status.has_log, member.has_log_after(head.zxid()));
+        // A member that has joined an idle ensemble has no log to show that an election has changed nothing.
+        let lacks_evidence = had_log && !self.status.has_log && member.first_logged.is_none();
         match step {
+            Step::Write if lacks_evidence => self.step_aside(tracked, member).await,
             Step::Write => self.write(tracked, member).await,
             _ if relation == Relation::Ahead => Ok(STAY),
             _ if is_last => self.upload_rest(tracked, head, member).await.map(|()| STAY),
@@ -595,6 +599,21 @@ impl<H: Host> Context<H> {
         }
     }
 
+    /// Releases the lease, so that a member with the log goes first.
+    async fn step_aside(
+        &mut self,
+        tracked: &mut Tracked,
+        member: &Member,
+    ) -> Result<Outcome, BackupError> {
+        self.machine.stand_by();
+        if let Some(mut writer) = tracked.writer.take() {
+            writer
+                .write_checkpoint(&self.host, &tracked.inventory, member, RELEASED)
+                .await?;
+        }
+        Ok(STAY)
+    }
+
     /// Returns the timeline's older twin, if it has one.
     async fn list_as_writer(
         &mut self,
@@ -641,6 +660,13 @@ impl<H: Host> Context<H> {
                 "archived objects have disappeared from the backup; taking a new snapshot"
             );
             writer.require_snapshot();
+            if inventory.snapshot.is_none() {
+                // The location may be another one now, such as a volume that was not mounted before.
+                let mut others = self.host.timelines(None).await?;
+                others.retain(|it| *it != inventory.timeline);
+                let heads = self.read_heads(&others, member).await?;
+                inventory.contents.predecessor = self.predecessor(&heads, member)?;
+            }
         }
         inventory
             .fill_gaps(
@@ -772,14 +798,11 @@ impl<H: Host> Context<H> {
             .or(self.survey_after.take());
         timelines.retain(|it| it != own);
         let heads = self.read_heads(&timelines, member).await?;
-        let is_filled = |it: &mut Predecessor| {
-            let reaches_end =
-                |head: &Head| head.relation == Relation::Own && head.zxid() >= it.gap.upto;
-            heads
-                .iter()
-                .any(|head| head.timeline.to_string() == it.timeline && reaches_end(head))
-        };
-        tracked.inventory.contents.predecessor.take_if(is_filled);
+        if let Some(predecessor) = &tracked.inventory.contents.predecessor
+            && self.is_filled(predecessor, &heads, member).await?
+        {
+            tracked.inventory.contents.predecessor = None;
+        }
 
         let previous = std::mem::replace(&mut tracked.progress, progress);
         let reported = self
@@ -797,6 +820,34 @@ impl<H: Host> Context<H> {
             self.status.gap_end_ms = gap_end_ms;
         }
         Ok(machine::older_twin(&heads, own, previous).map(|it| it.timeline.clone()))
+    }
+
+    /// Whether this ensemble's log has since been added to the previous timeline. Its checkpoint may not say so,
+    /// because an idle clone overwrites it.
+    async fn is_filled(
+        &self,
+        predecessor: &Predecessor,
+        heads: &[Head],
+        member: &Member,
+    ) -> Result<bool, BackupError> {
+        let gap = predecessor.gap;
+        let may_be_own = |relation| matches!(relation, Relation::Own | Relation::Unknown);
+        let head = heads
+            .iter()
+            .find(|it| it.timeline.to_string() == predecessor.timeline);
+        let Some(head) = head.filter(|it| may_be_own(it.relation) && gap.upto < i64::MAX) else {
+            return Ok(false);
+        };
+        let log = self
+            .host
+            .list_log(&head.timeline, gap.after, gap.upto)
+            .await?;
+        let is_whole = log.gaps_upto(gap.upto, gap.upto_ms).is_empty() && !log.has_conflict();
+        let Some(last) = log.last().filter(|_| is_whole) else {
+            return Ok(false);
+        };
+        let relation = self.relate(&head.timeline, last.end(), &member.history, member);
+        Ok(may_be_own(relation.await?))
     }
 }
 

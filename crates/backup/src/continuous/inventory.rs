@@ -143,7 +143,11 @@ impl Inventory {
 
     /// Replaces what was known of the part that a retention pass has listed.
     pub(super) fn adopt(&mut self, listing: &FullListing) {
-        let first_snapshot = listing.first_snapshot.unwrap_or(i64::MAX);
+        self.has_conflict |= listing.coverage.has_conflict();
+        // The first snapshot may have been stored since the listing.
+        let Some(first_snapshot) = listing.first_snapshot else {
+            return;
+        };
         let listed = listing.coverage.gaps_upto(0, 0).into_iter();
         let later = self
             .contents
@@ -157,7 +161,6 @@ impl Inventory {
         self.contents
             .predecessor
             .take_if(|it| it.gap.upto < first_snapshot);
-        self.has_conflict |= listing.coverage.has_conflict();
     }
 
     pub(super) fn add_gap(&mut self, gap: Gap) {

@@ -9,7 +9,7 @@
 //!       +-------- finds none in its turn ---> Writing <----------------+
 //! ```
 
-use zooid_proto::internal::divergence;
+use zooid_proto::internal::last_common;
 use zooid_proto::zxid::counter;
 
 use super::lease::{Lease, LeaseStatus, Timing};
@@ -227,11 +227,9 @@ impl Head {
 
     /// The last transaction that it shares with `member`, if a clone has continued it or the member is a clone.
     fn last_common_zxid(&self, member: &Member) -> Option<i64> {
-        let last_common = divergence(
-            (&member.history, member.committed),
-            (&self.details.history, self.zxid()),
-        );
-        last_common.filter(|_| self.relation == Relation::Foreign)
+        let last_common = last_common(&member.history, &self.details.history)
+            .filter(|_| self.relation == Relation::Foreign)?;
+        Some(last_common.min(member.last_transaction.unwrap_or(i64::MAX)))
     }
 }
 
@@ -312,7 +310,8 @@ pub(super) fn predecessor(heads: &[Head], member: &Member) -> Option<Predecessor
                 .contents
                 .as_ref()
                 .and_then(|it| it.predecessor.as_ref());
-            let unended = earlier.filter(|it| it.gap.upto > after).cloned();
+            let mut unended = earlier.filter(|it| it.gap.upto > after).cloned();
+            unended.iter_mut().for_each(|it| it.gap.upto = i64::MAX);
             unended.or_else(|| {
                 Some(Predecessor::new(
                     &head.timeline,

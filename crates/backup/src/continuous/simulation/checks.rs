@@ -244,7 +244,7 @@ fn reported_gaps(
     Ok(())
 }
 
-/// A running clone is reported, and no restore takes a clone's data without asking.
+/// A running clone is reported, the current timeline has none of its data, and no restore takes a clone's data without asking.
 fn clones(
     world: &World,
     catalog: &Catalog,
@@ -260,6 +260,13 @@ fn clones(
         return Err(format!(
             "the clone beside {} is not reported",
             current.timeline
+        ));
+    }
+    let stored = &world.bucket.timelines[&current.timeline];
+    let mut objects = stored.snapshots.values().chain(stored.segments.values());
+    if let Some(object) = objects.find(|it| !is_original(world, it)) {
+        return Err(format!(
+            "the original continues a timeline with the clone's {object:x?}"
         ));
     }
     let times = (START_MS..world.now_ms)

@@ -158,38 +158,46 @@ fn seeds() {
 }
 
 #[test]
+fn seeds_that_have_found_a_fault_pass() {
+    for seed in [2143, 2295, 2442, 3733, 5373, 8702] {
+        run(seed).unwrap();
+    }
+}
+
+#[test]
 fn the_absence_of_each_rule_is_noticed() {
-    use Scenario::*;
+    // Each rule has a seed that needed it when the rule was written. The search continues from there in the same scenario.
     let rules = [
-        (Rule::QuorumBeforeCheckpoint, Partitions),
-        (Rule::QuorumBeforeForeign, Partitions),
-        (Rule::AbsentWriterIsReplaced, FullRestarts),
-        (Rule::ConnectedWriterIsAwaited, SlowStore),
-        (Rule::MemberWithLogGoesFirst, Replacements),
-        (Rule::ClaimIsReadBack, FullRestarts),
-        (Rule::MembersBeginInTurn, Restarts),
-        (Rule::UnknownTimelineIsAwaited, Replacements),
-        (Rule::YoungerTwinEnds, Everything),
-        (Rule::ForeignCheckpointIsLeft, Clones),
-        (Rule::IdleCloneIsLeft, Clones),
-        (Rule::MixedTimelineIsClosed, Clones),
-        (Rule::OtherWriterIsReported, Clones),
-        (Rule::RestoreAsks, Clones),
-        (Rule::SnapshotAfterGap, Outages),
-        (Rule::GapsAreFilled, Outages),
-        (Rule::GapsAreRecorded, Outages),
-        (Rule::PredecessorIsRecorded, Outages),
-        (Rule::StoppingMemberUploads, Restarts),
+        (Rule::QuorumBeforeCheckpoint, 4),
+        (Rule::QuorumBeforeForeign, 4),
+        (Rule::AbsentWriterIsReplaced, 0),
+        (Rule::ConnectedWriterIsAwaited, 11),
+        (Rule::MemberWithLogGoesFirst, 18),
+        (Rule::ClaimIsReadBack, 0),
+        (Rule::MembersBeginInTurn, 1),
+        (Rule::UnknownTimelineIsAwaited, 2),
+        (Rule::YoungerTwinEnds, 183),
+        (Rule::ForeignCheckpointIsLeft, 1054),
+        (Rule::IdleCloneIsLeft, 622),
+        (Rule::MixedTimelineIsClosed, 2671),
+        (Rule::OtherWriterIsReported, 14),
+        (Rule::RestoreAsks, 78),
+        (Rule::SnapshotAfterGap, 5),
+        (Rule::GapsAreFilled, 2293),
+        (Rule::GapsAreRecorded, 5),
+        (Rule::PredecessorIsRecorded, 101),
+        (Rule::StoppingMemberUploads, 17),
     ];
-    let unnoticed = rules.into_iter().filter(|&(rule, scenario)| {
+    let unnoticed = rules.into_iter().filter(|&(rule, first)| {
         DISABLED.set(Some(rule));
-        let mut seeds = (scenario as u64..).step_by(Scenario::ALL.len()).take(200);
-        let found = seeds.find_map(|seed| run(seed).err());
-        println!(
-            "{rule:?}: {:?}",
-            found.as_ref().and_then(|it| it.lines().next())
-        );
-        found.is_none()
+        let mut seeds = (first..).step_by(Scenario::ALL.len()).take(500);
+        let Some((seed, violation)) = seeds.find_map(|seed| Some((seed, run(seed).err()?))) else {
+            return true;
+        };
+        println!("{rule:?}: {}", violation.lines().next().unwrap());
+        DISABLED.set(None);
+        run(seed).expect("the seed passes with the rule");
+        false
     });
     assert_eq!(Vec::from_iter(unnoticed), []);
 }
@@ -203,8 +211,8 @@ fn a_round_lists_no_more_in_an_old_archive() {
         });
         simulation.world.borrow_mut().restart_all();
         let mut costs = Vec::new();
-        // Member 1 builds the archive. A new process of each member then continues it for ten minutes.
-        for (servers, duration_ms) in [(0..1, age_ms), (0..3, 600_000)] {
+        // Member 1 builds the archive. A new process of each member then continues it for an hour.
+        for (servers, duration_ms) in [(0..1, age_ms), (0..3, HOUR_MS)] {
             let processes = servers.map(|server| {
                 Box::pin(run_process(
                     simulation.clone(),
@@ -231,7 +239,7 @@ fn a_round_lists_no_more_in_an_old_archive() {
         }
         costs[1]
     };
-    let (young, old) = (cost(HOUR_MS / 6), cost(2 * HOUR_MS));
+    let (young, old) = (cost(HOUR_MS / 6), cost(3 * HOUR_MS));
     for (young, old) in young.into_iter().zip(old) {
         assert!(
             young > 0 && old * 10 <= young * 12,
