@@ -32,6 +32,7 @@ enum SubtreeAclCommand {
     #[command(after_help = "Examples:
   zooid subtree-acl set /kafka sasl:kafka:cdrwa,sasl:monitor:r --trial -c zoo.cfg
   zooid subtree-acl set / world:anyone:r -c zoo.cfg")]
+    #[command(visible_aliases = ["add", "create"])]
     Set(SetArgs),
     /// List the rules, and the requests that each has denied.
     #[command(
@@ -62,7 +63,7 @@ struct SetArgs {
     /// Only count and log the requests that the rule would deny.
     #[arg(long)]
     trial: bool,
-    /// Enforce the rule even if its trial would have denied a request in the last hour.
+    /// Enforce the rule even if its trial would have denied a request in the last hour, or a rule below it is on trial.
     #[arg(long, conflicts_with = "trial")]
     force: bool,
     /// Print one JSON object instead of text.

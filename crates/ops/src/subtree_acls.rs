@@ -4,6 +4,7 @@ use anyhow::bail;
 use zooid_model::terminal::escape;
 use zooid_proto::records::Acl;
 use zooid_runtime::internal::{AclEntry, DenialView, PolicyUpdate, SubtreeAclView};
+use zooid_subtree::path::is_within;
 
 use crate::administrator::Administrator;
 use crate::policy_views::{PolicyViews, UpdateOutcome};
@@ -16,7 +17,7 @@ const RECENT_DENIAL_SECONDS: u64 = 3600;
 pub enum RuleMode {
     /// Its denials are only counted.
     Trial,
-    /// It is enforced, unless the trial at its path has recently denied a request.
+    /// It is enforced, unless the trial at its path has recently denied a request, or it would override a trial below.
     Enforced,
     /// It is enforced in any case.
     Forced,
@@ -56,12 +57,28 @@ pub async fn set(
             describe_denial(last)
         );
     }
+    if let Some(inner) = trial_below(&rules, path).filter(|_| mode == RuleMode::Enforced) {
+        bail!(
+            "nothing was changed: the rule at {0} is only on trial, so this rule would decide its requests\n\
+             Enforce the rule at {0} first. To apply this rule there, add --force",
+            escape(inner)
+        );
+    }
     let update = PolicyUpdate::SetSubtreeAcl {
         path: path.to_owned(),
         acl: acl.iter().map(AclEntry::of).collect(),
         is_trial: mode == RuleMode::Trial,
     };
     views.commit(admin, update).await
+}
+
+/// Returns a path below `top` that has only a trial, and would fall under an enforced rule at `top`.
+fn trial_below<'a>(rules: &'a [SubtreeAclView], top: &str) -> Option<&'a str> {
+    let is_below = |path: &str| path != top && is_within(path, top);
+    let enforced = rules.iter().filter(|it| !it.is_trial && is_below(&it.path));
+    let trials = rules.iter().filter(|it| it.is_trial && is_below(&it.path));
+    (trials.map(|it| it.path.as_str()))
+        .find(|path| !enforced.clone().any(|it| is_within(path, &it.path)))
 }
 
 /// Removes the rules at a path, or only its trial. Returns `None` if there is no such rule.
