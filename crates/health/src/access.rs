@@ -69,6 +69,15 @@ fn behind_policy(survey: &Survey) -> Vec<String> {
     behind.map(|(one, _)| one.name()).collect()
 }
 
+/// Whether a subtree ACL denies writes to `/` without a login, on every member that serves.
+pub(crate) fn protects_root(survey: &Survey) -> bool {
+    let mut serving = survey.members.iter().filter(|one| one.report.is_ok());
+    serving.all(|one| {
+        let access = one.own.as_ref().and_then(|it| it.access.as_ref());
+        (access.and_then(|it| it.isolation.as_ref())).is_some_and(|it| it.protects_root)
+    })
+}
+
 pub(crate) fn findings(survey: &Survey) -> Vec<Finding> {
     let serving = survey.members.iter().filter(|one| one.report.is_ok());
     let all = serving.map(|one| {

@@ -4,6 +4,7 @@ use serde::Serialize;
 use zooid_proto::address;
 use zooid_proto::zxid::counter;
 
+use crate::access::protects_root;
 use crate::backup::backup_health;
 use crate::ensemble::EnsembleView;
 use crate::finding::{Finding, Level, merge, worst};
@@ -301,12 +302,12 @@ fn exposure(survey: &Survey, setup: &DiagnosisInputs) -> Check {
         let (level, text) = match access {
             AnonymousAccess::Unknown => return None,
             AnonymousAccess::Denied => (Level::Note, "accepts connections without TLS"),
-            AnonymousAccess::Session => (Level::Note, "opens sessions without TLS or credentials"),
             // A connection over loopback does not show whether other hosts can reach the port.
-            AnonymousAccess::Write => (
+            AnonymousAccess::Write if !protects_root(survey) => (
                 if is_loopback { Level::Note } else { Level::Risk },
                 "lets any client write to / without TLS or credentials",
             ),
+            AnonymousAccess::Session | AnonymousAccess::Write => (Level::Note, "opens sessions without TLS or credentials"),
         };
         let advice = "restrict the port with a firewall, or enable TLS and authentication (zooid tls init, docs/reference/security.md)";
         Some(Finding::new(level, address, text, advice))

@@ -109,6 +109,8 @@ pub struct AccessReport {
 pub struct IsolationReport {
     /// The number of subtree ACLs, including those on trial.
     pub subtree_acls: usize,
+    /// Whether an enforced one denies writes to `/` without a login.
+    pub protects_root: bool,
     /// Whether `session.secretPasswords` is set.
     pub wants_secret_passwords: bool,
     /// Whether that setting has no effect, because the policy has no secret.

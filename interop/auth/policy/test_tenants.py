@@ -91,9 +91,13 @@ def test_a_trial_counts_what_the_rule_then_denies(deploy):
         assert [reply.code for reply in replies] == [NO_AUTH] * 2
     assert owner.get("/billing") == b"changed"
     assert "world-writable" in d.zooid("doctor", check=False).stdout
-    d.zooid("subtree-acl", "set", PARENT, "sasl:app:cdrwa")
+    assert "lets any client write" in d.zooid("doctor", check=False).stdout
+    d.zooid("subtree-acl", "set", PARENT, "sasl:app:cdrwa", "--trial")
+    assert f"Enforce the rule at {PARENT} first" in refusal(d, "subtree-acl", "set", "/", "world:anyone:r")
+    d.zooid("subtree-acl", "set", PARENT, "sasl:app:cdrwa", "--force")
     d.zooid("subtree-acl", "set", "/", "world:anyone:r")
-    assert "world-writable" not in d.zooid("doctor", check=False).stdout
+    diagnosis = d.zooid("doctor", check=False).stdout
+    assert "world-writable" not in diagnosis and "lets any client write" not in diagnosis
     assert "has subtree ACLs" in d.zooid("migrate", "plan", "--to", "java", check=False).stdout
 
     for path in "/", PARENT, "/billing":

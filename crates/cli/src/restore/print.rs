@@ -36,8 +36,8 @@ pub(super) fn restored(restored: &DirectoryRestoreResult, options: &DirectoryOpt
     format!(
         "{}: {nodes} nodes as of {point}; {expired_sessions} sessions expired\n\
          {next}. Never start it alongside members that kept their data: their later writes would be lost\n\
-         The policy's users and settings are those of the newest point, or of --policy-at. Check them with `zooid user list` and \
-         `zooid reload --dry-run`\n",
+         The policy's users and settings are those of the newest point, or of --policy-at, unless a member has saved others. \
+         Check them with `zooid user list`, `zooid subtree-acl list` and `zooid reload --dry-run`\n",
         options.dirs.data_dir().display()
     )
 }

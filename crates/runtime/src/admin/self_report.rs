@@ -14,6 +14,7 @@ use zooid_health::{
 };
 use zooid_node::internal::{blocked_subjects, policy_state};
 use zooid_proto::path::CONFIG;
+use zooid_proto::records::{Acl, perms};
 use zooid_store::OsFileSystem;
 use zooid_zab::Role;
 
@@ -227,8 +228,15 @@ fn isolation(server: &Server) -> IsolationReport {
     let shared = &server.shared;
     let sessions = shared.sessions.all();
     let secret = sessions.iter().filter(|it| has_secret_password(it.id));
+    let acls = subtree_acls(shared);
+    let lets_anyone_write = |entry: &Acl<'_>| {
+        entry.id.scheme() == "world"
+            && entry.perms & (perms::WRITE | perms::CREATE | perms::DELETE) != 0
+    };
     IsolationReport {
-        subtree_acls: subtree_acls(shared).map_or(0, |acls| acls.rules().count()),
+        subtree_acls: acls.as_ref().map_or(0, |acls| acls.rules().count()),
+        protects_root: (acls.as_ref().and_then(|acls| acls.enforced("/")))
+            .is_some_and(|rule| !rule.acl.iter().any(lets_anyone_write)),
         wants_secret_passwords: wants_secret_passwords(shared),
         lacks_secret: lacks_session_secret(shared),
         secret_sessions: secret.count(),

@@ -100,7 +100,9 @@ fn export(config: &Config) -> Result<SettingsTemplate, String> {
             .map(|it| String::from_utf8_lossy(it));
         texts.any(|text| {
             text.lines()
-                .any(|it| !it.starts_with('#') && it.contains(name))
+                // An override that earlier releases ignore looks like a comment.
+                .filter(|it| !it.starts_with('#') || it.starts_with("#format"))
+                .any(|it| it.contains(name))
         })
     };
     let external = config.properties.keys().filter(|name| {

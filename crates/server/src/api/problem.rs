@@ -91,7 +91,7 @@ fn status_and_description(code: ErrorCode) -> (StatusCode, &'static str) {
         ErrorCode::NoNode => (S::NOT_FOUND, "the node does not exist"),
         ErrorCode::NoAuth => (
             S::FORBIDDEN,
-            "permission denied by the ACL: authenticate with the Authorization header",
+            "permission denied by the ACL or a subtree ACL: the Authorization header must name a user with that permission",
         ),
         ErrorCode::BadVersion => (
             S::PRECONDITION_FAILED,
