@@ -111,7 +111,12 @@ mod tests {
     use std::sync::Arc;
 
     fn hashed(password: &str, services: &[Service]) -> String {
-        hash_with_salt("bob", &Secret::new(password), services, &(vec![1; 16], 2))
+        hash_with_salt(
+            "bob",
+            &Secret::new(password),
+            services,
+            &(vec![1; 16], 4096),
+        )
     }
 
     /// Returns the ID of the password if both sides accept the login.
@@ -171,7 +176,7 @@ mod tests {
         assert_eq!(with_old_password("bob", &both, &second).unwrap(), both);
         assert!(with_old_password("bob", &both, &third).is_err());
         assert!(with_old_password("bob", &first, &first).is_err());
-        let other_salt = hash_with_salt("bob", &Secret::new("2"), &[], &(vec![2; 16], 2));
+        let other_salt = hash_with_salt("bob", &Secret::new("2"), &[], &(vec![2; 16], 4096));
         assert!(with_old_password("bob", &first, &other_salt).is_err());
     }
 

@@ -387,8 +387,15 @@ async fn a_backup_tells_what_a_restore_would_change() {
         (&found["created"], &found["complete"]),
         (&1.into(), &true.into())
     );
-    let all = server.get("/v1/backups").await;
-    assert_eq!(all["writes"], true, "{all}");
+    // The server reports its role after the round that has stored the snapshot.
+    let all = loop {
+        let all = server.get("/v1/backups").await;
+        if all["writes"] == true {
+            break all;
+        }
+        assert!(start.elapsed() < DEADLINE, "{all}");
+        tokio::time::sleep(Duration::from_millis(50)).await;
+    };
     assert!(!all["points"].as_array().unwrap().is_empty(), "{all}");
     assert_eq!(server.ask("GET", "/v1/backups?time=soon", "").await.0, 400);
     client.close().await;

@@ -53,7 +53,7 @@ async fn a_backup_of_one_server_becomes_three_others() {
         assert_eq!(code, Some(0), "{said}");
         assert_says(
             &said,
-            &[&format!("zxid {at}"), "Start it first", "without a login"],
+            &[&format!("zxid {at}"), "Start it first", "zooid user list"],
         );
     }
     let members = [1, 2, 3].map(|id| ensemble.start(id));

@@ -492,6 +492,7 @@ fn the_tree_and_what_changes_while_it_is_read_make_the_tree() {
     log.clear();
     let operator = Subscription {
         bypasses_acls: true,
+        ids: zooid_node::auth::administrator_ids(shared.settings()),
         ..subscription(None, "/")
     };
     let slot = || Arc::new(Semaphore::new(1)).try_acquire_owned().unwrap();
