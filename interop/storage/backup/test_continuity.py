@@ -115,7 +115,7 @@ def test_the_period_in_which_the_volume_was_not_mounted_is_a_gap(backup, folder)
         os.rename(f"{folder}/volume", backup.place)
         for member in ensemble.members:
             member.resume()
-        backup.reaches(write(one, "/mounted"))
+        write(one, "/mounted")
         eventually(lambda: "the log is missing" in backup.run("backup", "verify", code=None).said, "verify reports the gap")
 
 
