@@ -20,9 +20,9 @@ use crate::{
 
 /// The rounds of a server's continuous backup, and what they need from it.
 pub mod continuous {
-    pub use crate::continuous::archiver::{Archiver, Options, Status};
+    pub use crate::continuous::archiver::{Archiver, Status};
     pub use crate::continuous::host::{Clock, Host, LogUpload, SnapshotRequest};
-    pub use crate::continuous::member::Member;
+    pub use crate::continuous::member::{Member, Options};
 }
 
 /// Builds a catalog in bounded memory: one segment, which is no object, stands for each range of the log. This call blocks.

@@ -31,7 +31,6 @@ mod migrate;
 mod mount;
 mod output;
 mod passwd;
-mod password_rotation;
 mod peers;
 mod progress;
 mod prompt;

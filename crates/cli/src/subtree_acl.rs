@@ -31,7 +31,7 @@ enum SubtreeAclCommand {
     /// Set or replace the rule for a path. The node need not exist.
     #[command(after_help = "Examples:
   zooid subtree-acl set /kafka sasl:kafka:cdrwa,sasl:monitor:r --trial -c zoo.cfg
-  zooid subtree-acl set / world:anyone:r -c zoo.cfg")]
+  zooid subtree-acl set /solr sasl:solr:cdrwa -c zoo.cfg")]
     #[command(visible_aliases = ["add", "create"])]
     Set(SetArgs),
     /// List the rules, and the requests that each has denied.

@@ -11,8 +11,8 @@ use zooid_proto::Secret;
 
 use crate::directives::{Directives, quote};
 use crate::exchange::{
-    ClientExchangeState, ClientMechanism, ServerExchangeState, ServerMechanism, step_client,
-    step_server,
+    ClientExchangeState, ClientMechanism, ServerExchangeState, ServerMechanism, password_id,
+    step_client, step_server,
 };
 use crate::service::Service;
 use crate::{Acceptor, AcceptorStep, Initiator, SaslError, Users};
@@ -175,7 +175,7 @@ impl ServerMechanism for Server {
             return Err(self.users.refusal(&name, is_known, "DIGEST-MD5"));
         };
         crate::authorize(&name, authzid)?;
-        self.password_id = crate::users::password_id(&proof.hash);
+        self.password_id = password_id(&proof.hash);
         let token = [b"rspauth=", &proof.response(b"")[..]].concat();
         Ok(AcceptorStep::Done {
             token: Some(token),

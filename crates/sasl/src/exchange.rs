@@ -3,6 +3,7 @@
 //! The server sends a challenge, the client proves that it knows the password, and the server then
 //! proves the same.
 
+use sha2::{Digest, Sha256};
 use subtle::ConstantTimeEq;
 
 use crate::{AcceptorStep, SaslError};
@@ -100,4 +101,13 @@ pub(crate) fn step_client<C: ClientMechanism>(
 
 fn exchange_finished() -> SaslError {
     SaslError::new("unexpected SASL token after the exchange ended")
+}
+
+/// Identifies a hash in memory, without revealing it. It is never 0.
+pub(crate) fn password_id(hash: &[u8]) -> u64 {
+    let id: [u8; 32] = Sha256::new_with_prefix(b"password ID")
+        .chain_update(hash)
+        .finalize()
+        .into();
+    u64::from_be_bytes(*id.first_chunk().expect("32 bytes")) | 1
 }

@@ -3,9 +3,10 @@
 use zooid_proto::Secret;
 use zooid_proto::text::decode_lossy;
 
+use crate::exchange::password_id;
 use crate::scram::Keys;
 use crate::service::Service;
-use crate::users::{OLD, PasswordHashes, Users, hash_lines, hex, is_line_of, lines, password_id};
+use crate::users::{OLD, PasswordHashes, Users, hash_lines, hex, is_line_of, lines};
 
 /// The salt and the iteration count of SCRAM keys. A server sends both to any client.
 pub type Salt = (Vec<u8>, u32);

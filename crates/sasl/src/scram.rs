@@ -18,8 +18,8 @@ use zooid_proto::Secret;
 pub use crate::compat::scram::*;
 use crate::directives::MAX_TOKEN_BYTES;
 use crate::exchange::{
-    ClientExchangeState, ClientMechanism, ServerExchangeState, ServerMechanism, step_client,
-    step_server,
+    ClientExchangeState, ClientMechanism, ServerExchangeState, ServerMechanism, password_id,
+    step_client, step_server,
 };
 use crate::{Acceptor, AcceptorStep, Initiator, SaslError, Users};
 
@@ -272,7 +272,7 @@ impl ServerMechanism for Server {
         let Some(keys) = candidates.into_iter().flatten().next().filter(|_| known) else {
             return Err(self.users.refusal(&begun.name, known, "SCRAM-SHA-256"));
         };
-        self.password_id = crate::users::password_id(&keys.stored);
+        self.password_id = password_id(&keys.stored);
         let proof = STANDARD.encode(hmac(&keys.server, said.as_bytes()));
         Ok(AcceptorStep::Done {
             token: Some(format!("v={proof}").into_bytes()),

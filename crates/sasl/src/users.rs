@@ -246,12 +246,6 @@ pub(crate) fn hex(digest: &[u8; 16]) -> String {
     format!("{:032x}", u128::from_be_bytes(*digest))
 }
 
-/// Identifies a hash in memory, without revealing it. It is never 0.
-pub(crate) fn password_id(hash: &[u8]) -> u64 {
-    let id = scram::hmac(hash, b"password ID");
-    u64::from_be_bytes(*id.first_chunk().expect("32 bytes")) | 1
-}
-
 pub(crate) fn lines(text: &str) -> impl Iterator<Item = &str> {
     // LF, CR and CRLF each count as one line break.
     text.split('\n')

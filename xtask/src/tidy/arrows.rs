@@ -139,7 +139,7 @@ pub(super) const LAYERS: &[Layer] = &[
         ordinary("inspect", &["history", "model", "proto", "runtime", "store"],
             "dumps and repairs of snapshots and logs"),
         ordinary("ops", &["backup", "client", "config", "health", "history", "http", "model", "node", "pki", "probe",
-                "proto", "runtime", "store", "subtree", "tls", "tree", "zab"],
+                "proto", "runtime", "sasl", "store", "subtree", "tls", "tree", "zab"],
             "operator procedures, such as init, membership changes, reload, backup, restore, recover and migrate"),
         ordinary("link", &["client", "http", "model", "proto", "recipes", "subtree", "tls"],
             "replication to another ensemble, with supervisor and switchover")
@@ -181,7 +181,7 @@ pub(super) const LAYERS: &[Layer] = &[
         // A run must be the same for the same seed. Its examples read their arguments.
         pure("sim", &["proto", "tls", "tree", "zab", "store", "config", "node", "client"],
             "crash and ensemble simulation").reads(),
-        ordinary("microbench", &["proto", "tls", "tree", "store", "zab", "node"],
+        ordinary("microbench", &["config", "proto", "tls", "tree", "store", "zab", "node"],
             "instruction counts of server components"),
         ordinary("differential", &["proto"],
             "compares replies with those of Apache ZooKeeper"),

@@ -6,7 +6,7 @@ use super::host::{Host, LogUpload};
 use super::inventory::Inventory;
 use super::lease::{RELEASED, Timing};
 use super::machine::{self, Choice, Head, Machine, Progress, Step};
-use super::member::{Member, Relation};
+use super::member::{Member, Options, Relation};
 use super::writer::Writer;
 use crate::catalog::{TimelineCheckpoint, TimelineEntry};
 use crate::checkpoint::{CheckpointDetails, Contents, Predecessor, StoredCheckpoint};
@@ -24,15 +24,6 @@ const GAP_REPORT_PAUSE_ROUNDS: u32 = 4;
 
 /// A member that has a timeline looks only at this many of the newest ones.
 const MAX_SURVEYED_TIMELINES: usize = 8;
-
-/// The settings of one process.
-#[derive(Debug, Clone, Copy)]
-pub struct Options {
-    pub interval_ms: i64,
-    pub snapshot_interval_ms: i64,
-    /// A positive random number.
-    pub writer_id: i64,
-}
 
 /// What a member knows of the backup. The times are Unix milliseconds.
 #[derive(Debug, Clone, Default)]

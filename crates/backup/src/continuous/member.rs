@@ -9,6 +9,15 @@ use zooid_proto::zxid::{counter, make};
 use crate::lineage::is_renewal;
 use crate::names::Timeline;
 
+/// The settings of one process.
+#[derive(Debug, Clone, Copy)]
+pub struct Options {
+    pub interval_ms: i64,
+    pub snapshot_interval_ms: i64,
+    /// A positive random number.
+    pub writer_id: i64,
+}
+
 /// A member or standalone server at one moment.
 #[derive(Debug, Clone, Default)]
 pub struct Member {

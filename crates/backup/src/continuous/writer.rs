@@ -2,11 +2,10 @@
 
 use zooid_proto::zxid::counter;
 
-use super::archiver::Options;
 use super::host::{Host, LogUpload, SnapshotRequest};
 use super::inventory::Inventory;
 use super::lease::RELEASED;
-use super::member::Member;
+use super::member::{Member, Options};
 use crate::catalog::TimelineCheckpoint;
 use crate::checkpoint::{CheckpointDetails, StoredCheckpoint};
 use crate::coverage::Gap;

@@ -236,8 +236,9 @@ impl Conn {
             return FrameResult::close(CloseReason::Flush);
         };
         let added_watches = self.defer_large_replies.then(Box::<AddedWatches>::default);
-        let subtree_check = (self.subtree_acls.get())
-            .map(|acls| SubtreeCheck::new(acls, batch.settings, &self.link, &self.ids));
+        let subtree_check = (self.subtree_acls.get()).map(|acls| {
+            SubtreeCheck::new(acls, batch.settings, &self.link.readable_region, &self.ids)
+        });
         let reading = ReadContext {
             subtree_check: subtree_check.as_ref(),
             settings: batch.settings,

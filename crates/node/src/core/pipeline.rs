@@ -127,7 +127,12 @@ impl Pipeline {
     ) -> Option<ErrorCode> {
         let shared = &self.shared;
         let acls = self.subtree_acls.refresh(&shared.subtree_acls)?;
-        let check = SubtreeCheck::new(acls, shared.settings(), &request.link, &request.ids);
+        let check = SubtreeCheck::new(
+            acls,
+            shared.settings(),
+            &request.link.readable_region,
+            &request.ids,
+        );
         let denied = denied_operation(&check, &shared.tree, request.op, &request.body);
         check.finish(request.op, now);
         match denied {

@@ -2,9 +2,9 @@
 
 use super::{SubtreeAcls, SubtreeRule};
 use crate::Settings;
-use crate::link::ConnHandle;
 use crate::time::ClockReading;
 use std::cell::RefCell;
+use std::sync::atomic::AtomicU64;
 use std::sync::atomic::Ordering::Relaxed;
 use zooid_proto::OpCode;
 use zooid_proto::records::{Id, perms};
@@ -17,7 +17,8 @@ const MAX_PATH_CHARS: usize = 200;
 pub(crate) struct SubtreeCheck<'r> {
     pub(super) acls: &'r SubtreeAcls,
     settings: &'r Settings,
-    link: &'r ConnHandle,
+    /// The region in which the connection last read.
+    readable_region: &'r AtomicU64,
     ids: &'r [Id<'static>],
     /// Each rule that has denied the request, with the first path.
     denials: RefCell<Vec<(&'r SubtreeRule, String)>>,
@@ -28,13 +29,13 @@ impl<'r> SubtreeCheck<'r> {
     pub(crate) fn new(
         acls: &'r SubtreeAcls,
         settings: &'r Settings,
-        link: &'r ConnHandle,
+        readable_region: &'r AtomicU64,
         ids: &'r [Id<'static>],
     ) -> SubtreeCheck<'r> {
         SubtreeCheck {
             acls,
             settings,
-            link,
+            readable_region,
             ids,
             denials: RefCell::default(),
         }
@@ -44,7 +45,7 @@ impl<'r> SubtreeCheck<'r> {
     #[inline]
     pub(crate) fn may_read(&self, path: &str) -> bool {
         // A connection only gains identities, so it may still read the subtree in which it last read.
-        let last = self.link.readable_region.load(Relaxed);
+        let last = self.readable_region.load(Relaxed);
         let index = usize::try_from(last.wrapping_sub(self.acls.first_region));
         let region = index.ok().and_then(|index| self.acls.regions.get(index));
         let top = region.and_then(|region| region.leaf.as_deref());
@@ -60,7 +61,7 @@ impl<'r> SubtreeCheck<'r> {
         let Some(rule) = rules.find(|it| !it.grants(self.settings, wanted, self.ids)) else {
             if wanted == perms::READ {
                 let number = acls.first_region + index as u64;
-                self.link.readable_region.store(number, Relaxed);
+                self.readable_region.store(number, Relaxed);
             }
             return true;
         };

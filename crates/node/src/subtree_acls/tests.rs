@@ -1,17 +1,10 @@
 //! Compares the check with a naive model, and tests the validation of rules.
 
 use super::*;
-use crate::link::{ConnHandle, ConnWaker};
 use crate::time::ClockReading;
 use zooid_proto::OpCode;
 use zooid_proto::random::mix;
 use zooid_proto::records::perms;
-
-struct NoopWake;
-
-impl ConnWaker for NoopWake {
-    fn wake(&self) {}
-}
 
 /// Names that are prefixes of each other, and that sort on both sides of the slash.
 const NAMES: [&str; 4] = ["a", "a-b", "ab", "b"];
@@ -87,8 +80,7 @@ fn the_check_agrees_with_a_naive_model_while_the_rules_change() {
         println!("seed {seed}");
         let random = &mut Random(seed << 32);
         let (shared, mut cached) = (SharedSubtreeAcls::default(), CachedSubtreeAcls::default());
-        let links =
-            USERS.map(|_| ConnHandle::new(1, ([127, 0, 0, 1], 1).into(), 0, Box::new(NoopWake)));
+        let regions = USERS.map(|_| std::sync::atomic::AtomicU64::new(0));
         let mut stored = BTreeMap::new();
         for _ in 0..12 {
             match random.below(4) {
@@ -105,7 +97,7 @@ fn the_check_agrees_with_a_naive_model_while_the_rules_change() {
                 let wanted = [perms::READ, 1 << random.below(5)][random.below(2)];
                 let ids = [Acl::new(0, "digest", USERS[user]).id];
                 let before = Vec::from_iter(acls.rules().map(|it| it.denials().requests));
-                let check = SubtreeCheck::new(acls, &settings, &links[user], &ids);
+                let check = SubtreeCheck::new(acls, &settings, &regions[user], &ids);
                 let is_permitted = match wanted {
                     perms::READ => check.may_read(&path),
                     _ => check.requires(&path, wanted),

@@ -1,6 +1,6 @@
 //! Compares what the members claim and report with the transactions and the objects.
 
-use super::faults::Scenario;
+use super::scenario::Scenario;
 use super::world::{CLONE, INTERVAL_MS, ORIGINAL, START_MS, StoredTimeline, World, last_upto};
 use crate::catalog::{Catalog, TimelineEntry};
 use crate::continuous::archiver::Status;

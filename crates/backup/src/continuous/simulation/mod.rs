@@ -6,6 +6,7 @@
 mod checks;
 mod faults;
 mod host;
+mod scenario;
 mod world;
 
 use std::cell::{Cell, RefCell};
@@ -14,10 +15,11 @@ use std::pin::Pin;
 use std::rc::Rc;
 use std::task::{Context, Poll, Waker};
 
-use super::archiver::{Archiver, Options};
+use super::archiver::Archiver;
+use super::member::Options;
 use crate::mutations::{DISABLED, Rule};
-use faults::Scenario;
 use host::SimulatedHost;
+use scenario::Scenario;
 use world::{INTERVAL_MS, World};
 
 const HOUR_MS: i64 = 3_600_000;

@@ -6,7 +6,7 @@ use zooid_proto::random::SplitMix64;
 use zooid_proto::timeline::Timeline as EpochHistory;
 use zooid_proto::zxid::{counter, epoch, make};
 
-use super::faults::Scenario;
+use super::scenario::Scenario;
 use crate::checkpoint::{CheckpointDetails, StoredCheckpoint};
 use crate::continuous::archiver::Status;
 use crate::lineage::TxnFingerprint;

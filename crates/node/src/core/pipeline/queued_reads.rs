@@ -89,8 +89,9 @@ impl Pipeline {
     /// Evaluates a read on the current tree and posts its reply.
     pub(super) fn answer_queued_read(&mut self, tree: &Tree, request: PendingReply) {
         let (shared, link) = (&*self.shared, &request.link);
-        let subtree_check = (self.subtree_acls.refresh(&shared.subtree_acls))
-            .map(|acls| SubtreeCheck::new(acls, shared.settings(), link, &request.ids));
+        let subtree_check = (self.subtree_acls.refresh(&shared.subtree_acls)).map(|acls| {
+            SubtreeCheck::new(acls, shared.settings(), &link.readable_region, &request.ids)
+        });
         let reading = ReadContext {
             subtree_check: subtree_check.as_ref(),
             settings: shared.settings(),

@@ -1,5 +1,7 @@
 //! `zooid user` and `zooid passwd`: manage SASL users and their password hashes on all members, or in one file.
 
+mod rotation;
+
 use std::fs;
 use std::io::{self, BufRead, ErrorKind, IsTerminal};
 use std::path::{Path, PathBuf};
@@ -12,9 +14,9 @@ use zooid_sasl::{Service, Users, users};
 
 use crate::admin_args::AdminArgs;
 use crate::output;
-use crate::password_rotation::{Rotation, RotationArgs};
 use crate::reload_args::{Mode, ReloadOptions};
 use crate::text::{ColumnAlignment, counted, table};
+use rotation::{Rotation, RotationArgs};
 use zooid_ops::internal::password_rotation;
 use zooid_ops::reload::{Edits, UserEdit};
 use zooid_options::password;
