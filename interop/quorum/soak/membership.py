@@ -20,7 +20,7 @@ MAX_INVITATIONS = 3
 
 def config_on(site: Deployment, host: Host) -> str:
     with host.session(site.login) as session:
-        return session.call(wire.GET, wire.reading("/zookeeper/config")).text()
+        return str(session.call(wire.GET, wire.reading("/zookeeper/config")).text())
 
 
 def voters_on(site: Deployment, host: Host) -> dict[str, int]:

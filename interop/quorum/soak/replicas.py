@@ -25,14 +25,16 @@ class Replica(Process):
 
 
 class Stream(Replica):
-    def __init__(self, site: Deployment) -> None:
+    def __init__(self, site: Deployment, after: int) -> None:
         super().__init__(site, "stream")
         self.events: list[tuple[str, str, str, str]] = []
         command = [ZOOID, "changes", "--server", self.sources, "--admin-file", str(TOKEN), "--timeout", "5m"]
         command += ["--tls-ca", str(TLS / "ca.pem"), "--cert", str(TLS / "admin.pem")] * site.profile.tls
         file = site.logs / "stream/changes.jsonl"
+        # The oldest segments of an aged bucket have only names.
+        start = hex(after) if site.bucket else "oldest"
         with file.open("wb") as output:
-            self.launch([*command, "--from", "oldest", "--prefix", ROOT, "--json"], env=WORKSTATION, stdout=output)
+            self.launch([*command, "--from", start, "--prefix", ROOT, "--json"], env=WORKSTATION, stdout=output)
         self._output, self._partial = file.open(), ""
 
     def read(self) -> int:

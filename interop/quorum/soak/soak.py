@@ -38,8 +38,9 @@ class Soak:
         self.workloads = Workloads(site, self.ledger)
         # Only points after the first snapshot can be restored.
         require(within(DEADLINE_S, lambda: backup.latest_point(site).zxid), "the backup does not start")
+        before = backup.latest_point(site).zxid
         self.workloads.start()
-        self.stream, self.link = Stream(site), Link(site)
+        self.stream, self.link = Stream(site, before), Link(site)
         require(within(DEADLINE_S, lambda: self.stream.alive() and self.stream.read()), "the stream does not start")
         require(within(DEADLINE_S, lambda: self.link.alive() and self.link.has_copied(ROOT)), "the link does not start")
         self.monitor, self.baseline = Monitor(site), resources.Baseline(self.processes)
