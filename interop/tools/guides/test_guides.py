@@ -370,8 +370,13 @@ def test_repair_a_grown_ensemble(site):
     replace_a_disk(site)
     recover_the_quorum(site)
     require_data(site, "/app/task", b"1")
-    site.run("zooid transfer-leader 3")
-    change_the_members(site)
+    # The guide's server IDs were not reused after the recovery.
+    writer = SessionWriter(site.kazoo())
+    site.kill("zk2")
+    site.join("zk5", site.run("zooid member replace zk2 zk5"))
+    eventually(lambda: "zk2" not in site.run("zooid member list"), "zk2 leaves the list")
+    site.wait_healthy()
+    verify(site, writer, ["zk1", "zk3", "zk5"])
     assert configurations("zk1") == before
 
 
