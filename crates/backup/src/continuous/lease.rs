@@ -151,9 +151,38 @@ fn duration_ms(checkpoint: Option<&StoredCheckpoint>, member: &Member, timing: T
         true => timing.long_lease_ms(),
         false => timing.short_lease_ms(),
     };
-    let leaves_gap = !member.is_standalone && !member.has_log_after(checkpoint.mark.zxid);
+    let leaves_gap = !member.is_only_writer && !member.has_log_after(checkpoint.mark.zxid);
     match leaves_gap && Rule::MemberWithLogGoesFirst.applies() {
         true => lease_ms + timing.deferral_ms(),
         false => lease_ms,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::catalog::TimelineCheckpoint;
+
+    #[test]
+    fn a_member_without_the_log_waits_only_if_another_may_write() {
+        let mark = TimelineCheckpoint {
+            zxid: 5,
+            time_ms: 1,
+            restorable_ms: 1,
+            member: "1".to_owned(),
+        };
+        let checkpoint = StoredCheckpoint {
+            writer_id: Some(7),
+            ..StoredCheckpoint::new(mark, None)
+        };
+        let waits_ms = |is_only_writer| {
+            let member = Member {
+                committed: 9,
+                is_only_writer,
+                ..Member::default()
+            };
+            duration_ms(Some(&checkpoint), &member, Timing { interval_ms: 5000 })
+        };
+        assert_eq!([waits_ms(true), waits_ms(false)], [7500, 47_500]);
     }
 }

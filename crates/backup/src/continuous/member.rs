@@ -26,6 +26,8 @@ pub struct Member {
     pub is_standalone: bool,
     /// Whether `backup.member` and its role allow it to write.
     pub may_write: bool,
+    /// Whether no other server may write: it is standalone, or `backup.member` names it.
+    pub is_only_writer: bool,
     /// How many of the members that may write have a lower ID.
     pub rank: i64,
     /// The names of the other members to which it is connected.

@@ -27,6 +27,7 @@ pub(super) fn describe(server: &Server) -> Result<Option<Member>, BackupError> {
         name: own_id.map_or_else(host_name, |id| id.to_string()),
         is_standalone: server.member().is_none(),
         may_write: rank.is_some(),
+        is_only_writer: own_id.is_none() || named(server) == own_id,
         rank: rank.unwrap_or(0) as i64,
         connected: connected.map(|(id, _)| id.to_string()).collect(),
         committed,
