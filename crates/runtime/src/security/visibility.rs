@@ -38,6 +38,10 @@ pub struct ReadPermissions<'a> {
     subtree_acls: Option<Arc<SubtreeAcls>>,
 }
 
+// Releases have promised both traits. The only locks that it reaches guard the counts of denials.
+impl std::panic::RefUnwindSafe for ReadPermissions<'_> {}
+impl std::panic::UnwindSafe for ReadPermissions<'_> {}
+
 impl<'a> ReadPermissions<'a> {
     /// The permissions of an authenticated caller.
     pub fn of(settings: &'a Settings, who: &impl Identities) -> ReadPermissions<'a> {
