@@ -372,8 +372,9 @@ def test_repair_a_grown_ensemble(site):
     require_data(site, "/app/task", b"1")
     # The guide's server IDs were not reused after the recovery.
     writer = SessionWriter(site.kazoo())
+    [server_id] = re.findall(r"(?m)^\D*(\d+)\s.*zk2", site.run("zooid member list"))
     site.kill("zk2")
-    site.join("zk5", site.run("zooid member replace zk2 zk5"))
+    site.join("zk5", site.run(f"zooid member replace {server_id} zk5"))
     eventually(lambda: "zk2" not in site.run("zooid member list"), "zk2 leaves the list")
     site.wait_healthy()
     verify(site, writer, ["zk1", "zk3", "zk5"])
