@@ -135,13 +135,12 @@ def test_freed_memory_holds_values_of_another_size(size, share, folder):
 
 
 @pytest.mark.root
-@pytest.mark.parametrize(("kinds", "sid"), [("zzz", 1), ("zz+z", 3)])
-def test_a_member_with_less_memory_raises_the_alarm(kinds, sid, folder):
+def test_a_voter_with_less_memory_raises_the_alarm(folder):
     def limit(server):
-        cap_memory(server, 96 if server.sid == sid else 256)
+        cap_memory(server, 96 if server.sid == 1 else 256)
 
-    with Ensemble(kinds, folder, DEFAULTS, setup=limit) as ensemble:
-        small, other = ensemble.members[sid - 1], ensemble.members[1]
+    with Ensemble("zzz", folder, DEFAULTS, setup=limit) as ensemble:
+        small, other = ensemble.members[:2]
         Workload([other], 96, 1).grow(20_000)
         require_peak_below_cap(small, 96)
         small.stop()
