@@ -19,6 +19,7 @@ const MAX_BATCH_DISTANCE: usize = 12;
 #[derive(Debug)]
 pub(crate) struct Outbox {
     effects: VecDeque<PeerOutput>,
+    taken: u64,
     next_conn: u64,
     next_token: DiskOpId,
     random: SplitMix64,
@@ -28,6 +29,7 @@ impl Outbox {
     pub(crate) fn new(seed: u64) -> Outbox {
         Outbox {
             effects: VecDeque::new(),
+            taken: 0,
             next_conn: 1,
             next_token: 1,
             random: SplitMix64(seed),
@@ -36,7 +38,13 @@ impl Outbox {
 
     #[inline]
     pub(crate) fn pop_output(&mut self) -> Option<PeerOutput> {
+        self.taken += 1;
         self.effects.pop_front()
+    }
+
+    /// Changes whenever the driver asks for an output. While it does not, nothing that is queued has been sent.
+    pub(crate) fn taken(&self) -> u64 {
+        self.taken
     }
 
     /// Returns the next effect, and discards the notices before it.

@@ -3,41 +3,51 @@
 //! A round is a PING to the voters, numbered by its negated zxid field, which Java also echoes. A
 //! voter that replies has not yet accepted a later epoch. So if a quorum replies to a round that
 //! began after a request arrived, no later leader was established before that request. The commit
-//! of a proposal made after the request proves the same.
+//! of a proposal made after the request proves the same. So does the request itself for the follower
+//! that has sent it, so with three voters a follower needs no round.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 
 use zooid_proto::quorum::{LeaderPacket, Touch, kind::SESSIONS_RENEWED};
 
 use super::{Leader, Phase};
 use crate::core::PeerContext;
 use crate::handler::{LearnerHandler, Stage};
+use crate::handlers::LearnerHandlers;
 use crate::io::{ConnId, Effect};
 use crate::mutations::{PeerSafeguard, without};
 use crate::notice::Notice;
 use crate::renewal;
 
-/// The rounds of one leader, and the answers that wait for them. Syncs and handshakes that arrive
-/// during a round share the next. A renewal starts its own at once, because its lease is already
-/// running and its sender has only one in flight.
+/// The rounds of one leader, and the answers that wait for them. No request waits for a running round.
+/// Those that arrive together share one.
 #[derive(Debug, Default)]
 pub(super) struct Confirmations {
+    /// The highest round that any answer waits for.
+    required: i64,
     started: i64,
+    /// The outputs that the driver had taken when the last round started.
+    taken_at_start: u64,
     confirmed: i64,
-    /// Answers that also wait for earlier proposals, in order of arrival.
-    ordered: VecDeque<OrderedAnswer>,
+    /// Answers that also wait for earlier proposals, in order of arrival. No queue is empty.
+    ordered: BTreeMap<ConnId, VecDeque<OrderedAnswer>>,
     /// Renewals do not wait for proposals, so that a slow disk does not stop reads.
     renewals: VecDeque<PendingRenewal>,
-    /// The round that the driver's barrier waits for, and its ID.
-    barrier: Option<(i64, u64)>,
+    /// The driver's barrier, and its ID.
+    barrier: Option<(Prerequisites, u64)>,
+}
+
+/// What an answer waits for.
+#[derive(Debug, Clone, Copy)]
+struct Prerequisites {
+    round: i64,
+    /// The last proposal before the request. Later ones cannot starve the answer.
+    after_zxid: i64,
 }
 
 #[derive(Debug)]
 struct OrderedAnswer {
-    conn: ConnId,
-    round: i64,
-    /// The last proposal before the request. Later ones cannot starve the answer.
-    after_zxid: i64,
+    needs: Prerequisites,
     /// SYNC or REVALIDATE.
     packet: LeaderPacket<'static>,
 }
@@ -52,29 +62,28 @@ struct PendingRenewal {
 impl Confirmations {
     pub(super) fn pending_syncs(&self) -> usize {
         let is_sync = |answer: &&OrderedAnswer| matches!(answer.packet, LeaderPacket::Sync);
-        self.ordered.iter().filter(is_sync).count()
+        self.ordered.values().flatten().filter(is_sync).count()
     }
 
     /// Discards the answers for a learner that has disconnected.
     pub(super) fn forget(&mut self, conn: ConnId) {
-        self.ordered.retain(|answer| answer.conn != conn);
+        self.ordered.remove(&conn);
         self.renewals.retain(|renewal| renewal.conn != conn);
     }
 
     /// The round that a request which arrives now must wait for.
-    fn required_round(&self, safeguard: PeerSafeguard, core: &PeerContext) -> i64 {
+    fn require_round(&mut self, safeguard: PeerSafeguard, core: &PeerContext) -> i64 {
         match core.fast_failover && !without(safeguard) {
-            true => self.started + 1,
+            true => self.require_next_round(core),
             false => 0,
         }
     }
 
-    fn needs_another_round(&self) -> bool {
-        let ordered = self.ordered.back().map(|answer| answer.round);
-        let renewal = self.renewals.back().map(|renewal| renewal.round);
-        let ordered = ordered.filter(|_| self.confirmed == self.started);
-        let barrier = self.barrier.map(|(round, _)| round);
-        ordered.max(renewal).max(barrier) > Some(self.started)
+    /// Returns the first round that begins after this moment, which is when the driver takes its PING.
+    fn require_next_round(&mut self, core: &PeerContext) -> i64 {
+        let is_unsent = self.started > self.confirmed && self.taken_at_start == core.out.taken();
+        self.required = self.started + i64::from(!is_unsent);
+        self.required
     }
 }
 
@@ -86,7 +95,11 @@ impl Leader {
 
     pub(crate) fn request_barrier(&mut self, id: u64, core: &mut PeerContext) {
         if self.phase == Phase::Broadcast {
-            self.confirmations.barrier = Some((self.confirmations.started + 1, id));
+            let needs = Prerequisites {
+                round: self.confirmations.require_next_round(core),
+                after_zxid: 0,
+            };
+            self.confirmations.barrier = Some((needs, id));
             self.advance_rounds(core);
         }
     }
@@ -104,7 +117,7 @@ impl Leader {
         let packet = LeaderPacket::Revalidated { session_id, valid };
         match core.fast_failover {
             true => self.answer_in_order(conn, packet, core),
-            false => self.send_answer(conn, &packet, core),
+            false => send_answer(&self.handlers, conn, &packet, core),
         }
     }
 
@@ -121,13 +134,12 @@ impl Leader {
         let conn = conn.direct();
         // A lease counts from the time of the request, when its sender still followed this leader. The
         // sender also records the new deadlines before it reads the answer.
-        let sender = self.handlers.get(conn).map(|learner| learner.sid);
-        if self.is_quorum_with(|learner| Some(learner.sid) == sender, core)
+        if self.is_quorum_with_sender(conn, core)
             && self.confirmations.renewals.iter().all(|it| it.conn != conn)
         {
             return self.answer_renewal(conn, rejected, core);
         }
-        let round = (self.confirmations).required_round(PeerSafeguard::RenewalNeedsQuorum, core);
+        let round = (self.confirmations).require_round(PeerSafeguard::RenewalNeedsQuorum, core);
         self.confirmations.renewals.push_back(PendingRenewal {
             conn,
             round,
@@ -146,13 +158,16 @@ impl Leader {
         if self.phase != Phase::Broadcast || self.stopping.is_some() {
             return;
         }
-        let round = (self.confirmations).required_round(PeerSafeguard::SyncNeedsQuorum, core);
-        self.confirmations.ordered.push_back(OrderedAnswer {
-            conn,
+        let round = match self.is_quorum_with_sender(conn, core) {
+            true => 0,
+            false => (self.confirmations).require_round(PeerSafeguard::SyncNeedsQuorum, core),
+        };
+        let needs = Prerequisites {
             round,
             after_zxid: self.last_proposed,
-            packet,
-        });
+        };
+        let queue = self.confirmations.ordered.entry(conn).or_default();
+        queue.push_back(OrderedAnswer { needs, packet });
         self.advance_rounds(core);
     }
 
@@ -189,10 +204,11 @@ impl Leader {
                 }
             }
             self.answer_confirmed(core);
-            if !self.confirmations.needs_another_round() {
+            if self.confirmations.required <= round {
                 return;
             }
             self.confirmations.started += 1;
+            self.confirmations.taken_at_start = core.out.taken();
             // Observers are included only if a pending reconfiguration gives them a vote.
             let voters = self.handlers.select(|learner| {
                 learner.stage == Stage::UpToDate
@@ -206,7 +222,7 @@ impl Leader {
     /// Sends the answers to all requests that preceded the proposal `zxid`, which has a quorum.
     /// Learners match replies by position, so these must go out before its COMMIT.
     pub(super) fn answer_before_commit(&mut self, zxid: i64, core: &mut PeerContext) {
-        self.answer_while(|answer| answer.after_zxid < zxid, core);
+        self.answer_while(|needs| needs.after_zxid < zxid, core);
     }
 
     /// Sends the answers whose round is confirmed and whose preceding proposals are committed.
@@ -214,11 +230,9 @@ impl Leader {
         let confirmed = self.confirmations.confirmed;
         let uncommitted = self.outstanding.front().map_or(i64::MAX, |head| head.zxid);
         let is_due =
-            |answer: &OrderedAnswer| answer.round <= confirmed && answer.after_zxid < uncommitted;
+            |needs: Prerequisites| needs.round <= confirmed && needs.after_zxid < uncommitted;
         self.answer_while(is_due, core);
-        if let Some((_, id)) =
-            (self.confirmations.barrier).take_if(|(round, _)| *round <= confirmed)
-        {
+        if let Some((_, id)) = (self.confirmations.barrier).take_if(|(needs, _)| is_due(*needs)) {
             core.completed_barrier = Some(id);
         }
         while (self.confirmations.renewals.front()).is_some_and(|it| it.round <= confirmed)
@@ -239,20 +253,19 @@ impl Leader {
         }
     }
 
-    fn answer_while(&mut self, is_due: impl Fn(&OrderedAnswer) -> bool, core: &mut PeerContext) {
-        while self.confirmations.ordered.front().is_some_and(&is_due)
-            && let Some(answer) = self.confirmations.ordered.pop_front()
-        {
-            self.send_answer(answer.conn, &answer.packet, core);
+    #[inline]
+    fn answer_while(&mut self, is_due: impl Fn(Prerequisites) -> bool, core: &mut PeerContext) {
+        if self.confirmations.ordered.is_empty() {
+            return;
         }
-    }
-
-    fn send_answer(&self, conn: ConnId, packet: &LeaderPacket<'_>, core: &mut PeerContext) {
-        if conn == ConnId::LOCAL {
-            core.out.push(Effect::Synced);
-        } else if self.handlers.is_up_to_date(conn) {
-            core.send_to_learner(conn, packet);
-        }
+        self.confirmations.ordered.retain(|&conn, queue| {
+            while queue.front().is_some_and(|answer| is_due(answer.needs))
+                && let Some(answer) = queue.pop_front()
+            {
+                send_answer(&self.handlers, conn, &answer.packet, core);
+            }
+            !queue.is_empty()
+        });
     }
 
     /// The latest time since which a quorum has been heard, if one is connected.
@@ -261,6 +274,12 @@ impl Leader {
         let is_quorum_since =
             |since: &u64| self.is_quorum_with(|learner| learner.last_received >= *since, core);
         times.chain([core.now]).filter(is_quorum_since).max()
+    }
+
+    /// Whether this server and the learner on `conn` are a quorum.
+    fn is_quorum_with_sender(&self, conn: ConnId, core: &PeerContext) -> bool {
+        let sender = self.handlers.get(conn).map(|learner| learner.sid);
+        self.is_quorum_with(|learner| Some(learner.sid) == sender, core)
     }
 
     /// Whether this server and the matching up-to-date learners are a quorum in both
@@ -274,5 +293,18 @@ impl Leader {
             }
         }
         tracker.is_decided(self.oracle_grantee(core))
+    }
+}
+
+fn send_answer(
+    handlers: &LearnerHandlers,
+    conn: ConnId,
+    packet: &LeaderPacket<'_>,
+    core: &mut PeerContext,
+) {
+    if conn == ConnId::LOCAL {
+        core.out.push(Effect::Synced);
+    } else if handlers.is_up_to_date(conn) {
+        core.send_to_learner(conn, packet);
     }
 }
