@@ -382,9 +382,8 @@ impl Member {
     /// Returns the next output for the driver. After `None`, every committed transaction is applied
     /// and answered, and the driver wakes the connections from [`Member::take_woken`].
     ///
-    /// Committed transactions are applied here before any message about them is sent, so a client
-    /// that has a reply from another member sees the same state here. `sync` on a leader relies on
-    /// this.
+    /// A transaction is applied here before its COMMIT is sent. Without fast failover, `sync` on a
+    /// leader relies on this. With it, a follower can apply a transaction first.
     pub fn poll_output(&mut self, now: ClockReading) -> Option<MemberOutput> {
         self.core.set_wall_clock(now);
         loop {

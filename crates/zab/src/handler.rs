@@ -96,6 +96,8 @@ pub(crate) struct LearnerHandler {
     pub(crate) early_ack: Option<i64>,
     /// The highest acknowledged zxid.
     pub(crate) acked: i64,
+    /// The zxid of the last LOGGED that it was sent, or `None` if it has asked for none.
+    pub(crate) announced_logged: Option<i64>,
     /// The last confirmation round that the learner has answered.
     pub(crate) answered_round: i64,
     /// `Some` if the learner keeps session deadlines, which it shows by sending its own.
@@ -126,6 +128,7 @@ impl LearnerHandler {
             unacked: VecDeque::new(),
             early_ack: None,
             acked: 0,
+            announced_logged: None,
             answered_round: 0,
             deadline_receiver: None,
             deadlines: None,

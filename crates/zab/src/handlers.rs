@@ -11,6 +11,7 @@ use zooid_proto::quorum::{
 };
 use zooid_proto::zxid::make;
 
+use crate::conditional_commit::REQUEST_LOGGED;
 use crate::core::PeerContext;
 use crate::handler::{CatchUp, LearnerHandler, Stage};
 use crate::history::SyncPlan;
@@ -339,6 +340,9 @@ pub(crate) trait LearnerMaster {
     /// Handles a learner's request to lead. Only a leader acts on it.
     fn on_leadership_request(&mut self, _conn: ConnId, _core: &mut PeerContext) {}
 
+    /// Handles REQUEST_LOGGED. Only a leader acts on it.
+    fn on_logged_request(&mut self, _conn: ConnId, _logged: i64, _core: &mut PeerContext) {}
+
     /// Handles OBSERVER_JOINED. Only a leader acts on it.
     fn on_observer_joined(&mut self, _conn: ConnId, _sid: Sid, _core: &mut PeerContext) {}
 
@@ -444,6 +448,10 @@ pub(crate) trait LearnerMaster {
                 if let Err(error) = receiver.receive(&packet, &mut handler.deadlines, core.now) {
                     return self.reject(conn, error, core);
                 }
+                continue;
+            }
+            if packet.kind == REQUEST_LOGGED && handler.stage == Stage::AwaitingAckEpoch {
+                self.on_logged_request(conn, packet.zxid, core);
                 continue;
             }
             if packet.kind == ACK {

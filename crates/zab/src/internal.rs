@@ -4,6 +4,7 @@ use zooid_proto::members::Member;
 
 use crate::{ConnId, DiskOpId, Peer, PeerOptions, Sid};
 
+pub use crate::conditional_commit::{LOGGED, REQUEST_LOGGED};
 pub use crate::log_limiter::LogLimiter;
 pub use crate::own_hosts::{IsLocalFn, OwnHosts};
 pub use crate::repair::{DataReport, Eligibility, VotingEvidence, is_unlogged_proposal, reconcile};

@@ -1,5 +1,6 @@
 //! The leader's side of discovery, synchronisation and broadcast.
 
+mod conditional_commit;
 mod confirmations;
 mod deadlines;
 mod observer_routes;
@@ -366,6 +367,7 @@ impl Leader {
         let sid = self.handlers.handler_mut(conn).sid;
         core.out.notify(Notice::LearnerJoined { conn, sid });
         self.repeat_round_for(conn, core);
+        self.announce_logged(core);
     }
 
     /// Logs a transaction and sends it to the followers.
@@ -424,7 +426,7 @@ impl Leader {
             })
         });
         core.send_to_learners(followers, &proposal_packet(&proposal));
-        if without(PeerSafeguard::OwnAckAfterFlush) {
+        if without(PeerSafeguard::OwnAckAfterFlush) || without(PeerSafeguard::LoggedAfterFlush) {
             self.count_own_acks(core);
         }
     }
@@ -462,6 +464,12 @@ impl Leader {
         }
     }
 
+    fn count_acks_upto(&mut self, sid: Sid, zxid: i64) {
+        for entry in self.outstanding.iter_mut().take_while(|it| it.zxid <= zxid) {
+            entry.tracker.add(sid);
+        }
+    }
+
     /// Commits proposals in zxid order. A proposal with a quorum waits for all earlier ones.
     fn try_commit(&mut self, core: &mut PeerContext) {
         while core.next_role.is_none() && self.head_has_quorum(core) {
@@ -473,6 +481,7 @@ impl Leader {
         }
         // A committed reconfiguration can shrink the quorum of the round in flight.
         self.advance_rounds(core);
+        self.announce_logged(core);
         self.advance_transfer(core);
         self.try_stop(core);
     }
@@ -863,13 +872,7 @@ impl LearnerMaster for Leader {
         let handler = self.handlers.handler_mut(conn);
         if let Some(early) = early {
             handler.acknowledged(early);
-            let acked: Vec<i64> = self
-                .outstanding
-                .iter()
-                .map(|entry| entry.zxid)
-                .take_while(|&zxid| zxid <= early)
-                .collect();
-            acked.into_iter().for_each(|zxid| self.count_ack(sid, zxid));
+            self.count_acks_upto(sid, early);
         }
         self.newleader_acks.add(sid);
         if self.phase == Phase::Broadcast {
@@ -925,6 +928,10 @@ impl LearnerMaster for Leader {
             conn,
             request: to_forwarded(request, &mut self.last_identities),
         });
+    }
+
+    fn on_logged_request(&mut self, conn: ConnId, logged: i64, core: &mut PeerContext) {
+        self.enable_conditional_commit(conn, logged, core);
     }
 
     fn on_observer_joined(&mut self, conn: ConnId, sid: Sid, core: &mut PeerContext) {

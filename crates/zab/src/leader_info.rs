@@ -14,14 +14,29 @@ use crate::renewal::encode_packet;
 /// implies fast failover.
 const TRACKS_OBSERVERS: i32 = 1;
 
+/// Offers followers [conditional commit](crate::conditional_commit).
+const OFFERS_LOGGED: i32 = 2;
+
 pub(crate) fn encode(epoch: i64, version: i32, fast_failover_since: Option<i64>) -> Vec<u8> {
-    let mut body = [version, TRACKS_OBSERVERS].map(i32::to_be_bytes).concat();
+    let flags = match fast_failover_since {
+        Some(_) => TRACKS_OBSERVERS | OFFERS_LOGGED,
+        None => TRACKS_OBSERVERS,
+    };
+    let mut body = [version, flags].map(i32::to_be_bytes).concat();
     body.extend(fast_failover_since.into_iter().flat_map(i64::to_be_bytes));
     encode_packet(kind::LEADER_INFO, make(epoch, 0), body)
 }
 
 pub(crate) fn tracks_observers(packet: &QuorumPacket<'_>) -> bool {
-    (field_at(4, packet).i32()).is_ok_and(|flags| flags & TRACKS_OBSERVERS != 0)
+    has_flag(TRACKS_OBSERVERS, packet)
+}
+
+pub(crate) fn offers_logged(packet: &QuorumPacket<'_>) -> bool {
+    has_flag(OFFERS_LOGGED, packet)
+}
+
+fn has_flag(flag: i32, packet: &QuorumPacket<'_>) -> bool {
+    (field_at(4, packet).i32()).is_ok_and(|flags| flags & flag != 0)
 }
 
 pub(crate) fn fast_failover_since(packet: &QuorumPacket<'_>) -> Option<i64> {

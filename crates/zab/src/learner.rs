@@ -3,6 +3,7 @@
 //! This file holds the learner's states and routes each input to the module of its phase.
 
 mod broadcast;
+mod conditional_commit;
 mod discovery;
 mod forwarding;
 mod java;
@@ -21,6 +22,7 @@ use zooid_proto::quorum::kind::{
 use zooid_proto::quorum::{LeaderPacket, PacketDecoder};
 
 use crate::cause::ElectionCause;
+use crate::conditional_commit::LOGGED;
 use crate::core::{NextRole, PeerContext};
 use crate::deadlines::DeadlineReceiver;
 use crate::election::Vote;
@@ -109,6 +111,10 @@ pub(crate) struct Learner {
     leader_tracks_observers: bool,
     /// See [`leader_info`].
     fast_failover_since: Option<i64>,
+    /// Whether LEADERINFO offered conditional commit.
+    leader_offers_logged: bool,
+    /// The zxid of the last LOGGED, or `None` if this server has asked for none.
+    leader_logged: Option<i64>,
     deadline_receiver: DeadlineReceiver,
     state: State,
     upstream: Upstream,
@@ -136,6 +142,8 @@ impl Learner {
             has_fast_failover: false,
             leader_tracks_observers: false,
             fast_failover_since: None,
+            leader_offers_logged: false,
+            leader_logged: None,
             deadline_receiver: DeadlineReceiver::default(),
             state: State::AwaitingLeaderInfo,
             upstream: Upstream::new(vote.leader, observer, core),
@@ -188,6 +196,7 @@ impl Learner {
     /// Resumes whatever waited for a disk operation.
     pub(crate) fn persisted(&mut self, core: &mut PeerContext) {
         self.acknowledge(core);
+        self.apply_decided(core);
         let unblocked = match self.state {
             State::PersistingEpoch(write) => self.try_ack_epoch(&write, core),
             State::Syncing { .. } => self.try_resume_sync(core),
@@ -231,6 +240,10 @@ impl Learner {
                     );
                 }
             };
+            if packet.kind == LOGGED {
+                self.on_logged(packet.zxid, core);
+                continue;
+            }
             if packet.kind == DESIGNATE_LEADER {
                 self.on_designation(packet.zxid, core);
                 continue;
@@ -254,6 +267,7 @@ impl Learner {
                 self.leader_tracks_observers =
                     core.announces_extensions && leader_info::tracks_observers(&packet);
                 self.fast_failover_since = leader_info::fast_failover_since(&packet);
+                self.leader_offers_logged = leader_info::offers_logged(&packet);
             }
             let packet = match LeaderPacket::read(packet) {
                 Ok(packet) => packet,

@@ -10,6 +10,7 @@
 pub mod boot;
 mod cause;
 mod compat;
+mod conditional_commit;
 mod connection_manager;
 mod core;
 mod deadlines;

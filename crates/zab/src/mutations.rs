@@ -98,6 +98,20 @@ pub enum PeerSafeguard {
     WaitingReadIsActivity,
     /// A vote for a server outside the committed voters starts a new election round.
     NonVoterEndsRound,
+    /// A leader sends LOGGED only for proposals that are durable in its log.
+    LoggedAfterFlush,
+    /// On LOGGED, a follower applies only what is durable in its own log.
+    ApplyAfterFlush,
+    /// LOGGED goes only to a follower that forms a quorum with the leader.
+    LoggedNeedsQuorum,
+    /// No LOGGED is sent while a reconfiguration is uncommitted.
+    LoggedAwaitsReconfig,
+    /// A follower that uses LOGGED acknowledges its log before it is synchronised again.
+    RejoinAcknowledges,
+    /// LOGGED does not overtake the answer to an earlier `sync` or revalidation.
+    LoggedAfterAnswers,
+    /// A leader's barrier waits for all earlier proposals.
+    BarrierAwaitsProposals,
 }
 
 #[cfg(feature = "mutations")]

@@ -225,6 +225,11 @@ impl QuorumTracker {
             .all(|(verifier, acked)| verifier.decides(acked, alone))
     }
 
+    /// Whether `sids` alone are a quorum in every configuration.
+    pub(crate) fn is_quorum(&self, sids: &[Sid]) -> bool {
+        (self.sets.iter()).all(|(verifier, _)| verifier.contains_quorum(sids))
+    }
+
     /// The servers counted in the newest configuration.
     pub(crate) fn acked_in_newest(&self) -> BTreeSet<Sid> {
         let newest = self.sets.last().into_iter();

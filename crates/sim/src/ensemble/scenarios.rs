@@ -572,6 +572,8 @@ pub const WATCHED: &[(Safeguard, &[u8])] = &[
     #[cfg(feature = "mutations")]
     (Safeguard::Peer(&[Peer::HandOverEnds]), &[26]),
     #[cfg(feature = "mutations")]
+    (Safeguard::Peer(&[Peer::LoggedAwaitsReconfig]), &[25]),
+    #[cfg(feature = "mutations")]
     (Safeguard::Peer(&[Peer::TruncationRebuildsTree]), &[7]),
     #[cfg(feature = "mutations")]
     (Safeguard::Peer(&[Peer::InstallWritesState]), &[8]),

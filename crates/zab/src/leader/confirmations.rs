@@ -71,6 +71,13 @@ impl Confirmations {
         self.renewals.retain(|renewal| renewal.conn != conn);
     }
 
+    /// The last zxid that the learner on `conn` may apply before its next answer, which it matches by position.
+    pub(super) fn last_zxid_before_answer(&self, conn: ConnId) -> i64 {
+        let next = self.ordered.get(&conn).and_then(VecDeque::front);
+        next.filter(|_| !without(PeerSafeguard::LoggedAfterAnswers))
+            .map_or(i64::MAX, |answer| answer.needs.after_zxid)
+    }
+
     /// The round that a request which arrives now must wait for.
     fn require_round(&mut self, safeguard: PeerSafeguard, core: &PeerContext) -> i64 {
         match core.fast_failover && !without(safeguard) {
@@ -97,7 +104,11 @@ impl Leader {
         if self.phase == Phase::Broadcast {
             let needs = Prerequisites {
                 round: self.confirmations.require_next_round(core),
-                after_zxid: 0,
+                // A follower may have applied any proposal.
+                after_zxid: match without(PeerSafeguard::BarrierAwaitsProposals) {
+                    true => 0,
+                    false => self.last_proposed,
+                },
             };
             self.confirmations.barrier = Some((needs, id));
             self.advance_rounds(core);
@@ -177,6 +188,7 @@ impl Leader {
             let answered = &mut self.handlers.handler_mut(conn).answered_round;
             *answered = (*answered).max(-zxid);
             self.advance_rounds(core);
+            self.announce_logged(core);
         }
     }
 

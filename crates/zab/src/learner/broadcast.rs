@@ -108,7 +108,7 @@ impl Learner {
         let next = core.store.history().next_after(applied);
         match next.map(|next| next.zxid) {
             Some(next) if next == zxid => {}
-            _ if zxid <= self.snapshot_zxid => return,
+            _ if zxid <= self.snapshot_zxid || self.has_applied_early(zxid, core) => return,
             None if self.is_up_to_date() => {
                 warn!(
                     zxid = format_args!("0x{zxid:x}"),

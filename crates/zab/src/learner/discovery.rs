@@ -116,6 +116,7 @@ impl Learner {
         } else {
             core.deadlines = None;
         }
+        self.request_conditional_commit(core);
         let current = i32::try_from(core.data_position().epoch).unwrap_or(i32::MAX);
         // Position -1 makes the leader send a snapshot. It also keeps this server out of the quorum
         // whose histories the leader has compared with its own.

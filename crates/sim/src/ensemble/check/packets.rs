@@ -7,6 +7,7 @@ use std::fmt::Display;
 use zooid_proto::quorum::kind::SESSION_DEADLINES;
 use zooid_proto::quorum::{LeaderPacket, LearnerPacket, Limits, PacketDecoder};
 use zooid_proto::zxid::{counter, epoch};
+use zooid_zab::internal::{LOGGED, REQUEST_LOGGED};
 
 use super::order::follows;
 #[doc(hidden)]
@@ -36,6 +37,7 @@ pub struct QuorumConnState {
     new_leader_acked: bool,
     up_to_date: bool,
     acked: i64,
+    has_requested_logged: bool,
     revalidations: u64,
     /// The session and the body digest of each forwarded request, until the caller takes them.
     pub(crate) forwarded: Vec<(i64, u64)>,
@@ -182,8 +184,9 @@ impl QuorumConnState {
                 Ok(PacketSummary::Other)
             }
             LearnerPacket::Other {
-                kind: SESSION_DEADLINES,
+                kind: kind @ (SESSION_DEADLINES | REQUEST_LOGGED),
             } => {
+                self.has_requested_logged |= kind == REQUEST_LOGGED;
                 let is_expected = self.epoch.is_some() && self.position.is_none();
                 require(is_expected, "I10: not between LEADERINFO and ACKEPOCH")?;
                 self.extension(0)?;
@@ -320,6 +323,11 @@ impl QuorumConnState {
             } => {
                 require(self.position.is_some(), "I10: no ACKEPOCH before")?;
                 self.extension(0)?;
+                self.extension(1)
+            }
+            LeaderPacket::Other { kind: LOGGED } => {
+                require(self.up_to_date, "I10: not synchronised")?;
+                require(self.has_requested_logged, "I14: LOGGED was not requested")?;
                 self.extension(1)
             }
             LeaderPacket::Other { kind } if kind >= FIRST_EXTENSION_TYPE => {

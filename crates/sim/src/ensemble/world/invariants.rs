@@ -141,10 +141,17 @@ impl Simulation {
         }
         let role = self.process(s).role;
         if !matches!(role, Role::Leading { .. }) {
-            return Err(format!(
-                "I5: a learner delivered zxid {:x} before its leader did",
-                self.histories.last(chain)
-            ));
+            // Conditional commit: the quorum is checked below, as for a leader.
+            let may_be_first = matches!(role, Role::Following { .. })
+                && self.process(s).term.has_fast_failover
+                && newest.is_some_and(|txn| check::reconfig::proposed_config(txn).is_none());
+            if !may_be_first {
+                return Err(format!(
+                    "I5: a learner delivered zxid {:x} before its leader did",
+                    self.histories.last(chain)
+                ));
+            }
+            self.count_coverage("a follower that applied before its leader");
         }
         // Establishing a leader commits its whole initial history at once.
         for txn in self.histories.txns_after(chain, before) {
@@ -157,7 +164,7 @@ impl Simulation {
             .process
             .as_ref()
             .expect("the server is running");
-        if let Role::Leading { epoch: leads, .. } = process.role {
+        if let Role::Leading { epoch: leads, .. } | Role::Following { epoch: leads, .. } = role {
             if process.deposed {
                 return Err(format!(
                     "R2: zxid {:x} was committed after the leader handed over leadership",
@@ -166,7 +173,7 @@ impl Simulation {
             }
             if epoch(txn.zxid) != leads {
                 return Err(format!(
-                    "I12: zxid {:x} was committed by the leader of another epoch, {leads}",
+                    "I12: zxid {:x} was committed by a member of another epoch, {leads}",
                     txn.zxid
                 ));
             }

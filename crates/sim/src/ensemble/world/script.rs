@@ -1,6 +1,6 @@
 //! Lets a test direct a simulation, in place of a plan's faults.
 //!
-//! The network and the disks have no latency, and the clocks agree. Most actions run the ensemble
+//! By default the network and the disks have no latency, and the clocks agree. Most actions run the ensemble
 //! until it is idle, within the current millisecond. A violated invariant panics.
 
 use std::collections::BTreeSet;
@@ -147,6 +147,12 @@ impl ScriptedEnsemble {
         let mut ensemble = ScriptedEnsemble { sim, faults };
         ensemble.until_all_serve();
         ensemble
+    }
+
+    /// Gives each packet between members, and each disk operation, a fixed delay.
+    pub fn set_delays(&mut self, one_way_ms: u64, sync_ms: u64) {
+        self.sim.plan.latency_us = (one_way_ms * 1000, one_way_ms * 1000);
+        self.sim.plan.disk_us = (sync_ms * 1000, sync_ms * 1000);
     }
 
     /// Advances time.
