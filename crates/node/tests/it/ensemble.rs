@@ -1,6 +1,7 @@
 //! Tests of an ensemble that run as scripts on the simulator.
 
 mod capacity;
+mod delays;
 mod disturbances;
 mod expiry;
 mod failover;
