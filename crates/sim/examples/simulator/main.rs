@@ -12,6 +12,8 @@ mod mutations;
 mod parallel;
 mod parity;
 #[cfg(feature = "mutations")]
+mod protocol;
+#[cfg(feature = "mutations")]
 mod repair_mutations;
 mod storage;
 
@@ -31,12 +33,14 @@ fn main() -> ExitCode {
         Some("compare") => compare::main(args),
         #[cfg(feature = "mutations")]
         Some("model") => model::main(args),
+        #[cfg(feature = "mutations")]
+        Some("protocol") => protocol::main(args),
         Some("parity") => parity::main(args),
         Some("mutations") => mutations::main(args),
         Some("crash-points") => crash_points::main(args),
         _ => {
             eprintln!(
-                "simulator ensemble|defaults|storage|failover|parity|compare|mutations|model|crash-points"
+                "simulator ensemble|defaults|storage|failover|parity|compare|mutations|model|protocol|crash-points"
             );
             ExitCode::from(2)
         }
