@@ -30,6 +30,8 @@ pub struct Extensions {
     pub failure_timeout_ms: u64,
     /// Whether new sessions get passwords that only the members can derive.
     pub(crate) has_secret_passwords: bool,
+    /// A leader hands over to a member with a higher one.
+    pub(crate) leader_priority: u32,
     /// Whether a member confirms every read with a quorum.
     pub linearizable_reads: bool,
     /// The memory for the tree, if it is configured. 0 means no limit.
@@ -69,6 +71,7 @@ impl Extensions {
             failure_timeout_ms: u64::try_from(v.long(Key::FailureTimeout))
                 .unwrap_or(MIN_FAILURE_TIMEOUT_MS),
             has_secret_passwords: has_secret_passwords(v),
+            leader_priority: leader_priority(v),
             linearizable_reads: v.bool(Key::LinearizableReads),
             max_tree_bytes: max_tree_bytes(v),
             max_identities: max_identities(v),
@@ -113,6 +116,17 @@ fn has_secret_passwords(v: &mut Values) -> bool {
     let is_bool = |text: &str| strict_bool(text).is_some();
     only(v, Key::SecretPasswords, is_bool, "expected true or false");
     v.bool(Key::SecretPasswords)
+}
+
+fn leader_priority(v: &mut Values) -> u32 {
+    let priority = u32::try_from(v.long(Key::LeaderPriority));
+    if priority.is_err() {
+        v.problem_key(Key::LeaderPriority, "expected 0 or more");
+    } else if priority != Ok(0) && !v.bool(Key::FastFailover) {
+        let text = "requires fastFailover, whose heartbeats carry it: remove fastFailover=false or this setting";
+        v.problem_key(Key::LeaderPriority, text);
+    }
+    priority.unwrap_or(0)
 }
 
 fn availability_zone(v: &mut Values) -> Option<String> {
@@ -247,6 +261,22 @@ mod tests {
             [Some(Some(0)), Some(Some(1 << 20))]
         );
         assert_eq!(["512", "-1", "2G"].map(limit), [None; 3]);
+    }
+
+    #[test]
+    fn a_leader_priority_is_not_negative_and_needs_heartbeats() {
+        let priority = |lines| {
+            let loaded = Config::load(sources(lines)).ok()?;
+            Some(loaded.config.parse_extensions().leader_priority)
+        };
+        assert_eq!(["", "leaderPriority=10"].map(priority), [Some(0), Some(10)]);
+        let invalid = [
+            "leaderPriority=-1",
+            "leaderPriority=high",
+            "leaderPriority=1\nfastFailover=false",
+        ];
+        assert_eq!(invalid.map(priority), [None; 3]);
+        assert!(!crate::policy::is_replicated("leaderPriority"));
     }
 
     #[test]

@@ -45,6 +45,10 @@ pub fn has_secret_passwords(extensions: &crate::Extensions) -> bool {
     extensions.has_secret_passwords
 }
 
+pub fn leader_priority(extensions: &crate::Extensions) -> u32 {
+    extensions.leader_priority
+}
+
 pub fn read_password_file(sasl: &SaslConfig) -> Result<Option<Vec<u8>>, String> {
     sasl.read_password_file().map_err(|error| error.to_string())
 }

@@ -238,6 +238,7 @@ keys! {
         FollowerNodelay, "follower.nodelay", CommandLine, OnlyIf("true"), "true", "", NoEffect("small packets are always sent at once"), "TCP_NODELAY on the learner's side.";
         ForceSnapshotSync, "forceSnapshotSync", Property, Bool, "false", "", Honoured, "Always synchronises members with a snapshot.";
         InitialZxid, "testingonly.initialZxid", Property, DecimalLong, "", "", NoEffect("the zxid counter of an epoch starts at 1; only Apache ZooKeeper's own tests use this key"), "Initial zxid of an epoch. For tests.";
+        + LeaderPriority, "leaderPriority", Property, StrictInt, "0", "0 or more", Honoured, "The leader hands over to a voter with a higher value, once that has been healthy for 30 s. Requires fastFailover. Only in Zooid.";
     }
     "Observers" {
         SyncEnabled, "syncEnabled", File, Bool, "true", "", Honoured, "Makes an observer write its log and snapshots to disk. Otherwise it stores only the last snapshot that it received, and fetches the rest after a restart.";

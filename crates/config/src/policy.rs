@@ -68,12 +68,12 @@ pub struct PolicyEntry {
 
 /// Whether the policy holds this setting. The other reloadable ones can differ between members.
 pub fn is_replicated(name: &str) -> bool {
-    use Key::{LogLevel, MaxTreeBytes, ReconfigEnabled, SaslPasswordFile};
+    use Key::{LeaderPriority, LogLevel, MaxTreeBytes, ReconfigEnabled, SaslPasswordFile};
     lookup::find(name).is_some_and(|spec| {
         is_reloadable(spec.key)
             && !matches!(
                 spec.key,
-                LogLevel | MaxTreeBytes | ReconfigEnabled | SaslPasswordFile
+                LeaderPriority | LogLevel | MaxTreeBytes | ReconfigEnabled | SaslPasswordFile
             )
     })
 }

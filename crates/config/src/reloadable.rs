@@ -67,6 +67,7 @@ fn override_prefix(key: Key) -> Option<&'static [u8]> {
         | Key::WatchesBytes
         | Key::MaxIdentities
         | Key::SecretPasswords
+        | Key::LeaderPriority
         | Key::NettyHandshakeLimit => Some(FORMAT_2),
         _ => None,
     }

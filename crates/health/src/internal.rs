@@ -17,6 +17,7 @@ pub use crate::ensemble::EnsembleView;
 pub use crate::finding::merge;
 pub use crate::integrity::{explain_data_fault, unexplained_failure};
 pub use crate::observation::Observation;
+pub use crate::priorities::{LeaderPriorities, leader_priorities};
 pub use crate::report::{STARTING_QUERY, STARTING_REPLY};
 pub use crate::resources::has_capacity_alarm;
 pub use crate::self_report::{AccessReport, BackupReport, IsolationReport};

@@ -23,6 +23,7 @@ pub mod internal;
 mod limits;
 mod metrics;
 mod observation;
+mod priorities;
 mod quorum;
 pub mod ranking;
 mod redact;

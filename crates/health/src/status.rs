@@ -10,6 +10,7 @@ use crate::backup::{BackupStatus, backup_health};
 use crate::elections::{LastElection, last_election};
 use crate::ensemble::{EnsembleView, MemberSummary, SIZES};
 use crate::finding::Finding;
+use crate::priorities::{LeaderPriorities, leader_priorities};
 use crate::quorum::Presence;
 use crate::survey::Survey;
 use crate::verdict::{HealthState, Verdict};
@@ -26,6 +27,7 @@ pub struct Status<'a> {
     integrity: Integrity,
     backup: Option<BackupStatus>,
     last_election: Option<LastElection>,
+    leader_priorities: Option<LeaderPriorities>,
     sizes: BTreeMap<&'static str, Option<i64>>,
     warnings: Vec<&'a Finding>,
     notes: Vec<&'a Finding>,
@@ -76,6 +78,7 @@ impl<'a> Status<'a> {
             integrity: survey.integrity(),
             backup: backup_health(survey),
             last_election: last_election(survey),
+            leader_priorities: leader_priorities(survey),
             sizes: SIZES.map(|(_, name)| (name, survey.size(name))).into(),
             warnings: verdict.warnings().collect(),
             notes: verdict.notes().collect(),

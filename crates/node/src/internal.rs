@@ -7,6 +7,7 @@ pub use crate::compat::driver::released_disk_job;
 pub use crate::conn::submission::Submission;
 pub use crate::disk::space::{LargeWrite, SpaceProvider};
 pub use crate::feed::boundary::with_verified_boundaries;
+pub use crate::leader_priority::LeaderPriority;
 pub use crate::local_token::LocalToken;
 pub use crate::log_transfer::encode_log;
 pub use crate::policy_node::{policy_writer, read_policy, replace_policy};
@@ -115,6 +116,10 @@ impl Submission {
         let (permit, _) = Admission::new(shared.clone()).acquire(size, Cost::ZERO);
         Submission::new(RequestKind::of(request.op), Box::new(request), permit)
     }
+}
+
+pub fn leader_priority(shared: &ServerState) -> &LeaderPriority {
+    &shared.leader_priority
 }
 
 /// The job of a server that holds no clients meanwhile.

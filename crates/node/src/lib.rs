@@ -56,6 +56,7 @@ pub mod hottest;
 #[doc(hidden)]
 pub mod internal;
 pub mod keeper;
+mod leader_priority;
 pub mod limits;
 mod lineage;
 pub mod link;

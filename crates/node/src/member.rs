@@ -324,6 +324,7 @@ impl Member {
             self.report_activity(now);
         }
         self.report_clients();
+        self.shared.leader_priority.exchange_with(&mut self.peer);
         self.peer.set_digests(self.core.digests());
         self.peer.handle(Input::Tick, now_ms);
         self.withhold_unusable_data(now);
@@ -631,6 +632,7 @@ impl Member {
     fn change(&mut self, role: Role, now: ClockReading) {
         let was_serving = serves(self.role);
         let election_ms = self.peer.status().election_ms;
+        self.shared.leader_priority.exchange_with(&mut self.peer);
         let before = self.role;
         self.measure
             .role(&self.shared, before, role, election_ms, now);

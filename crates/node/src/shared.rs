@@ -98,6 +98,7 @@ pub struct ServerState {
     /// The rules of `zooid limit`.
     pub limits: LimitRules,
     pub(crate) policy: Arc<policy::PolicyState>,
+    pub(crate) leader_priority: crate::leader_priority::LeaderPriority,
     /// The rules of `zooid subtree-acl`, which `policy` maintains.
     pub(crate) subtree_acls: SharedSubtreeAcls,
     /// The administrators that are not stored in the tree.
@@ -164,6 +165,7 @@ impl ServerState {
             availability_zone: OnceLock::new(),
             provenance: ProvenanceSlot::default(),
             runtime: OnceLock::new(),
+            leader_priority: Default::default(),
             linearizable_reads: AtomicBool::new(false),
             truncation_keeps_tree: AtomicBool::new(false),
             client_limits: Arc::new(ActiveLimits::new(&settings.client_limits)),

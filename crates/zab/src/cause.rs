@@ -27,6 +27,8 @@ pub enum ElectionCause {
     PartialPartition,
     /// Any other reason, such as a protocol error or the end of an epoch's zxids.
     Other,
+    /// This member led, and handed over to a member with a higher priority.
+    Priority,
 }
 
 impl ElectionCause {
@@ -42,6 +44,7 @@ impl ElectionCause {
         ElectionCause::SlowDisk,
         ElectionCause::PartialPartition,
         ElectionCause::Other,
+        ElectionCause::Priority,
     ];
 
     /// The name in metrics and status reports.
@@ -57,6 +60,7 @@ impl ElectionCause {
             ElectionCause::SlowDisk => "slow_disk",
             ElectionCause::PartialPartition => "partial_partition",
             ElectionCause::Other => "other",
+            ElectionCause::Priority => "priority",
         }
     }
 }

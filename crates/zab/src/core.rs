@@ -87,6 +87,10 @@ pub(crate) struct PeerContext {
     /// Set while this server has yielded leadership and is not a candidate. It stands for election
     /// again from this time at the latest.
     pub(crate) yield_deadline: Option<u64>,
+    /// A leader hands over to a healthy follower with a higher priority.
+    pub(crate) priority: u32,
+    /// Whether an operator's transfer has made this server the leader, or is about to.
+    pub(crate) is_operators_choice: bool,
     /// Whether this server tells its learners that it understands Zooid's extensions.
     pub(crate) announces_extensions: bool,
     /// See [`Peer::enable_fast_failover`](crate::Peer::enable_fast_failover).
@@ -150,6 +154,8 @@ impl PeerContext {
             oracle_grant: false,
             hand_over_deadline: None,
             yield_deadline: None,
+            priority: 0,
+            is_operators_choice: false,
             announces_extensions: false,
             fast_failover: false,
             deadlines: None,

@@ -38,6 +38,14 @@ pub fn set_policy_version(peer: &mut Peer, version: i64) -> bool {
     peer.set_policy_version(version)
 }
 
+pub fn set_priority(peer: &mut Peer, priority: u32) {
+    peer.set_priority(priority)
+}
+
+pub fn is_operators_choice(peer: &Peer) -> bool {
+    peer.is_operators_choice()
+}
+
 pub fn is_stranded(peer: &Peer) -> bool {
     peer.is_stranded()
 }

@@ -245,7 +245,7 @@ impl Learner {
                 continue;
             }
             if packet.kind == DESIGNATE_LEADER {
-                self.on_designation(packet.zxid, core);
+                self.on_designation(&packet, core);
                 continue;
             }
             if packet.kind == SESSIONS_RENEWED {

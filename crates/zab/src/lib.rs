@@ -14,6 +14,7 @@ mod conditional_commit;
 mod connection_manager;
 mod core;
 mod deadlines;
+mod designation;
 mod detector;
 mod election;
 #[cfg(test)]

@@ -506,6 +506,7 @@ impl Peer {
     #[inline(never)]
     fn leave(&mut self, next: NextRole) {
         self.record_role_end();
+        self.core.is_operators_choice &= matches!(next, NextRole::Lead(_));
         self.core.elections.reports.needs_review = true;
         let cause = self.core.elections.pending_cause.take();
         let next = match &self.state {

@@ -1,6 +1,6 @@
 //! Formats a verdict as one screen.
 
-use zooid_health::internal::{EnsembleView, backup_health, last_election};
+use zooid_health::internal::{EnsembleView, backup_health, last_election, leader_priorities};
 use zooid_health::{HealthState, Presence, RosterEntry, Survey, Verdict};
 use zooid_model::api::integrity::Integrity;
 
@@ -33,6 +33,9 @@ pub(super) fn text(survey: &Survey, verdict: &Verdict) -> String {
                 &text::shown(&election.to_string()),
                 SCREEN_WIDTH,
             );
+        }
+        if let Some(priorities) = leader_priorities(survey) {
+            wrap(&mut out, "", &priorities.to_string(), SCREEN_WIDTH);
         }
         if let Some(backup) = backup_health(survey) {
             wrap(&mut out, "", &backup.to_string(), SCREEN_WIDTH);

@@ -7,6 +7,7 @@ use std::sync::atomic::AtomicU64;
 use std::sync::atomic::Ordering::Relaxed;
 use zooid_health::Leadership;
 use zooid_node::ensemble_stats::FailoverStats;
+use zooid_node::internal::{LeaderPriority, leader_priority};
 use zooid_zab::ElectionCause;
 
 fn log<'a>(at: &'a MetricsSnapshot<'_>) -> Option<&'a ElectionLog> {
@@ -28,6 +29,10 @@ fn unlabelled(value: Option<f64>) -> Vec<Sample> {
 pub(super) fn leadership(at: &MetricsSnapshot<'_>, value: fn(Leadership) -> i64) -> Vec<Sample> {
     let current = log(at).and_then(ElectionLog::leadership);
     unlabelled(current.map(|current| value(current) as f64))
+}
+
+pub(super) fn priority(at: &MetricsSnapshot<'_>, value: fn(&LeaderPriority) -> f64) -> Vec<Sample> {
+    unlabelled(log(at).map(|_| value(leader_priority(&at.server.shared))))
 }
 
 pub(super) fn fast_failover_enabled(at: &MetricsSnapshot<'_>) -> Vec<Sample> {

@@ -84,6 +84,8 @@ own! {
     Counter capacity_refused_writes_total { "" }, capacity::refused_writes, "Writes that this server refused because of a capacity alarm.";
     Gauge leader_id { "" }, |at| elections::leadership(at, |current| current.leader), "Server ID of the leader. Absent while this member has none.";
     Gauge leader_epoch { "" }, |at| elections::leadership(at, |current| current.epoch), "Epoch of that leader.";
+    Gauge leader_priority { "" }, |at| elections::priority(at, |it| it.get().into()), "The value of leaderPriority on this member.";
+    Gauge leader_priority_suspended { "" }, |at| elections::priority(at, |it| it.is_suspended().into()), "1 on a leader that a manual transfer has chosen. It ignores higher priorities until the next election.";
     Gauge fast_failover_enabled { "" }, elections::fast_failover_enabled, "1 if fastFailover is enabled on this member.";
     Gauge fast_failover_active { "" }, elections::fast_failover_active, "1 if both this member and its leader have fastFailover enabled. Absent while this member has no leader.";
     Gauge linearizable_reads_active { "" }, elections::linearizable_reads_active, "0 if linearizableReads has no effect, because the leader runs without fastFailover. Absent without that setting, or without a leader.";

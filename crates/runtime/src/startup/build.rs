@@ -120,6 +120,8 @@ pub(crate) fn build_paused(
     }
     spawn_maintenance_tasks(&setup, &extensions, &snapshots, &member_inbox);
     (shared.capacity).set_max_tree_bytes(crate::resources::memory_limit::for_tree(&extensions));
+    zooid_node::internal::leader_priority(&shared)
+        .set(zooid_config::internal::leader_priority(&extensions));
     logins::start(&setup.config, &shared)?;
     let clock = setup.clock;
     (shared.stats.stages).set_clock(Box::new(move || clock.micros()));

@@ -10,7 +10,7 @@ const MAGIC: [u8; 4] = *b"ZHB1";
 /// The size of a notification without its configuration.
 const NOTIFICATION_HEADER_BYTES: usize = 44;
 
-const HEARTBEAT_BYTES: usize = 60;
+const HEARTBEAT_BYTES: usize = 64;
 
 const SERVING: u32 = 1;
 const REACHES_QUORUM: u32 = 2;
@@ -42,6 +42,8 @@ pub(crate) struct Report {
     pub(crate) disk_ms: u64,
     /// Whether the sender's unsynced transactions have reached their bound.
     pub(crate) backlog_full: bool,
+    /// The sender's leader priority. Releases before 0.1.3 send none.
+    pub(crate) priority: u32,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -86,6 +88,7 @@ impl Heartbeat {
             self.timeout_ms,
             report.leader_silence_ms,
             report.disk_ms,
+            report.priority.into(),
         ] {
             frame.extend_from_slice(&u32::try_from(int).unwrap_or(u32::MAX).to_be_bytes());
         }
@@ -115,6 +118,7 @@ impl Heartbeat {
                 leader_silence_ms: int(52)?.into(),
                 disk_ms: int(56)?.into(),
                 backlog_full: flags & BACKLOG_FULL != 0,
+                priority: int(60).unwrap_or(0),
             },
         })
     }
@@ -175,19 +179,22 @@ mod tests {
                 leader_silence_ms: 8,
                 disk_ms: 9,
                 backlog_full: true,
+                priority: 10,
             },
         };
-        let mut expected = b"\0\0\0\x3cZHB1".to_vec();
+        let mut expected = b"\0\0\0\x40ZHB1".to_vec();
         expected.extend([1i64, -1, 3, 4].iter().flat_map(|long| long.to_be_bytes()));
         expected.extend(
-            [13u32, 2, 6, 7, 8, 9]
+            [13u32, 2, 6, 7, 8, 9, 10]
                 .iter()
                 .flat_map(|int| int.to_be_bytes()),
         );
         assert_eq!(heartbeat.frame(), expected);
-        for length in 4..expected.len() {
+        for length in 4..64 {
             assert_eq!(Heartbeat::read(&expected[4..length]), None);
         }
+        let of_0_1_2 = Heartbeat::read(&expected[4..64]).unwrap();
+        assert_eq!((of_0_1_2.report.disk_ms, of_0_1_2.report.priority), (9, 0));
         expected.push(0xff);
         assert_eq!(Heartbeat::read(&expected[4..]), Some(heartbeat));
     }

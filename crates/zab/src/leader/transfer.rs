@@ -4,13 +4,12 @@
 //! discovery validates.
 
 use tracing::{info, warn};
-use zooid_proto::quorum::{QuorumPacket, kind};
-use zooid_proto::{Jute, Writer};
 
 use super::step_down::HAND_OVER_TIMEOUT_MS;
 use super::{Leader, Phase};
 use crate::cause::ElectionCause;
 use crate::core::{NextRole, PeerContext};
+use crate::designation;
 use crate::detector::Report;
 use crate::election::Vote;
 use crate::handler::Stage;
@@ -36,6 +35,7 @@ pub(super) struct PendingTransfer {
     conn: ConnId,
     /// Whether another follower may replace one that does not respond.
     accepts_any: bool,
+    cause: ElectionCause,
     zxid: i64,
     pub(super) deadline: u64,
 }
@@ -52,14 +52,45 @@ impl Leader {
             return Ok(None);
         };
         let sid = self.candidate(conn, core);
+        self.begin_transfer(conn, to.is_none(), ElectionCause::Transfer, core);
+        Ok(sid)
+    }
+
+    /// The follower with the highest priority above this server's, among those that could take over now and
+    /// whose report is `suitable`.
+    pub(crate) fn preferred_successor(
+        &self,
+        suitable: impl Fn(&Report) -> bool,
+        core: &PeerContext,
+    ) -> Option<(Sid, ConnId)> {
+        let reports = core.elections.voter_reports();
+        let higher = reports.filter(|(_, it)| it.priority > core.priority && suitable(it));
+        let ready = higher.filter_map(|(sid, report)| {
+            Some((
+                report.priority,
+                sid,
+                self.plan_transfer(Some(sid), core).ok()??,
+            ))
+        });
+        ready.max().map(|(_, sid, conn)| (sid, conn))
+    }
+
+    /// Starts a transfer to the follower on `conn`, which must respond first.
+    pub(crate) fn begin_transfer(
+        &mut self,
+        conn: ConnId,
+        accepts_any: bool,
+        cause: ElectionCause,
+        core: &mut PeerContext,
+    ) {
         self.pending_transfer = Some(PendingTransfer {
             conn,
-            accepts_any: to.is_none(),
+            accepts_any,
+            cause,
             zxid: self.last_proposed,
             deadline: core.now + core.ticks(1),
         });
         self.advance_transfer(core);
-        Ok(sid)
     }
 
     /// Steps down once the successor of the pending transfer has responded, or abandons the transfer.
@@ -96,7 +127,7 @@ impl Leader {
         }
         match successor {
             Some(conn) => {
-                self.transfer(Successor::Follower(conn), ElectionCause::Transfer, core);
+                self.transfer(Successor::Follower(conn), pending.cause, core);
             }
             None => warn!(
                 sid = core.params.sid,
@@ -178,8 +209,8 @@ impl Leader {
             .then_some(sid)
     }
 
-    /// Returns the best connected, then the most up-to-date, of the `suitable` followers. There is
-    /// none unless the voters that understand a named successor form a quorum.
+    /// Returns the best connected, then the most up-to-date, then the most preferred of the `suitable` followers.
+    /// There is none unless the voters that understand a named successor form a quorum.
     pub(super) fn choose_successor(
         &self,
         cause: ElectionCause,
@@ -196,7 +227,7 @@ impl Leader {
         let ranked = self.handlers.iter().filter_map(|(conn, handler)| {
             let report = self.healthy_report(conn, core).filter(|it| suitable(it))?;
             let lag = std::cmp::Reverse(handler.unacked.len());
-            Some(((report.reach, lag, handler.sid), conn))
+            Some(((report.reach, lag, report.priority, handler.sid), conn))
         });
         ranked.max().map(|(_, conn)| conn)
     }
@@ -275,13 +306,8 @@ impl Leader {
             return None;
         }
         // A follower that does not know this packet finds the new leader by an election.
-        let packet = QuorumPacket {
-            kind: kind::DESIGNATE_LEADER,
-            zxid: leader,
-            ..QuorumPacket::default()
-        };
-        let mut bytes = Vec::new();
-        packet.write(&mut Writer::for_network(&mut bytes));
+        let is_manual = matches!(self.successor, Some((_, ElectionCause::Transfer)));
+        let bytes = designation::encode(leader, is_manual);
         for conn in self.handlers.select(|it| it.stage == Stage::UpToDate) {
             core.out.send_coalesced(conn, bytes.as_slice().into());
         }

@@ -6,8 +6,8 @@ use zooid_proto::{Jute, Writer};
 use super::Learner;
 use crate::cause::ElectionCause;
 use crate::core::{NextRole, PeerContext};
+use crate::designation;
 use crate::election::Vote;
-use crate::io::Sid;
 
 impl Learner {
     /// Asks the leader to step down for this server. Returns whether the request was sent.
@@ -27,10 +27,12 @@ impl Learner {
     }
 
     /// Moves to the successor that the leader has chosen, as after a reconfiguration.
-    pub(super) fn on_designation(&self, leader: Sid, core: &mut PeerContext) {
+    pub(super) fn on_designation(&self, packet: &QuorumPacket<'_>, core: &mut PeerContext) {
+        let leader = packet.zxid;
         if !self.is_up_to_date() || !core.committed.is_voter(leader) {
             return;
         }
+        core.is_operators_choice = leader == core.params.sid && designation::is_manual(packet);
         let vote = Vote::designated(leader, core.store.end());
         let next = match leader == core.params.sid {
             true => NextRole::Lead(vote),

@@ -106,6 +106,16 @@ impl Peer {
         has_begun
     }
 
+    /// Sets the priority that this server's heartbeats report. It never affects an election.
+    pub(crate) fn set_priority(&mut self, priority: u32) {
+        self.core.priority = priority;
+    }
+
+    /// Whether this server leads because of an operator's transfer, and therefore ignores priorities.
+    pub(crate) fn is_operators_choice(&self) -> bool {
+        self.core.is_operators_choice
+    }
+
     /// Why this server last left a serving role.
     pub fn election_cause(&self) -> ElectionCause {
         self.election_cause

@@ -36,6 +36,13 @@ const SLOW_DISK_DURATION_MS: u64 = 60_000;
 /// The minimum time between two hand-overs of this member for its disk.
 const DISK_HAND_OVER_INTERVAL_MS: u64 = 600_000;
 
+/// A leader hands over to a follower with a higher priority that has been healthy and caught up for this long.
+const PRIORITY_DELAY_MS: u64 = 30_000;
+
+/// The minimum time between two hand-overs of this member for a priority. The preferred member may fail whenever
+/// it leads.
+const PRIORITY_HAND_OVER_INTERVAL_MS: u64 = 600_000;
+
 /// Measures for how long a condition has held without interruption.
 #[derive(Debug, Default)]
 struct Condition {
@@ -55,6 +62,8 @@ struct LeaderConditions {
     quorum_lost: Condition,
     outreached: Condition,
     slow_disk: Condition,
+    /// The follower that is preferred to this leader, and for how long.
+    preferred: (Option<Sid>, Condition),
 }
 
 /// The state of the rules in this module. Its times use the detector's clock.
@@ -69,6 +78,7 @@ pub(super) struct Monitor {
     deposed: Option<(Sid, u64)>,
     next_chain_hand_over: u64,
     next_disk_hand_over: u64,
+    next_priority_hand_over: u64,
     serving: Condition,
     was_serving: bool,
     /// Stays set until the member serves again.
@@ -147,6 +157,7 @@ impl Peer {
             leader_silence_ms: leader.map_or(0, |sid| detector.silence_ms(sid)),
             disk_ms: monitor.disk.latency_ms(now),
             backlog_full: monitor.disk.is_backlog_full(&core.store),
+            priority: core.priority,
         };
         core.elections
             .send_heartbeats(report, core.now, &mut core.out);
@@ -251,6 +262,7 @@ impl Monitor {
         if leader.is_established() {
             self.check_connectivity(leader, core);
             self.check_disk(leader, core);
+            self.check_priority(leader, core);
         }
         (!is_lost).then_some(own)
     }
@@ -305,6 +317,33 @@ impl Monitor {
                 sid = core.params.sid,
                 successor, disk_ms, "handing over leadership because the disk is slow or full"
             );
+        }
+    }
+
+    /// Hands over to a follower with a higher priority, unless an operator has chosen this leader.
+    fn check_priority(&mut self, leader: &mut Leader, core: &mut PeerContext) {
+        let (now, reach) = (core.elections.detector.timing.now(), core.elections.reach());
+        // The other two rules must not move the leadership back.
+        let is_suitable = |it: &Report| {
+            it.standing.serving
+                && it.reach >= reach
+                && it.disk_ms < MIN_SLOW_DISK_MS
+                && !it.backlog_full
+        };
+        let best = leader.preferred_successor(is_suitable, core);
+        let (preferred, condition) = &mut self.leading.preferred;
+        let is_same = std::mem::replace(preferred, best.map(|(sid, _)| sid)) == *preferred;
+        if condition.has_lasted(is_same, now, PRIORITY_DELAY_MS)
+            && let Some((successor, conn)) = best
+            && now >= self.next_priority_hand_over
+            && !core.is_operators_choice
+        {
+            self.next_priority_hand_over = now + PRIORITY_HAND_OVER_INTERVAL_MS;
+            info!(
+                sid = core.params.sid,
+                successor, "handing over leadership to a member with a higher leaderPriority"
+            );
+            leader.begin_transfer(conn, false, ElectionCause::Priority, core);
         }
     }
 

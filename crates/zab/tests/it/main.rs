@@ -13,6 +13,7 @@ mod members;
 mod network;
 mod observing;
 mod partitions;
+mod priority;
 mod recorded;
 mod repair;
 mod settings;

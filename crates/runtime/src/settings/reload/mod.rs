@@ -387,6 +387,8 @@ fn update_components(server: &Server, old: &Config, new: &Config) {
     shared
         .capacity
         .set_max_tree_bytes(memory_limit::for_tree(&extensions));
+    zooid_node::internal::leader_priority(shared)
+        .set(zooid_config::internal::leader_priority(&extensions));
     server.room.configure(new, &extensions);
     let throttle = &new.settings.connection_throttle;
     if old.settings.connection_throttle != *throttle {
