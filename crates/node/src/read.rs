@@ -15,7 +15,7 @@ use crate::cost::Cost;
 use crate::link::ConnHandle;
 use crate::multi;
 use crate::reply;
-use crate::subtree_acls::SubtreeCheck;
+use crate::subtree_acls::{RequestDenials, SubtreeAcls, SubtreeCheck};
 use parking_lot::Mutex;
 use std::borrow::Cow;
 use std::cell::{Cell, RefCell};
@@ -37,8 +37,8 @@ pub(crate) struct ReadContext<'r> {
     pub watches: &'r Mutex<Watches>,
     pub link: &'r ConnHandle,
     pub ids: &'r [Id<'static>],
-    /// `None` without subtree ACLs.
-    pub subtree_check: Option<&'r SubtreeCheck<'r>>,
+    pub subtree_acls: Option<&'r SubtreeAcls>,
+    pub denials: RequestDenials,
     pub session: i64,
     /// Set to the exceeded limit when a watch is rejected.
     pub exceeded_limit: Cell<Option<ExceededLimit>>,
@@ -241,10 +241,21 @@ impl ReadContext<'_> {
         acl::allows(self.settings, self.tree.acl(node.acl()), wanted, self.ids)
     }
 
+    #[inline]
+    fn subtree_check(&self) -> Option<SubtreeCheck<'_>> {
+        Some(SubtreeCheck {
+            acls: self.subtree_acls?,
+            settings: self.settings,
+            readable_region: &self.link.readable_region,
+            ids: self.ids,
+            denials: &self.denials,
+        })
+    }
+
     /// Requires READ from the subtree ACLs. It precedes the lookup, so a denial does not show whether the node exists.
     #[inline]
     fn check_subtree(&self, path: &str) -> Result<(), ErrorCode> {
-        match self.subtree_check {
+        match self.subtree_check() {
             Some(check) if !check.may_read(path) => Err(ErrorCode::NoAuth),
             _ => Ok(()),
         }
@@ -252,7 +263,8 @@ impl ReadContext<'_> {
 
     /// Whether a listing may show more than the name of a node.
     fn may_read_child(&self, child: &NodeRef<'_>) -> bool {
-        (self.subtree_check).is_none_or(|check| check.may_read(&child.path()))
+        self.subtree_check()
+            .is_none_or(|check| check.may_read(&child.path()))
             && self.allows(child, perms::READ)
     }
 
@@ -322,7 +334,7 @@ impl ReadContext<'_> {
 
     fn get_acl(&self, path: Str<'_>, out: &mut Vec<u8>) -> Result<(), ErrorCode> {
         let path = path.ok_or(ErrorCode::MarshallingError)?;
-        let (check, wanted) = (self.subtree_check, perms::READ | perms::ADMIN);
+        let (check, wanted) = (self.subtree_check(), perms::READ | perms::ADMIN);
         if check.is_some_and(|check| !check.requires(&path, wanted)) {
             return Err(ErrorCode::NoAuth);
         }

@@ -8,7 +8,7 @@ mod denials;
 mod validation;
 mod writes;
 
-pub(crate) use check::SubtreeCheck;
+pub(crate) use check::{RequestDenials, SubtreeCheck};
 pub use denials::{DenialCount, LastDenial};
 pub use validation::{MAX_RULE_PATHS, validate_rule};
 pub(crate) use writes::denied_operation;

@@ -107,6 +107,7 @@ impl Traversal {
 }
 
 /// Returns whether `path` is `top` or one of its descendants.
+#[inline]
 pub fn is_below(path: &str, top: &str) -> bool {
     let rest = path.strip_prefix(top);
     top == "/" || rest.is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))

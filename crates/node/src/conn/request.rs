@@ -19,7 +19,7 @@ use crate::refusal::Refusal;
 use crate::reply;
 use crate::service::ServingMode;
 use crate::shared::ServerState;
-use crate::subtree_acls::SubtreeCheck;
+use crate::subtree_acls::RequestDenials;
 use crate::time::ClockReading;
 use std::cell::Cell;
 use std::sync::atomic::Ordering;
@@ -236,11 +236,9 @@ impl Conn {
             return FrameResult::close(CloseReason::Flush);
         };
         let added_watches = self.defer_large_replies.then(Box::<AddedWatches>::default);
-        let subtree_check = (self.subtree_acls.get()).map(|acls| {
-            SubtreeCheck::new(acls, batch.settings, &self.link.readable_region, &self.ids)
-        });
         let reading = ReadContext {
-            subtree_check: subtree_check.as_ref(),
+            subtree_acls: self.subtree_acls.get(),
+            denials: RequestDenials::default(),
             settings: batch.settings,
             tree,
             watches: &shared.watches,
@@ -305,9 +303,7 @@ impl Conn {
                 self.answered.waited_for_memory = self.is_deferred;
             }
         }
-        if let Some(check) = &subtree_check {
-            check.finish(op, batch.now);
-        }
+        reading.denials.count(op, &self.ids, batch.now);
         let operations = &shared.stats.operations;
         (self.run).add(
             operations,

@@ -22,7 +22,7 @@ use crate::operations::TrafficAccumulator;
 use crate::sessions::Session;
 use crate::shared::ServerState;
 use crate::stages::Stage;
-use crate::subtree_acls::{CachedSubtreeAcls, SubtreeCheck, denied_operation};
+use crate::subtree_acls::{CachedSubtreeAcls, RequestDenials, SubtreeCheck, denied_operation};
 use crate::summary::SampleRun;
 use crate::time::ClockReading;
 use queued_reads::QueuedReads;
@@ -127,14 +127,16 @@ impl Pipeline {
     ) -> Option<ErrorCode> {
         let shared = &self.shared;
         let acls = self.subtree_acls.refresh(&shared.subtree_acls)?;
-        let check = SubtreeCheck::new(
+        let denials = RequestDenials::default();
+        let check = SubtreeCheck {
             acls,
-            shared.settings(),
-            &request.link.readable_region,
-            &request.ids,
-        );
+            settings: shared.settings(),
+            readable_region: &request.link.readable_region,
+            ids: &request.ids,
+            denials: &denials,
+        };
         let denied = denied_operation(&check, &shared.tree, request.op, &request.body);
-        check.finish(request.op, now);
+        denials.count(request.op, &request.ids, now);
         match denied {
             Ok(position) => {
                 request.refused_operation = u32::try_from(position?).unwrap_or(0);

@@ -3,7 +3,8 @@
 use super::{SubtreeAcls, SubtreeRule};
 use crate::Settings;
 use crate::time::ClockReading;
-use std::cell::RefCell;
+use std::cell::Cell;
+use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 use std::sync::atomic::Ordering::Relaxed;
 use zooid_proto::OpCode;
@@ -14,36 +15,28 @@ use zooid_tree::visit::is_below;
 const MAX_PATH_CHARS: usize = 200;
 
 /// The check of one request.
+#[derive(Clone, Copy)]
 pub(crate) struct SubtreeCheck<'r> {
-    pub(super) acls: &'r SubtreeAcls,
-    settings: &'r Settings,
+    pub acls: &'r SubtreeAcls,
+    pub settings: &'r Settings,
     /// The region in which the connection last read.
-    readable_region: &'r AtomicU64,
-    ids: &'r [Id<'static>],
-    /// Each rule that has denied the request, with the first path.
-    denials: RefCell<Vec<(&'r SubtreeRule, String)>>,
+    pub readable_region: &'r AtomicU64,
+    pub ids: &'r [Id<'static>],
+    pub denials: &'r RequestDenials,
 }
 
-impl<'r> SubtreeCheck<'r> {
-    #[inline]
-    pub(crate) fn new(
-        acls: &'r SubtreeAcls,
-        settings: &'r Settings,
-        readable_region: &'r AtomicU64,
-        ids: &'r [Id<'static>],
-    ) -> SubtreeCheck<'r> {
-        SubtreeCheck {
-            acls,
-            settings,
-            readable_region,
-            ids,
-            denials: RefCell::default(),
-        }
-    }
+/// The rules that have denied one request. Every read has one, so it is a single word until then.
+#[derive(Default)]
+pub(crate) struct RequestDenials(Cell<Option<Box<DeniedPaths>>>);
 
+/// Each rule, with the first path that it has denied.
+#[derive(Default)]
+struct DeniedPaths(Vec<(Arc<SubtreeRule>, String)>);
+
+impl SubtreeCheck<'_> {
     /// Whether the request may read `path`.
     #[inline]
-    pub(crate) fn may_read(&self, path: &str) -> bool {
+    pub(crate) fn may_read(self, path: &str) -> bool {
         // A connection only gains identities, so it may still read the subtree in which it last read.
         let last = self.readable_region.load(Relaxed);
         let index = usize::try_from(last.wrapping_sub(self.acls.first_region));
@@ -54,7 +47,7 @@ impl<'r> SubtreeCheck<'r> {
 
     /// Whether the request has any of the permissions `wanted` at `path`.
     #[inline(never)]
-    pub(crate) fn requires(&self, path: &str, wanted: i32) -> bool {
+    pub(crate) fn requires(self, path: &str, wanted: i32) -> bool {
         let (acls, index) = (self.acls, self.acls.locate(path));
         let region = &acls.regions[index];
         let mut rules = region.enforced.iter().chain(&region.trial);
@@ -65,23 +58,40 @@ impl<'r> SubtreeCheck<'r> {
             }
             return true;
         };
-        let mut denials = self.denials.borrow_mut();
-        if !denials.iter().any(|it| std::ptr::eq(it.0, &**rule)) {
-            denials.push((rule, path.chars().take(MAX_PATH_CHARS).collect()));
-        }
+        self.denials.add(rule, path);
         rule.is_trial
     }
 
     /// Like [`SubtreeCheck::requires`], for a detail whose omission is no denial.
-    pub(crate) fn permits(&self, path: &str, wanted: i32) -> bool {
+    pub(crate) fn permits(self, path: &str, wanted: i32) -> bool {
         self.acls.permits(self.settings, path, wanted, self.ids)
+    }
+}
+
+impl RequestDenials {
+    fn add(&self, rule: &Arc<SubtreeRule>, path: &str) {
+        let mut denied = self.0.take().unwrap_or_default();
+        if !denied.0.iter().any(|it| Arc::ptr_eq(&it.0, rule)) {
+            let path = path.chars().take(MAX_PATH_CHARS).collect();
+            denied.0.push((rule.clone(), path));
+        }
+        self.0.set(Some(denied));
     }
 
     /// Counts the request once for each rule that has denied it.
     #[inline]
-    pub(crate) fn finish(&self, op: OpCode, now: ClockReading) {
-        for (rule, path) in self.denials.borrow().iter() {
-            rule.record_denial(op, path, self.ids, now);
+    pub(crate) fn count(&self, op: OpCode, ids: &[Id<'static>], now: ClockReading) {
+        if let Some(denied) = self.0.take() {
+            denied.count(op, ids, now);
+        }
+    }
+}
+
+impl DeniedPaths {
+    #[cold]
+    fn count(self: Box<Self>, op: OpCode, ids: &[Id<'static>], now: ClockReading) {
+        for (rule, path) in &self.0 {
+            rule.record_denial(op, path, ids, now);
         }
     }
 }

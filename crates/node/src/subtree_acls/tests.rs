@@ -97,12 +97,19 @@ fn the_check_agrees_with_a_naive_model_while_the_rules_change() {
                 let wanted = [perms::READ, 1 << random.below(5)][random.below(2)];
                 let ids = [Acl::new(0, "digest", USERS[user]).id];
                 let before = Vec::from_iter(acls.rules().map(|it| it.denials().requests));
-                let check = SubtreeCheck::new(acls, &settings, &regions[user], &ids);
+                let denials = RequestDenials::default();
+                let check = SubtreeCheck {
+                    acls,
+                    settings: &settings,
+                    readable_region: &regions[user],
+                    ids: &ids,
+                    denials: &denials,
+                };
                 let is_permitted = match wanted {
                     perms::READ => check.may_read(&path),
                     _ => check.requires(&path, wanted),
                 };
-                check.finish(OpCode::GetData, NOW);
+                denials.count(OpCode::GetData, &ids, NOW);
                 let mut rules = acls.rules().zip(before);
                 let counted = rules.find(|(rule, before)| rule.denials().requests > *before);
                 let counted = counted.map(|(rule, _)| (rule.path.clone(), rule.is_trial));

@@ -12,7 +12,7 @@ use crate::hottest::Sampler;
 use crate::link::ConnHandle;
 use crate::read::{ReadContext, ReplyMemory};
 use crate::shared::ServerState;
-use crate::subtree_acls::SubtreeCheck;
+use crate::subtree_acls::RequestDenials;
 use crate::time::ClockReading;
 use std::cell::Cell;
 use std::sync::Arc;
@@ -89,11 +89,9 @@ impl Pipeline {
     /// Evaluates a read on the current tree and posts its reply.
     pub(super) fn answer_queued_read(&mut self, tree: &Tree, request: PendingReply) {
         let (shared, link) = (&*self.shared, &request.link);
-        let subtree_check = (self.subtree_acls.refresh(&shared.subtree_acls)).map(|acls| {
-            SubtreeCheck::new(acls, shared.settings(), &link.readable_region, &request.ids)
-        });
         let reading = ReadContext {
-            subtree_check: subtree_check.as_ref(),
+            subtree_acls: self.subtree_acls.refresh(&shared.subtree_acls),
+            denials: RequestDenials::default(),
             settings: shared.settings(),
             tree,
             watches: &shared.watches,
@@ -107,9 +105,7 @@ impl Pipeline {
         };
         let mut reply = std::mem::take(&mut self.queued_reads.reply);
         reading.answer(request.op, request.xid, &request.body, &mut reply);
-        if let Some(check) = &subtree_check {
-            check.finish(request.op, self.queued_reads.now);
-        }
+        (reading.denials).count(request.op, &request.ids, self.queued_reads.now);
         if let Some(reached) = reading.exceeded_limit.take() {
             self.queued_reads.refused_watch = Some((link.clone(), reached));
         }
