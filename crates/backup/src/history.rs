@@ -20,6 +20,17 @@ use zooid_store::{DataDirs, OsFileSystem};
 /// Maximum number of segments compared with a local log. Each comparison reads a file.
 const MAX_COMPARED_SEGMENTS: usize = 100;
 
+/// How much of a backup a [`History`] has.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Extent {
+    /// See [`History::open`].
+    Own,
+    /// See [`History::open_with_predecessors`].
+    WithPredecessors,
+    /// What a replay through this zxid needs of the own history. Its cost does not grow with the older part.
+    From(i64),
+}
+
 /// The history of one ensemble in a backup. It is cheap to clone.
 #[derive(Debug, Clone)]
 pub struct History {
@@ -42,7 +53,7 @@ impl History {
         dirs: Option<&DataDirs>,
         at: &PointInTime,
     ) -> Result<History, BackupError> {
-        History::select(place, key_file, dirs, at, false)
+        History::select(place, key_file, dirs, at, Extent::Own)
     }
 
     /// Like [`History::open`], but adds the timelines that a restore would choose for the points before
@@ -53,23 +64,26 @@ impl History {
         dirs: Option<&DataDirs>,
         at: &PointInTime,
     ) -> Result<History, BackupError> {
-        History::select(place, key_file, dirs, at, true)
+        History::select(place, key_file, dirs, at, Extent::WithPredecessors)
     }
 
-    fn select(
+    pub(crate) fn select(
         place: &str,
         key_file: Option<&Path>,
         dirs: Option<&DataDirs>,
         at: &PointInTime,
-        with_predecessors: bool,
+        extent: Extent,
     ) -> Result<History, BackupError> {
         let archive = Archive::open(place, EncryptionKeys::read(key_file)?)?;
-        let mut catalog = archive.catalog_now()?;
+        let mut catalog = match extent {
+            Extent::From(zxid) => archive.inner.catalog_from(zxid)?,
+            Extent::Own | Extent::WithPredecessors => archive.catalog_now()?,
+        };
         let lineage = dirs.map(Lineage::read).transpose()?;
         let mut objects = match dirs.zip(lineage.as_ref()) {
             Some((dirs, lineage)) if catalog.timelines.len() > 1 => {
                 let mut own = objects_of_server(&catalog, dirs, lineage)?;
-                if with_predecessors {
+                if extent == Extent::WithPredecessors {
                     add_predecessors(&mut own, &catalog, dirs, lineage)?;
                 }
                 if own.is_empty() {

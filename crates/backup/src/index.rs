@@ -21,6 +21,9 @@ pub(crate) enum Detail {
     Ranges,
 }
 
+/// How many transactions before a snapshot its first segment usually begins, at most.
+const USUAL_SEGMENT_ENTRIES: [i64; 2] = [1 << 8, 1 << 16];
+
 impl Repository {
     pub(crate) fn catalog(&self, detail: Detail) -> Result<Catalog, BackupError> {
         let listed = self.list(detail)?;
@@ -40,6 +43,60 @@ impl Repository {
         }
         drop(catalog);
         Ok(self.list(detail)?.into_catalog(&checkpoints))
+    }
+
+    /// Returns the part of the catalog from which a replay can reach `zxid`, and continue. Of a timeline that has
+    /// ended before that part, it has only the last snapshot.
+    pub(crate) fn catalog_from(&self, zxid: i64) -> Result<Catalog, BackupError> {
+        let mut lines = Vec::new();
+        for timeline in self.timelines(None)? {
+            let snapshots = self.snapshots(&timeline, 0)?;
+            let base = snapshots.iter().rposition(|it| it.upto() <= zxid);
+            lines.push((timeline, snapshots, base));
+        }
+        let bases =
+            (lines.iter()).filter_map(|(_, snapshots, base)| Some(snapshots[(*base)?].zxid()));
+        let newest_base = bases.max().unwrap_or(0);
+        let (mut listing, mut checkpoints) = (Listing::default(), BTreeMap::new());
+        for (timeline, mut snapshots, base) in lines {
+            let checkpoint = self.checkpoints.read(&timeline)?.map(|(read, _)| read);
+            if (checkpoint.as_ref()).is_some_and(|it| it.mark.zxid < newest_base) {
+                listing.objects.extend(snapshots.pop());
+                continue;
+            }
+            let base = base.unwrap_or(0);
+            let after = self.start_of_log(&timeline, snapshots.get(..=base).unwrap_or_default())?;
+            listing.objects.extend(snapshots.drain(base..));
+            self.visit_segments(&timeline, after, &mut |segment| {
+                listing.objects.push(segment);
+                ControlFlow::Continue(())
+            })?;
+            checkpoints.insert(timeline, checkpoint);
+        }
+        Ok(listing.into_catalog(&checkpoints))
+    }
+
+    /// Returns a zxid after which the segment begins that continues the last of `snapshots`. Names can only be
+    /// listed forwards, so it tries ever earlier ones.
+    fn start_of_log(
+        &self,
+        timeline: &Timeline,
+        snapshots: &[BackupObject],
+    ) -> Result<i64, BackupError> {
+        let mut zxids = snapshots.iter().rev().map(BackupObject::zxid);
+        let base = zxids.next().unwrap_or(0);
+        let near = USUAL_SEGMENT_ENTRIES.map(|entries| base - entries);
+        for after in near.into_iter().chain(zxids.next()) {
+            let mut is_early_enough = false;
+            self.visit_segments(timeline, after, &mut |first| {
+                is_early_enough = first.zxid() <= base;
+                ControlFlow::Break(())
+            })?;
+            if is_early_enough {
+                return Ok(after);
+            }
+        }
+        Ok(0)
     }
 
     fn list(&self, detail: Detail) -> Result<Listing, BackupError> {

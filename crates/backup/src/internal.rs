@@ -3,19 +3,23 @@
 pub use crate::checkpoint::{CheckpointDetails, Contents};
 pub use crate::coverage::{Gap, LogCoverage};
 pub use crate::error::needs_other_key;
+pub use crate::history::Extent;
 pub use crate::key_history::{KeyHistory, KeyRange, require_encryption};
 pub use crate::local_log::is_logged;
 
 pub use crate::retention::FullListing;
 pub use crate::timeline_relations::TimelineRelations;
 
+use std::path::Path;
 use std::sync::Arc;
+
+use zooid_store::DataDirs;
 
 use crate::index::Detail;
 use crate::repository::Repository;
 use crate::{
-    Archive, BackupError, BackupObject, Catalog, EncryptionKeys, PruneResult, Retention,
-    StoredCheckpoint, Timeline, TimelineEntry,
+    Archive, BackupError, BackupObject, Catalog, EncryptionKeys, History, PointInTime, PruneResult,
+    Retention, StoredCheckpoint, Timeline, TimelineEntry,
 };
 
 /// The rounds of a server's continuous backup, and what they need from it.
@@ -28,6 +32,17 @@ pub mod continuous {
 /// Builds a catalog in bounded memory: one segment, which is no object, stands for each range of the log. This call blocks.
 pub fn outline(archive: &Archive) -> Result<Catalog, BackupError> {
     archive.inner.catalog(Detail::Ranges)
+}
+
+/// Like [`History::open`], for any extent.
+pub fn open_history(
+    place: &str,
+    key_file: Option<&Path>,
+    dirs: Option<&DataDirs>,
+    at: &PointInTime,
+    extent: Extent,
+) -> Result<History, BackupError> {
+    History::select(place, key_file, dirs, at, extent)
 }
 
 /// Passes the objects of a timeline to `visit`, in slices that can be replayed alone. This call blocks.

@@ -11,9 +11,14 @@
 //! - [`AuditIndex`]: the client of each session
 //! - `undo`, with the feature of that name: reverts a transaction
 
+#![cfg_attr(not(feature = "internal"), allow(dead_code, unreachable_pub))]
+
 mod audit;
 mod diff;
 mod effects;
+#[cfg(feature = "internal")]
+#[doc(hidden)]
+pub mod internal;
 mod node;
 mod reader;
 mod replay;

@@ -3,6 +3,7 @@
 use std::path::PathBuf;
 
 use anyhow::{anyhow, bail};
+use zooid_backup::internal::Extent;
 use zooid_backup::{PointInTime, payload_time};
 use zooid_proto::zxid::counter;
 use zooid_store::{DataDirs, OsFileSystem};
@@ -175,7 +176,7 @@ impl Sources {
         let backup = self.backup.clone().map(|url| BackupLocation {
             url,
             key_file: self.key_file.clone(),
-            with_predecessors: true,
+            extent: Extent::WithPredecessors,
         });
         if dirs.is_none() && backup.is_none() {
             return Err(match &self.data_dir {

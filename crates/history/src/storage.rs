@@ -5,6 +5,7 @@ use std::path::PathBuf;
 use std::sync::{Arc, OnceLock};
 
 use anyhow::bail;
+use zooid_backup::internal::{Extent, open_history};
 use zooid_backup::{BackupError, BackupObject, History as Backup, PointInTime, payload_time};
 use zooid_config::BackupConfig;
 use zooid_node::internal::with_verified_boundaries;
@@ -42,8 +43,8 @@ pub(crate) struct BackupLocation {
     pub(crate) url: String,
     /// The decryption keys, if the backup is encrypted.
     pub(crate) key_file: Option<PathBuf>,
-    /// See [`Backup::open_with_predecessors`]. A server serves only what is provably its own.
-    pub(crate) with_predecessors: bool,
+    /// A server serves only what is provably its own.
+    pub(crate) extent: Extent,
 }
 
 /// A data directory, a backup, or both.
@@ -83,9 +84,31 @@ impl Storage {
         let location = backup.map(|config| BackupLocation {
             url: config.place.clone(),
             key_file: config.key_file.clone(),
-            with_predecessors: false,
+            extent: Extent::Own,
         });
         Storage::new(Some(dirs.clone()), location)
+    }
+
+    /// Returns a storage that lists only what a reader needs of the backup to continue after `zxid`.
+    pub(crate) fn for_reading_after(&self, zxid: i64) -> Result<Storage, StoreError> {
+        // A member that has received a snapshot keeps its older ones, but its log does not continue them.
+        let usable = self.oldest_local_snapshot()?.unwrap_or(i64::MAX)..=zxid;
+        let local = self.snapshots()?.into_iter().map(|it| it.zxid());
+        let local = local.filter(|it| usable.contains(it)).max();
+        let location = self.location.clone().map(|location| BackupLocation {
+            extent: Extent::From(local.unwrap_or(zxid)),
+            ..location
+        });
+        let storage = Storage {
+            dirs: self.dirs.clone(),
+            location,
+            backup: Arc::default(),
+        };
+        if local.is_none() {
+            // Its snapshots now compete with the local ones. A failure is kept for the first read that needs it.
+            let _ = storage.backup();
+        }
+        Ok(storage)
     }
 
     pub(crate) fn dirs(&self) -> Option<&DataDirs> {
@@ -101,16 +124,13 @@ impl Storage {
         let Some(BackupLocation {
             url,
             key_file,
-            with_predecessors,
+            extent,
         }) = &self.location
         else {
             return Ok(None);
         };
-        let select = match with_predecessors {
-            true => Backup::open_with_predecessors,
-            false => Backup::open,
-        };
-        let open = || select(url, key_file.as_deref(), self.dirs(), at).map_err(Arc::new);
+        let open =
+            || open_history(url, key_file.as_deref(), self.dirs(), at, *extent).map_err(Arc::new);
         match self.backup.get_or_init(open) {
             Ok(backup) => Ok(Some(backup)),
             Err(error) => Err(ReadError::Backup(error.clone())),

@@ -1,7 +1,7 @@
 //! Compares the listings that need bounded memory with the whole catalog.
 
-use zooid_backup::internal::{list_timelines, outline, visit_slices};
-use zooid_backup::{Archive, BackupObject, EncryptionKeys, Timeline, TimelineEntry};
+use zooid_backup::internal::{Extent, list_timelines, open_history, outline, visit_slices};
+use zooid_backup::{Archive, BackupObject, EncryptionKeys, PointInTime, Timeline, TimelineEntry};
 use zooid_proto::Compression;
 
 use crate::support::{BEGIN, piece, snapshot, time_of};
@@ -82,4 +82,34 @@ async fn slices_have_every_object_and_each_gap_once() {
             .any(|it| it.objects().any(|other| other == object))
     };
     assert!(line.objects().all(is_in_a_slice));
+}
+
+#[tokio::test]
+async fn a_history_from_a_zxid_omits_what_precedes_its_snapshot() {
+    let dir = tempfile::tempdir().unwrap();
+    let place = dir.path().join("backup").display().to_string();
+    let archive = Archive::open(&place, EncryptionKeys::default()).unwrap();
+    let timeline = Timeline::begin(BEGIN);
+    for zxid in [0, 1050, 2500, 3000] {
+        let file = snapshot(dir.path(), zxid, Compression::Plain);
+        let put = archive.put_snapshot(&timeline, &file, time_of(zxid));
+        put.await.unwrap();
+    }
+    let short = (0..2000).step_by(100).map(|after| (after, after + 100));
+    for (after, last) in short.chain([(2000, 2900), (2900, 3100)]) {
+        let put = archive.put_segment(&timeline, piece(after, last));
+        put.await.unwrap();
+    }
+    let from = |zxid| {
+        let history = open_history(&place, None, None, &PointInTime::Latest, Extent::From(zxid));
+        let history = history.unwrap();
+        let chain = history.chain(&PointInTime::Zxid(zxid)).unwrap();
+        (chain.snapshot.zxid(), history.begins().count())
+    };
+    assert_eq!(
+        [1049, 1050, 3001].map(from),
+        [(0, 22), (1050, 14), (3000, 1)]
+    );
+    // The snapshot lies inside a long segment.
+    assert_eq!(from(2600).0, 2500);
 }

@@ -13,6 +13,7 @@ use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
 use std::time::Duration;
 use zooid_backup::lineage::Ancestry;
 use zooid_backup::payload_time;
+use zooid_history::internal::for_reading_after;
 use zooid_history::{
     LocalLog, LogItem, ReadError, ReadItem, Snapshot, Storage, TimeSeekResult, TransactionReader,
 };
@@ -179,7 +180,7 @@ impl PageSource {
         // The ring never waits for an object store.
         let backup = server.config().backup.as_ref();
         let backup = backup.filter(|_| !matches!(begin, SourceStart::Recent | SourceStart::Now));
-        let storage = Storage::of_server(&server.dirs, backup);
+        let mut storage = Storage::of_server(&server.dirs, backup);
         let (changes, base) =
             if begin == SourceStart::Now && is_at_commit(shared, &shared.tree.read()) {
                 // Subscribing before the walk starts makes the feed buffer every transaction that the walk omits.
@@ -188,7 +189,7 @@ impl PageSource {
                     BaseIndex::live(shared, with_tree)?,
                 )
             } else {
-                let base = BaseIndex::stored(server, &storage, begin, with_tree)?;
+                let base = BaseIndex::stored(server, &mut storage, begin, with_tree)?;
                 (subscribe(server, Some(base.zxid), wake), base)
             };
         let mut source = PageSource {
@@ -361,10 +362,10 @@ impl BaseIndex {
         }
     }
 
-    /// Loads the best snapshot for a start position.
+    /// Loads the best snapshot for a start position, and narrows `storage` to what follows it.
     fn stored(
         server: &Server,
-        storage: &Storage,
+        storage: &mut Storage,
         begin: SourceStart,
         with_tree: bool,
     ) -> Result<BaseIndex, StreamError> {
@@ -374,7 +375,16 @@ impl BaseIndex {
         match begin {
             // A member can receive another timeline while a reader is connected.
             SourceStart::After(zxid) => {
-                check_ancestry(server, zxid).and_then(|()| load(zxid, true))
+                check_ancestry(server, zxid)?;
+                // Each reader that moves to a new member comes here, so it must not list the whole backup.
+                let recent = for_reading_after(storage, zxid)?;
+                match BaseIndex::load(server, &recent, zxid, true, with_tree) {
+                    // An older snapshot can stand in for one that is damaged.
+                    Err(StreamError::Missing { .. }) if has_snapshot_upto(&recent, zxid) => {
+                        load(zxid, true)
+                    }
+                    loaded => loaded.inspect(|_| *storage = recent),
+                }
             }
             SourceStart::Later(ms) => match storage
                 .seek_time(ms)
@@ -447,6 +457,11 @@ impl BaseIndex {
         }
         Err(missing(storage, after, backup_error))
     }
+}
+
+fn has_snapshot_upto(storage: &Storage, zxid: i64) -> bool {
+    let snapshots = storage.snapshots().unwrap_or_default();
+    snapshots.iter().any(|snapshot| snapshot.zxid() <= zxid)
 }
 
 fn is_old(snapshot: &Snapshot) -> bool {
