@@ -23,6 +23,10 @@ def test_membership_model(sampled):
     simulate("model", "--scope", "small" if sampled else "full")
 
 
+def test_protocol_search(sampled):
+    simulate("protocol", "--scope", "small" if sampled else "full")
+
+
 def test_storage_scenarios(sampled):
     simulate("storage", "--seeds", 1 if sampled else 20)
 

@@ -1,8 +1,8 @@
 //! The states and steps of the search.
 //!
-//! Packets on the quorum port, disk operations, requests and faults come in every order. Connections open at once.
-//! Messages on the election port arrive at once too, except for the votes that the scenario lets arrive late. Time
-//! passes only while nothing else can happen.
+//! Requests and faults can come between any two events. Packets and disk operations come in every order, or in a fixed
+//! one with a few late events, as the scenario says. Connections open and heartbeats arrive at once. Time passes only
+//! while nothing else can happen.
 
 use std::fmt;
 use std::sync::{Mutex, MutexGuard};
@@ -16,7 +16,7 @@ use zooid_zab::mutations::{PeerSafeguard, disable};
 
 use super::checks::{Committed, Coverage, Invariant};
 use super::network::{Network, Stream};
-use super::scenario::{Request, Scenario};
+use super::scenario::{Fault, Request, Scenario};
 use super::server::{Event, Output, Port, Sent, Summary};
 use super::server_graph::{NodeId, ServerGraph};
 
@@ -25,6 +25,9 @@ const SIDS: [Sid; 3] = [1, 2, 3];
 /// All running members must serve by this time. It allows each fault two timeouts of `initLimit`.
 const MAX_TIME_MS: u64 = 100_000;
 
+/// Until this time, timers can overtake a late event. It covers a server's first attempts to reconnect.
+const MAX_LATE_MS: u64 = 100;
+
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub(super) struct State {
     servers: [NodeId; 3],
@@ -32,7 +35,9 @@ pub(super) struct State {
     now: u64,
     requests: u8,
     faults: u8,
-    late_votes: u8,
+    late_events: u8,
+    /// The servers whose next disk operation is late.
+    held_disks: [bool; 3],
     committed: Committed,
     violation: Option<Invariant>,
 }
@@ -41,13 +46,12 @@ pub(super) struct State {
 pub(super) enum Action {
     /// The next event of the stream with this index arrives.
     Deliver(usize, Label),
-    /// It is a vote, and stays in flight for now.
+    /// It is late.
     Hold(usize, Label),
     Persist(Sid),
+    HoldDisk(Sid),
     Request(Request, Sid),
-    Crash(Sid),
-    Restart(Sid),
-    BreakLink(Sid, Sid),
+    Fault(Fault),
     /// The next timer expires.
     Wait,
 }
@@ -61,6 +65,7 @@ impl fmt::Display for Action {
         match self {
             Action::Deliver(_, Label(from, to, name)) => write!(f, "{name} {from}>{to}"),
             Action::Hold(_, Label(from, to, name)) => write!(f, "late {name} {from}>{to}"),
+            Action::Fault(fault) => write!(f, "{fault:?}"),
             other => write!(f, "{other:?}"),
         }
     }
@@ -127,7 +132,8 @@ impl Model for Ensemble {
             now: 0,
             requests: 0,
             faults: 0,
-            late_votes: self.scenario.max_late_votes,
+            late_events: self.scenario.max_late,
+            held_disks: [false; 3],
             committed: Committed::default(),
             violation: None,
         });
@@ -138,17 +144,24 @@ impl Model for Ensemble {
         while let Some(&action) = start.progress().first() {
             start.execute(action);
         }
-        start.state.late_votes = 0;
+        start.state.late_events = 0;
         vec![start.finish()]
     }
 
     fn actions(&self, state: &State, actions: &mut Vec<Action>) {
         let view = self.transition(state.clone());
         if let Some((index, stream)) = view.next_vote() {
-            let label = label(stream);
-            return actions.extend([Action::Deliver(index, label), Action::Hold(index, label)]);
+            return view.add_with_delay(Action::Deliver(index, label(stream)), actions);
         }
-        actions.extend(view.progress());
+        let progress = view.progress();
+        let is_ordered = state.faults >= self.scenario.fixed_order_from;
+        match progress
+            .iter()
+            .find(|&&it| is_ordered && it != Action::Wait && !view.is_held(it))
+        {
+            Some(&next) => view.add_with_delay(next, actions),
+            None => actions.extend(progress),
+        }
         if state.violation.is_none() {
             actions.extend(view.next_request());
             view.add_faults(actions);
@@ -199,10 +212,46 @@ impl Transition<'_> {
         let mut actions = Vec::from_iter(in_flight.map(|(at, it)| Action::Deliver(at, label(it))));
         let busy = self.running().filter(|&sid| self.summary(sid).is_disk_busy);
         actions.extend(busy.map(Action::Persist));
-        if actions.is_empty() && self.has_quorum() && !self.is_settled() {
-            actions.push(Action::Wait);
-        }
+        let may_wait = match actions.is_empty() {
+            true => self.has_quorum() && !self.is_settled(),
+            false => actions.iter().all(|&it| self.is_held(it)) && self.is_reconnect_due(),
+        };
+        actions.extend(may_wait.then_some(Action::Wait));
         actions
+    }
+
+    /// Whether a server that does not serve has a timer that can overtake a late event.
+    fn is_reconnect_due(&self) -> bool {
+        let mut summaries = self.running().map(|sid| self.summary(sid));
+        summaries.any(|it| it.serving_epoch.is_none()) && self.next_timeout() <= MAX_LATE_MS
+    }
+
+    fn next_timeout(&self) -> u64 {
+        let timeouts = self.running().filter_map(|sid| self.summary(sid).timeout);
+        timeouts.min().unwrap_or(u64::MAX).max(self.state.now + 1)
+    }
+
+    fn is_held(&self, action: Action) -> bool {
+        match action {
+            Action::Deliver(index, _) => self.state.network.streams[index].is_held,
+            Action::Persist(sid) => self.state.held_disks[sid as usize - 1],
+            _ => false,
+        }
+    }
+
+    fn may_be_late(&self) -> bool {
+        self.state.late_events < self.model.scenario.max_late
+    }
+
+    /// Adds the next step of a fixed order, and the alternative that it is late.
+    fn add_with_delay(&self, next: Action, actions: &mut Vec<Action>) {
+        actions.push(next);
+        actions.extend(match next {
+            _ if !self.may_be_late() => None,
+            Action::Deliver(index, label) => Some(Action::Hold(index, label)),
+            Action::Persist(sid) => Some(Action::HoldDisk(sid)),
+            _ => None,
+        });
     }
 
     fn has_quorum(&self) -> bool {
@@ -229,10 +278,13 @@ impl Transition<'_> {
         if self.state.faults == self.model.scenario.max_faults || self.state.requests == 0 {
             return;
         }
+        if let (0, Some(fault)) = (self.state.faults, self.model.scenario.first_fault) {
+            return actions.push(Action::Fault(fault));
+        }
         for sid in self.running() {
-            actions.extend([Action::Crash(sid), Action::Restart(sid)]);
+            actions.extend([Fault::Crash(sid), Fault::Restart(sid)].map(Action::Fault));
             let others = self.running().filter(|&other| other > sid);
-            actions.extend(others.map(|other| Action::BreakLink(sid, other)));
+            actions.extend(others.map(|other| Action::Fault(Fault::BreakLink(sid, other))));
         }
     }
 
@@ -250,8 +302,7 @@ impl Transition<'_> {
 
     /// The next message, if it is a vote that may be late.
     fn next_vote(&self) -> Option<(usize, &Stream)> {
-        let may_be_late = self.state.late_votes < self.model.scenario.max_late_votes;
-        (self.next_immediate()).filter(|(_, it)| may_be_late && label(it).2 == VOTE)
+        (self.next_immediate()).filter(|(_, it)| self.may_be_late() && label(it).2 == VOTE)
     }
 
     fn deliver_immediate(&mut self) {
@@ -274,9 +325,16 @@ impl Transition<'_> {
             Action::Deliver(index, _) => self.deliver(index),
             Action::Hold(index, _) => {
                 state.network.streams[index].is_held = true;
-                state.late_votes += 1;
+                state.late_events += 1;
             }
-            Action::Persist(sid) => self.handle(sid, Event::Persisted),
+            Action::Persist(sid) => {
+                state.held_disks[sid as usize - 1] = false;
+                self.handle(sid, Event::Persisted);
+            }
+            Action::HoldDisk(sid) => {
+                state.held_disks[sid as usize - 1] = true;
+                state.late_events += 1;
+            }
             Action::Request(request, sid) => {
                 let sent = Sent {
                     number: state.requests.into(),
@@ -288,12 +346,12 @@ impl Transition<'_> {
                 state.requests += 1;
                 self.handle(sid, Event::Request(request, sent));
             }
-            Action::Crash(sid) => self.crash(sid),
-            Action::Restart(sid) => {
+            Action::Fault(Fault::Crash(sid)) => self.crash(sid),
+            Action::Fault(Fault::Restart(sid)) => {
                 self.crash(sid);
                 self.handle(sid, Event::Start);
             }
-            Action::BreakLink(a, b) => {
+            Action::Fault(Fault::BreakLink(a, b)) => {
                 state.faults += 1;
                 state.network.reset(|from, to| (from, to) == (a, b));
             }
@@ -305,6 +363,7 @@ impl Transition<'_> {
     fn crash(&mut self, sid: Sid) {
         self.state.faults += 1;
         self.state.network.crash(sid);
+        self.state.held_disks[sid as usize - 1] = false;
         self.handle(sid, Event::Crash);
         // All that remains is its disk, which many states share.
         let node = &mut self.state.servers[sid as usize - 1];
@@ -312,8 +371,7 @@ impl Transition<'_> {
     }
 
     fn wait(&mut self) {
-        let timeouts = self.running().filter_map(|sid| self.summary(sid).timeout);
-        let now = timeouts.min().unwrap_or(u64::MAX).max(self.state.now + 1);
+        let now = self.next_timeout();
         if now > MAX_TIME_MS {
             self.state.violation = Some(Invariant::Live);
             return;

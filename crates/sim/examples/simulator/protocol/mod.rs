@@ -29,7 +29,11 @@ const MUTATIONS: &[(PeerSafeguard, &str, Invariant)] = &[
     (LoggedAfterFlush, "two writes", Invariant::Durable),
     (ApplyAfterFlush, "two writes", Invariant::Durable),
     (LoggedNeedsQuorum, "weights", Invariant::Durable),
-    (RejoinAcknowledges, "two faults", Invariant::NothingLost),
+    (
+        RejoinAcknowledges,
+        "a restart and a fault",
+        Invariant::NothingLost,
+    ),
     (LoggedAfterAnswers, "pipelined sync", Invariant::Ordered),
     (BarrierAwaitsProposals, "leader's barrier", Invariant::Fresh),
 ];

@@ -15,7 +15,7 @@ pub(super) struct Stream {
     /// The sender's ID, until either side has closed it.
     remote: Option<ConnId>,
     pub(super) events: Vec<Event>,
-    /// Whether the first event is a vote that others may overtake.
+    /// Whether the first event is late.
     pub(super) is_held: bool,
 }
 

@@ -19,6 +19,15 @@ pub(super) enum Request {
     Barrier,
 }
 
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Fault {
+    /// The server stays down. What it has not synced is lost, as with a restart.
+    Crash(Sid),
+    Restart(Sid),
+    /// The connections between two servers are reset, and can be opened again.
+    BreakLink(Sid, Sid),
+}
+
 /// A search from a serving ensemble, which server 3 leads.
 #[derive(Debug, Clone)]
 pub(super) struct Scenario {
@@ -27,8 +36,13 @@ pub(super) struct Scenario {
     pub(super) requests: &'static [(Request, Sid)],
     /// The limit on crashes, restarts and broken links together.
     pub(super) max_faults: u8,
-    /// How often a vote may wait while later messages, or timers, overtake it.
-    pub(super) max_late_votes: u8,
+    /// The only first fault, if it cannot be any.
+    pub(super) first_fault: Option<Fault>,
+    /// Once this many faults have happened, packets and disk operations no longer come in every order, but in a
+    /// fixed one. Votes always do.
+    pub(super) fixed_order_from: u8,
+    /// How many events of a fixed order may be late. They wait until nothing else can happen.
+    pub(super) max_late: u8,
     /// Further lines of the membership.
     pub(super) groups: &'static str,
     /// Whether each synchronisation is a SNAP.
@@ -41,15 +55,21 @@ const BASE: Scenario = Scenario {
     name: "",
     requests: &[(Write, 3)],
     max_faults: 0,
-    max_late_votes: 0,
+    first_fault: None,
+    fixed_order_from: u8::MAX,
+    max_late: 0,
     groups: "",
     sends_snapshots: false,
     shows: &[FollowerFirst],
 };
 
+const RECOVERY: &[Coverage] = &[FollowerFirst, NewLeader, Truncation];
+
 #[rustfmt::skip]
 const SMALL: &[Scenario] = &[
-    Scenario { name: "two faults", max_faults: 2, shows: &[FollowerFirst, NewLeader, Truncation], ..BASE },
+    Scenario { name: "a restart and a fault", max_faults: 2, first_fault: Some(Fault::Restart(1)), fixed_order_from: 1, max_late: 1, shows: RECOVERY, ..BASE },
+    Scenario { name: "two faults", max_faults: 2, fixed_order_from: 1, shows: RECOVERY, ..BASE },
+    Scenario { name: "one fault", max_faults: 1, shows: RECOVERY, ..BASE },
     Scenario { name: "two writes", requests: &[(Write, 1), (Write, 3)], ..BASE },
     Scenario { name: "pipelined sync", requests: &[(Write, 1), (Sync, 1), (Write, 1)], shows: &[FollowerFirst, Answer], ..BASE },
     Scenario { name: "other's sync", requests: &[(Write, 1), (Sync, 2), (Sync, 3)], shows: &[FollowerFirst, Answer], ..BASE },
@@ -59,11 +79,11 @@ const SMALL: &[Scenario] = &[
 
 #[rustfmt::skip]
 const LARGE: &[Scenario] = &[
-    Scenario { name: "one fault", max_faults: 1, shows: &[FollowerFirst, NewLeader, Truncation], ..BASE },
-    Scenario { name: "late votes", max_faults: 1, max_late_votes: 2, shows: &[NewLeader, Truncation], ..BASE },
-    Scenario { name: "snapshots", max_faults: 2, sends_snapshots: true, shows: &[NewLeader, Snapshot], ..BASE },
-    Scenario { name: "fault beside two writes", requests: &[(Write, 1), (Write, 2)], max_faults: 1, shows: &[NewLeader, Truncation], ..BASE },
-    Scenario { name: "fault beside a sync", requests: &[(Write, 1), (Sync, 2)], max_faults: 1, shows: &[NewLeader, Answer], ..BASE },
+    Scenario { name: "two faults and a late event", max_faults: 2, fixed_order_from: 1, max_late: 1, shows: RECOVERY, ..BASE },
+    Scenario { name: "a fault and late events", max_faults: 1, fixed_order_from: 1, max_late: 3, shows: RECOVERY, ..BASE },
+    Scenario { name: "a fault beside two writes", requests: &[(Write, 1), (Write, 2)], max_faults: 1, fixed_order_from: 1, shows: RECOVERY, ..BASE },
+    Scenario { name: "a fault beside a sync", requests: &[(Write, 1), (Sync, 2)], max_faults: 1, fixed_order_from: 1, shows: &[NewLeader, Answer], ..BASE },
+    Scenario { name: "snapshots", max_faults: 2, first_fault: Some(Fault::Restart(1)), fixed_order_from: 1, max_late: 1, sends_snapshots: true, shows: &[NewLeader, Snapshot], ..BASE },
 ];
 
 impl Scenario {

@@ -6,9 +6,9 @@ use std::sync::Arc;
 use zooid_proto::quorum::{PacketDecoder, kind};
 use zooid_proto::zxid::make;
 use zooid_proto::{Jute, OpCode, Writer};
-use zooid_zab::internal::{completed_barrier, request_barrier, set_first_write};
+use zooid_zab::internal::{completed_barrier, request_barrier};
 use zooid_zab::{
-    ConnId, DiskOp, DiskOpId, Effect, Input, LearnerRequest, Notice, Peer, PeerOptions, PeerOutput,
+    ConnId, DiskOp, DiskOpId, Effect, Input, LearnerRequest, Peer, PeerOptions, PeerOutput,
     PeerSettings, Proposal, Role, Sid,
 };
 
@@ -145,12 +145,9 @@ impl Server {
         };
         let mut options = PeerOptions::default();
         options.fast_failover = true;
-        options.provenance = Some(self.storage.provenance.clone());
         let recovered = self.storage.recover(params, scenario.membership());
-        let mut peer = Peer::with_options(recovered, &options, now);
-        set_first_write(&mut peer, self.storage.history.first().copied());
         Process {
-            peer,
+            peer: Peer::with_options(recovered, &options, now),
             role: Role::Looking,
             applied: self.storage.history.clone(),
             last_proposed: 0,
@@ -231,9 +228,7 @@ impl Step<'_> {
     }
 
     fn reload(&mut self, cause: Coverage) {
-        let process = &mut *self.process;
-        process.applied.clone_from(&self.storage.history);
-        set_first_write(&mut process.peer, process.applied.first().copied());
+        self.process.applied.clone_from(&self.storage.history);
         self.outputs.push(Output::Shows(cause));
     }
 
@@ -273,15 +268,8 @@ impl Step<'_> {
 
     fn execute_outputs(&mut self) {
         while let Some(output) = self.process.peer.poll_output() {
-            match output {
-                PeerOutput::Effect(effect) => self.execute(effect),
-                // The other changes are stored within a second, so a crash can lose them.
-                PeerOutput::Notice(Notice::ProvenanceChanged {
-                    provenance,
-                    is_urgent: true,
-                    ..
-                }) => self.storage.provenance = *provenance,
-                PeerOutput::Notice(_) => {}
+            if let PeerOutput::Effect(effect) = output {
+                self.execute(effect);
             }
         }
         let completed = completed_barrier(&self.process.peer);

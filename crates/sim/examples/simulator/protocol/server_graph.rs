@@ -4,7 +4,7 @@
 //! it, and identified by its `Debug` text. Few states of single servers make up all those of an ensemble.
 
 use std::fmt::Write;
-use std::hash::{DefaultHasher, Hasher};
+use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 
@@ -90,9 +90,10 @@ impl ServerGraph {
             return known;
         }
         let server = self.take_server(id);
-        let mut text = TextHasher::default();
-        write!(text, "{server:?}").expect("hashing cannot fail");
-        let first = *self.by_fingerprint.entry(text.0.finish()).or_insert(id);
+        let mut state = StateText::default();
+        write!(state, "{server:?}").expect("a string takes any text");
+        let fingerprint = BuildHasherDefault::<DefaultHasher>::new().hash_one(&state.text);
+        let first = *self.by_fingerprint.entry(fingerprint).or_insert(id);
         self.nodes[id.0 as usize].canonical = Some(first);
         self.live.insert(first, server);
         first
@@ -134,12 +135,32 @@ impl ServerGraph {
     }
 }
 
-#[derive(Default)]
-struct TextHasher(DefaultHasher);
+/// Counters of past events, which would tell apart states that behave alike.
+const IGNORED_COUNTERS: [&str; 6] = [
+    "taken",
+    "taken_at_start",
+    "received",
+    "requests",
+    "diffs_sent",
+    "snapshots_sent",
+];
 
-impl Write for TextHasher {
-    fn write_str(&mut self, text: &str) -> std::fmt::Result {
-        self.0.write(text.as_bytes());
+/// Collects `Debug` text without the values of [`IGNORED_COUNTERS`]. A derived `Debug` writes each name by itself.
+#[derive(Default)]
+struct StateText {
+    text: String,
+    is_in_counter: bool,
+}
+
+impl Write for StateText {
+    fn write_str(&mut self, part: &str) -> std::fmt::Result {
+        self.is_in_counter = match self.is_in_counter {
+            true => part == ": " || part.bytes().all(|byte| byte.is_ascii_digit()),
+            false => IGNORED_COUNTERS.contains(&part),
+        };
+        if !self.is_in_counter {
+            self.text.push_str(part);
+        }
         Ok(())
     }
 }

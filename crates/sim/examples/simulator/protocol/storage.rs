@@ -1,6 +1,5 @@
 //! What survives a server's crash, and the snapshots in which a history travels.
 
-use zooid_proto::provenance::Provenance;
 use zooid_proto::quorum::{SnapshotDecoder, SnapshotEncoder, SnapshotItem, StreamedNode};
 use zooid_proto::records::StatPersisted;
 use zooid_proto::txn::kind::SET_DATA;
@@ -14,7 +13,6 @@ pub(super) struct Storage {
     /// The zxids of the snapshot and the log.
     pub(super) history: Vec<i64>,
     pub(super) log: Vec<Proposal>,
-    pub(super) provenance: Provenance,
 }
 
 impl Storage {
@@ -26,7 +24,6 @@ impl Storage {
             current_epoch: 1,
             history: vec![first.zxid],
             log: vec![first],
-            provenance: Provenance::default(),
         }
     }
 
