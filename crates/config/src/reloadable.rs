@@ -19,11 +19,14 @@ pub const USERS_FILE: &str = "zooid.users";
 /// such keys therefore have this prefix, which it reads as a comment.
 const FORMAT_2: &[u8] = b"#format2 ";
 
+/// The same for the keys that 0.1.2 does not know, and may ignore.
+const FORMAT_4: &[u8] = b"#format4 ";
+
 /// Returns the prefix of a key's line in [`OVERRIDES_FILE`], or `None` if the key is not reloadable.
 /// Every use of these settings must read the live configuration, or be updated by `runtime/settings/reload`.
 fn override_prefix(key: Key) -> Option<&'static [u8]> {
     match key {
-        // The keys that 0.1.1 reloads. Add new ones to the next arm.
+        // The keys that 0.1.1 reloads. Add new ones to the last arm.
         Key::LogLevel
         | Key::SlowRequest
         | Key::MinSessionTimeout
@@ -67,8 +70,8 @@ fn override_prefix(key: Key) -> Option<&'static [u8]> {
         | Key::WatchesBytes
         | Key::MaxIdentities
         | Key::SecretPasswords
-        | Key::LeaderPriority
         | Key::NettyHandshakeLimit => Some(FORMAT_2),
+        Key::LeaderPriority => Some(FORMAT_4),
         _ => None,
     }
 }
@@ -79,17 +82,18 @@ pub(crate) fn is_reloadable(key: Key) -> bool {
 
 /// Like [`with_setting`], for the content of [`OVERRIDES_FILE`].
 pub(crate) fn with_override(text: &[u8], key: &str, value: Option<&str>) -> Vec<u8> {
-    if lookup::find(key).and_then(|spec| override_prefix(spec.key)) != Some(FORMAT_2) {
+    let prefix = lookup::find(key).and_then(|spec| override_prefix(spec.key));
+    let Some(prefix) = prefix.filter(|it| !it.is_empty()) else {
         return with_setting(text, key, value);
-    }
+    };
     let entry = format!("{key}=");
-    let hidden = [FORMAT_2, entry.as_bytes()].concat();
+    let hidden = [prefix, entry.as_bytes()].concat();
     let mut lines = natural_lines(text);
     lines.retain(|line| !line.starts_with(&hidden));
     let edited = with_setting(&lines.concat(), key, value);
     let lines = natural_lines(&edited).into_iter();
     let parts = lines.flat_map(|line| match line.starts_with(entry.as_bytes()) {
-        true => [FORMAT_2, line],
+        true => [prefix, line],
         false => [&[], line],
     });
     parts.flatten().copied().collect()
@@ -98,7 +102,13 @@ pub(crate) fn with_override(text: &[u8], key: &str, value: Option<&str>) -> Vec<
 /// Returns the content of [`OVERRIDES_FILE`] as lines of a configuration file.
 pub(crate) fn override_lines(text: &[u8]) -> Vec<u8> {
     let lines = natural_lines(without_bom(text)).into_iter();
-    Vec::from_iter(lines.map(|line| line.strip_prefix(FORMAT_2).unwrap_or(line))).concat()
+    let revealed = lines.map(|line| {
+        let mut prefixes = [FORMAT_2, FORMAT_4].into_iter();
+        prefixes
+            .find_map(|it| line.strip_prefix(it))
+            .unwrap_or(line)
+    });
+    Vec::from_iter(revealed).concat()
 }
 
 /// Whether a value of `sasl.passwordFile` in the overrides is the server's own file. Its directory may have moved.
@@ -165,5 +175,15 @@ mod tests {
         let mut values = Values::default();
         add_overrides(&mut values, Path::new(OVERRIDES_FILE), SAMPLE);
         assert_eq!(values.long(Key::WatchesSession), 7);
+    }
+
+    #[test]
+    fn a_leader_priority_is_a_comment_for_version_0_1_2() {
+        const SAMPLE: &[u8] = b"#format4 leaderPriority=7\n";
+        assert_eq!(with_override(b"", "leaderPriority", Some("7")), SAMPLE);
+        assert_eq!(with_override(SAMPLE, "leaderPriority", None), b"");
+        let mut values = Values::default();
+        add_overrides(&mut values, Path::new(OVERRIDES_FILE), SAMPLE);
+        assert_eq!(values.long(Key::LeaderPriority), 7);
     }
 }
