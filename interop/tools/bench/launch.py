@@ -63,8 +63,9 @@ class Cluster:
             for sid in range(1, spec.size + 1)
         ]
         lines = {member: member.line() for member in self.members if has_quorum}
+        self.advertised_ports = {member: member.quorum_port for member in self.members}
         if "link" in spec.delays:
-            proxies = dict(zip(self.members, free_ports(spec.size)))
+            proxies = self.advertised_ports = dict(zip(self.members, free_ports(spec.size)))
             pairs = (f"{port}:{one.quorum_port}" for one, port in proxies.items())
             self.delays["link"] = stack.enter_context(delaying(spec.delay_program, "link", *pairs))
             lines = {one: one.line().replace(f":{one.quorum_port}:", f":{port}:") for one, port in proxies.items()}
@@ -92,12 +93,12 @@ class Cluster:
         if self.is_zookeeper:
             member.start_as_configured()
         elif self.spec.product == "etcd":
-            urls = {one: f"http://{one.host}:{one.quorum_port}" for one in self.members}
+            urls = {one: f"http://{one.host}:{port}" for one, port in self.advertised_ports.items()}
             client = f"http://{member.connect_string}"
             member.launch([
                 *(member.binary, "--name", f"m{member.port}", "--data-dir", member.data),
                 *("--listen-client-urls", client, "--advertise-client-urls", client),
-                *("--listen-peer-urls", urls[member], "--initial-advertise-peer-urls", urls[member]),
+                *("--listen-peer-urls", f"http://{member.host}:{member.quorum_port}", "--initial-advertise-peer-urls", urls[member]),
                 *("--initial-cluster", ",".join(f"m{one.port}={url}" for one, url in urls.items())),
                 # Otherwise it logs each request that takes over 100 ms.
                 *("--log-level", "error"),
@@ -120,7 +121,7 @@ class Cluster:
             return self.spec.product != "etcd" or '"true"' in member.request("GET", "/health", port=member.port).text
         return False
 
-    def do_follower(self) -> str:
+    def do_followers(self) -> str:
         def is_leader(member: Server) -> bool:
             if self.spec.product == "etcd":
                 return "etcd_server_is_leader 0" not in member.request("GET", "/metrics", port=member.port).text
@@ -128,7 +129,7 @@ class Cluster:
 
         found = [member for member in self.members if self.spec.size == 1 or not is_leader(member)]
         require(found, f"no member in {self.spec.folder} is a follower")
-        return found[0].connect_string
+        return ",".join(member.connect_string for member in found)
 
     def do_delay(self, sync_ms: str, round_trip_ms: str) -> None:
         for name, ms in ("disk", float(sync_ms)), ("link", float(round_trip_ms) / 2):

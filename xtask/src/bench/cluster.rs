@@ -178,9 +178,9 @@ impl Cluster {
         .map(drop)
     }
 
-    /// The client address of a follower, or of the only member.
-    pub(crate) fn follower(&self) -> Result<String> {
-        Ok(from_value(self.exchange("follower\n")?)?)
+    /// The client addresses of the followers, or of the only member. A single connection uses the first.
+    pub(crate) fn followers(&self) -> Result<String> {
+        Ok(from_value(self.exchange("followers\n")?)?)
     }
 
     /// The process IDs of all members, separated by commas.

@@ -47,7 +47,7 @@ fn compare(cluster: &Cluster, words: &str, seconds: f64) -> Result<Command> {
         _ => "zookeeper",
     });
     command.arg(match shape {
-        [_, "1", _] => cluster.follower()?,
+        [_, "1", _] => cluster.followers()?,
         _ => cluster.addresses.clone(),
     });
     command.args(shape).arg(seconds.to_string());

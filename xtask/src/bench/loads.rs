@@ -21,6 +21,14 @@ const NIO: &str = "-Dzookeeper.serverCnxnFactory=org.apache.zookeeper.server.NIO
 const NETTY: &str =
     "-Dzookeeper.serverCnxnFactory=org.apache.zookeeper.server.NettyServerCnxnFactory";
 
+/// Lets Java wait for further writes before a sync, which can help on a slow disk.
+const BATCHING: &[&str] = &[
+    NIO,
+    "-Dzookeeper.flushDelay=1",
+    "-Dzookeeper.maxWriteQueuePollTime=1",
+    "-Dzookeeper.maxBatchSize=32",
+];
+
 const TRIAL_ROUNDS: usize = 2;
 
 pub(crate) struct LoadRunner<'a> {
@@ -112,7 +120,7 @@ impl<'a> LoadRunner<'a> {
         Ok(())
     }
 
-    /// Java gets a cluster for each connection factory, because neither is faster in all rows.
+    /// Java gets a cluster for each connection factory, and one that batches. None is fastest in all rows.
     fn start(
         &self,
         product: Product,
@@ -124,23 +132,19 @@ impl<'a> LoadRunner<'a> {
             return Ok(vec![Cluster::start(product, size, &[], tls, delay)?]);
         }
         let collector = self.collector(size)?;
-        let (factories, loads): (&[&str], _) = match tls {
-            Some(_) => (&[NETTY], workloads::TLS_WARM_UP),
-            None => (&[NIO, NETTY], workloads::WARM_UP),
+        let (variants, loads): (&[&[&str]], _) = match tls {
+            Some(_) => (&[&[NETTY]], workloads::TLS_WARM_UP),
+            None if delay.sync_ms > 0 => (&[&[NIO], &[NETTY], BATCHING], workloads::WARM_UP),
+            None => (&[&[NIO], &[NETTY]], workloads::WARM_UP),
         };
-        let start = |&factory| {
-            let cluster = Cluster::start(
-                product,
-                size,
-                &[JAVA_HEAP[0], JAVA_HEAP[1], collector, factory],
-                tls,
-                delay,
-            )?;
+        let start = |&variant| {
+            let flags = [&JAVA_HEAP[..], &[collector], variant].concat();
+            let cluster = Cluster::start(product, size, &flags, tls, delay)?;
             // The members' compilers share the cores.
             warm_up(&cluster, loads, self.options.warm_up_seconds * size as f64)?;
             Ok(cluster)
         };
-        factories.iter().map(start).collect()
+        variants.iter().map(start).collect()
     }
 
     /// Returns the garbage collector that is fastest on clusters of this size.

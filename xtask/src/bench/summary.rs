@@ -45,7 +45,7 @@ const FIGURES: [(&str, &str, &str, u8); 11] = [
     ("mixed workload, requests/s", "applications", "application mix (per second)", 1),
     ("pipelined sets/s over TLS", "tls", "set 32 x 16 (per second)", 1),
     ("pipelined gets/s over TLS", "tls", "get 32 x 16 (per second)", 1),
-    ("p99.9 of gets on saturated CPUs, µs", "reads", "get 10 x 1, p99.9 (µs)", 1),
+    ("p99.9 of 10,000 gets/s, µs", "rates", "10,000 gets/s, p99.9 (µs)", 1),
     ("memory for a million nodes, MB", "footprint", "memory, a million nodes (MB)", 1),
     ("startup with a million nodes, ms", "footprint", "startup, a million nodes (ms)", 1),
     ("write pause, leader killed, ms", "failover", "leader killed (ms)", 3),

@@ -99,11 +99,21 @@ const SLOW_DISK: &[Group] = &[
     Group { table: "slow", delay: Delay::sync(4), sizes: &[1, 3], products: ZOOKEEPERS, workloads: &slow_writes("slow-disk") },
 ];
 
+const TYPICAL: Delay = Delay {
+    sync_ms: 1,
+    round_trip_ms: 1,
+};
+
 #[rustfmt::skip]
 const SLOW_NETWORK: &[Group] = &[
-    Group { table: "typical", delay: Delay { sync_ms: 1, round_trip_ms: 1 }, sizes: &[3], products: ZOOKEEPERS, workloads: &[
+    Group { table: "typical", delay: TYPICAL, sizes: &[3], products: &[Zooid, Baseline, Java, Etcd], workloads: &[
         Workload("typical", "set 1 x 1", Requests("set 1 1"), &[P50]),
         Workload("typical", "set 32 x 1", Requests("set 32 1"), &[THROUGHPUT]),
+    ] },
+    Group { table: "typical", delay: TYPICAL, sizes: &[3], products: ZOOKEEPERS, workloads: &[
+        Workload("typical", "sync and get", Requests("sync 1 1"), &[P50]),
+        Workload("typical", "lock hand-over", Requests("hand-over 1 1"), &[P50]),
+        Workload("typical", "session resume", Requests("resume 1 1"), &[P50]),
         Workload("typical", "application mix", Requests("application 1000 4 warm-up=1"), &[THROUGHPUT]),
     ] },
 ];

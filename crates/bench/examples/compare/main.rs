@@ -2,12 +2,14 @@
 //! several servers, replays the application mix, and speaks etcd's protocol. It prints the JSON of `zooid bench`.
 
 mod etcd;
+mod exchanges;
 
 use anyhow::{bail, ensure};
+use exchanges::Exchange;
 use std::time::Duration;
 use zooid_bench::{BenchConfig, Operation, application, report};
 
-const USAGE: &str = "usage: compare zookeeper|etcd HOST:PORT[,...] set|create|application|WRITE_PERCENT CONNECTIONS OUTSTANDING SECONDS \
+const USAGE: &str = "usage: compare zookeeper|etcd HOST:PORT[,...] set|create|application|sync|resume|hand-over|WRITE_PERCENT CONNECTIONS OUTSTANDING SECONDS \
     [warm-up=SECONDS] [rate=PER_SECOND] [keys=COUNT] [keep]";
 
 fn main() -> anyhow::Result<()> {
@@ -24,7 +26,9 @@ fn main() -> anyhow::Result<()> {
     else {
         bail!(USAGE);
     };
+    let exchange = Exchange::named(workload);
     let operation = match workload.as_str() {
+        _ if exchange.is_some() => Operation::Set,
         "set" | "application" => Operation::Set,
         "create" => Operation::Create,
         percent => Operation::Mixed {
@@ -64,8 +68,13 @@ fn main() -> anyhow::Result<()> {
             multi: 3,
             ..plan
         })),
-        ("zookeeper", _) => runtime.block_on(zooid_bench::run(&plan, |_| Ok(()), async {})),
-        ("etcd", "application") => bail!("the application mix needs ZooKeeper's data model"),
+        ("zookeeper", _) => match exchange {
+            Some(exchange) => runtime.block_on(exchanges::run(exchange, &plan)),
+            None => runtime.block_on(zooid_bench::run(&plan, |_| Ok(()), async {})),
+        },
+        ("etcd", _) if workload == "application" || exchange.is_some() => {
+            bail!("{workload} needs ZooKeeper's data model")
+        }
         ("etcd", _) => runtime.block_on(etcd::run(plan)),
         _ => bail!(USAGE),
     }?;
