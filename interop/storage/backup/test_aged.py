@@ -2,6 +2,7 @@
 
 import contextlib
 import statistics
+from pathlib import Path
 
 import pytest
 from harness import wire
@@ -11,16 +12,17 @@ from storage.capacity.test_memory_limit import resident_mib
 
 from .aged_bucket import LOCATION, AgedBucket, environment
 from .storage import replace_environment
-from .test_continuity import status, write
+from .test_continuity import status, write, zooid
 
 
 @contextlib.contextmanager
-def archiving(folder, days):
+def archiving(folder, days, **settings):
     """A sole voter, whose transactions follow the aged ones."""
     bucket = AgedBucket(("127.0.0.1", 0), days)
-    settings = {"backup.location": LOCATION, "backup.intervalInSeconds": 1, "standaloneEnabled": "false"}
+    settings |= {"backup.location": LOCATION, "backup.intervalInSeconds": 1, "standaloneEnabled": "false"}
     ensemble = Ensemble("z", folder, settings)
     [server] = ensemble.members
+    server.admin = True
     replace_environment(server, environment(*bucket.server_address))
     with bucket, ensemble:
         write(server, "/first")
@@ -47,6 +49,25 @@ def cost_of_a_restart(folder, days, rounds):
 def test_a_round_does_not_grow_with_the_archive(folder, rounds):
     day, year = (cost_of_a_restart(folder, days, rounds) for days in (1, 365))
     assert all(0 < year[name] <= 1.2 * day[name] for name in ("requests", "names", "MiB")), (day, year)
+
+
+def snapshots(server):
+    return [int(path.suffix[1:], 16) for path in Path(server.data).glob("version-2/snapshot.*") if len(path.suffixes) == 1]
+
+
+def test_a_stream_that_resumes_before_the_local_log_lists_no_old_objects(folder):
+    with archiving(folder, 10, snapCount=50) as (bucket, ensemble, server):
+        cursor, last = write(server, "/second"), write(server, "/third")
+        eventually(lambda: any(int(name.split(".")[2][17:], 16) >= last for name in list(bucket.objects) if "/log." in name), server.log_tail)
+        client = server.client()
+        eventually(lambda: client.call(wire.SET, wire.set_data("/first", b"x")) and max(snapshots(server)) > last, server.log_tail)
+        ensemble.restart_all(purged=True)
+        assert min(snapshots(server)) > cursor
+        bucket.counts.clear()
+        url = f"http://{server.host}:{server.admin_port}"
+        done = zooid("changes", "--server", url, "--from", hex(cursor), "--no-follow")
+        assert "/third" in done.stdout and "/second" not in done.stdout, done
+        assert 0 < bucket.counts["names"] < 100, (bucket.counts, list(bucket.objects))
 
 
 def test_status_keeps_the_age_of_the_backup_during_an_outage(folder):
