@@ -38,7 +38,10 @@ struct Sessions {
 
 pub(crate) async fn run(exchange: Exchange, plan: &BenchConfig) -> anyhow::Result<BenchResult> {
     let mut addresses = plan.server.split(',').cycle();
-    let (address, other) = addresses.next().zip(addresses.next()).context("no server")?;
+    let (address, other) = addresses
+        .next()
+        .zip(addresses.next())
+        .context("no server")?;
     let mut sessions = Sessions {
         address: address.to_owned(),
         first: Client::connect(address, Options::default()).await?,

@@ -133,6 +133,7 @@ fn only_a_reply_to_a_later_ping_completes_a_barrier() {
     harness.give(conn, &ack(0x1_0000_0000));
     harness.give(conn, &ack(0x1_0000_0000));
     request_barrier(&mut harness.peer, 7);
+    harness.effects();
     request_barrier(&mut harness.peer, 8);
     for (zxid, completed) in [(0x1_0000_0000_i64, None), (-1, None), (-2, Some(8))] {
         harness.give(conn, &format!("00000005 {zxid:016x} 00000000 ffffffff"));

@@ -68,7 +68,7 @@ fn a_manual_transfer_holds_until_the_next_election() {
     net.pass(60_000);
     assert!(net.leader() == 1 && is_operators_choice(net.peer(1)));
     // The hold ends with the role, whichever member leads next.
-    net.set_disk_ms(3, 200);
+    net.set_disk_ms(3, 100);
     net.pass(500);
     net.world.input(1, Input::Stop);
     net.until(1000, |net| net.world.leader() == Some(2));

@@ -91,7 +91,7 @@ pub(crate) struct World {
     /// Partitioned pairs of servers.
     pub(crate) cut: BTreeSet<(Sid, Sid)>,
     pub(crate) port: BTreeMap<(Sid, ConnId), Port>,
-    /// The transactions applied by leaders while they served.
+    /// The transactions applied by servers while they served.
     pub(crate) committed: BTreeMap<i64, Proposal>,
     /// The bytes sent on the quorum port, by sender and receiver.
     pub(crate) wire: Vec<(Sid, Sid, Vec<u8>)>,
@@ -627,24 +627,9 @@ impl World {
                 if let Some(last) = server.state.last() {
                     assert!(last.zxid < proposal.zxid, "applied in order");
                 }
-                match server.role {
-                    Role::Leading { serving: true, .. } => {
-                        let zxid = proposal.zxid;
-                        let before = self.committed.insert(zxid, proposal.clone());
-                        assert!(before.is_none(), "0x{zxid:x} is committed twice");
-                    }
-                    Role::Following { serving: true, .. }
-                    | Role::Observing { serving: true, .. } => {
-                        let zxid = proposal.zxid;
-                        assert_eq!(
-                            self.committed.get(&zxid),
-                            Some(&proposal),
-                            "I3 at 0x{zxid:x}"
-                        );
-                    }
-                    _ => {}
-                }
-                server.state.push(proposal);
+                let role = server.role;
+                server.state.push(proposal.clone());
+                self.check_commit(sid, role, proposal);
             }
             Effect::Role(role) => {
                 server.role = role;
@@ -670,6 +655,28 @@ impl World {
             Effect::Config(text) => server.configs.push(text),
             Effect::Stopped => server.stopped = true,
             Effect::Fatal(why) => server.fatal = Some(why),
+        }
+    }
+
+    /// Only a leader applies a transaction first, or a follower that has it on disk as its leader does.
+    fn check_commit(&mut self, sid: Sid, role: Role, proposal: Proposal) {
+        let zxid = proposal.zxid;
+        let has_logged = |sid| {
+            self.servers[&sid]
+                .disk
+                .log
+                .iter()
+                .rfind(|it| it.zxid <= zxid)
+                == Some(&proposal)
+        };
+        let may_be_first = match role {
+            _ if !self.serves(sid) => return,
+            Role::Following { leader, .. } => has_logged(sid) && has_logged(leader),
+            role => matches!(role, Role::Leading { .. }),
+        };
+        match self.committed.get(&zxid) {
+            None if may_be_first => drop(self.committed.insert(zxid, proposal)),
+            known => assert_eq!(known, Some(&proposal), "I3 at 0x{zxid:x}"),
         }
     }
 
