@@ -225,7 +225,7 @@ pub(crate) const PARTS: &[Part] = &[
     part(Checks, "clippy", 5, WORKSPACE_TOOLS, Kind::Warnings(&["test", "--no-run"]),
         "clippy, including the restrictions on pure crates").first_tier().uses(&["--tests", "--examples"]),
 
-    suite(Background, "simulation", 320, &[],
+    suite(Background, "simulation", 360, &[],
         "simulated ensembles with fault injection, with and without protocol safety checks").after_build().first_tier().uses(&[SIMULATOR]),
     suite(Background, "crashpoints", 35, &[],
         "a simulated server crashed at every disk operation").after_build().first_tier().uses(&[SIMULATOR]),

@@ -13,7 +13,7 @@ from .ensembles import ROLES, Kinds, http, masks, metrics_port, scrape
 pytestmark = pytest.mark.java
 
 NEW = (r"(request_seconds|request_stage_seconds|operation_|hot_|session_watches|client_memory_|sequence_numbers_left|disk_free_"
-       r"|audit_lines_total|backup_|leader_id|leader_epoch|elections_total|election_(duration|connections|resubmitted)_|last_election_"
+       r"|audit_lines_total|backup_|leader_(id|epoch|priority)|elections_total|election_(duration|connections|resubmitted)_|last_election_"
        r"|(peer_)?data_state|data_recovery|data_repairs_total|waiting_for_member|writes_possibly_lost|scrub_|preserved_data_bytes"
        r"|access_rules_fingerprint|policy_has_access_rules|policy_fault"
        r"|client_addresses_at_limit|client_limit|client_connections_limit|hard_quotas_unenforced|tree_memory_|capacity_"

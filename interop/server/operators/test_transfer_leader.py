@@ -162,6 +162,26 @@ def test_the_leader_stays_if_its_successor_has_just_frozen(ensemble):
         same((leader.mode(), leader.zxid() >> 32), ("leader", epoch), "the leader and its epoch")
 
 
+@on_members("zzz", SETTINGS)
+def test_a_reloaded_priority_attracts_the_leadership_until_a_manual_transfer(ensemble):
+    preferred, other = ensemble.followers()
+
+    def status(*options):
+        return zooid("status", other.connect_string, "--admin-port", 0, "--timeout", DEADLINE_S, *options).stdout
+
+    require("priority" not in status(), status())
+    done = zooid("reload", "--local", "--set", "leaderPriority=10", "--config", preferred.config)
+    same(done.returncode, 0, done.stderr)
+    require(f"Leader priority: server.{preferred.sid} has 10" in status(), status())
+    eventually(lambda: preferred.mode() == "leader", "the preferred member leads")
+    ensemble.wait_ready()
+    succeeds(preferred, other.sid)
+    ensemble.wait_ready()
+    priorities = json.loads(status("--json"))["leader_priorities"]
+    same((priorities["members"][0], priorities["suspended"]), ({"id": preferred.sid, "priority": 10}, True))
+    require(f"`zooid transfer-leader {preferred.sid}`" in " ".join(status().split()), status())
+
+
 def with_one_classic_member(member):
     prepare(member)
     member.settings |= {"fastFailover": "false"} if member.sid == 3 else {"linearizableReads": "true"}
