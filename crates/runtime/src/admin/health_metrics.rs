@@ -21,10 +21,12 @@ const JAVA_METRICS: [&str; 8] = [
     "max_file_descriptor_count",
 ];
 
-const ZOOID_GAUGES: [&str; 11] = [
+const ZOOID_GAUGES: [&str; 13] = [
     "max_buffer_bytes",
     "leader_id",
     "leader_epoch",
+    "leader_priority",
+    "leader_priority_suspended",
     "fast_failover_enabled",
     "linearizable_reads_active",
     "last_election_duration_seconds",
