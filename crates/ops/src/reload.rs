@@ -274,7 +274,9 @@ impl Reload {
                 Vec::from_iter(values.map(|(member, value)| format!("{value} on {member}")));
             (distinct.len() > 1).then(|| format!("{key} differs: {}", values.join(", ")))
         };
-        keys.into_iter().filter_map(describe).collect()
+        // Priorities exist to differ.
+        let keys = keys.into_iter().filter(|key| *key != "leaderPriority");
+        keys.filter_map(describe).collect()
     }
 
     /// Applies the reload, even if it locks clients out.

@@ -173,6 +173,8 @@ def test_a_reloaded_priority_attracts_the_leadership_until_a_manual_transfer(ens
     done = zooid("reload", "--local", "--set", "leaderPriority=10", "--config", preferred.config)
     same(done.returncode, 0, done.stderr)
     require(f"Leader priority: server.{preferred.sid} has 10" in status(), status())
+    done = zooid("reload", "--config", preferred.config)
+    require(done.returncode == 0 and "differs" not in done.stdout + done.stderr, f"{done.stdout}{done.stderr}")
     eventually(lambda: preferred.mode() == "leader", "the preferred member leads")
     ensemble.wait_ready()
     succeeds(preferred, other.sid)

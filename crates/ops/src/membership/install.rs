@@ -250,7 +250,7 @@ fn instantiate(
         (moves.iter()).find_map(|(from, to)| Some(to.join(path.strip_prefix(from).ok()?)))
     };
     let mut text = with_dynamic_file_for(&template.text, "", Some(own));
-    for key in ["dynamicConfigFile", "availabilityZone"] {
+    for key in ["dynamicConfigFile", "availabilityZone", "leaderPriority"] {
         text = with_setting(&text, key, None);
     }
     text = with_setting(&text, "dataDir", Some(&template.data_dir.to_string_lossy()));
@@ -278,10 +278,15 @@ fn instantiate(
     (text, files.collect())
 }
 
-/// The content of another member's file for this one. Overrides can name files in its directories.
+/// The content of another member's file for this one. Overrides can name files in its directories, and its priority.
 fn copy_of(path: &Path, content: &[u8], relocate: impl Fn(&Path) -> Option<PathBuf>) -> Vec<u8> {
     match path.ends_with(zooid_config::OVERRIDES_FILE) {
-        true => with_relocated_paths(content.to_vec(), relocate),
+        true => {
+            let lines = content.split_inclusive(|&byte| byte == b'\n');
+            let shared =
+                lines.filter(|line| !String::from_utf8_lossy(line).contains(" leaderPriority="));
+            with_relocated_paths(shared.flatten().copied().collect(), relocate)
+        }
         false => content.to_vec(),
     }
 }
@@ -407,6 +412,11 @@ mod tests {
         assert_eq!(
             copy_of(Path::new("/one/zooid.overrides.cfg"), text, relocate),
             b"maxCnxns=5\nsasl.passwordFile=/two/zooid.users\n"
+        );
+        let text = b"#format4 leaderPriority=10\nmaxCnxns=5\n";
+        assert_eq!(
+            copy_of(Path::new("/one/zooid.overrides.cfg"), text, relocate),
+            b"maxCnxns=5\n"
         );
         assert_eq!(copy_of(Path::new("/one/zooid.users"), text, relocate), text);
     }
