@@ -188,6 +188,9 @@ impl Layers {
             .chain(written_by_0_1_2)
             .find(is_current)?
             .get(name);
+        // After a rollback, that release moves each setting that it changes from the server's file to the operator's.
+        let moved = written_by_0_1_2.filter(|it| self.kind == Kind::Setting && is_current(it));
+        let value = value.or_else(|| moved?.get(name));
         let expected = match (held, self.kind) {
             (Some(value), _) => self.fingerprint(value),
             (None, Kind::Setting) => None,

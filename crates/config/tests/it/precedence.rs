@@ -448,6 +448,17 @@ fn a_template_does_not_remove_what_0_1_2_has_saved_in_the_operators_files() {
 }
 
 #[test]
+fn a_setting_that_0_1_2_has_moved_after_a_rollback_outlives_a_template() {
+    let (mut host, mut policy) = (Host::new(), requiring_login());
+    host.configure(&format!("{MARKER}{REQUIRE}=true"));
+    host.write("data/zooid.overrides.cfg", &format!("{MARKER}maxCnxns=5\n"));
+    host.start(&mut policy);
+    host.edit(&Values::new());
+    host.start(&mut policy);
+    assert_eq!(host.value(REQUIRE, &policy).as_deref(), Some("true"));
+}
+
+#[test]
 fn the_files_of_a_host_that_ran_another_server_change_nothing() {
     let mut host = Host::new();
     host.start(&mut Policy {
