@@ -15,7 +15,7 @@ use crate::cost::Cost;
 use crate::link::ConnHandle;
 use crate::multi;
 use crate::reply;
-use crate::subtree_acls::{RequestDenials, SubtreeAcls, SubtreeCheck};
+use crate::subtree_acls::{CachedSubtreeAcls, RequestDenials, SubtreeCheck};
 use parking_lot::Mutex;
 use std::borrow::Cow;
 use std::cell::{Cell, RefCell};
@@ -37,7 +37,7 @@ pub(crate) struct ReadContext<'r> {
     pub watches: &'r Mutex<Watches>,
     pub link: &'r ConnHandle,
     pub ids: &'r [Id<'static>],
-    pub subtree_acls: Option<&'r SubtreeAcls>,
+    pub subtree_acls: &'r CachedSubtreeAcls,
     pub denials: RequestDenials,
     pub session: i64,
     /// Set to the exceeded limit when a watch is rejected.
@@ -244,7 +244,7 @@ impl ReadContext<'_> {
     #[inline]
     fn subtree_check(&self) -> Option<SubtreeCheck<'_>> {
         Some(SubtreeCheck {
-            acls: self.subtree_acls?,
+            acls: self.subtree_acls.get()?,
             settings: self.settings,
             readable_region: &self.link.readable_region,
             ids: self.ids,

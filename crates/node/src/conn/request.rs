@@ -237,7 +237,7 @@ impl Conn {
         };
         let added_watches = self.defer_large_replies.then(Box::<AddedWatches>::default);
         let reading = ReadContext {
-            subtree_acls: self.subtree_acls.get(),
+            subtree_acls: &self.subtree_acls,
             denials: RequestDenials::default(),
             settings: batch.settings,
             tree,

@@ -80,8 +80,8 @@ impl RequestDenials {
 
     /// Counts the request once for each rule that has denied it.
     #[inline]
-    pub(crate) fn count(&self, op: OpCode, ids: &[Id<'static>], now: ClockReading) {
-        if let Some(denied) = self.0.take() {
+    pub(crate) fn count(self, op: OpCode, ids: &[Id<'static>], now: ClockReading) {
+        if let Some(denied) = self.0.into_inner() {
             denied.count(op, ids, now);
         }
     }

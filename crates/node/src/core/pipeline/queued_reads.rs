@@ -89,8 +89,9 @@ impl Pipeline {
     /// Evaluates a read on the current tree and posts its reply.
     pub(super) fn answer_queued_read(&mut self, tree: &Tree, request: PendingReply) {
         let (shared, link) = (&*self.shared, &request.link);
+        self.subtree_acls.refresh(&shared.subtree_acls);
         let reading = ReadContext {
-            subtree_acls: self.subtree_acls.refresh(&shared.subtree_acls),
+            subtree_acls: &self.subtree_acls,
             denials: RequestDenials::default(),
             settings: shared.settings(),
             tree,
