@@ -89,6 +89,7 @@ impl RequestDenials {
 
 impl DeniedPaths {
     #[cold]
+    #[expect(clippy::boxed_local, reason = "keeps the box's drop out of every read")]
     fn count(self: Box<Self>, op: OpCode, ids: &[Id<'static>], now: ClockReading) {
         for (rule, path) in &self.0 {
             rule.record_denial(op, path, ids, now);

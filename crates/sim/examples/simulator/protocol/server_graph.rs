@@ -4,10 +4,11 @@
 //! it, and identified by its `Debug` text. Few states of single servers make up all those of an ensemble.
 
 use std::fmt::Write;
-use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
+use std::hash::BuildHasher;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 
+use foldhash::quality::FixedState;
 use zooid_zab::Sid;
 
 use super::checks::Invariant;
@@ -92,7 +93,7 @@ impl ServerGraph {
         let server = self.take_server(id);
         let mut state = StateText::default();
         write!(state, "{server:?}").expect("a string takes any text");
-        let fingerprint = BuildHasherDefault::<DefaultHasher>::new().hash_one(&state.text);
+        let fingerprint = FixedState::default().hash_one(&state.text);
         let first = *self.by_fingerprint.entry(fingerprint).or_insert(id);
         self.nodes[id.0 as usize].canonical = Some(first);
         self.live.insert(first, server);
