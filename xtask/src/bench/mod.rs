@@ -11,7 +11,7 @@ mod large;
 mod load;
 mod loads;
 mod options;
-mod page;
+pub(crate) mod page;
 mod plot;
 mod results;
 mod scale;

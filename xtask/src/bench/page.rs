@@ -11,8 +11,8 @@ use crate::repo;
 pub(super) const PAGE: &str = "docs/reference/benchmarks.md";
 
 /// A generated block is `<!-- results: NAME -->`, its text, and `END`.
-pub(super) const BEGIN: &str = "<!-- results: ";
-pub(super) const END: &str = "<!-- end -->";
+pub(crate) const BEGIN: &str = "<!-- results: ";
+pub(crate) const END: &str = "<!-- end -->";
 
 /// The block that lists the conditions of the run. All others are tables.
 const CONDITIONS: &str = "conditions";

@@ -1,11 +1,15 @@
 //! Checks the manual's length, and that the pages for users contain no material for contributors.
 
 use super::text::{File, problems};
+use crate::bench::page::{BEGIN, END};
 
 const USER_DIRS: &[&str] = &["docs/guides", "docs/reference"];
 
 /// The budget for all pages in `docs`, without generated text. A word is a token with a letter or digit.
 const MAX_WORDS: usize = 60_000;
+
+/// The markers around generated text: in a reference, and on the benchmark page.
+const GENERATED: [(&str, &str); 2] = [("<!-- Generated", "<!-- End of generated"), (BEGIN, END)];
 
 /// Text that identifies a command, a file or a seed of Zooid's own tests.
 const TEST_MARKERS: &[&str] = &[
@@ -48,11 +52,15 @@ pub(super) fn length(files: &[File]) -> Vec<String> {
     }))
 }
 
-/// Returns the text before and after the generated part of a page.
-fn written_parts(page: &str) -> [&str; 2] {
-    let (before, rest) = page.split_once("<!-- Generated").unwrap_or((page, ""));
-    let (_, after) = rest.split_once("<!-- End of generated").unwrap_or_default();
-    [before, after]
+/// Returns the text around the generated parts of a page. A part without an end reaches to the end of the page.
+fn written_parts(page: &str) -> Vec<&str> {
+    let Some((begin, end)) = GENERATED.iter().find(|(begin, _)| page.contains(begin)) else {
+        return vec![page];
+    };
+    let mut parts = page.split(begin);
+    let first = parts.next();
+    let later = parts.filter_map(|part| Some(part.split_once(end)?.1));
+    first.into_iter().chain(later).collect()
 }
 
 #[cfg(test)]
@@ -77,12 +85,14 @@ mod tests {
 
     #[test]
     fn generated_text_is_not_counted() {
-        assert_eq!(written_parts("a"), ["a", ""]);
-        assert_eq!(written_parts("a<!-- Generated -->b"), ["a", ""]);
+        assert_eq!(written_parts("a"), ["a"]);
+        assert_eq!(written_parts("a<!-- Generated -->b"), ["a"]);
         assert_eq!(
             written_parts("a<!-- Generated -->b<!-- End of generated -->c"),
             ["a", " -->c"]
         );
+        let tables = "a<!-- results: x -->1<!-- end -->b<!-- results: y -->2<!-- end -->c";
+        assert_eq!(written_parts(tables), ["a", "b", "c"]);
     }
 
     #[test]
