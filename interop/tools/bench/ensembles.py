@@ -1,4 +1,4 @@
-"""Compares the throughput of two Zooid binaries on three members each, in alternating runs against the leaders."""
+"""Compares the throughput of two Zooid binaries on an ensemble each, in alternating runs against the leaders."""
 
 import argparse
 import asyncio
@@ -40,12 +40,13 @@ async def main() -> None:
     parser.add_argument("before", type=os.path.abspath)
     parser.add_argument("after", type=os.path.abspath)
     parser.add_argument("--rounds", type=int, default=15, help="the runs of each load on each binary (default: 15)")
+    parser.add_argument("--voters", type=int, default=3, help="the size of each ensemble (default: 3)")
     parser.add_argument("--round-trip-ms", type=float, default=0, help="the latency to add between members")
     options = parser.parse_args()
     with contextlib.ExitStack() as stack:
         ports = []
         for binary in options.before, options.after:
-            ensemble = Ensemble("zzz", stack.enter_context(tempfile.TemporaryDirectory()), PRODUCTION)
+            ensemble = Ensemble("z" * options.voters, stack.enter_context(tempfile.TemporaryDirectory()), PRODUCTION)
             stack.callback(ensemble.end)
             ports.append((await start(ensemble, binary, options.round_trip_ms)).port)
         await asyncio.to_thread(compare, options.after, ("before", "after"), ports, LOADS, options.rounds)
