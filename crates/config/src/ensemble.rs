@@ -11,8 +11,8 @@ use crate::properties::{Entry, latin1};
 use crate::quorum_sasl::MembersSasl;
 use crate::read::{at_least, at_least_one, if_set, part, path, port, positive};
 use crate::stored_membership::{
-    MembershipChoice, choose_membership, list_as_observer, membership_file, read_stored_versions,
-    stored_membership_path, void_versions,
+    MembershipChoice, choose_membership, is_stored_version, list_as_observer, membership_file,
+    read_stored_versions, stored_membership_path, void_versions,
 };
 use crate::tls::MembersTls;
 use crate::values::{Value, Values};
@@ -155,19 +155,7 @@ impl MembershipConfig {
                 })
             });
         if !is_same && v.joins.is_none() {
-            let mut text = format!(
-                "the configuration does not list the members that this server last had, so it uses {}. Copy those \
-                 lines to the configuration to end this warning",
-                path.display()
-            );
-            // A sole voter's former members are lost.
-            if stored.participants() > 1 {
-                let files = base.display();
-                text += &format!(
-                    ". To apply an edit instead, stop all members and remove {files}.dynamic.* on each"
-                );
-            }
-            v.warn(WarningSeverity::Warning, None, None, text);
+            report_other_members(v, &configured, &stored, &base, &path);
         }
         if stored.participants() == 1 && version > 0 {
             // It is what remains of an ensemble, and can grow again.
@@ -226,6 +214,36 @@ impl MembershipConfig {
         v.add_option(port, secure.port.to_string(), "server.N");
         v.add_option(host, secure.host, "server.N");
     }
+}
+
+/// Says that the membership `stored` in the file `path` applies instead of the configured one.
+fn report_other_members(
+    v: &mut Values,
+    configured: &Membership,
+    stored: &Membership,
+    base: &Path,
+    path: &Path,
+) {
+    let path = path.display();
+    // Every membership change leaves a read-only configuration in this state.
+    if is_stored_version(configured, &read_stored_versions(base)) {
+        let text = format!(
+            "the configuration lists an earlier membership, so this server uses the current one in {path}"
+        );
+        return v.warn(WarningSeverity::Note, None, None, text);
+    }
+    let mut text = format!(
+        "the configuration does not list the members that this server last had, so it uses {path}. Copy those \
+         lines to the configuration to end this warning"
+    );
+    // A sole voter's former members are lost.
+    if stored.participants() > 1 {
+        let files = base.display();
+        text += &format!(
+            ". To apply an edit instead, stop all members and remove {files}.dynamic.* on each"
+        );
+    }
+    v.warn(WarningSeverity::Warning, None, None, text);
 }
 
 /// The origin of a value that follows from the stored membership, and that no operator has set.

@@ -73,6 +73,12 @@ pub fn choose_membership(
     }
 }
 
+/// Whether `configured` has exactly the lines of a stored version, so that no edit is lost if a later one applies.
+pub(crate) fn is_stored_version(configured: &Membership, stored: &StoredVersions) -> bool {
+    let lines = configured.dynamic_file(false);
+    (stored.values().flatten()).any(|it| it.dynamic_file(false) == lines)
+}
+
 fn same_quorum(one: &Membership, other: &Membership) -> bool {
     let voters = |all: &Membership| {
         let voters = all

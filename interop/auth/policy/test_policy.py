@@ -298,6 +298,7 @@ def test_a_new_member_gets_the_password_file_and_the_users_of_the_policy(deploy)
     d.wait_ready()
     assert (d.hosts[4].conf / "users").read_text() == (d.hosts[1].conf / "users").read_text()
     assert admits(d.hosts[4].ip, APP) and admits(d.hosts[4].ip, GUEST)
+    assert "Warnings" not in d.zooid("reload").stdout
 
 
 def test_a_local_change_is_reported_until_all_members_have_it(deploy):

@@ -265,3 +265,30 @@ fn a_kept_list_that_says_something_else_is_named() {
     };
     assert_eq!((said("b"), said("new")), (0, 1));
 }
+
+#[test]
+fn a_configuration_that_a_membership_change_has_outdated_is_only_noted() {
+    let dir = tempfile::tempdir().unwrap();
+    std::fs::write(dir.path().join("myid"), "1\n").unwrap();
+    let first = "server.1=a:1:2\nserver.2=b:1:2\n";
+    std::fs::write(dir.path().join("zoo.cfg.dynamic.0"), first).unwrap();
+    let grown = format!("{first}server.3=c:1:2\n");
+    std::fs::write(dir.path().join("zoo.cfg.dynamic.100000005"), grown).unwrap();
+    let levels = |lines: &str| {
+        let text = format!(
+            "dataDir={}\nclientPort=3\ninitLimit=5\nsyncLimit=2\nreconfigEnabled=true\n{lines}",
+            dir.path().display()
+        );
+        let loaded = Config::load(ConfigSources {
+            text: Some(text.into_bytes()),
+            ..ConfigSources::default()
+        });
+        let warnings = loaded.unwrap().warnings.into_iter();
+        let about_members = warnings.filter(|it| it.text.contains("dynamic.100000005"));
+        Vec::from_iter(about_members.map(|it| it.level))
+    };
+    assert_eq!(levels(first), [zooid_config::WarningSeverity::Note]);
+    // This edit has no effect.
+    let edited = format!("{first}server.9=d:1:2:observer\n");
+    assert_eq!(levels(&edited), [zooid_config::WarningSeverity::Warning]);
+}
