@@ -355,15 +355,21 @@ fn check_creatable(files: &dyn FileSystem, dir: &Path) -> Result<(), StoreError>
     for parent in parents(dir) {
         match files.may_write(parent) {
             Err(error) if error.kind() == NotFound => {}
-            may => {
-                let what = |error| {
-                    directory(
-                        dir,
-                        &format!("cannot be created in {}: {error}", parent.display()),
-                    )
+            Err(error) => {
+                let is_denied = error.kind() == std::io::ErrorKind::PermissionDenied;
+                let cause = match dir.parent().filter(|it| is_denied && *it != parent) {
+                    // The owner of a directory such as /mnt must not change.
+                    Some(missing) if dir.is_absolute() => format!(
+                        "{}; mount or create {}, and make the server's user its owner",
+                        error.kind(),
+                        missing.display()
+                    ),
+                    _ => error.to_string(),
                 };
-                return may.map_err(what);
+                let text = format!("cannot be created in {}: {cause}", parent.display());
+                return Err(directory(dir, &text));
             }
+            Ok(()) => return Ok(()),
         }
     }
     Ok(())
@@ -602,6 +608,7 @@ mod tests {
         let refused = DataDirs::new("/srv/a/b", None).check(&files, true);
         let refused = refused.unwrap_err().to_string();
         assert!(refused.contains("cannot be created in /srv:"), "{refused}");
+        assert!(refused.contains("mount or create /srv/a/b,"), "{refused}");
     }
 
     #[test]
