@@ -32,6 +32,15 @@ pub(crate) fn members(membership: &Membership) -> String {
     }
 }
 
+/// Warns that a restore has kept the configured members, although the backup lists these.
+pub(crate) fn unused_members(membership: &Membership) -> String {
+    format!(
+        "warning: the configured members apply, but the backup lists others. If the configuration is outdated, give it \
+         these lines on every member, and repeat this command:\n  {}",
+        membership.dynamic_file(false).replace('\n', "\n  ")
+    )
+}
+
 /// Says where the zxids of a new history begin, and what this command cannot know.
 pub(crate) fn first_zxid(epoch: i64) -> String {
     format!(

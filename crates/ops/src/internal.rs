@@ -7,7 +7,7 @@ pub use crate::limit_preview::{LimitPreview, canonical_subject, is_mistyped_netw
 pub use crate::policy_views::UpdateOutcome;
 pub use crate::readable_secrets::check as check_readable_secrets;
 pub use crate::recover::choices::RecoveryChoices;
-pub use crate::restore::directory::RestoreChoices;
+pub use crate::restore::directory::{RestoreChoices, RestoredDirectory};
 
 use zooid_backup::PointInTime;
 use zooid_client::Security;
@@ -15,7 +15,7 @@ use zooid_health::{Finding, Survey};
 
 use crate::administrator::Administrator;
 use crate::recover::{Assessment, RecoverOptions, Recovery};
-use crate::restore::{BackupSource, DirectoryOptions, DirectoryRestoreResult, RestoreWarning};
+use crate::restore::{BackupSource, DirectoryOptions, RestoreWarning};
 
 /// Finds the addresses of an ensemble.
 pub mod locate {
@@ -136,7 +136,7 @@ pub async fn restore_with(
     options: &DirectoryOptions,
     choices: RestoreChoices,
     notify: &mut dyn FnMut(RestoreWarning),
-) -> anyhow::Result<DirectoryRestoreResult> {
+) -> anyhow::Result<RestoredDirectory> {
     crate::restore::directory::to_directory_with(backup, at, options, choices, notify).await
 }
 

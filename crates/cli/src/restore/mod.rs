@@ -10,7 +10,7 @@ use anyhow::{Context as _, bail};
 use clap::Args;
 use zooid_backup::{PointInTime, Timeline};
 use zooid_client::Options;
-use zooid_ops::internal::{RestoreChoices, restore_with};
+use zooid_ops::internal::{RestoreChoices, RestoredDirectory, restore_with};
 use zooid_ops::restore::{
     self, BackupSource, DirectoryOptions, LiveOptions, RestoreWarning, Scope, Source,
 };
@@ -213,7 +213,13 @@ fn to_directory(args: &RestoreArgs, backup: &BackupSource) -> anyhow::Result<Exi
         policy_at: args.policy_at,
     };
     let run = || block_on(restore_with(backup, &args.at, &options, choices, &mut warn));
-    let restored = during("restoring", run)??;
+    let RestoredDirectory {
+        result: restored,
+        unused_membership,
+    } = during("restoring", run)??;
+    if let Some(membership) = unused_membership {
+        print_error(&repair_output::unused_members(&membership));
+    }
     let mut text = print::restored(&restored, &options);
     if let Some(Ok(config)) = args.config.as_deref().map(zooid_probe::hosts::from_file) {
         text += &repair_output::members(&config.membership);

@@ -85,7 +85,16 @@ pub async fn to_directory(
     options: &DirectoryOptions,
     notify: &mut dyn FnMut(RestoreWarning),
 ) -> anyhow::Result<DirectoryRestoreResult> {
-    to_directory_with(backup, at, options, RestoreChoices::default(), notify).await
+    let restored = to_directory_with(backup, at, options, RestoreChoices::default(), notify);
+    Ok(restored.await?.result)
+}
+
+/// A completed restore, with what [`DirectoryRestoreResult`] has no room for.
+pub struct RestoredDirectory {
+    /// What was restored.
+    pub result: DirectoryRestoreResult,
+    /// The backup's members, if the configured ones apply instead and may be outdated.
+    pub unused_membership: Option<Membership>,
 }
 
 /// The options that [`DirectoryOptions`] has no room for.
@@ -104,7 +113,7 @@ pub(crate) async fn to_directory_with(
     options: &DirectoryOptions,
     choices: RestoreChoices,
     notify: &mut dyn FnMut(RestoreWarning),
-) -> anyhow::Result<DirectoryRestoreResult> {
+) -> anyhow::Result<RestoredDirectory> {
     let dirs = &options.dirs;
     let config = options.config.as_deref().map(members::from_config_file);
     let config = config.transpose()?.unwrap_or_default();
@@ -158,7 +167,7 @@ async fn fill(
     (mut config, mut used): (ConfigHosts, fork::UsedEpochs),
     mut record: RestoreRecord,
     notify: &mut dyn FnMut(RestoreWarning),
-) -> anyhow::Result<DirectoryRestoreResult> {
+) -> anyhow::Result<RestoredDirectory> {
     let dirs = &options.dirs;
     let archive = backup.open()?;
     let catalog = archive.catalog().await?;
@@ -261,8 +270,11 @@ async fn fill(
     };
     let kept = KeptMembership::of_file(options.config.as_deref(), dirs.data_dir());
     let own_id = options.server_id.or_else(|| stored_id(dirs));
-    let backed_up = backed_up_membership(&state, &config.membership, own_id);
-    if let Some(membership) = backed_up.filter(|_| kept.is_unversioned() && !options.exact) {
+    let mut backed_up = backed_up_membership(&state, &config.membership, own_id)
+        .filter(|_| kept.is_unversioned() && !options.exact);
+    // The first leader of a history assigns a version with counter 0. It does not show whether the
+    // members were reconfigured before a restore, or the operator has now edited the configuration.
+    if let Some(membership) = backed_up.take_if(|it| zxid::counter(it.version) > 0) {
         config.membership = membership.clone();
         require_stopped(&config).await?;
         kept.store(membership, CARRIED_OVER)?;
@@ -287,11 +299,20 @@ async fn fill(
     fork::restore_ownership(dirs)?;
     (record.files, record.finished) = (Some(data_files(dirs)?), Some(true));
     record.write(dirs)?;
-    Ok(restored)
+    Ok(RestoredDirectory {
+        result: restored,
+        unused_membership: backed_up.filter(|it| !has_same_members(it, &config.membership)),
+    })
 }
 
-/// Returns the membership in the backup, if reconfigurations have changed it and it has this server at
-/// its configured address. A clone on another host must not contact the original's members.
+fn has_same_members(one: &Membership, other: &Membership) -> bool {
+    let mut pairs = one.members.values().zip(other.members.values());
+    one.members.len() == other.members.len()
+        && pairs.all(|(a, b)| a.id == b.id && a.role == b.role && a.has_addresses_of(b))
+}
+
+/// Returns the membership in the backup, if it has this server at its configured address.
+/// A clone on another host must not contact the original's members.
 fn backed_up_membership(
     state: &RecoveredState,
     configured: &Membership,
@@ -301,8 +322,7 @@ fn backed_up_membership(
     let membership = Membership::parse(&text, true).ok()?;
     let own = configured.members.get(&own_id?)?;
     let is_own = membership.members.get(&own.id)?.has_addresses_of(own);
-    // The first leader assigns a version with counter 0, and changes no member.
-    (is_own && zxid::counter(membership.version) > 0).then_some(membership)
+    is_own.then_some(membership)
 }
 
 fn stored_id(dirs: &DataDirs) -> Option<i64> {

@@ -90,6 +90,35 @@ async fn a_backup_of_one_server_becomes_three_others() {
 }
 
 #[tokio::test]
+async fn members_of_the_backup_that_do_not_apply_are_named() {
+    let dir = tempfile::tempdir().expect("a temporary directory");
+    let [data, first, second] = ["old", "first", "second"].map(|name| dir.path().join(name));
+    let server = Server::alone(&data, &[]);
+    put(&server.client().await, "/one").await;
+    drop(server);
+    back_up(&data, &first).await;
+    let ensemble = Ensemble::new(dir.path(), 4);
+    let restore = |place: &std::path::Path, id: usize, members: &[usize]| {
+        ensemble.configure(id, members);
+        let (code, said) = run(zooid()
+            .args(["restore", "--backup"])
+            .arg(place)
+            .arg("-c")
+            .arg(ensemble.config(id)));
+        assert_eq!(code, Some(0), "{said}");
+        said
+    };
+    // The members of this history come from a restore, and from no reconfiguration.
+    restore(&first, 1, &[1, 3, 4]);
+    back_up(&ensemble.data(1), &second).await;
+
+    let said = restore(&second, 3, &[1, 2, 3]);
+    assert_says(&said, &["the backup lists others", "server.4="]);
+    let said = restore(&second, 3, &[1, 3, 4]);
+    assert!(!said.contains("lists others"), "{said}");
+}
+
+#[tokio::test]
 async fn data_of_a_server_are_not_replaced() {
     let dir = tempfile::tempdir().expect("a temporary directory");
     let (data, place) = (dir.path().join("old"), dir.path().join("backup"));
