@@ -94,7 +94,7 @@ fn own_wildcard_address_is_no_reason_to_warn() {
             format!("server.1={own}:2888:3888\nserver.2=zk2:2888:3888\nserver.3=zk3:2888:3888");
         let warnings = format!("{:?}", load_after_reset(&lines, &lines).warnings);
         assert_eq!(
-            warnings.contains("does not list the members"),
+            warnings.contains("lists an earlier membership"),
             warns,
             "{own}"
         );
