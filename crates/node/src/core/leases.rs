@@ -34,7 +34,8 @@ pub(super) struct LeaseRenewals {
 struct UnconfirmedActivity {
     session: Arc<Session>,
     since_ms: i64,
-    /// When the renewal that follows all of the activity was sent, if there is one.
+    /// When the first renewal that follows all of the activity was sent, if there is one. Later ones do not replace it.
+    /// While renewals overlap, the session would otherwise never settle, and never expire.
     reported_ms: Option<i64>,
 }
 
@@ -111,7 +112,7 @@ impl LeaseRenewals {
             && let Some(session_id) = self.due.pop_first()
         {
             if let Some(activity) = self.unconfirmed.get_mut(&session_id) {
-                activity.reported_ms = Some(now.mono_ms);
+                activity.reported_ms.get_or_insert(now.mono_ms);
                 sessions.push(Touch {
                     session_id,
                     timeout_ms: activity.session.timeout_ms(),
@@ -155,7 +156,8 @@ impl LeaseRenewals {
             }
             // A connection that waits for a write does not read its client's pings.
             let is_waiting = session.waiting.load(Ordering::Relaxed) > 0;
-            let is_settled = is_renewed && activity.reported_ms == Some(sent_ms) && !is_waiting;
+            let is_covered = activity.reported_ms.is_some_and(|ms| ms <= sent_ms);
+            let is_settled = is_renewed && is_covered && !is_waiting;
             if !is_settled && !session.is_local() && pipeline.shared.sessions.holds(&session) {
                 self.unconfirmed.insert(session_id, activity);
             }

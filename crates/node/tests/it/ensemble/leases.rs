@@ -102,6 +102,26 @@ fn events_do_not_keep_the_session_of_a_silent_client_alive() {
     );
 }
 
+/// The round trip spans two periodic reports, and each client starts a renewal of its own.
+#[test]
+fn overlapping_renewals_do_not_keep_silent_sessions_alive() {
+    let mut world = World::new(&Settings {
+        tick_time_ms: 100,
+        ..global_sessions()
+    });
+    let clients = [(); 2].map(|()| world.client(0, SHORT).0);
+    world.pass(1_000);
+    world.set_delays(30, 0);
+    for client in clients {
+        assert_eq!(codes(&mut world, client, &[exists("/", false)]), []);
+        world.pass(30);
+    }
+    world.pass(1_900);
+    assert_eq!(clients.map(|client| world.is_closed(client)), [false; 2]);
+    world.pass(600);
+    assert_eq!(clients.map(|client| world.is_closed(client)), [true; 2]);
+}
+
 #[test]
 fn a_pause_of_the_leader_does_not_count_against_sessions() {
     let mut world = World::new(&global_sessions());
