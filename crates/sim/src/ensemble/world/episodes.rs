@@ -37,6 +37,10 @@ pub(super) struct ActiveEpisode {
     stepped_us: u64,
     /// When a member was last seen not to serve, µs.
     unhealthy_us: u64,
+    /// The epoch whose leader must step down to repair the fault.
+    pub(super) deposed_epoch: Option<i64>,
+    /// When that leader was last seen to serve, µs.
+    deposed_us: u64,
     /// The number of leader changes and of disconnects at the injection, if both must stay.
     pub(super) quiet_since: Option<(u64, usize)>,
     busy_until_us: u64,
@@ -169,6 +173,8 @@ impl Simulation {
             settled: self.order.delivered(),
             stepped_us: 0,
             unhealthy_us: 0,
+            deposed_epoch: None,
+            deposed_us: 0,
             quiet_since: None,
             busy_until_us: 0,
             java_upgrades: Vec::new(),
@@ -214,6 +220,7 @@ impl Simulation {
                 self.active().image = Some((disk.volume.image(), disk.said.chain));
             }
             Step::Inject(s, StorageFault::DivergedFollower | StorageFault::DivergedLeader) => {
+                self.active().deposed_epoch = self.servers[s].leads_in();
                 return self.corrupt_tree(s).then_some(0);
             }
             Step::Inject(s, fault) => {
@@ -507,11 +514,17 @@ impl Simulation {
             return;
         }
         self.active().unhealthy_us = now;
+        if let Some(epoch) = self.active().deposed_epoch
+            && self.servers.iter().any(|it| it.leads_in() == Some(epoch))
+        {
+            self.active().deposed_us = now;
+        }
+        let election_began_us = stepped_us.max(self.active().deposed_us);
         if self.awaits_operator() {
             if now >= stepped_us + KNOWN_LOSS_DELAY_US {
                 self.resolve_known_loss();
             }
-        } else if self.is_overdue(stepped_us) {
+        } else if self.is_overdue(election_began_us) {
             self.fail("R7: all voters are up, and none leads".into());
         } else if now >= stepped_us + OPERATOR_DELAY_US
             && let Some(s) = self.member_to_reset()
@@ -546,10 +559,10 @@ impl Simulation {
         self.active().steps.extend(steps);
     }
 
-    /// R7: whether the ensemble has had the time to elect a leader since the last step of an episode.
-    fn is_overdue(&self, stepped_us: u64) -> bool {
+    /// R7: whether the ensemble has had the time to elect a leader.
+    fn is_overdue(&self, election_began_us: u64) -> bool {
         self.is_undisturbed()
-            && self.now_us > stepped_us + SERVICE_TIMEOUT_US
+            && self.now_us > election_began_us + SERVICE_TIMEOUT_US
             && !self.servers.iter().any(super::Server::leads)
     }
 

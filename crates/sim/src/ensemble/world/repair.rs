@@ -172,6 +172,7 @@ impl Simulation {
         // `acceptedEpoch` has no checksum, so a higher value must be kept like a real promise.
         if damage == Damage::Files && server.disk.said.accepted > before.accepted {
             active.quiet_since = None;
+            active.deposed_epoch = Some(self.newest_epoch);
             condition.may_be_foreign =
                 server.disk.said.accepted > before.accepted + MAX_EPOCHS_AHEAD;
         }
@@ -219,6 +220,8 @@ impl Simulation {
             ));
         } else if !is_detectable && !is_harmless {
             // The model follows one history at a time, so no process may outlive the old one.
+            // These restarts are not the repair's doing.
+            self.active().quiet_since = None;
             for other in (0..self.servers.len()).filter(|other| *other != s) {
                 self.crash(other, false);
                 self.starts_in(other, SECOND_US);
