@@ -202,8 +202,9 @@ impl SelectedObjects {
             .collect();
         if choices.len() > 1 {
             bail!(
-                "the backup has several timelines for {}, from different ensembles, from one that restarted empty or \
-                 from one with a wrong clock; nothing was changed. Choose one (`zooid backup list` shows details):{}",
+                "the backup has several timelines for {}; nothing was changed. The cause is a clone or another ensemble \
+                 at this location, a restart without data, or a wrong clock. `zooid status` names a timeline that another \
+                 ensemble writes, and `zooid backup list` shows details. Choose one:{}",
                 self.chain.at,
                 choices.concat()
             );
