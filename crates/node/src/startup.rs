@@ -71,10 +71,12 @@ pub fn open(
     if let Some(damage) = &damage {
         record_damage(&**files, dirs, options, &mut found, damage)?;
     }
-    while let Some(copy) = found.remove_damage(&**files, dirs)? {
-        if !matches!(damage, Some(Damage::MismatchedLogs(_))) {
-            returned_files::mark(&**files, &copy, &found)?;
-        }
+    // The marker precedes the removal. After a crash between them, only this copy may have all files.
+    let mark = |copy: &DataDirs, found: &Assessment| match damage {
+        Some(Damage::MismatchedLogs(_)) => Ok(()),
+        _ => returned_files::mark(&**files, copy, found),
+    };
+    while (found.remove_damage_after(&**files, dirs, |copy| mark(copy, &found))?).is_some() {
         // Free the tree before the next one is loaded.
         drop(found);
         found = assess(&**files, dirs, settings, options, progress)?;

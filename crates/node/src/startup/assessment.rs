@@ -200,6 +200,16 @@ impl Assessment {
         files: &dyn FileSystem,
         dirs: &DataDirs,
     ) -> Result<Option<DataDirs>, StoreError> {
+        self.remove_damage_after(files, dirs, |_| Ok(()))
+    }
+
+    /// Like [`Assessment::remove_damage`], and passes the copy to `on_preserved` before any file is removed.
+    pub(super) fn remove_damage_after(
+        &self,
+        files: &dyn FileSystem,
+        dirs: &DataDirs,
+        on_preserved: impl FnOnce(&DataDirs) -> Result<(), StoreError>,
+    ) -> Result<Option<DataDirs>, StoreError> {
         let Some(Removal {
             reason,
             snapshots,
@@ -225,6 +235,7 @@ impl Assessment {
         };
         let copy = kept::preserve(files, dirs, note, shortened)?;
         tracing::warn!(dir = %copy.data_dir().display(), "preserved the damaged files");
+        on_preserved(&copy)?;
         for log in logs.iter().rev() {
             files.remove(&log.path).on("remove", &log.path)?;
         }

@@ -261,6 +261,20 @@ fn a_damaged_member_recovers_with_its_prefix_after_a_crash_at_any_step() {
 }
 
 #[test]
+fn returned_files_complete_a_member_after_a_crash_at_any_step() {
+    let files = stopped();
+    let missing = [SNAPSHOT, OLD_LOG].map(|path| (Path::new(path), read(&files, path)));
+    remove(&files, &[SNAPSHOT, OLD_LOG]);
+    for files in crashes(&files, || drop(Server::start(&files, &member()))) {
+        drop(Server::start(&files, &member()));
+        for (path, bytes) in &missing {
+            files.create(path).unwrap().write_at(bytes, 0).unwrap();
+        }
+        assert_eq!(Server::start(&files, &member()).state().0, LAST);
+    }
+}
+
+#[test]
 fn a_sole_voter_refuses_damage_after_a_kill_and_changes_nothing() {
     for &(name, fault, prefix, _) in FAULTS {
         let (files, _) = running(1);
