@@ -81,7 +81,7 @@ const SMALL: &[Scenario] = &[
 const LARGE: &[Scenario] = &[
     Scenario { name: "two faults and a late event", max_faults: 2, fixed_order_from: 1, max_late: 1, shows: RECOVERY, ..BASE },
     Scenario { name: "a fault and late events", max_faults: 1, fixed_order_from: 1, max_late: 3, shows: RECOVERY, ..BASE },
-    Scenario { name: "a fault beside two writes", requests: &[(Write, 1), (Write, 2)], max_faults: 1, fixed_order_from: 1, shows: RECOVERY, ..BASE },
+    Scenario { name: "a fault beside two writes", requests: &[(Write, 1), (Write, 2)], max_faults: 1, fixed_order_from: 1, max_late: 1, shows: RECOVERY, ..BASE },
     Scenario { name: "a fault beside a sync", requests: &[(Write, 1), (Sync, 2)], max_faults: 1, fixed_order_from: 1, shows: &[NewLeader, Answer], ..BASE },
     Scenario { name: "snapshots", max_faults: 2, first_fault: Some(Fault::Restart(1)), fixed_order_from: 1, max_late: 1, sends_snapshots: true, shows: &[NewLeader, Snapshot], ..BASE },
 ];
