@@ -14,6 +14,8 @@ pub(super) struct Condition {
     pub(super) own_history: Option<HistoryId>,
     /// Whether it has other transactions outside the served history, and so may stay out.
     pub(super) may_be_foreign: bool,
+    /// Whether damage has raised its `acceptedEpoch`.
+    pub(super) has_corrupt_promise: bool,
     pub(super) may_alarm: bool,
 }
 

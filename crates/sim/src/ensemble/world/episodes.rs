@@ -37,9 +37,9 @@ pub(super) struct ActiveEpisode {
     stepped_us: u64,
     /// When a member was last seen not to serve, µs.
     unhealthy_us: u64,
-    /// The epoch whose leader must step down to repair the fault.
+    /// The last epoch whose leader must step down to repair the fault.
     pub(super) deposed_epoch: Option<i64>,
-    /// When that leader was last seen to serve, µs.
+    /// When such a leader was last seen to serve, µs.
     deposed_us: u64,
     /// The number of leader changes and of disconnects at the injection, if both must stay.
     pub(super) quiet_since: Option<(u64, usize)>,
@@ -515,7 +515,7 @@ impl Simulation {
         }
         self.active().unhealthy_us = now;
         if let Some(epoch) = self.active().deposed_epoch
-            && self.servers.iter().any(|it| it.leads_in() == Some(epoch))
+            && (self.servers.iter().filter_map(super::Server::leads_in)).any(|led| led <= epoch)
         {
             self.active().deposed_us = now;
         }
@@ -566,6 +566,14 @@ impl Simulation {
             && !self.servers.iter().any(super::Server::leads)
     }
 
+    /// No leader steps down for an observer, so this one cannot join.
+    fn is_observer_with_corrupt_promise(&self, s: usize) -> bool {
+        let server = &self.servers[s];
+        server.condition.has_corrupt_promise
+            && server.disk.said.accepted > self.newest_epoch
+            && !self.voters().contains(&s)
+    }
+
     /// A member that rightly stays out, while all members of the served history are up.
     fn member_to_reset(&self) -> Option<usize> {
         let is_foreign = |s: usize| {
@@ -573,6 +581,7 @@ impl Simulation {
                 && self
                     .data_status(s)
                     .is_none_or(|status| status.state == DataState::Foreign)
+                || self.is_observer_with_corrupt_promise(s)
         };
         let mut absent =
             (0..self.servers.len()).filter(|s| !self.servers[*s].role().is_some_and(serving));
