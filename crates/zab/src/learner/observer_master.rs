@@ -66,7 +66,9 @@ impl Learner {
 
     /// Sends LEADERINFO to the waiting observers. This server must be up to date.
     pub(super) fn admit_observers(&mut self, core: &mut PeerContext) {
-        let supports = (self.leader_has_extensions, self.has_fast_failover);
+        // A Java master passes on nothing that its leader has announced.
+        let has_extensions = self.leader_has_extensions && core.announces_extensions;
+        let supports = (has_extensions, self.has_fast_failover);
         self.observers
             .send_leader_info(self.epoch, supports, self.leader_tracks_observers, core);
     }
