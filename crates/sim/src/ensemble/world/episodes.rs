@@ -37,9 +37,9 @@ pub(super) struct ActiveEpisode {
     stepped_us: u64,
     /// When a member was last seen not to serve, µs.
     unhealthy_us: u64,
-    /// The last epoch whose leader must step down to repair the fault.
-    pub(super) deposed_epoch: Option<i64>,
-    /// When such a leader was last seen to serve, µs.
+    /// The epoch whose leader has a diverged tree.
+    diverged_epoch: Option<i64>,
+    /// When a leader that must step down was last seen to serve, µs.
     deposed_us: u64,
     /// The number of leader changes and of disconnects at the injection, if both must stay.
     pub(super) quiet_since: Option<(u64, usize)>,
@@ -173,7 +173,7 @@ impl Simulation {
             settled: self.order.delivered(),
             stepped_us: 0,
             unhealthy_us: 0,
-            deposed_epoch: None,
+            diverged_epoch: None,
             deposed_us: 0,
             quiet_since: None,
             busy_until_us: 0,
@@ -220,7 +220,7 @@ impl Simulation {
                 self.active().image = Some((disk.volume.image(), disk.said.chain));
             }
             Step::Inject(s, StorageFault::DivergedFollower | StorageFault::DivergedLeader) => {
-                self.active().deposed_epoch = self.servers[s].leads_in();
+                self.active().diverged_epoch = self.servers[s].leads_in();
                 return self.corrupt_tree(s).then_some(0);
             }
             Step::Inject(s, fault) => {
@@ -514,9 +514,7 @@ impl Simulation {
             return;
         }
         self.active().unhealthy_us = now;
-        if let Some(epoch) = self.active().deposed_epoch
-            && (self.servers.iter().filter_map(super::Server::leads_in)).any(|led| led <= epoch)
-        {
+        if self.must_leader_step_down() {
             self.active().deposed_us = now;
         }
         let election_began_us = stepped_us.max(self.active().deposed_us);
@@ -557,6 +555,15 @@ impl Simulation {
         ];
         self.record_ending(Ending::Reset);
         self.active().steps.extend(steps);
+    }
+
+    /// Whether the serving leader has a diverged tree, or a voter has promised a later epoch.
+    fn must_leader_step_down(&self) -> bool {
+        let diverged = self.episode.as_ref().and_then(|it| it.diverged_epoch);
+        let promises = self.voters().into_iter();
+        let promised = promises.map(|s| self.servers[s].disk.said.accepted).max();
+        let mut epochs = self.servers.iter().filter_map(super::Server::leads_in);
+        epochs.any(|epoch| Some(epoch) == diverged || Some(epoch) < promised)
     }
 
     /// R7: whether the ensemble has had the time to elect a leader.

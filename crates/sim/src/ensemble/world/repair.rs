@@ -172,7 +172,6 @@ impl Simulation {
         // `acceptedEpoch` has no checksum, so a higher value must be kept like a real promise.
         if damage == Damage::Files && server.disk.said.accepted > before.accepted {
             active.quiet_since = None;
-            active.deposed_epoch = Some(server.disk.said.accepted - 1);
             condition.has_corrupt_promise = true;
             condition.may_be_foreign =
                 server.disk.said.accepted > before.accepted + MAX_EPOCHS_AHEAD;
