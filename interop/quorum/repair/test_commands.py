@@ -61,6 +61,8 @@ def test_zxids_rise_across_repairs(cluster, folder):
     serve(first, second, third)
     # This puts the epoch ahead of the clock.
     succeed("recover", "-c", second.config, "--lost", "1,3", "--yes")
+    for lost in first, third:
+        succeed("reset", "-c", lost.config)
     serve(second, first, third)
 
     # The third member has been down for a minute, and has missed two elections.
