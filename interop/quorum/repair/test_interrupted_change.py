@@ -2,6 +2,7 @@
 
 import re
 import shlex
+import shutil
 import struct
 
 import pytest
@@ -17,12 +18,13 @@ from .cluster import Cluster, advice, count, fill, follow, require_not_serving
 pytestmark = pytest.mark.full
 
 
-def test_only_a_joining_server_has_the_proposal(folder):
-    def setup(member):
-        member.client_port_in_line = True
+def list_client_port(member):
+    member.client_port_in_line = True
 
+
+def test_only_a_joining_server_has_the_proposal(folder):
     # Without fast failover, the leader outlasts the pause of its only follower.
-    cluster = Cluster(folder, "zz", {**RECONFIG_SETTINGS, "fastFailover": "false"}, setup=setup, dynamic=True)
+    cluster = Cluster(folder, "zz", {**RECONFIG_SETTINGS, "fastFailover": "false"}, setup=list_client_port, dynamic=True)
     follower, leader = cluster.members
     fill(cluster.begin(), "/app", 5)
     added = cluster.add("z")
@@ -45,3 +47,40 @@ def test_only_a_joining_server_has_the_proposal(folder):
     (confirmation,) = re.findall(r"^ +zooid (recover .*--yes)$", follow(added, command), re.M)
     follow(added, shlex.split(confirmation))
     assert count(added.start(cluster.members).wait_ready(), "/app") == 5
+
+
+def test_a_sole_voter_loses_power_while_it_adds_a_second(folder):
+    """The joining server is ahead but cannot lead. docs/reference/membership.md has the remedy."""
+    settings = {**RECONFIG_SETTINGS, "fastFailover": "false", "standaloneEnabled": "false"}
+    cluster = Cluster(folder, "z", settings, setup=list_client_port, dynamic=True)
+    fill(first := cluster.begin(), "/app", 5)
+    added = cluster.add("z")
+    cluster.serve(added)
+    adding, writing = connect(first), connect(first)
+    cluster.wait_in_sync()
+
+    # The leader never reads an ACK, and the power loss takes the later write from its disk.
+    added.pause()
+    adding.send(RECONFIG, b"".join(map(wire.buffer, (added.line(), None, None))) + struct.pack(">q", -1))
+    eventually(lambda: is_logged(first, added.line().encode()), "the change is logged")
+    first.pause()
+    faults.copy(first.data, synced := f"{folder}/synced")
+    first.resume()
+    writing.send(wire.CREATE, wire.create("/unacknowledged"))
+    eventually(lambda: is_logged(first, b"/unacknowledged"), "the write is logged")
+    first.pause()
+    added.resume()
+    eventually(lambda: is_logged(added, b"/unacknowledged"), "the joining server has logged the write")
+    cluster.end()
+    shutil.rmtree(first.data)
+    faults.copy(synced, first.data)
+
+    cluster.start(first)
+    added.start(cluster.members)
+    require_not_serving(*cluster.members)
+    cluster.stop()
+    plan = follow(first, ["recover", "-c", "zoo.cfg", "--alone"])
+    assert "No acknowledged write is lost" in plan, plan
+    (confirmation,) = re.findall(r"^ +zooid (recover .*--yes)$", plan, re.M)
+    follow(first, shlex.split(confirmation))
+    assert count(cluster.serve(first), "/app") == 5
