@@ -7,6 +7,7 @@ use anyhow::Context as _;
 use clap::Args;
 use zooid_config::examine;
 use zooid_ops::reset::Reset;
+use zooid_store::internal::copy_locations;
 
 use crate::server_config::ServeArgs;
 use crate::{output, repair_output};
@@ -63,7 +64,7 @@ pub(crate) fn run(args: ResetArgs) -> anyhow::Result<ExitCode> {
         )
     } else {
         let outcome = match reset.run()? {
-            Some(copy) => format!("The data is preserved in {}", copy.data_dir().display()),
+            Some(copy) => format!("The data is preserved in {}", copy_locations(&copy)),
             None => format!("{dir} has no data"),
         };
         format!("{outcome}. At its next start, a member synchronises from the leader.")

@@ -55,7 +55,7 @@ fn resume_pending(sources: &ConfigSources) -> anyhow::Result<()> {
     if let Some(reset) = config.as_ref().map(Reset::new).filter(Reset::is_requested)
         && let Some(copy) = reset.run()?
     {
-        let dir = copy.data_dir().display();
+        let dir = zooid_store::internal::copy_locations(&copy);
         output::LossyLogWriter::write_fatal(&format!(
             "reset this server as requested; its data is preserved in {dir}"
         ));

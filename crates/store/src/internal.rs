@@ -30,6 +30,14 @@ pub fn preserved_dirs(
     crate::kept::preserved_dirs(files, dirs)
 }
 
+pub fn copy_locations(copy: &DataDirs) -> String {
+    crate::kept::locations(copy)
+}
+
+pub fn preserved_locations(preserved: &crate::kept::PreservedData) -> &str {
+    &preserved.locations
+}
+
 pub fn copy_back(
     files: &dyn FileSystem,
     from: &DataDirs,

@@ -104,6 +104,17 @@ pub struct PreservedData {
     pub modified_s: i64,
     /// Whether an ordinary failover or power failure leaves such a copy.
     pub is_routine: bool,
+    /// See [`locations`].
+    pub(crate) locations: String,
+}
+
+/// Names the directories of a preserved copy, all of which an operator must delete to free its space.
+pub(crate) fn locations(copy: &DataDirs) -> String {
+    let (data, logs) = (copy.data_dir(), copy.data_log_dir());
+    match data == logs {
+        true => data.display().to_string(),
+        false => format!("{} and {}", data.display(), logs.display()),
+    }
 }
 
 /// Lists all preserved data: the routine copies first, and each kind oldest first.
@@ -112,13 +123,14 @@ pub fn list_preserved(
     dirs: &DataDirs,
 ) -> Result<Vec<PreservedData>, StoreError> {
     let mut found = Vec::new();
-    let mut add = |path: PathBuf, bytes, is_routine| {
+    let mut add = |path: PathBuf, locations, bytes, is_routine| {
         let meta = files.stat(&path).ok().flatten();
         found.push(PreservedData {
             path,
             bytes,
             modified_s: meta.map_or(0, |meta| meta.modified_s),
             is_routine,
+            locations,
         });
     };
     let entries = list(files, dirs.data_log_dir())?;
@@ -127,11 +139,9 @@ pub fn list_preserved(
             .iter()
             .filter_map(|entry| Some((copy_number(&entry.name, prefix)?, entry)));
         for entry in copies.collect::<BTreeMap<_, _>>().values() {
-            add(
-                dirs.data_log_dir().join(&entry.name),
-                entry.len,
-                prefix != DAMAGED_PREFIX,
-            );
+            let path = dirs.data_log_dir().join(&entry.name);
+            let location = path.display().to_string();
+            add(path, location, entry.len, prefix != DAMAGED_PREFIX);
         }
     }
     for preserved in find(files, dirs)?.into_iter().filter(|dir| dir.is_complete) {
@@ -139,6 +149,7 @@ pub fn list_preserved(
         let contents = [copy.logs(files)?, copy.snapshots(files)?].concat();
         add(
             preserved.path,
+            locations(&copy),
             contents.iter().map(|file| file.len).sum(),
             false,
         );

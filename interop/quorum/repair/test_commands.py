@@ -10,7 +10,7 @@ from harness.expect import eventually
 from harness.server import Server
 
 from . import faults
-from .cluster import count, fill, require_not_serving, succeed, zooid
+from .cluster import count, fill, require_not_serving, separate_logs, succeed, zooid
 
 FUTURE_ZXID = 0x7000_0000 << 32
 """Far above the epoch that the clock suggests, so that only the data directory can tell a later command about it."""
@@ -159,3 +159,14 @@ def test_empty_members_found_nothing_beside_a_nested_database(cluster):
     (first.data,) = re.findall(r"set dataDir=(\S+)", first.log())
     cluster.serve(first)
     cluster.require_nodes(app=5)
+
+
+def test_reset_and_verify_name_the_preserved_logs(folder):
+    server = Server(folder, "z")
+    separate_logs(server)
+    with server:
+        fill(server, "/app", 5)
+        server.stop()
+    reports = succeed("reset", "-c", server.config, "--force"), zooid("verify", "-c", server.config).stdout
+    (log,) = Path(server.folder).glob("logs/zooid-replaced.1/version-2/log.*")
+    assert all(f"{server.data}/zooid-replaced.1 and {log.parents[1]}" in report for report in reports), reports
