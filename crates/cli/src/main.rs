@@ -174,7 +174,7 @@ fn parse(words: &[OsString]) -> Result<Cli, clap::Error> {
     {
         let name = name.display();
         let text =
-            format!("{name} is a shell command: run `zooid cli {name}` with the same arguments\n");
+            format!("{name} is a shell command: run `zooid cli [CONNECTION OPTIONS] {name} ...`\n");
         return Err(clap::Error::raw(ErrorKind::InvalidSubcommand, text));
     }
     if matches!(words, [_, flag] if flag == "-h" || flag == "--help") {

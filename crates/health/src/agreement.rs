@@ -79,7 +79,8 @@ pub(crate) fn outsiders(survey: &Survey) -> impl Iterator<Item = Finding> {
             ),
             _ => (
                 "is running, but is not in the membership",
-                "finish adding it with `zooid member add`, or stop it. The members ignore a zoo.cfg with an earlier membership",
+                "wait if `zooid member list` shows it as joining. Otherwise add it with `zooid member add`, or stop it. The members \
+                 ignore a zoo.cfg with an earlier membership",
             ),
         };
         Finding::new(Level::Note, name, text, advice)
