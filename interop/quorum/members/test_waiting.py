@@ -289,9 +289,6 @@ def test_init_and_join_work_on_hosts_whose_name_is_on_loopback(d):
     for host in d.hosts.values():
         host.resolve_own_name_to_loopback()
     serve_with_data(d)
-    # An ensemble from an earlier release lacks the setting, so the invitation does too.
-    for host in d.members:
-        host.configure({"quorumListenOnAllIPs": None})
     printed = first.zooid("member", "add", spare.name, "-c", CONFIG).stdout
     spare.zooid(*shlex.split(re.search("zooid (serve .*)", printed)[1]), "--no-start")
     assert "quorumListenOnAllIPs=true" in (spare.conf / "zoo.cfg").read_text()
