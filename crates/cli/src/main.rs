@@ -173,8 +173,9 @@ fn parse(words: &[OsString]) -> Result<Cli, clap::Error> {
         && command().find_subcommand(name).is_none()
     {
         let name = name.display();
-        let text =
-            format!("{name} is a shell command: run `zooid cli [CONNECTION OPTIONS] {name} ...`\n");
+        let text = format!(
+            "{name} is a shell command: run `zooid cli {name}` with the same arguments, but put connection options before `{name}`\n"
+        );
         return Err(clap::Error::raw(ErrorKind::InvalidSubcommand, text));
     }
     if matches!(words, [_, flag] if flag == "-h" || flag == "--help") {
