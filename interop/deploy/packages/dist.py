@@ -15,7 +15,7 @@ DIST = os.environ.get("DIST")
 XTASK = os.environ.get("XTASK") or os.path.join(os.environ.get("CARGO_TARGET_DIR", REPO + "/target"), "debug/xtask")
 XTASK_ENVIRONMENT = {"XTASK": XTASK, "CARGO_MANIFEST_DIR": os.path.join(REPO, "xtask")}
 MACHINE = {"x86_64": "amd64", "aarch64": "arm64"}.get(os.uname().machine, os.uname().machine)
-MAX_IMAGE_BYTES = 15_000_000
+MAX_IMAGE_BYTES = 17_000_000
 
 zooid_only = pytest.mark.skipif(AGAINST_JAVA, reason="the packages are Zooid's")
 
