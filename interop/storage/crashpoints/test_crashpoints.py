@@ -4,7 +4,7 @@ from os import getenv
 
 from quorum.simulation.simulator import simulate
 
-DEFAULT_SEED = 42
+DEFAULT_SEED = 84
 """Its runs have every kind of fault, including the rare snapshot that fails."""
 
 
