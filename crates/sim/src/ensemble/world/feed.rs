@@ -171,6 +171,7 @@ impl Simulation {
                     if !next.is_empty()
                         && is_logged(volume, after)
                         && next.iter().all(|txn| is_logged(volume, txn.zxid))
+                        && !self.looks_like_gap(s, next)
                     {
                         return Err(format!(
                             "H2: the feed reported a gap after zxid {after:x}, but the log continues"
@@ -186,6 +187,14 @@ impl Simulation {
             }
         }
         Ok(true)
+    }
+
+    /// Whether `txns` begin an unrecorded epoch, and end with a diverged leader's digest. The files are then
+    /// like those of a log that lacks a write.
+    fn looks_like_gap(&mut self, s: usize, txns: &[Proposal]) -> bool {
+        let (served, last) = (self.process(s).served, &txns[txns.len() - 1]);
+        let history = self.histories.upto(served, last.zxid);
+        self.histories.is_misstated(history) && self.is_gap_undetectable(s, &txns[0])
     }
 
     /// Whether `txn` begins an epoch whose preceding transaction the server has not recorded. A fault
