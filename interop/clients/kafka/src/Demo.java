@@ -172,6 +172,8 @@ public final class Demo {
                     () -> partitions(admin, ORDERS).get(1).leader().id() == 2,
                     () -> partitions(admin, ORDERS));
         }
+        // A producer learns of brokers only from those that it knows, and broker 1 is killed soon.
+        checks.await("producer-knows-broker-2", LIMIT, () -> load.knowsLeader(2), () -> "only broker 1");
     }
 
     private void acls() throws Exception {

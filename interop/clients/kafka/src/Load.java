@@ -43,6 +43,11 @@ final class Load implements AutoCloseable {
         thread.start();
     }
 
+    /** Whether the producer's cached metadata has this broker as the leader of a partition. */
+    boolean knowsLeader(int broker) {
+        return producer.partitionsFor(topic).stream().anyMatch(it -> it.leader() != null && it.leader().id() == broker);
+    }
+
     /** How many messages were acknowledged so far. */
     int acknowledged() {
         return count.get();
