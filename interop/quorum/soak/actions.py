@@ -10,13 +10,13 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from harness.expect import DEADLINE_S, require, same
+from harness.freezer import frozen
 from harness.network import BRIDGE_ADDRESS
 from harness.server import installed_library, java_command
 from quorum.repair.faults import ENTRY_HEADER, entries, flip_bit
 
 from . import membership, volume
 from .deployment import TOKEN, Deployment
-from .freezer import frozen
 from .host import CONFIG, Host
 from .journal import OUTAGE, POLL_INTERVAL_S, within
 from .plan import COMMANDS, Step

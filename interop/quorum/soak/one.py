@@ -16,10 +16,9 @@ from collections import Counter
 from collections.abc import Iterable
 from pathlib import Path
 
-from harness import namespaces, process
+from harness import freezer, namespaces, process
 from harness.expect import describe
 
-from . import freezer
 from .actions import RELEASED
 from .deployment import Deployment
 from .host import FILES

@@ -9,13 +9,13 @@ from typing import Any
 
 from harness import wire
 from harness.expect import DEADLINE_S, eventually, require
+from harness.freezer import frozen
 from harness.process import pause_together
 from quorum.repair.faults import flip_bit
 
 from . import backup, health, resources, volume
 from .actions import ALARM_FREE_BYTES
 from .deployment import BACKUP, TOKEN
-from .freezer import frozen
 from .host import CONFIG, HTTP_PORT
 from .invariants import SERVICE_TIMEOUT_S
 from .journal import within

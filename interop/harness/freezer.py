@@ -1,4 +1,4 @@
-"""Freezes file systems, and thaws them even if the soak is killed.
+"""Freezes file systems, and thaws them even if the test is killed.
 
 A process that writes to a frozen file system cannot be killed, so a guard outside the PID namespace does the thawing."""
 
@@ -13,7 +13,7 @@ from collections.abc import Iterator
 from pathlib import Path
 
 FIFREEZE, FITHAW = 0xC0045877, 0xC0045878
-GUARD_FD = "SOAK_GUARD_FD"
+GUARD_FD = "INTEROP_GUARD_FD"
 
 
 def start_guard() -> None:
