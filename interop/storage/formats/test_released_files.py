@@ -12,6 +12,7 @@ from unittest.mock import patch
 import pytest
 
 from harness import wire
+from harness.access_rules import public_password
 from harness.expect import DEADLINE_S, eventually, require, same
 from harness.process import kill_all
 from harness.server import REPO, ZOOID, Server
@@ -19,8 +20,9 @@ from harness.server import REPO, ZOOID, Server
 # The files contain this path and fixed ports.
 pytestmark = [pytest.mark.namespaces, pytest.mark.usefixtures("bridge")]
 ROOT = Path("/dev/shm/zooid")
-RELEASES = ["0.1.1", "0.1.2"]
+RELEASES = ["0.1.1", "0.1.2", "0.1.3"]
 since_0_1_2 = pytest.mark.parametrize("files", RELEASES[1:], indirect=True)
+since_0_1_3 = pytest.mark.parametrize("files", RELEASES[2:], indirect=True)
 
 RULES = {"ip:127.0.0.7": "block", "digest:batch": "rate=100", "quotas": "enforce"}
 NO_AUTH, QUOTA_EXCEEDED = -102, -125
@@ -37,8 +39,8 @@ def files(request):
     shutil.rmtree(ROOT)
 
 
-def execute(command):
-    return subprocess.run([ZOOID, *command.split()], cwd=ROOT, env=os.environ | {"ZOOID_PASSWORD": "secret"},
+def execute(command, password="secret"):
+    return subprocess.run([ZOOID, *command.split()], cwd=ROOT, env=os.environ | {"ZOOID_PASSWORD": password},
                           stdin=subprocess.DEVNULL, capture_output=True, text=True, timeout=DEADLINE_S)
 
 
@@ -191,3 +193,64 @@ def test_logs_that_were_set_aside_return_with_the_missing_one():
     shutil.copytree(ROOT / "cut-missing", ROOT / "cut-1/data", dirs_exist_ok=True)
     start("cut-1")
     same(start("cut-2", 2).wait_ready().client().children("/"), ["first", "second", "third", "zookeeper"])
+
+
+@since_0_1_3
+def test_subtree_acls_apply():
+    client = start("tenants").wait_ready().client()
+    same(refusal(client.get, "/billing"), NO_AUTH)
+    same(client.get("/solr"), b"index")
+    zooid("set /billing paid --server 127.0.0.1:2181 --sasl billing")
+    listed = json.loads(zooid("subtree-acl list --json --config tenants/zoo.cfg"))
+    same({(one["path"], one["mode"]): one["acl"] for one in listed},
+         {("/billing", "enforced"): "sasl:billing:cdrwa", ("/billing", "trial"): "sasl:billing:r", ("/solr", "trial"): "sasl:solr:cdrwa"})
+
+
+@since_0_1_3
+@pytest.mark.parametrize("has_saved_files", [True, False])
+def test_old_password_still_logs_in(has_saved_files):
+    if not has_saved_files:
+        for name in ("zooid.overrides.cfg", "zooid.users", "zooid.last-read"):
+            (ROOT / "tenants/data" / name).unlink()
+    start("tenants").wait_ready()
+    for mechanism in ("digest-md5", "scram-sha-256"):
+        command = f"get /billing --server 127.0.0.1:2181 --sasl billing --sasl-mechanism {mechanism}"
+        same([execute(command, password).stdout for password in ("secret", "earlier", "wrong")], ["invoice\n", "invoice\n", ""], mechanism)
+
+
+@since_0_1_3
+def test_session_resumes_only_with_its_secret_password():
+    session, password = (ROOT / "tenants.session").read_text().split()
+    session = int(session, 16)
+    server = start("tenants").wait_ready()
+    assert server.client(session=(session, public_password(session))).id != session
+    same(server.client(session=(session, bytes.fromhex(password))).id, session)
+    later = server.client()
+    assert later.password != public_password(later.id)
+
+
+@since_0_1_3
+def test_leader_priority_in_the_overrides_applies():
+    assert "leaderPriority=7" in zooid("check-config tenants/zoo.cfg")
+
+
+@since_0_1_3
+@pytest.mark.parametrize("line, in_force", [(45_000, 50_000), (55_000, 55_000)])
+def test_fingerprint_tells_an_edit_from_an_overridden_line(line, in_force):
+    config = ROOT / "writable/zoo.cfg"
+    config.write_text(config.read_text().replace("maxSessionTimeout=45000", f"maxSessionTimeout={line}"))
+    same(start("writable").wait_ready().client(timeout_ms=600_000).timeout_ms, in_force)
+
+
+@since_0_1_3
+def test_backup_continues_and_keeps_its_gap():
+    def checkpoint():
+        [mark] = ROOT.glob("gap-backup/archive-1/*/mark")
+        return json.loads(mark.read_text())
+
+    recorded = checkpoint()
+    start("gap").wait_ready().client().create("/later")
+    eventually(lambda: checkpoint()["zxid"] != recorded["zxid"], "a new checkpoint")
+    same(checkpoint()["contents_1"]["gaps"], recorded["contents_1"]["gaps"])
+    same([len(one["gaps"]) for one in json.loads(zooid("backup list --backup gap-backup --json"))["timelines"]], [1])
+    eventually(lambda: "in a gap" in execute("status --config gap/zoo.cfg --admin-port 0").stdout, "status reports the gap")
