@@ -26,6 +26,7 @@ SETTINGS = {
     "preAllocSize": 64,
     "enforceQuota": "true",
     "extendedTypesEnabled": "true",
+    "leaderPriority": 1,
 }
 
 
@@ -78,6 +79,8 @@ class Deployment:
         self.sessions = {server: wire.Client(server.port, timeout_s=DEADLINE_S) for server in self.servers}
         for server in (self.standalone, self.leader):
             self._seed(server)
+        # A trial denies nothing, and counts the read below. An enforced rule would also close the administrative routes.
+        output(ZOOID, "subtree-acl", "set", "/app/text", "ip:10.0.0.7:cdrwa", "--trial", "--data-dir", self.standalone.data)
         for session in self.sessions.values():
             session.call(wire.SYNC, wire.buffer("/"))
             session.call(wire.GET, wire.buffer("/app/text") + b"\1")

@@ -18,7 +18,7 @@ READS = """
 / /livez /readyz /stopz /loglevel /metrics /commands /v1/openapi.json /v1/whoami /v1/nodes /v1/nodes/app/text
 /v1/nodes/app/binary /v1/nodes/missing /v1/children/app?stat=true&limit=1 /v1/children/app /v1/acl/app /v1/members
 /v1/elections /v1/sessions /v1/sessions/{session} /v1/recipes /v1/history/app/text /v1/links /v1/backups
-/v1/changes?from=state&prefix=/app /v1/metrics/history /v1/members?traffic=true
+/v1/changes?from=state&prefix=/app /v1/metrics/history /v1/members?traffic=true /v1/subtree-acl?path=/app/text
 """.split()
 ALIASES = """
 conf config cons crst env envi gtmk icfg isro lead lsnp mntr obsr orst srst srvr stat stmk sysp wchc wchp wchs
@@ -84,9 +84,14 @@ check-config {config}
 verify {out}/restored
 reload --dry-run --data-dir {member}
 user add billing --data-dir {member}
+user passwd billing --keep-old --data-dir {member}
 user list --data-dir {member}
+user passwd billing --discard-old --data-dir {member}
 user remove billing --data-dir {member}
 member add 127.0.0.1:1:2;3 --dry-run --data-dir {member}
+subtree-acl set /group ip:10.0.0.7:cdrwa --trial --data-dir {data}
+subtree-acl list --data-dir {data}
+subtree-acl remove /group --data-dir {data}
 """.strip().splitlines()
 SHELL_COMMANDS = """
 create /shell one, set -s /shell two, get -s /shell, get /app/binary, stat /shell, ls -s /app, getAcl /shell,
@@ -201,8 +206,8 @@ class CommandJson(Shapes):
         contexts = {"ZOOID_CONTEXT_FILE": str(deployment.folder / "contexts")}
         output(ZOOID, "context", "add", "test", "--server", server.connect_string, env=contexts)
         for command in COMMANDS + [f"cli -server {{server}} {command}" for command in SHELL_COMMANDS]:
-            # Exit code 1 is a verdict, such as a difference or a warning.
-            done = execute(ZOOID, *(word.format(**values) for word in command.split()), "--json", stdin="password",
+            # Exit code 1 is a verdict, such as a difference or a warning. The input is a password, which `--keep-old` needs to differ.
+            done = execute(ZOOID, *(word.format(**values) for word in command.split()), "--json", stdin=command,
                            env=contexts if command.startswith("context") else None)
             require(done.returncode in (0, 1), f"{command} exited with {done.returncode}: {done.stderr}")
             text = done.stdout.strip()
