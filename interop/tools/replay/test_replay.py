@@ -10,7 +10,10 @@ from . import player, scenario
 pytestmark = pytest.mark.namespaces
 
 SCENARIOS = {name: steps for name, steps in scenario.load_all().items() if not all(step.value("skip") for step in steps)}
-SAMPLE = {"0.1.1/guide-deploy", "0.1.1/script-members", "0.1.1/script-data", "0.1.2/help-administration", "0.1.2/help-files"}
+SAMPLE = {
+    "0.1.1/guide-deploy", "0.1.1/script-members", "0.1.1/script-data", "0.1.2/help-files",
+    "0.1.3/help-administration", "0.1.3/help-subtree-acls", "0.1.3/script-status",
+}
 assert SAMPLE <= SCENARIOS.keys()
 
 
