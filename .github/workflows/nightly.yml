@@ -51,7 +51,7 @@ jobs:
       # .ci/run installs the system packages. Each run has its own range of seeds.
       script: |
         .ci/run soak
-        git fetch --depth 1 origin 4c5ed80190a90863bc482fcf1800bae638a28bde
+        git fetch --depth 1 origin b48404177589c00c1527bd8daa19545a1be72dbb
         git worktree add /tmp/released FETCH_HEAD
         (cd /tmp/released && cargo build --locked --release --package zooid-cli)
         cargo build --locked --release --package zooid-cli
@@ -73,9 +73,13 @@ jobs:
       fail-fast: false
       matrix:
         include:
+          - release: 0.1.3
+            commit: b48404177589c00c1527bd8daa19545a1be72dbb
+            suites: repair availability policy backup soak
+          # The last release without subtree ACLs.
           - release: 0.1.2
             commit: 4c5ed80190a90863bc482fcf1800bae638a28bde
-            suites: repair availability policy backup soak
+            suites: repair availability policy backup
           # The last release without a replicated policy.
           - release: 0.1.1
             commit: 965cb20fdac0e06a53d6eae6f115740aa3150422

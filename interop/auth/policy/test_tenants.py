@@ -66,6 +66,10 @@ def refusal(d, *args, input=None):
     return result.stderr
 
 
+def release_has_subtree_acls():
+    return "subtree-acl" in subprocess.check_output([released(), "help"], text=True)
+
+
 def test_a_trial_counts_what_the_rule_then_denies(deploy):
     d = deploy(login=APP)
     stranger, owner = connect(d.hosts[2]), connect(d.hosts[3], APP)
@@ -268,7 +272,10 @@ def test_the_release_never_serves_around_a_rule_and_returns_once_all_is_undone(d
     d.zooid("user", "passwd", APP[0], "--keep-old", input="new")
     host.stop()
     host.start([released(), "serve", "--config", CONFIG])
-    eventually(lambda: "cannot enforce the subtree ACLs" in status(d), lambda: status(d))
+    if release_has_subtree_acls():
+        eventually(lambda: may_read(host, "/billing", APP) and status(d).startswith("Healthy"), lambda: status(d))
+    else:
+        eventually(lambda: "cannot enforce the subtree ACLs" in status(d), lambda: status(d))
     assert not may_read(host, "/billing")
     d.zooid("subtree-acl", "remove", "/billing")
     restart(d, host, is_old=True)
