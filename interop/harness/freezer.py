@@ -16,12 +16,19 @@ FIFREEZE, FITHAW = 0xC0045877, 0xC0045878
 GUARD_FD = "INTEROP_GUARD_FD"
 
 
-def start_guard() -> None:
-    """Call it before entering the namespaces. The guard exits after this process."""
-    if GUARD_FD not in os.environ:
-        ours, theirs = socket.socketpair(type=socket.SOCK_SEQPACKET)
-        # This process becomes `unshare`, whose children `kill_pid_namespace` kills, so the guard must not remain one.
+def spawn_guard() -> socket.socket:
+    """Starts a guard, which exits after all copies of the returned socket are closed. `GUARD_FD` must name one of them."""
+    ours, theirs = socket.socketpair(type=socket.SOCK_SEQPACKET)
+    with theirs:
+        # This process may become `unshare`, whose children `kill_pid_namespace` kills, so the guard must not remain one.
         subprocess.run(["setsid", "--fork", sys.executable, "-m", __name__], stdin=theirs.fileno(), check=True)
+    return ours
+
+
+def start_guard() -> None:
+    """A program calls it before entering the namespaces. The guard exits after this process."""
+    if GUARD_FD not in os.environ:
+        ours = spawn_guard()
         ours.set_inheritable(True)
         os.environ[GUARD_FD] = str(ours.detach())
 

@@ -2,6 +2,7 @@
 
 The child is the first process of a PID namespace, so its networks, mounts and processes end with it.
 `namespaces(on_host=function)` calls `function(config)` first, for preparations that need the host's network.
+`namespaces(freezes=True)` lets the tests use `harness.freezer`.
 """
 
 from __future__ import annotations
@@ -19,6 +20,7 @@ from typing import TextIO
 
 import pytest
 
+from . import freezer
 from .expect import describe, require
 from .plugin import install
 from .process import kill_pid_namespace
@@ -108,8 +110,13 @@ def run_child(items: list[pytest.Item], mark: pytest.Mark) -> Iterator[pytest.Te
     # A suite's default options, such as `-n`, are for the parent.
     environment.pop("PYTEST_ADDOPTS", None)
     environment["INTEROP_INSTALLED"] = items[0].path.parent.name
-    with subprocess.Popen(command, cwd=config.rootpath, env=environment, pass_fds=[writer]) as child, open(reader) as pipe:
-        os.close(writer)
+    inherited = [writer]
+    if mark.kwargs.get("freezes"):
+        inherited.append(freezer.spawn_guard().detach())
+        environment[freezer.GUARD_FD] = str(inherited[-1])
+    with subprocess.Popen(command, cwd=config.rootpath, env=environment, pass_fds=inherited) as child, open(reader) as pipe:
+        for descriptor in inherited:
+            os.close(descriptor)
         try:
             for line in pipe:
                 report = config.hook.pytest_report_from_serializable(config=config, data=json.loads(line))
