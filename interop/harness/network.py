@@ -74,12 +74,17 @@ def address(number: int) -> str:
     return f"10.77.0.{number}"
 
 
+def prefix_of(host: str) -> list[str]:
+    """The words that run a command on the `Host` of this name."""
+    return ["ip", "netns", "exec", host]
+
+
 class Host:
     """A network namespace on the bridge. Its name also names an interface, so it has at most 15 characters."""
 
     def __init__(self, name: str) -> None:
         self.name = name
-        self.prefix = ["ip", "netns", "exec", name]
+        self.prefix = prefix_of(name)
         """Runs a command on this host without forking."""
         command("ip", "netns", "add", name)
         command("ip", "link", "add", "name", name, "type", "veth", "peer", "name", "eth0", "netns", name)
