@@ -53,7 +53,9 @@ class Image(Volume):
 
     def __init__(self, path: str, kind: str, mib: int = 300) -> None:
         self.path, self.device = Path(path), Path(f"{path}.image")
-        self.path.mkdir(parents=True)
+        self.path.mkdir(parents=True, exist_ok=True)
+        # An unmounted predecessor may still use its image.
+        self.device.unlink(missing_ok=True)
         self.device.touch()
         os.truncate(self.device, mib * MIB)
         options = {"ext4": ["-m0", "-b4096", "-N256"], "xfs": [], "btrfs": ["--mixed"]}

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import contextlib
 import os
-import re
 import shutil
 import socket
 import ssl
@@ -52,6 +51,26 @@ def kazoo_client(servers: str, **options: Any) -> Iterator[Any]:
     finally:
         client.stop()
         client.close()
+
+
+def client_tls(folder: Path) -> ssl.SSLContext:
+    """The TLS settings of the client `app`, from a directory of `zooid tls init`."""
+    context = ssl.create_default_context(cafile=folder / "ca.pem")
+    context.check_hostname = False
+    context.load_cert_chain(folder / "app.pem")
+    return context
+
+
+def srvr(address: tuple[str, int], tls: ssl.SSLContext | None) -> dict[str, str]:
+    """The fields of a server's reply to `srvr`. There is no `Mode` if it does not serve."""
+    try:
+        plain = socket.create_connection(address, timeout=10)
+        with tls.wrap_socket(plain) if tls else plain as stream:
+            stream.sendall(b"srvr")
+            lines = stream.makefile().read().splitlines()
+    except OSError:
+        return {}
+    return {name: value for name, _, value in (line.partition(": ") for line in lines)}
 
 
 class Host(Process):
@@ -124,15 +143,7 @@ class Host(Process):
 
     def mode(self) -> str | None:
         """The role that `srvr` reports, or `None` if the server does not serve."""
-        tls = self.deployment.tls()
-        try:
-            plain = socket.create_connection((self.ip, self.deployment.port), timeout=10)
-            with tls.wrap_socket(plain) if tls else plain as stream:
-                stream.sendall(b"srvr")
-                found = re.search(r"^Mode: (\S+)", stream.makefile().read(), re.MULTILINE)
-        except OSError:
-            return None
-        return found[1] if found else None
+        return srvr((self.ip, self.deployment.port), self.deployment.tls()).get("Mode")
 
     def wait_ready(self) -> None:
         eventually(lambda: self.alive() and self.mode(), lambda: f"{self.name} serves: {self.log_tail()}")
@@ -237,12 +248,7 @@ class Deployment:
 
     def tls(self) -> ssl.SSLContext | None:
         """The TLS settings of the client `app`."""
-        if not self.secure:
-            return None
-        context = ssl.create_default_context(cafile=self.dir / "tls/ca.pem")
-        context.check_hostname = False
-        context.load_cert_chain(self.dir / "tls/app.pem")
-        return context
+        return client_tls(self.dir / "tls") if self.secure else None
 
     def kazoo(self, hosts: Iterable[Host] | None = None, **options: Any) -> Any:
         """A connected client of these hosts, or of all. It is closed after the test."""

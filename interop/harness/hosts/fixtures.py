@@ -1,6 +1,6 @@
-"""The fixtures `deploy` and `site`. A file uses one of them, and has the marker `namespaces`.
+"""The fixtures `deploy`, `site` and `reference`. A file has the marker `namespaces`, and uses either `deploy` or the others.
 
-A suite imports them in its conftest.py, with `bridge` for `deploy` and `package` for `site`."""
+A suite imports them in its conftest.py, with `bridge` for `deploy` and `package` for the others."""
 
 import contextlib
 import os
@@ -11,11 +11,13 @@ from pathlib import Path
 import pytest
 
 from harness import network
-from harness.plugin import FAILED
-from harness.server import INTEROP_OUT
+from harness.expect import note
+from harness.plugin import FAILED, LOG_LINES
+from harness.server import INTEROP_OUT, Settings
 
 from . import packaged
 from .deployment import ROOT, Deployment
+from .reference import ReferenceDeployment
 
 # kazoo looks for its SASL library when it is first imported.
 sys.path.append(os.path.join(INTEROP_OUT, "hosts", "site"))
@@ -61,3 +63,22 @@ def package() -> None:
 def site(package: None) -> Iterator[packaged.Site]:
     with contextlib.closing(packaged.Site()) as site:
         yield site
+
+
+@pytest.fixture
+def reference(request: pytest.FixtureRequest, package: None) -> Iterator[Callable[..., ReferenceDeployment]]:
+    """Starts the test's one reference deployment, and checks after the test that no running member lacks an acknowledged write.
+
+    `settings` are added to each zoo.cfg. `proxied` routes all connections through sidecar proxies."""
+    with contextlib.closing(ReferenceDeployment()) as deployment:
+
+        def start(members: int = 3, settings: Settings | None = None, proxied: bool = False) -> ReferenceDeployment:
+            deployment.start(members, settings or {}, proxied)
+            return deployment
+
+        yield start
+        if request.node.stash.get(FAILED, False):
+            for host in deployment.members:
+                note("\n".join([f"the log of {host}:", *(line[:300] for line in deployment.log(host).splitlines()[-LOG_LINES:])]))
+        else:
+            deployment.verify()

@@ -103,8 +103,11 @@ class Site:
         """Mounts an empty file system, which belongs to root."""
         if host in self.disks:
             self.disks[host].unmount()
-        self.disks[host] = Volume(str(ROOT / host / "data"), mib)
+        self.disks[host] = self._mount_disk(host, mib)
         self.disks[host].path.chmod(0o755)
+
+    def _mount_disk(self, host: str, mib: int) -> Volume:
+        return Volume(str(ROOT / host / "data"), mib)
 
     def deploy(self, *options: str, disk_mib: int = DISK_MIB, memory_mib: int = MEMORY_MIB) -> None:
         """Starts an ensemble whose leader is zk3. `options` go to `zooid init`."""
