@@ -118,6 +118,10 @@ tests:
     input_series:
       - {series: 'certificate_days_left{job="zookeeper", instance="zk1", key="client"}', values: '13x90'}
       - {series: 'certificate_days_left{job="zookeeper", instance="zk1", key="member"}', values: '30x90'}
+      - {series: 'certificate_days_left{job="zookeeper", instance="zk2", key="clients"}', values: '0x90'}
+      - {series: 'certificate_renewal_overdue{job="zookeeper", instance="zk2", key="clients"}', values: '0x90'}
+      - {series: 'certificate_days_left{job="zookeeper", instance="zk2", key="members"}', values: '0x90'}
+      - {series: 'certificate_renewal_overdue{job="zookeeper", instance="zk2", key="members"}', values: '1x90'}
     alert_rule_test:
       - {alertname: ZooKeeperCertificateEnds, eval_time: 30m, exp_alerts: []}
       - alertname: ZooKeeperCertificateEnds
@@ -126,6 +130,10 @@ tests:
           - exp_labels: {instance: zk1, job: zookeeper, key: client, severity: warning}
             exp_annotations:
               summary: "A certificate of zk1 (client) expires in 13 days."
+              runbook_url: docs/reference/alerts.md#zookeepercertificateends
+          - exp_labels: {instance: zk2, job: zookeeper, key: members, severity: warning}
+            exp_annotations:
+              summary: "A certificate of zk2 (members) expires within a day."
               runbook_url: docs/reference/alerts.md#zookeepercertificateends
 
   - name: ZooKeeperDataDiffer

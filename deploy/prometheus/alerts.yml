@@ -59,11 +59,14 @@ groups:
           runbook_url: docs/reference/alerts.md#zookeepermemberbehind
 
       - alert: ZooKeeperCertificateEnds
-        expr: certificate_days_left{job="zookeeper"} < 14
+        # Releases up to 0.1.3 lack certificate_renewal_overdue.
+        expr: >-
+          certificate_days_left{job="zookeeper"} and certificate_renewal_overdue{job="zookeeper"} == 1
+            or certificate_days_left{job="zookeeper"} < 14 unless certificate_renewal_overdue{job="zookeeper"}
         for: 1h
         labels: {severity: warning}
         annotations:
-          summary: A certificate of {{ $labels.instance }} ({{ $labels.key }}) expires in {{ $value | printf "%.0f" }} days.
+          summary: A certificate of {{ $labels.instance }} ({{ $labels.key }}) expires {{ if lt $value 1.0 }}within a day{{ else }}in {{ $value | printf "%.0f" }} days{{ end }}.
           runbook_url: docs/reference/alerts.md#zookeepercertificateends
 
   - name: zookeeper-data

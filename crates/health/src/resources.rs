@@ -13,7 +13,8 @@ const LEGACY_MIN_FREE_BYTES: i64 = 1_000_000_000;
 /// Fewer inodes are named as the cause of a low disk.
 const FEW_INODES: i64 = 64;
 const MAX_CLIENT_LIMIT_PERCENT: i64 = 80;
-const MIN_CERTIFICATE_DAYS: i64 = 14;
+/// Only for releases up to 0.1.3, which do not report whether a renewal is overdue.
+const LEGACY_MIN_CERTIFICATE_DAYS: i64 = 14;
 
 /// What is wrong with a server, and the remedy.
 pub(crate) type Problem = (String, &'static str);
@@ -244,8 +245,11 @@ pub(crate) fn certificate_days(report: &ServerReport) -> impl Iterator<Item = (&
 }
 
 pub(crate) fn certificates(report: &ServerReport) -> Vec<Problem> {
-    let expiring = certificate_days(report).filter(|(_, days)| *days < MIN_CERTIFICATE_DAYS);
-    let problems = expiring.map(|(peers, days)| {
+    let overdue = certificate_days(report).filter(|(peers, days)| {
+        let decided = report.metric(&format!("certificate_renewal_overdue{{key=\"{peers}\"}}"));
+        decided.map_or(*days < LEGACY_MIN_CERTIFICATE_DAYS, |it| it == 1)
+    });
+    let problems = overdue.map(|(peers, days)| {
         let text = match days {
             ..0 => format!("its certificate for {peers} has expired"),
             0 => format!("its certificate for {peers} expires within a day"),
@@ -254,7 +258,7 @@ pub(crate) fn certificates(report: &ServerReport) -> Vec<Problem> {
         };
         (
             text,
-            "renew the certificate; zooid tls check shows its file",
+            "renew the certificate; zooid tls check shows which one is overdue, and its file",
         )
     });
     problems.collect()

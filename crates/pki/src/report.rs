@@ -5,6 +5,7 @@ use std::time::SystemTime;
 
 use jiff::Timestamp;
 use zooid_tls::CertificateSummary;
+use zooid_tls::internal::is_renewal_overdue;
 
 const DAY_S: u64 = 24 * 60 * 60;
 
@@ -57,6 +58,9 @@ impl Report {
             true
         } else {
             let _ = write!(text, ": {left} days left, until {}", date(about.until));
+            if is_renewal_overdue((about.from, about.until), self.now) {
+                text += "; renewal is overdue";
+            }
             left < self.days
         };
         self.has_failed |= is_bad;

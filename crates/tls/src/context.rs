@@ -195,10 +195,15 @@ impl Context {
 
     /// Returns the earliest expiry time in the local certificate chains that are in use.
     pub fn expires(&self) -> Option<SystemTime> {
+        self.lifetimes().into_iter().map(|(_, until)| until).min()
+    }
+
+    /// Returns the validity period of each certificate in those chains.
+    pub(crate) fn lifetimes(&self) -> Vec<(SystemTime, SystemTime)> {
         [self, self.outbound()]
             .into_iter()
-            .filter_map(|context| context.material().keys.expires())
-            .min()
+            .flat_map(|context| context.material().keys.lifetimes())
+            .collect()
     }
 
     /// Returns the subject of the local certificate.

@@ -23,8 +23,8 @@ pub(crate) struct Entry {
     pub(crate) certified: Arc<CertifiedKey>,
     /// `None`: the leaf does not parse, which is for the peer to reject.
     pub(crate) leaf: Option<CertificateInfo>,
-    /// When the first certificate of the chain expires.
-    expires: Option<SystemTime>,
+    /// The validity period of each certificate of the chain.
+    lifetimes: Vec<(SystemTime, SystemTime)>,
     /// Whether it is from the previous version of the file.
     is_fallback: bool,
 }
@@ -54,10 +54,9 @@ impl Keys {
                 let file = file.location.display();
                 tracing::warn!(%file, reason, "weak certificate in the key store: Zooid peers refuse it");
             }
-            let ends = entry.chain.iter().filter_map(crate::lifetime);
             entries.push(Entry {
                 leaf: entry.chain.first().and_then(CertificateInfo::of),
-                expires: ends.map(|(_, until)| until).min(),
+                lifetimes: entry.chain.iter().filter_map(crate::lifetime).collect(),
                 is_fallback: false,
                 // The store has already matched the key with the leaf.
                 certified: Arc::new(CertifiedKey::new(entry.chain, key)),
@@ -98,9 +97,9 @@ impl Keys {
         best(self.0.iter(), role, &CertificateCriteria::default())
     }
 
-    /// When the first chain expires that is still in use. An entry is out of use once it has expired and a valid
+    /// The validity periods in the chains that are still in use. An entry is out of use once it has expired and a valid
     /// entry of the same key type replaces it in both roles.
-    pub(crate) fn expires(&self) -> Option<SystemTime> {
+    pub(crate) fn lifetimes(&self) -> Vec<(SystemTime, SystemTime)> {
         let now = SystemTime::now();
         let is_used = |entry: &&Entry| {
             let key_type = entry.certified.key.algorithm();
@@ -114,7 +113,7 @@ impl Keys {
                 || is_chosen(Role::Client)
         };
         let used = self.0.iter().filter(is_used);
-        used.filter_map(|entry| entry.expires).min()
+        used.flat_map(|entry| &entry.lifetimes).copied().collect()
     }
 
     fn choose(&self, role: Role, request: &CertificateCriteria<'_>) -> Option<Arc<CertifiedKey>> {

@@ -25,6 +25,8 @@ mod path;
 mod pkix;
 mod probe;
 mod raw_certificate;
+#[cfg(feature = "internal")]
+mod renewal;
 mod revocation;
 pub mod settings;
 mod signature;

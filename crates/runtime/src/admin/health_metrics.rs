@@ -21,7 +21,8 @@ const JAVA_METRICS: [&str; 8] = [
     "max_file_descriptor_count",
 ];
 
-const ZOOID_GAUGES: [&str; 13] = [
+const ZOOID_GAUGES: [&str; 14] = [
+    "certificate_renewal_overdue",
     "max_buffer_bytes",
     "leader_id",
     "leader_epoch",

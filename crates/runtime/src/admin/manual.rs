@@ -53,7 +53,7 @@ Example queries:
 | mean latency per stage | `rate(request_stage_seconds_sum[5m]) / rate(request_stage_seconds_count[5m])` |
 | top writers | `topk(5, hot_path_requests_per_second{kind=\"write\"})`, `topk(5, hot_client_bytes_per_second)` |
 | request rate by operation | `rate(operation_requests_total[5m])` |
-| expiring certificates | `certificate_days_left < 14` |
+| expiring certificates | `certificate_renewal_overdue == 1` |
 ";
 
 const JAVA: &str = "

@@ -75,6 +75,7 @@ own! {
     Gauge client_memory_bytes { "kind" }, |at| memory(at, |(used, _)| used), "Memory held for clients. kind is replies (unsent replies and events) or requests (large requests that are partly received or unanswered).";
     Gauge client_memory_limit_bytes { "kind" }, |at| memory(at, |(_, limit)| limit), "The limit on client_memory_bytes. Beyond it, large replies and requests are queued.";
     Gauge max_buffer_bytes { "" }, max_buffer, "The value of jute.maxbuffer, which must be the same on all members.";
+    Gauge certificate_renewal_overdue { "key" }, overdue_renewals, "1 if a certificate that this server presents has less than 14 days and less than a quarter of its lifetime left. key is as in certificate_days_left.";
     Gauge sequence_numbers_left { "path" }, sequence_numbers, "Children that can still be created below a parent before its sequential creates fail. Only parents that have used three quarters of their 2^31 numbers are listed.";
     Gauge tree_memory_bytes { "" }, capacity::tree_bytes, "Estimated memory of the nodes, ACLs, sessions and their indexes.";
     Gauge tree_memory_limit_bytes { "" }, capacity::tree_limit, "This server's maxTreeBytes, or less if its measured memory requires that. Absent without a limit.";
@@ -323,6 +324,18 @@ fn watches(at: &MetricsSnapshot<'_>) -> Vec<Sample> {
             ("client", link.peer.to_string().into()),
         ];
         Some(Sample::new("", labels, count as f64))
+    });
+    samples.collect()
+}
+
+fn overdue_renewals(at: &MetricsSnapshot<'_>) -> Vec<Sample> {
+    let renewals = at.server.security.overdue_renewals().into_iter();
+    let samples = renewals.map(|(key, is_overdue)| {
+        Sample::new(
+            "",
+            vec![("key", key.into())],
+            f64::from(u8::from(is_overdue)),
+        )
     });
     samples.collect()
 }

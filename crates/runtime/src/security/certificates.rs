@@ -11,6 +11,7 @@ use std::time::{Duration, SystemTime};
 use tokio::time::Instant;
 use zooid_config::internal::parse_extensions;
 use zooid_config::{ClientAuth, Config, Extensions, Member, StoreConfig, TlsConfig};
+use zooid_tls::internal::has_overdue_certificate;
 use zooid_tls::{CertificateDer, CertificateSummary, Context, Settings, StoreFile, TlsError};
 use zooid_zab::internal::LogLimiter;
 
@@ -18,9 +19,6 @@ use zooid_zab::internal::LogLimiter;
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 const DAY: Duration = Duration::from_secs(24 * 60 * 60);
-
-/// How many days before expiry the daily warning starts.
-const WARN_DAYS: i64 = 30;
 
 /// The key in [`TlsContexts::rejected`] for a quorum certificate that the other members would reject.
 const OWN_CERTIFICATE: &str = "own certificate";
@@ -193,6 +191,17 @@ impl TlsContexts {
         ends.collect()
     }
 
+    /// Returns whether the renewal of each certificate in [`TlsContexts::days_left`] is overdue.
+    pub(crate) fn overdue_renewals(&self) -> BTreeMap<&'static str, bool> {
+        let now = SystemTime::now();
+        let with_keys = self
+            .contexts()
+            .filter(|(_, context, _)| context.expires().is_some());
+        with_keys
+            .map(|(of, context, _)| (of, has_overdue_certificate(context, now)))
+            .collect()
+    }
+
     /// Reloads the certificates and logs their expiry until shutdown.
     pub async fn watch(self) {
         self.watch_member(|| None).await;
@@ -203,10 +212,14 @@ impl TlsContexts {
     pub(crate) async fn watch_member(self, own_entry: impl Fn() -> Option<Member>) {
         let start = Instant::now();
         let mut limiter = LogLimiter::<{ DAY.as_millis() as i64 }>::default();
+        let mut logged = BTreeMap::new();
         while self.has_keys() {
             let now_ms = start.elapsed().as_millis() as i64;
-            if limiter.record(&(), now_ms).is_some() {
-                self.log_certificates();
+            // A short-lived certificate can become overdue and expire between two daily lines.
+            let overdue = self.overdue_renewals();
+            if limiter.record(&(), now_ms).is_some() || overdue != logged {
+                self.log_certificates(&overdue);
+                logged = overdue;
             }
             tokio::time::sleep(POLL_INTERVAL).await;
             let (contexts, own) = (self.clone(), own_entry());
@@ -221,7 +234,7 @@ impl TlsContexts {
         }
     }
 
-    fn log_certificates(&self) {
+    fn log_certificates(&self, overdue: &BTreeMap<&str, bool>) {
         if let Some(danger) = self.danger() {
             tracing::warn!("{danger}");
         }
@@ -232,7 +245,7 @@ impl TlsContexts {
                     peers = %of,
                     "the TLS certificate has expired: replace it in the key store"
                 ),
-                0..=WARN_DAYS => tracing::warn!(
+                _ if overdue.get(of.as_str()) == Some(&true) => tracing::warn!(
                     days,
                     peers = %of,
                     "the TLS certificate expires soon: replace it in the key store"

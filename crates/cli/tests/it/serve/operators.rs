@@ -1,7 +1,9 @@
 //! The commands that inspect running servers, and their agreement with `/v1/members`.
 
 use super::*;
+use rcgen::{CertificateParams, Issuer, KeyPair};
 use serde_json::Value;
+use std::time::SystemTime;
 
 fn ask(dir: &Path, words: &[&str]) -> (Option<i32>, String) {
     // The default HTTP port may belong to another test.
@@ -65,16 +67,16 @@ struct TlsEnsemble {
 
 impl TlsEnsemble {
     /// The ports must be consecutive, so each ensemble gets its own loopback address, selected by `slot`.
-    fn launch(slot: u8, days: &str, settings: &str) -> TlsEnsemble {
+    fn launch(slot: u8, age_days: u32, settings: &str) -> TlsEnsemble {
         let dir = tempfile::tempdir().expect("a temporary directory");
         let [.., high, low] = std::process::id().to_be_bytes();
         let host = format!("127.{}.{high}.{low}", 100 + slot);
         let names = format!("{host},127.0.0.1");
         let mut init = zooid(dir.path());
         init.args(["tls", "init", "--member", &names, &names, &names]);
-        let (code, said) =
-            run(init.args(["--client", "app", "--ensemble", "secure", "--days", days]));
+        let (code, said) = run(init.args(["--client", "app", "--ensemble", "secure"]));
         assert_eq!(code, Some(0), "{said}");
+        reissue(&dir.path().join("tls"), &host, age_days);
         let servers = (1..=3).map(|id| {
             let file = dir.path().join(format!("secure/{id}.cfg"));
             let config = fs::read_to_string(&file).expect("a configuration");
@@ -90,8 +92,8 @@ impl TlsEnsemble {
     }
 
     /// Launches the members and waits until each of them sees all three in sync.
-    fn start(slot: u8, days: &str) -> TlsEnsemble {
-        let ensemble = TlsEnsemble::launch(slot, days, "");
+    fn start(slot: u8, age_days: u32) -> TlsEnsemble {
+        let ensemble = TlsEnsemble::launch(slot, age_days, "");
         for id in 1..=3 {
             ensemble.await_members(id, |view| {
                 let members = view["members"].as_array().expect("a list");
@@ -146,6 +148,22 @@ impl TlsEnsemble {
     }
 }
 
+/// Replaces the members' certificate by one of that age, with five days left.
+fn reissue(dir: &Path, host: &str, age_days: u32) {
+    let read = |name| fs::read_to_string(dir.join(name)).expect("a file of the CA");
+    let ca_key = KeyPair::from_pem(&read("ca.key")).expect("a key");
+    let issuer = Issuer::from_ca_cert_pem(&read("ca.pem"), ca_key).expect("a CA");
+    let names = [host.to_owned(), "127.0.0.1".to_owned()];
+    let mut own = CertificateParams::new(names).expect("addresses");
+    let (now, day) = (SystemTime::now(), Duration::from_secs(86_400));
+    own.not_before = (now - age_days * day).into();
+    own.not_after = (now + 5 * day).into();
+    let key = KeyPair::generate().expect("a key");
+    let signed = own.signed_by(&key, &issuer).expect("a certificate");
+    let text = key.serialize_pem() + &signed.pem();
+    fs::write(dir.join(format!("{host}.pem")), text).expect("a file");
+}
+
 /// Extracts what `zooid status --json` and `/v1/members` must agree on.
 fn verdict(document: &Value) -> Vec<Value> {
     let pick = |list: &str, keys: &[&str]| -> Value {
@@ -175,7 +193,7 @@ fn check<'a>(diagnosis: &'a Value, name: &str) -> &'a Value {
 #[test]
 #[cfg(target_os = "linux")]
 fn status_doctor_and_the_members_view_agree_on_an_expiring_certificate() {
-    let ensemble = TlsEnsemble::start(0, "5");
+    let ensemble = TlsEnsemble::start(0, 725);
     let status = ensemble.json("status", 2, &[]);
     assert_eq!(status["state"], "warning", "{status}");
     assert_says(
@@ -195,7 +213,7 @@ fn status_doctor_and_the_members_view_agree_on_an_expiring_certificate() {
 #[test]
 #[cfg(target_os = "linux")]
 fn a_tls_ensemble_on_one_host_is_healthy_until_a_member_stops() {
-    let mut ensemble = TlsEnsemble::start(1, "730");
+    let mut ensemble = TlsEnsemble::start(1, 1);
     let status = ensemble.json("status", 1, &[]);
     assert_eq!(
         status["summary"], "Healthy: 3 of 3 voters up. Any one member can stop.",
@@ -320,7 +338,7 @@ fn doctor_finds_an_open_root_and_writes_a_bundle_without_secrets() {
 #[cfg(target_os = "linux")]
 fn status_needs_credentials_to_read_a_protected_membership() {
     let settings = "enforce.auth.enabled=true\nenforce.auth.schemes=digest\n";
-    let ensemble = TlsEnsemble::launch(2, "730", settings);
+    let ensemble = TlsEnsemble::launch(2, 1, settings);
     let deadline = Instant::now() + WAIT_TIMEOUT;
     while ensemble.json("status", 1, &["--auth", "digest:ops:secret"])["survives_one_loss"] != true
     {
