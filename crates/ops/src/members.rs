@@ -1,4 +1,4 @@
-//! Finds the members of an ensemble that are still running.
+//! Finds the members of an ensemble that may still be running.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
@@ -18,15 +18,30 @@ use zooid_proto::members::Member;
 use zooid_runtime::security::certificates;
 use zooid_tls::Context;
 
-/// A member that accepts connections on its election port.
+/// A member whose election port accepts connections. Only an answer on its client port shows that it runs, because a
+/// proxy accepts connections for a stopped member too.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct RunningMember {
-    /// The election address that answered.
+    /// The election address that accepted a connection.
     pub address: String,
     /// Whether it has a quorum, if its client port answers.
     pub is_serving: Option<bool>,
     /// Its last zxid. Apache ZooKeeper reports it only while it has a quorum.
     pub zxid: Option<i64>,
+}
+
+impl RunningMember {
+    pub(crate) fn has_answered(&self) -> bool {
+        self.is_serving.is_some()
+    }
+
+    /// Describes what was seen of a member that has not answered.
+    pub(crate) fn silence(&self, id: i64) -> String {
+        format!(
+            "server.{id} may be running: {} accepts connections, but no member answered on a client port",
+            self.address
+        )
+    }
 }
 
 /// Reads the membership and the client port from a configuration file.

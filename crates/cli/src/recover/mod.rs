@@ -43,7 +43,7 @@ pub(crate) struct RecoverArgs {
     #[command(flatten)]
     minimum: AboveZxidArg,
     /// Abandon running members whose data is not available here. Isolate them from all clients first, because they may
-    /// keep serving as the old ensemble.
+    /// keep serving as the old ensemble. Also ignore ports that accept connections without an answer, as a proxy does.
     #[arg(long)]
     despite_running: bool,
     /// Perform the recovery.

@@ -85,7 +85,12 @@ fn describe_running(member: &RunningMember) -> String {
     let state = match member.is_serving {
         Some(true) => " and is serving",
         Some(false) => " and has no quorum",
-        None => "",
+        None => {
+            return format!(
+                "{} accepts connections, but no member answered",
+                member.address
+            );
+        }
     };
     let zxid = member.zxid.map_or(String::new(), |zxid| {
         format!("; its last transaction is {zxid:#x}")
@@ -147,7 +152,8 @@ fn steps_alone(out: &mut String, assessment: &Assessment) {
     let own = &assessment.membership.members[&id];
     *out += &format!("\nThe only member is:\n  server.{id}={own}\n");
     let text = "Start it on that host, and then run `zooid member add HOST` for each further member. Run `zooid reset` \
-                on a former member before you add it, and keep it stopped until then.";
+                on a former member before you add it, and keep it stopped until then. With --peers, start the other \
+                pods with empty volumes instead.";
     paragraph(out, text);
 }
 

@@ -18,7 +18,7 @@ use zooid_runtime::security::certificates;
 use zooid_tls::{ClientAuth, Context};
 
 use crate::container::probe::unverified_context;
-use crate::members::find_running;
+use crate::members::{RunningMember, find_running};
 
 /// How long each step of the search for members without a TLS port may take.
 const PORT_TIMEOUT: Duration = Duration::from_secs(1);
@@ -55,7 +55,7 @@ impl OtherHosts {
             if member.secure_client().is_none()
                 && running
                     .get(&member.id)
-                    .is_some_and(|it| it.is_serving.is_some())
+                    .is_some_and(RunningMember::has_answered)
                 && let Ok(Err(error)) = timeout(PORT_TIMEOUT, TcpStream::connect(&address)).await
                 && error.kind() == ErrorKind::ConnectionRefused
             {

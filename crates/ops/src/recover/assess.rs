@@ -18,7 +18,7 @@ pub struct Assessment {
     pub membership: Membership,
     /// The available data directories.
     pub data: Vec<MemberData>,
-    /// The members that are still running, by server ID.
+    /// The members that may still be running, by server ID.
     pub running: BTreeMap<i64, RunningMember>,
     /// The most recent data, from which the new ensemble would start.
     pub latest: MemberData,
@@ -127,8 +127,9 @@ impl Assessment {
                 self.latest.id
             ));
         }
-        let remote = self.running.keys().copied();
-        let remote: BTreeSet<i64> = remote
+        let answered = self.running.iter().filter(|(_, it)| it.has_answered());
+        let remote: BTreeSet<i64> = answered
+            .map(|(id, _)| *id)
             .filter(|id| !available.contains(id) && !despite_running)
             .collect();
         if is_quorum(&self.membership, &(&remote - recovering)) {
@@ -140,10 +141,6 @@ impl Assessment {
                 true => {
                     "is serving and nothing is lost; run `zooid reset` on this member and start it"
                 }
-                false if self.running.values().all(|it| it.is_serving.is_none()) => {
-                    "may resume, but no known client port reports their state. If `zooid status` shows them as \
-                     recovering, add --despite-running"
-                }
                 false => "can resume once they reach each other; see their logs and `zooid status`",
             };
             blockers.push(format!(
@@ -151,8 +148,26 @@ impl Assessment {
                 server_names(&remote)
             ));
         }
-        for (id, RunningMember { address, zxid, .. }) in &self.running {
-            if available.contains(id) {
+        for (id, member) in &self.running {
+            let RunningMember { address, zxid, .. } = member;
+            if !member.has_answered() {
+                // A process that writes to the directory gets its own blocker below.
+                let has_writer = (self.data.iter()).any(|it| it.id == *id && it.writer.is_some());
+                if despite_running || has_writer {
+                    continue;
+                }
+                let remedy = match available.contains(id) {
+                    true => "If it runs, stop it. If you know that it is stopped",
+                    false => {
+                        "If it runs, stop it, copy its data directory here and specify that too. If you know that it \
+                         is stopped or recovering"
+                    }
+                };
+                blockers.push(format!(
+                    "{}. {remedy}, add --despite-running",
+                    member.silence(*id)
+                ));
+            } else if available.contains(id) {
                 blockers.push(format!("server.{id} runs ({address}): stop it"));
             } else if remote.contains(id) {
                 let data = match *zxid {
@@ -171,11 +186,12 @@ impl Assessment {
         }
         for member in &self.data {
             let (id, dir) = (member.id, member.dirs.data_dir().display());
-            if let Some(writer) = member
-                .writer
-                .as_ref()
-                .filter(|_| !self.running.contains_key(&id))
-            {
+            if let Some(writer) = member.writer.as_ref().filter(|_| {
+                !self
+                    .running
+                    .get(&id)
+                    .is_some_and(RunningMember::has_answered)
+            }) {
                 blockers.push(format!("server.{id} runs: stop it; {writer}"));
             }
             if member.is_log_missing {
@@ -301,6 +317,35 @@ mod tests {
         // A member whose directory is in use cannot be abandoned.
         let blockers = assess(3, &data, &running, &options).unwrap().blockers;
         assert_eq!(blockers, ["server.1 runs (h1:3888): stop it"]);
+    }
+
+    #[test]
+    fn a_port_that_only_accepts_connections_blocks_until_the_operator_overrides_it() {
+        let blockers = |writer: Option<&str>, despite_running| {
+            let options = RecoverOptions {
+                despite_running,
+                ..lost(&[2, 3])
+            };
+            let mut own = data(1, 1, 1);
+            own.writer = writer.map(str::to_owned);
+            let running = [(1, None), (2, None), (3, None)];
+            let mut assessment = assess(3, &[own], &running, &options).unwrap();
+            for member in assessment.running.values_mut() {
+                member.is_serving = None;
+            }
+            assessment.find_blockers(&[1].into(), &BTreeSet::new(), despite_running)
+        };
+        let unconfirmed = blockers(None, false);
+        assert_eq!(unconfirmed.len(), 3, "{unconfirmed:?}");
+        for blocker in unconfirmed {
+            assert!(blocker.contains("accepts connections, but no member answered"));
+            assert!(blocker.ends_with("add --despite-running"));
+        }
+        assert!(blockers(None, true).is_empty());
+        assert_eq!(
+            blockers(Some("PID 7"), true),
+            ["server.1 runs: stop it; PID 7"]
+        );
     }
 
     #[test]

@@ -118,7 +118,7 @@ pub(crate) async fn to_directory_with(
     let config = options.config.as_deref().map(members::from_config_file);
     let config = config.transpose()?.unwrap_or_default();
     // A member of a running ensemble may start empty, so this check precedes the record.
-    require_stopped(&config).await?;
+    require_stopped(&config, options).await?;
     require_own_id(options, &config.membership)?;
     // Check for a running server first: the next error advises moving the data away.
     claim::check(dirs, &OsFileSystem)?;
@@ -276,7 +276,7 @@ async fn fill(
     // members were reconfigured before a restore, or the operator has now edited the configuration.
     if let Some(membership) = backed_up.take_if(|it| zxid::counter(it.version) > 0) {
         config.membership = membership.clone();
-        require_stopped(&config).await?;
+        require_stopped(&config, options).await?;
         kept.store(membership, CARRIED_OVER)?;
     } else {
         kept.carry_over(&restored.epoch.to_string())?;
@@ -345,15 +345,29 @@ fn require_own_id(options: &DirectoryOptions, membership: &Membership) -> anyhow
     Ok(())
 }
 
-/// Fails if one of the members is running.
-async fn require_stopped(config: &ConfigHosts) -> anyhow::Result<()> {
-    let (running, _) = members::find_running(config, None, PROBE_TIMEOUT).await;
-    if let Some((id, member)) = running.first_key_value() {
+/// Fails if one of the members may be running.
+async fn require_stopped(config: &ConfigHosts, options: &DirectoryOptions) -> anyhow::Result<()> {
+    let tls = options.config.as_deref().and_then(members::client_tls);
+    let (running, _) = members::find_running(config, tls, PROBE_TIMEOUT).await;
+    if let Some((id, member)) = running.iter().find(|(_, it)| it.has_answered()) {
         bail!(
             "server.{id} runs ({}), and the restored data would replace that of a live ensemble. A member that has lost \
              its disk needs no backup: start it with an empty dataDir that contains only `myid`. To roll back the whole \
              ensemble, stop every member first, or use --into",
             member.address
+        );
+    }
+    if let Some((id, member)) = running.first_key_value() {
+        let unchecked = DirectoryOptions {
+            config: None,
+            ..options.clone()
+        };
+        bail!(
+            "{}. If the ensemble runs, a member that has lost its disk needs no backup: start it with an empty dataDir \
+             that contains only `myid`. If you know that every member is stopped, check that zoo.cfg lists the current \
+             members, and pass `{}` instead of --config",
+            member.silence(*id),
+            unchecked.words()
         );
     }
     Ok(())

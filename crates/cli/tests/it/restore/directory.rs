@@ -84,7 +84,7 @@ async fn a_backup_of_one_server_becomes_three_others() {
         .arg("-c")
         .arg(config));
     assert_eq!(code, Some(1), "{said}");
-    assert_says(&said, &["server.1 runs", "needs no backup"]);
+    assert_says(&said, &["server.1 may be running", "needs no backup"]);
     assert!(!ensemble.data(3).join("version-2").exists());
     drop((one, two));
 }

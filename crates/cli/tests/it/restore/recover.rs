@@ -73,7 +73,11 @@ async fn a_member_with_old_data_follows_the_recovered_ensemble() {
     assert_eq!(code, Some(1), "{said}");
     assert_says(
         &said,
-        &["NOTHING WAS CHANGED", "server.2 runs", "server.3 runs"],
+        &[
+            "NOTHING WAS CHANGED",
+            "server.2 may be running",
+            "server.3 may be running",
+        ],
     );
     drop((two, three));
     let old = copy(&ensemble.data(3), &dir.path().join("old3"));
