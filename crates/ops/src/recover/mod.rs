@@ -4,6 +4,7 @@ mod assess;
 pub(crate) mod choices;
 mod member_data;
 
+use std::cmp::Reverse;
 use std::fs;
 use std::io::Write as _;
 use std::path::{Path, PathBuf};
@@ -35,7 +36,7 @@ pub struct RecoverOptions {
     pub dirs: Vec<PathBuf>,
     /// The server IDs of members that will never return with their data.
     pub lost: Vec<i64>,
-    /// Abandons members that are running and whose data is not available.
+    /// Abandons members that are running and whose data is not available, and ignores ports on which no member answers.
     pub despite_running: bool,
     /// The timeout for probing a member.
     pub timeout: Duration,
@@ -105,8 +106,8 @@ pub(crate) async fn assess_with(
 
 /// Returns the membership from the configuration or else from the latest data, and the client ports
 /// that the members share.
-fn old_membership(config: Option<&Path>, data: &[MemberData]) -> anyhow::Result<ConfigHosts> {
-    let mut config = config
+fn old_membership(file: Option<&Path>, data: &[MemberData]) -> anyhow::Result<ConfigHosts> {
+    let mut config = file
         .map(members::from_config_file)
         .transpose()?
         .unwrap_or_default();
@@ -120,16 +121,31 @@ fn old_membership(config: Option<&Path>, data: &[MemberData]) -> anyhow::Result<
         }
         return Ok(config);
     }
-    let latest = data.iter().max_by_key(|member| member.vote());
-    let Some(latest) = latest.filter(|member| !member.membership.is_empty()) else {
-        bail!(
-            "no membership was found in a configuration file or in {CONFIG}: a standalone server needs no quorum, \
-             so just start it; otherwise specify its zoo.cfg with -c"
-        );
-    };
-    config.membership = Membership::parse(&latest.membership, true)
+    let mut latest_first = Vec::from_iter(data);
+    latest_first.sort_by_key(|member| Reverse(member.vote()));
+    for member in latest_first {
+        config.membership = last_membership(file, member)?;
+        if !config.membership.members.is_empty() {
+            return Ok(config);
+        }
+    }
+    bail!(
+        "no membership was found in a configuration file, in dataDir or in {CONFIG}: a standalone server needs no \
+         quorum, so just start it; otherwise specify its zoo.cfg with -c"
+    );
+}
+
+/// Returns the newer of the memberships in a member's tree and in its files. A member that runs with `--peers` may
+/// have only the files, and Apache ZooKeeper updates only the tree.
+fn last_membership(file: Option<&Path>, member: &MemberData) -> anyhow::Result<Membership> {
+    let stored = KeptMembership::of_file(file, member.dirs.data_dir()).current();
+    if member.membership.is_empty() {
+        return stored;
+    }
+    let in_tree = Membership::parse(&member.membership, true)
         .with_context(|| format!("{CONFIG} in the data"))?;
-    Ok(config)
+    let newer = stored.ok().filter(|it| it.version > in_tree.version);
+    Ok(newer.unwrap_or(in_tree))
 }
 
 /// Turns the latest data into the start of a new ensemble.
