@@ -13,7 +13,7 @@ use zooid_health::{
     CheckOutcome, Diagnosis, DiagnosisInputs, Finding, Level, Status, Survey, redact_config,
     redact_metrics,
 };
-use zooid_ops::internal::{check_readable_secrets, open_subtrees};
+use zooid_ops::internal::{check_founder, check_readable_secrets, open_subtrees};
 use zooid_probe::internal::check_exposure;
 use zooid_runtime::security::certificates::TlsContexts;
 use zooid_store::AtomicFile;
@@ -66,8 +66,11 @@ fn doctor(args: &DoctorArgs) -> anyhow::Result<u8> {
     let config = args.ensemble.config.as_deref();
     let config_file = config.map(validate);
     let mut further = Vec::from_iter(certificate_files(&args.ensemble));
-    let readable = (args.ensemble.local_config()).map(|config| check_readable_secrets(&config));
-    further.extend(readable.into_iter().flatten().map(|it| ("exposure", it)));
+    if let Some(local) = args.ensemble.local_config() {
+        let readable = check_readable_secrets(&local).into_iter();
+        further.extend(readable.map(|it| ("exposure", it)));
+        further.extend(check_founder(&local).map(|it| ("configuration", it)));
+    }
     let (survey, plaintext, open) = block_on(async {
         let survey = args.ensemble.survey(&mut prober, member.as_ref()).await;
         let plaintext = check_exposure(&prober, &survey).await;

@@ -4,10 +4,11 @@ use std::path::{Path, PathBuf};
 
 use anyhow::Context as _;
 use zooid_config::internal::{
-    CARRIED_OVER, MembershipChoice, choose_membership, configured_membership, membership_file,
-    read_stored_versions, void_marker,
+    CARRIED_OVER, MembershipChoice, autocreates_with_all_voters, choose_membership,
+    configured_membership, membership_file, read_stored_versions, void_marker,
 };
-use zooid_config::{Config, ConfigSources, Membership, examine, stored_membership_path};
+use zooid_config::{Config, ConfigSources, Membership, Role, examine, stored_membership_path};
+use zooid_health::{Finding, Level};
 use zooid_runtime::internal::{retire_memberships, write_membership};
 
 use crate::files::write_atomically;
@@ -133,6 +134,29 @@ impl KeptMembership {
         };
         Ok(write_membership(&self.base, &membership)?)
     }
+}
+
+/// Returns a note if the ensemble has outgrown the members in `config`, and they could found another with empty disks.
+/// A warning would make an ensemble without a fault `Degraded`.
+pub fn check_founder(config: &Config) -> Option<Finding> {
+    let kept = KeptMembership::new(Some(config), &config.data_dir);
+    let voters = |all: &Membership| {
+        let members = all.members.values();
+        members.filter(|it| it.role == Role::Participant).count()
+    };
+    let (listed, current) = (voters(&kept.configured), voters(&kept.current().ok()?));
+    // A member that has joined later lists itself as an observer.
+    let own = kept.configured.members.get(&config.my_id?)?;
+    let may_found = own.role == Role::Participant
+        && (config.db_autocreate || autocreates_with_all_voters(config));
+    (may_found && listed < current).then(|| {
+        Finding::new(
+            Level::Note,
+            "db.autocreate",
+            format!("this member's configuration lists {listed} of the {current} voters, so with an empty disk it could found a second ensemble"),
+            "set db.autocreate=false in its zoo.cfg; that needs no restart",
+        )
+    })
 }
 
 /// Returns the real path of the `dynamicConfigFile` in the configuration file.

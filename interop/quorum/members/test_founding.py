@@ -1,5 +1,7 @@
 """When the empty members of `zooid init` found an ensemble."""
 
+import json
+
 import pytest
 
 from harness.expect import eventually
@@ -64,6 +66,15 @@ def test_an_emptied_founder_that_lists_only_itself_joins_the_others(site, option
         site.join(MEMBERS[count], site.run(f"zooid member add {MEMBERS[count]}"))
     site.wait_for_voters(*MEMBERS)
     site.run("zooid create /app kept")
+
+    def doctor(host):
+        checks = json.loads(site.shell("zooid doctor -c /etc/zooid/zoo.cfg --json", host).stdout)["checks"]
+        return [check["outcome"] for check in checks if "could found a second ensemble" in json.dumps(check)]
+
+    assert (doctor("zk1"), doctor("zk2")) == (["note"], [])
+    site.run("cp /etc/zooid/zoo.cfg zoo.cfg.saved && echo db.autocreate=false >> /etc/zooid/zoo.cfg", "zk1")
+    assert doctor("zk1") == []
+    site.run("cat zoo.cfg.saved > /etc/zooid/zoo.cfg", "zk1")
     site.kill("zk1")
     eventually(lambda: "2 of 3 voters up" in site.status(), site.status)
     start_emptied(site, "zk1")
