@@ -54,7 +54,8 @@ pub struct Contents {
     pub(crate) predecessor: Option<Predecessor>,
 }
 
-/// The timeline that had the same ensemble's earlier transactions, if the next one did not begin at its end.
+/// The timeline that had the same ensemble's earlier transactions, if the next one did not begin at its end. A timeline
+/// whose objects have disappeared is its own predecessor.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Predecessor {
     pub(crate) timeline: String,

@@ -39,6 +39,10 @@ pub(crate) enum Rule {
     GapsAreRecorded,
     /// A new timeline records where the previous one ended.
     PredecessorIsRecorded,
+    /// The period whose objects have disappeared is a gap.
+    LossIsRecorded,
+    /// A writer continues from its checkpoint if the location has an earlier one than it wrote.
+    OlderCheckpointIsResumed,
     /// A member uploads its unarchived log when it stops.
     StoppingMemberUploads,
 }

@@ -86,7 +86,7 @@ impl<'a> TimelineRelations<'a> {
             .as_ref()?
             .predecessor
             .as_ref()?;
-        let mut lines = self.catalog.timelines.iter();
+        let mut lines = (self.catalog.timelines.iter()).filter(|it| it.timeline != line.timeline);
         let earlier = lines.find(|it| it.timeline.to_string() == recorded.timeline)?;
         let has_expired = line.snapshots.first()?.zxid() > recorded.gap.upto;
         let first = line.spans.first()?;

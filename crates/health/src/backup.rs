@@ -198,7 +198,7 @@ impl BackupStatus {
                 level(age < RECENT_GAP_SECONDS),
                 "backup",
                 format!("the points in a gap that ended {} ago cannot be restored", format_age(age)),
-                "`zooid backup list` shows the gap; if a stopped or removed member has that log, run `zooid backup --data-dir` on it",
+                "check that backup.location is mounted; `zooid backup list` shows what you can restore; if a stopped or removed member has the missing log, run `zooid backup --data-dir` on it",
             )
         });
         let other_writer = self

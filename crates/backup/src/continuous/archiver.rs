@@ -82,7 +82,7 @@ struct Tracked {
     verified: HistoryPosition,
     /// The writer ID in the last checkpoint.
     holder: Option<i64>,
-    /// The contents in the last checkpoint of another writer.
+    /// The contents in the last checkpoint, if another writer has stored it.
     recorded: Option<Contents>,
     progress: Progress,
     pause_rounds: u32,
@@ -413,6 +413,23 @@ impl<H: Host> Context<H> {
     ) -> Result<Outcome, BackupError> {
         let timeline = tracked.inventory.timeline.clone();
         let (stored, details) = self.host.read_checkpoint(&timeline).await?;
+        let is_rolled_back = |writer: &mut Writer| {
+            let is_older = |it: &StoredCheckpoint| {
+                it.writer_id == Some(self.options.writer_id)
+                    && it.mark.time_ms < writer.checkpoint_ms
+            };
+            stored.as_ref().is_some_and(is_older) && Rule::OlderCheckpointIsResumed.applies()
+        };
+        if tracked.writer.take_if(is_rolled_back).is_some() {
+            // The location has an earlier state, as a volume does that is mounted again. The writer takes over from itself.
+            self.machine.on_claimed();
+        } else if stored.is_none() {
+            // The other objects may be gone as well.
+            tracked.recorded = None;
+            if tracked.writer.is_some() {
+                tracked.pause_rounds = 0;
+            }
+        }
         let checkpoint = stored
             .clone()
             .unwrap_or_else(|| released_checkpoint(tracked.verified, 0));
@@ -612,7 +629,11 @@ impl<H: Host> Context<H> {
         member: &Member,
     ) -> Result<Option<Timeline>, BackupError> {
         if let Some(writer) = &mut tracked.writer {
+            let known_snapshot = tracked.inventory.contents.snapshot_zxid;
             self.inspect(&mut tracked.inventory, writer, member).await?;
+            if tracked.inventory.contents.snapshot_zxid < known_snapshot {
+                tracked.pause_rounds = 0;
+            }
         }
         self.survey(tracked, member).await
     }
@@ -646,17 +667,23 @@ impl<H: Host> Context<H> {
         }
         if writer.keys.check_snapshots(&inventory.entry())
             || inventory.contents.snapshot_zxid < known_snapshot
+            || inventory.snapshot.is_none() && writer.restorable_ms > 0
         {
             tracing::warn!(
                 "archived objects have disappeared from the backup; taking a new snapshot"
             );
             writer.require_snapshot();
-            if inventory.snapshot.is_none() {
-                // The location may be another one now, such as a volume that was not mounted before.
-                let mut others = self.host.timelines(None).await?;
-                others.retain(|it| *it != inventory.timeline);
-                let heads = self.read_heads(&others, member).await?;
-                inventory.contents.predecessor = self.predecessor(&heads, member)?;
+        }
+        if let Some(lost) = inventory.loss().filter(|_| inventory.snapshot.is_none()) {
+            // The location may be another one now, such as a volume that was not mounted before.
+            let mut older = self.host.timelines(None).await?;
+            older.retain(|it| *it < inventory.timeline);
+            let heads = self.read_heads(&older, member).await?;
+            let exists =
+                |it: &Predecessor| older.iter().any(|name| name.to_string() == it.timeline);
+            if let Some(mut found) = self.predecessor(&heads, member)?.filter(exists) {
+                found.gap.upto_ms = lost.upto_ms;
+                inventory.contents.predecessor = Some(found);
             }
         }
         inventory
@@ -686,6 +713,7 @@ impl<H: Host> Context<H> {
                 .await
                 .map(|()| Outcome::Replace(successor));
         }
+        tracked.recorded = None;
         let gaps = inventory.contents.gaps.len();
         let advanced = writer
             .advance(&mut self.host, inventory, member.may_write)
@@ -779,7 +807,8 @@ impl<H: Host> Context<H> {
         let mut timelines = self.host.timelines(self.survey_after.as_ref()).await?;
         let is_deleted = |it: &mut Predecessor| {
             let is_listed = it.timeline.parse().ok() > self.survey_after;
-            is_listed && timelines.iter().all(|name| name.to_string() != it.timeline)
+            let mut existing = timelines.iter().chain([own]);
+            is_listed && existing.all(|name| name.to_string() != it.timeline)
         };
         tracked.inventory.contents.predecessor.take_if(is_deleted);
         let older = timelines.len().saturating_sub(MAX_SURVEYED_TIMELINES);
@@ -867,6 +896,9 @@ impl Tracked {
             return;
         }
         if head.relation == Relation::Own {
+            if head.zxid() < self.verified.zxid {
+                self.inventory.rewind(head.zxid());
+            }
             self.verified = head.checkpoint.position();
         }
         let holder = head.checkpoint.writer_id;

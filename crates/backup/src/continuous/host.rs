@@ -62,6 +62,9 @@ pub trait Host {
 
     fn keys(&self) -> &EncryptionKeys;
 
+    /// The age at which objects expire, if there is one.
+    fn retention_ms(&self) -> Option<i64>;
+
     fn new_timeline(&self) -> Timeline;
 
     /// Lists the timelines after a name, in order.

@@ -6,7 +6,7 @@ use zooid_proto::zxid::counter;
 
 use super::host::{Host, LogUpload};
 use crate::catalog::TimelineEntry;
-use crate::checkpoint::Contents;
+use crate::checkpoint::{Contents, Predecessor};
 use crate::coverage::{Gap, MAX_GAPS};
 use crate::error::BackupError;
 use crate::key_history::KeyHistory;
@@ -52,25 +52,87 @@ impl Inventory {
         let tail = host
             .list_log(&self.timeline, self.listed_after, i64::MAX)
             .await?;
-        let mut snapshots = host
-            .list_snapshots(&self.timeline, self.contents.snapshot_zxid)
-            .await?;
-        if snapshots.is_empty() && self.contents.snapshot_zxid > 0 {
-            snapshots = host.list_snapshots(&self.timeline, 0).await?;
-        }
         let known = [self.contents.gaps.clone(), tail.gaps_upto(zxid, time_ms)].concat();
         self.set_gaps(known);
         self.has_conflict |= tail.has_conflict();
         self.last_segment = tail.last().cloned();
         // The last segment is listed again, which shows if it is deleted or gets a rival.
         self.listed_after = tail.last().map_or(self.listed_after, BackupObject::zxid);
-        self.set_snapshot(snapshots.pop());
+        let newest = self.check_snapshots(host).await?;
+        self.set_snapshot(newest);
         if self.snapshot.is_none() {
-            // Nothing before the first snapshot is restorable, so nothing is missing there.
-            self.contents.gaps.clear();
             self.listed_after = self.last_segment.as_ref().map_or(zxid, BackupObject::zxid);
         }
         self.recheck_gaps(host).await
+    }
+
+    /// Returns the newest snapshot. Records the loss of all snapshots as a gap, and removes that gap if they return.
+    async fn check_snapshots(
+        &mut self,
+        host: &impl Host,
+    ) -> Result<Option<BackupObject>, BackupError> {
+        let known = self.contents.snapshot_zxid;
+        // Only a gap depends on the oldest snapshot.
+        let has_gap = self.loss().is_some() || !self.contents.gaps.is_empty();
+        let from = if has_gap { 0 } else { known };
+        let mut snapshots = host.list_snapshots(&self.timeline, from).await?;
+        if snapshots.is_empty() && from > 0 {
+            snapshots = host.list_snapshots(&self.timeline, 0).await?;
+        }
+        // Nothing before the first snapshot is restorable, so the log may have expired there.
+        let first = snapshots.first().map_or(i64::MAX, BackupObject::zxid);
+        self.contents.gaps.retain(|gap| gap.upto > first);
+        let (Some(oldest), Some(newest)) = (snapshots.first(), snapshots.last()) else {
+            if known > 0 && !self.has_expired(host) && Rule::LossIsRecorded.applies() {
+                self.record_loss(host.now().wall_ms);
+            }
+            return Ok(None);
+        };
+        if newest.zxid() < known {
+            // The location may be an older state of the timeline, such as a volume that is mounted again.
+            let coverage = host.list_log(&self.timeline, 0, i64::MAX).await?;
+            self.adopt(&FullListing {
+                timeline: self.timeline.clone(),
+                coverage,
+                first_snapshot: Some(first),
+            });
+        }
+        match self.loss().map(|gap| gap.upto) {
+            Some(i64::MAX) => self.set_snapshot(Some(oldest.clone())),
+            Some(upto) if oldest.upto() < upto => self.contents.predecessor = None,
+            _ => {}
+        }
+        Ok(snapshots.pop())
+    }
+
+    /// Whether the newest objects were older than the retention period. A bucket's lifecycle rule deletes those of an
+    /// idle ensemble, and the next snapshot has the same state.
+    fn has_expired(&self, host: &impl Host) -> bool {
+        let objects = self.snapshot.iter().chain(&self.last_segment);
+        let newest_ms = objects.map(BackupObject::time_ms).max();
+        (newest_ms.zip(host.retention_ms()))
+            .is_some_and(|(newest_ms, retention_ms)| host.now().wall_ms - newest_ms >= retention_ms)
+    }
+
+    /// Makes the timeline its own predecessor. Unlike a gap in the log, this one stays if a member uploads the
+    /// transactions again, because no snapshot precedes them.
+    fn record_loss(&mut self, now_ms: i64) {
+        tracing::warn!(timeline = %self.timeline, "all snapshots have disappeared from the backup, so earlier points cannot be restored; check that backup.location is mounted");
+        let start_ms = self.timeline.start_time_ms().unwrap_or(0);
+        let mut lost = Predecessor::new(&self.timeline, 0, start_ms);
+        lost.gap.upto_ms = now_ms;
+        self.contents.predecessor = Some(lost);
+    }
+
+    /// The period whose objects have disappeared.
+    pub(super) fn loss(&self) -> Option<Gap> {
+        let predecessor = self.contents.predecessor.as_ref()?;
+        (predecessor.timeline == self.timeline.to_string()).then_some(predecessor.gap)
+    }
+
+    /// Makes the next listing begin no later than after `zxid`.
+    pub(super) fn rewind(&mut self, zxid: i64) {
+        self.listed_after = self.listed_after.min(zxid);
     }
 
     async fn recheck_gaps(&mut self, host: &impl Host) -> Result<(), BackupError> {
@@ -187,7 +249,8 @@ impl Inventory {
             && it.gap.upto == i64::MAX
         {
             it.gap.upto = snapshot.upto();
-            it.gap.upto_ms = snapshot.time_ms();
+            // The snapshot of an idle ensemble can be much older than the gap.
+            it.gap.upto_ms = it.gap.upto_ms.max(snapshot.time_ms());
         }
         predecessor.take_if(|it| it.gap.upto <= it.gap.after);
         self.contents.snapshot_zxid = snapshot.as_ref().map_or(0, BackupObject::zxid);
@@ -242,6 +305,7 @@ impl Inventory {
             .iter()
             .chain(before)
             .filter(has_transactions)
+            .chain(&self.loss())
             .map(|gap| gap.upto_ms)
             .max()
     }

@@ -31,6 +31,8 @@ pub(super) struct Writer {
     /// No later transaction was committed before this Unix time.
     pub(super) time_ms: i64,
     pub(super) restorable_ms: i64,
+    /// The time in the last checkpoint that is known to be stored.
+    pub(super) checkpoint_ms: i64,
     /// An older snapshot has other keys, or may lack its log.
     min_snapshot_zxid: i64,
     unmerged: Option<UnmergedSegments>,
@@ -62,6 +64,7 @@ impl Writer {
             keys,
             time_ms: checkpoint.mark.time_ms,
             restorable_ms: checkpoint.mark.restorable_ms,
+            checkpoint_ms: checkpoint.mark.time_ms,
             min_snapshot_zxid: if checkpoint.is_complete() {
                 0
             } else {
@@ -290,6 +293,7 @@ impl Writer {
         host.write_checkpoint(&inventory.timeline, checkpoint, details)
             .await?;
         self.restorable_ms = restorable_ms;
+        self.checkpoint_ms = self.time_ms;
         Ok(())
     }
 }

@@ -89,6 +89,10 @@ impl Host for ServerHost {
         internal::keys_of(&self.archive)
     }
 
+    fn retention_ms(&self) -> Option<i64> {
+        self.config.retain_days.map(|days| i64::from(days) * DAY_MS)
+    }
+
     fn new_timeline(&self) -> Timeline {
         Timeline::begin(self.now().wall_ms)
     }
@@ -187,7 +191,7 @@ impl Host for ServerHost {
             return;
         }
         let keep = Retention {
-            age_ms: self.config.retain_days.map(|days| i64::from(days) * DAY_MS),
+            age_ms: self.retention_ms(),
             snapshots: self.config.retain_snapshots.map(|count| count as usize),
         };
         let job =

@@ -15,7 +15,7 @@ fn is_original(world: &World, object: &BackupObject) -> bool {
 }
 
 /// Whether the original's objects in a timeline restore a state at or after `zxid`.
-fn reaches(world: &World, stored: &StoredTimeline, zxid: i64) -> bool {
+pub(super) fn reaches(world: &World, stored: &StoredTimeline, zxid: i64) -> bool {
     let mut snapshots = stored
         .snapshots
         .values()
@@ -64,7 +64,8 @@ pub(super) fn after_round(world: &mut World, server: usize, status: Status) {
         .timeline
         .as_ref()
         .and_then(|it| world.bucket.timelines.get(it));
-    let Some(stored) = stored.filter(|_| status.restorable_ms > previous.restorable_ms) else {
+    let is_new_claim = status.restorable_ms > previous.restorable_ms && !world.may_miss_loss;
+    let Some(stored) = stored.filter(|_| is_new_claim) else {
         return;
     };
     let txns = &world.ensembles[ORIGINAL].txns;

@@ -38,7 +38,7 @@ pub(super) async fn write(simulation: Rc<Simulation>) {
 }
 
 /// Lets a task change the world between sleeps.
-struct Operator(Rc<Simulation>);
+pub(super) struct Operator(pub(super) Rc<Simulation>);
 
 pub(super) async fn run(simulation: Rc<Simulation>) {
     let operator = Operator(simulation);
@@ -82,16 +82,16 @@ pub(super) async fn run(simulation: Rc<Simulation>) {
 }
 
 impl Operator {
-    fn act<T>(&self, action: impl FnOnce(&mut World) -> T) -> T {
+    pub(super) fn act<T>(&self, action: impl FnOnce(&mut World) -> T) -> T {
         action(&mut self.0.world.borrow_mut())
     }
 
-    async fn wait_up_to(&self, max_ms: i64) {
+    pub(super) async fn wait_up_to(&self, max_ms: i64) {
         self.0.sleep(self.act(|world| world.below(max_ms))).await;
     }
 
     /// The writer in half of the cases.
-    fn victim(&self) -> usize {
+    pub(super) fn victim(&self) -> usize {
         self.act(|world| {
             let writer = (0..3).find(|&it| world.servers[it].status.writes);
             writer
@@ -100,7 +100,7 @@ impl Operator {
         })
     }
 
-    async fn take_down(&self, server: usize) {
+    pub(super) async fn take_down(&self, server: usize) {
         self.act(|world| match world.chance(50) {
             true => world.stop(server),
             false => world.kill(server),

@@ -7,7 +7,7 @@ use zooid_proto::Compression;
 use zooid_proto::zxid::{counter, make};
 
 use super::Simulation;
-use super::world::{ORIGINAL, StoredTimeline, Txn, World, find, last_upto};
+use super::world::{ORIGINAL, RETENTION_MS, StoredTimeline, Txn, World, find, last_upto};
 use crate::checkpoint::{CheckpointDetails, StoredCheckpoint};
 use crate::continuous::host::{Clock, Host, LogUpload, SnapshotRequest};
 use crate::continuous::member::Member;
@@ -198,6 +198,10 @@ impl Host for SimulatedHost {
         &self.keys
     }
 
+    fn retention_ms(&self) -> Option<i64> {
+        Some(RETENTION_MS)
+    }
+
     fn new_timeline(&self) -> Timeline {
         let name = Timeline::begin(self.simulation.now_ms()).to_string();
         let (time, _) = name.split_once('-').unwrap();
@@ -349,6 +353,11 @@ impl Host for SimulatedHost {
         })
         .await?;
         self.world(|world| {
+            if let Some((previous, _)) = request.previous.filter(|_| !request.wants_oldest) {
+                let stored = world.bucket.timelines.get(timeline).into_iter();
+                let mut zxids = stored.flat_map(|it| it.snapshots.keys());
+                world.is_ambiguous |= zxids.all(|(zxid, _)| *zxid != previous);
+            }
             if world.servers[self.server].ensemble == ORIGINAL {
                 world.archived = world.archived.max(key.0);
             }

@@ -6,6 +6,7 @@
 mod checks;
 mod faults;
 mod host;
+mod lost_backup;
 mod scenario;
 mod world;
 
@@ -84,7 +85,10 @@ async fn run_process(simulation: Rc<Simulation>, server: usize, writer_id: i64) 
 
 /// Returns the simulated time, or the first violation.
 fn run(seed: u64) -> Result<i64, String> {
-    let scenario = Scenario::ALL[seed as usize % Scenario::ALL.len()];
+    run_scenario(seed, Scenario::ALL[seed as usize % Scenario::ALL.len()])
+}
+
+fn run_scenario(seed: u64, scenario: Scenario) -> Result<i64, String> {
     let simulation = Rc::new(Simulation {
         world: RefCell::new(World::new(seed, scenario)),
         wake_ms: Cell::new(0),
@@ -94,11 +98,12 @@ fn run(seed: u64) -> Result<i64, String> {
         wake_ms: simulation.now_ms(),
         future,
     };
+    let operator: Pin<Box<dyn Future<Output = ()>>> = match scenario {
+        Scenario::LostBackup => Box::pin(lost_backup::run(simulation.clone())),
+        _ => Box::pin(faults::run(simulation.clone())),
+    };
     let mut tasks = vec![
-        task(
-            None,
-            Box::pin(faults::run(simulation.clone())) as Pin<Box<dyn Future<Output = ()>>>,
-        ),
+        task(None, operator),
         task(None, Box::pin(faults::write(simulation.clone()))),
     ];
     loop {

@@ -13,9 +13,12 @@ pub(super) enum Scenario {
     Outages,
     Clones,
     Everything,
+    /// The objects disappear. It has its own faults and checks, in `lost_backup`.
+    LostBackup,
 }
 
 impl Scenario {
+    /// Those that a seed chooses from.
     pub(super) const ALL: [Scenario; 8] = {
         use Scenario::*;
         [
@@ -33,7 +36,7 @@ impl Scenario {
     pub(super) fn loses_logs(self) -> bool {
         matches!(
             self,
-            Scenario::Outages | Scenario::Clones | Scenario::Everything
+            Scenario::Outages | Scenario::Clones | Scenario::Everything | Scenario::LostBackup
         )
     }
 }

@@ -14,6 +14,7 @@ use crate::names::{BackupObject, Timeline};
 
 pub(super) const START_MS: i64 = 1_800_000_000_000;
 pub(super) const INTERVAL_MS: i64 = 5000;
+pub(super) const RETENTION_MS: i64 = 7_200_000;
 /// The index of the original ensemble. Its clone has the next.
 pub(super) const ORIGINAL: usize = 0;
 pub(super) const CLONE: usize = 1;
@@ -96,6 +97,10 @@ pub(super) struct World {
     pub(super) cloned_at: i64,
     /// How often a member has become the writer.
     pub(super) takeovers: usize,
+    /// Set while the members may not have noticed yet that objects have disappeared.
+    pub(super) may_miss_loss: bool,
+    /// Set if the objects cannot show what was lost, as when a periodic snapshot is stored before the loss is noticed.
+    pub(super) is_ambiguous: bool,
     pub(super) trace: Vec<String>,
     pub(super) violation: Option<String>,
     pub(super) has_ended: bool,
@@ -120,6 +125,8 @@ impl World {
             archived: 0,
             cloned_at: 0,
             takeovers: 0,
+            may_miss_loss: false,
+            is_ambiguous: false,
             trace: Vec::new(),
             violation: None,
             has_ended: false,
