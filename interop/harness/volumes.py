@@ -36,7 +36,12 @@ class Volume:
         """Takes the free space, as another program would."""
         with open(self.path / "filler", "ab") as file:
             if (length := self.free() - leave_mib * MIB) > 0:
-                os.posix_fallocate(file.fileno(), file.tell(), length)
+                try:
+                    os.posix_fallocate(file.fileno(), file.tell(), length)
+                except OSError as error:
+                    # The file's own metadata, or a running server, may take the last blocks.
+                    if error.errno != errno.ENOSPC:
+                        raise
 
     def unfill(self) -> None:
         (self.path / "filler").unlink()
