@@ -304,6 +304,8 @@ pub(crate) const PARTS: &[Part] = &[
         "zooid cli"),
     suite(Parallel, "partitions", 40, &["go", "ip", "nft", "faketime", "unshare"],
         "partitions, packet loss, full disks and clock skew in network namespaces, with history checks"),
+    suite(Parallel, "health", 40, &["ip", "nft", "faketime", "unshare"],
+        "status, doctor, top, probes and metrics under real faults: directly, through tunnels and behind proxies"),
     suite(Parallel, "members", 35, &["ip", "unshare"],
         "zooid init and member: founding an ensemble and changing its members, while a client writes"),
     suite(Parallel, "soak", 20, &["java", "mvn", "ip", "nft", "unshare"],

@@ -25,7 +25,7 @@ const RULES: &[Rule] = &[
     rule("*.md */*.md interop/*/*/*.md docs", "book"),
     rule("README.md CHANGELOG.md LICENSE python/README.md", "packages replay wheel"),
     rule("docs/guides", "guides"),
-    rule("docs/guides/deploy.md", "members"),
+    rule("docs/guides/deploy.md", "health members"),
     rule("docs/guides/testing.md docs/guides/recipes.md", "app-tests client packages wheel"),
     rule("docs/reference/alerts.md", "guides prometheus"),
     rule("docs/reference/metrics.md", "prometheus"),
@@ -38,15 +38,15 @@ const RULES: &[Rule] = &[
     rule("bin", "book operators packages"),
     rule("console", "book console"),
     rule("deploy/chart", "book chart selftest"),
-    rule("deploy/compose deploy/debian xtask/src/dist", "book guides members packages replay"),
+    rule("deploy/compose deploy/debian xtask/src/dist", "book guides health members packages replay"),
     rule("deploy/grafana deploy/prometheus", "book chart guides packages prometheus"),
     rule("fuzz/corpus fuzz/fuzz_targets fuzz/src xtask/src/fuzz.rs", "fuzz"),
     rule("python/src python/tests python/zooid", "availability interface macos wheel"),
 
     rule("crates/sim/src", "interface"),
     rule("crates/backup/src crates/runtime/src/backup crates/ops/src/restore crates/cli/src/backup crates/cli/src/restore",
-        "backup beside book capacity changes chart console disasters formats guides interface link link-kafka macos \
-         members operators packages partitions policy prometheus reconfig repair replay security soak"),
+        "backup beside book capacity changes chart console disasters formats guides health interface link link-kafka \
+         macos members operators packages partitions policy prometheus reconfig repair replay security soak"),
     rule("crates/link/src crates/cli/src/link crates/cli/src/changes",
         "bench book capacity changes console disasters guides interface link link-kafka macos members packages policy \
          prometheus repair replay security shell soak"),

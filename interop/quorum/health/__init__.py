@@ -1,0 +1,1 @@
+"""Compares what the tools report about an ensemble with the faults that it has."""

@@ -1,0 +1,3 @@
+from harness.hosts.fixtures import package, reference
+
+__all__ = ["package", "reference"]
