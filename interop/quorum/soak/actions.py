@@ -9,22 +9,23 @@ from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
-from harness.expect import DEADLINE_S, require, same
+from harness.expect import DEADLINE_S, Failure, require, same
 from harness.freezer import frozen
 from harness.network import BRIDGE_ADDRESS
 from harness.server import installed_library, java_command
 from quorum.repair.faults import ENTRY_HEADER, entries, flip_bit
 
-from . import membership, volume
+from . import membership, stops, volume
 from .deployment import TOKEN, Deployment
 from .host import CONFIG, Host
-from .journal import OUTAGE, POLL_INTERVAL_S, within
+from .journal import FULL, HUNG, OUTAGE, POLL_INTERVAL_S, SYNC_LIMIT_EVIDENT_S, within
+from .ledger import Ledger
 from .plan import COMMANDS, Step
 from .policy import Policy
 
 RELEASED = os.environ.get("ZOOID_RELEASED", "")
-PARTITION_EVIDENT_S = 12
-"""`syncLimit` and one more tick."""
+FIRST_WRITE_TIMEOUT_S = 20
+"""How long a hung disk waits for a write. Other faults of the round may prevent any."""
 FULL_DISK_EVIDENT_S = 5
 ALARM_FREE_BYTES = 3 * volume.MIB
 """Less than the smallest margin of the capacity alarm, and more than a server needs to keep running."""
@@ -35,6 +36,7 @@ NO_SPACE = "No space left on device"
 class Action:
     site: Deployment
     policy: Policy
+    ledger: Ledger
     step: Step
     host: Host
     bystanders: list[Host]
@@ -54,9 +56,8 @@ class Action:
         self.host.kill()
 
     def _stop_safely(self) -> int:
-        self.site.retry("status", "--may-stop", self.host.sid)
-        require(self.host.alive(), f"{self.host} is not running")
-        return self.host.stop()
+        asked = self.site.repeat(lambda: stops.ask(self.site, self.host))
+        return stops.stop(self.site, self.ledger, self.host, asked)
 
     @contextlib.contextmanager
     def _losing_data(self) -> Iterator[None]:
@@ -81,7 +82,7 @@ class Action:
         self.host.resume()
 
     def partition(self) -> None:
-        peers, evident_s = [host for host in self.site.hosts if host is not self.host], float(PARTITION_EVIDENT_S)
+        peers, evident_s = [host for host in self.site.hosts if host is not self.host], float(SYNC_LIMIT_EVIDENT_S)
         if self.step.variant == "one-peer":
             peers = [host for host in peers if host in self.site.members]
             peers, evident_s = [peers[self.step.choice % len(peers)]], math.inf
@@ -93,7 +94,30 @@ class Action:
 
     def stall(self) -> None:
         with frozen(self.host.data):
-            self._hold("stalled disk")
+            if self.step.variant == "hung":
+                self._hang()
+            else:
+                self._hold("stalled disk")
+
+    def _hang(self) -> None:
+        """Outlasts `syncLimit`. The operator, who knows nothing of the disk, then restarts another member if it may stop."""
+        with self.site.journal.fault(HUNG, self.host.name) as fault:
+            earlier = len(self.ledger.writes)
+            # The voter stops counting only when it has left a proposal unacknowledged.
+            if within(FIRST_WRITE_TIMEOUT_S, lambda: self.ledger.has_succeeded(earlier)):
+                fault.evident_after_s = time.time() - fault.start + SYNC_LIMIT_EVIDENT_S
+                time.sleep(SYNC_LIMIT_EVIDENT_S)
+                if self.bystanders:
+                    self._restart_if_allowed(self.bystanders[self.step.choice % len(self.bystanders)])
+            time.sleep(self.step.duration_s)
+
+    def _restart_if_allowed(self, host: Host) -> None:
+        try:
+            asked = stops.ask(self.site, host)
+        except Failure:
+            return
+        same(stops.stop(self.site, self.ledger, host, asked), 0, f"the exit code of {host}")
+        host.start()
 
     def fill(self) -> None:
         site, variant = self.site, self.step.variant
@@ -103,7 +127,7 @@ class Action:
             for host in hosts:
                 stack.callback(host.volume.free)
             for host in hosts:
-                stack.enter_context(site.journal.fault("full", host.name, math.inf if host is site.standby else FULL_DISK_EVIDENT_S))
+                stack.enter_context(site.journal.fault(FULL, host.name, math.inf if host is site.standby else FULL_DISK_EVIDENT_S))
             # Also takes the space that a server frees meanwhile.
             for _ in range(math.ceil(self.step.duration_s / POLL_INTERVAL_S)):
                 for host in hosts:
@@ -239,7 +263,7 @@ def take_image(host: Host) -> None:
         volume.copy(host.data, host.image)
 
 
-def assign(site: Deployment, policy: Policy, steps: list[Step]) -> list[Action]:
+def assign(site: Deployment, policy: Policy, ledger: Ledger, steps: list[Step]) -> list[Action]:
     """Gives each step a member in its target role, or another one if an earlier step has taken that."""
     roles = {host: {host.mode(), "writer" if host.metrics().get("backup_writes") else None} for host in site.members}
     free, actions = list(site.members), []
@@ -248,5 +272,5 @@ def assign(site: Deployment, policy: Policy, steps: list[Step]) -> list[Action]:
         host = candidates[step.choice % len(candidates)]
         if step.needs_member:
             free.remove(host)
-        actions.append(Action(site, policy, step, host, free, [other for other in steps if other is not step]))
+        actions.append(Action(site, policy, ledger, step, host, free, [other for other in steps if other is not step]))
     return actions

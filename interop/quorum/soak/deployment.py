@@ -8,7 +8,7 @@ import subprocess
 import time
 from collections.abc import Callable
 from pathlib import Path
-from typing import Any
+from typing import Any, TypeVar
 
 from harness import network
 from harness.expect import DEADLINE_S, Failure, require
@@ -35,6 +35,7 @@ TOKEN, TLS = FILES / "ensemble/admin.token", FILES / "ensemble/tls"
 BACKUP, BACKUP_KEY = FILES / "backup", FILES / "backup.key"
 
 Result = subprocess.CompletedProcess[str]
+T = TypeVar("T")
 
 
 class Deployment:
@@ -127,14 +128,25 @@ class Deployment:
 
     def retry(self, *args: object, on: Host | None = None, input: str = "", is_done: Callable[[], bool] = lambda: False) -> str:
         """Repeats a command that a fault may interrupt. `is_done` tells whether a failed attempt took effect."""
-        start = time.time()
-        while True:
-            is_last = self.journal.calm_s(start) > COMMAND_TIMEOUT_S
+
+        def attempt() -> str:
             try:
                 return self.zooid(*args, on=on, input=input)
             except Failure:
                 if is_done():
                     return ""
+                raise
+
+        return self.repeat(attempt)
+
+    def repeat(self, attempt: Callable[[], T]) -> T:
+        """Repeats an attempt until it succeeds, or has failed for too long after the last heal."""
+        start = time.time()
+        while True:
+            is_last = self.journal.calm_s(start) > COMMAND_TIMEOUT_S
+            try:
+                return attempt()
+            except Failure:
                 if is_last:
                     raise
             time.sleep(RETRY_INTERVAL_S)

@@ -9,7 +9,9 @@ from datetime import UTC, datetime
 from pathlib import Path
 
 POLL_INTERVAL_S = 0.5
-OUTAGE = "outage"
+SYNC_LIMIT_EVIDENT_S = 12
+"""`syncLimit` and one more tick."""
+OUTAGE, FULL, HUNG = "outage", "full", "hung disk"
 
 
 def timestamp(at: float) -> str:
@@ -37,9 +39,19 @@ class Fault:
     end: float = math.inf
 
 
+@dataclass
+class Stop:
+    """A stop that `zooid status --may-stop` allowed while no other member had a fault younger than `syncLimit`."""
+
+    host: str
+    asked: float
+    writes_continued: bool
+
+
 class Journal:
     def __init__(self, file: Path) -> None:
         self._file = file.open("a", buffering=1)
+        self.stops: list[Stop] = []
         self.begin_round()
 
     def begin_round(self) -> None:
@@ -52,12 +64,12 @@ class Journal:
         self._file.write(f"{timestamp(time.time())} {text.strip()}\n")
 
     @contextlib.contextmanager
-    def fault(self, kind: str, host: str, evident_after_s: float = math.inf) -> Iterator[None]:
+    def fault(self, kind: str, host: str, evident_after_s: float = math.inf) -> Iterator[Fault]:
         fault = Fault(kind, host, time.time(), evident_after_s)
         self.faults.append(fault)
         self.note(f"{host}: {kind} begins")
         try:
-            yield
+            yield fault
         finally:
             fault.end = time.time()
             self.note(f"{host}: {kind} ends")
@@ -67,4 +79,4 @@ class Journal:
         return time.time() - max([since, *(fault.end for fault in self.faults)])
 
     def full_disks(self) -> list[Fault]:
-        return [fault for fault in self.faults if fault.kind == "full"]
+        return [fault for fault in self.faults if fault.kind == FULL]

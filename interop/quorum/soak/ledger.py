@@ -91,6 +91,10 @@ class Ledger:
             write.answered_at, write.code = time.time(), code
         return write
 
+    def has_succeeded(self, earlier: int) -> bool:
+        """Whether a write was acknowledged that started after the first `earlier` ones."""
+        return any(write.code == OK for write in self.writes[earlier:])
+
     def resolve(self, tree: Tree) -> None:
         """Extends the history by the writes whose entries are in `tree`."""
         applied = [write for write in self.writes if not write.zxid and write.entry in tree]

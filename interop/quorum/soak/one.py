@@ -61,6 +61,7 @@ def run(site: Deployment, rounds: Iterable[list[Step]], seconds: float, continue
     process.kill_all()
     codes = [write.code for write in soak.ledger.writes]
     totals = {"seconds": round(time.monotonic() - start), "cpu_seconds": round(sum(os.times()[:4])), "rounds": len(played.rounds)}
+    totals["checked_stops"] = len(site.journal.stops)
     totals |= Counter("acknowledged" if code == OK else "refused" if code else "unanswered" for code in codes)
     print("totals:", json.dumps(totals | Counter(step.action for steps in played.rounds for step in steps)))
     return passed

@@ -13,7 +13,7 @@ VARIANTS = {
     "stop": [""],
     "freeze": [""],
     "partition": ["isolate", "isolate", "one-peer", "inbound"],
-    "stall": [""],
+    "stall": ["", "hung"],
     "fill": ["member", "ensemble", "standby"],
     "wipe": ["disk", "files"],
     "damage": ["log-bit", "log-cut", "log-missing", "snapshot-bit", "epoch"],
@@ -130,11 +130,11 @@ def is_supported(steps: list[Step], profile: Profile, voters: int) -> bool:
     return not (
         sum(step.needs_member for step in steps) > voters
         or not MIN_VOTERS <= voters + count("add") - count("remove") <= MAX_VOTERS
-        or any(count(*group) > 1 for group in [MEMBERSHIP, SWAPS, ["fill"], *([command] for command in COMMANDS)])
+        or any(count(*group) > 1 for group in [MEMBERSHIP, SWAPS, ["fill"], ["stall:hung"], *([command] for command in COMMANDS)])
         # Two disks can hold the only copies of a write.
         or count(*DATA_LOSS, "replace:dead") > 1
         # The protections against storage faults need this release on all voters.
-        or (count(*SWAPS) and count(*DATA_LOSS, *MEMBERSHIP, "fill"))
+        or (count(*SWAPS) and count(*DATA_LOSS, *MEMBERSHIP, "fill", "stall:hung"))
         or (count("user", "limit:block") and not profile.users)
         or (count("outage") and not profile.bucket)
         or (count("observer") and not profile.observer)

@@ -13,7 +13,7 @@ from harness.freezer import frozen
 from harness.process import pause_together
 from quorum.repair.faults import flip_bit
 
-from . import backup, health, resources, volume
+from . import backup, health, resources, stops, volume
 from .actions import ALARM_FREE_BYTES
 from .deployment import BACKUP, TOKEN
 from .host import CONFIG, HTTP_PORT
@@ -86,6 +86,15 @@ def freeze_all_members(soak: Soak) -> None:
     time.sleep(SERVICE_TIMEOUT_S + 2)
     for host in soak.site.members:
         host.resume()
+
+
+def freeze_a_member_after_the_question(soak: Soak) -> None:
+    stopped, paused = soak.site.members[:2]
+    asked = soak.site.repeat(lambda: stops.ask(soak.site, stopped))
+    paused.pause()
+    stops.stop(soak.site, soak.ledger, stopped, asked)
+    paused.resume()
+    stopped.start()
 
 
 def damage_the_backup(soak: Soak) -> None:
@@ -187,6 +196,7 @@ PLANTED: dict[str, tuple[Callable[[Soak], None], str]] = {
     "access": (change_one_members_password, "zk1 refuses the login"),
     "healthy": (change_one_members_password, "Degraded"),
     "service": (freeze_all_members, "no write succeeded"),
+    "may-stop": (freeze_a_member_after_the_question, "zk1 was cleared to stop"),
     "backup": (damage_the_backup, "zooid backup verify"),
     "restore": (write_past_the_ledger, "in the restore of"),
     "status": (hide_a_frozen_member, "into 'frozen'"),

@@ -11,11 +11,11 @@ from harness import wire
 from harness.expect import DEADLINE_S, describe, require
 from harness.process import Process
 
-from . import actions, backup, health, invariants, membership, resources
+from . import actions, backup, health, invariants, membership, resources, stops
 from .deployment import Deployment
 from .invariants import SERVICE_TIMEOUT_S
 from .journal import within
-from .ledger import OK, ROOT, Ledger, differences, read_tree
+from .ledger import ROOT, Ledger, differences, read_tree
 from .monitor import Monitor
 from .plan import Step
 from .policy import Policy
@@ -69,6 +69,7 @@ class Soak:
         self._act(steps)
         healed = time.time()
         self._check("service", self._service)
+        self._check("may-stop", lambda: stops.unsafe_stops(journal))
         self._check("healthy", self._healthy)
         with self.workloads.paused():
             self._check_data()
@@ -109,7 +110,7 @@ class Soak:
             except Exception as error:
                 self._report("actions", f"{step.name}: {describe(error)}")
 
-        threads = [threading.Thread(target=run, args=(one,), daemon=True) for one in actions.assign(self.site, self.policy, steps)]
+        threads = [threading.Thread(target=run, args=(one,), daemon=True) for one in actions.assign(self.site, self.policy, self.ledger, steps)]
         for thread in threads:
             thread.start()
         for thread in threads:
@@ -152,11 +153,8 @@ class Soak:
         def absent() -> list[str]:
             return [host.name for host in [*self.site.members, *self.site.observers] if not host.mode()]
 
-        def has_written() -> bool:
-            return any(write.code == OK for write in self.ledger.writes[earlier:])
-
         earlier = len(self.ledger.writes)
-        if not within(SERVICE_TIMEOUT_S, lambda: has_written() and not absent()):
+        if not within(SERVICE_TIMEOUT_S, lambda: self.ledger.has_succeeded(earlier) and not absent()):
             yield f"{SERVICE_TIMEOUT_S} s after the last action, service is not back; members that do not serve: {absent()}"
         yield from invariants.outages(self.ledger, self.journal, time.time())
 

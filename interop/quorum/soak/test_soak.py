@@ -2,6 +2,7 @@
 
 `ZOOID_RELEASED=BINARY interop/run soak -m slow` swaps in an earlier release."""
 
+import json
 import os
 import re
 from pathlib import Path
@@ -18,7 +19,7 @@ from .seeds import Run
 pytestmark = pytest.mark.root
 
 SHORT_SEED, SHORT_ROUNDS = 2625, 2
-"""With TLS, required logins and a read-only zoo.cfg, it stalls and damages disks, and replaces the backup's writer."""
+"""With TLS, required logins and a read-only zoo.cfg, it hangs and damages disks, and replaces the backup's writer."""
 CHEAP = "lost refused data counter transfers fencing watches stream restore status memory descriptors files".split()
 """These faults can share a round, and no check waits for a timeout because of them."""
 
@@ -71,6 +72,14 @@ def test_the_printed_plan_replays_the_failure(sabotaged, folder):
     require_violation(sabotaged, "lost")
     [plan] = sabotaged.lines("replay this round: interop/run soak one --plan ")
     require_violation(Run(folder, "--plan", plan.strip("'")), "lost")
+
+
+@pytest.mark.full
+@pytest.mark.parametrize("voters, stops", [(3, 0), (5, 1)])
+def test_a_hung_disk_lets_another_member_stop_only_if_a_quorum_remains(folder, voters, stops):
+    run = Run(folder, "--plan", Plan(Profile(voters), [[Step("stall", "hung", duration_s=6)]]).to_json())
+    require_pass(run, 1)
+    same(json.loads(run.lines("totals: ")[0])["checked_stops"], stops, "stops")
 
 
 @pytest.mark.full
