@@ -150,10 +150,10 @@ impl Elections {
         now: u64,
         out: &mut Outbox,
     ) {
-        let is_known = self.detector.sends_heartbeats(sid);
+        let lacked_heartbeats = self.detector.lacks_heartbeats(sid);
         self.detector
             .on_notification(sid, announces && self.sends_heartbeats);
-        if is_known != self.detector.sends_heartbeats(sid) {
+        if lacked_heartbeats != self.detector.lacks_heartbeats(sid) {
             self.update_connections(now, out);
         }
     }
