@@ -13,7 +13,7 @@ use std::collections::{BTreeMap, BTreeSet};
 pub(crate) use disk::DiskMonitor;
 use heartbeat::Heartbeat;
 pub(crate) use heartbeat::{
-    Report, Standing, after_announcement, announce, is_announcement, is_heartbeat,
+    Report, Standing, VoterBits, after_announcement, announce, is_announcement, is_heartbeat,
 };
 use timing::Timing;
 
@@ -400,6 +400,22 @@ impl FailureDetector {
             .report
             .as_ref()
             .filter(|_| !self.is_suspected(sid))
+    }
+
+    /// Like [`FailureDetector::report`], but only while heartbeats arrive. Traffic on the quorum
+    /// connection prevents suspicion, and does not renew the report.
+    pub(crate) fn current_report(&self, sid: Sid) -> Option<&Report> {
+        let (_, arrived) = self.link(sid)?.last_heartbeat?;
+        let timeout_ms = self.remotes.get(&sid)?.timeout_ms(&self.timing);
+        let timeout_ms = timeout_ms.min(self.timing.max_timeout_ms());
+        self.report(sid)
+            .filter(|_| self.timing.now() < arrived + timeout_ms)
+    }
+
+    /// The members that have a [`FailureDetector::current_report`].
+    pub(crate) fn current_reports(&self) -> impl Iterator<Item = (Sid, &Report)> {
+        let sids = self.remotes.keys();
+        sids.filter_map(|&sid| Some((sid, self.current_report(sid)?)))
     }
 
     /// The timeout that this member asks for. No link has a shorter one.

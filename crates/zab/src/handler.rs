@@ -175,6 +175,15 @@ impl LearnerHandler {
         matches!(self.stage, Stage::Synced | Stage::UpToDate)
     }
 
+    /// Whether the learner has left a proposal unacknowledged for `syncLimit`. A learner with a
+    /// stalled disk still answers pings.
+    pub(crate) fn is_stalled(&self, core: &PeerContext) -> bool {
+        let is_overdue = |&(_, sent): &(i64, u64)| {
+            core.now > sent.max(self.last_progress) + core.ticks(core.params.sync_limit)
+        };
+        self.stage == Stage::UpToDate && self.unacked.front().is_some_and(is_overdue)
+    }
+
     /// The read timeout in ticks. It is longer before UPTODATE, because Java is silent while it
     /// stores a snapshot.
     pub(crate) fn timeout_ticks(&self, init_limit: u64, sync_limit: u64) -> u64 {

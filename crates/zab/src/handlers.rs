@@ -659,15 +659,8 @@ pub(crate) trait LearnerMaster {
         let mut expired = Vec::new();
         for (conn, handler) in self.handlers().iter() {
             let timeout_ms = core.ticks(handler.timeout_ticks(init, sync));
-            // A learner with a stalled disk still answers pings, so the age of its oldest
-            // unacknowledged proposal is checked separately. Silence is not counted against a
-            // learner that is waiting for the epoch or for a quorum.
-            let oldest = handler.unacked.front();
-            let lag = oldest.map(|sent| sent.1.max(handler.last_progress));
-            let lags = handler.stage == Stage::UpToDate
-                && lag.is_some_and(|since| core.now > since + core.ticks(sync))
-                && !may_lag(handler, core);
-            if lags {
+            // Silence is not counted against a learner that is waiting for the epoch or for a quorum.
+            if handler.is_stalled(core) && !may_lag(handler, core) {
                 expired.push((
                     conn,
                     format!(

@@ -2,11 +2,13 @@
 
 use zooid_proto::members::Member;
 
-use crate::{ConnId, DiskOpId, Peer, PeerOptions, Sid};
+use crate::{ConnId, DiskOpId, Peer, PeerOptions};
 
 pub use crate::conditional_commit::{LOGGED, REQUEST_LOGGED};
 pub use crate::log_limiter::LogLimiter;
+pub use crate::mutations::report::ReportSafeguard;
 pub use crate::own_hosts::{IsLocalFn, OwnHosts};
+pub use crate::peer::view::{JoinFailure, MemberView, QuorumView};
 pub use crate::repair::{DataReport, Eligibility, VotingEvidence, is_unlogged_proposal, reconcile};
 
 pub fn set_host_check(options: &mut PeerOptions, is_local: IsLocalFn) {
@@ -46,12 +48,12 @@ pub fn is_operators_choice(peer: &Peer) -> bool {
     peer.is_operators_choice()
 }
 
-pub fn is_stranded(peer: &Peer) -> bool {
-    peer.is_stranded()
+pub fn quorum_view(peer: &Peer) -> QuorumView {
+    peer.quorum_view()
 }
 
-pub fn is_suspected(peer: &Peer, sid: Sid) -> bool {
-    peer.is_suspected(sid)
+pub fn is_stranded(peer: &Peer) -> bool {
+    peer.is_stranded()
 }
 
 pub fn request_barrier(peer: &mut Peer, id: u64) {

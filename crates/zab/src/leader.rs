@@ -88,6 +88,8 @@ pub(crate) struct Leader {
     last_proposed: i64,
     /// The last proposal for which the leader has counted its own acknowledgement.
     own_acked: i64,
+    /// A proposal that is not durable in the leader's own log, and since when.
+    unlogged: Option<(i64, u64)>,
     /// The identities of the last forwarded request.
     last_identities: Arc<[Id<'static>]>,
     outstanding: VecDeque<OutstandingProposal>,
@@ -142,6 +144,7 @@ impl Leader {
             last_proposed: position,
             last_identities: Arc::new([]),
             own_acked: position,
+            unlogged: None,
             outstanding: VecDeque::new(),
             confirmations: Confirmations::default(),
             observer_routes: ObserverRoutes::default(),
@@ -231,6 +234,11 @@ impl Leader {
             self.count_own_newleader(own, core);
         }
         if self.phase == Phase::Broadcast {
+            let logged = core.store.logged();
+            if self.unlogged.is_some_and(|(zxid, _)| zxid <= logged) {
+                let newest = self.last_proposed;
+                self.unlogged = (logged < newest).then_some((newest, core.now));
+            }
             self.count_own_acks(core);
         }
     }
@@ -410,6 +418,7 @@ impl Leader {
         // Followers receive the proposal while the local write is still in flight. This is safe
         // because the leader counts itself only once that write is durable.
         let own = core.store.append(proposal.clone(), &mut core.out);
+        self.unlogged.get_or_insert((zxid, core.now));
         core.review_if_first(zxid);
         self.outstanding.push_back(OutstandingProposal {
             zxid,
@@ -739,7 +748,7 @@ impl Leader {
         self.outstanding.len()
     }
 
-    /// The followers that are up to date, and this server.
+    /// This server and the followers that are up to date, except those that are stalled.
     pub(crate) fn synced_participants(&self, core: &PeerContext) -> BTreeSet<Sid> {
         let mut synced: BTreeSet<Sid> = self
             .handlers
@@ -748,7 +757,7 @@ impl Leader {
             .map(|handler| handler.sid)
             .collect();
         synced.insert(core.params.sid);
-        synced
+        &synced - &self.stalled_voters(core).collect()
     }
 }
 

@@ -103,6 +103,8 @@ pub(crate) struct Learner {
     observer: bool,
     /// The leader's epoch once LEADERINFO has arrived; before that, this server's `currentEpoch`.
     epoch: i64,
+    /// Whether LEADERINFO had an earlier epoch than this server has accepted.
+    has_rejected_epoch: bool,
     /// Whether LEADERINFO announced Zooid's extensions.
     leader_has_extensions: bool,
     /// Whether both the leader and this server have fast failover.
@@ -138,6 +140,7 @@ impl Learner {
             vote,
             observer,
             epoch: core.store.current_epoch(),
+            has_rejected_epoch: false,
             leader_has_extensions: false,
             has_fast_failover: false,
             leader_tracks_observers: false,

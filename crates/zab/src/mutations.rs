@@ -4,6 +4,7 @@
 
 mod detector;
 mod repair;
+pub(crate) mod report;
 
 #[cfg(feature = "mutations")]
 use std::cell::Cell;

@@ -9,6 +9,7 @@ mod repair;
 mod sessions;
 mod status;
 mod sync;
+pub(crate) mod view;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -37,6 +38,7 @@ use crate::store::Store;
 use join_failures::JoinFailures;
 use monitor::Monitor;
 use repair::DataMonitor;
+use view::JoinFailure;
 
 /// The maximum number of quorum connections that wait for this server to learn its role. This
 /// exceeds the number of learners in any realistic ensemble.
@@ -606,7 +608,11 @@ impl Peer {
         let core = &self.core;
         if let State::Learning(learner) = &self.state
             && let Some(attempts) = self.join_failures.on_failure(
-                learner.leader(),
+                JoinFailure {
+                    leader: learner.leader(),
+                    cause: core.leave_reason.clone(),
+                    is_epoch_ahead: learner.has_rejected_epoch(),
+                },
                 core.now,
                 core.ticks(core.params.sync_limit),
             )
@@ -854,10 +860,6 @@ impl Peer {
     /// Whether an election connection to `sid` is up, regardless of which side opened it.
     pub fn is_connected(&self, sid: Sid) -> bool {
         self.core.elections.is_connected(sid)
-    }
-
-    pub(crate) fn is_suspected(&self, sid: Sid) -> bool {
-        self.core.elections.detector.is_suspected(sid)
     }
 }
 

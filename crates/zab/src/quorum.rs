@@ -23,6 +23,7 @@ pub(crate) struct QuorumVerifier {
     groups: BTreeMap<Sid, i64>,
     /// The total weight of each group, omitting groups with weight 0.
     group_weights: BTreeMap<i64, i128>,
+    fingerprint: u32,
 }
 
 impl QuorumVerifier {
@@ -57,13 +58,24 @@ impl QuorumVerifier {
             }
             group_weights.retain(|_, &mut weight| weight != 0);
         }
+        // FNV-1a. Heartbeats carry the result, so it must not change between releases.
+        let rule = (voters.iter())
+            .flat_map(|sid| [*sid, weights[sid], groups.get(sid).copied().unwrap_or(-1)]);
+        let hash = |hash: u32, byte| (hash ^ u32::from(byte)).wrapping_mul(0x0100_0193);
+        let fingerprint = rule.flat_map(i64::to_be_bytes).fold(0x811c_9dc5, hash);
         QuorumVerifier {
+            fingerprint: fingerprint.max(1),
             membership,
             voters,
             weights,
             groups,
             group_weights,
         }
+    }
+
+    /// Equal for configurations with the same voters, groups and weights. It is never 0.
+    pub(crate) fn fingerprint(&self) -> u32 {
+        self.fingerprint
     }
 
     /// Returns a copy with a different version.

@@ -61,7 +61,7 @@ pub struct LearnerStatus {
     pub observer: bool,
     /// Whether its vote counts.
     pub voting: bool,
-    /// Whether it is up to date.
+    /// Whether it is up to date, and has left no proposal unacknowledged for `syncLimit`.
     pub synced: bool,
     /// The number of proposals that it has not acknowledged.
     pub lag: u64,

@@ -53,6 +53,7 @@ impl Server {
                 Arc::new(MemberStatus {
                     dials: Default::default(),
                     wait: Default::default(),
+                    view: Default::default(),
                     state,
                     data: Mutex::default(),
                     membership: Mutex::default(),

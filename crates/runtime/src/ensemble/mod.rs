@@ -55,7 +55,7 @@ use zooid_node::recover::CommittedLogTail;
 use zooid_node::transfer::{IncomingSnapshot, OutgoingSnapshot};
 use zooid_node::{ClockReading, ServerState, Settings};
 use zooid_store::epochs::Epochs;
-use zooid_zab::internal::{is_stranded, is_suspected, is_sync_awaiting_disk};
+use zooid_zab::internal::{is_stranded, is_sync_awaiting_disk, quorum_view};
 use zooid_zab::{
     ConnId, DataState, DiskOp, DiskOpId, Effect, Input, LearnerStatus, LogSyncPolicy, PeerSettings,
     Port, RecoveredPeerState, Role, Sid, SyncReport,
@@ -248,6 +248,7 @@ impl EnsembleEngine {
             state,
             data: Mutex::new(Some(member.peer().data_status())),
             membership: Mutex::default(),
+            view: Mutex::default(),
             dials: Mutex::default(),
             wait: Mutex::default(),
             barriers,
@@ -846,12 +847,8 @@ impl EnsembleEngine {
         if seen.status.config_version != status.config_version {
             self.status.record_membership(&self.member.peer().config());
         }
-        let peer = self.member.peer();
-        self.status.record_contacts(now.wall_ms, |sid| {
-            // An observer may have no election connection, and those of a frozen member stay open.
-            let is_learner = status.learners.iter().any(|it| it.sid == sid);
-            (is_learner || peer.is_connected(sid)) && !is_suspected(peer, sid)
-        });
+        let view = quorum_view(self.member.peer());
+        self.status.record_view(status.sid, view, now.wall_ms);
         if status.role == Role::Looking && seen.status.role != Role::Looking {
             seen.elections += 1;
         }

@@ -11,9 +11,10 @@ use std::sync::Arc;
 use tokio::sync::mpsc::Sender;
 use zooid_health::internal::Wait;
 use zooid_proto::members::Membership;
+use zooid_zab::internal::QuorumView;
 use zooid_zab::{DataStatus, Port, Sid};
 
-/// The status of a member. The engine updates `data` and `membership` no later than `state`, so a reader
+/// The status of a member. The engine updates `data`, `membership` and `view` no later than `state`, so a reader
 /// that takes `state` first never pairs a role with older facts. That is also the lock order.
 pub(crate) struct MemberStatus {
     /// Its role and its learners.
@@ -21,6 +22,8 @@ pub(crate) struct MemberStatus {
     /// The state of its data, once the engine has published it.
     pub data: Mutex<Option<DataStatus>>,
     pub membership: Mutex<MembershipHistory>,
+    /// What it has observed of the other members.
+    pub view: Mutex<Arc<QuorumView>>,
     /// The last attempt to connect to each port of the other members.
     pub dials: Mutex<BTreeMap<(Sid, Port), DialResult>>,
     /// Why the member does not serve.
@@ -79,14 +82,31 @@ impl MemberStatus {
             .insert((sid, port), DialResult { wall_ms, error });
     }
 
-    pub(crate) fn record_contacts(&self, wall_ms: i64, is_in_contact: impl Fn(i64) -> bool) {
-        let history = &mut *self.membership.lock();
-        for &id in history.committed.iter().flat_map(|it| it.members.keys()) {
-            if is_in_contact(id) {
-                history.contacts.insert(id, None);
-            } else if let Some(end) = history.contacts.get_mut(&id) {
-                end.get_or_insert(wall_ms);
+    /// Publishes the view of member `own`, and logs the voters that have stalled or recovered.
+    pub(crate) fn record_view(&self, own: Sid, view: QuorumView, wall_ms: i64) {
+        {
+            let contacts = &mut self.membership.lock().contacts;
+            for (id, end) in contacts.iter_mut() {
+                if !view.contacts.contains(id) {
+                    end.get_or_insert(wall_ms);
+                }
             }
+            contacts.extend(view.contacts.iter().map(|id| (*id, None)));
+        }
+        let view = Arc::new(view);
+        let old = std::mem::replace(&mut *self.view.lock(), view.clone());
+        let Some((old, new)) = old.members.get(&own).zip(view.members.get(&own)) else {
+            return;
+        };
+        for voter in new.stalled.difference(&old.stalled) {
+            tracing::warn!(
+                voter,
+                "a voter has left a proposal unacknowledged for syncLimit: check its disk"
+            );
+        }
+        let recovered = old.stalled.difference(&new.stalled);
+        for voter in recovered.filter(|id| new.following.contains(id)) {
+            tracing::info!(voter, "a stalled voter acknowledges proposals again");
         }
     }
 }

@@ -10,7 +10,7 @@ const MAGIC: [u8; 4] = *b"ZHB1";
 /// The size of a notification without its configuration.
 const NOTIFICATION_HEADER_BYTES: usize = 44;
 
-const HEARTBEAT_BYTES: usize = 64;
+const HEARTBEAT_BYTES: usize = 80;
 
 const SERVING: u32 = 1;
 const REACHES_QUORUM: u32 = 2;
@@ -30,6 +30,20 @@ pub(crate) struct Standing {
     pub(crate) reaches_quorum: bool,
 }
 
+/// What a member knows about the voters, for health reports only. Bit N of each set stands for the
+/// voter with the Nth lowest ID.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub(crate) struct VoterBits {
+    /// Identifies the sender's voters, groups and weights. It is 0 if the sets are missing.
+    pub(crate) fingerprint: u32,
+    /// The voters whose heartbeats the sender receives.
+    pub(crate) heard: u32,
+    /// From an established leader: itself, and the voters that follow it.
+    pub(crate) following: u32,
+    /// Those of them that have left a proposal unacknowledged for `syncLimit`.
+    pub(crate) stalled: u32,
+}
+
 /// What a member tells all others about itself.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(crate) struct Report {
@@ -44,6 +58,8 @@ pub(crate) struct Report {
     pub(crate) backlog_full: bool,
     /// The sender's leader priority. Releases before 0.1.3 send none.
     pub(crate) priority: u32,
+    /// Releases before 0.1.4 send none.
+    pub(crate) voters: VoterBits,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -89,6 +105,10 @@ impl Heartbeat {
             report.leader_silence_ms,
             report.disk_ms,
             report.priority.into(),
+            report.voters.fingerprint.into(),
+            report.voters.heard.into(),
+            report.voters.following.into(),
+            report.voters.stalled.into(),
         ] {
             frame.extend_from_slice(&u32::try_from(int).unwrap_or(u32::MAX).to_be_bytes());
         }
@@ -101,6 +121,14 @@ impl Heartbeat {
         let long = |at: usize| Some(i64::from_be_bytes(*body.get(at..)?.first_chunk()?));
         let int = |at: usize| Some(u32::from_be_bytes(*body.get(at..)?.first_chunk()?));
         let flags = int(36)?;
+        let voters = || {
+            Some(VoterBits {
+                fingerprint: int(64)?,
+                heard: int(68)?,
+                following: int(72)?,
+                stalled: int(76)?,
+            })
+        };
         Some(Heartbeat {
             sent_ms: u64::try_from(long(4)?).ok()?,
             echo_ms: u64::try_from(long(12)?).ok(),
@@ -119,6 +147,7 @@ impl Heartbeat {
                 disk_ms: int(56)?.into(),
                 backlog_full: flags & BACKLOG_FULL != 0,
                 priority: int(60).unwrap_or(0),
+                voters: voters().unwrap_or_default(),
             },
         })
     }
@@ -180,12 +209,18 @@ mod tests {
                 disk_ms: 9,
                 backlog_full: true,
                 priority: 10,
+                voters: VoterBits {
+                    fingerprint: 11,
+                    heard: 5,
+                    following: 7,
+                    stalled: 1,
+                },
             },
         };
-        let mut expected = b"\0\0\0\x40ZHB1".to_vec();
+        let mut expected = b"\0\0\0\x50ZHB1".to_vec();
         expected.extend([1i64, -1, 3, 4].iter().flat_map(|long| long.to_be_bytes()));
         expected.extend(
-            [13u32, 2, 6, 7, 8, 9, 10]
+            [13u32, 2, 6, 7, 8, 9, 10, 11, 5, 7, 1]
                 .iter()
                 .flat_map(|int| int.to_be_bytes()),
         );
@@ -195,6 +230,11 @@ mod tests {
         }
         let of_0_1_2 = Heartbeat::read(&expected[4..64]).unwrap();
         assert_eq!((of_0_1_2.report.disk_ms, of_0_1_2.report.priority), (9, 0));
+        let of_0_1_3 = Heartbeat::read(&expected[4..68]).unwrap().report;
+        assert_eq!(
+            (of_0_1_3.priority, of_0_1_3.voters),
+            (10, VoterBits::default())
+        );
         expected.push(0xff);
         assert_eq!(Heartbeat::read(&expected[4..]), Some(heartbeat));
     }

@@ -7,6 +7,7 @@ use crate::core::{NextRole, PeerContext};
 use crate::handler::Stage;
 use crate::io::Sid;
 use crate::java::JavaQuirk;
+use crate::mutations::report::ReportSafeguard;
 
 impl Leader {
     /// Whether this server and the followers that it can count on form a quorum. Only `syncLimit`
@@ -53,6 +54,22 @@ impl Leader {
             .select(|it| it.stage == Stage::UpToDate && detector.is_late(it.sid));
         let zxid = self.last_proposed;
         core.send_to_learners(late.into_iter(), &LeaderPacket::Ping { zxid });
+    }
+
+    /// This server, and the followers that have its history and are connected.
+    pub(crate) fn following_voters(&self, core: &PeerContext) -> impl Iterator<Item = Sid> {
+        let followers = (self.handlers.values()).filter(|it| it.is_synced() && !it.observer);
+        followers.map(|it| it.sid).chain([core.params.sid])
+    }
+
+    /// Those of [`Leader::following_voters`] that have left a proposal unacknowledged for `syncLimit`.
+    pub(crate) fn stalled_voters(&self, core: &PeerContext) -> impl Iterator<Item = Sid> {
+        let limit_ms = core.ticks(core.params.sync_limit);
+        let own = (self.unlogged).filter(|(_, since)| core.now > since + limit_ms);
+        let followers = self.handlers.values().filter(|it| it.is_stalled(core));
+        let stalled = followers.map(|it| it.sid);
+        let stalled = stalled.chain(own.map(|_| core.params.sid));
+        stalled.filter(|_| ReportSafeguard::StalledVoterReported.applies())
     }
 
     /// Whether a learner is being sent its missing history.

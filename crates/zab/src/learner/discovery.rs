@@ -57,6 +57,7 @@ impl Learner {
         // This server has promised to reject older epochs. The quorum of a newer leader may depend
         // on that promise.
         if epoch < accepted {
+            self.has_rejected_epoch = true;
             // A vote carries the leader's new epoch only once that is established.
             if self.vote.epoch == epoch && !self.observer && core.recovery().is_none() {
                 let own = core.store.current_epoch();
@@ -79,6 +80,10 @@ impl Learner {
         let write = core.store.accept_epoch(epoch, &mut core.out);
         self.state = State::PersistingEpoch(write);
         self.try_ack_epoch(&write, core);
+    }
+
+    pub(crate) fn has_rejected_epoch(&self) -> bool {
+        self.has_rejected_epoch
     }
 
     /// Sends ACKEPOCH if `acceptedEpoch` is durable, and returns whether it did.

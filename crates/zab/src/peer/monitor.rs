@@ -2,6 +2,7 @@
 
 use tracing::{info, warn};
 
+use super::view::voter_bits;
 use super::{Peer, State};
 use crate::cause::ElectionCause;
 use crate::core::{NextRole, PeerContext};
@@ -147,6 +148,7 @@ impl Peer {
             deadlines.advance(core.now, has_contact);
         }
         let report = Report {
+            voters: voter_bits(&self.state, core),
             standing: Standing {
                 leader,
                 epoch: core.store.current_epoch(),

@@ -6,6 +6,7 @@ use super::{Peer, State};
 use crate::handler::LearnerHandler;
 use crate::io::ConnId;
 use crate::leader;
+use crate::mutations::report::ReportSafeguard;
 use crate::status::{LearnerStatus, Status, ZabState};
 
 impl Peer {
@@ -20,7 +21,9 @@ impl Peer {
                 sid: handler.sid,
                 observer: handler.observer,
                 voting: self.core.committed.is_voter(handler.sid),
-                synced: handler.is_synced(),
+                synced: handler.is_synced()
+                    && !(handler.is_stalled(&self.core)
+                        && ReportSafeguard::StalledVoterReported.applies()),
                 lag: handler.unacked.len() as u64,
                 acked_zxid: handler.acked,
                 heard_ms: handler.last_received,
