@@ -58,13 +58,6 @@ impl Survey {
         });
         states.collect()
     }
-
-    /// Whether the reports fit together. If not, the ensemble may have changed while they were collected.
-    pub fn is_settled(&self) -> bool {
-        let mut followers = self.serving().filter(|(_, one)| one.mode == "follower");
-        memberships(self).is_none()
-            && followers.all(|(one, _)| one.id.and_then(|id| self.is_in_sync(id)) != Some(false))
-    }
 }
 
 pub(crate) fn outsiders(survey: &Survey) -> impl Iterator<Item = Finding> {

@@ -1,5 +1,7 @@
 //! Checks that all members serve, agree on one leader, are in sync and hold the same data.
 
+use std::collections::BTreeSet;
+
 use zooid_model::api::integrity::Integrity;
 use zooid_proto::zxid::counter;
 
@@ -8,15 +10,27 @@ use crate::finding::{Finding, Level};
 use crate::quorum::QuorumStatus;
 use crate::report::ServerReport;
 use crate::survey::Survey;
-use crate::{agreement, integrity, split_brain, whitelist};
+use crate::{agreement, impairments, integrity, split_brain, whitelist};
 
 /// A server records a digest for every so many transactions.
 const DIGEST_INTERVAL: u32 = 128;
+
+impl Survey {
+    /// Whether the reports fit together. If not, the ensemble may have changed while they were collected.
+    pub fn is_settled(&self) -> bool {
+        let mut followers = self.serving().filter(|(_, one)| one.mode == "follower");
+        agreement::memberships(self).is_none()
+            && self.named_leaders().len() <= 1
+            && impairments::disconnected_pairs(self).is_empty()
+            && followers.all(|(one, _)| one.id.and_then(|id| self.is_in_sync(id)) != Some(false))
+    }
+}
 
 /// Returns the faults that a restart makes worse. The verdict and a rolling operation both begin with them.
 pub(crate) fn faults(survey: &Survey, data: &Integrity, quorum: &QuorumStatus) -> Vec<Finding> {
     let split = (quorum.is_split).then(|| split_brain::finding(&split_brain::groups(survey)));
     let findings = split.into_iter().chain(integrity::verdict(survey, data));
+    let findings = findings.chain(impairments::stalled(survey));
     findings.chain(agreement::certificates(survey)).collect()
 }
 
@@ -41,7 +55,7 @@ pub fn rolling_checks(survey: &Survey, min_zxid: Option<i64>) -> Vec<Finding> {
         ))
     });
     findings.extend(failed);
-    findings.extend(shared_addresses(survey));
+    findings.extend(shared_addresses(survey, Level::Blocker));
     // The leader may be a member whose address is unknown.
     if !survey.is_standalone() && survey.unknown.is_empty() {
         findings.extend(roles(survey));
@@ -54,11 +68,22 @@ pub fn rolling_checks(survey: &Survey, min_zxid: Option<i64>) -> Vec<Finding> {
     findings
 }
 
-pub(crate) fn shared_addresses(survey: &Survey) -> impl Iterator<Item = Finding> {
-    survey.shared.iter().map(|(addresses, ids)| {
+/// Reports two servers with one ID as a blocker. Other addresses that do not map to one member each have `level`.
+pub(crate) fn shared_addresses(survey: &Survey, level: Level) -> impl Iterator<Item = Finding> {
+    survey.shared.iter().map(move |(addresses, ids)| {
+        let reports = addresses.iter().filter_map(|one| survey.at(one)?.own.as_ref());
+        let processes = BTreeSet::from_iter(reports.map(|own| own.events.first().map(|it| it.time_ms)));
+        if let ([id], 2..) = (ids.as_slice(), processes.len()) {
+            return Finding::new(
+                Level::Blocker,
+                addresses.join(" and "),
+                format!("different servers have the server ID {id}"),
+                "compare `myid` in each dataDir with the server.N lines, and stop the server whose ID is wrong",
+            );
+        }
         let ids: Vec<String> = ids.iter().map(|id| format!("server.{id}")).collect();
         Finding::new(
-            Level::Blocker,
+            level,
             addresses.join(" and "),
             format!(
                 "{} responds at these addresses, but each member needs its own address",

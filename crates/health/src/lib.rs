@@ -16,15 +16,18 @@ mod diagnosis;
 mod elections;
 mod ensemble;
 mod finding;
+mod impairments;
 mod integrity;
 #[cfg(feature = "internal")]
 #[doc(hidden)]
 pub mod internal;
 mod limits;
+mod member_facts;
 mod metrics;
 mod observation;
 mod priorities;
 mod quorum;
+mod quorum_report;
 pub mod ranking;
 mod redact;
 mod report;
@@ -41,6 +44,7 @@ pub mod transfer;
 mod verdict;
 mod wait;
 mod whitelist;
+mod witnesses;
 
 pub use agreement::current_memberships;
 pub use backup::BackupHealth;

@@ -51,7 +51,7 @@ impl Observation {
                 return Ok(Observation::parse(address, &response));
             }
         }
-        let why = "closes the connection without an answer; it may have reached maxClientCnxns";
+        let why = "closes the connection without an answer; it may have reached maxClientCnxns, or be stopped behind a proxy";
         let failure = ProbeFailure::Unexpected(why.to_owned());
         Ok(Observation::new(address, Err(failure)))
     }
@@ -89,6 +89,12 @@ impl Observation {
     /// Whether a server responded, with or without a quorum.
     pub fn is_running(&self) -> bool {
         matches!(self.report, Ok(_) | Err(ProbeFailure::NotServing))
+    }
+
+    /// Why the query has told nothing about the server. That may be a fault of the caller's network.
+    pub(crate) fn query_failure(&self) -> Option<&ProbeFailure> {
+        let failure = self.report.as_ref().err();
+        failure.filter(|it| !self.is_running() && !it.is_starting())
     }
 
     /// Its own reason for not serving.

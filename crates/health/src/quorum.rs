@@ -7,6 +7,7 @@ pub use zooid_model::api::members::Presence;
 use zooid_proto::members::{Membership, Role};
 
 use crate::ensemble::EnsembleView;
+use crate::observation::Observation;
 use crate::report::ProbeFailure;
 use crate::survey::Survey;
 
@@ -18,6 +19,10 @@ pub(crate) struct QuorumStatus {
     presence: BTreeMap<i64, Presence>,
     /// The members whose data is incomplete or may be wrong, even if they are up.
     doubtful: BTreeSet<i64>,
+    /// The voters that have no room for more data.
+    pub(crate) full: BTreeSet<i64>,
+    /// The voters that have left a proposal unacknowledged for `syncLimit`.
+    pub(crate) stalled: BTreeSet<i64>,
     /// The members that admit only administrators.
     closed: BTreeSet<i64>,
     /// Whether the servers belong to several ensembles, so that their numbers mean nothing.
@@ -39,11 +44,7 @@ impl QuorumStatus {
             closed.filter(|(one, _)| one.own.as_ref().is_some_and(crate::access::refuses_clients));
         let closed = closed.filter_map(|(_, id)| *id).collect();
         for id in &survey.unknown {
-            let fault = integrity.fault_of(Some(*id), None);
-            doubtful.extend(fault.map(|_| *id));
-            if fault == Some(MemberDataState::Foreign) {
-                presence.insert(*id, Presence::Down);
-            }
+            doubtful.extend(integrity.fault_of(Some(*id), None).map(|_| *id));
         }
         for (member, id) in survey.members.iter().zip(&ids) {
             if integrity
@@ -56,14 +57,15 @@ impl QuorumStatus {
             {
                 doubtful.extend(*id);
             }
-            let observed = match &member.report {
-                Ok(report) if !report.is_read_only() => Presence::Up,
-                Err(ProbeFailure::Unknown(_)) => continue,
-                _ => Presence::Down,
+            let is_up = match (&member.report, &member.own) {
+                _ if member.query_failure().is_some() => continue,
+                (Ok(report), _) => !report.is_read_only(),
+                (Err(_), Some(own)) => own.state == "leader",
+                // Apache ZooKeeper with `leaderServes=no` responds as if it had no leader.
+                (Err(_), None) => id.is_some_and(|id| survey.in_quorum.contains(&id)),
             };
-            presence.extend(id.map(|id| (id, observed)));
+            presence.extend(id.map(|id| (id, presence_of(is_up))));
         }
-        presence.extend(survey.in_quorum.iter().map(|id| (*id, Presence::Up)));
         let mut reported_voters =
             (survey.serving()).filter_map(|(_, one)| one.metric("quorum_size"));
         let has_all_voters = survey.membership.is_some()
@@ -74,63 +76,93 @@ impl QuorumStatus {
             ids,
             presence,
             doubtful,
+            full: survey.full_voters(),
+            stalled: survey
+                .leader_view()
+                .map(|it| it.stalled)
+                .unwrap_or_default(),
             closed,
             is_available: survey.has_quorum(),
             is_split: !integrity.groups.is_empty(),
             has_all_voters,
         };
-        for id in quorum.voters(Presence::Unknown) {
-            if let Some(is_up) = survey
-                .is_in_sync(id)
-                .filter(|_| survey.membership.is_some())
-            {
-                quorum.set_presence(id, is_up);
-            }
+        // Without a membership, the IDs here are only positions.
+        if survey.membership.is_some() {
+            quorum.resolve(|quorum, id| quorum.witnessed(survey, integrity, id));
         }
         quorum.infer_unknown_voters(survey);
+        quorum.resolve(|quorum, id| quorum.is_ruled_out(survey, id).then_some(false));
         quorum.infer_idle_leader(survey);
-        // A member's own word overrides what was inferred about it.
-        for (member, id) in survey.members.iter().zip(quorum.ids.clone()) {
-            if let (Err(_), Some(own), Some(id)) = (&member.report, &member.own, id) {
-                quorum.set_presence(id, own.state == "leader");
-            }
-        }
         quorum
     }
 
-    fn set_presence(&mut self, id: i64, is_up: bool) {
-        let presence = if is_up { Presence::Up } else { Presence::Down };
-        self.presence.insert(id, presence);
+    /// Asks `is_up` about each member whose presence is still unknown.
+    fn resolve(&mut self, is_up: impl Fn(&QuorumStatus, i64) -> Option<bool>) {
+        let unknown = (self.presence.iter()).filter(|(_, it)| **it == Presence::Unknown);
+        let found = unknown.filter_map(|(id, _)| Some((*id, presence_of(is_up(self, *id)?))));
+        let found = Vec::from_iter(found);
+        self.presence.extend(found);
+    }
+
+    /// Whether the members that responded see `id` in the quorum, or `None` if they cannot tell.
+    fn witnessed(&self, survey: &Survey, integrity: &Integrity, id: i64) -> Option<bool> {
+        let mut reports = survey.reports();
+        if survey.in_quorum.contains(&id) || reports.any(|(_, it)| it.learners.contains(&id)) {
+            return Some(true);
+        }
+        // An observer may be connected to a follower instead.
+        let leader = survey.leader_view().filter(|_| !self.is_observer(id));
+        (leader.map(|it| it.following.contains(&id)))
+            .or_else(|| Some(survey.statement_of(id)?.leader.is_some()))
+            .or_else(|| survey.named_leaders().contains(&id).then_some(true))
+            .or_else(|| {
+                let fault = integrity.fault_of(Some(id), None);
+                (fault == Some(MemberDataState::Foreign)).then_some(false)
+            })
     }
 
     /// Resolves unknown voters from the leader's count of synchronised followers.
     fn infer_unknown_voters(&mut self, survey: &Survey) {
-        let leader = survey.leader();
+        let leader = survey.leader().filter(|_| self.has_all_voters);
         let Some(followers) = leader.and_then(|(_, one)| one.metric("synced_followers")) else {
             return;
         };
-        let (up, mut unknown) = (self.voters(Presence::Up), self.voters(Presence::Unknown));
-        // A voter that we cannot reach may still be one of those that the leader counts. So the unknown voters are
-        // certainly up only if the leader counts every voter.
-        let inferred = if followers + 1 >= self.voter_count() as i64 {
-            // A refused connection then means a wrong or blocked client port: the leader notices an exit at once.
-            let members = survey.members.iter().zip(&self.ids);
-            let refused = members.filter(|(one, _)| {
-                matches!(one.report, Err(ProbeFailure::Refused(_))) && !survey.is_observer(one)
-            });
-            unknown.extend(
-                refused
-                    .filter_map(|(_, id)| *id)
-                    .filter(|_| self.has_all_voters),
-            );
-            Presence::Up
-        } else if followers < up.len() as i64 {
-            Presence::Down
-        } else {
-            return;
+        // The count does not say which of the unknown voters it includes, unless that is all or none.
+        let is_up = match followers + 1 {
+            counted if counted >= self.voter_count() as i64 => true,
+            counted if counted <= self.voters(Presence::Up).len() as i64 => false,
+            _ => return,
         };
-        let unknown = unknown.into_iter();
-        self.presence.extend(unknown.map(|id| (id, inferred)));
+        self.resolve(|quorum, id| (!quorum.is_observer(id)).then_some(is_up));
+    }
+
+    /// Whether a member that nobody sees in the quorum is known to be outside it. The caller's failure to query it
+    /// does not show that: the member may serve behind a firewall, or in a quorum that the others are cut off from.
+    fn is_ruled_out(&self, survey: &Survey, id: i64) -> bool {
+        let members = || survey.members.iter().zip(&self.ids);
+        let failure =
+            members().find_map(|(one, its)| one.query_failure().filter(|_| *its == Some(id)));
+        let Some(failure) = failure else {
+            return false;
+        };
+        let is_refused = matches!(failure, ProbeFailure::Refused(_));
+        let running = members().filter(|(one, _)| one.is_running());
+        let running = BTreeSet::from_iter(running.filter_map(|(_, id)| *id));
+        if self.is_available {
+            // Each possible master of an observer has listed its learners.
+            let has_reported = |id: &i64| survey.member(*id).is_some_and(|one| one.own.is_some());
+            let is_unlisted = self.voters(Presence::Unknown).is_empty()
+                && self.voters(Presence::Up).iter().all(has_reported);
+            return is_unlisted || is_refused && zooid_zab::is_quorum(&self.membership, &running);
+        }
+        let others = &BTreeSet::from_iter(self.presence.keys().copied()) - &running;
+        let mut waits = survey.members.iter().filter_map(Observation::wait);
+        let is_only_server = self.presence.len() == 1
+            && survey.members.len() == 1
+            && !matches!(failure, ProbeFailure::Unknown(_));
+        is_only_server
+            || self.has_all_voters && !zooid_zab::is_quorum(&self.membership, &others)
+            || is_refused && waits.all(|wait| !wait.doubts_refusal_by(id))
     }
 
     /// Recognises a leader with `leaderServes=no`: the only voter that is not serving while the others follow.
@@ -143,7 +175,9 @@ impl QuorumStatus {
         }
         // If the sampling server already knows a leader that is not serving, another idle voter is really down.
         let idle = survey.members.iter().zip(&self.ids).filter(|(member, _)| {
-            member.report == Err(ProbeFailure::NotServing) && !survey.is_observer(member)
+            member.report == Err(ProbeFailure::NotServing)
+                && member.own.is_none()
+                && !survey.is_observer(member)
         });
         if let [(_, Some(id))] = idle.collect::<Vec<_>>()[..]
             && survey.in_quorum.is_empty()
@@ -191,17 +225,25 @@ impl QuorumStatus {
 
     /// Like [`holds_without`](Self::holds_without), but counts only the voters whose data is not in doubt.
     pub(crate) fn is_intact_without(&self, stopped: Option<i64>) -> bool {
+        self.remains_without(stopped, &self.doubtful)
+    }
+
+    /// Whether the voters that are up form a quorum without `stopped` and without `unfit`.
+    pub(crate) fn remains_without(&self, stopped: Option<i64>, unfit: &BTreeSet<i64>) -> bool {
         let mut up = self.voters(Presence::Up);
-        up.retain(|id| Some(*id) != stopped && !self.doubtful.contains(id));
+        up.retain(|id| Some(*id) != stopped && !unfit.contains(id));
         zooid_zab::is_quorum(&self.membership, &up)
+    }
+
+    /// Whether no write can commit, because the quorum needs a stalled voter.
+    pub(crate) fn is_stalled(&self) -> bool {
+        !self.stalled.is_empty() && !self.remains_without(None, &self.stalled)
     }
 
     /// Whether clients can do without `stopped`: it admits none itself, or a quorum of the other voters does.
     pub(crate) fn admits_clients_without(&self, stopped: Option<i64>) -> bool {
-        let mut up = self.voters(Presence::Up);
-        up.retain(|id| Some(*id) != stopped && !self.closed.contains(id));
         stopped.is_some_and(|id| self.closed.contains(&id))
-            || zooid_zab::is_quorum(&self.membership, &up)
+            || self.remains_without(stopped, &self.closed)
     }
 
     /// Whether the sample leaves the state of some voters open. That includes an ensemble that serves although the
@@ -209,4 +251,8 @@ impl QuorumStatus {
     pub(crate) fn is_incomplete(&self) -> bool {
         !self.voters(Presence::Unknown).is_empty() || !self.holds_without(None)
     }
+}
+
+fn presence_of(is_up: bool) -> Presence {
+    if is_up { Presence::Up } else { Presence::Down }
 }

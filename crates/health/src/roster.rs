@@ -4,6 +4,7 @@ use zooid_model::api::members::ServerView;
 
 use crate::agreement::{join, voters};
 use crate::ensemble::{EnsembleView, MemberSample};
+use crate::impairments::STALLED;
 use crate::quorum::{Presence, QuorumStatus};
 use crate::report::ProbeFailure;
 use crate::resources::per_directory;
@@ -59,6 +60,9 @@ impl Survey {
                     Presence::Up => own.map_or("up", |own| &own.state),
                     Presence::Unknown => "unknown",
                     Presence::Down if report == Some(&Err(ProbeFailure::NotServing)) => "WAITING",
+                    Presence::Down if id.is_some_and(|id| self.statement_of(id).is_some()) => {
+                        "WAITING"
+                    }
                     Presence::Down => "DOWN",
                 }
                 .to_owned(),
@@ -131,7 +135,8 @@ impl Survey {
             (true, _) => return Ok(verdict.reason.to_owned()),
             (false, _) => {}
         }
-        let faults = self.unreliable_peers(id);
+        let mut faults = self.unreliable_peers(id);
+        faults.extend(quorum.stalled.iter().map(|id| (*id, STALLED.to_owned())));
         let missing = roster.iter().filter_map(|one| {
             let is_missing = |other: &i64| {
                 *other != id && successors::has_vote(self, *other) && !confirmed.contains(other)
@@ -278,10 +283,11 @@ mod tests {
                     .insert("reconfigEnabled".to_owned(), has_reconfig.to_string());
             })
             .evaluate();
-            assert!(
-                verdict.summary.starts_with("Healthy: 3 of 3"),
-                "{verdict:?}"
-            );
+            let expected = match has_reconfig {
+                true => "Healthy: 3 of 3 voters up. Any one member can stop.",
+                false => "Degraded: 3 of 3 voters up. Failure tolerance is unconfirmed.",
+            };
+            assert_eq!(verdict.summary, expected);
             assert_eq!(verdict.members[0].may_stop, has_reconfig);
         }
     }

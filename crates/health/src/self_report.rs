@@ -6,6 +6,7 @@ use serde::{Deserialize, Serialize};
 use zooid_model::api::members::ServerEvent;
 use zooid_proto::members::{MemberAddress, Membership};
 
+use crate::quorum_report::QuorumReport;
 use crate::wait::Wait;
 
 const LINE_PREFIX: &str = "Report: ";
@@ -57,6 +58,9 @@ pub struct SelfReport {
     /// Why it does not serve. It is `None` from releases before 0.1.3.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) wait: Option<Wait>,
+    /// `None` from a standalone server, and from releases before 0.1.4.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) quorum: Option<QuorumReport>,
     pub(crate) events: Vec<ServerEvent>,
     /// For each member that it has been in contact with: when that ended in Unix milliseconds, or `None` while it lasts.
     pub(crate) contacts: BTreeMap<i64, Option<i64>>,

@@ -11,6 +11,7 @@ pub(crate) const UNCONFIRMED: &str =
     "too few of the other voters have confirmed their state and membership";
 pub(crate) const DISAGREEMENT: &str = "a remaining voter's own membership would have no quorum";
 pub(crate) const DISTRUST: &str = "the other voters do not trust each other's certificates";
+pub(crate) const DISCONNECTED: &str = "the other voters cannot reach each other to elect a leader";
 
 /// Returns why `stopped` may not stop although enough voters are up.
 pub(crate) fn obstacle(
@@ -31,20 +32,34 @@ pub(crate) fn obstacle(
     if !zooid_zab::is_quorum(membership, &remaining) {
         return Some(DISTRUST);
     }
-    members
-        .into_iter()
-        .find_map(|member| match &member.membership {
+    // The current leader needs only its own connections.
+    let keeps_leader = (survey.leader_view()).is_some_and(|it| remaining.contains(&it.id));
+    let can_be_elected = |candidate: &i64| {
+        let mut supporters = remaining.clone();
+        supporters.retain(|id| !survey.are_disconnected(*candidate, *id));
+        zooid_zab::is_quorum(membership, &supporters)
+    };
+    let disagreement = remaining
+        .iter()
+        .find_map(|id| match survey.membership_by(*id) {
             Some(own) => {
                 let is_stranded =
-                    voters(own).contains(&member.id?) && !zooid_zab::is_quorum(own, &remaining);
+                    voters(own).contains(id) && !zooid_zab::is_quorum(own, &remaining);
                 is_stranded.then_some(DISAGREEMENT)
             }
             // Apache ZooKeeper and older releases may reveal only the number of their voters.
             None => {
-                let count = member.report.as_ref().ok()?.metric("quorum_size")?;
+                let count = survey
+                    .member(*id)?
+                    .report
+                    .as_ref()
+                    .ok()?
+                    .metric("quorum_size")?;
                 (count != quorum.voter_count() as i64).then_some(UNCONFIRMED)
             }
-        })
+        });
+    disagreement
+        .or((!keeps_leader && !remaining.iter().any(can_be_elected)).then_some(DISCONNECTED))
 }
 
 /// Whether `id` is a voter in the membership of a serving member.
@@ -64,13 +79,18 @@ pub(crate) fn confirmed(survey: &Survey, quorum: &QuorumStatus, stopped: i64) ->
             .get("reconfigEnabled")
             .is_some_and(|value| value == "true")
     });
+    let is_heard = |id| {
+        let statement = survey.statement_of(id);
+        statement.is_some_and(|it| it.has_same_voters && it.leader.is_some())
+    };
     let is_confirmed = |id: i64| match survey.member(id).map(|one| &one.report) {
         Some(Ok(report)) if report.mode == "observer" => false,
-        _ if is_inferred => true,
-        Some(Ok(_) | Err(ProbeFailure::NotServing)) => survey.is_in_sync(id) != Some(false),
-        // Its peers may not have noticed yet that it has stalled or exited.
-        Some(Err(ProbeFailure::Refused(_) | ProbeFailure::Unreachable(_))) => false,
-        _ => has_reconfig && survey.is_in_sync(id) == Some(true),
+        _ if survey.is_in_sync(id) == Some(false) => false,
+        Some(Ok(_) | Err(ProbeFailure::NotServing)) => true,
+        _ if is_heard(id) => true,
+        // Without heartbeats, its leader notices only after `syncLimit` that it has stalled.
+        Some(Err(ProbeFailure::Unreachable(_))) => false,
+        _ => is_inferred || has_reconfig && survey.is_in_sync(id) == Some(true),
     };
     let ids = survey
         .members

@@ -135,12 +135,6 @@ impl Survey {
         leaders.next().filter(|_| leaders.next().is_none())
     }
 
-    /// Whether the leader has voter `id` in sync, or `None` if the leader does not say.
-    pub(crate) fn is_in_sync(&self, id: i64) -> Option<bool> {
-        let leader = self.leader_report()?;
-        Some(leader.id == Some(id) || leader.learners.contains(&id))
-    }
-
     pub(crate) fn at(&self, address: &str) -> Option<&Observation> {
         self.members.iter().find(|one| one.address == address)
     }

@@ -14,7 +14,7 @@ use crate::observation::Observation;
 use crate::quorum::{Presence, QuorumStatus};
 use crate::report::{ProbeFailure, ServerImplementation};
 use crate::survey::Survey;
-use crate::{agreement, integrity, resources, successors, whitelist};
+use crate::{agreement, impairments, integrity, resources, successors, whitelist};
 
 /// Members are sampled at slightly different times, so a smaller lag is not significant.
 const MAX_LAG: i64 = 1000;
@@ -123,10 +123,13 @@ impl Survey {
         findings.extend(backup_health(self).iter().flat_map(|it| it.findings()));
         findings.extend(whitelist::missing_metrics(self));
         findings.extend(crate::limits::findings(self));
+        if findings.iter().all(|one| !one.level.is_warning()) {
+            findings.extend(indispensable_voter(self, &quorum, &members));
+        }
         let findings = merge(findings);
 
         let state = match findings.iter().any(|one| one.level.is_warning()) {
-            _ if !quorum.is_available => HealthState::Unavailable,
+            _ if !quorum.is_available || quorum.is_stalled() => HealthState::Unavailable,
             true => HealthState::Degraded,
             false => HealthState::Healthy,
         };
@@ -166,6 +169,8 @@ fn evaluate_member(
         (false, "the servers belong to different ensembles")
     } else if survey.is_standalone() {
         (false, "it is the only server")
+    } else if survey.named_leaders().len() > 1 {
+        (false, "the members follow different leaders")
     } else if is_observer && !id.is_some_and(|id| successors::has_vote(survey, id)) {
         (true, "an observer has no vote")
     } else if id
@@ -182,7 +187,11 @@ fn evaluate_member(
             true => (false, "the state of the other voters is unknown"),
             false => (false, "the other voters do not form a quorum"),
         }
-    } else if presence == Presence::Down && id.and_then(|id| survey.is_in_sync(id)) != Some(true) {
+    } else if !quorum.remains_without(id, &quorum.stalled) {
+        (false, "too few of the other voters acknowledge writes")
+    } else if !quorum.remains_without(id, &(&quorum.full | &quorum.stalled)) {
+        (false, "too few of the other voters have room for more data")
+    } else if presence == Presence::Down && leader_does_without(survey, id) {
         (true, "it is already down")
     } else if !quorum.is_intact_without(id) {
         (false, "too few of the other voters have intact data")
@@ -211,6 +220,12 @@ fn evaluate_member(
         may_stop,
         reason,
     }
+}
+
+/// Whether a leader is known to do without the member. Otherwise the next election may need its vote.
+fn leader_does_without(survey: &Survey, id: Option<i64>) -> bool {
+    let is_in_sync = id.and_then(|id| survey.is_in_sync(id));
+    is_in_sync.map_or(survey.leader().is_some(), |is_in_sync| !is_in_sync)
 }
 
 fn describe_quorum(
@@ -246,6 +261,9 @@ fn describe_quorum(
     }
     if survey.is_standalone() {
         return "standalone server.".to_owned();
+    }
+    if quorum.is_stalled() {
+        return "too few voters acknowledge writes, so none commits.".to_owned();
     }
     if !quorum.has_all_voters {
         return "serving, but the membership is unknown.".to_owned();
@@ -288,6 +306,9 @@ fn absent_members(
 ) -> Vec<Finding> {
     let mut findings = Vec::new();
     let (located, unlocated) = members.split_at(survey.members.len());
+    let mut members = survey.members.iter().zip(located);
+    let has_faulty_network =
+        members.any(|(one, it)| one.query_failure().is_some() && it.presence == Presence::Up);
     for (member, verdict) in survey.members.iter().zip(located) {
         // A removed server never rejoins, and has a finding of its own.
         if !quorum.is_split
@@ -301,12 +322,16 @@ fn absent_members(
         if member.wait().is_some() {
             findings.extend(integrity::own_reason(survey, integrity, member));
         } else if let Some(failure) = integrity::unexplained_failure(integrity, member) {
-            findings.push(failed_member(
-                member.name(),
-                failure,
-                verdict.presence,
-                quorum,
-            ));
+            let absence = Absence::of(survey, member.id, verdict.presence);
+            let mut finding = failed_member(member.name(), failure, absence, quorum);
+            // Only its master is sure to know an observer, and the caller may not reach that.
+            if has_faulty_network
+                && verdict.presence == Presence::Unknown
+                && survey.is_observer(member)
+            {
+                finding.level = Level::Note;
+            }
+            findings.push(finding);
         }
     }
     for (id, verdict) in survey.unknown.iter().zip(unlocated) {
@@ -314,7 +339,8 @@ fn absent_members(
             continue;
         }
         let failure = ProbeFailure::Unknown("its client address is unknown".to_owned());
-        let mut finding = failed_member(format!("server.{id}"), &failure, verdict.presence, quorum);
+        let absence = Absence::of(survey, Some(*id), verdict.presence);
+        let mut finding = failed_member(format!("server.{id}"), &failure, absence, quorum);
         if verdict.presence != Presence::Down {
             let listed = survey
                 .membership
@@ -336,11 +362,28 @@ false => "name its client port in its server.N line, or pass its host:port to th
 
 /// Returns the findings about the quorum, roles and replication of a single ensemble.
 fn replication(survey: &Survey, quorum: &QuorumStatus, members: &[MemberVerdict]) -> Vec<Finding> {
-    let mut findings = Vec::from_iter(consistency::shared_addresses(survey));
+    // Without a membership, each address counts as a voter.
+    let level = survey
+        .membership
+        .as_ref()
+        .map_or(Level::Blocker, |_| Level::Note);
+    let mut findings = Vec::from_iter(consistency::shared_addresses(survey, level));
+    let tolerates_loss = members.iter().all(|one| one.may_stop);
+    let level = if tolerates_loss {
+        Level::Note
+    } else {
+        Level::Risk
+    };
+    findings.extend(impairments::disconnected(survey, level));
+    findings.extend(impairments::full(survey, quorum));
     if quorum.is_available && !survey.is_standalone() {
         findings.extend(quorum_size(quorum));
         // A member without a report may be the leader, and its absence already explains missing followers.
-        if survey.serving().count() == members.len() && quorum.has_all_voters {
+        if survey.serving().count() == members.len()
+            && quorum.has_all_voters
+            && quorum.stalled.is_empty()
+            && survey.shared.is_empty()
+        {
             // The leader counts only the followers in its own membership.
             let mut listed = survey.clone();
             if let Some(own) = survey
@@ -384,39 +427,46 @@ fn replication(survey: &Survey, quorum: &QuorumStatus, members: &[MemberVerdict]
     findings
 }
 
+/// What the other members know about one that has no report.
+#[derive(Clone, Copy)]
+enum Absence {
+    InQuorum,
+    /// It sends heartbeats, but has no leader.
+    Waiting,
+    OutsideQuorum,
+    Unknown,
+}
+
+impl Absence {
+    fn of(survey: &Survey, id: Option<i64>, presence: Presence) -> Absence {
+        match presence {
+            Presence::Up => Absence::InQuorum,
+            Presence::Down if id.is_some_and(|id| survey.statement_of(id).is_some()) => {
+                Absence::Waiting
+            }
+            Presence::Down => Absence::OutsideQuorum,
+            Presence::Unknown => Absence::Unknown,
+        }
+    }
+}
+
 fn failed_member(
     name: String,
     failure: &ProbeFailure,
-    presence: Presence,
+    absence: Absence,
     quorum: &QuorumStatus,
 ) -> Finding {
     const RESTART: &str = "restart it before you stop another member";
-    let (level, text, advice) = match (failure, presence) {
+    let (level, text, advice) = match (failure, absence) {
         _ if failure.is_starting() => (
             Level::Blocker,
             "is starting, and loading its data".to_owned(),
             "wait until it serves; a restart would load the data again",
         ),
-        (ProbeFailure::Unknown(why), Presence::Up) => (
-            Level::Note,
-            format!("is in the quorum, but was not queried: {why}"),
-            "",
-        ),
-        (ProbeFailure::Unknown(why), Presence::Down) => (
-            Level::Blocker,
-            format!("is not following the leader, and was not queried: {why}"),
-            RESTART,
-        ),
-        (ProbeFailure::Unknown(why), Presence::Unknown) => (Level::Risk, why.clone(), ""),
-        (ProbeFailure::NotServing, Presence::Up) => (
+        (ProbeFailure::NotServing, Absence::InQuorum) => (
             Level::Note,
             "is in the quorum but serves no clients (leaderServes=no)".to_owned(),
             "",
-        ),
-        (_, Presence::Up) => (
-            Level::Risk,
-            format!("is in the quorum, but clients may be unable to reach it: {failure}"),
-            "check its client port and any firewall between the members",
         ),
         (ProbeFailure::NotServing, _) if quorum.is_available => (
             Level::Blocker,
@@ -429,10 +479,33 @@ fn failed_member(
             "start the other voters; if they are running, check its log. If they are lost for good, see \
              docs/guides/quorum-loss.md",
         ),
-        (ProbeFailure::Unexpected(_), _) => {
-            (Level::Blocker, failure.to_string(), "check the address")
+        (ProbeFailure::Unknown(why), Absence::InQuorum) => (
+            Level::Note,
+            format!("is in the quorum, but was not queried: {why}"),
+            "",
+        ),
+        (_, Absence::InQuorum) => (
+            Level::Note,
+            format!(
+                "is in the quorum, but from this host it {}",
+                from_here(failure)
+            ),
+            "check the network from this host to its client port; until then, its own warnings are missing",
+        ),
+        (_, Absence::Waiting) => (
+            Level::Blocker,
+            format!("is running outside the quorum, and was not queried: {failure}"),
+            "run `zooid status -c zoo.cfg` on its host, which shows its reason",
+        ),
+        (ProbeFailure::Unknown(why), Absence::OutsideQuorum) => (
+            Level::Blocker,
+            format!("is not following the leader, and was not queried: {why}"),
+            RESTART,
+        ),
+        (ProbeFailure::Unknown(why), Absence::Unknown) => (Level::Risk, why.clone(), ""),
+        (_, Absence::OutsideQuorum) if quorum.is_available => {
+            (Level::Blocker, failure.to_string(), RESTART)
         }
-        _ if quorum.is_available => (Level::Blocker, failure.to_string(), RESTART),
         _ => (
             Level::Blocker,
             failure.to_string(),
@@ -440,6 +513,34 @@ fn failed_member(
         ),
     };
     Finding::new(level, name, text, advice)
+}
+
+fn from_here(failure: &ProbeFailure) -> String {
+    match failure {
+        ProbeFailure::Unexpected(why) => format!("gives no report: {why}"),
+        _ => failure.to_string(),
+    }
+}
+
+/// Warns of a voter that may not stop. An ensemble is healthy only if any one may.
+fn indispensable_voter(
+    survey: &Survey,
+    quorum: &QuorumStatus,
+    members: &[MemberVerdict],
+) -> Option<Finding> {
+    let ids = quorum.ids.iter().copied();
+    let ids = ids.chain(survey.unknown.iter().copied().map(Some));
+    let mut voters = ids.zip(members).filter(|(id, _)| id.is_some());
+    let (_, verdict) = voters.find(|(_, one)| !one.may_stop)?;
+    let advice = match verdict.reason {
+        successors::UNCONFIRMED => {
+            "run the command on a host that can query all members, and pass their addresses"
+        }
+        _ => "run `zooid status -c zoo.cfg` on each member's host, which shows its own warnings",
+    };
+    let text = format!("not every voter may stop: {}", verdict.reason);
+    (quorum.is_available && !survey.is_standalone())
+        .then(|| Finding::new(Level::Risk, "quorum", text, advice))
 }
 
 /// Warns if the membership is unknown, or too small to tolerate a failure.
@@ -609,13 +710,13 @@ mod tests {
     }
 
     #[test]
-    fn a_blocked_client_port_is_a_warning() {
+    fn a_client_port_that_the_caller_cannot_reach_is_a_note() {
         let mut sample = ensemble();
         stop(&mut sample, 1);
         // The leader still counts both followers.
         let verdict = evaluate(&sample);
         assert!(
-            verdict.summary.starts_with("Degraded: 3 of 3"),
+            verdict.summary.starts_with("Healthy: 3 of 3"),
             "{verdict:?}"
         );
         assert!(verdict.findings[0].text.contains("is in the quorum"));

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
+use zooid_zab::internal::JoinFailure;
 
 use crate::ensemble::member_name;
 
@@ -40,20 +41,31 @@ pub enum WaitReason {
         /// Whether it has anything to recover from.
         has_data: bool,
     },
-    /// The voters that it needs are up, but do not admit it.
-    Refused,
-    /// It reaches too few voters.
+    /// It cannot join until a disk operation completes.
+    Disk,
+    /// It is in contact with too few voters. Release 0.1.3 reports `refused` if they accept connections.
+    #[serde(alias = "refused")]
     Unreachable {
         /// Whether it has anything to recover from.
+        #[serde(default = "is_presumed_to_have_data")]
         has_data: bool,
     },
     /// It reaches the election port of the leader, but not its quorum port.
     QuorumPort,
+    /// Its attempts to join the leader keep failing.
+    CannotFollow {
+        /// Whether it has no vote, and has accepted a later epoch than the leader's. A leader steps down only for a voter.
+        needs_reset: bool,
+    },
     /// Nothing is known to be wrong.
     Electing,
     /// A reason of a later release.
     #[serde(other)]
     Unknown,
+}
+
+fn is_presumed_to_have_data() -> bool {
+    true
 }
 
 /// A member's reason for waiting, with the peers that it concerns.
@@ -90,14 +102,16 @@ pub struct WaitFacts {
     pub is_uninitialised: bool,
     /// Whether it is in contact with a quorum.
     pub reaches_quorum: bool,
-    /// Whether it would be, if the `refusing` voters admitted it.
-    pub is_refused_by_quorum: bool,
+    /// See [`WaitReason::Disk`].
+    pub awaits_disk: bool,
+    /// See [`WaitReason::CannotFollow`].
+    pub join_failure: Option<JoinFailure>,
+    /// Whether it has no vote.
+    pub is_observer: bool,
     /// Whether configured lines that are not in force need none of the `absent` voters.
     pub has_usable_configuration: bool,
     /// The voters that it is not in contact with, each with the error.
     pub absent: BTreeMap<i64, String>,
-    /// Those of them that accept connections.
-    pub refusing: BTreeMap<i64, String>,
     /// The other voters whose quorum port it has failed to reach.
     pub quorum_ports: BTreeMap<i64, String>,
 }
@@ -115,8 +129,8 @@ impl WaitFacts {
             (WaitReason::Loopback { address }, BTreeMap::new())
         } else if let Some(after_zxid) = self.missing_after_zxid {
             (WaitReason::MissingCommit { after_zxid }, BTreeMap::new())
-        } else if !self.reaches_quorum && self.is_refused_by_quorum {
-            (WaitReason::Refused, self.refusing)
+        } else if self.awaits_disk {
+            (WaitReason::Disk, BTreeMap::new())
         } else if !awaited.is_empty() && !self.is_founding {
             (WaitReason::AbsentCopy, awaited)
         } else if (!self.reaches_quorum || !awaited.is_empty()) && self.has_usable_configuration {
@@ -139,6 +153,10 @@ impl WaitFacts {
             (reason, awaited)
         } else if !self.quorum_ports.is_empty() {
             (WaitReason::QuorumPort, self.quorum_ports)
+        } else if let Some(failure) = self.join_failure {
+            let needs_reset = failure.is_epoch_ahead && self.is_observer;
+            let peers = BTreeMap::from([(failure.leader, failure.cause)]);
+            (WaitReason::CannotFollow { needs_reset }, peers)
         } else {
             (WaitReason::Electing, BTreeMap::new())
         };
@@ -146,11 +164,13 @@ impl WaitFacts {
     }
 }
 
-/// The error of a peer that gives none. It may lack TLS or SASL, or count another host under this member's ID.
-pub const SENDS_NO_VOTE: &str = "it accepts the connection, but sends no vote";
+/// The error of a peer that gives none. A proxy or the kernel of a frozen process accepts connections too.
+pub const SENDS_NO_VOTE: &str = "its port accepts connections, but no member answers";
 
 const RECOVER: &str = ". If a majority is lost for good, stop the remaining members, and run \
                        `zooid recover -c zoo.cfg --alone`, which shows its plan first (docs/guides/quorum-loss.md)";
+const LOGS: &str =
+    "If they run, the logs on both sides name a wrong certificate, password or server ID (myid)";
 const INITIALIZE: &str = "create the file `initialize` in dataLogDir (by default, dataDir)";
 
 impl Wait {
@@ -158,6 +178,12 @@ impl Wait {
     pub(crate) fn new(reason: WaitReason, peers: &[i64]) -> Wait {
         let peers = peers.iter().map(|id| (*id, String::new())).collect();
         Wait { reason, peers }
+    }
+
+    /// Whether this member has tried to reach `id`, and its connection was not refused.
+    pub(crate) fn doubts_refusal_by(&self, id: i64) -> bool {
+        let error = self.peers.get(&id);
+        error.is_some_and(|it| !it.contains("Connection refused"))
     }
 
     /// Removes the addresses from the errors.
@@ -191,7 +217,8 @@ impl Wait {
             WaitReason::IgnoredMembers { .. } => format!(
                 "cannot reach {peers} of its stored membership, and ignores the configured members because they are an earlier one"
             ),
-            WaitReason::Refused => format!("has no quorum, because its connections are refused by {peers}"),
+            WaitReason::Disk => "waits for a write to its disk, and cannot join until that completes".to_owned(),
+            WaitReason::CannotFollow { .. } => format!("keeps failing to join its leader, {peers}"),
             WaitReason::Unreachable { .. } => format!("has no quorum, because it cannot reach {peers}"),
             WaitReason::QuorumPort => format!("cannot connect to the quorum port of {peers}"),
             WaitReason::Electing => "reaches a quorum, but has not synchronised with a leader yet".to_owned(),
@@ -225,13 +252,13 @@ impl Wait {
                           observer), follow its plan, and start it",
                 }
             ),
-            WaitReason::Refused if self.peers.values().any(|it| it == SENDS_NO_VOTE) => format!(
-                "correct the cause that its log or that of {names} names. If that is another host with its server ID, stop \
-                 this one, and add it again with `zooid member add`"
-            ),
-            WaitReason::Refused => format!("give it and {names} matching quorum TLS and SASL settings, and restart the one that you change"),
+            WaitReason::Disk => "if this lasts, check the disks of its dataDir and dataLogDir; the member rejoins once they respond".to_owned(),
+            WaitReason::CannotFollow { needs_reset: true } => {
+                "stop it, run `zooid reset -c zoo.cfg` there, which preserves a copy, and start it".to_owned()
+            }
+            WaitReason::CannotFollow { .. } => format!("correct the cause that its log or that of {names} names"),
             WaitReason::AbsentCopy | WaitReason::AbsentFounder { .. } | WaitReason::IgnoredMembers { .. } | WaitReason::Unreachable { .. } if has_quorum => {
-                format!("check the network between it and {names}, and their addresses in its configuration")
+                format!("check the network between it and {names}, and their addresses in its configuration. {LOGS}")
             }
             WaitReason::AbsentCopy => format!(
                 "start {names}. If that data is gone for good, accept the loss: stop all remaining members, and run \
@@ -252,7 +279,7 @@ impl Wait {
                 if has_data { RECOVER } else { "" }
             ),
             WaitReason::Unreachable { has_data } => {
-                format!("start {names}, or repair the network{}", if has_data { RECOVER } else { "" })
+                format!("start {names}, or repair the network. {LOGS}{}", if has_data { RECOVER } else { "" })
             }
             WaitReason::QuorumPort => format!("open that port in the firewall, and check the server.N line of {names}"),
             WaitReason::Electing => "wait; if it does not serve soon, check the reasons and logs of the other members before you restart any".to_owned(),
@@ -303,6 +330,34 @@ mod tests {
             wait.text(),
             "has no quorum, because it cannot reach server.2 (Connection refused) and server.3"
         );
+    }
+
+    #[test]
+    fn a_refusal_that_release_0_1_3_reports_leads_to_the_peers_and_to_recovery() {
+        let wait = r#"{"reason": {"name": "refused"}, "peers": {"2": ""}}"#;
+        let advice = serde_json::from_str::<Wait>(wait).unwrap().advice(false);
+        assert!(advice.starts_with("start server.2") && advice.contains("zooid recover"));
+    }
+
+    #[test]
+    fn only_an_observer_with_a_later_epoch_is_told_to_reset() {
+        for (is_observer, is_epoch_ahead) in [(true, true), (true, false), (false, true)] {
+            let join_failure = JoinFailure {
+                leader: 3,
+                cause: "the cause".to_owned(),
+                is_epoch_ahead,
+            };
+            let facts = WaitFacts {
+                reaches_quorum: true,
+                join_failure: Some(join_failure),
+                is_observer,
+                ..WaitFacts::default()
+            };
+            let wait = facts.decide();
+            assert!(wait.text().ends_with("server.3 (the cause)"));
+            let resets = wait.advice(true).contains("zooid reset");
+            assert_eq!(resets, is_observer && is_epoch_ahead);
+        }
     }
 
     #[test]

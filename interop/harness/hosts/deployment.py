@@ -87,7 +87,7 @@ class Host(Process):
         self.network = network.Host(self.name)
         self.network.set_address(self.ip)
         # `ip netns exec` gives each command a mount namespace of its own.
-        self.prefix = [*self.network.prefix, "sh", "-c", f'mount --bind "$0" {ROOT} && cd {ROOT} && exec "$@"', self.folder]
+        self.prefix = [*self.network.prefix, "sh", "-c", f'mount --rbind "$0" {ROOT} && cd {ROOT} && exec "$@"', self.folder]
         self.env = deployment.env | {"HOME": ROOT}
 
     def start(self, command: str | Sequence[str] | None = None) -> None:

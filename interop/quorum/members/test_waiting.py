@@ -12,10 +12,12 @@ from pathlib import Path
 import pytest
 
 from harness.expect import eventually
+from harness.freezer import frozen
 from harness.hosts.deployment import CONF, CONFIG, DATA, Deployment
 from harness.server import REPO
+from harness.volumes import Image
 
-pytestmark = pytest.mark.namespaces
+pytestmark = pytest.mark.namespaces(freezes=True)
 
 CASES = {}
 """By reason: a function that causes the wait, and follows the advice."""
@@ -82,6 +84,11 @@ def serve_with_data(d, *hosts):
     d.zooid("create", "/app", "--server", d.running()[0].name)
     for host in d.running():
         eventually(lambda: "app" in d.zooid("ls", "/", "--server", host.name).stdout, "the write arrives")
+
+
+def join(d, host, *options):
+    printed = d.hosts[1].zooid("member", "add", host.name, "-c", CONFIG, *options).stdout
+    return shlex.split(re.search("zooid (serve .*)", printed)[1])
 
 
 def empty(*hosts):
@@ -238,26 +245,35 @@ def ignored_members(d):
 
 
 @case
-def refused(d):
-    def join(host, *options):
-        printed = d.hosts[1].zooid("member", "add", host.name, "-c", CONFIG, *options).stdout
-        return shlex.split(re.search("zooid (serve .*)", printed)[1])
-
-    first, former, _ = d.members
+def disk(d):
+    first, *others = d.members
+    files = {path.name: path.read_bytes() for path in first.data.iterdir()}
+    volume = Image(str(first.data), "ext4")
+    for name, content in files.items():
+        (first.data / name).write_bytes(content)
     serve_with_data(d)
-    former.stop()
-    first.zooid("member", "remove", "2", "-c", CONFIG)
-    d.hosts[4].zooid(*join(d.hosts[4], "--id", "2"), "--no-start")
-    d.hosts[4].start()
-    eventually(lambda: "zk4:2888:3888:participant" in d.zooid("get", "/zookeeper/config", "--server", "zk3").stdout, "zk4 votes")
-    former.start()
-    assert "`zooid member add`" in advice(former, "refused", r"refused by server\.1")
-    assert "two servers share that server ID" in first.log()
-    former.stop()
-    words = join(former)
-    former.zooid(*command(former.zooid(*words, "--no-start", check=False).stderr, "reset"))
-    former.zooid(*words, "--no-start")
-    former.start()
+    with frozen(volume.path):
+        # It must store the next epoch before it can join.
+        stop(*others)
+        start(*others)
+        assert "check the disks" in advice(first, "disk", "waits for a write to its disk")
+
+
+@case
+def cannot_follow(d):
+    serve_with_data(d)
+    observer = d.hosts[4]
+    observer.zooid(*join(d, observer, "--observer"), "--no-start")
+    observer.start()
+    eventually(lambda: "zk4:2888:3888:observer" in d.zooid("get", "/zookeeper/config", "--server", "zk3").stdout, "zk4 observes")
+    observer.stop()
+    # As if the voters had been restored from older files.
+    (observer.data / "version-2/acceptedEpoch").write_text("20")
+    observer.start()
+    step = advice(observer, "cannot_follow", r"keeps failing to join its leader, server\.\d .*accepted epoch 20")
+    observer.stop()
+    observer.zooid(*command(step, "reset"))
+    observer.start()
 
 
 @case
@@ -281,6 +297,28 @@ def test_the_advice_ends_the_wait(d, reason):
     assert d.running()
     d.wait_ready()
     d.zooid("create", "/served", "--server", d.running()[0].name)
+
+
+@pytest.mark.full
+def test_a_former_holder_of_a_server_id_is_pointed_to_the_logs(d):
+    first, former, _ = d.members
+    serve_with_data(d)
+    former.stop()
+    first.zooid("member", "remove", "2", "-c", CONFIG)
+    d.hosts[4].zooid(*join(d, d.hosts[4], "--id", "2"), "--no-start")
+    d.hosts[4].start()
+    eventually(lambda: "zk4:2888:3888:participant" in d.zooid("get", "/zookeeper/config", "--server", "zk3").stdout, "zk4 votes")
+    former.start()
+    assert "server ID (myid)" in advice(former, "unreachable", r"server\.1 \(its port accepts connections")
+    assert "two servers share that server ID" in first.log()
+    report = json.loads(d.zooid("status", "zk1,zk2,zk3,zk4", "--json", check=False).stdout)
+    assert "different servers have the server ID 2" in [one["text"] for one in report["warnings"]]
+    former.stop()
+    words = join(d, former)
+    former.zooid(*command(former.zooid(*words, "--no-start", check=False).stderr, "reset"))
+    former.zooid(*words, "--no-start")
+    former.start()
+    d.wait_ready()
 
 
 @pytest.mark.full

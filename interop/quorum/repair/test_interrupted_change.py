@@ -50,7 +50,7 @@ def test_only_a_joining_server_has_the_proposal(folder):
 
 
 def test_a_sole_voter_loses_power_while_it_adds_a_second(folder):
-    """The joining server is ahead but cannot lead. docs/reference/membership.md has the remedy."""
+    """The joining server is ahead but cannot lead. Once it is stopped, the voter names it, and advises a recovery."""
     settings = {**RECONFIG_SETTINGS, "fastFailover": "false", "standaloneEnabled": "false"}
     cluster = Cluster(folder, "z", settings, setup=list_client_port, dynamic=True)
     fill(first := cluster.begin(), "/app", 5)
@@ -78,8 +78,11 @@ def test_a_sole_voter_loses_power_while_it_adds_a_second(folder):
     cluster.start(first)
     added.start(cluster.members)
     require_not_serving(*cluster.members)
+    added.kill()
+    cluster.wait_for_finding(r"has no quorum, because it cannot reach server\.2", first)
+    command = advice(lambda: cluster.findings(first), "recover")
     cluster.stop()
-    plan = follow(first, ["recover", "-c", "zoo.cfg", "--alone"])
+    plan = follow(first, command)
     assert "No acknowledged write is lost" in plan, plan
     (confirmation,) = re.findall(r"^ +zooid (recover .*--yes)$", plan, re.M)
     follow(first, shlex.split(confirmation))

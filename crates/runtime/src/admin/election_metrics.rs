@@ -6,6 +6,7 @@ use crate::ensemble::elections::{Election, ElectionLog, ElectionTotals};
 use std::sync::atomic::AtomicU64;
 use std::sync::atomic::Ordering::Relaxed;
 use zooid_health::Leadership;
+use zooid_health::internal::impaired_voters;
 use zooid_node::ensemble_stats::FailoverStats;
 use zooid_node::internal::{LeaderPriority, leader_priority};
 use zooid_zab::ElectionCause;
@@ -100,4 +101,18 @@ pub(super) fn failover(
         .as_ref()
         .map(|_| &at.server.shared.ensemble.failover);
     unlabelled(stats.map(|stats| counter(stats).load(Relaxed) as f64))
+}
+
+pub(super) fn impaired(at: &MetricsSnapshot<'_>) -> Vec<Sample> {
+    let Some((seen, member)) = at.member.as_ref().zip(at.server.member()) else {
+        return Vec::new();
+    };
+    let view = member.view.lock().clone();
+    let samples = impaired_voters(seen.status.sid, &view)
+        .into_iter()
+        .map(|(id, fault)| {
+            let labels = vec![("member", id.to_string().into()), ("fault", fault.into())];
+            Sample::new("", labels, 1.0)
+        });
+    samples.collect()
 }

@@ -2,18 +2,15 @@
 
 use crate::state::{MemberState, Server};
 use zooid_config::Membership;
+use zooid_health::internal::member_mode;
 use zooid_zab::Role;
 
 /// Returns the server's mode, such as `leader` or `standalone`.
 pub fn mode(server: &Server) -> &'static str {
-    match server.member_state().map(|seen| seen.status.role) {
-        Some(_) if server.shared.is_read_only() => "read-only",
-        None => "standalone",
-        Some(Role::Leading { .. }) => "leader",
-        Some(Role::Observing { .. }) => "observer",
-        // A looking member is not serving, so its mode is never requested.
-        Some(Role::Following { .. } | Role::Looking) => "follower",
-    }
+    let role = server.member_state().map(|seen| seen.status.role);
+    role.map_or("standalone", |role| {
+        member_mode(role, server.shared.is_read_only())
+    })
 }
 
 /// Returns when the server entered its role, in Unix milliseconds.

@@ -5,7 +5,7 @@ use std::sync::atomic::Ordering::Relaxed;
 
 use zooid_config::AdminHttps;
 use zooid_health::internal::{
-    AccessReport, IsolationReport, Observation, set_access, set_backup, set_history,
+    AccessReport, IsolationReport, MemberFacts, Observation, set_access, set_backup, set_history,
     set_uninitialised, set_wait,
 };
 use zooid_health::{
@@ -16,7 +16,6 @@ use zooid_node::internal::{blocked_subjects, policy_state};
 use zooid_proto::path::CONFIG;
 use zooid_proto::records::{Acl, perms};
 use zooid_store::OsFileSystem;
-use zooid_zab::Role;
 
 use crate::admin::context::CommandContext;
 use crate::admin::metrics::MetricsSnapshot;
@@ -114,15 +113,25 @@ fn context<'a>(server: &'a Server, argument: &'a [u8]) -> CommandContext<'a> {
 
 fn describe(server: &Server, is_administrator: bool) -> SelfReport {
     let (config, seen) = (server.config(), server.member_state());
+    let shows_addresses = is_administrator || is_membership_public(server);
+    let is_running = server.shared.is_serving() || server.shared.is_running();
     let mut own = SelfReport::default();
-    let state = match seen.as_ref().map(|seen| seen.status.role) {
-        _ if server.shared.is_read_only() => "read-only",
-        Some(Role::Looking) => "looking",
-        _ if server.shared.is_serving() || server.shared.is_running() => member::mode(server),
-        Some(_) => "synchronising",
-        None => "stopping",
-    };
-    own.state = state.to_owned();
+    match seen.as_ref().zip(server.member()) {
+        Some((seen, member)) => {
+            let view = member.view.lock().clone();
+            let facts = MemberFacts {
+                status: &seen.status,
+                view: &view,
+                membership: &member::own_membership(server),
+                is_running,
+                is_read_only: server.shared.is_read_only(),
+            };
+            own = facts.report(shows_addresses);
+        }
+        None if server.shared.is_read_only() => own.state = "read-only".to_owned(),
+        None if is_running => own.state = member::mode(server).to_owned(),
+        None => own.state = "stopping".to_owned(),
+    }
     own.hides_traffic = !is_administrator && config.metrics.hottest > 0 && !config.shows_hottest();
     own.has_rejected_certificate = !server.security.rejected_reloads().is_empty();
     set_access(&mut own, access(server, is_administrator));
@@ -137,17 +146,12 @@ fn describe(server: &Server, is_administrator: bool) -> SelfReport {
     let shortage = *server.snapshots.shortage.lock();
     own.missing_bytes
         .extend(shortage.map(|(setting, bytes)| (setting.to_owned(), bytes)));
-    if let Some(seen) = seen {
-        own.id = Some(seen.status.sid);
-        let shows_addresses = is_administrator || is_membership_public(server);
-        own.set_membership(member::own_membership(server), shows_addresses);
+    if seen.is_some() {
         let mut wait = server.member().and_then(|it| it.wait.lock().clone());
         if let Some(wait) = wait.as_mut().filter(|_| !shows_addresses) {
             wait.hide_addresses();
         }
         set_wait(&mut own, wait.filter(|_| !server.shared.is_running()));
-        let learners = seen.status.learners.iter().filter(|one| one.synced);
-        own.learners = learners.map(|one| one.sid).collect();
         let removed = server
             .member()
             .map(|it| it.membership.lock().removed.clone());

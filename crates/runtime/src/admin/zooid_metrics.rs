@@ -101,6 +101,7 @@ own! {
     Gauge data_state { "state" }, data::state, "1 for the state of this server's data, 0 for the others: intact, founding, recovering, foreign or disputed.";
     Gauge data_recovery { "cause" }, data::recovery, "1 while this member is recovering, otherwise absent. cause is empty, damaged, outdated or diverged.";
     Gauge peer_data_state { "member, state" }, data::peer_states, "1 for the data state of each connected Zooid member, as this member sees it.";
+    Gauge voter_impaired { "member, fault" }, elections::impaired, "On the leader, 1 for each voter that follows it but is stalled (has left a proposal unacknowledged for syncLimit) or disconnected (exchanges no heartbeats with another). Otherwise absent.";
     Gauge waiting_for_member { "member" }, data::waiting_for, "1 for each absent voter that this member waits for, because it may have the only copy of acknowledged writes.";
     Gauge writes_possibly_lost { "after_zxid" }, data::possibly_lost, "1 if no voter had an intact copy of the writes after this zxid, whether the ensemble waits or has resumed. Absent otherwise, and after a restart.";
     Counter data_repairs_total { "" }, data::repairs, "Recoveries that this member has completed, including those after an empty start.";

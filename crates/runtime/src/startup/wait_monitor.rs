@@ -27,8 +27,8 @@ const LOG_DELAY: Duration = Duration::from_secs(2);
 /// The same for an election or a synchronisation, which needs no fault to take seconds.
 const ELECTION_LOG_DELAY: Duration = Duration::from_secs(30);
 
-/// A connection that ends this soon after it was opened has been refused.
-const REFUSED_WITHIN_MS: i64 = 1000;
+/// An attempt to connect that is older than the end of the contact by more than this says nothing about that end.
+const MAX_DIAL_AGE_MS: i64 = 1000;
 
 /// One period without a leader.
 struct Outage {
@@ -132,20 +132,23 @@ impl Outage {
             ..self.setup.clone()
         };
         let membership = own_membership(server);
-        let voters = membership
-            .members
-            .values()
-            .filter(|it| it.role == Role::Participant);
+        let view = status.view.lock().clone();
+        let memberships = || [&membership].into_iter().chain(&view.proposed);
+        let members = memberships().flat_map(|it| it.members.values());
+        let voters = members.filter(|it| it.role == Role::Participant);
         let voters = BTreeSet::from_iter(voters.map(|it| it.id));
+        (facts.awaits_disk, facts.is_observer) = (view.awaits_disk, !voters.contains(&own));
+        facts.join_failure = view.join_failure.clone();
         self.add_connections(
             &mut facts,
             status,
             voters.iter().copied().filter(|id| *id != own),
         );
 
-        let mut present = BTreeSet::from_iter(membership.members.keys().copied());
+        let mut present =
+            BTreeSet::from_iter(memberships().flat_map(|it| it.members.keys().copied()));
         present.retain(|id| !facts.absent.contains_key(id));
-        facts.reaches_quorum = is_quorum(&membership, &present);
+        facts.reaches_quorum = memberships().all(|it| is_quorum(it, &present));
         facts.has_usable_configuration = (self.overridden.as_ref()).is_some_and(|it| {
             let is_voter = |id| {
                 it.members
@@ -154,8 +157,6 @@ impl Outage {
             };
             !it.members.is_empty() && is_quorum(it, &present) && !facts.absent.keys().all(is_voter)
         });
-        present.extend(facts.refusing.keys());
-        facts.is_refused_by_quorum = is_quorum(&membership, &present);
         facts
     }
 
@@ -184,14 +185,12 @@ impl Outage {
             };
             let dial = dials
                 .get(&(id, Port::Election))
-                .filter(|it| it.wall_ms + REFUSED_WITHIN_MS >= contact_end_ms);
-            let (why, is_refusal) = match dial.map(|DialResult { error, .. }| error.clone()) {
-                None => ("no response".to_owned(), false),
-                Some(Some(DialError::NoAnswer(why))) => (why, false),
-                Some(Some(DialError::Refused(why))) => (why, true),
-                Some(None) => (SENDS_NO_VOTE.to_owned(), true),
+                .filter(|it| it.wall_ms + MAX_DIAL_AGE_MS >= contact_end_ms);
+            let why = match dial.map(|DialResult { error, .. }| error.clone()) {
+                None => "no response".to_owned(),
+                Some(Some(DialError::NoAnswer(why) | DialError::Refused(why))) => why,
+                Some(None) => SENDS_NO_VOTE.to_owned(),
             };
-            facts.refusing.extend(is_refusal.then(|| (id, why.clone())));
             facts.absent.insert(id, why);
         }
     }
