@@ -179,7 +179,7 @@ pub(super) const LAYERS: &[Layer] = &[
     ] },
     Layer { name: "Development tools", about: "Test, measure and package the other crates.", crates: &[
         // A run must be the same for the same seed. Its examples read their arguments.
-        pure("sim", &["proto", "tls", "tree", "zab", "store", "config", "node", "client"],
+        pure("sim", &["proto", "tls", "tree", "zab", "store", "config", "node", "client", "health"],
             "crash and ensemble simulation").reads(),
         ordinary("microbench", &["config", "proto", "tls", "tree", "store", "zab", "node"],
             "instruction counts of server components"),

@@ -170,15 +170,16 @@ impl Disk {
         job: DiskJob,
         now_us: u64,
         latency_us: u64,
+        hung_until_us: u64,
     ) -> u64 {
-        (new.begins_us, new.done_us) = (now_us, now_us + latency_us);
+        (new.begins_us, new.done_us) = (now_us, now_us.max(hung_until_us) + latency_us);
         if let Some(last) = self.pending.back() {
             let both = matches!((&last.op, &new.op), (DiskOp::Append(_), DiskOp::Append(_)));
-            if both && last.begins_us > now_us {
+            if both && last.begins_us > now_us && last.done_us >= hung_until_us {
                 (new.begins_us, new.done_us) = (last.begins_us, last.done_us);
             } else {
                 new.begins_us = last.done_us.max(now_us);
-                new.done_us = new.begins_us + latency_us;
+                new.done_us = new.begins_us.max(hung_until_us) + latency_us;
             }
         }
         let done_us = new.done_us;

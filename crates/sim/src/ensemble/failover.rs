@@ -586,6 +586,25 @@ pub const FAILOVER_SCENARIOS: &[FailoverScenario] = &[
         marks: &[KEPT],
         shape: |setup| setup.hide(Deaf(Leader), MAX_DETECTION_GAP_US),
     },
+    FailoverScenario {
+        name: "writes_continue_after_a_permitted_stop",
+        marks: &[
+            "a hung disk",
+            "a stop that the verdict permits",
+            "a stop that the verdict rightly refuses",
+        ],
+        shape: |setup| {
+            setup.plan.voters = setup.dice.of(&[3, 3, 5]);
+            (setup.plan.storm_us, setup.profile.follows_verdict) = (22 * SECOND, true);
+            let count = 1 + setup.dice.below(setup.plan.voters as u64 / 2 + 1);
+            setup.random_faults(&[SLOW_DISK, ONE_WAY], count);
+            let others = setup.dice.below(2);
+            setup.random_faults(&[KILL, POWER, PAUSE, ISOLATE, MUTE], others);
+            for fault in &mut setup.plan.faults {
+                (fault.at_us, fault.lasts_us) = (STARTUP_US, 19 * SECOND);
+            }
+        },
+    },
 ];
 
 /// Each safeguard of fast failover, with the scenario that must detect its absence.

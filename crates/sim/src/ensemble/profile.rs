@@ -62,6 +62,8 @@ pub struct Profile {
     pub(crate) memory_shortages: Vec<Range<u64>>,
     /// Whether members run out of memory and disk space from time to time during the faults.
     pub(crate) exhausts_capacity: bool,
+    /// Whether an operator stops one voter for which the verdict permits that, once all faults are old.
+    pub(crate) follows_verdict: bool,
     /// The size of the data of an ordinary `setData`, beyond its ID.
     pub(crate) padding_bytes: usize,
     /// The Zooid servers whose bit is set have self-repair. The others behave like a release.
@@ -131,6 +133,7 @@ impl Profile {
             slow_disk_us: None,
             memory_shortages: Vec::new(),
             exhausts_capacity: false,
+            follows_verdict: false,
             padding_bytes: 0,
             self_repair: ALL_SERVERS,
             episodes: Vec::new(),

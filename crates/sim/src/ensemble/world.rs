@@ -7,6 +7,7 @@ mod connections;
 mod episodes;
 mod expiry;
 mod feed;
+mod health;
 pub(super) mod incidents;
 mod invariants;
 mod known_loss;
@@ -21,6 +22,7 @@ pub(crate) mod script_clients;
 mod scrub;
 mod server;
 mod stats;
+mod surveys;
 mod tls;
 
 use std::collections::BTreeMap;
@@ -92,6 +94,10 @@ enum Event {
     Transfer,
     /// A storage episode takes its next step.
     Episode,
+    /// An operator asks for the ensemble's health.
+    Health,
+    /// Writes after this zxid must have been answered, since a server was stopped with permission.
+    PermittedStop(usize, i64),
     /// The fault phase ends.
     Calm,
     /// A server writes a part of a snapshot.
@@ -405,6 +411,8 @@ impl Simulation {
             Event::ExpirySample => self.sample_expiry(),
             Event::ClientsDie => self.kill_clients(),
             Event::Transfer => self.transfer_leadership(),
+            Event::Health => self.check_health(),
+            Event::PermittedStop(s, proposed) => self.check_permitted_stop(s, proposed),
             Event::Calm => self.calm(),
             Event::Quiet => self.requests_ended = true,
             Event::End => {
@@ -463,6 +471,8 @@ impl Simulation {
             Event::Episode => (25, 0, 0),
             Event::Record(s, life) => (26, s as u64, life),
             Event::Scrub(s, life) => (27, s as u64, life),
+            Event::Health => (28, 0, 0),
+            Event::PermittedStop(s, _) => (29, s as u64, 0),
         };
         kind << 56 ^ a << 40 ^ b << 16 ^ self.stats.effects
     }
@@ -599,7 +609,10 @@ impl Simulation {
                 self.servers[s].crash_in = Some((steps, true, fault.lasts_us));
             }
             FaultKind::Stop(_) => self.stop(s),
-            FaultKind::Pause(_) => self.servers[s].paused += 1,
+            FaultKind::Pause(_) => {
+                self.servers[s].paused += 1;
+                (self.servers[s].history.halted_us).get_or_insert(self.now_us);
+            }
             FaultKind::Isolate(_) => others(s).for_each(|other| {
                 self.block(s, other, true);
                 self.block(other, s, true);
@@ -621,7 +634,10 @@ impl Simulation {
                 }
             }
             FaultKind::SlowLink(one, other) => self.slow(one, other, true),
-            FaultKind::SlowDisk(_) => self.servers[s].slow_disk += 1,
+            FaultKind::SlowDisk(_) => {
+                self.servers[s].slow_disk += 1;
+                self.hang_disk(s, fault);
+            }
             FaultKind::DiskError(_) => self.servers[s].disk_error = Some(fault.lasts_us),
             FaultKind::Snapshot(_) => self.snapshot(s, fault.lasts_us),
             FaultKind::Stranger(_) => self.connect_unknown_peer(s, fault.lasts_us),
@@ -631,6 +647,7 @@ impl Simulation {
             targets.clear();
         }
         self.targets[n] = targets;
+        self.schedule_health_checks(fault);
         self.after(fault.lasts_us, Event::FaultEnds(n));
     }
 
@@ -646,6 +663,9 @@ impl Simulation {
                 self.servers[s].paused = self.servers[s].paused.saturating_sub(1);
                 if self.servers[s].paused == 0 {
                     self.servers[s].resumed_us = self.now_us;
+                    if self.servers[s].process.is_some() {
+                        self.servers[s].history.halted_us = None;
+                    }
                     self.log_event(|| format!("resume {}", s + 1));
                     for event in std::mem::take(&mut self.servers[s].backlog) {
                         self.at(self.now_us, event);
@@ -899,6 +919,7 @@ impl Simulation {
                 ));
             }
         }
+        self.check_final_health();
         let well = self.healthy_us.unwrap_or(self.now_us) - self.plan.storm_us;
         self.stats.recovery_us = well;
     }

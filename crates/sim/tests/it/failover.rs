@@ -71,6 +71,7 @@ scenarios! {
     clients_do_not_notice_a_cut_off_leader
     clients_do_not_notice_a_leader_that_cannot_send
     clients_do_not_notice_a_leader_that_cannot_receive
+    writes_continue_after_a_permitted_stop
 }
 
 #[test]

@@ -4,6 +4,8 @@ mod crash_points;
 mod disk;
 mod ensemble;
 mod failover;
+#[cfg(feature = "mutations")]
+mod health;
 mod past_bugs;
 mod replaced;
 mod rot;

@@ -259,6 +259,7 @@ impl Simulation {
         let old = std::mem::replace(&mut self.process(s).role, role);
         self.log_event(|| format!("role {}: {role:?}", s + 1));
         self.stats.roles += 1;
+        self.servers[s].history.role_us = self.now_us;
         self.leadership_changes(old, role);
         if matches!(role, Role::Leading { serving: false, .. }) {
             self.process(s).learner_epochs = self.learner_epochs(s);

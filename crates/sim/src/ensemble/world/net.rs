@@ -63,6 +63,8 @@ pub(super) struct Net {
     dialed: BTreeMap<(usize, usize), u64>,
     /// `blocked[from][to]`: the number of active faults that block this direction.
     blocked: Vec<Vec<u32>>,
+    /// When each of those directions was last blocked, µs.
+    blocked_us: Vec<Vec<u64>>,
     /// `slow[from][to]`: the number of active faults that delay this direction.
     slow: Vec<Vec<u32>>,
 }
@@ -79,12 +81,18 @@ impl Net {
             next: 1,
             dialed: BTreeMap::new(),
             blocked: vec![vec![0; servers]; servers],
+            blocked_us: vec![vec![0; servers]; servers],
             slow: vec![vec![0; servers]; servers],
         }
     }
 
     fn open(&self, from: usize, to: usize) -> bool {
         self.blocked[from][to] == 0
+    }
+
+    /// Since when a direction has been blocked, µs.
+    pub(super) fn blocked_since(&self, from: usize, to: usize) -> Option<u64> {
+        (!self.open(from, to)).then(|| self.blocked_us[from][to])
     }
 
     pub(super) fn link(&mut self, link: LinkId) -> Option<&mut Link> {
@@ -452,6 +460,9 @@ impl Simulation {
 
     /// Blocks or unblocks the traffic from one server to another.
     pub(super) fn block(&mut self, from: usize, to: usize, stop: bool) {
+        if self.net.open(from, to) {
+            self.net.blocked_us[from][to] = self.now_us;
+        }
         let count = &mut self.net.blocked[from][to];
         *count = if stop {
             *count + 1

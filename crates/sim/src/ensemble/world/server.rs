@@ -24,6 +24,7 @@ use super::clients::ServerTerm;
 use super::condition::Condition;
 use super::connections::ServerSocket;
 use super::feed::FeedChecker;
+use super::health::ServerHistory;
 use super::scrub::PRESENCE_INTERVAL_US;
 use super::{Event, Simulation, serving};
 use crate::dice::hash;
@@ -60,6 +61,7 @@ pub(super) struct Server {
     /// Until when the availability targets do not apply to its clients, µs.
     pub(super) faulty_until_us: u64,
     pub(super) condition: Condition,
+    pub(super) history: ServerHistory,
     /// Whether an episode keeps it from starting.
     pub(super) is_held_down: bool,
     pub(super) crash_trigger: Option<CrashTrigger>,
@@ -131,6 +133,7 @@ impl Server {
             sent: None,
             faulty_until_us: 0,
             condition: Condition::default(),
+            history: ServerHistory::default(),
             is_held_down: false,
             crash_trigger: None,
             is_downgraded: false,
@@ -291,6 +294,7 @@ impl Simulation {
         self.load_membership(s);
         let server = &mut self.servers[s];
         server.powered = true;
+        (server.history.halted_us, server.history.hung_append_us) = (None, None);
         server.incarnation += 1;
         let choice = hash(self.plan.seed, START, (s as u64) << 32 | server.incarnation);
         let (opened, locks) = match self.open_data(s, choice) {
@@ -439,6 +443,7 @@ impl Simulation {
         let choice = hash(self.plan.seed, DISK, self.counter());
         let server = &mut self.servers[s];
         server.powered = !power;
+        server.history.halted_us.get_or_insert(self.now_us);
         server.stopped_with = None;
         server.crash_in = None;
         // Keep the network events, which the host answers even without the process.
@@ -759,6 +764,10 @@ impl Simulation {
             let random_us = (choice >> 20) % (self.plan.tick_ms * 4_000);
             latency += self.profile.slow_disk_us.unwrap_or(random_us);
         }
+        let hung_until_us = server.history.hung_until_us;
+        if hung_until_us > self.now_us && matches!(op, DiskOp::Append(_)) {
+            server.history.hung_append_us.get_or_insert(self.now_us);
+        }
         let kind = match op {
             DiskOp::Truncate { .. } => "TRUNC on disk",
             DiskOp::InstallSnapshot { .. } => "SNAP on disk",
@@ -774,7 +783,7 @@ impl Simulation {
             done_us: 0,
             begins_us: 0,
         };
-        let done = server.disk.enqueue(pending, job, self.now_us, latency);
+        let done = (server.disk).enqueue(pending, job, self.now_us, latency, hung_until_us);
         if !kind.is_empty() {
             self.count_coverage(kind);
         }
