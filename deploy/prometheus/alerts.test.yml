@@ -43,6 +43,20 @@ tests:
               summary: "The leader zk3 has too few synced followers (1). One more failure loses quorum."
               runbook_url: docs/reference/alerts.md#zookeepernextlossstopswrites
 
+  - name: ZooKeeperVoterImpaired
+    interval: 1m
+    input_series:
+      - {series: 'voter_impaired{job="zookeeper", instance="zk3", member="3", fault="stalled"}', values: '_x5 1x15'}
+    alert_rule_test:
+      - {alertname: ZooKeeperVoterImpaired, eval_time: 6m, exp_alerts: []}
+      - alertname: ZooKeeperVoterImpaired
+        eval_time: 20m
+        exp_alerts:
+          - exp_labels: {job: zookeeper, member: "3", fault: stalled, severity: warning}
+            exp_annotations:
+              summary: "Member 3 is stalled, so the quorum cannot rely on it."
+              runbook_url: docs/reference/alerts.md#zookeepervoterimpaired
+
   - name: ZooKeeperMemberDown
     interval: 1m
     input_series:

@@ -21,7 +21,7 @@ WITHOUT_FAULT = (
     "ElectsOften", "MemberBehind", "DataDiffer", "SequenceRunningOut", "UnrecoverableError", "MemoryNearlyFull",
     "BackupIsOld", "BackupHasGap", "TreeIsLarge", "QuotaNearlyUsed", "DataDisputed", "FilesRepaired", "SlowDisk",
     "SlowWrites", "SlowReads", "RequestsPileUp", "SessionsExpire", "ConnectionsRefused", "FilesRunOut",
-    "ClientLimitNearlyReached", "AccessRulesDiffer",
+    "ClientLimitNearlyReached", "AccessRulesDiffer", "VoterImpaired",
 )
 """These runbooks run on a healthy ensemble."""
 
