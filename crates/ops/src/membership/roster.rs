@@ -77,10 +77,9 @@ impl Roster {
             let is_separate = separate.any(|it| Some(it.as_str()) == address);
             let state = match member.presence {
                 _ if is_separate || integrity.fault_of(id, address).is_some() => "degraded",
-                // The leader may not have noticed yet that it has stalled or exited.
-                Presence::Up if is_silent(id) => "down",
                 Presence::Up => {
-                    facts.live.extend(id);
+                    // A change needs an answer from each member that it relies on.
+                    facts.live.extend(id.filter(|_| !is_silent(id)));
                     "up"
                 }
                 Presence::Down if id.is_some_and(|id| facts.running.contains(&id)) => "waiting",
