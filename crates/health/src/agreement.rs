@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use zooid_proto::members::{Membership, Role};
 
-use crate::ensemble::{EnsembleView, MemberSample, member_name};
+use crate::ensemble::{MemberSample, member_name};
 use crate::finding::{Finding, Level};
 use crate::survey::Survey;
 

@@ -60,9 +60,7 @@ impl Survey {
                     Presence::Up => own.map_or("up", |own| &own.state),
                     Presence::Unknown => "unknown",
                     Presence::Down if report == Some(&Err(ProbeFailure::NotServing)) => "WAITING",
-                    Presence::Down if id.is_some_and(|id| self.statement_of(id).is_some()) => {
-                        "WAITING"
-                    }
+                    Presence::Down if self.is_heard_waiting(id) => "WAITING",
                     Presence::Down => "DOWN",
                 }
                 .to_owned(),

@@ -441,9 +441,7 @@ impl Absence {
     fn of(survey: &Survey, id: Option<i64>, presence: Presence) -> Absence {
         match presence {
             Presence::Up => Absence::InQuorum,
-            Presence::Down if id.is_some_and(|id| survey.statement_of(id).is_some()) => {
-                Absence::Waiting
-            }
+            Presence::Down if survey.is_heard_waiting(id) => Absence::Waiting,
             Presence::Down => Absence::OutsideQuorum,
             Presence::Unknown => Absence::Unknown,
         }

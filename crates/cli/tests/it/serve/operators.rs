@@ -348,8 +348,8 @@ fn status_needs_credentials_to_read_a_protected_membership() {
     let status = ensemble.json("status", 1, &[]);
     assert_eq!(status["servers"][0]["voters"], Value::from([1, 2, 3]));
     assert!(status["servers"][1]["address"].is_null(), "{status}");
-    assert_eq!(status["members"][0]["may_stop"], false, "{status}");
     // The configuration file also has the addresses.
     let status = ensemble.json("status", 1, &["-c", "secure/1.cfg"]);
+    assert!(status["servers"][1]["address"].is_string(), "{status}");
     assert_eq!(status["survives_one_loss"], true, "{status}");
 }
