@@ -75,11 +75,16 @@ pub struct Wait {
     pub reason: WaitReason,
     /// The last connection error by server ID. It is empty if unknown.
     pub peers: BTreeMap<i64, String>,
+    /// The absolute path of its `zoo.cfg`, so that a command in the advice works in any directory.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub config_file: Option<String>,
 }
 
 /// What a member knows while it does not serve.
 #[derive(Debug, Clone, Default)]
 pub struct WaitFacts {
+    /// See [`Wait::config_file`].
+    pub config_file: Option<String>,
     /// See [`WaitReason::Foreign`].
     pub is_foreign: bool,
     /// See [`WaitReason::NestedDatabase`].
@@ -160,15 +165,17 @@ impl WaitFacts {
         } else {
             (WaitReason::Electing, BTreeMap::new())
         };
-        Wait { reason, peers }
+        Wait {
+            reason,
+            peers,
+            config_file: self.config_file,
+        }
     }
 }
 
 /// The error of a peer that gives none. A proxy or the kernel of a frozen process accepts connections too.
 pub const SENDS_NO_VOTE: &str = "its port accepts connections, but no member answers";
 
-const RECOVER: &str = ". If a majority is lost for good, stop the remaining members, and run \
-                       `zooid recover -c zoo.cfg --alone`, which shows its plan first (docs/guides/quorum-loss.md)";
 const LOGS: &str =
     "If they run, the logs on both sides name a wrong certificate, password or server ID (myid)";
 const INITIALIZE: &str = "create the file `initialize` in dataLogDir (by default, dataDir)";
@@ -177,7 +184,11 @@ impl Wait {
     /// A wait for peers whose errors are unknown.
     pub(crate) fn new(reason: WaitReason, peers: &[i64]) -> Wait {
         let peers = peers.iter().map(|id| (*id, String::new())).collect();
-        Wait { reason, peers }
+        Wait {
+            reason,
+            peers,
+            config_file: None,
+        }
     }
 
     /// Whether this member has tried to reach `id`, and its connection was not refused.
@@ -186,8 +197,9 @@ impl Wait {
         error.is_some_and(|it| !it.contains("Connection refused"))
     }
 
-    /// Removes the addresses from the errors.
+    /// Removes the addresses from the errors, and the path.
     pub fn hide_addresses(&mut self) {
+        self.config_file = None;
         for error in self.peers.values_mut() {
             let has_address = |part: &&str| part.contains(['.', ':']);
             let cause = error.rsplit(": ").next().filter(|it| !has_address(it));
@@ -230,6 +242,17 @@ impl Wait {
     pub fn advice(&self, has_quorum: bool) -> String {
         let names =
             Vec::from_iter(self.peers.keys().map(|id| member_name(Some(*id), None))).join(" and ");
+        // The operator pastes the command into a shell.
+        let is_plain = |c: char| c.is_ascii_alphanumeric() || "/._-".contains(c);
+        let config = self
+            .config_file
+            .as_deref()
+            .filter(|it| it.starts_with('/') && it.chars().all(is_plain));
+        let config = config.unwrap_or("zoo.cfg");
+        let recover = format!(
+            ". If a majority is lost for good, stop the remaining members, and run `zooid recover -c {config} --alone`, \
+             which shows its plan first (docs/guides/quorum-loss.md)"
+        );
         match self.reason {
             WaitReason::Foreign if has_quorum => {
                 "check that it has the right volume. To keep the other members' data, stop it, run \
@@ -254,7 +277,7 @@ impl Wait {
             ),
             WaitReason::Disk => "if this lasts, check the disks of its dataDir and dataLogDir; the member rejoins once they respond".to_owned(),
             WaitReason::CannotFollow { needs_reset: true } => {
-                "stop it, run `zooid reset -c zoo.cfg` there, which preserves a copy, and start it".to_owned()
+                format!("stop it, run `zooid reset -c {config}` there, which preserves a copy, and start it")
             }
             WaitReason::CannotFollow { .. } => format!("correct the cause that its log or that of {names} names"),
             WaitReason::AbsentCopy | WaitReason::AbsentFounder { .. } | WaitReason::IgnoredMembers { .. } | WaitReason::Unreachable { .. } if has_quorum => {
@@ -276,10 +299,10 @@ impl Wait {
             WaitReason::IgnoredMembers { has_data } => format!(
                 "start {names}. If you have edited the configuration to do without them, stop all members, move \
                  `zoo.cfg.dynamic.*` out of each dataDir, and start them{}",
-                if has_data { RECOVER } else { "" }
+                if has_data { &recover } else { "" }
             ),
             WaitReason::Unreachable { has_data } => {
-                format!("start {names}, or repair the network. {LOGS}{}", if has_data { RECOVER } else { "" })
+                format!("start {names}, or repair the network. {LOGS}{}", if has_data { &recover } else { "" })
             }
             WaitReason::QuorumPort => format!("open that port in the firewall, and check the server.N line of {names}"),
             WaitReason::Electing => "wait; if it does not serve soon, check the reasons and logs of the other members before you restart any".to_owned(),
@@ -320,6 +343,21 @@ mod tests {
             ],
             [true, false, false]
         );
+    }
+
+    #[test]
+    fn the_advice_names_the_members_file_unless_a_shell_would_interpret_it() {
+        for (file, shown) in [
+            ("/conf/zoo.cfg", "/conf/zoo.cfg"),
+            ("/a;b/zoo.cfg", "zoo.cfg"),
+        ] {
+            let mut wait = cut_off(true);
+            wait.config_file = Some(file.to_owned());
+            assert!(
+                wait.advice(false)
+                    .contains(&format!("recover -c {shown} --alone"))
+            );
+        }
     }
 
     #[test]

@@ -32,6 +32,12 @@ impl Survey {
         Some(self.testimony(id)?.1)
     }
 
+    /// Whether `id` says that it runs without a leader. The last heartbeat of a member that has just exited does not.
+    pub(crate) fn is_heard_waiting(&self, id: Option<i64>) -> bool {
+        let statement = id.and_then(|id| self.statement_of(id));
+        statement.is_some_and(|it| it.leader.is_none())
+    }
+
     /// Returns the membership by which `id` counts votes: its own, or that of a member which has the same voters.
     pub(crate) fn membership_by(&self, id: i64) -> Option<&Membership> {
         let of = |id| self.member(id)?.membership.as_ref();
@@ -284,6 +290,7 @@ mod tests {
             survey.members[0].own.as_mut().unwrap().wait = Some(Wait {
                 reason: WaitReason::Unreachable { has_data: true },
                 peers: [(2, error.to_owned()), (3, error.to_owned())].into(),
+                config_file: None,
             });
             roles(&survey).join(" ")
         };

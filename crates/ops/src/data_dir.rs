@@ -22,6 +22,12 @@ pub(crate) const RECOVERED: &str = "zooid-recovered";
 
 /// Returns the data directories that a configuration file names.
 pub fn from_config_file(file: &Path) -> anyhow::Result<DataDirs> {
+    if file.try_exists().is_ok_and(|exists| !exists) {
+        bail!(
+            "{} does not exist: pass the path of the member's configuration file",
+            file.display()
+        );
+    }
     let sources = ConfigSources {
         file: Some(file.to_owned()),
         ..ConfigSources::default()

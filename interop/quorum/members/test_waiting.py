@@ -103,7 +103,7 @@ def unreachable(d):
     serve_with_data(d)
     stop(*others)
     step = advice(first, "unreachable", r"cannot reach server\.2 .*refused.* and server\.3 .*refused")
-    assert "initialize" not in step and "reset" not in step
+    assert "initialize" not in step and "reset" not in step and f"-c {CONFIG} " in step
     first.stop()
     plan = first.zooid(*command(step, "recover"), check=False).stdout
     first.zooid(*shlex.split(re.search("zooid (recover .* --yes)", plan)[1]))

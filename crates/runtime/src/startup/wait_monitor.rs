@@ -77,6 +77,8 @@ impl Outage {
         let (configured, choice) = configured_membership(config);
         Outage {
             setup: WaitFacts {
+                config_file: (config.file.as_ref())
+                    .and_then(|it| Some(std::path::absolute(it).ok()?.to_str()?.to_owned())),
                 has_nested_database: nested_database::explain(config, &server.dirs).is_some(),
                 loopback: loopback.map(|it| it.to_string()),
                 needs_all_voters: autocreates_with_all_voters(config)
