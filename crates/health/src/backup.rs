@@ -45,6 +45,9 @@ pub struct BackupStatus {
     is_unreachable: bool,
     #[serde(skip)]
     is_overdue: bool,
+    /// Whether a member has no report, and could be the writer.
+    #[serde(skip)]
+    has_unqueried_member: bool,
     /// The members whose settings or key file are not in effect.
     #[serde(skip)]
     misconfigured: Vec<String>,
@@ -135,6 +138,8 @@ pub fn backup_health(survey: &Survey) -> Option<BackupStatus> {
         other_writer: (reports.iter().filter_map(|(_, it)| it.other_writer.clone()))
             .min_by_key(|(_, age)| *age),
         is_unreachable: reports.iter().all(|(_, it)| it.is_unreadable),
+        has_unqueried_member: !survey.unknown.is_empty()
+            || survey.members.iter().any(|it| it.query_failure().is_some()),
         misconfigured: misconfigured.map(|(name, _)| name.clone()).collect(),
         unknown_keys,
         key_differences: differences(keys),
@@ -198,7 +203,7 @@ impl BackupStatus {
                 level(age < RECENT_GAP_SECONDS),
                 "backup",
                 format!("the points in a gap that ended {} ago cannot be restored", format_age(age)),
-                "check that backup.location is mounted; `zooid backup list` shows what you can restore; if a stopped or removed member has the missing log, run `zooid backup --data-dir` on it",
+                "if backup.location was emptied or unmounted, the gap covers all earlier points; `zooid backup list --backup LOCATION` shows what you can restore; if a stopped or removed member has the missing log, run `zooid backup --backup LOCATION --data-dir DIR` on it",
             )
         });
         let other_writer = self
@@ -259,6 +264,15 @@ impl fmt::Display for BackupStatus {
             }
             BackupState::Restorable if self.writer_with_unknown_keys().is_some() => {
                 write!(f, "{} with unknown keys", self.health)
+            }
+            BackupState::Restorable
+                if self.health.writer.is_none() && self.has_unqueried_member =>
+            {
+                let age = format_age(self.health.restorable_age_seconds);
+                write!(
+                    f,
+                    "Last backup: {age} ago, no member that answered is writing it"
+                )
             }
             BackupState::Restorable => self.health.fmt(f),
             BackupState::Empty => f.write_str("Last backup: none, because nothing was written yet"),

@@ -36,7 +36,7 @@ pub(crate) fn stalled(survey: &Survey) -> impl Iterator<Item = Finding> {
             Level::Blocker,
             name_of(survey, id),
             format!("{STALLED}, so it does not count towards the quorum"),
-            "check the disk of its dataLogDir; the member catches up once that responds. Stop no other member until then",
+            "check the disk of its dataLogDir (by default, dataDir); the member catches up once that responds",
         )
     })
 }

@@ -235,6 +235,11 @@ impl QuorumStatus {
         zooid_zab::is_quorum(&self.membership, &up)
     }
 
+    /// Whether the voters whose state is unknown could be a quorum of their own.
+    pub(crate) fn may_serve_unseen(&self) -> bool {
+        zooid_zab::is_quorum(&self.membership, &self.voters(Presence::Unknown))
+    }
+
     /// Whether no write can commit, because the quorum needs a stalled voter.
     pub(crate) fn is_stalled(&self) -> bool {
         !self.stalled.is_empty() && !self.remains_without(None, &self.stalled)

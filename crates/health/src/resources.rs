@@ -258,7 +258,7 @@ pub(crate) fn certificates(report: &ServerReport) -> Vec<Problem> {
         };
         (
             text,
-            "renew the certificate; zooid tls check shows which one is overdue, and its file",
+            "the renewal is overdue: renew the certificate; `zooid tls check zoo.cfg` on that host shows which one",
         )
     });
     problems.collect()

@@ -104,12 +104,6 @@ impl Survey {
         views.collect()
     }
 
-    /// Returns when the last server lost contact with `id`, unless one still has contact or none ever had.
-    fn contact_lost_ms(&self, id: i64) -> Option<i64> {
-        let ends = self.reports().filter_map(|(_, own)| own.contacts.get(&id));
-        ends.copied().collect::<Option<Vec<_>>>()?.into_iter().max()
-    }
-
     /// Returns the verdict on stopping server `id`, as a sentence that names the voters which decide it.
     ///
     /// # Errors

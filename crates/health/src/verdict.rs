@@ -248,6 +248,8 @@ fn describe_quorum(
             |one: &MemberSample| integrity.fault_of(one.id, Some(&one.address)).is_some();
         return if !quorum.has_all_voters && matches!(&survey.members[..], [only] if has_fault(only)) {
             "this member does not serve, and the others were not queried."
+        } else if survey.members.iter().any(Observation::is_running) && quorum.may_serve_unseen() {
+            "the servers that answered have no quorum, and the others are unknown."
         } else if survey.members.iter().any(Observation::is_running) {
             "servers are running but have no quorum."
         } else if survey.members().any(|one| one.report.as_ref().is_err_and(ProbeFailure::is_starting)) {
@@ -288,7 +290,11 @@ fn describe_quorum(
         false if up == voters => "One failure loses quorum.",
         false => "One more failure loses quorum.",
     };
-    format!("{up} of {voters} voters up{observers}. {tolerance}")
+    let stalled = match quorum.stalled.len() {
+        0 => String::new(),
+        count => format!(", {count} stalled"),
+    };
+    format!("{up} of {voters} voters up{stalled}{observers}. {tolerance}")
 }
 
 /// Whether no server responded, although some may be healthy.
@@ -324,10 +330,14 @@ fn absent_members(
         } else if let Some(failure) = integrity::unexplained_failure(integrity, member) {
             let absence = Absence::of(survey, member.id, verdict.presence);
             let mut finding = failed_member(member.name(), failure, absence, quorum);
-            // Only its master is sure to know an observer, and the caller may not reach that.
+            // Only its master is sure to know an observer. A witness that has lost contact with it does know of a fault.
             if has_faulty_network
                 && verdict.presence == Presence::Unknown
                 && survey.is_observer(member)
+                && member
+                    .id
+                    .and_then(|id| survey.contact_lost_ms(id))
+                    .is_none()
             {
                 finding.level = Level::Note;
             }
@@ -492,7 +502,10 @@ fn failed_member(
         ),
         (_, Absence::Waiting) => (
             Level::Blocker,
-            format!("is running outside the quorum, and was not queried: {failure}"),
+            format!(
+                "is running outside the quorum, and from this host it {}",
+                from_here(failure)
+            ),
             "run `zooid status -c zoo.cfg` on its host, which shows its reason",
         ),
         (ProbeFailure::Unknown(why), Absence::OutsideQuorum) => (
@@ -501,9 +514,22 @@ fn failed_member(
             RESTART,
         ),
         (ProbeFailure::Unknown(why), Absence::Unknown) => (Level::Risk, why.clone(), ""),
-        (_, Absence::OutsideQuorum) if quorum.is_available => {
+        (ProbeFailure::Refused(_), Absence::OutsideQuorum) if quorum.is_available => {
             (Level::Blocker, failure.to_string(), RESTART)
         }
+        (_, Absence::OutsideQuorum) if quorum.is_available => (
+            Level::Blocker,
+            format!(
+                "is not in the quorum, and from this host it {}",
+                from_here(failure)
+            ),
+            "restart it, or repair its network, before you stop another member",
+        ),
+        (_, Absence::Unknown) => (
+            Level::Blocker,
+            failure.to_string(),
+            "check the address, and ask from another host whether it serves; start the server if it is stopped",
+        ),
         _ => (
             Level::Blocker,
             failure.to_string(),
@@ -515,7 +541,9 @@ fn failed_member(
 
 fn from_here(failure: &ProbeFailure) -> String {
     match failure {
-        ProbeFailure::Unexpected(why) => format!("gives no report: {why}"),
+        ProbeFailure::Unexpected(why) | ProbeFailure::Unknown(why) => {
+            format!("gives no report: {why}")
+        }
         _ => failure.to_string(),
     }
 }
@@ -718,6 +746,25 @@ mod tests {
             "{verdict:?}"
         );
         assert!(verdict.findings[0].text.contains("is in the quorum"));
+    }
+
+    #[test]
+    fn through_a_tunnel_an_observer_is_a_warning_once_a_witness_has_lost_it() {
+        for lost_ms in [None, Some(7)] {
+            let mut sample = ensemble();
+            for at in [0, 1, 3] {
+                sample.members[at].report = Err(ProbeFailure::Unreachable("no route".to_owned()));
+            }
+            let mut own = crate::SelfReport::default();
+            (own.id, own.state) = (Some(3), "leader".to_owned());
+            own.learners = [1, 2].into();
+            own.contacts.extend(lost_ms.map(|ms| (4, Some(ms))));
+            let mut survey = Survey::new(sample);
+            survey.add_response("host3:2181", &own.line());
+            let verdict = survey.evaluate();
+            let warns = verdict.warnings().any(|it| it.about.contains("server.4"));
+            assert_eq!(warns, lost_ms.is_some(), "{verdict:?}");
+        }
     }
 
     #[test]

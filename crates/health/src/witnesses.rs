@@ -96,6 +96,12 @@ impl Survey {
         named.collect()
     }
 
+    /// Returns when the last server lost contact with `id`, unless one still has contact or none ever had.
+    pub(crate) fn contact_lost_ms(&self, id: i64) -> Option<i64> {
+        let ends = self.reports().filter_map(|(_, own)| own.contacts.get(&id));
+        ends.copied().collect::<Option<Vec<_>>>()?.into_iter().max()
+    }
+
     /// Returns the voters that have no room for more data.
     pub(crate) fn full_voters(&self) -> BTreeSet<i64> {
         let trees = (self.serving()).filter_map(|(_, one)| one.metric("tree_memory_bytes"));
@@ -292,7 +298,10 @@ mod tests {
                 peers: [(2, error.to_owned()), (3, error.to_owned())].into(),
                 config_file: None,
             });
-            roles(&survey).join(" ")
+            let roles = roles(&survey).join(" ");
+            let admits_doubt = survey.evaluate().summary.contains("the others are unknown");
+            assert_eq!(admits_doubt, roles.contains("unknown"));
+            roles
         };
         assert_eq!(
             seen(ProbeFailure::Refused, "Connection refused"),
