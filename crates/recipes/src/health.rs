@@ -263,7 +263,10 @@ mod tests {
             .check()
             .await
             .unwrap();
-        let address = format!("127.0.0.1:{}", zooid_ports::free_port());
+        // `free_port` listens briefly, and a child that another test is spawning can keep that socket open.
+        let unused = tokio::net::TcpSocket::new_v4().unwrap();
+        unused.bind(([127, 0, 0, 1], 0).into()).unwrap();
+        let address = unused.local_addr().unwrap().to_string();
         ServiceHealthCheck::tcp(&address).check().await.unwrap_err();
 
         ServiceHealthCheck::command(["true"]).check().await.unwrap();
