@@ -120,6 +120,7 @@ impl Remote {
 #[derive(Debug)]
 pub(crate) struct FailureDetector {
     is_enabled: bool,
+    sync_limit_ms: u64,
     pub(crate) timing: Timing,
     remotes: BTreeMap<Sid, Remote>,
     /// Set when evidence has changed that the peer must evaluate before the next timer.
@@ -131,9 +132,11 @@ pub(crate) struct FailureDetector {
 
 impl FailureDetector {
     pub(crate) fn new(params: &PeerSettings) -> FailureDetector {
+        let sync_limit_ms = params.tick_ms.saturating_mul(params.sync_limit);
         FailureDetector {
             is_enabled: false,
-            timing: Timing::new(params.tick_ms.saturating_mul(params.sync_limit)),
+            sync_limit_ms,
+            timing: Timing::new(sync_limit_ms),
             remotes: BTreeMap::new(),
             has_news: false,
             next_heartbeat: 0,
@@ -407,7 +410,7 @@ impl FailureDetector {
     pub(crate) fn current_report(&self, sid: Sid) -> Option<&Report> {
         let (_, arrived) = self.link(sid)?.last_heartbeat?;
         let timeout_ms = self.remotes.get(&sid)?.timeout_ms(&self.timing);
-        let timeout_ms = timeout_ms.min(self.timing.max_timeout_ms());
+        let timeout_ms = timeout_ms.min(self.sync_limit_ms.max(LATE_HEARTBEAT_MS));
         self.report(sid)
             .filter(|_| self.timing.now() < arrived + timeout_ms)
     }
