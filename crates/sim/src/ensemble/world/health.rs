@@ -26,8 +26,22 @@ pub(super) struct ServerHistory {
     pub(super) role_us: u64,
     /// Until when its disk completes nothing.
     pub(super) hung_until_us: u64,
-    /// When the first proposal reached the hung disk.
-    pub(super) hung_append_us: Option<u64>,
+    /// When the oldest proposal that waits for the hung disk arrived, and when it will complete.
+    pub(super) hung_append: Option<(u64, u64)>,
+}
+
+impl ServerHistory {
+    /// Records that a proposal reaches the disk.
+    pub(super) fn on_append(&mut self, now_us: u64) {
+        if self.hung_until_us > now_us && self.hung_since_us(now_us).is_none() {
+            self.hung_append = Some((now_us, self.hung_until_us));
+        }
+    }
+
+    fn hung_since_us(&self, now_us: u64) -> Option<u64> {
+        let (since_us, until_us) = self.hung_append?;
+        (now_us < until_us).then_some(since_us)
+    }
 }
 
 impl Simulation {
@@ -66,9 +80,6 @@ impl Simulation {
         {
             self.count_coverage("a hung disk");
             let (now, history) = (self.now_us, &mut self.servers[s].history);
-            history
-                .hung_append_us
-                .take_if(|_| history.hung_until_us <= now);
             let until_us = (now + fault.lasts_us).min(self.plan.storm_us);
             history.hung_until_us = history.hung_until_us.max(until_us);
         }
@@ -244,8 +255,7 @@ impl Simulation {
             let history = &self.servers[s].history;
             // Apache ZooKeeper does not report that a leader's own disk hangs.
             let is_reported = !(self.plan.kind(s).is_java() && self.servers[s].leads());
-            let hung_us = (history.hung_append_us)
-                .filter(|_| is_reported && self.now_us < history.hung_until_us);
+            let hung_us = history.hung_since_us(self.now_us).filter(|_| is_reported);
             s != stopped
                 && ![history.halted_us, hung_us]
                     .into_iter()
@@ -298,7 +308,7 @@ impl Simulation {
             .servers
             .iter()
             .filter(|it| it.history.hung_until_us > self.now_us);
-        let mut appends = appends.map(|it| it.history.hung_append_us);
+        let mut appends = appends.map(|it| it.history.hung_since_us(self.now_us));
         self.plan.faults.iter().all(|it| self.is_old(it.at_us))
             && appends.all(|at| at.is_some_and(|at| self.is_old(at)))
     }

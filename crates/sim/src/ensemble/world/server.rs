@@ -294,7 +294,7 @@ impl Simulation {
         self.load_membership(s);
         let server = &mut self.servers[s];
         server.powered = true;
-        (server.history.halted_us, server.history.hung_append_us) = (None, None);
+        (server.history.halted_us, server.history.hung_append) = (None, None);
         server.incarnation += 1;
         let choice = hash(self.plan.seed, START, (s as u64) << 32 | server.incarnation);
         let (opened, locks) = match self.open_data(s, choice) {
@@ -765,8 +765,8 @@ impl Simulation {
             latency += self.profile.slow_disk_us.unwrap_or(random_us);
         }
         let hung_until_us = server.history.hung_until_us;
-        if hung_until_us > self.now_us && matches!(op, DiskOp::Append(_)) {
-            server.history.hung_append_us.get_or_insert(self.now_us);
+        if matches!(op, DiskOp::Append(_)) {
+            server.history.on_append(self.now_us);
         }
         let kind = match op {
             DiskOp::Truncate { .. } => "TRUNC on disk",
