@@ -103,7 +103,7 @@ pub(crate) fn per_directory(
 }
 
 /// Whether a capacity gauge is above 0. Apache ZooKeeper and earlier releases have none.
-fn is_set(report: &ServerReport, gauge: &str, resource: &str) -> bool {
+pub(crate) fn is_set(report: &ServerReport, gauge: &str, resource: &str) -> bool {
     report.metric(&format!("{gauge}{{resource=\"{resource}\"}}")) > Some(0)
 }
 

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use crate::agreement::voters;
+use crate::ensemble::EnsembleView;
 use crate::quorum::{Presence, QuorumStatus};
 use crate::report::ProbeFailure;
 use crate::survey::Survey;
@@ -21,7 +22,14 @@ pub(crate) fn obstacle(
 ) -> Option<&'static str> {
     let membership = survey.membership.as_ref()?;
     let mut remaining = confirmed(survey, quorum, stopped);
-    if !zooid_zab::is_quorum(membership, &remaining) {
+    // Only the leader notices a stalled follower. With `leaderServes=no`, a Java leader responds without a role.
+    let has_idle_leader = survey.members.iter().any(|one| {
+        one.report == Err(ProbeFailure::NotServing)
+            && one.id.is_some_and(|id| quorum.presence(id) == Presence::Up)
+    });
+    let is_supervised =
+        survey.leader_view().is_some() || survey.leader().is_some() || has_idle_leader;
+    if !is_supervised || !zooid_zab::is_quorum(membership, &remaining) {
         return Some(UNCONFIRMED);
     }
     let members = Vec::from_iter(remaining.iter().filter_map(|id| survey.member(*id)));

@@ -22,6 +22,8 @@ const MAX_LAG: i64 = 1000;
 const ASK_FOR_MEMBERS: &str =
     "pass the addresses of all members, their zoo.cfg (-c), or credentials that can open a session";
 
+const NO_ROOM: &str = "too few of the other voters have room for more data";
+
 pub(crate) const NOT_A_MEMBER: &str = "it is not a member, so it has no vote";
 
 /// The state of an ensemble.
@@ -163,6 +165,7 @@ fn evaluate_member(
     };
     let is_observer = id.is_some_and(|id| quorum.is_observer(id))
         || member.is_some_and(|member| survey.is_observer(member));
+    let is_running = member.is_some_and(Observation::is_running) || survey.is_heard_waiting(id);
     let (may_stop, reason) = if !quorum.is_available {
         (false, "no member is known to be serving")
     } else if quorum.is_split {
@@ -190,8 +193,8 @@ fn evaluate_member(
     } else if !quorum.remains_without(id, &quorum.stalled) {
         (false, "too few of the other voters acknowledge writes")
     } else if !quorum.remains_without(id, &(&quorum.full | &quorum.stalled)) {
-        (false, "too few of the other voters have room for more data")
-    } else if presence == Presence::Down && leader_does_without(survey, id) {
+        (false, NO_ROOM)
+    } else if presence == Presence::Down && !is_running && leader_does_without(survey, id) {
         (true, "it is already down")
     } else if !quorum.is_intact_without(id) {
         (false, "too few of the other voters have intact data")
@@ -286,6 +289,13 @@ fn describe_quorum(
                 .all(|one| one.may_stop || one.reason == successors::UNCONFIRMED) =>
         {
             "Failure tolerance is unconfirmed."
+        }
+        false
+            if members
+                .iter()
+                .all(|one| one.may_stop || one.reason == NO_ROOM) =>
+        {
+            "Too few have room to tolerate a failure."
         }
         false if up == voters => "One failure loses quorum.",
         false => "One more failure loses quorum.",

@@ -7,6 +7,7 @@ use zooid_proto::members::Membership;
 use crate::elections::Leadership;
 use crate::ensemble::EnsembleView;
 use crate::quorum_report::{MemberReport, QuorumReport};
+use crate::resources::is_set;
 use crate::self_report::SelfReport;
 use crate::survey::Survey;
 
@@ -102,12 +103,14 @@ impl Survey {
         ends.copied().collect::<Option<Vec<_>>>()?.into_iter().max()
     }
 
-    /// Returns the voters that have no room for more data.
+    /// Returns the voters that have no room for more data. Memory does not count under its alarm, because the remedy
+    /// for that is a rolling restart.
     pub(crate) fn full_voters(&self) -> BTreeSet<i64> {
         let trees = (self.serving()).filter_map(|(_, one)| one.metric("tree_memory_bytes"));
         let tree_bytes = trees.max().map_or(0, i64::unsigned_abs);
+        let has_alarm = (self.serving()).any(|(_, one)| is_set(one, "capacity_alarm", "memory"));
         let is_full = |id: &i64, report: &QuorumReport| {
-            let limit = report.tree_limits.get(id);
+            let limit = report.tree_limits.get(id).filter(|_| !has_alarm);
             report.full_disks.contains(id) || limit.is_some_and(|limit| tree_bytes >= *limit)
         };
         let listed = self.membership.iter().flat_map(|all| all.members.keys());
@@ -246,6 +249,45 @@ mod tests {
                 });
             }
         }
+    }
+
+    #[test]
+    fn a_stop_may_not_raise_the_memory_alarm_but_may_end_it() {
+        for (full, has_alarm, expected) in [
+            (&[1][..], false, [true, false, false]),
+            (&[1, 2, 3], true, [true; 3]),
+        ] {
+            let mut quorum = quorum();
+            quorum.tree_limits.extend(full.iter().map(|id| (*id, 10)));
+            let mut survey = survey(&[3], &quorum, ProbeFailure::Unreachable);
+            let alarm = u8::from(has_alarm);
+            let metrics = format!(
+                "zk_tree_memory_bytes\t10\nzk_capacity_alarm{{resource=\"memory\"}}\t{alarm}\n"
+            );
+            survey.members[2]
+                .sample
+                .report
+                .as_mut()
+                .unwrap()
+                .health_metrics = crate::Metrics::parse(&metrics);
+            assert_eq!(may_stop(&survey.evaluate()), expected);
+        }
+    }
+
+    #[test]
+    fn a_running_member_may_stop_only_if_the_leader_confirms_the_others() {
+        let mut quorum = quorum();
+        statement(&mut quorum, 3).following.remove(&2);
+        statement(&mut quorum, 2).leader = None;
+        quorum.members.remove(&1);
+        let verdict = survey(&[2, 3], &quorum, ProbeFailure::Unreachable).evaluate();
+        assert_eq!(may_stop(&verdict), [false; 3]);
+
+        // Only the leader would know of a stalled follower.
+        let mut quorum = self::quorum();
+        quorum.members.remove(&3);
+        let verdict = survey(&[1, 2], &quorum, ProbeFailure::Unreachable).evaluate();
+        assert_eq!(may_stop(&verdict), [false; 3]);
     }
 
     #[test]
