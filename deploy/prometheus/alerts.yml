@@ -24,14 +24,6 @@ groups:
           summary: "The leader {{ $labels.instance }} has too few synced followers ({{ $value }}). One more failure loses quorum."
           runbook_url: docs/reference/alerts.md#zookeepernextlossstopswrites
 
-      - alert: ZooKeeperVoterImpaired
-        expr: max by (job, cluster, member, fault) (voter_impaired{job="zookeeper"})
-        for: 2m
-        labels: {severity: warning}
-        annotations:
-          summary: "Member {{ $labels.member }} is {{ $labels.fault }}, so the quorum cannot rely on it."
-          runbook_url: docs/reference/alerts.md#zookeepervoterimpaired
-
       - alert: ZooKeeperMemberDown
         expr: up{job="zookeeper"} == 0
         for: 2m
@@ -76,6 +68,14 @@ groups:
         annotations:
           summary: A certificate of {{ $labels.instance }} ({{ $labels.key }}) expires {{ if lt $value 1.0 }}within a day{{ else }}in {{ $value | printf "%.0f" }} days{{ end }}.
           runbook_url: docs/reference/alerts.md#zookeepercertificateends
+
+      - alert: ZooKeeperVoterImpaired
+        expr: max by (job, cluster, member, fault) (voter_impaired{job="zookeeper"})
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: "Member {{ $labels.member }} is {{ $labels.fault }}, so the quorum cannot rely on it."
+          runbook_url: docs/reference/alerts.md#zookeepervoterimpaired
 
   - name: zookeeper-data
     rules:
