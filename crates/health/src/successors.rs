@@ -2,6 +2,8 @@
 
 use std::collections::BTreeSet;
 
+use zooid_proto::members::Membership;
+
 use crate::agreement::voters;
 use crate::ensemble::EnsembleView;
 use crate::quorum::{Presence, QuorumStatus};
@@ -42,11 +44,9 @@ pub(crate) fn obstacle(
     }
     // The current leader needs only its own connections.
     let keeps_leader = (survey.leader_view()).is_some_and(|it| remaining.contains(&it.id));
-    let can_be_elected = |candidate: &i64| {
-        let mut supporters = remaining.clone();
-        supporters.retain(|id| !survey.are_disconnected(*candidate, *id));
-        zooid_zab::is_quorum(membership, &supporters)
-    };
+    let pairs =
+        (remaining.iter()).flat_map(|one| remaining.range(one..).map(|other| [*one, *other]));
+    let cuts = Vec::from_iter(pairs.filter(|[one, other]| survey.are_disconnected(*one, *other)));
     let disagreement = remaining
         .iter()
         .find_map(|id| match survey.membership_by(*id) {
@@ -66,8 +66,22 @@ pub(crate) fn obstacle(
                 (count != quorum.voter_count() as i64).then_some(UNCONFIRMED)
             }
         });
-    disagreement
-        .or((!keeps_leader && !remaining.iter().any(can_be_elected)).then_some(DISCONNECTED))
+    let can_elect = keeps_leader || has_connected_quorum(membership, &remaining, &cuts);
+    disagreement.or((!can_elect).then_some(DISCONNECTED))
+}
+
+/// Whether some of `voters` form a quorum without any of the `cuts` between them. One voter that reaches all others
+/// is not enough, because it wins no election if its log is shorter than theirs.
+fn has_connected_quorum(
+    membership: &Membership,
+    voters: &BTreeSet<i64>,
+    cuts: &[[i64; 2]],
+) -> bool {
+    let cut = (cuts.iter()).find(|ends| ends.iter().all(|id| voters.contains(id)));
+    let holds_without =
+        |id: &i64| has_connected_quorum(membership, &(voters - &[*id].into()), cuts);
+    zooid_zab::is_quorum(membership, voters)
+        && cut.is_none_or(|ends| ends.iter().any(holds_without))
 }
 
 /// Whether `id` is a voter in the membership of a serving member.
@@ -108,4 +122,21 @@ pub(crate) fn confirmed(survey: &Survey, quorum: &QuorumStatus, stopped: i64) ->
     ids.filter(|id| *id != stopped && has_vote(survey, *id) && is_confirmed(*id))
         .filter(|id| quorum.presence(*id) == Presence::Up && !quorum.is_doubtful(*id))
         .collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_quorum_that_is_connected_only_through_one_voter_does_not_count() {
+        let lines = String::from_iter((1..=5).map(|id| format!("server.{id}=zk{id}:1:2\n")));
+        let five = Membership::parse(&lines, true).unwrap();
+        assert!(!has_connected_quorum(&five, &[1, 2, 3].into(), &[[2, 3]]));
+        assert!(has_connected_quorum(
+            &five,
+            &[1, 2, 3, 4].into(),
+            &[[2, 3], [2, 4]]
+        ));
+    }
 }
