@@ -12,7 +12,7 @@ const KNOWN: &[(&str, u64)] = &[
     ("EpochGapsDetected", 44),
     ("LeaseTimeoutCloses", 20),
     ("MostCompleteWins", 60),
-    ("NoSecondPromise", 57),
+    ("NoSecondPromise", 67),
     ("NonVoterEndsRound", 81),
     ("PromisesInherited", 19),
     ("QuietBeforeVote", 10),
