@@ -113,7 +113,8 @@ impl QuorumStatus {
         // An observer may be connected to a follower instead.
         let leader = survey.leader_view().filter(|_| !self.is_observer(id));
         (leader.map(|it| it.following.contains(&id)))
-            .or_else(|| Some(survey.statement_of(id)?.leader.is_some()))
+            // A heartbeat also names no leader while its sender merely suspects that leader.
+            .or_else(|| survey.statement_of(id)?.leader.map(|_| true))
             .or_else(|| survey.named_leaders().contains(&id).then_some(true))
             .or_else(|| {
                 let fault = integrity.fault_of(Some(id), None);

@@ -22,6 +22,7 @@ const MAX_LAG: i64 = 1000;
 const ASK_FOR_MEMBERS: &str =
     "pass the addresses of all members, their zoo.cfg (-c), or credentials that can open a session";
 
+const ALREADY_DOWN: &str = "it is already down";
 const NO_ROOM: &str = "too few of the other voters have room for more data";
 
 pub(crate) const NOT_A_MEMBER: &str = "it is not a member, so it has no vote";
@@ -166,6 +167,9 @@ fn evaluate_member(
     let is_observer = id.is_some_and(|id| quorum.is_observer(id))
         || member.is_some_and(|member| survey.is_observer(member));
     let is_running = member.is_some_and(Observation::is_running) || survey.is_heard_waiting(id);
+    let is_down = presence == Presence::Down && !is_running;
+    // A member that merely does not answer may run, and be needed in the next election.
+    let is_refused = member.is_some_and(|one| matches!(one.report, Err(ProbeFailure::Refused(_))));
     let (may_stop, reason) = if !quorum.is_available {
         (false, "no member is known to be serving")
     } else if quorum.is_split {
@@ -194,14 +198,16 @@ fn evaluate_member(
         (false, "too few of the other voters acknowledge writes")
     } else if !quorum.remains_without(id, &(&quorum.full | &quorum.stalled)) {
         (false, NO_ROOM)
-    } else if presence == Presence::Down && !is_running && leader_does_without(survey, id) {
-        (true, "it is already down")
+    } else if is_down && is_refused && leader_does_without(survey, id) {
+        (true, ALREADY_DOWN)
     } else if !quorum.is_intact_without(id) {
         (false, "too few of the other voters have intact data")
     } else if !quorum.admits_clients_without(id) {
         (false, "too few of the other voters admit clients")
     } else if let Some(obstacle) = id.and_then(|id| successors::obstacle(survey, quorum, id)) {
         (false, obstacle)
+    } else if is_down {
+        (true, ALREADY_DOWN)
     } else if member
         .and_then(|one| one.own.as_ref())
         .is_some_and(|own| own.has_rejected_certificate)

@@ -283,6 +283,11 @@ mod tests {
         let verdict = survey(&[2, 3], &quorum, ProbeFailure::Unreachable).evaluate();
         assert_eq!(may_stop(&verdict), [false; 3]);
 
+        // One that only times out may be running too.
+        quorum.members.remove(&2);
+        let verdict = survey(&[3], &quorum, ProbeFailure::Unreachable).evaluate();
+        assert_eq!(may_stop(&verdict), [false; 3]);
+
         // Only the leader would know of a stalled follower.
         let mut quorum = self::quorum();
         quorum.members.remove(&3);
