@@ -137,7 +137,7 @@ impl QuorumStatus {
         self.resolve(|quorum, id| (!quorum.is_observer(id)).then_some(is_up));
     }
 
-    /// Whether a member that nobody sees in the quorum is known to be outside it. The caller's failure to query it
+    /// Whether a member that no witness sees in the quorum is known to be outside it. The caller's failure to query it
     /// does not show that: the member may serve behind a firewall, or in a quorum that the others are cut off from.
     fn is_ruled_out(&self, survey: &Survey, id: i64) -> bool {
         let members = || survey.members.iter().zip(&self.ids);

@@ -61,7 +61,7 @@ pub struct JoinFailure {
 impl Peer {
     pub(crate) fn quorum_view(&self) -> QuorumView {
         let (core, elections) = (&self.core, &self.core.elections);
-        // The detector's clock stands still while the member stops, which a hung disk can delay.
+        // The detector's clock does not advance while the member stops, which a hung disk can delay.
         let reports = (elections.detector.current_reports()).filter(|_| self.is_monitored());
         let mut members =
             BTreeMap::from_iter(reports.map(|(sid, report)| (sid, relayed_view(report, core))));
