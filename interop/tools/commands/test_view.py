@@ -52,7 +52,8 @@ def test_removed_member_and_lost_quorum(deploy):
 
     for host in (removed, second, third):
         host.kill()
-    status = until(lambda: ask(first, "status"), lambda status: not status["serves"])
+    # The others are unknown until the survivor's own connections to them have been refused.
+    status = until(lambda: ask(first, "status"), lambda status: not status["serves"] and "unknown" not in roles(status).values())
     same(roles(status), {1: "waiting", 2: "down", 3: "down"})
     assert "waiting" in d.zooid("member", "list").stdout
     sessions = d.zooid("session", "list", check=False)
