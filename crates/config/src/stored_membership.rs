@@ -3,9 +3,11 @@
 //! The directory has every committed membership as `zoo.cfg.dynamic.VERSION`, and the lines that the
 //! server first had as version 0. It can therefore tell a file that is out of date from an edit.
 
-use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
+
+use zooid_proto::address::is_wildcard;
 
 use crate::os;
 use crate::properties::latin1;
@@ -64,13 +66,37 @@ pub fn choose_membership(
         prefers_stored
     } else {
         // Changing a client port in an outdated file must not bring back its voters.
-        stored.values().any(is_same)
-            || stored.values().any(has_same_quorum) && !has_same_quorum(newest)
+        let mut earlier = lineage(stored);
+        earlier.clone().any(is_same) || earlier.any(has_same_quorum) && !has_same_quorum(newest)
     };
     match is_stale {
         true => MembershipChoice::Stored(version),
         false => MembershipChoice::Edited,
     }
+}
+
+/// Returns the newest membership with its predecessors, and version 0.
+///
+/// A copy from another ensemble replaces version 0, but leaves the other versions that the directory had. They must
+/// not make the configuration look like an earlier state of that ensemble. Consecutive versions of one ensemble have a
+/// server in common, so the predecessors end where two have none.
+fn lineage(stored: &StoredVersions) -> impl Iterator<Item = &Option<Membership>> + Clone {
+    let newest_first = stored.range(CARRIED_OVER..).rev();
+    let readable = newest_first.filter_map(|(&version, it)| Some((version, it.as_ref()?)));
+    let mut steps = readable.clone().zip(readable.skip(1));
+    let foreign = steps.find(|((_, later), (_, earlier))| !have_common_server(later, earlier));
+    let last_foreign = foreign.map_or(0, |(_, (version, _))| version);
+    let own = stored.range(last_foreign + 1..).map(|(_, it)| it);
+    own.chain(stored.get(&0))
+}
+
+fn have_common_server(one: &Membership, other: &Membership) -> bool {
+    let [one, other] = [one, other].map(|all| {
+        let addresses = all.members.values().flat_map(|it| &it.addresses);
+        let named = addresses.filter(|it| !is_wildcard(&it.host));
+        BTreeSet::from_iter(named.map(|it| (it.host.to_ascii_lowercase(), it.election_port)))
+    });
+    !one.is_disjoint(&other)
 }
 
 /// Whether `configured` has exactly the lines of a stored version, so that no edit is lost if a later one applies.

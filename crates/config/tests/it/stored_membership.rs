@@ -43,6 +43,36 @@ fn edited_or_newer_file_applies() {
 }
 
 #[test]
+fn versions_that_a_copy_has_left_behind_do_not_make_the_configuration_stale() {
+    let staging = |version| members(&[11, 12, 13], 2181, version);
+    // A reset leaves version 1, and an earlier copy any version between those of the original.
+    for left in [1, 3, 7] {
+        let mut stored = grown();
+        stored.insert(left, Some(staging(left)));
+        for file in [staging(0), staging(left)] {
+            assert_eq!(choose_membership(&file, &stored, true), Edited, "{file}");
+        }
+    }
+    let mut stored = grown();
+    stored.insert(11, Some(staging(11)));
+    stored.insert(12, Some(members(&[11, 12, 14], 2181, 12)));
+    assert_eq!(choose_membership(&staging(0), &stored, true), Stored(12));
+}
+
+#[test]
+fn outdated_file_is_stale_after_every_server_was_replaced() {
+    let (mut in_turn, mut at_once) = (grown(), grown());
+    for (version, ids) in [(10, [2, 3, 4]), (11, [3, 4, 5]), (12, [4, 5, 6])] {
+        in_turn.insert(version, Some(members(&ids, 2181, version)));
+    }
+    at_once.insert(12, in_turn[&12].clone());
+    for (ids, stored) in [(&[1, 2][..], &in_turn), (&[1], &at_once)] {
+        let file = members(ids, 2181, 0);
+        assert_eq!(choose_membership(&file, stored, true), Stored(12), "{file}");
+    }
+}
+
+#[test]
 fn unreadable_version_is_not_taken_for_an_edit() {
     let mut stored = grown();
     stored.insert(0, None);
