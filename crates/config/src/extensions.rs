@@ -22,6 +22,8 @@ pub struct Extensions {
     pub(crate) autocreates_with_all_voters: bool,
     /// The server's availability zone, if one is configured.
     pub availability_zone: Option<String>,
+    /// Whether this member, while it leads, offers conditional commit to its followers.
+    pub(crate) conditional_commit: bool,
     /// Whether the log bypasses the page cache where that is possible.
     pub direct_log_writes: bool,
     /// Whether a member detects failures quickly and keeps its clients across elections.
@@ -66,6 +68,7 @@ impl Extensions {
                 .text(Key::DbAutocreate)
                 .is_some_and(|text| is_all_voters(&text)),
             availability_zone: availability_zone(v),
+            conditional_commit: v.bool(Key::ConditionalCommit),
             direct_log_writes: v.bool(Key::DirectLogWrites),
             fast_failover: v.bool(Key::FastFailover),
             failure_timeout_ms: u64::try_from(v.long(Key::FailureTimeout))
@@ -172,9 +175,15 @@ fn max_identities(v: &mut Values) -> u64 {
 const MIN_FAILURE_TIMEOUT_MS: u64 = 500;
 
 /// Java does not know these keys, so nothing requires its rule that a misspelt value means false.
+pub(crate) const STRICT_BOOLEANS: [Key; 3] = [
+    Key::ConditionalCommit,
+    Key::FastFailover,
+    Key::LinearizableReads,
+];
+
 fn check_failover(v: &mut Values) {
     let errors = v.problems.len();
-    for key in [Key::FastFailover, Key::LinearizableReads] {
+    for key in STRICT_BOOLEANS {
         let is_bool = |text: &str| strict_bool(text).is_some();
         only(v, key, is_bool, "expected true or false");
     }
@@ -277,6 +286,16 @@ mod tests {
         ];
         assert_eq!(invalid.map(priority), [None; 3]);
         assert!(!crate::policy::is_replicated("leaderPriority"));
+    }
+
+    #[test]
+    fn conditional_commit_is_on_unless_it_is_false() {
+        let is_on = |lines| {
+            let loaded = Config::load(sources(lines)).ok()?;
+            Some(loaded.config.parse_extensions().conditional_commit)
+        };
+        let lines = ["", "conditionalCommit=false", "conditionalCommit=off"];
+        assert_eq!(lines.map(is_on), [Some(true), Some(false), None]);
     }
 
     #[test]

@@ -45,6 +45,10 @@ pub fn has_secret_passwords(extensions: &crate::Extensions) -> bool {
     extensions.has_secret_passwords
 }
 
+pub fn conditional_commit(extensions: &crate::Extensions) -> bool {
+    extensions.conditional_commit
+}
+
 pub fn leader_priority(extensions: &crate::Extensions) -> u32 {
     extensions.leader_priority
 }

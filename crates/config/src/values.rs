@@ -639,7 +639,7 @@ pub(crate) fn is_all_voters(text: &str) -> bool {
 /// Describes a value that Java accepts but interprets in a surprising way.
 fn surprising_interpretation(spec: &KeySpec, text: &str, parsed: &ParsedValue) -> Option<String> {
     // A misspelt value of these keys is an error instead.
-    if matches!(spec.key, Key::FastFailover | Key::LinearizableReads) {
+    if crate::extensions::STRICT_BOOLEANS.contains(&spec.key) {
         return None;
     }
     if spec.key == Key::DbAutocreate && is_all_voters(text) {

@@ -95,6 +95,8 @@ pub(crate) struct PeerContext {
     pub(crate) announces_extensions: bool,
     /// See [`Peer::enable_fast_failover`](crate::Peer::enable_fast_failover).
     pub(crate) fast_failover: bool,
+    /// Whether this server, as leader, tells its followers what it has logged.
+    pub(crate) offers_conditional_commit: bool,
     /// See [`Peer::fast_failover_since`](crate::Peer::fast_failover_since). It is set together with
     /// `currentEpoch`. No established epoch lies between that and an epoch that this server leads.
     pub(crate) fast_failover_since: i64,
@@ -158,6 +160,7 @@ impl PeerContext {
             is_operators_choice: false,
             announces_extensions: false,
             fast_failover: false,
+            offers_conditional_commit: true,
             deadlines: None,
             yielded_epoch: 0,
             masters: MasterRotation::default(),

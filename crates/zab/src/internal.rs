@@ -44,6 +44,10 @@ pub fn set_priority(peer: &mut Peer, priority: u32) {
     peer.set_priority(priority)
 }
 
+pub fn set_conditional_commit(peer: &mut Peer, is_offered: bool) {
+    peer.set_conditional_commit(is_offered)
+}
+
 pub fn is_operators_choice(peer: &Peer) -> bool {
     peer.is_operators_choice()
 }

@@ -25,7 +25,7 @@ impl Leader {
         if handler.observer || !core.fast_failover {
             return;
         }
-        handler.announced_logged = Some(0);
+        handler.announced_logged = core.offers_conditional_commit.then_some(0);
         if self.phase == Phase::Broadcast
             && epoch(logged) == self.epoch()
             && logged <= self.last_proposed

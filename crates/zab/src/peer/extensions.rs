@@ -111,6 +111,11 @@ impl Peer {
         self.core.priority = priority;
     }
 
+    /// Sets whether this server offers conditional commit to the followers that connect from now on.
+    pub(crate) fn set_conditional_commit(&mut self, is_offered: bool) {
+        self.core.offers_conditional_commit = is_offered;
+    }
+
     /// Whether this server leads because of an operator's transfer, and therefore ignores priorities.
     pub(crate) fn is_operators_choice(&self) -> bool {
         self.core.is_operators_choice
