@@ -56,13 +56,13 @@ impl Leader {
         Ok(sid)
     }
 
-    /// The follower with the highest priority above this server's, among those that could take over now and
-    /// whose report is `suitable`.
-    pub(crate) fn preferred_successor(
+    /// The followers with a priority above this server's that could take over now and whose report is `suitable`,
+    /// the highest first.
+    pub(crate) fn preferred_successors(
         &self,
         suitable: impl Fn(&Report) -> bool,
         core: &PeerContext,
-    ) -> Option<(Sid, ConnId)> {
+    ) -> Vec<(Sid, ConnId)> {
         let reports = core.elections.voter_reports();
         let higher = reports.filter(|(_, it)| it.priority > core.priority && suitable(it));
         let ready = higher.filter_map(|(sid, report)| {
@@ -72,7 +72,9 @@ impl Leader {
                 self.plan_transfer(Some(sid), core).ok()??,
             ))
         });
-        ready.max().map(|(_, sid, conn)| (sid, conn))
+        let mut ready = Vec::from_iter(ready);
+        ready.sort_unstable();
+        Vec::from_iter(ready.into_iter().rev().map(|(_, sid, conn)| (sid, conn)))
     }
 
     /// Starts a transfer to the follower on `conn`, which must respond first.

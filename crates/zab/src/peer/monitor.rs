@@ -1,5 +1,7 @@
 //! Acts on the failure detector's evidence: pre-vote, check-quorum, hand-over and isolation.
 
+use std::collections::BTreeMap;
+
 use tracing::{info, warn};
 
 use super::view::voter_bits;
@@ -40,6 +42,9 @@ const DISK_HAND_OVER_INTERVAL_MS: u64 = 600_000;
 /// A leader hands over to a follower with a higher priority that has been healthy and caught up for this long.
 const PRIORITY_DELAY_MS: u64 = 30_000;
 
+/// A follower with a still higher priority is awaited if it lacks no more than this. Followers do not join all at once.
+const PRIORITY_GRACE_MS: u64 = 2_000;
+
 /// The minimum time between two hand-overs of this member for a priority. The preferred member may fail whenever
 /// it leads.
 const PRIORITY_HAND_OVER_INTERVAL_MS: u64 = 600_000;
@@ -63,8 +68,8 @@ struct LeaderConditions {
     quorum_lost: Condition,
     outreached: Condition,
     slow_disk: Condition,
-    /// The follower that is preferred to this leader, and for how long.
-    preferred: (Option<Sid>, Condition),
+    /// Since when each follower with a higher priority has been able to take over.
+    preferred_since: BTreeMap<Sid, u64>,
 }
 
 /// The state of the rules in this module. Its times use the detector's clock.
@@ -332,11 +337,15 @@ impl Monitor {
                 && it.disk_ms < MIN_SLOW_DISK_MS
                 && !it.backlog_full
         };
-        let best = leader.preferred_successor(is_suitable, core);
-        let (preferred, condition) = &mut self.leading.preferred;
-        let is_same = std::mem::replace(preferred, best.map(|(sid, _)| sid)) == *preferred;
-        if condition.has_lasted(is_same, now, PRIORITY_DELAY_MS)
-            && let Some((successor, conn)) = best
+        let preferred = leader.preferred_successors(is_suitable, core);
+        let since = &mut self.leading.preferred_since;
+        *since = (preferred.iter())
+            .map(|(sid, _)| (*sid, since.get(sid).copied().unwrap_or(now)))
+            .collect();
+        let remaining_ms = |sid| (since[&sid] + PRIORITY_DELAY_MS).saturating_sub(now);
+        let best = (preferred.into_iter()).find(|(sid, _)| remaining_ms(*sid) <= PRIORITY_GRACE_MS);
+        if let Some((successor, conn)) = best
+            && remaining_ms(successor) == 0
             && now >= self.next_priority_hand_over
             && !core.is_operators_choice
         {

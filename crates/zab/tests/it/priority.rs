@@ -61,6 +61,32 @@ fn a_preferred_member_must_be_healthy_without_interruption() {
 }
 
 #[test]
+fn an_unsteady_preferred_member_does_not_keep_a_healthy_one_from_leading() {
+    for unsteady_priority in [10, 20] {
+        let mut net = Network::new(3, 0);
+        prefer(&mut net, 1, 10);
+        prefer(&mut net, 2, unsteady_priority);
+        for _ in 0..2 {
+            net.pass(10_000);
+            net.pause(2, 2_000);
+            net.pass(4_000);
+        }
+        until_leader(&mut net, 1, 3_000);
+    }
+}
+
+#[test]
+fn members_that_become_healthy_almost_together_cause_one_hand_over() {
+    let mut net = Network::new(3, 0);
+    let epoch = net.epoch();
+    prefer(&mut net, 2, 10);
+    net.pass(1_000);
+    prefer(&mut net, 1, 20);
+    until_leader(&mut net, 1, 31_000);
+    assert_eq!(net.epoch(), epoch + 1);
+}
+
+#[test]
 fn a_manual_transfer_holds_until_the_next_election() {
     let mut net = Network::new(3, 0);
     prefer(&mut net, 3, 1);
