@@ -72,6 +72,14 @@ impl Leader {
         stalled.filter(|_| ReportSafeguard::StalledVoterReported.applies())
     }
 
+    /// Whether `sid` is up to date, and has left no proposal unacknowledged for a tick.
+    pub(crate) fn keeps_up(&self, sid: Sid, core: &PeerContext) -> bool {
+        let is_recent = |&(_, sent): &(i64, u64)| core.now < sent + core.ticks(1);
+        self.handlers.values().any(|it| {
+            it.sid == sid && it.stage == Stage::UpToDate && it.unacked.front().is_none_or(is_recent)
+        })
+    }
+
     /// Whether a learner is being sent its missing history.
     pub(crate) fn is_synchronizing_learner(&self) -> bool {
         self.handlers.values().any(|it| it.stage == Stage::Syncing)

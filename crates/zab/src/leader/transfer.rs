@@ -175,9 +175,7 @@ impl Leader {
             return Err(TransferError::Unsupported(sid));
         }
         // A follower with a stalled disk still sends heartbeats.
-        let unacked = self.handlers.get(conn).and_then(|it| it.unacked.front());
-        let lags = unacked.is_some_and(|&(_, sent)| core.now >= sent + core.ticks(1));
-        if lags || self.healthy_report(conn, core).is_none() {
+        if !self.keeps_up(sid, core) || self.healthy_report(conn, core).is_none() {
             return Err(TransferError::NotReady(sid));
         }
         // Java followers ignore the name. If they were a quorum, they would elect another leader.
@@ -196,6 +194,17 @@ impl Leader {
         self.hand_over(ElectionCause::Transfer, |_| true, core)
             .is_some()
             || self.transfer(Successor::Elected, ElectionCause::Transfer, core)
+    }
+
+    /// Starts a transfer to the winner of an election among the followers, if they form a quorum.
+    pub(crate) fn yield_to_election(
+        &mut self,
+        cause: ElectionCause,
+        core: &mut PeerContext,
+    ) -> bool {
+        self.stopping.is_none()
+            && self.has_quorum_without_self(core)
+            && self.transfer(Successor::Elected, cause, core)
     }
 
     /// Starts a transfer to the best follower whose report is `suitable`, and returns its ID.

@@ -36,7 +36,7 @@ const MIN_SLOW_DISK_MS: u64 = 250;
 const SLOW_DISK_FACTOR: u64 = 10;
 const SLOW_DISK_DURATION_MS: u64 = 60_000;
 
-/// The minimum time between two hand-overs of this member for its disk.
+/// The minimum time between two hand-overs of this member for a disk that is slow, but not stalled.
 const DISK_HAND_OVER_INTERVAL_MS: u64 = 600_000;
 
 /// A leader hands over to a follower with a higher priority that has been healthy and caught up for this long.
@@ -314,10 +314,20 @@ impl Monitor {
             .has_lasted(is_slow, now, SLOW_DISK_DURATION_MS);
         let is_stalled =
             busy_ms >= core.ticks(core.params.sync_limit) || self.disk.is_backlog_full(&core.store);
-        if (has_lasted || is_slow && is_stalled)
-            && now >= self.next_disk_hand_over
-            && DetectorSafeguard::DiskHandOver.applies()
-            && let Some(successor) = leader.hand_over(ElectionCause::SlowDisk, is_faster, core)
+        // The followers commit without this leader, which keeps each write in memory. That justifies even an election.
+        let can_continue = |sid| {
+            is_healthy(sid)
+                || elections.detector.lacks_heartbeats(sid) && leader.keeps_up(sid, core)
+        };
+        let must_leave =
+            is_stalled && disk_ms >= MIN_SLOW_DISK_MS && elections.is_quorum(can_continue);
+        let may_leave = has_lasted && now >= self.next_disk_hand_over;
+        if !(must_leave || may_leave) || !DetectorSafeguard::DiskHandOver.applies() {
+            return;
+        }
+        let successor = leader.hand_over(ElectionCause::SlowDisk, is_faster, core);
+        if successor.is_some()
+            || must_leave && leader.yield_to_election(ElectionCause::SlowDisk, core)
         {
             self.next_disk_hand_over = now + DISK_HAND_OVER_INTERVAL_MS;
             warn!(

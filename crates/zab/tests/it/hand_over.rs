@@ -134,6 +134,33 @@ pub(crate) fn leader_with_a_stalled_disk_hands_over_after_sync_limit() {
 }
 
 #[test]
+fn leader_with_a_stalled_disk_hands_over_each_time() {
+    let mut net = Network::new(3, 0);
+    for _ in 0..2 {
+        let epoch = net.epoch();
+        net.set_disk_ms(3, STALLED);
+        net.until(10_500, |net| net.serve_after(&[1, 2], epoch));
+        net.set_disk_ms(3, 0);
+        net.settle(1_000);
+        net.pass(15_000);
+        assert_eq!(net.transfer(net.leader(), Some(3)), Ok(Some(3)));
+        net.until(100, |net| net.world.is_settled() && net.leader() == 3);
+    }
+}
+
+#[test]
+fn leader_with_a_stalled_disk_yields_to_followers_without_heartbeats() {
+    for plain in [&[1][..], &[1, 2]] {
+        let mut net = Network::start(World::new(3, 0), plain, 1);
+        let epoch = net.epoch();
+        assert_eq!(net.leader(), 3);
+        net.set_disk_ms(3, STALLED);
+        net.until(11_000, |net| net.serve_after(&[1, 2], epoch));
+        assert_eq!(net.cause(3), ElectionCause::SlowDisk);
+    }
+}
+
+#[test]
 fn leader_hands_over_before_its_backlog_exceeds_the_bound() {
     let mut net = Network::new(3, 0);
     let epoch = net.epoch();
