@@ -192,6 +192,12 @@ impl Elections {
         self.fle.begin_hand_over();
     }
 
+    /// Like [`Elections::begin_hand_over`], for a winner that could not form a quorum.
+    /// [`ElectionEvent::HandOverDone`] also reports when the others' votes show that they need this candidate.
+    pub(crate) fn yield_after_failure(&mut self) {
+        self.fle.yield_after_failure();
+    }
+
     /// Reverts [`Elections::begin_hand_over`]. An election in progress must be restarted.
     pub(crate) fn end_hand_over(&mut self) {
         self.fle.end_hand_over();

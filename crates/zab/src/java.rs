@@ -37,6 +37,8 @@ pub(crate) enum JavaQuirk {
     /// An elected leader waits all of `initLimit` for followers that will not come
     /// (ZOOKEEPER-3109).
     WaitsForInitLimit,
+    /// The winner of an election stands again at once although no quorum has connected to it.
+    StandsAfterFailingToLead,
     /// A learner reports no progress, and a leader sends no PING before it is established.
     SilentDuringSync,
     /// A leader keeps its epoch although a voter that accepted a later one cannot join.

@@ -33,6 +33,7 @@ use crate::status::LeaderMeasurement;
 use crate::store::{Durable, PendingWrite};
 use confirmations::Confirmations;
 use observer_routes::ObserverRoutes;
+pub(crate) use step_down::HAND_OVER_TIMEOUT_MS;
 use transfer::{PendingTransfer, Successor};
 
 /// The leader's position in the protocol. Phases only advance, in this order.

@@ -10,6 +10,7 @@ mod sessions;
 mod status;
 mod sync;
 pub(crate) mod view;
+mod yielding;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -461,13 +462,12 @@ impl Peer {
         }
     }
 
-    /// Stands for election again, because the other voters have not established a leader.
-    fn abandon_yield(&mut self) {
-        self.core.end_yield();
-        if matches!(self.state, State::Looking) {
-            self.core
-                .leave(NextRole::Look, "no other server has taken over");
-        }
+    /// How long this server, if it is elected now, waits for a quorum to connect.
+    fn connect_timeout_ms(&self) -> u64 {
+        let core = &self.core;
+        let timeout_ms =
+            QUORUM_CONNECT_TIMEOUT_MS.max(core.params.tick_ms) << self.failures.min(10);
+        timeout_ms.min(core.ticks(core.params.init_limit))
     }
 
     fn park_timeout_ms(&self) -> u64 {
@@ -523,6 +523,9 @@ impl Peer {
             }
             _ => next,
         };
+        if next == NextRole::Look {
+            self.yield_if_unreached();
+        }
         match next {
             // Close the election connections before the learners notice the loss of their leader,
             // so that their election does not wait for this server's vote.
@@ -760,6 +763,7 @@ impl Peer {
     }
 
     fn become_role(&mut self, state: PeerState, vote: Vote, publish: bool) {
+        let connect_timeout_ms = self.connect_timeout_ms();
         let core = &mut self.core;
         self.monitor.on_role_change(core);
         core.elections.reports.needs_review = true;
@@ -793,9 +797,6 @@ impl Peer {
         }
         let parked = std::mem::take(&mut self.parked);
         if state == PeerState::Leading {
-            let timeout_ms =
-                QUORUM_CONNECT_TIMEOUT_MS.max(core.params.tick_ms) << self.failures.min(10);
-            let connect_timeout_ms = timeout_ms.min(core.ticks(core.params.init_limit));
             let mut leader = Leader::new(core, vote, connect_timeout_ms);
             for (conn, parked) in parked {
                 leader.accept(conn, core);

@@ -282,6 +282,9 @@ impl FastLeaderElection {
             }
             PeerState::Observing => None,
         });
+        if self.cx.has_failed_to_lead {
+            self.end_hand_over_if_isolated(step);
+        }
     }
 
     /// Records a new connection. Returns the current proposal if `sid` is to count it.
@@ -371,12 +374,17 @@ impl FastLeaderElection {
 
     /// Withdraws this server as a candidate until [`FastLeaderElection::end_hand_over`].
     pub(crate) fn begin_hand_over(&mut self) {
-        self.cx.handing_over = true;
+        (self.cx.handing_over, self.cx.has_failed_to_lead) = (true, false);
+    }
+
+    /// See [`Elections::yield_after_failure`](crate::election::Elections::yield_after_failure).
+    pub(crate) fn yield_after_failure(&mut self) {
+        (self.cx.handing_over, self.cx.has_failed_to_lead) = (true, true);
     }
 
     /// Makes this server a candidate again, from its next election on.
     pub(crate) fn end_hand_over(&mut self) {
-        self.cx.handing_over = false;
+        (self.cx.handing_over, self.cx.has_failed_to_lead) = (false, false);
     }
 
     /// See [`Elections::confirm_hand_over`](crate::election::Elections::confirm_hand_over).

@@ -16,7 +16,7 @@ const MAX_RECONNECT_GAP_TICKS: u64 = 4;
 
 /// The time limit for a hand-over. A Java successor writes a full snapshot before it leads, but a
 /// shutdown that takes more than ten seconds is often killed.
-pub(super) const HAND_OVER_TIMEOUT_MS: u64 = 8_000;
+pub(crate) const HAND_OVER_TIMEOUT_MS: u64 = 8_000;
 
 impl Leader {
     /// Starts a graceful shutdown. The leader waits for its followers to catch up, then hands over

@@ -5,7 +5,8 @@
 //! candidate. In an ensemble of three, the endorsement and the candidate's own vote form a quorum,
 //! so even a Java candidate leads without its 200 ms wait (`FastLeaderElection.checkLeader`). The
 //! old leader then completes the write quorum as a follower, and exits once the other voters have
-//! joined. A leader that only yields follows the same rules, but keeps running.
+//! joined. A leader that only yields follows the same rules, but keeps running. So does the winner of an election
+//! to which no quorum has connected.
 
 use std::collections::BTreeSet;
 
@@ -47,8 +48,15 @@ pub(super) fn probe_frame(cx: &Context) -> Vec<u8> {
 
 /// Whether the reachable voters form a quorum without this server.
 pub(super) fn others_form_quorum(cx: &Context) -> bool {
+    // These voters would elect nobody, or an empty leader: they abstain, yield as well, or have no data.
+    let needs_help = |sid: &Sid| {
+        let ballot = cx.round.received.get(sid);
+        cx.has_failed_to_lead
+            && ballot.is_some_and(|it| it.vote.zxid < cx.round.initial.zxid.min(1))
+    };
     let voters = cx.electorate.voters().iter().copied();
-    let others = voters.filter(|sid| *sid != cx.sid && !cx.is_unreachable(*sid));
+    let others =
+        voters.filter(|sid| *sid != cx.sid && !cx.is_unreachable(*sid) && !needs_help(sid));
     cx.electorate.is_quorum(&others.collect())
 }
 

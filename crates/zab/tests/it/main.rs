@@ -4,6 +4,7 @@ mod detection;
 #[cfg(feature = "mutations")]
 mod detector_mutations;
 mod ensemble;
+mod failed_winner;
 mod following;
 mod foreign;
 mod hand_over;

@@ -34,6 +34,8 @@ pub(crate) struct Network {
     pub(crate) unacknowledged_ms: u64,
     /// Restricts cuts to the connections of one port.
     pub(crate) cut_port: Option<Port>,
+    /// The member to whose quorum port all packets are dropped.
+    pub(crate) firewalled: Option<Sid>,
     /// The time between the leader's proposals, or 0 for none.
     pub(crate) write_interval_ms: u64,
     pub(crate) write_bytes: usize,
@@ -76,6 +78,7 @@ impl Network {
             loss_per_mille: 0,
             unacknowledged_ms: 300,
             cut_port: None,
+            firewalled: None,
             write_interval_ms: 50,
             write_bytes: 8,
             isolated: BTreeSet::new(),
@@ -354,6 +357,10 @@ impl Network {
             return false;
         };
         let (from, to) = (dial.remote.0, end.0);
+        let acceptor = if end.1.is_accepted() { to } else { from };
+        if self.firewalled == Some(acceptor) && self.world.port[&end] == Port::Quorum {
+            return true;
+        }
         let grace_ms = if is_handshake {
             0
         } else {
